@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use load::target::FailureOf;
-use load::{Action, Connection, Mix, Pace, Plan, Ran, Spread, Target, Watch, Workload};
+use load::{Action, Connection, Mix, Pace, Plan, RunResult, Spread, Target, Watch, Workload};
 use tempfile::TempDir;
 use tests::Options;
 
@@ -174,6 +174,6 @@ where
     T: Target,
     T::Connection: Connection<Failure = String>,
 {
-    let ran: Ran<FailureOf<T>> = load::run(target, plan, &Arc::new(Watch::default())).await?;
+    let ran: RunResult<FailureOf<T>> = load::run(target, plan, &Arc::new(Watch::default())).await?;
     Ok(Figures::of(&ran))
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use api::cluster::{self, AdminOp, Overview};
 use clap::Args;
-use load::{Action, Connection, Mix, Pace, Plan, Ran, Spread, Target, Watch, Workload};
+use load::{Action, Connection, Mix, Pace, Plan, RunResult, Spread, Target, Watch, Workload};
 use tests::{Cluster, NODES, Options};
 use tokio::time::{sleep, timeout};
 
@@ -66,7 +66,7 @@ impl Setup {
         &self,
         nodes: &impl Target<Connection: Connection<Failure = String>>,
         change: impl Future<Output = Result<T, String>>,
-    ) -> Result<(Ran<String>, T), String> {
+    ) -> Result<(RunResult<String>, T), String> {
         let plan = Plan { warmup: Duration::ZERO, time: PHASE_MAX, ..self.plan() };
         let watch = Arc::new(Watch::default());
         let (ran, changed) = tokio::join!(load::run(nodes, &plan, &watch), async {
@@ -102,7 +102,7 @@ pub(crate) async fn carry_out(cluster: &Cluster, order: &AdminOp) -> Result<clus
 }
 
 /// Prints the phases, with their ratios to the first. A run in which calls failed has failed.
-pub(crate) fn report(phases: &[(&str, Ran<String>)]) -> Result<(), String> {
+pub(crate) fn report(phases: &[(&str, RunResult<String>)]) -> Result<(), String> {
     let Some((_, before)) = phases.first() else { return Ok(()) };
     println!("PHASE    OP     PER S  RATIO  P99 MS  P99 R  FAILED");
     for (phase, ran) in phases {
@@ -124,7 +124,7 @@ pub(crate) fn report(phases: &[(&str, Ran<String>)]) -> Result<(), String> {
 
 /// Calls per second, and their 99th percentile in milliseconds.
 #[expect(clippy::cast_precision_loss, reason = "calls of minutes are far from 2^52")]
-fn figures(ran: &Ran<String>, action: Action) -> (f64, f64) {
+fn figures(ran: &RunResult<String>, action: Action) -> (f64, f64) {
     let Some(calls) = ran.tally.calls.get(&action) else { return (0.0, 0.0) };
     let p99 = calls.ok.percentile(99.0).unwrap_or_default();
     (share(calls.ok.count() as f64, ran.elapsed.as_secs_f64()), p99.as_secs_f64() * 1e3)

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use load::Ran;
+use load::RunResult;
 use serde::Serialize;
 
 use crate::cell::Cell;
@@ -18,7 +18,7 @@ pub(crate) struct Figures {
 }
 
 impl Figures {
-    pub(crate) fn of<F>(ran: &Ran<F>) -> Self {
+    pub(crate) fn of<F>(ran: &RunResult<F>) -> Self {
         let latencies = ran.tally.latencies();
         let micros =
             |percent| latencies.percentile(percent).unwrap_or(Duration::ZERO).as_secs_f64() * 1e6;

@@ -53,7 +53,7 @@ impl Bootstrap<'_> {
             self.propose_meta(MetaOperation::Restore(Restore::Begin(backup))).await?;
         }
         let members = self.adopted.members().map(|(id, member)| (id, member.clone())).collect();
-        let operation = MetaOperation::Found {
+        let operation = MetaOperation::Bootstrap {
             cluster: self.adopted.cluster_id,
             shards: SHARDS,
             groups: self.adopted.groups,
@@ -70,7 +70,7 @@ impl Bootstrap<'_> {
     /// release. It goes by each member's last hello, so one missed hello does not count as old.
     async fn write_initial_settings(&self) -> Result<(), RequestError> {
         let peers = self.cluster.view().peers.clone();
-        let version_of = |peer: &Peer| peer.contact.last_answer().map_or(0, |hello| hello.level);
+        let version_of = |peer: &Peer| peer.contact.last_response().map_or(0, |hello| hello.level);
         if let Some(peer) = peers.values().find(|peer| version_of(peer) < version::NODE_CHANGES) {
             tracing::warn!(
                 "{} may run an older release, so the configured cluster.replicas and \

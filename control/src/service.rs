@@ -67,7 +67,7 @@ impl Admin for Control {
     }
 
     fn request_snapshots(&self) -> Result<SnapshotRequested, RequestError> {
-        Ok(self.node.ask_snapshots()?)
+        Ok(self.node.request_snapshots()?)
     }
 
     fn start_backup(&self, call: Call) -> impl Response<Cut> {

@@ -25,7 +25,7 @@ use state::membership::log_id;
 use state::{LogWatermark, OpenOptions, Store};
 use tokio::task::JoinHandle;
 use wal::wal::Driver;
-use wal::{Flushed, LmdbStore, Log, Waited, Wal};
+use wal::{Flushed, LmdbStore, Log, WaitResult, Wal};
 
 const CLUSTER: ClusterId = ClusterId([1; 16]);
 const INCARNATION: Incarnation = Incarnation([2; 16]);
@@ -39,7 +39,7 @@ struct Watermark(Flushed);
 
 impl LogWatermark for Watermark {
     fn wait_until(&self, index: u64, timeout: Duration) -> bool {
-        self.0.wait_until(index, timeout.min(Duration::from_millis(20))) == Waited::Flushed
+        self.0.wait_until(index, timeout.min(Duration::from_millis(20))) == WaitResult::Flushed
     }
 }
 

@@ -11,7 +11,7 @@ use raft::consensus::Types;
 use raft::consensus::codec::Codec;
 use state::{LogWatermark, OpenOptions, Store};
 use tempfile::TempDir;
-use wal::{Flushed, Log, Waited, Wal};
+use wal::{Flushed, Log, WaitResult, Wal};
 
 const CLUSTER: ClusterId = ClusterId([1; 16]);
 const INCARNATION: Incarnation = Incarnation([2; 16]);
@@ -33,7 +33,7 @@ impl LogWatermark for Watermark {
     fn wait_until(&self, index: u64, timeout: Duration) -> bool {
         // The suite applies entries that it never put into the log; in a node
         // that cannot happen, so here an absent entry counts as durable.
-        let _waited: Waited = self.0.wait_until(index, timeout.min(Duration::from_millis(1)));
+        let _waited: WaitResult = self.0.wait_until(index, timeout.min(Duration::from_millis(1)));
         true
     }
 }

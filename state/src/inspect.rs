@@ -28,7 +28,7 @@ use crate::view::View;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Depth {
     /// Reads only statistics and headers.
-    Glance,
+    Summary,
     /// Reads every byte: verifies rows and unpacks snapshots.
     Verify,
 }
@@ -96,23 +96,23 @@ pub struct SnapshotReport {
 }
 
 /// Inspects a group's directory.
-pub fn look(directory: &Path, depth: Depth) -> Result<Report, OpenError> {
+pub fn inspect_directory(directory: &Path, depth: Depth) -> Result<Report, OpenError> {
     let folder = Folder::new(directory);
     let marker = recovery::read_marker(&folder)?;
     let environment =
         if folder.data().exists() { inspect_environment(directory, depth)? } else { None };
     let paths = store::list(directory)?;
-    let snapshots = paths.iter().map(|path| look_at_snapshot(path, depth)).collect();
+    let snapshots = paths.iter().map(|path| inspect_snapshot(path, depth)).collect();
     Ok(Report { directory: directory.to_owned(), marker, environment, snapshots })
 }
 
 /// Inspects one snapshot file, which may be in any directory.
 #[must_use]
-pub fn look_at_snapshot(path: &Path, depth: Depth) -> SnapshotReport {
+pub fn inspect_snapshot(path: &Path, depth: Depth) -> SnapshotReport {
     let file = SnapshotFile::open(path);
     let content = match (&file, depth) {
         (Ok(file), Depth::Verify) => Some(file.verify_content()),
-        (Ok(_), Depth::Glance) | (Err(_), _) => None,
+        (Ok(_), Depth::Summary) | (Err(_), _) => None,
     };
     SnapshotReport { path: path.to_owned(), file, content }
 }
@@ -142,7 +142,7 @@ fn describe(view: &View, depth: Depth, file_bytes: u64) -> Result<EnvironmentRep
     };
     let scrub = match depth {
         Depth::Verify => Some(view.verify()?),
-        Depth::Glance => None,
+        Depth::Summary => None,
     };
     Ok(EnvironmentReport {
         cluster: origin.map(|origin| origin.cluster),

@@ -18,7 +18,7 @@ pub struct Flushed {
 
 /// The result of [`Flushed::wait_until`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Waited {
+pub enum WaitResult {
     /// The entry is durable.
     Flushed,
     /// The entry did not become durable in time.
@@ -54,7 +54,7 @@ impl Flushed {
     /// Blocks the calling thread until the entry at `index` is durable. Do not call this on an
     /// async worker thread.
     #[must_use]
-    pub fn wait_until(&self, index: u64, timeout: Duration) -> Waited {
+    pub fn wait_until(&self, index: u64, timeout: Duration) -> WaitResult {
         let deadline = Instant::now() + timeout;
         let mut state = self.state.lock();
         loop {
@@ -62,7 +62,7 @@ impl Flushed {
                 return ended;
             }
             if self.changed.wait_until(&mut state, deadline).timed_out() {
-                return state.ended(index).unwrap_or(Waited::TimedOut);
+                return state.ended(index).unwrap_or(WaitResult::TimedOut);
             }
         }
     }
@@ -102,11 +102,11 @@ impl Flushed {
 }
 
 impl State {
-    fn ended(&self, index: u64) -> Option<Waited> {
+    fn ended(&self, index: u64) -> Option<WaitResult> {
         if self.flushed >= Some(index) {
-            return Some(Waited::Flushed);
+            return Some(WaitResult::Flushed);
         }
-        self.stopped.then_some(Waited::Stopped)
+        self.stopped.then_some(WaitResult::Stopped)
     }
 }
 
@@ -137,10 +137,10 @@ mod tests {
     fn an_empty_log_has_no_mark_and_entry_zero_counts() {
         let watermark = Flushed::default();
         let flushed = watermark.clone();
-        assert_eq!(flushed.wait_until(0, Duration::ZERO), Waited::TimedOut);
+        assert_eq!(flushed.wait_until(0, Duration::ZERO), WaitResult::TimedOut);
         watermark.raise(reached(0, Some(0)));
-        assert_eq!(flushed.wait_until(0, Duration::ZERO), Waited::Flushed);
-        assert_eq!(flushed.wait_until(1, Duration::ZERO), Waited::TimedOut);
+        assert_eq!(flushed.wait_until(0, Duration::ZERO), WaitResult::Flushed);
+        assert_eq!(flushed.wait_until(1, Duration::ZERO), WaitResult::TimedOut);
     }
 
     #[test]
@@ -153,9 +153,9 @@ mod tests {
         };
         let (near, far) = (wait(3), wait(9));
         watermark.raise(reached(0, Some(3)));
-        assert_eq!(near.join().unwrap(), Waited::Flushed);
+        assert_eq!(near.join().unwrap(), WaitResult::Flushed);
         watermark.stop();
-        assert_eq!(far.join().unwrap(), Waited::Stopped);
+        assert_eq!(far.join().unwrap(), WaitResult::Stopped);
     }
 
     #[tokio::test]
@@ -166,6 +166,6 @@ mod tests {
             tokio::task::spawn_blocking(move || flushed.wait_until(3, Duration::from_secs(60)));
         tokio::task::yield_now().await;
         watermark.raise(reached(0, Some(3)));
-        assert_eq!(waiting.await.unwrap(), Waited::Flushed);
+        assert_eq!(waiting.await.unwrap(), WaitResult::Flushed);
     }
 }

@@ -95,7 +95,7 @@ mod writer;
 mod fuzz;
 
 pub use codec::Codec;
-pub use flushed::{Flushed, Waited};
+pub use flushed::{Flushed, WaitResult};
 pub use identity::{Identity, OpenError};
 pub use log::Log;
 pub use options::Options;

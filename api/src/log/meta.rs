@@ -57,7 +57,7 @@ pub struct MetaCommand {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MetaOperation {
     /// Bootstraps the cluster by writing its first state. Repeating it has no effect.
-    Found {
+    Bootstrap {
         /// The new cluster's id.
         cluster: ClusterId,
         /// The number of shards, which must be [`SHARDS`](crate::limits::SHARDS).
@@ -166,7 +166,7 @@ impl MetaOperation {
 
     fn encode(&self, buf: &mut BytesMut) {
         match self {
-            Self::Found { cluster, shards, groups, members } => {
+            Self::Bootstrap { cluster, shards, groups, members } => {
                 buf.put_u8(OPERATION_BOOTSTRAP);
                 buf.put_slice(&cluster.0);
                 buf.put_u16(*shards);
@@ -217,7 +217,7 @@ impl MetaOperation {
     fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
         let tag = reader.u8("meta operation")?;
         Ok(match tag {
-            OPERATION_BOOTSTRAP => Self::Found {
+            OPERATION_BOOTSTRAP => Self::Bootstrap {
                 cluster: ClusterId(reader.array("cluster id")?),
                 shards: reader.u16("shards")?,
                 groups: reader.u32("groups")?,
@@ -291,7 +291,7 @@ mod tests {
             incarnation: Incarnation([4; 16]),
         };
         let operations = [
-            MetaOperation::Found {
+            MetaOperation::Bootstrap {
                 cluster: ClusterId([1; 16]),
                 shards: 1024,
                 groups: 2,

@@ -184,8 +184,8 @@ impl Topology {
     /// Sets the nodes and groups of a new cluster. All initial members vote in the meta group and
     /// in each of the `groups` data groups.
     #[must_use]
-    pub fn founded(self, members: BTreeMap<NodeId, Member>, groups: u32) -> Self {
-        let placement = Placement::founded(members.keys().copied().collect(), 0);
+    pub fn bootstrapped(self, members: BTreeMap<NodeId, Member>, groups: u32) -> Self {
+        let placement = Placement::bootstrapped(members.keys().copied().collect(), 0);
         let node = |(id, member)| (id, Node { member, state: State::Active, controller: false });
         Self {
             nodes: members.into_iter().map(node).collect(),
@@ -277,7 +277,7 @@ impl Topology {
 impl Placement {
     /// Creates the placement of a new group with these voters, at this version of the topology.
     #[must_use]
-    pub fn founded(voters: BTreeSet<NodeId>, version: u64) -> Self {
+    pub fn bootstrapped(voters: BTreeSet<NodeId>, version: u64) -> Self {
         let replica = Replica { id: version, phase: Phase::Ready };
         let replicas = voters.iter().map(|id| (*id, replica)).collect();
         let settled_voters = voters.clone();

@@ -149,7 +149,7 @@ async fn only_the_given_certificates_are_trusted() {
 async fn every_endpoint_has_a_status_or_an_error() {
     let cluster = Cluster::start(2).await;
     let silent = unused_address().await;
-    let addresses = [cluster.doors[0], silent, cluster.doors[1]];
+    let addresses = [cluster.addresses[0], silent, cluster.addresses[1]];
     let seen = builder(&addresses).build().unwrap().statuses().await;
     let endpoints: Vec<_> = seen.iter().map(|seen| seen.endpoint.clone()).collect();
     assert_eq!(endpoints, addresses.map(|address| format!("http://{address}")));

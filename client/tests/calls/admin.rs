@@ -20,7 +20,7 @@ async fn an_admin_op_skips_nodes_that_are_dead_old_or_not_ready() {
     cluster.fake.becomes(NodeState::Draining);
     let not_ready = Mishap::Fail(Unavailable::NotReady { reason: "it starts".into() }.into());
     cluster.fake.plan(vec![not_ready; 4]);
-    let client = builder(&[canned_server(OLD).await, unused_address().await, cluster.doors[0]])
+    let client = builder(&[canned_server(OLD).await, unused_address().await, cluster.addresses[0]])
         .build()
         .unwrap();
     let op = AdminOp::Drain("n1".into());
@@ -54,7 +54,8 @@ async fn the_newest_overview_counts() {
     behind.fake.becomes(NodeState::Draining);
     ahead.fake.becomes(NodeState::Draining);
     ahead.fake.becomes(NodeState::Drained);
-    let client = builder(&[behind.doors[0], ahead.doors[0], behind.doors[1]]).build().unwrap();
+    let client =
+        builder(&[behind.addresses[0], ahead.addresses[0], behind.addresses[1]]).build().unwrap();
     // On a busy machine, a response may arrive too late to be included.
     let versions = [client.overview().await, client.overview().await].map(|it| it.unwrap().version);
     assert!(versions.contains(&2), "{versions:?}");

@@ -17,7 +17,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 pub struct Cluster {
     pub fake: Arc<Fake>,
     /// The address of each server.
-    pub doors: Vec<SocketAddr>,
+    pub addresses: Vec<SocketAddr>,
     stops: Vec<CancellationToken>,
     _end: Vec<DropGuard>,
 }
@@ -25,11 +25,11 @@ pub struct Cluster {
 impl Cluster {
     pub async fn start(servers: usize) -> Self {
         let fake = Arc::new(Fake::default());
-        let mut cluster = Self { fake, doors: vec![], stops: vec![], _end: vec![] };
+        let mut cluster = Self { fake, addresses: vec![], stops: vec![], _end: vec![] };
         for n in 0..servers {
             let options = Options::new(format!("n{n}"));
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            cluster.doors.push(listener.local_addr().unwrap());
+            cluster.addresses.push(listener.local_addr().unwrap());
             let stop = CancellationToken::new();
             cluster._end.push(stop.clone().drop_guard());
             cluster.stops.push(stop.clone());
@@ -41,13 +41,13 @@ impl Cluster {
     /// Stops one server, and waits until its port is closed.
     pub async fn close(&self, index: usize) {
         self.stops[index].cancel();
-        while TcpStream::connect(self.doors[index]).await.is_ok() {
+        while TcpStream::connect(self.addresses[index]).await.is_ok() {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
         }
     }
 
     pub fn builder(&self) -> Builder {
-        builder(&self.doors)
+        builder(&self.addresses)
     }
 
     pub fn client(&self) -> Client {

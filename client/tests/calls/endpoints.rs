@@ -21,7 +21,7 @@ async fn every_endpoint_speaks_for_its_own_health() {
     let cluster = Cluster::start(1).await;
     *cluster.fake.unready.lock() = Some("read-only".to_owned());
     let page = "HTTP/1.1 503 Service Unavailable\r\ncontent-length: 4\r\n\r\nnone";
-    let addresses = [cluster.doors[0], unused_address().await, canned_server(page).await];
+    let addresses = [cluster.addresses[0], unused_address().await, canned_server(page).await];
     let client = builder(&addresses).build().unwrap();
     let healths = client.healths(Probe::Ready).await;
     let checkup = healths[0].checkup.clone().unwrap();
@@ -40,7 +40,7 @@ async fn every_endpoint_reports_the_snapshots_that_it_will_take() {
     let known = Status { node: "n0".to_owned(), groups: vec![group], ..Status::default() };
     *cluster.fake.known.lock() = Some(known);
     let page = "HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n";
-    let addresses = [cluster.doors[0], unused_address().await, canned_server(page).await];
+    let addresses = [cluster.addresses[0], unused_address().await, canned_server(page).await];
     let client = builder(&addresses).build().unwrap();
     let results = client.ask_snapshots().await;
     let requested = results[0].noted.clone().unwrap();
@@ -71,7 +71,7 @@ async fn locate_everywhere_reads_each_endpoint_once_and_stale() {
     let cluster = Cluster::start(1).await;
     cluster.fake.plant("c", b"k", b"v");
     cluster.fake.plan([no_leader(), Mishap::Smooth]);
-    let addresses = [cluster.doors[0], unused_address().await];
+    let addresses = [cluster.addresses[0], unused_address().await];
     let client = builder(&addresses).build().unwrap();
     let held = client.locate_everywhere("c", "k").await;
     assert!(held[0].located.is_err() && held[1].located.is_err(), "{held:?}");
@@ -100,6 +100,6 @@ async fn every_attempt_is_traced() {
         .build()
         .unwrap();
     client.put("c", "k", "v").await.unwrap();
-    let attempt = format!("put http://{}", cluster.doors[0]);
+    let attempt = format!("put http://{}", cluster.addresses[0]);
     assert_eq!(*steps.lock(), [&attempt, "no_leader true", &attempt]);
 }

@@ -104,7 +104,7 @@ async fn a_program_for_release_0_2_reads_what_it_wrote() {
     use client::{Client, Error, Expected, Page, Range, Row, Written};
 
     let cluster = Cluster::start(1).await;
-    let endpoint = format!("http://{}", cluster.doors[0]);
+    let endpoint = format!("http://{}", cluster.addresses[0]);
     let client = Client::builder().endpoints([endpoint]).build().unwrap();
 
     let Written { key, value, version, replay } = client.put("users", "alice", "1").await.unwrap();

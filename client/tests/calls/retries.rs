@@ -21,7 +21,7 @@ fn unknown() -> Unavailable {
 #[tokio::test]
 async fn a_write_whose_response_is_lost_is_retried_and_applied_once() {
     let cluster = Cluster::start(1).await;
-    let proxy = LossyProxy::before(cluster.doors[0], 3).await;
+    let proxy = LossyProxy::before(cluster.addresses[0], 3).await;
     let client = builder(&[proxy.address]).build().unwrap();
     let appended = client.append("c", "k", "x").await.unwrap();
     assert_eq!(proxy.dropped.load(Ordering::SeqCst), 3);

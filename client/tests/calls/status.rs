@@ -13,7 +13,7 @@ async fn diagnostics_come_with_the_status_and_are_empty_without_one() {
     expected.peers.insert("n2".to_owned(), PeerLatency::new(Duration::from_millis(3), -40));
     expected.recent_elections.insert(1, 2);
     cluster.fake.diagnostics.lock().clone_from(&expected);
-    let client = builder(&[cluster.doors[0], unused_address().await]).build().unwrap();
+    let client = builder(&[cluster.addresses[0], unused_address().await]).build().unwrap();
 
     let [reachable, unreachable] = client.diagnose().await.try_into().unwrap();
     assert_eq!(reachable.0.status.as_ref().unwrap().node, "n1");

@@ -63,7 +63,7 @@ async fn thousands_of_calls_share_a_connection() {
 async fn what_a_lost_connection_had_takes_effect_once() {
     let cluster = Cluster::start(1).await;
     // The greeting is shorter than 500 bytes, and a batch of responses is longer.
-    let proxy = LossyProxy::for_long_responses(cluster.doors[0], 500, 3).await;
+    let proxy = LossyProxy::for_long_responses(cluster.addresses[0], 500, 3).await;
     let stream = builder(&[proxy.address]).stream().unwrap();
     let appends = (0..500).map(|n| {
         let (stream, key) = (stream.clone(), format!("k{n}"));

@@ -100,7 +100,7 @@ pub fn run(args: &InspectArgs) -> Exit {
         What::Log => log::entries(&directory, args, &mut findings),
         What::Votes => log::votes(&directory, &mut findings),
         What::State => state::details(&directory, &mut findings),
-        What::Snapshots => state::snapshots(&directory, Depth::Glance, &mut findings),
+        What::Snapshots => state::snapshots(&directory, Depth::Summary, &mut findings),
         What::Verify => {
             log::verify(&directory, &mut findings);
             state::verify(&directory, &mut findings);

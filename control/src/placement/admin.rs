@@ -70,7 +70,7 @@ pub(crate) async fn execute(
         let (outcome, _) = router.meta_write(&cluster, call, change).await?;
         check_verdict(outcome.verdict, &name)?;
         tracing::info!(?op, "accepted an admin operation");
-        CrashPoint::OrderTaken.reached();
+        CrashPoint::AdminOpAccepted.reached();
         version = outcome.topology_version;
     }
     Ok(Plan { version, dry_run, node_id: node.map(|id| id.0), steps, ..Plan::default() })

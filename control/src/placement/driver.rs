@@ -18,7 +18,7 @@ use api::topology::{Change, Phase, Placement, Topology};
 use api::{NodeId, majority};
 
 use crate::control_loop::{ControlLoop, Step, StepResult};
-use raft::campaign::handover;
+use raft::campaign::transfer;
 use raft::consensus::Membership;
 use raft::group::Group;
 use raft::group::view::Cluster;
@@ -99,13 +99,13 @@ impl Driver<'_> {
         let topology = router.topology(cluster, INTERNAL_CALL).await?;
         let Some(placement) = topology.groups.get(&group.gid) else { return Ok(Step::Idle) };
         let members = now.nodes().map(|(id, _)| *id).collect();
-        let near = handover::near(
+        let up_to_date = transfer::up_to_date(
             group,
             cluster,
             now.voter_ids().chain(placement.voters.clone()).collect(),
         )
         .await;
-        match next(cluster.me, (now.get_joint_config(), &members), placement, &near) {
+        match next(cluster.me, (now.get_joint_config(), &members), placement, &up_to_date) {
             Next::Append(voters, members, point) => {
                 let names: Vec<_> = voters.iter().map(|set| cluster.names(set)).collect();
                 let record = |id: &NodeId| Some((*id, topology.nodes.get(id)?.member.clone()));
@@ -118,7 +118,7 @@ impl Driver<'_> {
                 Ok(Step::Again)
             }
             Next::TransferLeadership(candidates) => {
-                handover::to_one_of(group, cluster, &candidates).await;
+                transfer::to_one_of(group, cluster, &candidates).await;
                 Ok(Step::Idle)
             }
             Next::Wait => Ok(Step::Idle),
@@ -132,18 +132,18 @@ impl Driver<'_> {
     }
 }
 
-/// Computes the next step for `leader`, without side effects. `near` holds the other members that
+/// Computes the next step for `leader`, without side effects. `up_to_date` holds the other members that
 /// keep up with the leader's log.
 pub(super) fn next(
     leader: NodeId,
     (voters, members): (&majority::Voters, &BTreeSet<NodeId>),
     placement: &Placement,
-    near: &BTreeSet<NodeId>,
+    up_to_date: &BTreeSet<NodeId>,
 ) -> Next {
     let (voting, wanted) = (majority::ids(voters), &placement.voters);
     // openraft can elect a former voter that does not yet know that its demotion was committed.
     if !voting.contains(&leader) {
-        return Next::TransferLeadership(&voting & near);
+        return Next::TransferLeadership(&voting & up_to_date);
     }
     let all: BTreeSet<_> = placement.nodes(Phase::is_member).chain(voting.clone()).collect();
     if all != *members {
@@ -157,9 +157,9 @@ pub(super) fn next(
         [old, new] if old != wanted => new,
         _ => wanted,
     };
-    let candidates = &(goal & &voting) & near;
+    let candidates = &(goal & &voting) & up_to_date;
     let is_safe =
-        majority::agrees(std::slice::from_ref(goal), |id| id == leader || near.contains(&id));
+        majority::agrees(std::slice::from_ref(goal), |id| id == leader || up_to_date.contains(&id));
     match voters {
         _ if !goal.contains(&leader) && !candidates.is_empty() => {
             Next::TransferLeadership(candidates)

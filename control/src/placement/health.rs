@@ -44,10 +44,10 @@ impl Health {
         let replace_after = topology.settings.replace_after_ms.map(Duration::from_millis);
         for (id, member) in topology.members() {
             let Some(peer) = view.peers.get(&id) else { continue };
-            let machine = peer.contact.last_answer().map(|hello| hello.machine.clone());
+            let machine = peer.contact.last_response().map(|hello| hello.machine.clone());
             health.machines.extend(machine.filter(|it| !it.is_empty()).map(|it| (id, it)));
-            if let Some(hello) = view.answer(id) {
-                let is_fit = !hello.slow_disk && node.space.disks.has_plenty(id);
+            if let Some(hello) = view.hello_response(id) {
+                let is_fit = !hello.slow_disk && node.space.disks.has_headroom(id);
                 health.fit_to_lead.extend(is_fit.then_some(id));
                 health
                     .usable_bytes

@@ -19,7 +19,7 @@ use api::{GroupId, NodeId};
 use super::health::Health;
 use crate::control_loop::{ControlLoop, Step};
 use parking_lot::Mutex;
-use raft::campaign::handover;
+use raft::campaign::transfer;
 use raft::group::view::Cluster;
 use raft::node::Node;
 
@@ -83,7 +83,10 @@ pub(super) fn named(cluster: &Cluster, wanted: &[(GroupId, NodeId, NodeId)]) -> 
 
 /// Requests each of the leadership transfers from the group's current leader.
 pub(super) async fn balance(cluster: &Cluster, wanted: &[(GroupId, NodeId, NodeId)]) {
-    join_all(wanted.iter().map(|&(gid, from, to)| handover::ask(cluster, gid, from, to))).await;
+    join_all(
+        wanted.iter().map(|&(gid, from, to)| transfer::request_transfer(cluster, gid, from, to)),
+    )
+    .await;
 }
 
 /// Balances leaders that stay unbalanced for `BALANCE_AFTER`, while this node leads the meta group.

@@ -19,7 +19,7 @@ use raft::node::Node;
 /// Builds the overview without contacting other nodes or touching the disk.
 pub(crate) fn of(node: &Node, cluster: &Cluster) -> Overview {
     let (meta, known) = (&*cluster.meta().unwrap_or_default(), cluster.topology());
-    let is_newer = meta.founding.is_some() && meta.topology.version > known.version;
+    let is_newer = meta.bootstrap.is_some() && meta.topology.version > known.version;
     let topology = if is_newer { &*meta.topology } else { &*known };
     let health = Health::observe(node, cluster, topology);
     let future = policy::forecast(topology, &health);
@@ -230,7 +230,7 @@ impl Inputs<'_> {
         let view = self.cluster.view();
         let lone = self.names(|id| match id == self.cluster.me {
             true => self.cluster.has_lone_seeds(),
-            false => view.answer(id).is_some_and(|hello| hello.lone_seeds),
+            false => view.hello_response(id).is_some_and(|hello| hello.lone_seeds),
         })?;
         Some(format!(
             "peer.seeds of {lone} names no other node of the cluster, so the node would bootstrap \

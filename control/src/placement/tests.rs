@@ -39,7 +39,7 @@ impl Model {
         let members: BTreeMap<_, _> = (1..=nodes).map(|id| (NodeId(id), member(id, id))).collect();
         let usable_bytes = members.keys().map(|id| (*id, 1000)).collect();
         let health = Health { usable_bytes, ..Health::default() };
-        Self { topology: Topology::default().founded(members, groups), health }
+        Self { topology: Topology::default().bootstrapped(members, groups), health }
     }
 
     /// Creates a cluster with one data group, so that there is nothing to balance.
@@ -330,7 +330,7 @@ fn c4_a_leader_that_was_elected_while_it_was_demoted_transfers_leadership() {
 
 #[test]
 fn the_stored_format_of_a_topology_is_pinned() {
-    let topology = Topology::default().founded([(NodeId(1), member(1, 1))].into(), 0);
+    let topology = Topology::default().bootstrapped([(NodeId(1), member(1, 1))].into(), 0);
     let encoded = concat!(
         r#"{"version":0,"level":0,"settings":{"replicas":null,"replace_after_ms":600000},"#,
         r#""nodes":{"1":{"member":{"name":"n1","peer":"n1:1","#,

@@ -72,7 +72,7 @@ pub(crate) async fn execute(
     let group = check_outcome(&meta.topology, op, named, &outcome)?;
     if !dry_run {
         tracing::info!(?op, group, "accepted an admin operation");
-        CrashPoint::OrderTaken.reached();
+        CrashPoint::AdminOpAccepted.reached();
     }
     let (version, transfers) = (cluster.topology().version, progress::transfers(&meta, &health));
     Ok(Plan { version, dry_run, config: outcome.config.0, group, transfers, ..Plan::default() })

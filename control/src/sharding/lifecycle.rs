@@ -44,7 +44,7 @@ impl Mover<'_> {
 /// Tells a group that was added after the bootstrap about the earlier collections. It must run
 /// before the group takes any shard that `meta` assigns to it (O6).
 pub(crate) async fn prepare(group: &Group, meta: &MetaState) -> Result<(), Unavailable> {
-    let is_added = meta.founding.is_some_and(|founding| group.gid.0 > founding.groups);
+    let is_added = meta.bootstrap.is_some_and(|bootstrap| group.gid.0 > bootstrap.groups);
     if !is_added || !group.read(state::View::known_shards)?.is_empty() {
         return Ok(());
     }

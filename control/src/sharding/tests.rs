@@ -13,7 +13,7 @@ use api::topology::{GroupState, Topology};
 use api::version;
 use api::{ClusterId, Epoch, GroupId, Member, NodeId, ShardId, ShardSet, Verdict};
 use state::MetaState;
-use state::meta::{Founding, ShardOwner};
+use state::meta::{Bootstrap, ShardOwner};
 
 use super::policy::{self, MOVES_MAX, SHARDS_MAX};
 
@@ -34,12 +34,13 @@ struct Model {
 
 impl Model {
     fn new(groups: u32, seed: u64) -> Self {
-        let topology = Topology::default().founded([(NodeId(1), Member::default())].into(), groups);
+        let topology =
+            Topology::default().bootstrapped([(NodeId(1), Member::default())].into(), groups);
         let gids = (1..=groups).map(GroupId);
         let owners =
             gids.clone().cycle().map(|gid| ShardOwner { group: Some(gid), epoch: Epoch(0) });
         let meta = MetaState {
-            founding: Some(Founding { cluster: ClusterId([1; 16]), shards: SHARDS, groups }),
+            bootstrap: Some(Bootstrap { cluster: ClusterId([1; 16]), shards: SHARDS, groups }),
             topology: Arc::new(Topology { cluster_version: version::RESHARDING, ..topology }),
             groups: Arc::new(gids.collect()),
             shards: Arc::new(owners.take(SHARDS.into()).collect()),

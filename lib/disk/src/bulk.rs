@@ -14,11 +14,11 @@ const CHUNK_BYTES: usize = 4 << 20;
 
 /// Counts the unsynced bytes of a large file, and decides when to sync them.
 #[derive(Debug, Default)]
-pub struct Pieces {
+pub struct SyncPacer {
     unsynced_bytes: usize,
 }
 
-impl Pieces {
+impl SyncPacer {
     /// Counts bytes that were just written. Returns whether the caller must sync now.
     #[must_use]
     pub fn add(&mut self, bytes: usize) -> bool {
@@ -35,19 +35,19 @@ impl Pieces {
 #[derive(Debug)]
 pub struct BulkFile {
     file: File,
-    pacer: Pieces,
+    pacer: SyncPacer,
     is_uncached: bool,
 }
 
 impl BulkFile {
     /// Creates the file. Fails if it already exists.
     pub fn create(path: &Path) -> io::Result<Self> {
-        Ok(Self { file: File::create_new(path)?, pacer: Pieces::default(), is_uncached: false })
+        Ok(Self { file: File::create_new(path)?, pacer: SyncPacer::default(), is_uncached: false })
     }
 
     /// Drops each chunk from the page cache once synced. Use it for files that are not read soon.
     #[must_use]
-    pub fn unread(self) -> Self {
+    pub fn uncached(self) -> Self {
         Self { is_uncached: true, ..self }
     }
 
@@ -69,7 +69,7 @@ impl BulkFile {
 ///
 /// Errors are reported by the next sync of the file.
 #[cfg(target_os = "linux")]
-pub fn begin_to_write(file: &File, from: u64, bytes: u64) {
+pub fn start_writeback(file: &File, from: u64, bytes: u64) {
     use nix::libc::{SYNC_FILE_RANGE_WRITE, sync_file_range};
     use std::os::fd::AsRawFd;
     let (from, bytes) = (from.cast_signed(), bytes.cast_signed());
@@ -80,7 +80,7 @@ pub fn begin_to_write(file: &File, from: u64, bytes: u64) {
 
 /// Does nothing: on this platform the kernel decides when to write back.
 #[cfg(not(target_os = "linux"))]
-pub fn begin_to_write(_file: &File, _from: u64, _bytes: u64) {}
+pub fn start_writeback(_file: &File, _from: u64, _bytes: u64) {}
 
 /// Advises the kernel to drop the file from the page cache. It is harmless if the kernel does not.
 #[cfg(target_os = "linux")]
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn a_piece_is_synced_as_soon_as_it_is_full() {
-        let mut pacer = Pieces::default();
+        let mut pacer = SyncPacer::default();
         assert_eq!(
             [CHUNK_BYTES - 1, 1, CHUNK_BYTES - 1, 9].map(|n| pacer.add(n)),
             [false, true, false, true]
@@ -140,7 +140,7 @@ mod tests {
         let fetched = |name: &str, is_uncached: bool| {
             let path = dir.path().join(name);
             let file = BulkFile::create(&path).unwrap();
-            let mut file = if is_uncached { file.unread() } else { file };
+            let mut file = if is_uncached { file.uncached() } else { file };
             file.write_all(&written).unwrap();
             file.sync().unwrap();
             let before = bytes_from_disks();
@@ -158,7 +158,7 @@ mod tests {
         let path = dir.path().join("changed");
         std::fs::write(&path, vec![7; CHUNK_BYTES]).unwrap();
         let file = File::open(&path).unwrap();
-        begin_to_write(&file, 0, CHUNK_BYTES as u64);
+        start_writeback(&file, 0, CHUNK_BYTES as u64);
         // The kernel only evicts pages that have been written back.
         let end = std::time::Instant::now() + std::time::Duration::from_secs(10);
         let before = bytes_from_disks();

@@ -73,11 +73,11 @@ crash_points! {
 
     EntriesSending "entries-sending" "A leader is about to send entries.";
     EntriesAcknowledging "entries-acknowledging" "A follower is about to acknowledge entries.";
-    VoteAnswering "vote-answering" "A member is about to respond to a vote request.";
+    VoteResponding "vote-answering" "A member is about to respond to a vote request.";
 
     ClusterAdopting "cluster-adopting" "A node is about to become a member.";
     ClusterAdopted "cluster-adopted" "A node has durably become a member, but not reported it yet.";
-    RaftNoted "raft-noted" "The node's identity records that a log must exist.";
+    RaftStartRecorded "raft-noted" "The node's identity records that a log must exist.";
     MembershipWriting "membership-writing" "A group's first membership is about to be written.";
     MembershipWritten "membership-written" "A group's first membership is written.";
     ClusterRegistering "cluster-registering" "The cluster's initial state is about to be written.";
@@ -87,7 +87,7 @@ crash_points! {
     NodeRegistered "node-registered" "A member has registered a joining node, but not responded.";
     NodeJoining "node-joining" "A joining node has received its id, but not stored it yet.";
     TopologySaved "topology-saved" "A new topology is on disk, but has not taken effect yet.";
-    OrderTaken "order-taken" "An admin operation is committed, but not acknowledged yet.";
+    AdminOpAccepted "order-taken" "An admin operation is committed, but not acknowledged yet.";
     PlacementChanged "placement-changed" "The meta leader has changed a group's placement.";
     LearnerAdded "learner-added" "A leader has added a learner.";
     ReplicaCaughtUp "replica-caught-up" "A new replica has caught up, but not reported it yet.";
@@ -143,14 +143,14 @@ impl CrashPoint {
         });
         let Some((point, visit)) = *CHOSEN else { return };
         if point == self && VISITS.fetch_add(1, Ordering::Relaxed) + 1 == visit {
-            eprintln!("{}", self.last_words());
+            eprintln!("{}", self.crash_message());
             std::process::abort();
         }
     }
 
     /// Returns the message that a process prints before it aborts at this point.
     #[must_use]
-    pub fn last_words(self) -> String {
+    pub fn crash_message(self) -> String {
         format!("crash point {}: aborting the process", self.name())
     }
 }

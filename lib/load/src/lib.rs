@@ -27,7 +27,7 @@ pub mod workload;
 
 pub use latency::Latencies;
 pub use pace::Pace;
-pub use run::{Plan, Ran, Watch, run};
+pub use run::{Plan, RunResult, Watch, run};
 pub use tally::Tally;
 pub use target::{Connection, Failure, Target};
 pub use workload::{Action, Mix, Operation, Spread, Workload};

@@ -32,14 +32,14 @@ pub struct Plan {
 
 /// The result of a run.
 #[derive(Clone, Debug)]
-pub struct Ran<F> {
+pub struct RunResult<F> {
     /// The counts and latencies of the calls.
     pub tally: Tally<F>,
     /// The actual length of the measured period.
     pub elapsed: Duration,
 }
 
-impl<F> Ran<F> {
+impl<F> RunResult<F> {
     /// Successful calls per second.
     #[must_use]
     #[expect(clippy::cast_precision_loss, reason = "a run makes far fewer than 2^52 calls")]
@@ -81,7 +81,7 @@ pub async fn run<T: Target>(
     target: &T,
     plan: &Plan,
     watch: &Arc<Watch>,
-) -> Result<Ran<FailureOf<T>>, FailureOf<T>> {
+) -> Result<RunResult<FailureOf<T>>, FailureOf<T>> {
     let mut connections = Vec::new();
     for _ in 0..plan.clients {
         connections.push(target.connect().await?);
@@ -119,7 +119,7 @@ pub async fn run<T: Target>(
     let mut tally = std::mem::take(&mut *tally.lock());
     tally.missed = schedule.map_or(0, |schedule| schedule.left());
     let elapsed = Instant::now().min(ends).saturating_duration_since(from);
-    Ok(Ran { tally, elapsed })
+    Ok(RunResult { tally, elapsed })
 }
 
 struct Client<C: Connection> {

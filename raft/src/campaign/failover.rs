@@ -86,7 +86,7 @@ async fn elect(group: &Group, cluster: &Cluster, space: &Space, gone: NodeId, tu
                 campaign_at = campaign_at.min(Instant::now() + wait);
             }
             () = tokio::time::sleep_until(campaign_at) => {
-                let _stopped = group.handle.stand().await;
+                let _stopped = group.handle.campaign().await;
                 chances -= 1;
                 campaign_at = Instant::now() + moment;
             }

@@ -86,7 +86,7 @@ impl Campaign for CampaignService {
         if response.last_log_id > last {
             group.stale_candidate.send_replace(Some(candidate));
         }
-        CrashPoint::VoteAnswering.reached();
+        CrashPoint::VoteResponding.reached();
         Ok(Response::new(message::vote_response(&response)))
     }
 

@@ -52,7 +52,7 @@ fn transfer_timeout(cluster: &Cluster) -> Duration {
 
 /// Requests that a group's `leader` transfer leadership to `to`, and waits for a limited time.
 /// Failures are ignored.
-pub async fn ask(cluster: &Cluster, gid: GroupId, leader: NodeId, to: NodeId) {
+pub async fn request_transfer(cluster: &Cluster, gid: GroupId, leader: NodeId, to: NodeId) {
     let call = async {
         if let Some(peer) = cluster.peer(leader) {
             let request =
@@ -67,13 +67,14 @@ pub async fn ask(cluster: &Cluster, gid: GroupId, leader: NodeId, to: NodeId) {
 
 /// Transfers leadership to `node`, if it is a voter and up to date.
 pub(super) async fn to_voter(group: &Group, cluster: &Cluster, node: NodeId) {
-    let mut near = near(group, cluster, [node].into()).await;
-    near.retain(|id| cluster.view().voters(group.gid).iter().all(|voters| voters.contains(id)));
-    to_one_of(group, cluster, &near).await;
+    let mut up_to_date = up_to_date(group, cluster, [node].into()).await;
+    up_to_date
+        .retain(|id| cluster.view().voters(group.gid).iter().all(|voters| voters.contains(id)));
+    to_one_of(group, cluster, &up_to_date).await;
 }
 
 /// Returns those of the other `members` that are reachable and keep up with this leader's log.
-pub async fn near(
+pub async fn up_to_date(
     group: &Group,
     cluster: &Cluster,
     mut members: BTreeSet<NodeId>,
@@ -174,8 +175,9 @@ async fn transfer_to_healthy(cluster: &Cluster, space: &Space) -> bool {
     let led = cluster.view().led_by(cluster.me);
     for group in &led {
         let mut candidates = followers(group, cluster);
-        candidates.retain(|(id, lag)| *lag <= LAG_MAX && space.disks.has_plenty(*id));
-        candidates.retain(|(id, _)| cluster.view().answer(*id).is_some_and(|it| !it.slow_disk));
+        candidates.retain(|(id, lag)| *lag <= LAG_MAX && space.disks.has_headroom(*id));
+        candidates
+            .retain(|(id, _)| cluster.view().hello_response(*id).is_some_and(|it| !it.slow_disk));
         // Choose by group id, so that the groups spread over the candidates.
         let turn = group.gid.0 as usize % candidates.len().max(1);
         if let Some((candidate, _)) = candidates.get(turn) {

@@ -160,7 +160,7 @@ impl Handle {
     }
 
     /// Campaigns for leadership, starting with a pre-vote.
-    pub async fn stand(&self) -> Result<(), Fatal<Types>> {
+    pub async fn campaign(&self) -> Result<(), Fatal<Types>> {
         self.0.trigger().elect(true).await
     }
 

@@ -126,7 +126,7 @@ impl Cluster {
     /// Whether `id` is this node, or a node that responded to the most recent hello.
     #[must_use]
     pub fn is_reachable(&self, id: NodeId) -> bool {
-        id == self.me || self.view().answer(id).is_some()
+        id == self.me || self.view().hello_response(id).is_some()
     }
 
     /// The round trip and the clock offset to another node. `None` for this node, and for one
@@ -256,7 +256,7 @@ impl View {
 
     /// Returns a node's response to the most recent hello, if it came from the incarnation that has
     /// this id.
-    pub fn answer(&self, id: NodeId) -> Option<Arc<peer::HelloResponse>> {
+    pub fn hello_response(&self, id: NodeId) -> Option<Arc<peer::HelloResponse>> {
         let hello = self.peers.get(&id)?.contact.response()?;
         let incarnation = Incarnation::try_from(&*hello.incarnation).ok()?;
         is_same_incarnation(incarnation, self.nodes.get(&id)?.incarnation).then_some(hello)
@@ -319,7 +319,7 @@ mod tests {
         let (id, peers) = (ClusterId([1; 16]), Arc::new(Peers::new(dialled.clone(), "n1", seeds)));
         let (lost_entries, view) = Default::default();
         let cluster = Arc::new(Cluster { id, me: NodeId(1), lost_entries, peers, view });
-        let topology = Topology::default().founded(nodes(&[1, 2, 3], "meta"), 1);
+        let topology = Topology::default().bootstrapped(nodes(&[1, 2, 3], "meta"), 1);
         cluster.update(|view| view.topology = Arc::new(topology));
         let members = Membership::new(vec![[NodeId(3)].into()], nodes(&[3, 4], "membership"));
         let members = Arc::new(StoredMembership::new(None, members.unwrap()));

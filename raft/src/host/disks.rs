@@ -65,7 +65,7 @@ impl Disks {
 
     /// Whether the voter recently reported enough free space for its reserve and the margin.
     #[must_use]
-    pub fn has_plenty(&self, voter: NodeId) -> bool {
+    pub fn has_headroom(&self, voter: NodeId) -> bool {
         let recent = self.reports.lock().get(&voter).copied().filter(Report::is_recent);
         recent.and_then(|report| report.disk).is_some_and(|disk| !with_margin(disk).is_short())
     }
@@ -159,7 +159,7 @@ mod tests {
         let silent = reports([None; 4]);
         assert_eq!(silent.admit(NodeId(1), FREE, &five()), Ok(()));
         assert!(silent.admit(NodeId(1), SHORT, &five()).is_err());
-        assert!(!silent.has_plenty(NodeId(2)) && !silent.is_short(NodeId(2)));
+        assert!(!silent.has_headroom(NodeId(2)) && !silent.is_short(NodeId(2)));
     }
 
     #[tokio::test(start_paused = true)]
@@ -168,7 +168,7 @@ mod tests {
         let disks = reports([free, free, short, free]);
         tokio::time::advance(2 * REPORT_TTL).await;
         disks.record(NodeId(2), free);
-        assert!(!disks.has_plenty(NodeId(3)));
+        assert!(!disks.has_headroom(NodeId(3)));
         // Voters 1 and 2 have free space, 4 had none, and the reports of 3 and 5 have expired.
         assert!(disks.admit(NodeId(1), FREE, &five()).is_err());
         disks.record(NodeId(3), free);
@@ -192,7 +192,7 @@ mod tests {
     fn headroom_is_more_than_the_reserve() {
         let just = DiskSpace { free_bytes: 999, ..FREE };
         let disks = reports([Some(FREE), Some(just), Some(SHORT), None]);
-        let plenty = [2, 3, 4, 5, 6].map(|voter| disks.has_plenty(NodeId(voter)));
+        let plenty = [2, 3, 4, 5, 6].map(|voter| disks.has_headroom(NodeId(voter)));
         assert_eq!(plenty, [true, false, false, false, false]);
     }
 }

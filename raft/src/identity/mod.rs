@@ -218,7 +218,7 @@ impl Adopted {
     /// Returns the newest topology that this node has received, or else the initial one.
     #[must_use]
     pub fn topology(&self) -> Topology {
-        let initial = || Topology::default().founded(self.initial_members(), self.groups);
+        let initial = || Topology::default().bootstrapped(self.initial_members(), self.groups);
         self.topology.clone().unwrap_or_else(initial)
     }
 

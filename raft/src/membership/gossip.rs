@@ -96,7 +96,7 @@ async fn handle_response(
     reachable: &mut BTreeSet<NodeId>,
 ) {
     let Some(peer) = cluster.peer(id) else { return };
-    let (name, hello) = (&peer.name, cluster.view().answer(id));
+    let (name, hello) = (&peer.name, cluster.view().hello_response(id));
     let Some(hello) = hello else {
         if reachable.remove(&id) {
             tracing::info!(peer = name, "{name} cannot be reached");

@@ -217,7 +217,7 @@ impl Node {
     }
 
     /// Requests a snapshot of every local group, covering everything that is applied now.
-    pub fn ask_snapshots(&self) -> Result<SnapshotRequested, Unavailable> {
+    pub fn request_snapshots(&self) -> Result<SnapshotRequested, Unavailable> {
         let cluster = self.cluster()?;
         if self.draining.load(Ordering::Relaxed) {
             return Err(Unavailable::Stopping);

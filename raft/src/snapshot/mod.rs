@@ -34,7 +34,7 @@ use api::wire::peer;
 use api::wire::peer::snapshot_client::SnapshotClient;
 use api::wire::peer::snapshot_server;
 use disk::blocking;
-use disk::bulk::Pieces;
+use disk::bulk::SyncPacer;
 use disk::file::sync_or_remove;
 use state::SnapshotFile;
 
@@ -276,7 +276,7 @@ pub async fn receive(
         file.set_len(0).map_err(io_error)?;
         have = 0;
     }
-    let mut pieces = Pieces::default();
+    let mut pieces = SyncPacer::default();
     while have < bytes {
         let next = tokio::time::timeout(STALL_MAX, messages.next()).await;
         let next = next.map_err(|_| Status::deadline_exceeded("transfer stalled"))?;

@@ -132,7 +132,7 @@ impl Node {
         // From here on a missing log means that it was lost (I3).
         let recorded = blocking(move || registry.update(|adopted| adopted.started = true)).await;
         recorded.map_err(|what| Fault::corrupt("record that Raft has started", data, what))?;
-        CrashPoint::RaftNoted.reached();
+        CrashPoint::RaftStartRecorded.reached();
         Ok(wal)
     }
 
@@ -339,7 +339,7 @@ struct Watermark {
 
 impl state::LogWatermark for Watermark {
     fn wait_until(&self, index: u64, timeout: Duration) -> bool {
-        self.flushed.wait_until(index, timeout) == wal::Waited::Flushed
+        self.flushed.wait_until(index, timeout) == wal::WaitResult::Flushed
     }
 
     fn purged(&self) -> Option<u64> {

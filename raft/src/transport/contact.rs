@@ -25,7 +25,7 @@ pub struct Contact {
 #[derive(Default)]
 struct History {
     response: Option<Arc<HelloResponse>>,
-    last_answer: Option<Arc<HelloResponse>>,
+    last_response: Option<Arc<HelloResponse>>,
     responded: BTreeMap<Incarnation, Instant>,
     called: BTreeMap<Incarnation, Instant>,
     version: Option<u64>,
@@ -42,7 +42,7 @@ impl Contact {
         let mut history = self.history.lock();
         history.response = response.cloned().map(Arc::new);
         let Some(hello) = response else { return };
-        history.last_answer = history.response.clone();
+        history.last_response = history.response.clone();
         let incarnation = Incarnation::try_from(&*hello.incarnation);
         history.responded.extend(incarnation.map(|it| (it, Instant::now())));
         if hello.state() == State::Empty {
@@ -79,8 +79,8 @@ impl Contact {
     }
 
     /// Returns the last response received from the peer, however old it is.
-    pub fn last_answer(&self) -> Option<Arc<HelloResponse>> {
-        self.history.lock().last_answer.clone()
+    pub fn last_response(&self) -> Option<Arc<HelloResponse>> {
+        self.history.lock().last_response.clone()
     }
 
     /// Returns the time since this incarnation last responded to a hello.

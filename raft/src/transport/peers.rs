@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
 
-use api::limits::{ANSWER_VALUES_BYTES_MAX, APPEND_BYTES_MAX, ENTRY_BYTES_MAX};
+use api::limits::{APPEND_BYTES_MAX, ENTRY_BYTES_MAX, RESULT_VALUES_BYTES_MAX};
 
 use crate::transport::contact::Contact;
 use crate::transport::upgrade::Upgrade;
@@ -26,7 +26,7 @@ use crate::transport::{BoxStream, Transport, is_rejection, latency};
 pub const MESSAGE_BYTES_MAX: usize = APPEND_BYTES_MAX + ENTRY_BYTES_MAX + (1 << 20);
 
 const _: () = assert!(
-    MESSAGE_BYTES_MAX > ANSWER_VALUES_BYTES_MAX + (1 << 20),
+    MESSAGE_BYTES_MAX > RESULT_VALUES_BYTES_MAX + (1 << 20),
     "the results of one forwarded batch must fit in a message"
 );
 

@@ -4,7 +4,7 @@
 //!
 //! * K7: every command sees the rows and counts as all earlier commands left them.
 
-use api::limits::ANSWER_VALUES_BYTES_MAX;
+use api::limits::RESULT_VALUES_BYTES_MAX;
 use api::outcome::Value;
 use api::{ApplyError, Command, CommandResult, MoveId, Outcome, Verdict};
 use bytes::Bytes;
@@ -29,7 +29,7 @@ pub(crate) struct Batch {
 
 impl Batch {
     pub(crate) fn new(index: u64) -> Self {
-        Self { value_bytes_left: ANSWER_VALUES_BYTES_MAX, place: (index, 0) }
+        Self { value_bytes_left: RESULT_VALUES_BYTES_MAX, place: (index, 0) }
     }
 
     /// Checks that a command may run, and executes it on its row if so.

@@ -12,7 +12,7 @@ use api::{
     ShardId, ShardSet, Verdict, auth, topology,
 };
 
-use super::state::{Collection, Drop, Founding, MetaState, ShardOwner};
+use super::state::{Bootstrap, Collection, Drop, MetaState, ShardOwner};
 use super::{history, restore};
 
 /// The outcome of a command, and the parts of the state that it changed.
@@ -25,7 +25,7 @@ pub(super) struct Step {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Change {
     /// The cluster's bootstrap parameters and its initial members.
-    Founding,
+    Bootstrap,
     /// The topology, which is stored from cluster version 1 on.
     Topology,
     /// The config number and the next collection id.
@@ -51,9 +51,9 @@ pub(super) enum Change {
 pub(super) fn is_blocked(state: &MetaState, operation: &MetaOperation) -> bool {
     match operation {
         MetaOperation::CreateCollection { name } => {
-            state.founding.is_none() || state.is_dropping(name)
+            state.bootstrap.is_none() || state.is_dropping(name)
         }
-        MetaOperation::Found { .. }
+        MetaOperation::Bootstrap { .. }
         | MetaOperation::BeginDrop { .. }
         | MetaOperation::AckFence { .. }
         | MetaOperation::AckSwept { .. }
@@ -69,9 +69,9 @@ pub(super) fn is_blocked(state: &MetaState, operation: &MetaOperation) -> bool {
 pub(super) fn run(state: &mut MetaState, operation: &MetaOperation, now_ms: u64) -> Step {
     let config = state.config;
     let step = match operation {
-        MetaOperation::Found { cluster, shards, groups, members } => {
-            let founding = Founding { cluster: *cluster, shards: *shards, groups: *groups };
-            bootstrap_cluster(state, founding, members)
+        MetaOperation::Bootstrap { cluster, shards, groups, members } => {
+            let bootstrap = Bootstrap { cluster: *cluster, shards: *shards, groups: *groups };
+            bootstrap_cluster(state, bootstrap, members)
         }
         MetaOperation::CreateCollection { name } => create_collection(state, name),
         MetaOperation::BeginDrop { name } => begin_drop(state, name),
@@ -109,7 +109,7 @@ fn change_topology(state: &mut MetaState, change: &topology::Change) -> Step {
 }
 
 fn change_auth(state: &mut MetaState, change: &auth::Change, now_ms: u64) -> Step {
-    if state.founding.is_none() || state.topology.cluster_version < api::version::AUTH {
+    if state.bootstrap.is_none() || state.topology.cluster_version < api::version::AUTH {
         return bare(Verdict::Mismatch);
     }
     let (verdict, parts) = match Arc::make_mut(&mut state.auth).apply(change, now_ms) {
@@ -150,36 +150,36 @@ fn changes(before: &MetaState, after: &MetaState) -> Vec<Change> {
 
 fn bootstrap_cluster(
     state: &mut MetaState,
-    founding: Founding,
+    bootstrap: Bootstrap,
     members: &[(NodeId, Member)],
 ) -> Step {
     match state.cluster() {
-        Some(cluster) if cluster == founding.cluster => return bare(Verdict::Already),
+        Some(cluster) if cluster == bootstrap.cluster => return bare(Verdict::Already),
         Some(_) => return bare(Verdict::Conflict),
         None => {}
     }
-    let Founding { shards, groups, .. } = founding;
+    let Bootstrap { shards, groups, .. } = bootstrap;
     // A cluster may start without data groups only if its version lets it add one.
     let groups_min = u32::from(state.topology.cluster_version < api::version::RESHARDING);
     if shards != SHARDS
         || !(groups_min..=GROUPS_MAX).contains(&groups)
-        || founding.cluster == NO_CLUSTER
+        || bootstrap.cluster == NO_CLUSTER
     {
         return bare(Verdict::Mismatch);
     }
     advance(state);
     let epoch = Epoch(state.config.0);
     let owner = |id| ShardOwner {
-        group: (groups > 0).then(|| api::shard::founding_owner(ShardId(id), groups)),
+        group: (groups > 0).then(|| api::shard::initial_owner(ShardId(id), groups)),
         epoch,
     };
-    state.founding = Some(founding);
+    state.bootstrap = Some(bootstrap);
     // Cluster settings may have been changed before the bootstrap, so keep them.
     let topology = Arc::unwrap_or_clone(std::mem::take(&mut state.topology));
-    state.topology = Arc::new(topology.founded(members.iter().cloned().collect(), groups));
+    state.topology = Arc::new(topology.bootstrapped(members.iter().cloned().collect(), groups));
     state.groups = Arc::new((1..=groups).map(GroupId).collect());
     state.shards = Arc::new((0..shards).map(owner).collect());
-    let mut changes = vec![Change::Counters, Change::Founding, Change::Topology];
+    let mut changes = vec![Change::Counters, Change::Bootstrap, Change::Topology];
     changes.extend(state.groups.iter().copied().map(Change::Group));
     changes.extend(ShardSet::ALL.iter().map(Change::Shard));
     Step { changes, ..bare(Verdict::Done) }

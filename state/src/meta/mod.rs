@@ -36,7 +36,7 @@ use disk::Fault;
 use heed::{RoTxn, RwTxn};
 use tokio::sync::watch;
 
-pub use state::{Collection, Drop, Founding, MetaState, ShardOwner};
+pub use state::{Bootstrap, Collection, Drop, MetaState, ShardOwner};
 
 use crate::dedup::Dedup;
 use crate::tables::Tables;

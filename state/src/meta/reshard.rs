@@ -36,7 +36,7 @@ impl MetaState {
     pub fn reshard(&mut self, change: &Reshard, now_ms: u64) -> ReshardResult {
         let mut next = self.clone();
         let is_open =
-            self.topology.cluster_version >= version::RESHARDING && self.founding.is_some();
+            self.topology.cluster_version >= version::RESHARDING && self.bootstrap.is_some();
         let checked = require(is_open).and_then(|()| next.take(change, now_ms));
         if let Some(verdict) = checked.err().or((next == *self).then_some(Verdict::Already)) {
             return ReshardResult { verdict, config: self.config, added: None };
@@ -85,7 +85,7 @@ impl MetaState {
         let gid = GroupId(gid.ok_or(Verdict::TooLarge)?);
         require(voters.iter().all(|id| topology.state(*id) == Some(State::Active)))?;
         require(!voters.is_empty() && size != Some(0))?;
-        let placement = Placement::founded(voters.clone(), topology.version + 1);
+        let placement = Placement::bootstrapped(voters.clone(), topology.version + 1);
         topology.groups.insert(gid, Placement { size, state: GroupState::Forming, ..placement });
         self.sharding_mut().pins.extend(pinned.map(|shards| (gid, shards)));
         Ok(())

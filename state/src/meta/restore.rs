@@ -40,9 +40,9 @@ impl MetaState {
 pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
     let is_turn = match step {
         Restore::Begin(_) => {
-            state.founding.is_none() && state.topology.cluster_version >= api::version::BACKUPS
+            state.bootstrap.is_none() && state.topology.cluster_version >= api::version::BACKUPS
         }
-        _ => state.founding.is_some() && state.topology.restoring.is_some(),
+        _ => state.bootstrap.is_some() && state.topology.restoring.is_some(),
     };
     if !is_turn {
         return Step { outcome: Outcome::bare(Verdict::Mismatch, 0), changes: Vec::new() };

@@ -39,7 +39,7 @@ use heed::{RoTxn, RwTxn};
 
 use super::apply::Change;
 use super::sharding::Sharding;
-use super::state::{Collection, Drop, Founding, MetaState, ShardOwner};
+use super::state::{Bootstrap, Collection, Drop, MetaState, ShardOwner};
 use crate::seal;
 use crate::tables::Tables;
 
@@ -100,8 +100,8 @@ pub(super) fn write(
     };
     for change in changes {
         match change {
-            Change::Founding => {
-                set(key(KIND_BOOTSTRAP, &[]), state.founding.as_ref().map(bootstrap_body))?;
+            Change::Bootstrap => {
+                set(key(KIND_BOOTSTRAP, &[]), state.bootstrap.as_ref().map(bootstrap_body))?;
                 for (id, member) in state.topology.members() {
                     set(key(KIND_NODE, &id.0.to_be_bytes()), Some(member_body(member)))?;
                 }
@@ -143,7 +143,7 @@ pub(super) fn write(
 /// Accumulates the state while its rows are read.
 #[derive(Default)]
 struct Loading {
-    founding: Option<Founding>,
+    bootstrap: Option<Bootstrap>,
     counters: Option<(ConfigVersion, CollectionId)>,
     nodes: BTreeMap<NodeId, Member>,
     topology: Option<Topology>,
@@ -162,7 +162,7 @@ impl Loading {
         let mut key = Reader::new(Bytes::copy_from_slice(key));
         let mut body = Reader::new(Bytes::copy_from_slice(body));
         match key.u8("row kind")? {
-            KIND_BOOTSTRAP => self.founding = Some(read_bootstrap(&mut body)?),
+            KIND_BOOTSTRAP => self.bootstrap = Some(read_bootstrap(&mut body)?),
             KIND_COUNTERS => {
                 let config = ConfigVersion(body.u64("config")?);
                 self.counters = Some((config, CollectionId(body.u32("next collection")?)));
@@ -208,10 +208,11 @@ impl Loading {
     }
 
     fn finish(self) -> Result<MetaState, String> {
-        let initial = self.founding.map(|it| Topology::default().founded(self.nodes, it.groups));
+        let initial =
+            self.bootstrap.map(|it| Topology::default().bootstrapped(self.nodes, it.groups));
         let topology = Arc::new(self.topology.or(initial).unwrap_or_default());
         let Some((config, next_collection)) = self.counters else {
-            let empty = self.founding.is_none() && self.collections.is_empty();
+            let empty = self.bootstrap.is_none() && self.collections.is_empty();
             let state = MetaState { topology, ..MetaState::default() };
             return if empty { Ok(state) } else { Err("the counters row is missing".to_owned()) };
         };
@@ -221,7 +222,7 @@ impl Loading {
         }
         Ok(MetaState {
             config,
-            founding: self.founding,
+            bootstrap: self.bootstrap,
             topology,
             groups: Arc::new(self.groups),
             sharding: Arc::new(self.sharding),
@@ -263,13 +264,13 @@ fn json_body(value: &impl serde::Serialize) -> Vec<u8> {
     body.into()
 }
 
-fn bootstrap_body(founding: &Founding) -> Vec<u8> {
-    let Founding { cluster, shards, groups } = founding;
+fn bootstrap_body(bootstrap: &Bootstrap) -> Vec<u8> {
+    let Bootstrap { cluster, shards, groups } = bootstrap;
     [cluster.0.as_slice(), &shards.to_be_bytes(), &groups.to_be_bytes()].concat()
 }
 
-fn read_bootstrap(body: &mut Reader) -> Result<Founding, Malformed> {
-    Ok(Founding {
+fn read_bootstrap(body: &mut Reader) -> Result<Bootstrap, Malformed> {
+    Ok(Bootstrap {
         cluster: ClusterId(body.array("cluster id")?),
         shards: body.u16("shards")?,
         groups: body.u32("groups")?,
@@ -381,7 +382,7 @@ mod tests {
         vec![
             seed(
                 &[KIND_BOOTSTRAP],
-                &bootstrap_body(&Founding { cluster, shards: 1024, groups: 2 }),
+                &bootstrap_body(&Bootstrap { cluster, shards: 1024, groups: 2 }),
             ),
             seed(&[KIND_COUNTERS], &[0; 12]),
             seed(&key(KIND_NODE, &1_u64.to_be_bytes()), &member_body(&member)),

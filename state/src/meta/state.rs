@@ -18,7 +18,7 @@ pub struct MetaState {
     /// The version of the routing state. It is 0 before the cluster is bootstrapped.
     pub config: ConfigVersion,
     /// The cluster's bootstrap parameters, or `None` before it is bootstrapped.
-    pub founding: Option<Founding>,
+    pub bootstrap: Option<Bootstrap>,
     /// The nodes, and which of them hold each group.
     pub topology: Arc<Topology>,
     /// The data groups that may own shards: all but those that are forming.
@@ -39,7 +39,7 @@ pub struct MetaState {
 
 /// The parameters with which the cluster was bootstrapped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Founding {
+pub struct Bootstrap {
     /// The cluster's id.
     pub cluster: ClusterId,
     /// The number of shards.
@@ -85,7 +85,7 @@ impl Default for MetaState {
     fn default() -> Self {
         Self {
             config: ConfigVersion(0),
-            founding: None,
+            bootstrap: None,
             topology: Arc::default(),
             groups: Arc::default(),
             shards: Arc::default(),
@@ -103,7 +103,7 @@ impl MetaState {
     /// The cluster's id, once it is bootstrapped.
     #[must_use]
     pub fn cluster(&self) -> Option<ClusterId> {
-        self.founding.map(|founding| founding.cluster)
+        self.bootstrap.map(|bootstrap| bootstrap.cluster)
     }
 
     /// The collection that has this name now, whether it is being dropped or not.
@@ -248,7 +248,7 @@ impl MetaState {
                 );
             }
         }
-        let shards = self.founding.map_or(0, |founding| usize::from(founding.shards));
+        let shards = self.bootstrap.map_or(0, |bootstrap| usize::from(bootstrap.shards));
         if self.shards.len() != shards {
             return Some(format!("{} shards have an owner, not {shards}", self.shards.len()));
         }

@@ -20,7 +20,7 @@ pub(crate) fn pack(
     let extra = header
         .to_extra()
         .ok_or_else(|| Fault::corrupt("pack snapshot", to, "membership too long for a header"))?;
-    let file = BulkFile::create(to).or_fault("create snapshot", to)?.unread();
+    let file = BulkFile::create(to).or_fault("create snapshot", to)?.uncached();
     // At the fast level, database pages compress nearly as well, in a third of the time.
     let mut encoder = GzBuilder::new().extra(extra).write(Hashing::new(file), Compression::fast());
     let bytes = io::copy(data, &mut encoder).or_fault("pack snapshot", to)?;

@@ -62,7 +62,7 @@ impl Walk {
         // A snapshot install may replace the file, so each round reopens it.
         let Some((file, bytes)) = self.large_and_changed() else { return self.pause(ROUND) };
         for (from, bytes) in steps(bytes) {
-            bulk::begin_to_write(&file, from, bytes);
+            bulk::start_writeback(&file, from, bytes);
             self.pause(ROUND / STEPS)?;
         }
         Some(())

@@ -152,7 +152,7 @@ impl Moment {
         matches!(
             self.point,
             P::NodeJoining
-                | P::OrderTaken
+                | P::AdminOpAccepted
                 | P::TopologySaved
                 | P::ReplicaCaughtUp
                 | P::ReplicaStateDeleted
@@ -207,7 +207,7 @@ fn scenes(point: CrashPoint) -> &'static [Scene] {
         | P::StateCommitted
         | P::EntriesAcknowledging => &[Scene::Writes],
         P::EntriesSending => &[Scene::Leading],
-        P::VoteSaving | P::VoteSaved | P::VoteAnswering => &[Scene::Election],
+        P::VoteSaving | P::VoteSaved | P::VoteResponding => &[Scene::Election],
         P::TailCutting | P::TailCut => &[Scene::Truncation],
         P::PurgeMarked
         | P::SliceDeleted
@@ -227,14 +227,14 @@ fn scenes(point: CrashPoint) -> &'static [Scene] {
         P::StateSynced | P::StateMarkedClean | P::LogMarkedClean => &[Scene::Stop],
         P::ClusterAdopting
         | P::ClusterAdopted
-        | P::RaftNoted
+        | P::RaftStartRecorded
         | P::MembershipWriting
         | P::MembershipWritten
         | P::ClusterRegistering
         | P::ClusterRegistered
         | P::ShardsTaken => &[Scene::Founding],
         P::NodeRegistered | P::NodeJoining => &[Scene::Join],
-        P::OrderTaken | P::PlacementChanged => &[Scene::Remove],
+        P::AdminOpAccepted | P::PlacementChanged => &[Scene::Remove],
         P::TopologySaved => &[Scene::Undrain],
         P::JointEntered | P::LearnerDropped | P::ReplicaStateDeleted | P::ReplicaDeleted => {
             &[Scene::Drain]

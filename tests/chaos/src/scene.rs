@@ -129,7 +129,7 @@ impl Stand {
     /// How often a node died at this point, as its log says.
     #[must_use]
     pub fn deaths_at(&self, n: usize, moment: Moment) -> usize {
-        self.member(n).node.log().matches(&moment.point.last_words()).count()
+        self.member(n).node.log().matches(&moment.point.crash_message()).count()
     }
 
     fn start_armed(&self, roles: &[Role]) {

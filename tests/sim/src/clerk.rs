@@ -165,7 +165,7 @@ impl Desk {
                 }
                 Job::Mislead(handle, Leadership { term, leader: Some(leader) }) => {
                     handle.release(term, leader).await?;
-                    handle.stand().await?;
+                    handle.campaign().await?;
                 }
                 Job::Mislead(..) => {}
                 Job::Work(rows, works, busy) => {

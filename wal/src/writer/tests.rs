@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::*;
-use crate::flushed::{Reached, Waited};
+use crate::flushed::{Reached, WaitResult};
 use crate::options::Options;
 use crate::queue::Owner;
 use crate::store::{FailingStore, Failure, MemoryStore, Visit};
@@ -126,7 +126,7 @@ fn w6_a_failed_batch_fails_itself_and_all_that_follows_once() {
         assert_eq!(bench.results(), results, "{failure:?}");
         assert_eq!(bench.faults.load(Ordering::SeqCst), 1);
         let flushed = &owner.watermark;
-        assert_eq!(flushed.wait_until(2, Duration::from_secs(60)), Waited::Stopped);
+        assert_eq!(flushed.wait_until(2, Duration::from_secs(60)), WaitResult::Stopped);
     }
 }
 
@@ -183,7 +183,7 @@ fn a_panic_of_the_writer_is_a_fault_and_no_caller_hangs() {
     assert!(matches!(shared.queue.stopped(), Some(Stop::Faulted(_))));
     assert_eq!(bench.faults.load(Ordering::SeqCst), 1);
     let flushed = &owner.watermark;
-    assert_eq!(flushed.wait_until(0, Duration::from_secs(60)), Waited::Stopped);
+    assert_eq!(flushed.wait_until(0, Duration::from_secs(60)), WaitResult::Stopped);
 }
 
 /// A store that breaks an invariant.

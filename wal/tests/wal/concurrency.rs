@@ -10,7 +10,7 @@ use futures::{StreamExt, TryStreamExt};
 use openraft::entry::RaftEntry;
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftLogStorageExt};
 use wal::inspect::Inspector;
-use wal::{Driver, Options, Waited, Wal};
+use wal::{Driver, Options, WaitResult, Wal};
 
 use crate::binding::{Log, Plain, entry, log_id, text, vote};
 use crate::harness::{Disk, callback, identity, no_fault, now, options};
@@ -98,7 +98,7 @@ async fn write(mut log: Log, gid: u32) {
     }
     let flushed = log.flushed();
     let wait = move || flushed.wait_until(next - 1, Duration::from_secs(60));
-    assert_eq!(tokio::task::spawn_blocking(wait).await.unwrap(), Waited::Flushed);
+    assert_eq!(tokio::task::spawn_blocking(wait).await.unwrap(), WaitResult::Flushed);
     stop.store(1, Ordering::Relaxed);
     assert!(reading.await.unwrap() > 0);
 }
@@ -132,18 +132,18 @@ async fn a_thread_waits_for_the_mark() {
     let dir = tempfile::tempdir().unwrap();
     let wal = Wal::open(dir.path(), identity(1), options(), no_fault).unwrap();
     let flushed = wal.flushed(GroupId(1));
-    assert_eq!(flushed.wait_until(0, Duration::ZERO), Waited::TimedOut);
+    assert_eq!(flushed.wait_until(0, Duration::ZERO), WaitResult::TimedOut);
     let far = flushed.clone();
     let waiting = std::thread::spawn(move || far.wait_until(2, Duration::from_secs(60)));
     let mut log = wal.group(GroupId(1), Plain).unwrap();
     log.append((0..3).map(|index| entry(1, index, "a")), callback().0).await.unwrap();
-    assert_eq!(waiting.join().unwrap(), Waited::Flushed);
+    assert_eq!(waiting.join().unwrap(), WaitResult::Flushed);
 
     let far = flushed.clone();
     let waiting = std::thread::spawn(move || far.wait_until(9, Duration::from_secs(60)));
     drop(log);
     wal.close().unwrap();
-    assert_eq!(waiting.join().unwrap(), Waited::Stopped);
+    assert_eq!(waiting.join().unwrap(), WaitResult::Stopped);
 }
 
 #[tokio::test]

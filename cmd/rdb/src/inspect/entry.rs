@@ -111,7 +111,7 @@ fn command(group: GroupId, encoded: &Bytes) -> Result<String, Malformed> {
             MetaOperation::Restore(Restore::Begin(id)) => format!("begin restoring backup {id}"),
             MetaOperation::Restore(Restore::Finish(_)) => "finish the restore".to_owned(),
             MetaOperation::Restore(_) => "restore collections, roles or tokens".to_owned(),
-            MetaOperation::Found { cluster, groups, members, .. } => {
+            MetaOperation::Bootstrap { cluster, groups, members, .. } => {
                 format!("bootstrap {cluster}, {groups} groups, {} members", members.len())
             }
             MetaOperation::CreateCollection { name } => format!("create collection {name:?}"),

@@ -16,7 +16,7 @@ pub fn groups(directory: &Directory, findings: &mut Findings) {
     let columns =
         &["group", "applied", "term", "voters", "rows", "used_bytes", "clean", "snapshots"];
     let mut table = Table::new("state", columns);
-    each(directory, Depth::Glance, findings, |gid, report, _| {
+    each(directory, Depth::Summary, findings, |gid, report, _| {
         let environment = report.environment.as_ref();
         let applied = environment.and_then(|environment| environment.applied.as_ref());
         let rows = environment.and_then(|environment| {
@@ -46,7 +46,7 @@ pub fn details(directory: &Directory, findings: &mut Findings) {
     let mut members = Table::new("members", &["group", "id", "name", "peer"]);
     let mut tables = Table::new("tables", &["group", "table", "entries", "depth", "bytes"]);
     let mut collections = Table::new("collections", &["name", "id", "dropping", "indexed"]);
-    each(directory, Depth::Glance, findings, |gid, report, findings| {
+    each(directory, Depth::Summary, findings, |gid, report, findings| {
         let Some(environment) = &report.environment else { return };
         if let Some(meta) = &environment.meta {
             topology::show(&meta.topology, directory, findings);
@@ -123,10 +123,10 @@ pub fn verify(directory: &Directory, findings: &mut Findings) {
 pub fn snapshots(directory: &Directory, depth: Depth, findings: &mut Findings) {
     let columns = &["group", "file", "bytes", "raw_bytes", "last", "term", "checked"];
     let mut table = Table::new("snapshots", columns);
-    each(directory, Depth::Glance, findings, |gid, report, findings| {
+    each(directory, Depth::Summary, findings, |gid, report, findings| {
         for found in &report.snapshots {
             // `depth` applies only to the snapshot file, so that the state is not verified twice.
-            let found = state::inspect::look_at_snapshot(&found.path, depth);
+            let found = state::inspect::inspect_snapshot(&found.path, depth);
             table.add(snapshot_row(gid, &found, findings));
         }
     });
@@ -162,7 +162,7 @@ fn each(
     mut show: impl FnMut(GroupId, &Report, &mut Findings),
 ) {
     for (gid, folder) in directory.groups() {
-        match state::inspect::look(&folder, depth) {
+        match state::inspect::inspect_directory(&folder, depth) {
             Ok(report) => show(gid, &report, findings),
             // The running node has deleted this replica since the folders were listed.
             Err(_) if matches!(folder.try_exists(), Ok(false)) => {}

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cli::progress::Progress;
-use load::{Plan, Ran, Watch};
+use load::{Plan, RunResult, Watch};
 use tokio::time::interval;
 
 use crate::confirm::confirm;
@@ -56,7 +56,7 @@ pub(super) async fn run(
     let ran = ran.await;
     let note = if bench.keep { None } else { drop_all(&target).await };
     let ran = ran?;
-    let Ran { tally, .. } = &ran;
+    let RunResult { tally, .. } = &ran;
     if let (0, Some(Failed(error))) = (tally.ok(), &tally.example) {
         return Err(read_error(error.clone()));
     }
@@ -93,7 +93,7 @@ async fn generate_load(
     target: &Rows,
     plan: &Plan,
     progress: &mut Progress,
-) -> Result<Ran<Failed>, Failed> {
+) -> Result<RunResult<Failed>, Failed> {
     let (started, watch) = (Instant::now(), Arc::new(Watch::default()));
     let mut ran = pin!(load::run(target, plan, &watch));
     let mut interrupt = pin!(signals::interrupt());

@@ -28,7 +28,7 @@ impl Model {
         let gid = GroupId(self.topology.last_group().0 + 1);
         self.topology
             .groups
-            .insert(gid, Placement { size, state, ..Placement::founded(voters, 0) });
+            .insert(gid, Placement { size, state, ..Placement::bootstrapped(voters, 0) });
         gid
     }
 

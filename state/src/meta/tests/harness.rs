@@ -175,7 +175,7 @@ pub(super) fn member(number: u64) -> (NodeId, Member) {
 
 pub(super) fn bootstrap(groups: u32) -> MetaOperation {
     let members = (1..=3).map(member).collect();
-    MetaOperation::Found { cluster: ClusterId([1; 16]), shards: SHARDS, groups, members }
+    MetaOperation::Bootstrap { cluster: ClusterId([1; 16]), shards: SHARDS, groups, members }
 }
 
 pub(super) fn add(replaces: Option<GroupId>) -> Reshard {

@@ -17,7 +17,7 @@ use crate::meta::state::{Collection, MetaState};
 
 fn bootstrap() -> MetaOperation {
     let members = vec![(NodeId(1), Member::default())];
-    MetaOperation::Found { cluster: ClusterId([1; 16]), shards: SHARDS, groups: 2, members }
+    MetaOperation::Bootstrap { cluster: ClusterId([1; 16]), shards: SHARDS, groups: 2, members }
 }
 
 fn operation() -> impl Strategy<Value = MetaOperation> {

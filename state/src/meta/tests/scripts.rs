@@ -142,7 +142,7 @@ fn parse(words: &[&str]) -> MetaOperation {
     };
     let number = |at: usize| words[at].parse::<u32>().unwrap();
     match words[0] {
-        "bootstrap" => MetaOperation::Found {
+        "bootstrap" => MetaOperation::Bootstrap {
             cluster: ClusterId([u8::try_from(number(1)).unwrap(); 16]),
             shards: words.get(3).map_or(SHARDS, |shards| shards.parse().unwrap_or(SHARDS)),
             groups: number(2),

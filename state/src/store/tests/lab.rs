@@ -253,7 +253,7 @@ pub(super) fn entry(index: u64) -> Entry {
 
 fn bootstrap() -> Payload {
     let members = vec![(NodeId(1), member())];
-    payload(1, MetaOperation::Found { cluster: CLUSTER, shards: SHARDS, groups: 2, members })
+    payload(1, MetaOperation::Bootstrap { cluster: CLUSTER, shards: SHARDS, groups: 2, members })
 }
 
 fn member() -> Member {

@@ -183,7 +183,7 @@ fn a_stopped_nodes_folder_is_described() {
     lab.apply(&store, &log_to(9));
     store.build_snapshot().unwrap();
     store.close().unwrap();
-    let report = inspect::look(&lab.path(), Depth::Verify).unwrap();
+    let report = inspect::inspect_directory(&lab.path(), Depth::Verify).unwrap();
     assert!(report.marker.unwrap().clean);
     let environment = report.environment.unwrap();
     assert_eq!((environment.cluster, environment.group), (Some(CLUSTER), Some(GroupId::META)));
@@ -206,7 +206,7 @@ const INSPECT_DIR: &str = "RDB_TEST_INSPECT_DIR";
 #[test]
 fn a_running_nodes_folder_is_described_from_another_process() {
     if let Some(folder) = std::env::var_os(INSPECT_DIR) {
-        let report = inspect::look(Path::new(&folder), Depth::Verify).unwrap();
+        let report = inspect::inspect_directory(Path::new(&folder), Depth::Verify).unwrap();
         assert!(!report.marker.unwrap().clean);
         let environment = report.environment.unwrap();
         assert!(environment.applied.map(|last| last.index) >= Some(9));

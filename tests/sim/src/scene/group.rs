@@ -139,11 +139,11 @@ impl Scene<'_, '_> {
     }
 
     /// Has every node take a snapshot of what it has applied.
-    pub fn ask_snapshots(&self) {
+    pub fn request_snapshots(&self) {
         for node in &self.stand.nodes {
             let Some(node) = node.running() else { continue };
             // One that stops or starts takes none.
-            let _noted = node.ask_snapshots();
+            let _noted = node.request_snapshots();
         }
     }
 
@@ -163,7 +163,7 @@ impl Scene<'_, '_> {
     fn trim_once(&mut self) -> Held {
         let index = self.agree_all()?;
         let held: Vec<_> = self.connected().into_iter().map(|n| (n, self.log_bytes(n))).collect();
-        self.ask_snapshots();
+        self.request_snapshots();
         self.until(TRIMMING_MAX, "logs are trimmed", |scene| {
             held.iter().all(|(n, bytes)| scene.purged(*n) >= index && scene.log_bytes(*n) < *bytes)
         })?;

@@ -178,7 +178,7 @@ impl Scene<'_, '_> {
         let nodes = self.connected().into_iter().map(|n| self.stand.node(n));
         let replicas = nodes.flat_map(|node| groups.iter().filter_map(|gid| node.replica(*gid)));
         let goals = Vec::from_iter(replicas.map(|it| (Some(it.applied_index()), it)));
-        self.ask_snapshots();
+        self.request_snapshots();
         self.until(COMMIT_MAX, "logs are trimmed", |_| {
             goals.iter().all(|(goal, it)| it.handle.metrics().purged.map(|at| at.index) >= *goal)
         })?;

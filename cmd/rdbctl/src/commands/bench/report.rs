@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use load::tally::Calls;
-use load::{Ran, Tally};
+use load::{RunResult, Tally};
 use serde_json::{Map, Value, json};
 
 use super::BenchArgs;
@@ -13,8 +13,8 @@ use crate::value;
 
 /// Formats the throughput, latencies and failures of a run.
 #[must_use]
-pub(super) fn render<F>(bench: &BenchArgs, ran: &Ran<F>, format: OutputFormat) -> String {
-    let Ran { tally, elapsed } = ran;
+pub(super) fn render<F>(bench: &BenchArgs, ran: &RunResult<F>, format: OutputFormat) -> String {
+    let RunResult { tally, elapsed } = ran;
     let mut calls =
         Table::new(["OPERATION", "OK", "FAILED", "PER SECOND", "P50", "P99", "P99.9", "MAX"]);
     for (action, side) in &tally.calls {
@@ -139,12 +139,12 @@ mod tests {
         }
     }
 
-    fn ran() -> Ran<String> {
+    fn ran() -> RunResult<String> {
         let mut tally = Tally::default();
         tally.record(Action::Put, Duration::from_millis(2), Ok(()));
         tally.record(Action::Put, Duration::from_millis(2), Ok(()));
         tally.record(Action::Get, Duration::ZERO, Err("busy (not applied)".to_owned()));
-        Ran { tally, elapsed: Duration::from_secs(4) }
+        RunResult { tally, elapsed: Duration::from_secs(4) }
     }
 
     #[test]
