@@ -233,7 +233,7 @@ mod tests {
 
     #[test]
     fn docs_metrics_md_repeats_this_table() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/metrics.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md");
         let document = fs::read_to_string(path).unwrap();
         let rows = document.lines().filter(|line| line.starts_with("| `"));
         let documented: String = rows.map(|row| format!("{row}\n")).collect();

@@ -12,7 +12,7 @@ use tests::deadline::until;
 use tests::proxy::Proxy;
 use tests::{Client, Cluster, Command, Options, Protocol, replicas};
 
-use crate::rights::{grant, token};
+use crate::auth::{grant, token};
 
 const WAIT_MAX: Duration = Duration::from_secs(90);
 const WRITERS: usize = 8;

@@ -3,6 +3,8 @@
 //! One file per kind of fault; a test's name says the fault and what is expected.
 
 #[cfg(test)]
+mod auth;
+#[cfg(test)]
 mod backup;
 #[cfg(test)]
 mod crash;
@@ -23,8 +25,6 @@ mod flips;
 #[cfg(test)]
 mod groups;
 #[cfg(test)]
-mod hostile;
-#[cfg(test)]
 mod idempotency;
 #[cfg(test)]
 mod identity;
@@ -36,6 +36,8 @@ mod inspect;
 mod logs;
 #[cfg(test)]
 mod losses;
+#[cfg(test)]
+mod malformed;
 #[cfg(test)]
 mod manual;
 #[cfg(test)]
@@ -72,8 +74,6 @@ mod releases;
 mod repeats;
 #[cfg(test)]
 mod rgkv;
-#[cfg(test)]
-mod rights;
 #[cfg(test)]
 mod scripts;
 #[cfg(test)]

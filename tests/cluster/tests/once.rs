@@ -12,7 +12,7 @@ use tests::deadline::until;
 use tests::proxy::Proxy;
 use tests::{Answer, Client, Cluster, Protocol};
 
-use crate::rights::token;
+use crate::auth::token;
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
 const CALLERS: usize = 8;

@@ -13,7 +13,7 @@ use tests::authority::{Authority, Leaf, Valid};
 use tests::proxy::Proxy;
 use tests::{Answer, Client, Cluster, Protocol, Shown};
 
-use crate::rights::{grant, token};
+use crate::auth::{grant, token};
 
 /// What each principal gets, and the request.
 fn rows() -> impl Iterator<Item = (&'static str, &'static str)> {

@@ -217,10 +217,10 @@ mod tests {
     /// A reader of the table finds each of them, and only them.
     #[test]
     fn every_scenario_is_in_the_documented_table() {
-        let table = include_str!("../../../docs/testing.md");
+        let table = include_str!("../../../docs/internals/testing.md");
         for scenario in all() {
             let row = format!("`{}`", scenario.name);
-            assert!(table.contains(&row), "{} has no row in docs/testing.md", scenario.name);
+            assert!(table.contains(&row), "{} has no row in docs/internals/testing.md", scenario.name);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Bugs: is every injected bug in the code, tested and documented?
 //!
 //! Bugs are listed in `failpoints`, as lines `Variant = "name",`. Each is asked for in
-//! exactly one place, stands in the driver's table, and in docs/testing.md.
+//! exactly one place, stands in the driver's table, and in docs/internals/testing.md.
 
 use crate::bugs::expected::EXPECTED;
 use crate::finding::Finding;
@@ -11,7 +11,7 @@ use crate::tree::Text;
 const LIST: &str = "lib/failpoints/src/injected_bug.rs";
 
 /// Where they are explained.
-const DOCUMENT: &str = "docs/testing.md";
+const DOCUMENT: &str = "docs/internals/testing.md";
 
 /// A bug of the list.
 struct Listed<'t> {

@@ -1,6 +1,6 @@
 //! Invariants: every numbered property is in code, in the list, and in a test.
 //!
-//! The list is docs/invariants.md: table rows `| id | property | asserted in |
+//! The list is docs/internals/invariants.md: table rows `| id | property | asserted in |
 //! tests |`; a test is a function's name or a golden script's path. A module
 //! header names the properties it keeps under a heading `# Invariants`, as items
 //! that start `* W1: `. The two must agree.
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use crate::finding::Finding;
 use crate::tree::Text;
 
-const LIST: &str = "docs/invariants.md";
+const LIST: &str = "docs/internals/invariants.md";
 
 /// One row of the list.
 struct Listed {
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn an_unlisted_invariant_is_found() {
-        assert_eq!(messages("# I\n", CODE), ["invariant W1 is not in docs/invariants.md"]);
+        assert_eq!(messages("# I\n", CODE), ["invariant W1 is not in docs/internals/invariants.md"]);
     }
 
     #[test]
