@@ -1,7 +1,7 @@
 //! Runs simulated clusters: one seed, or many, each in a process of its own.
 
 #![allow(clippy::print_stderr, reason = "a build that cannot keep its word says so")]
-#![allow(clippy::print_stdout, reason = "the scenarios' names are what was asked for")]
+#![allow(clippy::print_stdout, reason = "--list-scenarios prints to stdout")]
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -20,7 +20,7 @@ struct Args {
     /// Plays one of the named scenarios.
     #[arg(long, conflicts_with_all = ["seeds", "ticks"])]
     scenario: Option<String>,
-    /// Names the scenarios.
+    /// Lists the scenarios, each with a description.
     #[arg(long, exclusive = true)]
     list_scenarios: bool,
     /// Decides everything.
@@ -63,7 +63,7 @@ fn main() -> ExitCode {
     }
     if args.list_scenarios {
         for scenario in sim::scenario::all() {
-            println!("{}", scenario.name);
+            println!("{:<32}  {}", scenario.name, scenario.description);
         }
         return ExitCode::SUCCESS;
     }

@@ -30,8 +30,10 @@ const TURN: Duration = Duration::from_secs(1);
 /// A run that is written down.
 #[derive(Debug)]
 pub struct Scenario {
-    /// What it is called.
+    /// The name that `--scenario` takes.
     pub name: &'static str,
+    /// The one-line summary that `--list-scenarios` prints.
+    pub description: &'static str,
     /// How many nodes found its cluster.
     pub nodes: usize,
     /// How many more it may add.
@@ -73,6 +75,7 @@ impl Scenario {
     ) -> Self {
         Self {
             name,
+            description: "",
             nodes,
             joiners: 0,
             replicas: nodes,
@@ -95,6 +98,12 @@ impl Scenario {
     #[must_use]
     pub const fn pair(name: &'static str, play: fn(&mut Scene<'_, '_>) -> Held) -> Self {
         Self::new(name, 3, play).with_groups(2)
+    }
+
+    /// Sets the description, which every scenario must have.
+    #[must_use]
+    pub const fn about(self, description: &'static str) -> Self {
+        Self { description, ..self }
     }
 
     /// One in which nodes take a snapshot after little log.
@@ -214,13 +223,10 @@ mod tests {
         assert_eq!(names.len(), all().count());
     }
 
-    /// A reader of the table finds each of them, and only them.
     #[test]
-    fn every_scenario_is_in_the_documented_table() {
-        let table = include_str!("../../../docs/internals/testing.md");
-        for scenario in all() {
-            let row = format!("`{}`", scenario.name);
-            assert!(table.contains(&row), "{} has no row in docs/internals/testing.md", scenario.name);
+    fn every_scenario_has_a_one_line_description() {
+        for Scenario { name, description, .. } in all() {
+            assert_eq!(description.lines().count(), 1, "{name} needs a one-line description");
         }
     }
 }

@@ -10,14 +10,21 @@ use crate::scene::{Held, Scene, ensure};
 
 /// Agreement.
 pub const ALL: [Scenario; 8] = [
-    Scenario::new("basic_agree", 3, basic_agree),
-    Scenario::new("rpc_bytes", 3, rpc_bytes),
-    Scenario::new("follower_failure", 3, follower_failure),
-    Scenario::new("leader_failure", 3, leader_failure),
-    Scenario::new("fail_agree", 3, fail_agree),
-    Scenario::new("fail_no_agree", 5, fail_no_agree),
-    Scenario::new("concurrent_starts", 3, concurrent_starts),
-    Scenario::new("count", 3, count),
+    Scenario::new("basic_agree", 3, basic_agree)
+        .about("Each command adds exactly one log entry, and an idle group adds none"),
+    Scenario::new("rpc_bytes", 3, rpc_bytes).about("Each value is sent to each node only once"),
+    Scenario::new("follower_failure", 3, follower_failure)
+        .about("Commits continue without one of two followers, and stop without both"),
+    Scenario::new("leader_failure", 3, leader_failure)
+        .about("Commits continue after one leader is isolated, and stop after two are"),
+    Scenario::new("fail_agree", 3, fail_agree)
+        .about("An isolated follower catches up after it reconnects"),
+    Scenario::new("fail_no_agree", 5, fail_no_agree)
+        .about("Nothing commits while three of five nodes are isolated"),
+    Scenario::new("concurrent_starts", 3, concurrent_starts)
+        .about("Concurrent commands in one term all commit"),
+    Scenario::new("count", 3, count)
+        .about("Elections, commands and idle time stay within their RPC budgets"),
 ];
 
 /// In which whatever is not asked for would show.

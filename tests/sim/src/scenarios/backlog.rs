@@ -7,8 +7,11 @@ use crate::scenario::Scenario;
 use crate::scene::{Held, Scene, ensure};
 
 /// Logs that go apart.
-pub const ALL: [Scenario; 2] =
-    [Scenario::new("rejoin", 3, rejoin), Scenario::new("backup", 5, backup)];
+pub const ALL: [Scenario; 2] = [
+    Scenario::new("rejoin", 3, rejoin)
+        .about("The uncommitted entries of an isolated leader are discarded"),
+    Scenario::new("backup", 5, backup).about("Logs that diverge by 50 entries converge quickly"),
+];
 
 /// Entries that go apart at a time.
 const ENTRIES: usize = 50;

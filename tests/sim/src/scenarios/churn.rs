@@ -10,13 +10,17 @@ use crate::scene::{Held, Scene};
 
 /// Lossy networks and nodes that come and go.
 pub const ALL: [Scenario; 4] = [
-    Scenario::new("unreliable_agree", 5, unreliable_agree),
-    Scenario::new("figure_8_unreliable", 5, figure_8_unreliable),
-    Scenario::new("reliable_churn", 5, reliable_churn),
+    Scenario::new("unreliable_agree", 5, unreliable_agree)
+        .about("Five concurrent clients commit over a lossy network"),
+    Scenario::new("figure_8_unreliable", 5, figure_8_unreliable)
+        .about("Leaders are isolated right after a request, on a lossy, slow network"),
+    Scenario::new("reliable_churn", 5, reliable_churn)
+        .about("Three clients keep working while nodes are isolated, crash and return"),
     Scenario::new("unreliable_churn", 5, |scene| {
         scene.unreliable();
         reliable_churn(scene)
-    }),
+    })
+    .about("Nodes are isolated, crash and return, under load on a lossy network"),
 ];
 
 /// What a course test may take.

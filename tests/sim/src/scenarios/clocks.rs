@@ -13,8 +13,10 @@ use crate::scene::{Held, Scene, ensure};
 
 /// Clocks that are wrong.
 pub const ALL: [Scenario; 2] = [
-    Scenario::new("slow_leader", 5, slow_leader),
-    Scenario::new("clocks_put_forward", 5, clocks_put_forward),
+    Scenario::new("slow_leader", 5, slow_leader)
+        .about("A retried write applies once although the leader's clock is an hour slow"),
+    Scenario::new("clocks_put_forward", 5, clocks_put_forward)
+        .about("A retry after all clocks jump an hour ahead reports an unknown outcome"),
 ];
 
 /// How wrong they are.

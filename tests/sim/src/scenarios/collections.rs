@@ -21,11 +21,16 @@ const OTHER: &str = "other";
 
 /// What concerns a whole collection.
 pub const ALL: [Scenario; 5] = [
-    Scenario::new("t18_one_value_from_all", 5, one_value_from_all),
-    Scenario::lone("t19_scans_while_shards_move", scans_while_shards_move),
-    Scenario::pair("t20_drop_in_a_move", |scene| scene.under_moving_load(drop_in_a_move)),
-    Scenario::lone("t21_drop_without_a_group", drop_without_a_group),
-    Scenario::new("t22_create_then_get", 3, create_then_get),
+    Scenario::new("t18_one_value_from_all", 5, one_value_from_all)
+        .about("Five nodes put the same value at once and create one row"),
+    Scenario::lone("t19_scans_while_shards_move", scans_while_shards_move)
+        .about("Paged scans and searches return every row once while shards move"),
+    Scenario::pair("t20_drop_in_a_move", |scene| scene.under_moving_load(drop_in_a_move))
+        .about("A collection that is dropped at any step of a move leaves no row"),
+    Scenario::lone("t21_drop_without_a_group", drop_without_a_group)
+        .about("A drop waits for a group that is down, and is never partly visible"),
+    Scenario::new("t22_create_then_get", 3, create_then_get)
+        .about("A node that has not yet learned of a new collection still finds its row"),
 ];
 
 /// Every node puts one value at once. That makes one row, also in a replica from a snapshot.

@@ -7,10 +7,14 @@ use crate::scene::{Held, Scene};
 
 /// Crashes.
 pub const ALL: [Scenario; 4] = [
-    Scenario::new("persist_1", 3, persist_1),
-    Scenario::new("persist_2", 5, persist_2),
-    Scenario::new("persist_3", 3, persist_3),
-    Scenario::new("figure_8", 5, figure_8),
+    Scenario::new("persist_1", 3, persist_1)
+        .about("Commits survive restarts of all nodes, of the leader and of a follower"),
+    Scenario::new("persist_2", 5, persist_2)
+        .about("Commits survive restarts when majorities overlap in only one node"),
+    Scenario::new("persist_3", 3, persist_3)
+        .about("A restarted leader brings a lagging follower up to date"),
+    Scenario::new("figure_8", 5, figure_8)
+        .about("Leaders crash right after a request, for 1,000 rounds (Raft, figure 8)"),
 ];
 
 fn persist_1(scene: &mut Scene<'_, '_>) -> Held {

@@ -9,8 +9,12 @@ use crate::scene::writing::COMMIT_MAX;
 use crate::scene::{Held, Scene, ensure};
 
 /// Disks that are nearly full.
-pub const ALL: [Scenario; 2] =
-    [Scenario::new("full_disks", 5, full_disks), Scenario::new("full_heir", 3, full_heir)];
+pub const ALL: [Scenario; 2] = [
+    Scenario::new("full_disks", 5, full_disks)
+        .about("Writes succeed until the disks of a majority are full; deletes still do"),
+    Scenario::new("full_heir", 3, full_heir)
+        .about("A node with a full disk leads only until another node has caught up"),
+];
 
 /// How long every node is asked again and again: longer than it takes until all know whose
 /// disk is full and another one leads.

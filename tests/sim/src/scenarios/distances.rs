@@ -18,17 +18,34 @@ use crate::scene::{Held, Scene, ensure, same};
 
 /// Clusters with distant nodes.
 pub const ALL: [Scenario; 9] = [
-    Scenario::pair("distant_idle", idle).with_distance(3, DEFAULTS_UP_TO),
-    Scenario::pair("distant_leader_idle", idle).with_distance(1, DEFAULTS_UP_TO),
-    Scenario::new("distant_failover", 5, failover).with_distance(5, DEFAULTS_UP_TO),
-    Scenario::pair("distant_move", move_shard).with_distance(3, DEFAULTS_UP_TO),
-    Scenario::pair("distant_writers_outrun", writers_outrun).with_distance(3, DEFAULTS_UP_TO),
+    Scenario::pair("distant_idle", idle)
+        .with_distance(3, DEFAULTS_UP_TO)
+        .about("Idle groups keep their leaders at 150 ms round trips"),
+    Scenario::pair("distant_leader_idle", idle)
+        .with_distance(1, DEFAULTS_UP_TO)
+        .about("Idle groups keep a leader that is a 150 ms round trip away"),
+    Scenario::new("distant_failover", 5, failover)
+        .with_distance(5, DEFAULTS_UP_TO)
+        .about("One election replaces a crashed leader at 150 ms round trips"),
+    Scenario::pair("distant_move", move_shard)
+        .with_distance(3, DEFAULTS_UP_TO)
+        .about("A busy shard moves without a failed request at 150 ms round trips"),
+    Scenario::pair("distant_writers_outrun", writers_outrun)
+        .with_distance(3, DEFAULTS_UP_TO)
+        .about("A fast writer is throttled until its shard moves, at 150 ms round trips"),
     Scenario::new("distant_wipe", 3, |scene| scene.under_load(wipe))
         .with_snapshots()
-        .with_distance(3, DEFAULTS_UP_TO),
-    Scenario::pair("distant_backup", backup).with_distance(3, DEFAULTS_UP_TO),
-    Scenario::pair("distant_leader_backup", backup).with_distance(1, DEFAULTS_UP_TO),
-    Scenario::pair("very_distant", very_distant).with_distance(3, Duration::from_millis(300)),
+        .with_distance(3, DEFAULTS_UP_TO)
+        .about("A wiped leader gets a new id and its replicas at 150 ms round trips"),
+    Scenario::pair("distant_backup", backup)
+        .with_distance(3, DEFAULTS_UP_TO)
+        .about("Backups pause writes for a bounded time at 150 ms round trips"),
+    Scenario::pair("distant_leader_backup", backup)
+        .with_distance(1, DEFAULTS_UP_TO)
+        .about("Backups pause writes for a bounded time when one leader is distant"),
+    Scenario::pair("very_distant", very_distant)
+        .with_distance(3, Duration::from_millis(300))
+        .about("Idle groups, backups and a shard move work at 300 ms round trips"),
 ];
 
 /// Long enough for several leases to expire.

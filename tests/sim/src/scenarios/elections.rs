@@ -10,12 +10,18 @@ use crate::scene::{Held, Scene, ensure};
 
 /// Elections.
 pub const ALL: [Scenario; 6] = [
-    Scenario::new("initial_election", 3, initial_election),
-    Scenario::new("re_election", 3, re_election),
-    Scenario::new("many_elections", 7, many_elections),
-    Scenario::new("succession", 5, succession),
-    Scenario::new("heirs_behind", 5, heirs_behind),
-    Scenario::new("rumour", 5, rumour),
+    Scenario::new("initial_election", 3, initial_election)
+        .about("A leader is elected and keeps its term while nothing fails"),
+    Scenario::new("re_election", 3, re_election)
+        .about("An isolated leader is replaced; no election succeeds without a majority"),
+    Scenario::new("many_elections", 7, many_elections)
+        .about("Seven nodes keep a leader while three random nodes are isolated"),
+    Scenario::new("succession", 5, succession)
+        .about("Followers replace a crashed leader before the election timeout"),
+    Scenario::new("heirs_behind", 5, heirs_behind)
+        .about("Followers that lack the last entry do not delay a failover"),
+    Scenario::new("rumour", 5, rumour)
+        .about("A leader keeps its term when a minority wrongly believes that it crashed"),
 ];
 
 /// Without failures, nothing changes.

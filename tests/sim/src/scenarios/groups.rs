@@ -20,13 +20,22 @@ use crate::scene::{Held, Scene, ensure, same};
 
 /// Groups that come and go.
 pub const ALL: [Scenario; 7] = [
-    Scenario::new("t27_founded_once", 5, founded_once).unfounded(),
-    Scenario::new("t29_last_group", 3, last_group).unfounded(),
-    Scenario::new("join_leave", 3, |scene| scene.under_load(join_leave)),
-    Scenario::lone("group_down", group_down),
-    Scenario::new("founders_of_a_group_die", 3, |scene| scene.under_load(founders_die)),
-    Scenario::new("concurrent_join_leave", 3, concurrent_join_leave),
-    Scenario::new("historical_maps", 3, historical_maps),
+    Scenario::new("t27_founded_once", 5, founded_once)
+        .unfounded()
+        .about("Bootstrap yields one cluster id despite a late node, a crash and restarts"),
+    Scenario::new("t29_last_group", 3, last_group)
+        .unfounded()
+        .about("Removing the last group needs confirmation; versions continue in the next"),
+    Scenario::new("join_leave", 3, |scene| scene.under_load(join_leave))
+        .about("A node that was down while a group was removed deletes its replica"),
+    Scenario::lone("group_down", group_down)
+        .about("When one of three sources crashes, only its shards and scans wait"),
+    Scenario::new("founders_of_a_group_die", 3, |scene| scene.under_load(founders_die))
+        .about("A new group forms, or the next id does, when its initial members crash"),
+    Scenario::new("concurrent_join_leave", 3, concurrent_join_leave)
+        .about("Up to seven concurrent group changes leave exactly the expected groups"),
+    Scenario::new("historical_maps", 3, historical_maps)
+        .about("Current and old shard maps stay the same when the meta leader crashes"),
 ];
 
 /// Adds a group.

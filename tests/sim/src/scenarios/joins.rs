@@ -18,13 +18,21 @@ pub const ALL: [Scenario; 4] = [
     Scenario::new("join_while_one_is_dead", 3, |scene| scene.under_load(join_while_one_is_dead))
         .with_joiners(3)
         .with_replicas(5)
-        .with_snapshots(),
-    Scenario::new("joiner_wiped", 3, joiner_wiped).with_joiners(1).with_replicas(5),
+        .with_snapshots()
+        .about("Nodes join and serve while each initial member in turn is down"),
+    Scenario::new("joiner_wiped", 3, joiner_wiped)
+        .with_joiners(1)
+        .with_replicas(5)
+        .about("A node that is wiped right after it registers gets the next id"),
     Scenario::new("one_copy_at_a_time", 3, |scene| scene.under_load(one_copy_at_a_time))
         .with_joiners(1)
         .with_replicas(5)
-        .with_groups(GROUPS),
-    Scenario::new("two_nodes", 1, two_nodes).with_joiners(1).with_replicas(5),
+        .with_groups(GROUPS)
+        .about("A slow new node copies the replicas of three groups one at a time"),
+    Scenario::new("two_nodes", 1, two_nodes)
+        .with_joiners(1)
+        .with_replicas(5)
+        .about("Of two nodes, only the voter serves alone, and the status warns about it"),
 ];
 
 /// While each founder in turn is dead, a node joins: a learner, a fifth voter, a spare.

@@ -16,9 +16,12 @@ pub const ALL: [Scenario; 3] = [
     Scenario::new("t31_leaders_spread", 4, leaders_spread)
         .with_replicas(3)
         .with_groups(3)
-        .with_machines(3),
-    Scenario::pair("t35_slow_disk", slow_disk),
-    Scenario::new("idle_group_elects", 3, idle_group_elects),
+        .with_machines(3)
+        .about("Replicas and leaders spread over machines; rows wait at most 300 ms"),
+    Scenario::pair("t35_slow_disk", slow_disk)
+        .about("A leader with a slow disk transfers leadership; other groups keep theirs"),
+    Scenario::new("idle_group_elects", 3, idle_group_elects)
+        .about("An idle group keeps its leader, and replaces an isolated one within 2 s"),
 ];
 
 const GROUPS: [GroupId; 3] = [GroupId(1), GroupId(2), GroupId(3)];

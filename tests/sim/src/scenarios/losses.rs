@@ -16,9 +16,12 @@ const NAME_IS_FREE: Duration = Duration::from_secs(13);
 pub const ALL: [Scenario; 3] = [
     Scenario::new("dead_node_returns", 4, |scene| scene.under_load(dead_node_returns))
         .with_replicas(3)
-        .with_snapshots(),
-    Scenario::new("removed_node_returns", 5, removed_node_returns),
-    Scenario::new("wiped_voter", 3, wiped_voter),
+        .with_snapshots()
+        .about("A replaced node that returns deletes its replica before it is added again"),
+    Scenario::new("removed_node_returns", 5, removed_node_returns)
+        .about("A removed node starts from a copy, serves nothing, stops and keeps its data"),
+    Scenario::new("wiped_voter", 3, wiped_voter)
+        .about("With one voter wiped, one down and one behind, no node serves"),
 ];
 
 /// The spare takes the place of a dead leader. When that returns the group wants it already, but

@@ -17,14 +17,23 @@ pub const ALL: [Scenario; 8] = [
             answers_in_order(scene, &[given], expected)?;
         }
         scene.agree_all().map(drop)
-    }),
-    Scenario::new("rsm_concurrent", 3, rsm_concurrent),
-    Scenario::new("rsm_leader_failure", 3, rsm_leader_failure),
-    Scenario::new("rsm_leader_partition", 3, rsm_leader_partition),
-    Scenario::new("rsm_restart_replay", 3, rsm_restart_replay),
-    Scenario::new("rsm_restart_submit", 3, rsm_restart_submit),
-    Scenario::new("rsm_shutdown", 3, rsm_shutdown),
-    Scenario::new("rsm_snapshot", 3, rsm_snapshot).with_snapshots(),
+    })
+    .about("Ten sequential increments return the counts 1 to 10"),
+    Scenario::new("rsm_concurrent", 3, rsm_concurrent)
+        .about("Concurrent increments from ten clients return each count once"),
+    Scenario::new("rsm_leader_failure", 3, rsm_leader_failure)
+        .about("A counter keeps counting while its leader is isolated"),
+    Scenario::new("rsm_leader_partition", 3, rsm_leader_partition)
+        .about("Requests to an isolated leader do not succeed, and end when it reconnects"),
+    Scenario::new("rsm_restart_replay", 3, rsm_restart_replay)
+        .about("A counter keeps its value when all nodes restart"),
+    Scenario::new("rsm_restart_submit", 3, rsm_restart_submit)
+        .about("Requests from before a restart are not confused with later ones"),
+    Scenario::new("rsm_shutdown", 3, rsm_shutdown)
+        .about("Nodes that shut down leave no request pending"),
+    Scenario::new("rsm_snapshot", 3, rsm_snapshot)
+        .with_snapshots()
+        .about("Snapshots keep the logs short, and a counter survives a restart"),
 ];
 
 /// The list whose length counts.

@@ -12,9 +12,13 @@ use crate::scene::{Held, Scene, ensure};
 pub const ALL: [Scenario; 3] = [
     Scenario::new("reads_while_members_change", 1, reads_while_members_change)
         .with_joiners(9)
-        .with_replicas(5),
-    Scenario::new("reads_under_joint_voters", 4, reads_under_joint_voters).with_replicas(3),
-    Scenario::new("reads_beside_a_learner", 4, |scene| depose(scene, &[])),
+        .with_replicas(5)
+        .about("No read is stale while one node becomes five, then five others"),
+    Scenario::new("reads_under_joint_voters", 4, reads_under_joint_voters)
+        .with_replicas(3)
+        .about("A read needs both majorities during a joint membership"),
+    Scenario::new("reads_beside_a_learner", 4, |scene| depose(scene, &[]))
+        .about("A deposed leader that reaches only a learner serves no read"),
 ];
 
 /// From one node to five, and to five others. On the way the leader is cut off with those who

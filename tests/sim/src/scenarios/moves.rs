@@ -19,11 +19,16 @@ pub const WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// Moves of one shard.
 pub const ALL: [Scenario; 5] = [
-    Scenario::pair("t04_move_under_load", |scene| scene.under_moving_load(move_under_load)),
-    Scenario::lone("t13_t14_lost_reply", lost_reply),
-    Scenario::lone("full_target", full_target),
-    Scenario::lone("writers_outrun_a_copy", writers_outrun_a_copy),
-    Scenario::pair("challenge_1_delete", source_shrinks),
+    Scenario::pair("t04_move_under_load", |scene| scene.under_moving_load(move_under_load))
+        .about("A busy shard moves without errors; its rows wait at most 100 ms, others 50"),
+    Scenario::lone("t13_t14_lost_reply", lost_reply)
+        .about("Writes with and without a key apply once when retried after a move"),
+    Scenario::lone("full_target", full_target)
+        .about("A shard keeps serving while its target's disk is full, and moves later"),
+    Scenario::lone("writers_outrun_a_copy", writers_outrun_a_copy)
+        .about("A writer that outpaces the copy is throttled, and the shard moves"),
+    Scenario::pair("challenge_1_delete", source_shrinks)
+        .about("The source's snapshot shrinks after 30 rows of 1,000 bytes move away"),
 ];
 
 /// A shard of several parts goes back and forth. No call fails, at any node.

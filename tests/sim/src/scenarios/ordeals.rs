@@ -22,44 +22,65 @@ const RANDOM: Ordeal = Ordeal { clients: 15, rows: Rows::Any, ..EVERYTHING };
 
 /// What may happen, in all ways in which it may happen at once.
 pub const ALL: [Scenario; 19] = [
-    Scenario::new("kv_basic", 5, |scene| CALM.play(scene)),
-    Scenario::new("kv_concurrent", 5, |scene| Ordeal { clients: 5, ..CALM }.play(scene)),
-    Scenario::new("kv_unreliable", 5, |scene| LOSSY.play(scene)),
-    Scenario::new("kv_unreliable_one_key", 3, one_key),
-    Scenario::new("many_partitions_one_client", 5, |scene| PARTED.play(scene)),
+    Scenario::new("kv_basic", 5, |scene| CALM.play(scene))
+        .about("One client reads and appends, without faults"),
+    Scenario::new("kv_concurrent", 5, |scene| Ordeal { clients: 5, ..CALM }.play(scene))
+        .about("Five clients read and append, without faults"),
+    Scenario::new("kv_unreliable", 5, |scene| LOSSY.play(scene))
+        .about("Five clients read and append over a lossy network"),
+    Scenario::new("kv_unreliable_one_key", 3, one_key)
+        .about("Five clients append to one row over a lossy network"),
+    Scenario::new("many_partitions_one_client", 5, |scene| PARTED.play(scene))
+        .about("One client, with random partitions"),
     Scenario::new("many_partitions_many_clients", 5, |scene| {
         Ordeal { clients: 5, ..PARTED }.play(scene)
-    }),
-    Scenario::new("persist_one_client", 5, |scene| RESTARTED.play(scene)),
-    Scenario::new("persist_concurrent", 5, |scene| CRASHED.play(scene)),
+    })
+    .about("Five clients, with random partitions"),
+    Scenario::new("persist_one_client", 5, |scene| RESTARTED.play(scene))
+        .about("One client, with restarts of all nodes"),
+    Scenario::new("persist_concurrent", 5, |scene| CRASHED.play(scene))
+        .about("Five clients, with restarts of all nodes"),
     Scenario::new("persist_concurrent_unreliable", 5, |scene| {
         Ordeal { loses: true, ..CRASHED }.play(scene)
-    }),
-    Scenario::new("persist_partition", 5, |scene| Ordeal { parts: true, ..CRASHED }.play(scene)),
-    Scenario::new("persist_partition_unreliable", 5, |scene| EVERYTHING.play(scene)),
-    Scenario::new("persist_partition_unreliable_linearizable", 7, |scene| RANDOM.play(scene)),
-    Scenario::new("snapshot_recover", 5, |scene| RESTARTED.play(scene)).with_snapshots(),
+    })
+    .about("Five clients, with restarts and message loss"),
+    Scenario::new("persist_partition", 5, |scene| Ordeal { parts: true, ..CRASHED }.play(scene))
+        .about("Five clients, with restarts and partitions"),
+    Scenario::new("persist_partition_unreliable", 5, |scene| EVERYTHING.play(scene))
+        .about("Five clients, with restarts, partitions and message loss"),
+    Scenario::new("persist_partition_unreliable_linearizable", 7, |scene| RANDOM.play(scene))
+        .about("15 clients on shared rows, with restarts, partitions and message loss"),
+    Scenario::new("snapshot_recover", 5, |scene| RESTARTED.play(scene))
+        .with_snapshots()
+        .about("One client, with snapshots and restarts"),
     Scenario::new("snapshot_recover_many_clients", 5, |scene| {
         Ordeal { clients: 20, ..RESTARTED }.play(scene)
     })
-    .with_snapshots(),
-    Scenario::new("snapshot_unreliable", 5, |scene| LOSSY.play(scene)).with_snapshots(),
+    .with_snapshots()
+    .about("20 clients, with snapshots and restarts"),
+    Scenario::new("snapshot_unreliable", 5, |scene| LOSSY.play(scene))
+        .with_snapshots()
+        .about("Five clients, with snapshots and message loss"),
     Scenario::new("snapshot_unreliable_recover", 5, |scene| {
         Ordeal { loses: true, ..CRASHED }.play(scene)
     })
-    .with_snapshots(),
+    .with_snapshots()
+    .about("Five clients, with snapshots, restarts and message loss"),
     Scenario::new("snapshot_unreliable_recover_concurrent_partition", 5, |scene| {
         EVERYTHING.play(scene)
     })
-    .with_snapshots(),
+    .with_snapshots()
+    .about("Five clients, with snapshots, restarts, partitions and message loss"),
     Scenario::new("snapshot_unreliable_recover_concurrent_partition_linearizable", 7, |scene| {
         RANDOM.play(scene)
     })
-    .with_snapshots(),
+    .with_snapshots()
+    .about("15 clients on shared rows, with snapshots, restarts, partitions and loss"),
     Scenario::new("snapshot_concurrent_partition", 5, |scene| {
         Ordeal { clients: 5, ..PARTED }.play(scene)
     })
-    .with_snapshots(),
+    .with_snapshots()
+    .about("Five clients, with snapshots and partitions"),
 ];
 
 const ROUNDS: usize = 3;

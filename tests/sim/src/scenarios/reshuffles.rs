@@ -14,21 +14,29 @@ use crate::scene::{Held, Scene, ensure};
 
 /// Many changes of groups.
 pub const ALL: [Scenario; 7] = [
-    Scenario::new("t03_storm", 3, |scene| scene.under_load(storm)),
-    Scenario::new("miss_change", 3, |scene| scene.under_load(miss_change)).with_snapshots(),
+    Scenario::new("t03_storm", 3, |scene| scene.under_load(storm))
+        .about("The cluster settles after 200 group and pin operations overtake their moves"),
+    Scenario::new("miss_change", 3, |scene| scene.under_load(miss_change))
+        .with_snapshots()
+        .about("Each node in turn misses group changes and catches up from snapshots"),
     Scenario::new("shards_concurrent", 3, |scene| scene.under_load_of(10, &load_rows(), restarts))
-        .with_snapshots(),
-    Scenario::new("many_join_leave", 3, many_join_leave),
+        .with_snapshots()
+        .about("Ten clients see one store while all nodes restart in every group change"),
+    Scenario::new("many_join_leave", 3, many_join_leave)
+        .about("Clients see one store while one group becomes eight, then one again"),
     Scenario::new("many_join_leave_unreliable", 3, |scene| {
         scene.unreliable();
         many_join_leave(scene)
-    }),
-    Scenario::new("partition_controller", 3, partition_controller),
+    })
+    .about("One group becomes eight, then one again, on a lossy network"),
+    Scenario::new("partition_controller", 3, partition_controller)
+        .about("The next meta leader completes a move after the previous one is isolated"),
     Scenario::new("partition_controller_unreliable", 3, |scene| {
         scene.unreliable();
         partition_controller(scene)
     })
-    .with_snapshots(),
+    .with_snapshots()
+    .about("The meta leader is isolated during a move, on a lossy network"),
 ];
 
 /// 200 orders, none of which waits for the moves of those before.

@@ -10,13 +10,20 @@ use crate::scene::{Held, Scene, ensure};
 
 /// Snapshots of a group that is told when to take them.
 pub const ALL: [Scenario; 7] = [
-    Scenario::new("snapshot_basic", 3, snapshot_basic),
-    Scenario::new("snapshot_install", 3, |scene| lag(scene, Away::Cut, Net::Reliable)),
-    Scenario::new("snapshot_install_unreliable", 3, |scene| lag(scene, Away::Cut, Net::Lossy)),
-    Scenario::new("snapshot_install_crash", 3, |scene| lag(scene, Away::Down, Net::Reliable)),
-    Scenario::new("snapshot_install_un_crash", 3, |scene| lag(scene, Away::Down, Net::Lossy)),
-    Scenario::new("snapshot_all_crash", 3, snapshot_all_crash),
-    Scenario::new("snapshot_init", 3, snapshot_init),
+    Scenario::new("snapshot_basic", 3, snapshot_basic)
+        .about("A snapshot every ten commands keeps the logs short"),
+    Scenario::new("snapshot_install", 3, |scene| lag(scene, Away::Cut, Net::Reliable))
+        .about("An isolated node catches up from a snapshot"),
+    Scenario::new("snapshot_install_unreliable", 3, |scene| lag(scene, Away::Cut, Net::Lossy))
+        .about("An isolated node catches up from a snapshot over a lossy network"),
+    Scenario::new("snapshot_install_crash", 3, |scene| lag(scene, Away::Down, Net::Reliable))
+        .about("A crashed node catches up from a snapshot"),
+    Scenario::new("snapshot_install_un_crash", 3, |scene| lag(scene, Away::Down, Net::Lossy))
+        .about("A crashed node catches up from a snapshot over a lossy network"),
+    Scenario::new("snapshot_all_crash", 3, snapshot_all_crash)
+        .about("All nodes crash and recover from their snapshots and logs"),
+    Scenario::new("snapshot_init", 3, snapshot_init)
+        .about("Data in a snapshot survives two restarts of all nodes"),
 ];
 
 /// Commands between two snapshots.

@@ -12,11 +12,18 @@ use crate::scene::{Held, Scene, ensure};
 
 /// Single situations of the store.
 pub const ALL: [Scenario; 5] = [
-    Scenario::new("speed_3a", 3, speed),
-    Scenario::new("speed_3b", 3, speed).with_snapshots(),
-    Scenario::new("one_partition", 5, one_partition),
-    Scenario::new("snapshot_rpc", 3, snapshot_rpc).with_snapshots(),
-    Scenario::new("snapshot_size", 3, snapshot_size).with_snapshots(),
+    Scenario::new("speed_3a", 3, speed).about("Sequential appends take at most 33.3 ms on average"),
+    Scenario::new("speed_3b", 3, speed)
+        .with_snapshots()
+        .about("Sequential appends take at most 33.3 ms on average, with snapshots"),
+    Scenario::new("one_partition", 5, one_partition)
+        .about("Only the majority serves; the minority's requests complete after healing"),
+    Scenario::new("snapshot_rpc", 3, snapshot_rpc)
+        .with_snapshots()
+        .about("A node that needs a snapshot catches up and completes a majority"),
+    Scenario::new("snapshot_size", 3, snapshot_size)
+        .with_snapshots()
+        .about("An overwritten value leaves only its request id in the snapshot"),
 ];
 
 /// What is left of a log when a snapshot was due and taken.

@@ -16,16 +16,23 @@ use crate::scene::{Held, Scene, ensure, same};
 
 /// Failures in the middle of a move.
 pub const ALL: [Scenario; 7] = [
-    Scenario::pair("t05_leader_dies", |scene| scene.under_moving_load(|it| fail(it, Blow::Kill))),
+    Scenario::pair("t05_leader_dies", |scene| scene.under_moving_load(|it| fail(it, Blow::Kill)))
+        .about("A move completes when a leader crashes at any step"),
     Scenario::pair("t05_leader_freezes", |scene| {
         scene.under_moving_load(|it| fail(it, Blow::Freeze))
-    }),
-    Scenario::pair("t06_all_die", |scene| scene.under_moving_load(all_die)),
-    Scenario::pair("t07_source_leader_cut_off", source_leader_cut_off),
-    Scenario::pair("t08_groups_parted", groups_parted),
-    Scenario::lone("t09_move_without_meta", move_without_meta),
+    })
+    .about("A move completes when a leader freezes at any step"),
+    Scenario::pair("t06_all_die", |scene| scene.under_moving_load(all_die))
+        .about("A move completes, and loses no write, when all nodes crash at any step"),
+    Scenario::pair("t07_source_leader_cut_off", source_leader_cut_off)
+        .about("The source's isolated leader serves nothing once the target serves"),
+    Scenario::pair("t08_groups_parted", groups_parted)
+        .about("A move between partitioned leaders aborts, and the shard serves within 3 s"),
+    Scenario::lone("t09_move_without_meta", move_without_meta)
+        .about("While the meta group is down, a frozen shard waits and other shards serve"),
     Scenario::new("t36_snapshot_in_a_move", 5, |scene| scene.under_moving_load(snapshot_in_a_move))
-        .with_groups(2),
+        .with_groups(2)
+        .about("A node installs both sides of a move from snapshots, then completes it"),
 ];
 
 /// How long a shard is frozen at most if its target falls silent.

@@ -21,16 +21,27 @@ const TIMEOUTS: Duration = Duration::from_secs(2);
 /// Replicas that move.
 pub const ALL: [Scenario; 8] = [
     with_spare("groups_close_and_open", |scene| scene.under_load(groups_close_and_open))
-        .with_snapshots(),
-    with_spare("swap_leader_dies", |scene| scene.under_load(|it| swap(it, GROUP, Blow::Kill))),
-    with_spare("swap_leader_freezes", |scene| scene.under_load(|it| swap(it, GROUP, Blow::Freeze))),
-    with_spare("swap_meta_leader_dies", |scene| scene.under_load(|it| swap(it, META, Blow::Kill))),
+        .with_snapshots()
+        .about("A replica moves back and forth, and no request fails at either node"),
+    with_spare("swap_leader_dies", |scene| scene.under_load(|it| swap(it, GROUP, Blow::Kill)))
+        .about("A drain completes although the leader crashes at every step"),
+    with_spare("swap_leader_freezes", |scene| scene.under_load(|it| swap(it, GROUP, Blow::Freeze)))
+        .about("A drain completes although the leader freezes at every step"),
+    with_spare("swap_meta_leader_dies", |scene| scene.under_load(|it| swap(it, META, Blow::Kill)))
+        .about("A drain completes although the meta leader crashes at every step"),
     with_spare("swap_meta_leader_freezes", |scene| {
         scene.under_load(|it| swap(it, META, Blow::Freeze))
-    }),
-    with_spare("swap_without_meta", |scene| scene.under_load(swap_without_meta)),
-    Scenario::new("swap_target_dies", 5, swap_target_dies).with_replicas(3),
-    Scenario::new("founder_returns", 1, founder_returns).with_joiners(3).with_replicas(5),
+    })
+    .about("A drain completes although the meta leader freezes at every step"),
+    with_spare("swap_without_meta", |scene| scene.under_load(swap_without_meta))
+        .about("The data group serves while the meta group loses its majority in a drain"),
+    Scenario::new("swap_target_dies", 5, swap_target_dies)
+        .with_replicas(3)
+        .about("Another spare takes a replica whose target crashes during the copy"),
+    Scenario::new("founder_returns", 1, founder_returns)
+        .with_joiners(3)
+        .with_replicas(5)
+        .about("A node that copies a group it once bootstrapped alone does not lead it"),
 ];
 
 const fn with_spare(name: &'static str, play: fn(&mut Scene<'_, '_>) -> Held) -> Scenario {
