@@ -8,6 +8,7 @@ use api::{Applied, ShardId};
 use failpoints::InjectedBug;
 use futures::future::join_all;
 use parking_lot::Mutex;
+use reqwest::header::HeaderValue;
 use reqwest::{Method, RequestBuilder, Url};
 use tokio::time::{Instant, sleep};
 
@@ -77,6 +78,11 @@ impl Client {
             Some(key) if !reads => Arc::clone(key),
             _ => random_key().into(),
         };
+        // The server validates the key, but a key that does not fit a header never reaches it.
+        if HeaderValue::from_str(&key).is_err() {
+            let message = "an idempotency key must not contain control characters".to_owned();
+            return Err(Error::Rejected { status: 400, code: "bad_request".to_owned(), message });
+        }
         let mut deadline = Instant::now() + shared.settings.timeout;
         let mut attempts = 0;
         let mut unknown = false;

@@ -56,6 +56,17 @@ async fn two_calls_are_two_requests() {
 }
 
 #[tokio::test]
+async fn an_invalid_idempotency_key_is_rejected() {
+    let cluster = Cluster::start(1).await;
+    for key in ["line\nbreak", "nul\0", "two words", "\u{fc}", ""] {
+        let error =
+            cluster.client().with_idempotency_key(key).put("c", "k", "v").await.unwrap_err();
+        assert!(matches!(error, Error::Rejected { status: 400, .. }), "{key:?}: {error}");
+    }
+    assert_eq!(cluster.fake.calls(), 0);
+}
+
+#[tokio::test]
 async fn a_closed_endpoint_fails_no_call() {
     let cluster = Cluster::start(3).await;
     let client = cluster.client();
