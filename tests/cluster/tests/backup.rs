@@ -117,13 +117,13 @@ async fn a_file_that_is_not_whole_is_refused_before_anything_is_written() {
     assert!(named.starts_with("kept/rdb-20") && named.ends_with("Z.backup\n"), "{named}");
     let piped: Value = cluster.shell("rdbctl backup - | rdbctl backup verify - -o json").json();
     assert_eq!(piped["backup"]["rows"], 1_000);
-    cluster.shell("rdbctl backup nowhere/file").fails(1, "does its folder exist");
+    cluster.shell("rdbctl backup nowhere/file").fails(1, "check that the directory exists");
     let whole = fs::read(cluster.root().join(named.trim())).unwrap();
     let mut flipped = whole.clone();
     flipped[whole.len() - 6] ^= 1;
     cluster.shell("echo rows | gzip >other").ok();
     for (bytes, why) in [
-        (&whole[..whole.len() / 2], "cut short"),
+        (&whole[..whole.len() / 2], "truncated"),
         (&flipped, "damaged"),
         (b"key,value\n", "not a backup"),
         (&fs::read(cluster.root().join("other")).unwrap(), "not a backup"),
@@ -210,6 +210,6 @@ async fn backups_that_nobody_reads_hold_up_no_write_and_end_with_their_node() {
     cluster.node(0).kill();
     cluster.node(0).start_ready(WAIT_MAX).await;
     let gone = library.frames(cuts[0].manifest.id, cuts[0].spools[0], 0).await.unwrap_err();
-    assert!(gone.to_string().contains("its share is gone"), "{gone}");
+    assert!(gone.to_string().contains("the spool is gone"), "{gone}");
     assert!(cluster.shell("rdbctl backup third").ok().contains("200 rows"));
 }

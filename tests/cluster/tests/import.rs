@@ -48,5 +48,5 @@ async fn any_row_survives_both_formats_and_a_break_of_either_verb() {
     cluster.node(0).kill();
     let gone = format!("RDBCTL_ENDPOINTS={}", cluster.node(0).client.base());
     let lost = cluster.shell(&format!("{gone} rdbctl import rows.csv --skip 7 --timeout 1s"));
-    assert!(lost.code != Some(0) && lost.err.contains("go on with --skip 7"), "{lost:?}");
+    assert!(lost.code != Some(0) && lost.err.contains("continue with --skip 7"), "{lost:?}");
 }

@@ -48,7 +48,7 @@ async fn failures_have_a_line_with_their_reason_and_values_never_do() {
         let answer = survivor.client.ask(&put).await;
         let log = lines(&survivor.log());
         let told = log.iter().any(|line| {
-            line["message"] == "refuse a request"
+            line["message"] == "request failed"
                 && line["level"] == "WARN"
                 && line["op"] == "put"
                 && ["code", "reason"].iter().all(|field| line[*field].is_string())

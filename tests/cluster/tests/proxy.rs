@@ -236,7 +236,7 @@ async fn the_gateway_follows_its_file_and_a_node_that_goes_answers_what_it_has()
     list(&new.addresses[0]);
     logged("a new list of nodes is in use").await;
     list("nowhere");
-    logged("`rdb_replica_0=nowhere`: it is not name=host:port").await;
+    logged("`rdb_replica_0=nowhere`: expected name=host:port").await;
     assert_eq!(finish(begin().await).await, (0, 1));
     assert_eq!(finish(begun).await, (1, 1));
 }

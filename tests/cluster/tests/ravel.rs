@@ -60,7 +60,7 @@ async fn a01_a_put_says_ok_and_other_doors_show_its_row() {
     assert_eq!(client.page("/v1/kv/ravel/the_answer").await.unwrap().text(), "42");
     assert_eq!(client.ok(&Command::get_key("ravel", "the_answer")).await.triple().value, "42");
     client.ok(&Command::put_key("ravel", "the_answer", "forty-two")).await;
-    ravel.refuses("/get", r#"{"key":"the_answer"}"#, 409, "no JSON");
+    ravel.refuses("/get", r#"{"key":"the_answer"}"#, 409, "is not JSON");
 }
 
 #[tokio::test(flavor = "multi_thread")]

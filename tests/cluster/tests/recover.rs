@@ -13,7 +13,7 @@ async fn recovered(old: Cluster, directories: &str) -> Cluster {
     let file = folder.path().join("saved");
     let before = old.shell(SUMS).ok();
     let recover = format!("rdb recover {directories} --only-file --file {}", file.display());
-    old.shell(&recover).fails(2, "must be gone for good");
+    old.shell(&recover).fails(2, "must be permanently gone");
     old.shell(&format!("{recover} --yes")).ok();
     assert_eq!(old.shell(SUMS).ok(), before);
     drop(old);
@@ -52,7 +52,7 @@ async fn shards_that_nobody_has_are_named_and_start_empty() {
     let survivor = &format!("cluster/{}", old.beside(old.leader(2).await).name);
     old.kill_all();
     let said = old.shell(&format!("rdb recover {survivor} --dry-run")).ok();
-    let lost = format!("Nobody has 512 shards, which will be empty: {}", map.groups[1].shards);
+    let lost = format!("512 shards are lost and will be empty: {}", map.groups[1].shards);
     assert!(said.contains(&lost), "{said}");
     let new = recovered(old, survivor).await;
     let left = new.shell("rdbctl export").ok().lines().count();

@@ -292,7 +292,7 @@ async fn an_upgraded_cluster_keeps_four_voters_until_its_replicas_are_set() {
 async fn a_folder_of_the_first_release_grows_once_dev_and_its_nodes_are_upgraded() {
     let old = released::binary(V0_1).await;
     let mut cluster = Cluster::start_with(Options::default().nodes(1).groups(1).binary(&old)).await;
-    failed(add_node(&cluster, &[]), 5, "`rdb dev` is of release 0.1.0");
+    failed(add_node(&cluster, &[]), 5, "`rdb dev` is version 0.1.0");
     cluster.end_dev(Signal::SIGTERM);
     cluster.use_binary(&binary::path());
     // The old node must also start on a file that this build writes.

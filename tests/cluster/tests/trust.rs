@@ -32,8 +32,8 @@ const CROWD: usize = 64;
 /// The exit code for settings that cannot be used.
 const USAGE: Option<i32> = Some(2);
 
-const CLIENT_DOOR: &str = "refuse a TLS handshake";
-const PEER_DOOR: &str = "turned a peer connection away";
+const CLIENT_DOOR: &str = "TLS handshake failed";
+const PEER_DOOR: &str = "rejected a peer connection";
 const PROXYS_DOOR: &str = "SSL handshake failure, error:";
 /// What an alert begins with.
 const ALERT: char = '\x15';
@@ -174,24 +174,24 @@ fn table(cluster: &Cluster) -> Vec<Row> {
     let [mine, other] = ["mine", "other"].map(|file| own.issue(file, &leaf));
     let client = Pair { cert: cluster.client_cert.clone(), key: cluster.client_key.clone() };
     let forged = "x\n2026-01-01T00:00:00.000000Z ERROR raft: \u{1b}[31mforged";
-    let untrusted = "its certificate is signed by an authority that this node does not trust";
-    let version = "it speaks neither TLS 1.3 nor 1.2";
+    let untrusted = "the remote certificate is signed by a CA that this node does not trust";
+    let version = "the remote end supports neither TLS 1.3 nor 1.2";
     vec![
         row(Comes::Trusting(stranger.ca), "invalid peer certificate")
-            .everywhere("it does not trust the authority that signed this node's certificate"),
+            .everywhere("the remote end does not trust the CA that signed this node's certificate"),
         row(Comes::AskingFor("rdb.example"), "not valid for name")
-            .everywhere("is the name that it asked for among the alternative names?"),
-        row(Comes::Bare, "CertificateRequired").peers("it showed no certificate"),
+            .everywhere("check that the requested host name is among the alternative names"),
+        row(Comes::Bare, "CertificateRequired").peers("the client presented no certificate"),
         row(foreign, "DecryptError").both(untrusted),
         row(unsigned, "UnknownCA").both(untrusted),
         row(Comes::With(Pair { key: other.key, ..mine }), "DecryptError")
-            .both("or its key is not the one of its certificate"),
+            .both("or the remote key does not match it"),
         row(with("expired", Leaf { valid: Valid::Once, ..leaf.clone() }), "CertificateExpired")
-            .both("its certificate has expired: renew it"),
+            .both("the remote certificate has expired: renew it"),
         row(with("early", Leaf { valid: Valid::Later, ..leaf.clone() }), "CertificateExpired")
-            .both("its certificate is not valid yet"),
+            .both("the remote certificate is not valid yet"),
         row(with("serves", Leaf { serves_only: true, ..leaf.clone() }), "UnsupportedCertificate")
-            .both("its certificate is not for client authentication"),
+            .both("the remote certificate is not valid for client authentication"),
         // These are good certificates; TLS has nothing to say against them.
         row(with("nameless", Leaf { name: None, ..leaf.clone() }), "")
             .peers("has no single common name (CN)"),
@@ -204,11 +204,11 @@ fn table(cluster: &Cluster) -> Vec<Row> {
         row(Comes::Saying(Hello::TLS_1_0), "alert 70").everywhere(version),
         row(Comes::Saying(Hello::TLS_1_1), "alert 70").everywhere(version),
         row(Comes::Saying(Hello::WEAK), "alert 40")
-            .everywhere("it offers nothing that this node takes: NoCipherSuitesInCommon"),
+            .everywhere("offers no TLS parameters that this node supports: NoCipherSuitesInCommon"),
         row(Comes::Plain(request(b"{}")), "")
-            .everywhere("it speaks plain HTTP on a TLS port: use https://"),
+            .everywhere("the client sent plain HTTP to a TLS port: use https://"),
         row(Comes::Plain(b"SSH-2.0-OpenSSH_9.2\r\n".to_vec()), "")
-            .everywhere("it does not speak TLS"),
+            .everywhere("the remote end does not speak TLS"),
     ]
 }
 
@@ -342,11 +342,14 @@ async fn expired_certificates_are_refused_until_they_are_renewed() {
     let shown = own.issue("peer", &Leaf { valid: Valid::Once, ..at_peers.clone() });
     restart(&mut cluster, 4, "peer", &shown);
 
-    let complaint = "this node's certificate has expired and will be refused: renew it";
-    says(cluster.node(3), &["ERROR", complaint, "door=\"clients\""]).await;
-    says(cluster.node(4), &["ERROR", complaint, "door=\"other nodes\"", "Jan  1 00:00:00 2001"])
-        .await;
-    let heard = "it says that this node's certificate has expired: renew it";
+    let complaint = "this node's certificate has expired and will be rejected: renew it";
+    says(cluster.node(3), &["ERROR", complaint, "listener=\"clients\""]).await;
+    says(
+        cluster.node(4),
+        &["ERROR", complaint, "listener=\"other nodes\"", "Jan  1 00:00:00 2001"],
+    )
+    .await;
+    let heard = "the remote end reports that this node's certificate has expired: renew it";
     let https = cluster.node(3).client.base();
     let node = cluster.node(3);
     refused(
@@ -357,7 +360,7 @@ async fn expired_certificates_are_refused_until_they_are_renewed() {
     )
     .await;
     says(cluster.node(4), &[PEER_DOOR, heard]).await;
-    let expired = "its certificate has expired: renew it";
+    let expired = "the remote certificate has expired: renew it";
     let node = format!("node=\"{}\"", names[4]);
     says(cluster.node(0), &["WARN", DIALLED, &node, expired]).await;
     says(cluster.node(0), &["WARN", PEER_DOOR, expired]).await;
@@ -392,7 +395,7 @@ async fn a_certificate_of_another_is_refused_by_its_node_and_by_who_dials() {
     node.kill();
     let leaf = Leaf::node(&node.name);
     let address = format!("{} is not among its alternative names", node.name);
-    let dialled = format!("its certificate is not for {}", node.name);
+    let dialled = format!("the remote certificate is not valid for {}", node.name);
     let cases = [
         (
             own.issue("address", &Leaf { alternative: "rdb.example", ..leaf.clone() }),
@@ -423,7 +426,7 @@ async fn a_certificate_of_another_is_refused_by_its_node_and_by_who_dials() {
     let listener = TcpListener::bind(node.peer.replace("localhost", "127.0.0.1")).await.unwrap();
     let name = format!("node=\"{}\"", node.name);
     let impostors = cases.iter().map(|(pair, _, words)| (pair, *words));
-    let untrusted = (&foreign, "is that authority in peer.ca?");
+    let untrusted = (&foreign, "check that the CA is in peer.ca");
     for (pair, words) in impostors.chain([untrusted]) {
         let words = ["WARN", DIALLED, &name, words];
         tokio::select! {

@@ -133,7 +133,7 @@ async fn t26_four_wiped_nodes_found_nothing_while_the_fifth_is_away_or_back() {
     wiped.iter().for_each(Node::wipe);
     wiped.iter().for_each(Node::start);
     for node in wiped {
-        node.wait_reason(&["no answer yet from", &fifth.name], READY_MAX).await;
+        node.wait_reason(&["no response yet from", &fifth.name], READY_MAX).await;
     }
     found_nothing(wiped).await;
     fifth.start();
