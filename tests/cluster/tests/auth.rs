@@ -1,4 +1,4 @@
-//! Rights: do they hold while nodes pause, restart, and lose their data or the meta group?
+//! Tests that access control holds while nodes pause, restart, or lose their data or meta group.
 
 use std::time::Duration;
 
@@ -29,14 +29,14 @@ fn at(cluster: &Cluster, node: &Node, secret: &str) -> Client {
     Client::showing(node.client.base(), &cluster.ca, Protocol::Http2, &token(secret))
 }
 
-/// 0 without an answer.
+/// Returns the HTTP status, or 0 if there is no response.
 async fn status(client: &Client, path: &str) -> u16 {
     client.page(path).await.map_or(0, |answer| answer.status)
 }
 
-/// Waits for 401. Until then the node serves nothing.
+/// Waits for a 401. Until then, the node must not serve the request.
 async fn never_lets_in(client: &Client) {
-    until("a refusal", WAIT_MAX, async || {
+    until("a 401", WAIT_MAX, async || {
         match status(client, &format!("{ROW}?consistency=stale")).await {
             401 => Ok(()),
             status @ (0 | 503) => Err(status.to_string()),
@@ -53,12 +53,12 @@ async fn a_revoked_token_stays_out_and_nothing_secret_is_logged() {
     let admin = operator.enable_auth(true, None).await.unwrap().token;
     let new = async || operator.create_token("admin", Some("app"), None).await.unwrap();
     let (first, second) = (new().await, new().await);
-    // A rotated token repeats its name's request; another name's is its own.
+    // Idempotency keys are scoped by token name: a rotated token replays, another name does not.
     let append = Command::append("c", "hidden-key", "hidden-value").id("k");
     for (secret, is_replay) in [(&first.token, false), (&second.token, true), (&admin, false)] {
         assert_eq!(at(&cluster, away, secret).ok(&append).await.is_replay(), is_replay);
     }
-    until("the use to be noted", WAIT_MAX, async || {
+    until("the last use to be recorded", WAIT_MAX, async || {
         let tokens = operator.tokens().await.unwrap();
         tokens.iter().all(|it| it.last_used_ms.is_some()).then_some(()).ok_or(format!("{tokens:?}"))
     })

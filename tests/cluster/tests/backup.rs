@@ -1,4 +1,4 @@
-//! Backup: does all get out of a serving cluster at one instant, and whole into a new one?
+//! Tests that a backup of a live cluster is consistent, and restores fully into a new cluster.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -17,13 +17,13 @@ use crate::auth::{grant, token};
 const WAIT_MAX: Duration = Duration::from_secs(90);
 const WRITERS: usize = 8;
 
-/// Has `rdbctl` put so many rows into the collection `still`.
+/// Imports `rows` rows into the collection `still` with `rdbctl`.
 pub(crate) fn fill(cluster: &Cluster, rows: usize) {
     let lines = format!("seq {rows} | sed 's/.*/&,value &/'");
     cluster.shell(&format!("(echo key,value; {lines}) | rdbctl import -c still")).ok();
 }
 
-/// How many links each writer's chain has. None may be missing before its last.
+/// Returns the length of each writer's chain of rows, and asserts that no chain has a gap.
 fn chains(cluster: &Cluster) -> [usize; WRITERS] {
     let mut links = [0; WRITERS];
     for line in cluster.shell("rdbctl export chains").ok().lines() {
@@ -36,7 +36,7 @@ fn chains(cluster: &Cluster) -> [usize; WRITERS] {
     links
 }
 
-/// Each writer sends a row when its last one is acknowledged, to whichever group has it.
+/// Each writer sends a row only after its previous one is acknowledged. The rows span all groups.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_under_load_and_moves_is_one_cut_and_fits_any_cluster() {
     let old = Cluster::start().await;
@@ -170,7 +170,7 @@ async fn rights_stay_on_and_tokens_are_void_unless_kept() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_that_is_killed_serves_nothing_and_goes_on() {
     let mut cluster = Cluster::start_with(Options::default().nodes(3).replicas(3)).await;
-    // Values that do not pack, so that it has many parts.
+    // Random values do not compress, so the backup has many parts.
     let rows = "head -c 30000000 /dev/urandom | base64 -w 4000 | nl -w1 -s,";
     cluster.shell(&format!("(echo key,value; {rows}) | rdbctl import -c big")).ok();
     let sum = cluster.shell("rdbctl backup file >&2 && rdbctl export | sha256sum").ok();

@@ -1,4 +1,4 @@
-//! Crash: what is left when processes die at any moment?
+//! Tests that no acknowledged write is lost or applied twice when processes are killed.
 
 use std::time::{Duration, Instant};
 
@@ -9,17 +9,17 @@ use tests::{Cluster, Command, NODES, Options};
 
 const READY_MAX: Duration = Duration::from_secs(20);
 const PROGRESS_MAX: Duration = Duration::from_secs(15);
-/// For an election that the first ballot decides: 1.6 s at most until somebody
-/// stands, and what a busy machine adds.
+/// The longest write gap if the first ballot decides the election: at most 1.6 s until a follower
+/// campaigns, plus a margin for a busy machine.
 const GAP_MAX: Duration = Duration::from_millis(2500);
-/// For one in which a ballot is lost. Each election may be one; few are.
+/// The longest write gap if the first ballot fails. That can happen in any election, but is rare.
 const SECOND_BALLOT_GAP_MAX: Duration = Duration::from_secs(5);
 
 const CPU_SECONDS: &str = "process_cpu_seconds_total";
 
 const BUSY: Size = Size { writers: 16, soloists: 4, readers: 2, keys: 200 };
 
-/// Every pair of nodes, then all at once.
+/// Kills every pair of nodes, then all nodes at once.
 #[tokio::test(flavor = "multi_thread")]
 async fn any_two_nodes_then_all_five_killed_under_load_lose_and_repeat_nothing() {
     let mut cluster = Cluster::start_with(Options::default().replicas(5)).await;
@@ -55,7 +55,7 @@ async fn any_two_nodes_then_all_five_killed_under_load_lose_and_repeat_nothing()
     cluster.wait_caught_up(READY_MAX).await;
 }
 
-/// With the default timers, per group, the meta group's leader included.
+/// Uses the default timeouts, and kills the leader of each group, including the meta group.
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_flow_again_soon_after_a_leader_is_killed_under_64_writers() {
     let cluster = Cluster::start_with(Options::default().alone()).await;
@@ -74,7 +74,7 @@ async fn writes_flow_again_soon_after_a_leader_is_killed_under_64_writers() {
         let gaps = load.ledger().longest_gaps(killed);
         let stalled = disk.stalled_since(killed);
         eprintln!("leader of group {gid} killed: longest gap by group {gaps:?}, disk {stalled:?}");
-        // No database is faster than its disk, which all five share here.
+        // All five nodes share one disk, so its stalls are not counted against them.
         let worst = SECOND_BALLOT_GAP_MAX + stalled;
         assert!(gaps.values().all(|gap| *gap <= worst), "{gaps:?}, disk {stalled:?}");
         second_ballots += gaps.values().filter(|gap| **gap > GAP_MAX + stalled).count();
@@ -95,7 +95,7 @@ async fn a_node_killed_again_and_again_while_it_starts_recovers() {
         load.wait_acknowledged(50, PROGRESS_MAX).await;
         node.kill();
         node.start();
-        // Ends at another point of its start each time.
+        // Each attempt is killed at a different point of startup.
         let life = Duration::from_millis(15 + attempt * 40);
         tokio::time::sleep(life).await;
         assert!(node.ended().is_none(), "it ended by itself:\n{}", node.log());
@@ -118,8 +118,8 @@ async fn a_rolling_restart_loses_nothing_and_stops_cleanly() {
     let start = Instant::now();
     for node in &cluster.nodes {
         let took = node.terminate();
-        // openraft's words for a message that reaches a group after its end. One or two may
-        // have been on their way.
+        // openraft logs this when a message reaches a stopped group. One or two messages may
+        // already have been in flight.
         let late = node.log().matches("failed to send RaftMsg").count();
         assert!(late <= 2, "{late} messages were passed on to groups that had stopped");
         load.wait_acknowledged(50, PROGRESS_MAX).await;
@@ -131,11 +131,11 @@ async fn a_rolling_restart_loses_nothing_and_stops_cleanly() {
     eprintln!("rolling restart: longest gap by group {gaps:?}");
     let ledger = load.finish().await;
     ledger.judge(&cluster.clients()).await;
-    // Beside another cluster; with a hand-over it should be a fraction of this.
+    // The bound allows for other clusters on this machine. A leadership transfer is far faster.
     assert!(gaps.values().all(|gap| *gap <= 2 * GAP_MAX), "{gaps:?}");
 }
 
-/// A stale read asks nobody, so it shows what the node itself has.
+/// A stale read contacts no other node, so it shows the node's own state.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_killed_alone_has_the_same_rows_as_the_others_afterwards() {
     let cluster = Cluster::start().await;
@@ -157,7 +157,7 @@ async fn a_node_killed_alone_has_the_same_rows_as_the_others_afterwards() {
     }
 }
 
-/// Whoever leads must not spend its time on dialling one who is not there.
+/// A leader must not burn CPU on reconnecting to a dead follower.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_follower_costs_the_others_no_processor() {
     const WATCHED: Duration = Duration::from_secs(4);
@@ -178,7 +178,7 @@ async fn a_dead_follower_costs_the_others_no_processor() {
     let after = used().await;
     for ((node, before), after) in living().zip(before).zip(after) {
         let share = (after - before) / WATCHED.as_secs_f64();
-        eprintln!("{}: {share:.2} of a processor", node.name);
-        assert!(share < SHARE_MAX, "{}: {share:.2} of a processor", node.name);
+        eprintln!("{}: {share:.2} of a CPU", node.name);
+        assert!(share < SHARE_MAX, "{}: {share:.2} of a CPU", node.name);
     }
 }

@@ -1,4 +1,4 @@
-//! Desync: do the proxy and the nodes always agree on where a request ends?
+//! Tests that the proxy and the nodes agree on where a request ends, to rule out smuggling.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,15 +14,15 @@ use tests::scrape::scrape;
 use tests::{Client, Cluster, Command, Protocol};
 use tokio::task::JoinSet;
 
-/// Cases at once: they share the proxy's connections to the nodes.
+/// Cases that run concurrently. They share the proxy's connections to the nodes.
 const AT_ONCE: usize = 8;
-/// Clients that ask for nothing unusual, half of them over either HTTP.
+/// Clients that send ordinary requests, half over HTTP/1.1 and half over HTTP/2.
 const CANARIES: usize = 8;
-/// Fewer requests of theirs would share too little with the corpus.
+/// With fewer canary requests, too few would share a connection with the corpus.
 const CANARY_MIN: usize = 500;
 const COUNTED_MAX: Duration = Duration::from_secs(15);
 
-/// Ordinary clients, who notice an answer that is another one's.
+/// Ordinary clients that detect a response that was meant for another client.
 struct Canaries {
     stop: Arc<AtomicBool>,
     tasks: JoinSet<Result<usize, String>>,
@@ -46,7 +46,7 @@ impl Canaries {
         Self { stop, tasks }
     }
 
-    /// How many requests they made, if each got its own answer.
+    /// Stops the clients. Returns the number of requests, if each received its own response.
     async fn stop(mut self) -> Result<usize, String> {
         self.stop.store(true, Ordering::Relaxed);
         let mut all = 0;
@@ -57,7 +57,7 @@ impl Canaries {
     }
 }
 
-/// Writes a value that nobody else has ever written, and reads it.
+/// Writes a unique value and reads it back.
 async fn sing(client: &Client, number: usize, turn: usize) -> Result<(), String> {
     let (key, value) = (format!("canary-{number}"), format!("{number} sings {turn}"));
     let put = Command::put_key("canaries", &key, &value);
@@ -68,7 +68,7 @@ async fn sing(client: &Client, number: usize, turn: usize) -> Result<(), String>
         }
         let row = answer.triple();
         if (&row.key, &row.value) != (&key, &value) {
-            return Err(format!("{value}: the answer is another one's: {row:?}"));
+            return Err(format!("{value}: received another client's response: {row:?}"));
         }
     }
     Ok(())
@@ -78,7 +78,7 @@ async fn is_there(client: &Client, collection: &str, key: &str) -> bool {
     !client.ok(&Command::get_key(collection, key)).await.triple().value.is_empty()
 }
 
-/// What is wrong with what came of the cases at this door.
+/// Sends the corpus to one endpoint, and describes each case with an unexpected outcome.
 async fn wrong(
     cluster: &Cluster,
     door: &str,
@@ -103,7 +103,7 @@ async fn wrong(
     wrong
 }
 
-/// Requests that the nodes have answered, as they say.
+/// Returns the number of requests that the nodes have served, according to their metrics.
 async fn answered(cluster: &Cluster) -> f64 {
     let pages = futures::future::join_all(cluster.nodes.iter().map(scrape)).await;
     pages.iter().flat_map(|page| page.all("rdb_requests_total")).sum()
@@ -125,7 +125,7 @@ async fn through_the_proxy_a_request_is_one_request_and_nobody_gets_anothers_ans
     let before = counted().await;
     let canaries = Canaries::start(&proxy);
     let start = Instant::now();
-    // Whoever looks rows up asks a node, past the proxy.
+    // The lookups that verify each case go straight to a node, bypassing the proxy.
     let wrong = wrong(&cluster, "proxy", &proxy.base, &proxy.ca, |case| case.proxy).await;
     let took = start.elapsed();
     let sung = canaries.stop().await.unwrap();

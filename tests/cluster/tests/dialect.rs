@@ -1,6 +1,6 @@
-//! Dialect: does every node answer as rdbv2 does, and as we say beyond that?
+//! Tests that every node implements the rdbv2 dialect and its extensions.
 //!
-//! R1 to R19 are the cases of the dialect; see docs/api.md for the rest.
+//! docs/reference/command-api.md specifies both.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use tests::dialect::{
 };
 use tests::{Client, Cluster, Command, Effect, Options};
 
-/// Longer than a node works on a request.
+/// Longer than a node's request timeout.
 const ANSWER_MAX: Duration = Duration::from_secs(7);
 const READY_MAX: Duration = Duration::from_secs(20);
 
@@ -44,7 +44,6 @@ async fn rdbv2_requests_are_answered_the_same_through_every_node() {
     }
 }
 
-/// R2.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_value_keeps_its_key_through_the_death_of_leaders_and_of_all() {
     let mut cluster = Cluster::start().await;
@@ -72,7 +71,6 @@ async fn a_value_keeps_its_key_through_the_death_of_leaders_and_of_all() {
     check(&cluster).await;
 }
 
-/// R17.
 #[tokio::test(flavor = "multi_thread")]
 async fn names_that_break_rdbv2_are_ordinary_collections() {
     let cluster = Cluster::start().await;
@@ -130,7 +128,6 @@ async fn keys_conditions_and_searches_work_through_every_node() {
     }
 }
 
-/// R19.
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_quorum_everything_but_stale_reads_is_refused_in_time() {
     let cluster = Cluster::start().await;
@@ -150,7 +147,7 @@ async fn without_a_quorum_everything_but_stale_reads_is_refused_in_time() {
 }
 
 async fn refused_without_quorum(client: &Client) {
-    // At first a write may still be proposed by a leader that does not know yet.
+    // At first, a leader that has not noticed the loss of its quorum may still propose a write.
     let mut refused = false;
     let start = Instant::now();
     while !refused && start.elapsed() < 3 * ANSWER_MAX {

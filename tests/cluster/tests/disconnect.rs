@@ -1,4 +1,4 @@
-//! Disconnect: what is left of a client that went away?
+//! Tests that clients that disconnect leave no partial writes, descriptors or threads behind.
 
 use std::time::{Duration, Instant};
 
@@ -64,7 +64,7 @@ async fn clients_that_give_up_leave_nothing_hanging_and_nothing_half_done() {
 }
 
 async fn is_clean(node: &Node, before: &Footprint) {
-    // Our own idle connections stay open, and a snapshot may be on its way.
+    // The test's idle connections stay open, and a snapshot transfer may be in progress.
     const SPARE: usize = 24;
     until(&format!("{} letting go of everything", node.name), CLEAN_MAX, async || {
         let now = footprint(node);

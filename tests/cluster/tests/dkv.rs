@@ -1,4 +1,4 @@
-//! Dkv: do its commands, routes and calls work as its manual gives them? Cases K1 to K15.
+//! Tests that dkv's commands, REST routes and gRPC calls work as dkv's manual describes them.
 
 use std::cell::Cell;
 use std::fs;
@@ -15,7 +15,7 @@ const GET: &str = "curl -X GET localhost:9091/v0/kv/key/aGVsbG8=";
 const ROW: &str = r#"{"key":"aGVsbG8=","value":"d29ybGQ="}"#;
 const SUCCESS: &str = r#"{"message":"success"}"#;
 
-/// Ids, and ports for gRPC. The one for REST is the next.
+/// Node ids and gRPC ports. A node's REST port is its gRPC port plus one.
 const NODES: [(&str, u16); 3] = [("a", 7070), ("b", 8080), ("c", 9090)];
 
 struct Dkv {
@@ -45,7 +45,7 @@ impl Dkv {
         Self::on(Machine::new().await).await
     }
 
-    /// The line, at another node.
+    /// Runs a curl command line against the given node.
     fn curl(&self, line: &str, node: usize) -> (u16, String) {
         let port = (NODES[node].1 + 1).to_string();
         self.machine.curl(&line.replace("9091", "7071").replace("7071", &port))
@@ -56,7 +56,7 @@ impl Dkv {
         assert_eq!(self.curl(line, node), (200, body.to_owned()), "{line}");
     }
 
-    /// Its message.
+    /// Asserts that the request fails with this status and code, and returns the error message.
     #[track_caller]
     fn refuses(&self, line: &str, status: u16, code: u8) -> String {
         let (got, body) = self.curl(line, 0);
@@ -69,7 +69,7 @@ impl Dkv {
         serde_json::from_str(&self.curl("curl localhost:7071/v0/cluster/status", node).1).unwrap()
     }
 
-    /// Who leads, as this node says once it is not `old`.
+    /// Waits until `node` reports a leader other than `old`, and returns that leader.
     async fn leader(&self, node: usize, old: Option<usize>) -> usize {
         until("a leader", WAIT_MAX, async || {
             let status = self.status(node);
@@ -196,7 +196,7 @@ async fn k12_a_put_succeeds_after_the_leader_was_killed() {
     dkv.answers(GET, (leader + 2) % 3, ROW);
 }
 
-/// The messages are bytes here, so that no change of our own file can pass.
+/// The messages are spelled out as bytes, so that a change to `dkv.proto` fails the test.
 #[tokio::test(flavor = "multi_thread")]
 async fn k13_the_calls_of_grpc_have_its_messages() {
     let dkv = Dkv::start().await;
@@ -218,7 +218,7 @@ async fn k13_the_calls_of_grpc_have_its_messages() {
 async fn k14_sigterm_ends_a_node_with_a_put_in_flight() {
     let dkv = Dkv::start().await;
     dkv.answers(PUT, 0, SUCCESS);
-    // Without the others, a put cannot end by itself.
+    // With the other nodes stopped, the put cannot complete.
     dkv.pids[1..].iter().for_each(|pid| tests::process::signal(*pid, Signal::SIGSTOP));
     let (client, is_answered) = (dkv.machine.at(7071, Protocol::Http2), Cell::new(false));
     assert_eq!(client.page("/livez").await.unwrap().status, 200);
@@ -228,7 +228,7 @@ async fn k14_sigterm_ends_a_node_with_a_put_in_flight() {
         answer
     };
     let stop = async {
-        // On the same connection, so behind the put.
+        // This request uses the same connection, so it arrives after the put.
         client.page("/livez").await.unwrap();
         assert!(!is_answered.get());
         dkv.machine.end(dkv.pids[0], Signal::SIGTERM)
@@ -239,7 +239,7 @@ async fn k14_sigterm_ends_a_node_with_a_put_in_flight() {
     assert_eq!(code, Some(0));
 }
 
-/// With the programs under test in place of a release build, which takes minutes.
+/// Uses the binaries under test instead of a release build, which takes minutes.
 #[tokio::test(flavor = "multi_thread")]
 async fn k15_the_targets_of_its_makefile_exist() {
     let machine = Machine::new().await;

@@ -1,4 +1,4 @@
-//! Early: what comes of a request that is answered before it has come to its end?
+//! Tests requests that get an error response before their body has been received in full.
 
 use std::fs;
 use std::net::TcpListener;
@@ -14,13 +14,13 @@ use tests::slot::Slot;
 
 const ANSWER_MAX: Duration = Duration::from_secs(60);
 
-/// More than a body may have, than the gateway keeps, and than sockets hold on the way.
+/// Exceeds the body limit, the gateway's retry buffer, and the socket buffers on the way.
 const BODY_BYTES: usize = 24 << 20;
 
-/// Each of them leaves the proxy with a connection that it may use again, or not.
-const REFUSED: usize = 12;
+/// Each rejected body leaves the proxy with a connection that may or may not be reusable.
+const REJECTED_BODIES: usize = 12;
 
-/// Refused bodies, each followed by another client's request.
+/// Sends oversized bodies, each followed by another client's request.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_left_of_a_refused_body_is_in_nobody_elses_way() {
     let cluster = Cluster::start().await;
@@ -31,11 +31,11 @@ async fn what_is_left_of_a_refused_body_is_in_nobody_elses_way() {
     curl.args(["--http2", "--noproxy", "*", "-sS", "-o", "/dev/null", "-w", "%{http_code}"]);
     curl.arg("--cacert").arg(&proxy.ca).arg("--data-binary").arg(format!("@{}", body.display()));
     curl.arg(format!("{}/command", proxy.base));
-    for turn in 0..REFUSED {
-        // It has its answer in the middle of what it sends, and hangs up.
+    for turn in 0..REJECTED_BODIES {
+        // curl receives the response while it is still sending, and disconnects.
         let refused = curl.output().unwrap();
         assert_eq!(refused.stdout, b"413", "{refused:?}");
-        // It does not ask twice, as libraries do.
+        // Unlike an HTTP library, the raw client does not retry.
         let mut next = Raw::connect(&proxy.base, &proxy.ca).await.unwrap();
         next.send(b"GET /livez HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
         let answer = next.answer(ANSWER_MAX).await.unwrap();
@@ -57,7 +57,7 @@ async fn who_sends_too_much_before_it_reads_is_told_so() {
     }
 }
 
-/// Listeners that never shake hands are no nodes.
+/// The listeners never complete a handshake, so no node is reachable.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_sends_much_while_no_node_is_there_is_told_so() {
     let slot = Slot::take(false).await;

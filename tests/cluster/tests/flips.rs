@@ -1,4 +1,4 @@
-//! Flips: what does a node do when a bit of its files has changed?
+//! Tests that a node detects flipped bits in its files and stops.
 
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ async fn s1_a_bit_flipped_under_a_running_node_is_found_within_the_window() {
     cluster.node(0).client.ok(&Command::put_key("rows", "marked", &marker)).await;
     cluster.wait_caught_up(READY_MAX).await;
     let node = cluster.holder(&[1, 2]).await;
-    // So that its end can be seen.
+    // Restart the node as a child of the test, so that its exit code is visible.
     node.terminate();
     node.start_ready(READY_MAX).await;
     until("a pass of the scrubber", FOUND_MAX, async || {
@@ -69,7 +69,7 @@ async fn s1_a_bit_flipped_under_a_running_node_is_found_within_the_window() {
     .await;
     assert_eq!(status.code(), STORAGE_FAULT, "{}", node.log());
     assert!(node.log().contains("scrub state"), "{}", node.log());
-    // Nobody else is touched.
+    // The other nodes are unaffected.
     for other in cluster.nodes.iter().filter(|other| other.index != node.index) {
         let shown = other.client.ok(&Command::get_key("rows", "marked").stale()).await.triple();
         assert_eq!(shown.value, marker);

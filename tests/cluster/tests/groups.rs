@@ -1,4 +1,4 @@
-//! Groups: does anybody notice while an operator adds and removes groups and moves shards?
+//! Tests that clients are unaffected while groups are added and removed and shards move.
 
 use std::fs;
 use std::process::Output;
@@ -29,7 +29,7 @@ fn run(cluster: &Cluster, words: &str) -> Output {
     command.output().unwrap()
 }
 
-/// What `rdbctl` prints.
+/// Runs `rdbctl`, asserts that it succeeds, and parses its output.
 fn ctl<T: DeserializeOwned>(cluster: &Cluster, words: &str) -> T {
     let output = run(cluster, words);
     assert!(output.status.success(), "{words}: {output:?}");
@@ -56,7 +56,7 @@ fn key(row: usize) -> String {
     format!("k{row:03}")
 }
 
-/// Makes each row by an append under an idempotency key, or retries that. Returns their versions.
+/// Creates each row by an append with an idempotency key, or retries that. Returns the versions.
 async fn append(client: &Client, id: &str, is_retry: bool) -> Vec<u64> {
     let append = async |row| {
         let answer =
@@ -67,7 +67,7 @@ async fn append(client: &Client, id: &str, is_retry: bool) -> Vec<u64> {
     join_all((0..ROWS).map(append)).await
 }
 
-/// `range` and `find`, page by page, see each of so many rows once.
+/// Asserts that paging through `range` and `find` returns each of the `rows` rows exactly once.
 async fn scans_see(client: &Client, rows: usize) {
     for scan in [Command::range("rows", ""), Command::find("rows", "x")] {
         let (mut scan, mut keys) = (scan.with("limit", 30), Vec::new());
@@ -183,7 +183,7 @@ async fn after_the_last_group_a_new_one_starts_empty_and_versions_go_on() {
     scans_see(&cluster.node(0).client, ROWS).await;
     is_refused(&cluster, "group remove 1", CONFLICT);
     is_refused(&cluster, "group remove 1 --last --confirm another", CONFLICT);
-    // It misses the end of the group.
+    // This node misses the removal of the group.
     cluster.holder(&[1]).await.kill();
     ctl::<Plan>(&cluster, &format!("group remove 1 --last --confirm {}", cluster.cluster_id));
     cluster.kill_all();

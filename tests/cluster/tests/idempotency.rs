@@ -1,4 +1,4 @@
-//! Idempotency: does a request that is sent again do its work once?
+//! Tests that a request that is retried with an idempotency key takes effect once.
 
 use std::time::Duration;
 

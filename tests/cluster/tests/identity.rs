@@ -1,4 +1,4 @@
-//! Identity: does a node know when a directory is not its own?
+//! Tests that a node does not run on a data directory that is outdated, foreign or in use.
 
 use std::fs;
 use std::path::Path;
@@ -16,8 +16,8 @@ const REFUSED_MAX: Duration = Duration::from_secs(20);
 /// The exit code for a directory that the node must not run on.
 const REFUSED: Option<i32> = Some(22);
 
-/// It has forgotten what it acknowledged: with it, two others would be a majority that
-/// lacks a row.
+/// The old copy lacks an acknowledged write. If it voted, it could form a majority without that
+/// write together with two other nodes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_directory_put_back_from_an_old_copy_takes_no_part_and_the_newest_does() {
     let cluster = Cluster::start().await;
@@ -27,7 +27,7 @@ async fn a_directory_put_back_from_an_old_copy_takes_no_part_and_the_newest_does
     copy_directory(&node.data, &old).unwrap();
     node.start();
     let put = Command::put_key("rows", "k", "acknowledged");
-    until("the node's second life", READY_MAX, async || {
+    until("the restarted node", READY_MAX, async || {
         let answer = node.client.send(&put).await.map_err(|none| none.why)?;
         if answer.status == 200 { Ok(()) } else { Err(answer.text().to_owned()) }
     })
@@ -58,7 +58,7 @@ async fn a_directory_put_back_from_an_old_copy_takes_no_part_and_the_newest_does
     .await;
 }
 
-/// The copy has the newest generation, so only a leader can tell that its log went back.
+/// The copy has the newest generation, so only a leader can detect that its log went back.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_of_a_running_directory_stops_and_names_the_cause() {
     // Only a leader that has the node's acknowledgements notices, so none may be replaced.
@@ -128,7 +128,7 @@ async fn directories_of_others_are_refused() {
     cluster.wait_settled().await;
 }
 
-/// Same name, same ports, same certificates: only the cluster is another one.
+/// The node's name, ports and certificates are the same. Only the cluster id differs.
 #[tokio::test(flavor = "multi_thread")]
 async fn t28_a_directory_of_another_cluster_is_refused() {
     let mut cluster = Cluster::start().await;

@@ -1,4 +1,4 @@
-//! Inspect: can one look into a data directory, and is damage found?
+//! Tests that `rdb inspect` shows the content of a data directory and detects damage.
 
 use std::fs;
 use std::path::Path;
@@ -132,7 +132,7 @@ fn found_when_flipped(node: &Node, path: &Path, at: &[u64]) {
     at.iter().for_each(|&at| flip(path, at));
 }
 
-/// A node must not go on with a log that is not what it wrote.
+/// A node must not serve data that differs from what it wrote.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_with_a_damaged_value_never_shows_it() {
     let cluster = Cluster::start().await;

@@ -1,4 +1,4 @@
-//! Logs: do they say what went wrong, in either format, and never what was stored?
+//! Tests that logs report failures in both formats, and never contain stored data.
 
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ use tests::{Cluster, Command, Node, Options, Protocol};
 
 const NOTICED_MAX: Duration = Duration::from_secs(15);
 const REFUSED_MAX: Duration = Duration::from_secs(20);
-/// Everything of ours, not what other libraries say about bytes.
+/// Traces rdb's own crates, but not libraries, which may log raw bytes.
 const LEVEL: &str =
     "info,api=trace,server=trace,raft=trace,control=trace,state=trace,wal=trace,disk=trace";
 
-/// Each line as JSON.
+/// Parses each log line as JSON.
 fn lines(log: &str) -> Vec<Value> {
     let line = |line| {
         let parsed: Value = serde_json::from_str(line).unwrap_or_else(|e| panic!("{e}: {line}"));
@@ -42,7 +42,7 @@ async fn failures_have_a_line_with_their_reason_and_values_never_do() {
     assert_eq!(wrong.status, 400, "{}", wrong.text());
 
     cluster.nodes[1..].iter().for_each(Node::kill);
-    until("a refused write and its line", NOTICED_MAX, async || {
+    until("a rejected write and its log line", NOTICED_MAX, async || {
         let mut put = put.clone();
         put.idempotency_key = None;
         let answer = survivor.client.ask(&put).await;
@@ -66,7 +66,7 @@ async fn failures_have_a_line_with_their_reason_and_values_never_do() {
     }
 }
 
-/// What would be a line of its own, in colour, if it were printed as it is.
+/// Printed unescaped, this text would look like a separate, coloured log line.
 const FORGED: &str = "s3cret\n2001-01-01T00:00:00.000000Z ERROR raft: \u{1b}[31mforged\r";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -85,7 +85,7 @@ async fn whatever_clients_send_neither_makes_a_line_nor_colours_one() {
             Command::put_key("logs", "k", FORGED).within(Duration::from_millis(1)),
         ];
         for command in commands {
-            // Whether it is refused is not asked here.
+            // Only the log matters here, not whether the request succeeds.
             let _answer = client.ask(&command).await;
         }
         let body = names.body.to_string();
@@ -102,7 +102,7 @@ async fn whatever_clients_send_neither_makes_a_line_nor_colours_one() {
             assert_eq!(answer.status, 400, "{answer:?}");
         }
     }
-    until("the proxy's lines about what it refused", NOTICED_MAX, async || {
+    until("the proxy to log the rejected requests", NOTICED_MAX, async || {
         let log = proxy.log();
         if log.matches(" 400 PR").count() >= 1 { Ok(()) } else { Err(log) }
     })

@@ -1,4 +1,4 @@
-//! Losses: what does a node do without one of its files, or with the beginning of one?
+//! Tests how a node starts when one of its files is missing, empty or truncated.
 
 use std::fs;
 use std::time::Duration;
@@ -10,11 +10,10 @@ const REFUSED_MAX: Duration = Duration::from_secs(20);
 const STORAGE_FAULT: i32 = 20;
 const REFUSED: i32 = 22;
 
-/// How it ends, and what it says.
+/// An exit code, and text that the output must contain.
 type End = (i32, &'static str);
 
-/// A file that nothing else can stand for, and how a node ends without it, with an empty
-/// one, and with half of it.
+/// A file that cannot be recreated, and how a node exits if it is missing, empty or cut in half.
 struct Lost {
     file: &'static str,
     missing: End,
@@ -65,7 +64,7 @@ async fn a_node_that_lost_a_file_takes_no_part_and_says_what_to_do() {
             fs::write(&path, &whole).unwrap();
         }
     }
-    // A state is what snapshot and log add up to.
+    // The state is rebuilt from the snapshot and the log.
     for left in [None, Some("")] {
         let state = node.state(1).join("data.mdb");
         fs::remove_file(&state).unwrap();
@@ -77,7 +76,7 @@ async fn a_node_that_lost_a_file_takes_no_part_and_says_what_to_do() {
     }
 }
 
-/// Nobody has taken a snapshot yet, and the others are ahead by now.
+/// No node has taken a snapshot yet, and the other nodes have moved ahead.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_state_that_a_young_cluster_lost_comes_from_a_snapshot_that_a_peer_takes() {
     let cluster = Cluster::start().await;
@@ -94,7 +93,7 @@ async fn a_state_that_a_young_cluster_lost_comes_from_a_snapshot_that_a_peer_tak
     let shown = node.client.ok(&Command::get_key("rows", "k").stale()).await.triple();
     assert_eq!(shown.value, "after");
 
-    // Without any other node there is nobody to give one.
+    // With all other nodes down, no peer can provide a snapshot.
     cluster.nodes.iter().for_each(tests::Node::kill);
     let rebuilt = node.rebuild_state(gid);
     let told = String::from_utf8_lossy(&rebuilt.stderr);

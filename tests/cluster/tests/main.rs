@@ -1,6 +1,7 @@
-//! Cluster: what do five real processes promise while things go wrong?
+//! Tests clusters of real `rdb` processes under faults.
 //!
-//! One file per kind of fault; a test's name says the fault and what is expected.
+//! Each file covers one kind of fault or one feature. A test's name states the fault and the
+//! expected behavior.
 
 #[cfg(test)]
 mod auth;

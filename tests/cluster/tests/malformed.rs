@@ -1,4 +1,4 @@
-//! Hostile: what do nodes make of requests that nobody should send?
+//! Tests that nodes reject malformed, oversized and excess requests, and keep serving.
 
 use std::time::{Duration, Instant};
 
@@ -8,8 +8,7 @@ use tests::raw::{Raw, Silence, request, tcp};
 use tests::{Client, Cluster, Command, Effect, Node, Options, process};
 use tokio::io::AsyncWriteExt;
 
-/// What half of the answers take at most, and what none exceeds, on two cores
-/// that run ten nodes and their clients.
+/// Bounds on the median and the maximum latency, on two cores that run ten nodes and their clients.
 const FAST_MEDIAN: Duration = Duration::from_millis(250);
 const FAST_MAX: Duration = Duration::from_secs(3);
 const ANSWER_MAX: Duration = Duration::from_secs(8);
@@ -17,7 +16,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(8);
 const CUT_MAX: Duration = Duration::from_secs(60);
 const MEGABYTE: u64 = 1 << 20;
 
-/// The last committed index of each data group, as far as anyone knows.
+/// Returns the sum of the data groups' highest commit indexes.
 async fn committed(cluster: &Cluster) -> u64 {
     let statuses = cluster.statuses().await;
     let of = |gid| statuses.iter().filter_map(|s| Some(s.group(gid)?.committed)).max().unwrap_or(0);
@@ -39,7 +38,7 @@ fn is_fast(mut pace: Vec<Duration>) {
     assert!(longest <= FAST_MAX, "{longest:?} at the end of {}", pace.len());
 }
 
-/// Whoever slept may have to find out first who leads now.
+/// Waits until every node accepts a write. A resumed node may first have to find the new leader.
 async fn serves_again(cluster: &Cluster) {
     for node in &cluster.nodes {
         until(&format!("a write through {}", node.name), ANSWER_MAX, async || {
@@ -131,7 +130,7 @@ async fn nonsense_is_refused_fast_and_reaches_no_log() {
     let sent = pace.len() as u64;
     is_fast(pace);
     let after = committed(&cluster).await;
-    assert!(after - before < sent / 4, "{sent} refused requests, {} new entries", after - before);
+    assert!(after - before < sent / 4, "{sent} rejected requests, {} new entries", after - before);
     let poison = Command::drop_collection("collection");
     cluster.node(0).client.ok(&poison).await;
     is_writable(&cluster, "after").await;
@@ -171,7 +170,7 @@ async fn oversized_frames(cluster: &Cluster) {
     let connect = async || Raw::connect(node.client.base(), &cluster.ca).await.unwrap();
     let refused = async |bytes: Vec<u8>, statuses: &[u16]| {
         let mut raw = connect().await;
-        // It may close before it has read everything.
+        // The node may close the connection before it has read everything.
         let _cut = raw.send(&bytes).await;
         match raw.answer(ANSWER_MAX).await {
             Ok(answer) => assert!(statuses.contains(&answer.status), "{answer:?}"),
@@ -204,7 +203,7 @@ async fn oversized_frames(cluster: &Cluster) {
     .await;
 }
 
-/// Connections that stop anywhere and are left lying around.
+/// Opens connections that stall at various points and are never closed by the client.
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_and_abandoned_connections_are_cut_and_disturb_nobody() {
     let cluster = Cluster::start().await;
@@ -255,7 +254,7 @@ async fn slow_and_abandoned_connections_are_cut_and_disturb_nobody() {
     is_writable(&cluster, "after").await;
 }
 
-/// All other nodes stand still, so what is asked waits until it is too much.
+/// All other nodes are paused, so requests queue up until the node reaches its limit.
 #[tokio::test(flavor = "multi_thread")]
 async fn more_requests_than_fit_are_refused_as_busy_and_never_applied() {
     let cluster = Cluster::start_with(Options::default().alone()).await;
@@ -290,12 +289,12 @@ async fn more_requests_than_fit_are_refused_as_busy_and_never_applied() {
     cluster.wait_settled().await;
     serves_again(&cluster).await;
     eprintln!(
-        "answers by status {statuses:?}; {} MiB, {} MiB idle",
+        "responses by status {statuses:?}; {} MiB, {} MiB idle",
         peak / MEGABYTE,
         idle / MEGABYTE
     );
     let refused = busy.iter().filter(|(_, answer)| answer.text().contains("busy")).count();
-    assert!(refused > 0, "nothing was refused as busy: {statuses:?}");
+    assert!(refused > 0, "nothing was rejected as busy: {statuses:?}");
     assert!(peak < 700 * MEGABYTE, "{peak} bytes");
     let sample = busy.iter().step_by((busy.len() / 300).max(1));
     let reads = sample.map(|(key, _)| {
@@ -303,6 +302,6 @@ async fn more_requests_than_fit_are_refused_as_busy_and_never_applied() {
         async move { node.client.ok(&get).await.triple().value }
     });
     let found = join_all(reads).await;
-    assert!(found.iter().all(String::is_empty), "a refused write was applied");
+    assert!(found.iter().all(String::is_empty), "a rejected write was applied");
     is_writable(&cluster, "after").await;
 }

@@ -1,4 +1,4 @@
-//! Members: does the cluster serve while nodes join, die for good, drain and are removed?
+//! Tests that the cluster keeps serving while nodes join, fail, drain and are removed.
 
 use std::fs;
 use std::time::Duration;
@@ -18,7 +18,7 @@ fn state(overview: &Overview, node: &Node) -> NodeState {
     overview.node(&node.name).unwrap().state
 }
 
-/// The groups of which the node has a state on its disk.
+/// Returns the groups whose state is on the node's disk.
 fn stored(node: &Node) -> Vec<u32> {
     (0..=2).filter(|&gid| node.state(gid).join("data.mdb").exists()).collect()
 }
@@ -88,7 +88,7 @@ async fn t30_a_removed_node_ends_deletes_nothing_and_does_not_come_back_from_a_c
     // Started by the test, so that its exit code can be seen.
     node.terminate();
     node.start_ready(READY_MAX).await;
-    // A copy of its present life is not refused as an old one.
+    // A copy of the current incarnation is not rejected as an old copy.
     node.pause();
     copy_directory(&node.data, &copy).unwrap();
     node.resume();
@@ -130,7 +130,7 @@ async fn t30_a_removed_node_ends_deletes_nothing_and_does_not_come_back_from_a_c
     ledger.judge(&left.iter().map(|node| node.client.clone()).collect::<Vec<_>>()).await;
 }
 
-/// Starts a removed node: it says so, ends, and still has these groups.
+/// Starts a removed node, and asserts that it reports its removal, exits, and keeps these groups.
 async fn stays_removed(node: &Node, held: &[u32]) {
     let ended = node.run_to_end(&[], READY_MAX).await;
     assert_eq!(ended.code, REMOVED, "{}", ended.output);
@@ -158,7 +158,7 @@ async fn a_node_without_replicas_answers_every_action() {
         dialect::conditions(ask, other, &name).await;
         dialect::searches(ask, other, &name).await;
     }
-    // A cursor does not hold so long a value, so the row is looked up for the next page.
+    // These values are too long for a cursor, so the next page has to look the row up.
     let value = |key: &str| format!("{}{key}", "x".repeat(5000));
     let append = |key: &str| Command::append("long", key, &value(key)).id(key);
     let keys: Vec<_> = (10..30).map(|number| format!("k{number}")).collect();
@@ -187,7 +187,7 @@ async fn a_node_without_replicas_answers_every_action() {
     assert_eq!(stored(spare), [0]);
 }
 
-/// Its only seed has no replica left to give.
+/// The node's only seed is drained, so it cannot provide a snapshot of a data group.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_joined_rebuilds_a_state_and_gives_its_replicas_back() {
     let mut cluster = Cluster::start_with(Options::default().nodes(3).replicas(3)).await;

@@ -1,7 +1,7 @@
-//! Memory: how much does a node hold, and how soon is it back with much data?
+//! Tests a node's memory use, and its restart time with a large data set.
 //!
-//! A size for every day. `cargo run --release -p tests --bin load` does the
-//! same with a million rows.
+//! The data set is small enough for every test run. `cargo run --release -p tests --bin fill`
+//! loads a million rows.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use tests::{Cluster, Options, process};
 
 const MEGABYTE: u64 = 1 << 20;
 const IDLE_MAX: u64 = 150 * MEGABYTE;
-/// Queues, tails and caches at work; mapped files are the system's and not counted.
+/// Covers queues, log tails and caches under load. Memory-mapped files are not counted.
 const LOADED_MAX: u64 = 400 * MEGABYTE;
 const START_MAX: Duration = Duration::from_secs(10);
 const SAMPLE: Duration = Duration::from_millis(200);

@@ -1,4 +1,4 @@
-//! Once: does a write on each route take effect once when its node dies behind the proxy?
+//! Tests that a write on each route takes effect once when its node dies behind the proxy.
 
 use std::cell::Cell;
 use std::fs;
@@ -16,7 +16,7 @@ use crate::auth::token;
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
 const CALLERS: usize = 8;
-/// Far more than it takes until every route has had a write that ran at the dying node.
+/// Far more kills than it takes until every route has had a write that ran on the dying node.
 const KILLS_MAX: usize = 100;
 
 /// Each adds one `x`, or 1. A put adds 1 to the version of a row that is alone in its shard.
@@ -34,11 +34,11 @@ const ROUTES: [&str; 11] = [
     "stream append",
 ];
 
-/// What the callers of one route were told.
+/// The outcomes that the callers of one route observed.
 #[derive(Debug, Default)]
 struct Told {
     done: Cell<usize>,
-    /// Of those, how many had run at the node that died.
+    /// The successful writes that had already run on the node that died.
     replayed: Cell<usize>,
     unknown: Cell<usize>,
 }
@@ -98,7 +98,7 @@ async fn times(client: &Client, route: &str) -> usize {
     count.parse().unwrap_or(count.len())
 }
 
-/// Whether it was a replay; or, of a failure, whether it may have happened.
+/// Writes once. `Ok` holds whether it was a replay, and `Err` whether it may have been applied.
 async fn write(
     client: &Client,
     stream: &client::stream::Stream,
@@ -121,7 +121,7 @@ async fn write(
             client.call("dkv.v0.KVStore/Put", &message.encode_to_vec()).await
         }
         "grpc" => {
-            // Without its value, it reads as an increment's request.
+            // With an empty value, the message also decodes as an `IncrementRequest`.
             let message = kv::AppendRequest { collection, key: key.into(), value: value.into() };
             let method = if op == "append" { "rdb.v1.Kv/Append" } else { "rdb.v1.Kv/Increment" };
             client.call(method, &message.encode_to_vec()).await

@@ -1,4 +1,4 @@
-//! OpenAPI: does a cluster answer as its document says, whatever Schemathesis makes of that?
+//! Tests with Schemathesis that a cluster's responses conform to its OpenAPI document.
 
 use std::process::Command;
 
@@ -13,7 +13,7 @@ async fn schemathesis_finds_nothing() {
     run.current_dir(cluster.root()).env("NO_PROXY", "*").env("no_proxy", "*");
     run.arg("--config-file").arg(root().join("tests/cluster/schemathesis/schemathesis.toml"));
     run.args(["run", &format!("{}/v1/openapi.json", cluster.node(0).client.base())]);
-    // As the operator, because it would revoke a token.
+    // Authenticate with the operator's certificate, because Schemathesis would revoke a token.
     for (flag, file) in [
         ("--tls-verify", "ca.crt"),
         ("--request-cert", "admin.crt"),

@@ -1,4 +1,4 @@
-//! Package: the Debian package's copyright file covers what is linked.
+//! Tests that the Debian package's copyright file covers everything that is linked.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! Pause: what does a leader do that slept through its own replacement?
+//! Tests that a paused leader serves nothing stale, and that a paused follower causes no election.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use tests::{Cluster, Options};
 const PAUSE: Duration = Duration::from_millis(3500);
 const PROGRESS_MAX: Duration = Duration::from_secs(15);
 
-/// Writers use the other nodes; readers and soloists only the one that is
-/// paused. Their requests wait in its sockets and are the first it sees.
+/// Writers use the other nodes, while readers and soloists use only the paused node. Their requests
+/// wait in its sockets, and are the first that it handles when it resumes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_paused_leader_that_wakes_shows_nothing_old_and_acknowledges_nothing_false() {
     let cluster = Cluster::start().await;
@@ -55,7 +55,7 @@ async fn a_paused_follower_costs_no_election_and_no_write() {
     let ledger = load.finish().await;
     ledger.judge(&cluster.clients()).await;
     cluster.wait_caught_up(PROGRESS_MAX).await;
-    assert_eq!(self::terms(&cluster).await, terms, "somebody was elected");
+    assert_eq!(self::terms(&cluster).await, terms, "there was an election");
 }
 
 /// The terms of the data groups.

@@ -1,4 +1,4 @@
-//! Principals: does everybody get what `principals.txt` says, at a node and through the proxy?
+//! Tests each principal's access against `principals.txt`, at a node and through the proxy.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tests::{Answer, Client, Cluster, Protocol, Shown};
 
 use crate::auth::{grant, token};
 
-/// What each principal gets, and the request.
+/// Returns the table's rows: the expected outcome for each principal, and the request.
 fn rows() -> impl Iterator<Item = (&'static str, &'static str)> {
     let rows = include_str!("principals.txt").lines().filter_map(|line| line.strip_prefix("  "));
     rows.map(|row| row.split_once(' ').unwrap())
@@ -74,7 +74,7 @@ async fn each_principal_is_let_in_where_the_table_says() {
         let served =
             rows().filter(|(_, request)| base == node.base() || !request.ends_with("/metrics"));
         for (n, (expected, request)) in (1..).zip(served) {
-            // Guesses are slowed down by address, also behind the proxy.
+            // Failed authentications are throttled by address, also behind the proxy.
             for guesser in [1, 3] {
                 let address = Some([127, 0, 1, n].into());
                 let shown = Shown { address, ..principals[guesser].clone() };
@@ -93,7 +93,7 @@ async fn each_principal_is_let_in_where_the_table_says() {
     certificates_that_do_not_verify_count_as_none(&cluster, &proxy).await;
 }
 
-/// In the order of the table's columns.
+/// Creates the principals, in the order of the table's columns.
 async fn principals(cluster: &Cluster, admin: String) -> [Shown; 13] {
     let (operator, authority) = (cluster.operator(), Authority::of(cluster));
     for collection in ["c", "ravel", "dkv"] {
@@ -155,12 +155,13 @@ async fn certificates_that_do_not_verify_count_as_none(cluster: &Cluster, proxy:
     }
 }
 
-/// The table's sign for the answer. A refusal is certainly not applied.
+/// Sends the request, and returns the table's symbol for the response. Asserts that the outcome is
+/// never unknown.
 async fn outcome(client: &Client, request: &str) -> char {
     let (kind, rest) = request.split_once(' ').unwrap();
     let (target, body) = rest.split_once(' ').unwrap_or((rest, ""));
     let answer = match kind {
-        // Without its value, it reads as a get's request.
+        // The message has only a key, so it decodes as both a get and a put.
         "grpc" if target.starts_with("dkv.v0.KVStore") => client.call(target, b"\x0a\x03a/1").await,
         "grpc" => client.call(target, &message(target.rsplit('/').next().unwrap(), body)).await,
         "command" => {
@@ -219,7 +220,7 @@ fn message(method: &str, detail: &str) -> Vec<u8> {
     }
 }
 
-/// As HTTP would say it.
+/// Converts the outcome of a gRPC call to an HTTP status.
 fn grpc_status(method: &str, answer: &Answer) -> u32 {
     match answer.header("grpc-status") {
         "16" => return 401,

@@ -1,4 +1,4 @@
-//! Proxy: do its clients get what the clients of a node get?
+//! Tests that clients see the same behavior through the proxy as at a node.
 
 use std::fs::{self, File};
 use std::process::{Child, Command};
@@ -187,7 +187,7 @@ fn the_proxys_error_pages_are_problem_documents() {
     }
 }
 
-/// Dropped, it is gone.
+/// A gateway process that is killed on drop.
 struct Gateway(Child);
 
 impl Drop for Gateway {
@@ -217,7 +217,7 @@ async fn the_gateway_follows_its_file_and_a_node_that_goes_answers_what_it_has()
         })
         .await;
     };
-    // All but the last byte. It is more than the gateway keeps, so a node has the request.
+    // Sends all but the last byte. That exceeds the gateway's buffer, so a node has the request.
     let begin = async || {
         let mut stream = UnixStream::connect(format!("\0{socket:\0<107}")).await.unwrap();
         let head = "POST / HTTP/1.1\r\nconnection: close\r\ncontent-length: 2000001\r\n\r\n";

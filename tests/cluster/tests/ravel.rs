@@ -1,4 +1,4 @@
-//! Ravel: do `/put`, `/get` and `/delete` answer as its manual says? Cases A1 to A17.
+//! Tests that `/put`, `/get` and `/delete` respond as Ravel's manual describes.
 
 use serde_json::json;
 use tests::{Cluster, Command, Options};
@@ -14,7 +14,7 @@ impl Ravel {
         Self(Cluster::start_with(Options::default().nodes(1).groups(1)).await)
     }
 
-    /// Status and body. Every answer is JSON.
+    /// Returns the status and the body, and asserts that the content type is JSON.
     #[track_caller]
     fn curl(&self, path: &str, flags: &str) -> (u16, String) {
         let (base, ca) = (self.0.nodes.last().unwrap().client.base(), self.0.ca.display());

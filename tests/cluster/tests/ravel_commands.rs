@@ -1,4 +1,4 @@
-//! Ravel's commands: do they work as its manual gives them, and lose nothing? Cases A18 to A27.
+//! Tests that Ravel's commands work as Ravel's manual describes them, and lose no data.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -41,7 +41,7 @@ impl Ravel {
         Self { machine, admin }
     }
 
-    /// With so many groups, and so many nodes in all. Gives the nodes' pids.
+    /// Starts `nodes` nodes, of which `leaders` each create a group. Returns the nodes' pids.
     async fn with(leaders: u16, nodes: u16) -> (Self, Vec<u32>) {
         let ravel = Self::controller().await;
         let pids = Vec::from_iter((0..nodes).map(|n| ravel.machine.start(&node(n, n < leaders))));
@@ -49,10 +49,10 @@ impl Ravel {
         (ravel, pids)
     }
 
-    /// Waits until nothing is left to do with so many groups and nodes beside the controllers.
+    /// Waits until the cluster is idle with this many groups and nodes, not counting controllers.
     async fn rests(&self, groups: usize, nodes: usize) -> Overview {
         let client = self.machine.at(5000, Protocol::Http1);
-        until("rest", WAIT_MAX, async || {
+        until("an idle cluster", WAIT_MAX, async || {
             let all = client.overview().await?;
             let holders = all.nodes.iter().filter(|it| it.name.starts_with("node-"));
             let serves =
@@ -89,7 +89,7 @@ impl Ravel {
     }
 }
 
-/// Of each node, by its name: in how many data groups it votes.
+/// Returns the number of data groups in which each node votes, ordered by node name.
 fn votes(overview: &Overview) -> Vec<usize> {
     let mut nodes = overview.nodes.clone();
     nodes.sort_by(|a, b| a.name.cmp(&b.name));
@@ -166,7 +166,7 @@ async fn a22_a_node_that_is_stopped_keeps_its_data_and_catches_up() {
         assert_eq!(code, (signal != Signal::SIGKILL).then_some(0));
         let rows = ROWS * usize::from(n + 1);
         ravel.load(rows).await;
-        // The last one has the other flags from its directory.
+        // The last node reads its other flags from its directory.
         let bare = format!(r#"ravel_node start -s="<dir>/ravel_{n}""#);
         ravel.machine.start(&if n == 2 { bare } else { node(n, n == 0) });
         let own = format!("/v1/kv/ravel/key-{}?consistency=stale", rows - 1);
@@ -194,7 +194,7 @@ async fn an_interrupted_kill_stops_the_node_that_it_started_and_deletes_nothing(
     let (ravel, pids) = Ravel::with(1, 1).await;
     let (machine, storage) = (&ravel.machine, ravel.machine.root().join("ravel_0"));
     machine.end(pids[0], Signal::SIGTERM);
-    // Without the controller, it waits for the node to serve.
+    // With the controller down, `kill` keeps waiting for the node to serve.
     machine.end(ravel.admin, Signal::SIGKILL);
     let kill = machine.start(r#"ravel_node kill -s="<dir>/ravel_0""#);
     machine.wait_page(50_000, "/livez", 200).await;

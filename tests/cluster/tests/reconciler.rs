@@ -1,14 +1,14 @@
-//! Reconciler: does a leader take its own steps once?
+//! Tests that a leader proposes each of its background steps only once.
 
 use std::time::Duration;
 
 use tests::{Cluster, Command, Options};
 
-/// Longer than entries that nobody reads stay unseen.
-const LOOKED: Duration = Duration::from_millis(1500);
+/// Longer than it takes for entries to become visible when no client reads them.
+const SETTLE_TIME: Duration = Duration::from_millis(1500);
 
-/// The group's fence, its sweep, and whatever a new leader adds; not one entry after the
-/// other until the leader's own state shows what the first came to.
+/// Allows for the group's fence, its sweep, and the entries of a new leader. A leader that repeats
+/// a proposal until its state shows the result exceeds this.
 const ENTRIES_MAX: u64 = 8;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -31,8 +31,7 @@ async fn a_collection_that_is_searched_by_value_costs_a_few_entries() {
     assert!((1..=ENTRIES_MAX).contains(&entries), "{entries} entries");
 }
 
-/// How many entries the only data group commits for something that is done to a
-/// collection with one row.
+/// Returns how many entries the only data group commits for `work` on a collection with one row.
 async fn entries_of(work: impl AsyncFnOnce(&Cluster)) -> u64 {
     let cluster = Cluster::start_with(Options::default().groups(1)).await;
     let client = &cluster.leader(1).await.client;
@@ -40,6 +39,6 @@ async fn entries_of(work: impl AsyncFnOnce(&Cluster)) -> u64 {
     let committed = async || client.status().await.unwrap().group(1).unwrap().committed;
     let before = committed().await;
     work(&cluster).await;
-    tokio::time::sleep(LOOKED).await;
+    tokio::time::sleep(SETTLE_TIME).await;
     committed().await - before
 }

@@ -1,4 +1,4 @@
-//! Recover: what comes back when a majority is gone for good?
+//! Tests what `rdb recover` salvages when a majority of the nodes is permanently lost.
 
 use serde_json::Value;
 use tests::{Cluster, Options};
@@ -7,7 +7,7 @@ use crate::backup::fill;
 
 const SUMS: &str = "find cluster/rdb_replica_* -type f | sort | xargs sha256sum";
 
-/// A cluster from the file that the first one's `rdb recover` makes.
+/// Runs `rdb recover` on directories of `old`, and restores a new cluster from the file.
 async fn recovered(old: Cluster, directories: &str) -> Cluster {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("saved");

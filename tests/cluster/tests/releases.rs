@@ -1,4 +1,4 @@
-//! Upgrades from earlier releases: this build serves beside them, and opens what they stored.
+//! Tests upgrades: this build serves beside earlier releases, and opens the data they stored.
 //!
 //! These tests need the older binaries: `cargo xtask test --profile releases` runs them.
 
@@ -23,7 +23,7 @@ const PROGRESS_MAX: Duration = Duration::from_secs(30);
 /// Light, because each upgrade waits for hundreds of requests that are sent one by one.
 const SIZE: Size = Size { writers: 3, soloists: 2, readers: 1, keys: 100 };
 
-/// From now on the node runs this build. It comes back behind the others' snapshots.
+/// Restarts the node with this build, after the others have taken snapshots beyond its log.
 async fn upgrade(cluster: &Cluster, index: usize) {
     let node = cluster.node(index);
     node.terminate();
@@ -31,7 +31,7 @@ async fn upgrade(cluster: &Cluster, index: usize) {
     node.start_ready(READY_MAX).await;
 }
 
-/// Every kind of entry there is, from the node that is asked.
+/// Writes every kind of log entry through `node`.
 async fn several_of_everything(node: &Node, turn: usize) {
     let (ask, kept, gone) = (&node.client, format!("kept-{turn}"), format!("gone-{turn}"));
     for collection in [&kept, &gone] {
@@ -57,7 +57,7 @@ async fn several_of_everything(node: &Node, turn: usize) {
     ask.ok(&Command::drop_collection(&gone)).await;
 }
 
-/// A key in quotes, which the releases read differently, is retried at every node.
+/// Retries a write at every node with a quoted idempotency key, which releases parse differently.
 async fn quoted_keys_run_once(cluster: &Cluster, key: &str, first: usize) {
     let append = Command::append("quoted", key, "x").id(format!("\"{key}\""));
     for node in cluster.nodes.iter().cycle().skip(first).take(cluster.nodes.len()) {
@@ -139,7 +139,7 @@ async fn upgrade_all_at_once(release: &'static str) {
     quoted_keys_run_once(&cluster, "before", 0).await;
     let all = Command::range("kept-1", "").with("limit", 1000);
     let before: Value = cluster.node(0).client.ok(&all).await.json();
-    // Half of the nodes are stopped in order, and half are not.
+    // Two nodes shut down cleanly, and the others are killed.
     cluster.node(0).terminate();
     cluster.node(1).terminate();
     cluster.kill_all();
@@ -186,7 +186,7 @@ async fn changes_and_backups_work_beside(cluster: &Cluster, old: usize) {
     }
 }
 
-/// No change of the cluster or the rights, and no increment, is taken while `old` runs the release.
+/// Asserts that admin operations, auth changes and increments fail while `old` runs the release.
 async fn changes_wait_for(cluster: &mut Cluster, old: usize) {
     let name = cluster.node(old).name.clone();
     for order in [
@@ -210,11 +210,11 @@ async fn changes_wait_for(cluster: &mut Cluster, old: usize) {
     assert_eq!((overview.level, overview.nodes.len()), (0, NODES));
 }
 
-/// The order is refused, with the name of a node that runs the release.
+/// Waits until the operation is rejected with the name of a node that runs the old release.
 async fn waits_for(cluster: &Cluster, order: AdminOp, name: &str) {
-    until(&format!("a refusal of {order:?} that names {name}"), READY_MAX, async || {
+    until(&format!("a rejection of {order:?} that names {name}"), READY_MAX, async || {
         let answer = cluster.node(0).client.order(&order).await.map_err(|none| none.why)?;
-        assert!(answer.status >= 400, "{order:?} was taken: {}", answer.text());
+        assert!(answer.status >= 400, "{order:?} was accepted: {}", answer.text());
         let pending = (answer.status, answer.header("rdb-error")) == (409, "upgrade_pending");
         if pending && answer.text().contains(name) { Ok(()) } else { Err(answer.text()) }
     })
@@ -229,7 +229,7 @@ async fn restart(nodes: &[Node]) {
 }
 
 async fn has_voters(cluster: &Cluster, voters: usize) {
-    cluster.wait_overview("the highest level", |it| it.level == api::version::LATEST).await;
+    cluster.wait_overview("the latest version", |it| it.level == api::version::LATEST).await;
     let overview = cluster.wait_at_rest().await;
     for gid in cluster.groups() {
         assert_eq!(cluster.voters(gid).await.len(), voters, "group {gid}: {overview:?}");
@@ -256,7 +256,7 @@ async fn a_dead_old_node_is_removed_with_the_raise_once_no_other_old_one_is_left
     compare(&cluster).await;
 }
 
-/// Its old life never says that it is upgraded.
+/// The node's previous incarnation never reports that it was upgraded.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_old_node_heals_when_it_comes_back_wiped_and_upgraded() {
     let cluster = upgradable(V0_1, 3).await;

@@ -1,4 +1,4 @@
-//! Repeats: what does the proxy ask another node, when one did not serve a request?
+//! Tests which requests the proxy retries on another node after a node fails to serve them.
 
 use std::path::Path;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use tests::upstream::{DIES, KILLS, Upstream, WAKES};
 const STARTS_MAX: Duration = Duration::from_secs(30);
 const ANSWER_MAX: Duration = Duration::from_secs(20);
 
-/// A proxy before listeners, after whatever `misplace` did to their addresses.
+/// Starts a proxy in front of mock nodes. `misplace` may alter the addresses that the proxy gets.
 async fn begin(folder: &Path, slot: &Slot, misplace: fn(&mut [String])) -> (Proxy, Upstream) {
     begin_before(folder, slot, misplace, true).await
 }
@@ -47,7 +47,7 @@ async fn served(proxy: &Proxy, path: &str, body: impl Into<String>) {
     assert_eq!(answer.status, 200, "{answer:?}\n{}", proxy.log());
 }
 
-/// Makes a call over gRPC that a node takes and dies; the head of what comes back.
+/// Makes a gRPC call whose node dies after receiving it. Returns the head of the response.
 async fn called(proxy: &Proxy, name: &str) -> String {
     let mut raw = Raw::connect(&proxy.base, &proxy.ca).await.unwrap();
     let head = format!(
@@ -61,7 +61,7 @@ async fn called(proxy: &Proxy, name: &str) -> String {
     answer.head
 }
 
-/// Its message says no length in its head.
+/// The request has no content length.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_over_grpc_whose_node_dies() {
     let slot = Slot::take(false).await;
@@ -69,10 +69,10 @@ async fn a_call_over_grpc_whose_node_dies() {
     let (proxy, upstream) = begin(folder.path(), &slot, |_| ()).await;
     let head = called(&proxy, "Append").await;
     assert!(!head.contains("grpc-status"), "{head}");
-    assert_eq!(upstream.heard().len(), 2, "asked once more");
+    assert_eq!(upstream.heard().len(), 2, "retried once");
 }
 
-/// It would carry out the call a second time.
+/// A retry would execute the call a second time.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_call_that_a_node_of_an_earlier_release_had() {
     let slot = Slot::take(false).await;
@@ -83,8 +83,8 @@ async fn no_call_that_a_node_of_an_earlier_release_had() {
     assert_eq!(upstream.heard().len(), 1);
 }
 
-/// Nor may its client take it for one that nobody has seen, as a stream of HTTP/2 that is
-/// refused: libraries open such a one again, and send all that was on it.
+/// The stream is not retried. Nor may the client get `REFUSED_STREAM`, which means that no server
+/// saw the stream: HTTP/2 libraries would reopen it and resend everything.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_stream_of_a_client_without_a_name() {
     let slot = Slot::take(false).await;
@@ -106,7 +106,7 @@ async fn no_stream_of_a_client_without_a_name() {
     assert_eq!(upstream.heard().len(), 1);
 }
 
-/// Up to the longest body that is kept.
+/// Covers bodies up to the largest that the gateway buffers.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_node_had_that_dies_short_or_long() {
     let slot = Slot::take(false).await;
@@ -118,7 +118,7 @@ async fn what_a_node_had_that_dies_short_or_long() {
     }
 }
 
-/// There is no other copy of it. The next request finds the other nodes.
+/// The gateway has no copy of the body to resend. The next request reaches the other nodes.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_too_long_to_be_kept_may_have_happened() {
     let slot = Slot::take(false).await;
@@ -183,18 +183,18 @@ async fn what_reaches_no_node_has_not_happened() {
     assert_eq!((answer.status, answer.header("rdb-applied")), (503, "no"), "{answer:?}");
 }
 
-/// It took the connection that was meant for the one before it, and opens its data.
+/// A restarted node accepts a connection meant for its previous run while it still opens its data.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_node_refuses_because_it_has_just_come_up() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
     let (proxy, upstream) = begin(folder.path(), &slot, |_| ()).await;
     served(&proxy, WAKES, "{}").await;
-    assert_eq!(upstream.heard().len(), 2, "asked once more");
+    assert_eq!(upstream.heard().len(), 2, "retried once");
 }
 
-/// Two containers that come back may have each other's address, until the proxy's name
-/// server says so. Whoever answers there shows another node's certificate.
+/// Two restarted containers may swap addresses before the proxy's DNS lookup reflects that. The
+/// node at such an address then presents another node's certificate.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_meets_another_node_than_was_meant() {
     let slot = Slot::take(false).await;

@@ -1,4 +1,4 @@
-//! Rgkv: do our verbs do what its Get, Put, Append, Query, Join, Leave and Move did? G1 to G10.
+//! Tests the equivalents of rgkv's Get, Put, Append, Query, Join, Leave and Move.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -83,7 +83,7 @@ async fn g05_a_query_gives_the_same_maps_after_each_restart() {
     }
 }
 
-/// Each order makes one map, and so does each move that follows from it.
+/// Each admin operation creates one map, and so does each move that it causes.
 #[tokio::test(flavor = "multi_thread")]
 async fn g06_each_join_leave_and_move_makes_the_next_map() {
     let cluster = alone().await;

@@ -1,5 +1,5 @@
-//! Search: are rows found by their values, whether they came before the value index, while
-//! it was made, or afterwards? And does a page begin where the last one ended?
+//! Tests that searches by value find rows written before, during and after the index build, and
+//! that each page starts where the previous one ended.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -60,7 +60,7 @@ async fn a_search_that_ends_before_its_index_is_made_says_so() {
         }
         refusals.push(answer.header("rdb-error").to_owned());
     }
-    // Before the index is ordered and after it is made, such a hurry may fail otherwise.
+    // Before the index build starts and after it ends, so short a deadline may cause other errors.
     let first = refusals.iter().position(|code| code == "indexing").unwrap_or(0);
     let last = refusals.iter().rposition(|code| code == "indexing").unwrap_or(0);
     assert!(refusals[first..last].iter().all(|code| code == "indexing"), "{refusals:?}");
@@ -68,7 +68,7 @@ async fn a_search_that_ends_before_its_index_is_made_says_so() {
     assert_eq!(found["entries"][0]["key"], key(1));
 }
 
-/// Their cursors do not hold the whole value.
+/// The cursor of a long row does not hold the whole value.
 #[tokio::test(flavor = "multi_thread")]
 async fn behind_a_long_row_that_changed_comes_the_right_page_or_none() {
     let cluster = Cluster::start_with(Options::default().groups(2)).await;
@@ -89,7 +89,7 @@ async fn behind_a_long_row_that_changed_comes_the_right_page_or_none() {
     let first = client.ok(&page("0")).await.json();
     assert_eq!(keys(&first), ["k0", "k1"]);
     let next = page("0").with("cursor", first["cursor"].as_str().unwrap());
-    // As it was, further on, before the first page, and gone.
+    // The cursor's row is unchanged, then moved forward, moved before the first page, and deleted.
     assert_eq!(keys(&client.ok(&next).await.json()), ["k2", "k3"]);
     for moved in ["5", "0"] {
         put(1, &format!("{moved}{long}")).await;
@@ -139,9 +139,9 @@ async fn all_by_value(client: &Client) -> Vec<(String, String)> {
     }
 }
 
-/// The answer, as soon as there is one.
+/// Retries the command until it succeeds, and returns the response body.
 async fn answered(client: &Client, command: Command) -> Value {
-    until("an answer", ANSWERED_MAX, async || match client.send(&command).await {
+    until("a response", ANSWERED_MAX, async || match client.send(&command).await {
         Ok(answer) if answer.status == 200 => Ok(answer.json()),
         other => Err(format!("{other:?}")),
     })

@@ -1,4 +1,4 @@
-//! Signals: an interrupted or failed command ends, and leaves no files, processes or slots.
+//! Tests that an interrupted or failed command exits, and leaves no files, processes or slots.
 
 use std::fs::{self, File};
 use std::io::{self, PipeReader, PipeWriter, Write};

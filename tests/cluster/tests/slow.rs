@@ -1,6 +1,6 @@
-//! Slow: for how long may a client take its time, and does anybody else notice?
+//! Tests that slow clients are disconnected in time, and do not affect other clients.
 //!
-//! At the proxy and at a node at once; docs/operations.md says when each is cut.
+//! The slow clients connect to the proxy and to a node at the same time.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -13,35 +13,34 @@ use tests::raw::{Raw, Silence, request, tcp};
 use tests::{Client, Cluster, Command, Options, Protocol, process};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Clients of each kind at each door.
+/// Clients of each kind at each endpoint.
 const EACH: usize = 40;
-/// Between two bytes of whoever sends them one by one.
+/// The pause between two bytes of a client that sends them one by one.
 const PAUSE: Duration = Duration::from_millis(500);
-/// Between two looks at what a client has not taken: each reads a list of all connections.
+/// How often a client's unread bytes are polled. Each poll reads the list of all connections.
 const GLANCE: Duration = Duration::from_secs(3);
 /// What a busy machine may add to a documented time.
 const SLACK: Duration = Duration::from_secs(8);
-/// And before it, until all buffers of those who take nothing are full.
+/// The time allowed before the timeout starts, for the buffers of clients that never read to fill.
 const FILLED_MAX: Duration = Duration::from_secs(60);
 /// More than any buffer on the way takes.
 const READS: usize = 24;
 const VALUE_BYTES: usize = 1 << 20;
-/// How much of an answer a client has room for that takes none of it.
+/// The HTTP/2 flow control window of a client that does not read its response.
 const WINDOW_BYTES: u32 = 64 << 10;
 /// More than the proxy reads of a request before it passes it on.
 const PASSED_ON_BYTES: usize = 80 << 10;
-/// Requests of a healthy client from which its pace is known.
+/// The number of requests from which a healthy client's latency is measured.
 const PACE: usize = 100;
-/// On a busy machine a pace below this says nothing.
+/// On a busy machine, differences in latency below this are noise.
 const PACE_FLOOR: Duration = Duration::from_millis(400);
-/// Hundreds of handshakes at once may take so long, which is shorter than most are held.
+/// Hundreds of concurrent handshakes may take this long. Most slow connections stay open longer.
 const SETTLED_MAX: Duration = Duration::from_secs(20);
 const RELEASED_MAX: Duration = Duration::from_secs(20);
-/// Descriptors that doors open and close by themselves.
+/// Descriptors that the proxy or a node opens and closes for other reasons.
 const OTHER_DESCRIPTORS: usize = 60;
 
-/// Ways to take one's time, with the seconds after which it ends at the proxy and at
-/// a node.
+/// The kinds of slow client, with their timeouts in seconds at the proxy and at a node.
 const KINDS: [(Kind, u64, u64); 6] = [
     (Kind::Handshake, PATIENCE, 5),
     (Kind::Head, PATIENCE, 10),
@@ -61,14 +60,14 @@ enum Kind {
     Body,
     /// Sends chunks, one byte each, without a last one.
     Chunks,
-    /// The same after so many bytes that the proxy has passed them on.
+    /// Like `Chunks`, but after enough bytes that the proxy has forwarded the request.
     MoreChunks,
-    /// Asks for large values and takes none of them.
+    /// Requests large values and reads none of them.
     Reader,
 }
 
 impl Kind {
-    /// What it sends first, and then again and again.
+    /// Returns the bytes to send first, and the bytes to send repeatedly after them.
     fn sends(self) -> (Vec<u8>, &'static [u8]) {
         let head = "POST /command HTTP/1.1\r\nhost: localhost\r\n";
         let chunked = format!("{head}transfer-encoding: chunked\r\n\r\n");
@@ -88,7 +87,7 @@ impl Kind {
         }
     }
 
-    /// Takes its time until it is cut; gives how long that took.
+    /// Runs the slow client until it is disconnected, and returns how long that took.
     async fn attack(self, base: &str, ca: &Path, limit: Duration) -> Duration {
         let start = Instant::now();
         let cut = async {
@@ -132,8 +131,8 @@ impl Kind {
         }
     }
 
-    /// Reads only when it is cut: what the buffers held, and then an end. Gives how long the
-    /// buffers were full: many such clients keep a busy machine from filling them at once.
+    /// Reads only after the disconnect. Returns how long the buffers were full, because on a busy
+    /// machine with many such clients they take a while to fill.
     async fn unread(self, base: &str, ca: &Path) -> Duration {
         let mut raw = Raw::connect(base, ca).await.unwrap();
         raw.send(&self.sends().0).await.unwrap();
@@ -154,7 +153,7 @@ impl Kind {
     }
 }
 
-/// The time within which 99 of 100 requests were answered. `Err`: one of them was not done.
+/// Returns the 99th percentile of the latency, or an error if any request fails.
 async fn pace(clients: &[&Client]) -> Result<Duration, String> {
     let asked = clients.iter().map(|client| async move {
         let mut took = Vec::new();
@@ -197,7 +196,7 @@ async fn whoever_takes_his_time_is_cut_in_time_and_nobody_else_notices() {
     });
     let attacked: Vec<_> = attacked.collect();
     for ((pid, base), before) in doors.into_iter().zip(before) {
-        // Half of the kinds are cut late, at either door.
+        // At either endpoint, half of the kinds have a long timeout.
         until("slow connections", RELEASED_MAX, async || {
             let open = process::descriptors(pid).unwrap();
             let enough = before + KINDS.len() / 2 * EACH;
@@ -205,9 +204,9 @@ async fn whoever_takes_his_time_is_cut_in_time_and_nobody_else_notices() {
         })
         .await;
     }
-    until("the pace of before, beside slow connections", SETTLED_MAX, async || {
+    until("normal latency beside slow connections", SETTLED_MAX, async || {
         let disturbed = pace(&healthy).await?;
-        let paces = format!("99 of 100 answers within {disturbed:?}, and {quiet:?} alone");
+        let paces = format!("p99 latency is {disturbed:?}, and {quiet:?} without slow clients");
         eprintln!("{paces}");
         if disturbed < (2 * quiet).max(PACE_FLOOR) { Ok(()) } else { Err(paces) }
     })
@@ -255,12 +254,12 @@ async fn whoever_takes_no_answers_to_calls_holds_up_no_other_caller() {
     let node = &cluster.node(0).client;
     node.ok(&Command::put_key("slow", "large", &"v".repeat(VALUE_BYTES))).await;
     node.ok(&Command::put_key("slow", "small", "v")).await;
-    // Each has its head, and the rest stands still on the way.
+    // Each call has received its response headers, and its body is stalled in transit.
     let untaken = join_all((0..READS).map(|_| call(&proxy, "large"))).await;
     for _ in 0..READS {
         let taken = async { call(&proxy, "small").await.bytes().await.unwrap() };
         let taken = tokio::time::timeout(SETTLED_MAX, taken).await;
-        assert!(!taken.expect("an answer beside those that nobody takes").is_empty());
+        assert!(!taken.expect("a response while other callers stall").is_empty());
     }
     drop(untaken);
 }

@@ -1,5 +1,4 @@
-//! Snapshot: does a node that was away too long come back whole? And is there a
-//! snapshot when somebody asks for one?
+//! Tests that a lagging node catches up from a snapshot, and that nodes take snapshots on request.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -63,7 +62,7 @@ async fn a_follower_behind_the_purged_log_catches_up_by_snapshot() {
     BULK.verify(&cluster.clients(), 200).await;
 }
 
-/// Asks the node alone.
+/// Uses stale reads, so that only the node's own state is checked.
 async fn has_every_row(node: &Node) {
     let alone = [node.client.clone()];
     BULK.verify_stale(&alone, BULK.rows).await;
@@ -93,7 +92,7 @@ async fn snapshots_are_gzip_named_by_their_hash_and_old_ones_go() {
     }
 }
 
-/// Asks a node for snapshots, which it notes.
+/// Requests snapshots from a node, which takes them in the background.
 async fn ask(node: &Node) -> SnapshotRequested {
     let answer = node.client.request("POST", "/v1/snapshots", "").await;
     let answer = answer.unwrap_or_else(|none| panic!("{}: {}", node.name, none.why));
@@ -103,7 +102,7 @@ async fn ask(node: &Node) -> SnapshotRequested {
     noted
 }
 
-/// The snapshots of a node, by group, once they hold what was noted.
+/// Waits until the node's snapshots reach the requested indexes, and returns them by group.
 async fn taken(node: &Node, noted: &SnapshotRequested) -> BTreeMap<u32, SnapshotStatus> {
     until(&format!("snapshots of {}", node.name), READY_MAX, async || {
         let status = node.status().await?;
@@ -137,10 +136,10 @@ async fn who_asks_for_snapshots_gets_them_and_another_only_of_what_is_new() {
     }
     let others = cluster.nodes.iter().filter(|other| other.index != node.index);
     for other in others {
-        assert!(other.snapshots(written).is_empty(), "{} was not asked", other.name);
+        assert!(other.snapshots(written).is_empty(), "{} received no request", other.name);
     }
 
-    // At once there is nothing new; after another row there is, in its group.
+    // An immediate second request has nothing to do. After a write, that row's group has.
     ask(node).await;
     node.client.ok(&Command::put_key("users", "alice", "2")).await;
     cluster.wait_caught_up(READY_MAX).await;
@@ -151,7 +150,7 @@ async fn who_asks_for_snapshots_gets_them_and_another_only_of_what_is_new() {
     let page = scrape(node).await;
     for Goal { gid, index } in noted.groups {
         let series = format!("rdb_snapshot_build_duration_seconds_count{{group=\"{gid}\"}}");
-        // A new leader's first entry is news as well.
+        // A new leader's first entry also causes a new snapshot.
         if index <= first[&gid].index {
             assert_eq!((page.value(&series), &second[&gid]), (1.0, &first[&gid]), "group {gid}");
         }

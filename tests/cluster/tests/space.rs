@@ -1,4 +1,4 @@
-//! Space: what does the cluster do when disks are nearly full?
+//! Tests how the cluster behaves when disks or LMDB maps are nearly full.
 
 use std::time::Duration;
 
@@ -11,18 +11,18 @@ use tests::{Client, Cluster, Command, Options};
 
 const REFUSED_MAX: Duration = Duration::from_secs(30);
 const NO_ROOM: [&str; 2] = ["env", "RDB_STORAGE_DISK_RESERVE=1000000GiB"];
-/// Stands for election only after so long a silence.
+/// Election timeouts so long that the node never campaigns during a test.
 const NEVER_LEADS: [&str; 3] = ["env", "RDB_RAFT_ELECTION_MIN=5m", "RDB_RAFT_ELECTION_MAX=10m"];
 
-/// One group, snapshots after so much log, and time for long values on a busy machine.
+/// One group, the given snapshot threshold, and a timeout for long values on a busy machine.
 fn long_values(snapshot_log_bytes: &str) -> Options {
     let options = Options::default().groups(1).set("limits.request_timeout", "10s");
     options.set("storage.snapshot_log_bytes", snapshot_log_bytes)
 }
 
-/// Writes a row, or hears that there is no room, whoever leads meanwhile.
+/// Writes a row, retrying across leader changes. Returns false if the cluster is out of space.
 async fn written(client: &Client, put: &Command) -> bool {
-    until("a written row or a refusal for room", REFUSED_MAX, async || {
+    until("a written row or an out-of-space error", REFUSED_MAX, async || {
         let answer = client.ask(put).await;
         match (answer.status, answer.header("rdb-applied")) {
             (200, _) => Ok(true),
@@ -33,7 +33,7 @@ async fn written(client: &Client, put: &Command) -> bool {
     .await
 }
 
-/// A minority has no room, and leads at first.
+/// A minority of the nodes is out of space, and leads at first.
 #[tokio::test(flavor = "multi_thread")]
 async fn while_a_majority_has_room_every_node_takes_writes_and_others_lead() {
     let cluster = Cluster::start_with(Options::default().replicas(5)).await;
@@ -44,7 +44,7 @@ async fn while_a_majority_has_room_every_node_takes_writes_and_others_lead() {
         node.start_through(&NO_ROOM.map(str::to_owned));
     }
     roomy[0].start();
-    until("a refused write without such a majority", REFUSED_MAX, async || {
+    until("a rejected write without such a majority", REFUSED_MAX, async || {
         match roomy[0].send(&Command::put_key("rows", "k", "w")).await {
             Ok(answer) if answer.status == 507 => Ok(()),
             other => Err(format!("{other:?}")),
@@ -54,7 +54,7 @@ async fn while_a_majority_has_room_every_node_takes_writes_and_others_lead() {
 
     roomy[1..].iter().for_each(tests::Node::start);
     let is_full = |name: &str| full.iter().any(|node| node.name == name);
-    until("writes through every node, led by those with room", REFUSED_MAX, async || {
+    until("writes through every node, and leaders with free space", REFUSED_MAX, async || {
         for node in &cluster.nodes {
             let put = (0..20).map(|key| Command::put_key("rows", &format!("k{key}"), "v"));
             for write in put.chain([Command::create_collection(&format!("of-{}", node.name))]) {
@@ -72,7 +72,7 @@ async fn while_a_majority_has_room_every_node_takes_writes_and_others_lead() {
     .await;
 }
 
-/// It would only write what ends it, again and again.
+/// Otherwise each start would write to the full disk and fail again.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_starts_on_a_full_disk_ends_before_it_opens_its_data() {
     let cluster = Cluster::start().await;
@@ -84,7 +84,7 @@ async fn a_node_that_starts_on_a_full_disk_ends_before_it_opens_its_data() {
     assert!(!ended.output.contains("new leader"), "{}", ended.output);
 }
 
-/// Whoever leads has no room, and the node that is asked has.
+/// Every possible leader is out of space, but the node that receives the request is not.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_without_room_refuses_the_writes_that_others_send_it() {
     let cluster = Cluster::start().await;
@@ -100,9 +100,9 @@ async fn a_leader_without_room_refuses_the_writes_that_others_send_it() {
         node.start_through(&NO_ROOM.map(str::to_owned));
     }
     cluster.node(4).start_through(&NEVER_LEADS.map(str::to_owned));
-    // What it sends to one that leads no more has an unknown outcome.
+    // A write that is forwarded to a former leader has an unknown outcome.
     cluster.wait_led().await;
-    let refused = until("a refused write", REFUSED_MAX, async || {
+    let refused = until("a rejected write", REFUSED_MAX, async || {
         match roomy.send(&Command::put_key("rows", "new", "v")).await {
             Ok(answer) if answer.status == 507 => Ok(answer),
             other => Err(format!("{other:?}")),
@@ -113,7 +113,7 @@ async fn a_leader_without_room_refuses_the_writes_that_others_send_it() {
     let created = roomy.ask(&Command::create_collection("new")).await;
     assert_eq!((created.status, created.header("rdb-applied")), (507, "no"), "{created:?}");
 
-    // Deletes ride in one batch with writes, and must not share their fate.
+    // Deletes share a batch with puts, and must not be rejected with them.
     let puts = keys.iter().map(|key| (Command::put_key("rows", key, "w"), 507));
     let deletes = keys.iter().map(|key| (Command::delete_key("rows", key), 200));
     let asked = puts.zip(deletes).flat_map(|(put, delete)| [put, delete]);
@@ -129,7 +129,7 @@ async fn a_leader_without_room_refuses_the_writes_that_others_send_it() {
     assert_eq!(roomy.ask(&Command::drop_collection("rows")).await.status, 200);
 }
 
-/// What log and states may ever hold is bounded, too, and the same on every node.
+/// The map size bounds the log and the states, and is the same on every node.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_map_that_is_nearly_full_takes_deletes_only_until_there_is_room_or_a_larger_one() {
     let options = long_values("2MiB").set("storage.map_size", "24MiB");
@@ -138,7 +138,7 @@ async fn a_map_that_is_nearly_full_takes_deletes_only_until_there_is_room_or_a_l
     let value = "v".repeat(500 << 10);
     let put = |n: u32| Command::put_key("rows", &format!("k{n}"), &value);
     let taken = async |what, n| {
-        let is_taken = async || written(&any, &put(n)).await.then_some(()).ok_or("no room".into());
+        let is_taken = async || written(&any, &put(n)).await.then_some(()).ok_or("full".into());
         until(what, REFUSED_MAX, is_taken).await;
     };
     // Writes of the last two seconds count up to three times, so a burst may have to wait.
@@ -176,17 +176,17 @@ async fn a_group_whose_state_fills_its_map_is_relieved_by_another_group() {
     let (node, put) = (cluster.node(0), Command::put_key("bulk", "one more", "v"));
     node.terminate();
     node.start_through(&["env", "RDB_STORAGE_MAP_SIZE=16MiB"].map(str::to_owned));
-    let is_full = async || node.client.is_map_full().await.then_some(()).ok_or("room".into());
+    let is_full = async || node.client.is_map_full().await.then_some(()).ok_or("not full".into());
     until("a full map", REFUSED_MAX, is_full).await;
     assert!(!written(&node.client, &put).await);
 
     cluster.order(AdminOp::AddGroup { replicas: None }).await;
-    let is_taken = async || written(&node.client, &put).await.then_some(()).ok_or("no room".into());
+    let is_taken = async || written(&node.client, &put).await.then_some(()).ok_or("full".into());
     until("a write after the moves", REFUSED_MAX, is_taken).await;
     BULK.verify(&cluster.clients(), BULK.rows).await;
 }
 
-/// What is committed has to be taken by every replica, however small the map it was given.
+/// Every replica must apply what is committed, however small its configured map is.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_whose_map_the_others_overfill_goes_on_and_has_room_when_rows_are_deleted() {
     const SMALL: [&str; 4] = ["env", "RDB_STORAGE_MAP_SIZE=16MiB", NEVER_LEADS[1], NEVER_LEADS[2]];
@@ -224,8 +224,8 @@ async fn a_node_whose_map_the_others_overfill_goes_on_and_has_room_when_rows_are
     assert!(cluster.nodes.iter().all(tests::Node::runs), "a node ended");
 }
 
-/// Rows that are written over fill no state, and their log goes when a snapshot has it, also
-/// where a node would still need it.
+/// Overwrites do not grow the state. Their log entries are purged once a snapshot covers them, even
+/// if a lagging node still needs them.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_of_long_values_does_not_fill_its_map_for_good() {
     let options = long_values("2MiB").set("storage.map_size", "32MiB");
@@ -236,8 +236,8 @@ async fn a_log_of_long_values_does_not_fill_its_map_for_good() {
     let value = "v".repeat(500_000);
     for n in 0..100 {
         let put = Command::put_key("rows", &format!("k{}", n % 8), &value);
-        until(&format!("room for put {n}"), REFUSED_MAX, async || {
-            written(any, &put).await.then_some(()).ok_or_else(|| "no room".to_owned())
+        until(&format!("space for put {n}"), REFUSED_MAX, async || {
+            written(any, &put).await.then_some(()).ok_or_else(|| "full".to_owned())
         })
         .await;
     }

@@ -1,4 +1,4 @@
-//! Spoofing: what do nodes believe of what a client says of itself?
+//! Tests that a client cannot impersonate the proxy, or reach internal routes through it.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -15,7 +15,7 @@ use tests::{Cluster, Command};
 
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
-/// What only the proxy may say, or nobody.
+/// Headers that a client must not be able to set.
 const SPOOFED: [(&str, &str); 14] = [
     ("Rdb-Proxy-Request", "1700000000000-spoofed"),
     ("rdb-proxy-request", "1700000000000-spoofed-again"),
@@ -33,7 +33,7 @@ const SPOOFED: [(&str, &str); 14] = [
     ("X-SSL-Client-CN", "spoofed"),
 ];
 
-/// Headers of SPOOFED that go on: no node reads them.
+/// The headers in `SPOOFED` that the proxy forwards, because no node reads them.
 const IGNORED: [&str; 2] = ["x-client-cert-cn", "x-ssl-client-cn"];
 
 fn now_ms() -> u64 {
@@ -65,7 +65,7 @@ fn values<'h>(head: &'h str, name: &str) -> Vec<&'h str> {
     lines.filter(|(other, _)| *other == name).map(|(_, value)| value).collect()
 }
 
-/// Requests to a proxy whose nodes only write down what comes.
+/// The proxy's nodes are mocks that record the requests they receive.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_client_says_of_itself_ends_at_the_proxy() {
     let slot = Slot::take(false).await;
@@ -82,7 +82,7 @@ async fn what_a_client_says_of_itself_ends_at_the_proxy() {
     };
     let proxy = Proxy::start(&place).await;
     let start = now_ms();
-    // Headers that a connection names end there: these must not.
+    // Headers listed in `Connection` are hop-by-hop, but the proxy's own must still arrive.
     for connection in ["keep-alive", "close, rdb-proxy-request, x-request-id"] {
         let mut raw = Raw::connect(&proxy.base, &proxy.ca).await.unwrap();
         raw.send(&http1("/command", connection)).await.unwrap();
@@ -119,7 +119,7 @@ async fn what_a_client_says_of_itself_ends_at_the_proxy() {
     assert_eq!(unique.len(), 4, "only what died was repeated: {names:?}");
 }
 
-/// A request with everything spoofed, to a cluster; status, head and body.
+/// Sends a request with spoofed proxy headers, and returns the response.
 async fn sent(base: &str, ca: &std::path::Path, name: &str, body: &str) -> tests::raw::RawAnswer {
     let mut raw = Raw::connect(base, ca).await.unwrap();
     let request = format!(
@@ -138,7 +138,7 @@ async fn a_client_that_calls_itself_the_proxy_is_a_client() {
     let proxy = Proxy::before(&cluster).await;
     let node = cluster.node(0);
     for (key, base) in [("direct", node.client.base()), ("proxied", &proxy.base)] {
-        // One name for two requests, as the proxy would give when it repeats one.
+        // Both requests carry the same name, as they would if the proxy retried one.
         let name = format!("{}-spoofed", now_ms());
         let append = Command::append("spoofed", key, "x").body.to_string();
         for times in 1..=2 {
@@ -156,7 +156,7 @@ async fn a_client_that_calls_itself_the_proxy_is_a_client() {
     }
 }
 
-/// On the gateway's stream each request says itself what the proxy calls it.
+/// On the gateway's stream, each request carries its own proxy request name.
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_else_opens_the_gateways_stream() {
     let cluster = Cluster::start().await;
@@ -178,7 +178,7 @@ async fn nobody_else_opens_the_gateways_stream() {
     }
 }
 
-/// Metrics are for the inside. The proxy and the nodes must agree on what is asked for.
+/// Metrics are internal, so the proxy and the nodes must agree on which path a request names.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_spelling_of_the_path_leads_through_the_proxy_to_metrics() {
     let cluster = Cluster::start().await;

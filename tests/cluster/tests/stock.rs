@@ -1,4 +1,4 @@
-//! Stock: what becomes of calls whose gRPC library knows nothing of rdb, while nodes die?
+//! Tests calls from a stock gRPC client, which knows nothing about rdb, while nodes fail.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use tests::{Cluster, Command, NODES};
 const CALLERS: usize = 24;
 const COLLECTION: &str = "stock";
 const START_MAX: Duration = Duration::from_secs(30);
-/// Longer than the proxy waits for a node that stands still.
+/// Longer than the proxy waits for an unresponsive node.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// What the rows hold, beside what the callers were told of it.
+/// Compares the content of the rows with the outcomes that the callers received.
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_through_the_proxy_take_effect_once_and_no_means_no() {
     let cluster = Cluster::start().await;

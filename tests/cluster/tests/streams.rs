@@ -1,4 +1,4 @@
-//! Streams: many calls on one connection, while the nodes behind it die.
+//! Tests many calls on one gRPC stream while the nodes behind it are killed.
 
 use std::path::Path;
 use std::time::Duration;
@@ -21,7 +21,7 @@ fn open(bases: &[&str], ca: &Path) -> Stream {
     builder.timeout(Duration::from_secs(20)).stream().unwrap()
 }
 
-/// Appends to one row after the other until `stop`, and returns how often. None may fail.
+/// Appends to one row until `stop`, and returns the number of appends. None may fail.
 async fn append(stream: Stream, row: usize, stop: &tokio::sync::watch::Receiver<bool>) -> usize {
     let mut done = 0;
     while !*stop.borrow() {
@@ -68,7 +68,7 @@ async fn so_do_those_of_one_through_the_proxy() {
     outlives_its_nodes(&cluster, &open(&[&proxy.base], &proxy.ca)).await;
 }
 
-/// What it sends passes HAProxy twice, once over HTTP/1.1.
+/// The requests pass through HAProxy twice, once over HTTP/1.1.
 #[tokio::test]
 async fn who_gives_no_name_speaks_and_hears_in_turn_through_the_proxy() {
     let cluster = Cluster::start().await;

@@ -1,4 +1,4 @@
-//! Terminal: text that a client chose never reaches the operator as control characters.
+//! Tests that text chosen by a client never reaches the operator's terminal as control characters.
 
 use serde_json::Value;
 use tests::deadline::until_blocking;

@@ -1,4 +1,4 @@
-//! Trust: who is turned away at the doors, and does either side understand why?
+//! Tests which TLS connections are rejected, and that both ends learn the reason.
 
 use std::cell::RefCell;
 use std::io::Write;
@@ -21,13 +21,13 @@ use tests::{Client, Cluster, Command, NODES, Node, Protocol};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-/// A node logs one refusal a second and looks at its files every five.
+/// A node logs one rejection per second, and polls its certificate files every five seconds.
 const NOTICE_MAX: Duration = Duration::from_secs(15);
 const SERVES_MAX: Duration = Duration::from_secs(15);
 const REFUSED_MAX: Duration = Duration::from_secs(20);
 /// A second handshake takes milliseconds.
 const AGAIN_MAX: Duration = Duration::from_secs(3);
-/// Clients that come at once.
+/// The number of clients that connect at the same time.
 const CROWD: usize = 64;
 /// The exit code for settings that cannot be used.
 const USAGE: Option<i32> = Some(2);
@@ -35,13 +35,13 @@ const USAGE: Option<i32> = Some(2);
 const CLIENT_DOOR: &str = "TLS handshake failed";
 const PEER_DOOR: &str = "rejected a peer connection";
 const PROXYS_DOOR: &str = "SSL handshake failure, error:";
-/// What an alert begins with.
+/// The first byte of a TLS alert.
 const ALERT: char = '\x15';
 const NO_TLS: &str = "HTTP/1.1 400 ";
 const DIALLED: &str = "cannot connect to a node";
 
-/// Knocks until the log has a line of one of the knocks with these words. Each
-/// must be refused, and say so in the client's words.
+/// Connects repeatedly until the log has a line with `words` for one of the attempts. Each attempt
+/// must be rejected, with an error on the client that contains `client_words`.
 async fn refused(
     log: impl Fn() -> String,
     words: &[&str],
@@ -54,9 +54,9 @@ async fn refused(
         let told = match &knock.came {
             Ok(closed) if closed.is_empty() => "closed",
             Ok(alert) if alert.starts_with(ALERT) => "an alert",
-            // At the door for clients somebody without TLS is told so.
+            // The client listener responds to plain HTTP with an explanation.
             Ok(answer) if answer.starts_with(NO_TLS) => answer,
-            Ok(came) => panic!("{words:?}: {came} came for who is not let in"),
+            Ok(came) => panic!("{words:?}: expected a rejection, but received {came}"),
             Err(why) => why,
         };
         assert!(told.contains(client_words), "{words:?}: the client sees {told}");
@@ -65,15 +65,15 @@ async fn refused(
     .await;
 }
 
-/// How the node names this knock and the ones before it.
+/// Returns the source addresses of this attempt and all earlier ones, as the log shows them.
 fn from_any(sources: &RefCell<Vec<String>>, knock: &Knock) -> Vec<String> {
     let mut sources = sources.borrow_mut();
     sources.push(format!("{} ", knock.from));
     sources.clone()
 }
 
-/// Whether one line of a log has all of `words` and one of `sources`, which have one
-/// line each at most.
+/// Checks that one log line has all of `words` and one of `sources`. Asserts that no source has
+/// more than one line.
 fn logged(log: &str, words: &[&str], sources: &[String]) -> Result<(), String> {
     let of = |source: &str| log.lines().filter(|line| line.contains(source)).collect::<Vec<_>>();
     for source in sources.iter().filter(|source| !source.is_empty()) {
@@ -116,11 +116,11 @@ fn restart(cluster: &mut Cluster, index: usize, door: &str, pair: &Pair) {
     cluster.node(index).start();
 }
 
-/// How somebody comes who is not let in.
+/// A way to connect that must be rejected.
 enum Comes {
-    /// Trusting this authority only.
+    /// Trusting only this CA.
     Trusting(PathBuf),
-    /// Asking for somebody of this name.
+    /// Requesting this server name.
     AskingFor(&'static str),
     /// With no certificate.
     Bare,
@@ -132,8 +132,8 @@ enum Comes {
     Plain(Vec<u8>),
 }
 
-/// Who is not let in: how he comes, what he is told, and why by the logs of a node's
-/// two doors. Where that is nothing, it is no reason there.
+/// A rejected connection: how it is made, the client's error, and the reason that each of a node's
+/// two listeners logs. An empty reason means that the case does not apply to that listener.
 struct Row {
     comes: Comes,
     told: &'static str,
@@ -164,7 +164,7 @@ impl Row {
     }
 }
 
-/// Every reason to turn somebody away before a word of HTTP.
+/// Returns every reason to reject a connection before any HTTP is exchanged.
 fn table(cluster: &Cluster) -> Vec<Row> {
     let (own, stranger) = (Authority::of(cluster), Authority::stranger_to(cluster));
     let leaf = Leaf::node("rdb_replica_1");
@@ -192,7 +192,7 @@ fn table(cluster: &Cluster) -> Vec<Row> {
             .both("the remote certificate is not valid yet"),
         row(with("serves", Leaf { serves_only: true, ..leaf.clone() }), "UnsupportedCertificate")
             .both("the remote certificate is not valid for client authentication"),
-        // These are good certificates; TLS has nothing to say against them.
+        // These certificates are valid for TLS, and are rejected after the handshake.
         row(with("nameless", Leaf { name: None, ..leaf.clone() }), "")
             .peers("has no single common name (CN)"),
         row(with("without-role", Leaf { role: None, ..leaf.clone() }), "")
@@ -225,7 +225,7 @@ impl Comes {
     }
 }
 
-/// At a node for each row: a node logs one refusal a second.
+/// Spreads the rows over the nodes, because a node logs only one rejection per second.
 #[tokio::test(flavor = "multi_thread")]
 async fn strangers_are_turned_away_with_a_reason_on_either_side() {
     let cluster = Cluster::start().await;
@@ -252,7 +252,7 @@ async fn strangers_are_turned_away_with_a_reason_on_either_side() {
         assert!(!log.contains('\u{1b}'), "colours of a stranger: {log}");
         assert!(!log.lines().any(|line| line.starts_with("2026-01-01")), "a forged line: {log}");
     }
-    // Whoever comes as he should is let in, or none of this proves anything.
+    // As a control, a valid handshake must be accepted.
     let good = Hello::TLS_1_2;
     for door in [cluster.node(0).client.base(), &cluster.node(0).peer, &proxy.base] {
         assert_eq!(knock_saying(door, good).await.came, Ok("it goes on".to_owned()), "{door}");
@@ -263,8 +263,7 @@ async fn strangers_are_turned_away_with_a_reason_on_either_side() {
     assert_eq!(read.triple().value, "after the strangers");
 }
 
-/// Somebody who has shaken hands and wants to do it again, with what the first time
-/// was too much work for him and not for us.
+/// TLS renegotiation is rejected, because it lets a client cause expensive handshakes cheaply.
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_shakes_hands_twice_on_one_connection() {
     let cluster = Cluster::start().await;
@@ -274,14 +273,14 @@ async fn nobody_shakes_hands_twice_on_one_connection() {
     for door in [node.client.base(), &*node.peer, &proxy.base] {
         let printed = renegotiate(door.trim_start_matches("https://"), &cluster.ca, &pair);
         assert!(printed.contains("Protocol  : TLSv1.2"), "{door}: {printed}");
-        // It shows the other end's certificate at each handshake.
+        // OpenSSL prints the server's certificate at each handshake.
         assert!(printed.contains("RENEGOTIATING"), "{door}: {printed}");
         assert_eq!(printed.matches("depth=0").count(), 1, "{door}: {printed}");
     }
     serves(&cluster, "after the second handshakes").await;
 }
 
-/// When a node dies, its clients are the others' at once, and a handshake is work.
+/// When a node dies, all its clients move to the others at once, and handshakes are expensive.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_crowd_behind_the_proxy_shakes_no_hands_with_nodes() {
     let cluster = Cluster::start().await;
@@ -297,11 +296,11 @@ async fn a_crowd_behind_the_proxy_shakes_no_hands_with_nodes() {
     };
     join_all(clients.iter().enumerate().map(put)).await;
     let new = accepted().await - before;
-    // The proxy's checks, one a second for each node, and those who count.
+    // Allows for the proxy's health checks, one per second and node, and the test's own scrapes.
     assert!(new < CROWD as f64 / 2.0, "{new} connections for {CROWD} clients");
 }
 
-/// What OpenSSL's client prints that asks for another handshake after the first.
+/// Requests a renegotiation with `openssl s_client`, and returns its output.
 fn renegotiate(address: &str, ca: &Path, pair: &Pair) -> String {
     let mut command = Program::new("openssl");
     command.args(["s_client", "-connect", address, "-tls1_2", "-CAfile"]).arg(ca);
@@ -310,7 +309,7 @@ fn renegotiate(address: &str, ca: &Path, pair: &Pair) -> String {
     let mut client = command.spawn().expect("start openssl");
     let mut asks = client.stdin.take().unwrap();
     asks.write_all(b"R\n").unwrap();
-    // Who is refused silently waits for ever.
+    // If the server ignores the request, OpenSSL waits forever.
     let start = Instant::now();
     while client.try_wait().unwrap().is_none() && start.elapsed() < AGAIN_MAX {
         std::thread::sleep(Duration::from_millis(20));
@@ -364,7 +363,7 @@ async fn expired_certificates_are_refused_until_they_are_renewed() {
     let node = format!("node=\"{}\"", names[4]);
     says(cluster.node(0), &["WARN", DIALLED, &node, expired]).await;
     says(cluster.node(0), &["WARN", PEER_DOOR, expired]).await;
-    serves(&cluster, "while two are refused").await;
+    serves(&cluster, "while two are rejected").await;
 
     let _renewed = (own.issue("https", &at_clients), own.issue("peer", &at_peers));
     for node in &cluster.nodes[3..] {
@@ -372,17 +371,17 @@ async fn expired_certificates_are_refused_until_they_are_renewed() {
     }
     cluster.wait_settled().await;
     cluster.wait_caught_up(SERVES_MAX).await;
-    cluster.node(4).client.ok(&Command::get("trust", "while two are refused")).await;
+    cluster.node(4).client.ok(&Command::get("trust", "while two are rejected")).await;
 }
 
-/// Answers handshakes at the address of a node with its own certificate, until dropped.
+/// Impersonates a node: accepts handshakes on `listener` with `pair`, until dropped.
 async fn pose(listener: &TcpListener, pair: &Pair) {
     let (chain, key) = shown(&pair.cert, &pair.key);
     let config = ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key);
     let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));
     loop {
         let (tcp, _) = listener.accept().await.unwrap();
-        // The other end is expected to break it off.
+        // The remote end is expected to abort the handshake.
         let _broken = acceptor.accept(tcp).await;
     }
 }

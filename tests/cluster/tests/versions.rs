@@ -1,4 +1,4 @@
-//! Versions: do puts on a condition serve as the course's versioned store, and as its locks?
+//! Tests conditional puts as a versioned store and as locks, for the cases in `tests/course.txt`.
 
 use std::cell::Cell;
 use std::fs;
@@ -21,7 +21,7 @@ async fn get(client: &Client) -> (String, u64) {
     (answer.triple().value, answer.version().unwrap_or(0))
 }
 
-/// Gives up on a first attempt within a millisecond or so, and asks again under the same id.
+/// Puts conditionally. If `is_lossy`, abandons a first attempt and retries with the same id.
 async fn put(client: &Client, value: &str, version: u64, is_lossy: bool) -> Answer {
     let put = Command::cas("c", "k", value, version).id(rand::random::<u128>().to_string());
     if is_lossy {
@@ -42,7 +42,7 @@ async fn reliable_put() {
     assert_eq!(put(client, "b", version, false).await.status, 200);
 }
 
-/// Clients race to count. The row ends as the number of puts that were said to be done.
+/// Clients race to increment a row, which must end up as the number of successful puts.
 async fn count(is_lossy: bool) {
     let cluster = alone().await;
     let (client, done) = (&cluster.node(0).client, Cell::new(0));
@@ -69,7 +69,7 @@ async fn unreliable_net() {
     count(true).await;
 }
 
-/// All that is kept of a client is its remembered request, which a backup shows.
+/// The cluster keeps only one dedup record per client. A backup shows their size.
 #[tokio::test(flavor = "multi_thread")]
 async fn mem_put_many_clients_reliable() {
     const MANY: usize = 5_000;

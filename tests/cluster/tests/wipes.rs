@@ -1,4 +1,4 @@
-//! Wipes: does a node that lost its directory heal, and never found a second cluster?
+//! Tests that a node that lost its data directory rejoins, and never bootstraps a second cluster.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -11,12 +11,12 @@ use tests::workload::Workload;
 use tests::{Cluster, Command, Effect, NODES, Node, Options, replicas};
 
 const READY_MAX: Duration = Duration::from_secs(40);
-/// Longer than an empty node waits for a greeting before it founds a cluster.
+/// Longer than an empty node waits for a hello before it bootstraps a cluster.
 const WATCHED: Duration = Duration::from_secs(4);
 /// Enough for small snapshots, so that the log's beginning is gone.
 const BULK: Bulk = Bulk { rows: 1000, value_bytes: 400, writers: 32 };
 
-/// Watches that the nodes stay without a cluster, and sees that they refuse a write.
+/// Asserts that the nodes stay without a cluster for a while, and reject a write.
 async fn found_nothing(wiped: &[Node]) {
     let start = Instant::now();
     while start.elapsed() < WATCHED {
@@ -86,7 +86,7 @@ async fn a_wiped_node_never_votes() {
     cluster.library().put("votes", "k", "again").await.unwrap();
 }
 
-/// With their own seeds, then with seeds that name only each other.
+/// The nodes first use their own seeds, then seeds that name only each other.
 #[tokio::test(flavor = "multi_thread")]
 async fn t26_three_wiped_nodes_of_five_found_nothing_and_heal_when_one_is_restored() {
     let mut cluster = Cluster::start_with(Options::default().replicas(5)).await;
