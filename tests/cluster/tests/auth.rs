@@ -31,11 +31,11 @@ fn at(cluster: &Cluster, node: &Node, secret: &str) -> Client {
 
 /// Returns the HTTP status, or 0 if there is no response.
 async fn status(client: &Client, path: &str) -> u16 {
-    client.page(path).await.map_or(0, |answer| answer.status)
+    client.page(path).await.map_or(0, |response| response.status)
 }
 
 /// Waits for a 401. Until then, the node must not serve the request.
-async fn never_lets_in(client: &Client) {
+async fn wait_unauthorized(client: &Client) {
     until("a 401", WAIT_MAX, async || {
         match status(client, &format!("{ROW}?consistency=stale")).await {
             401 => Ok(()),
@@ -71,23 +71,24 @@ async fn a_revoked_token_stays_out_and_nothing_secret_is_logged() {
     assert!(operator.revoke_token(second.id).await.unwrap().unconfirmed.contains(&away.name));
     away.wipe();
     away.start();
-    tokio::join!(never_lets_in(&away.client), async {
-        never_lets_in(&at(&cluster, away, &second.token)).await
+    tokio::join!(wait_unauthorized(&away.client), async {
+        wait_unauthorized(&at(&cluster, away, &second.token)).await
     });
     cluster.nodes.iter().for_each(Node::kill);
     cluster.nodes.iter().for_each(Node::start);
-    futures::future::join_all(cluster.nodes.iter().map(|node| never_lets_in(&node.client))).await;
+    futures::future::join_all(cluster.nodes.iter().map(|node| wait_unauthorized(&node.client)))
+        .await;
 
     let audit = until("the audit log", WAIT_MAX, async || {
         operator.audit(0).await.map_err(|it| it.to_string())
     })
     .await;
-    let told =
+    let actions =
         Vec::from_iter(audit.iter().map(|it| format!("{} {}", it.actor.principal, it.action)));
     let expected = "operator:admin enable,operator:admin create_token,operator:admin create_token,\
                     token:app create_collection,operator:admin revoke_token,\
                     operator:admin revoke_token";
-    assert!(told.join(",").starts_with(expected), "{told:?}");
+    assert!(actions.join(",").starts_with(expected), "{actions:?}");
     let written = cluster.nodes.iter().map(Node::log).collect::<String>() + &format!("{audit:?}");
     for secret in [&admin[4..], &first.token[4..], &second.token[4..], "hidden-"] {
         assert!(!written.contains(secret), "{secret}");
@@ -117,8 +118,8 @@ async fn without_the_meta_group_rows_are_served_but_stale_reads_end() {
     let voters = Vec::from_iter(meta.iter().filter(|node| node.name != holder.name));
     voters.iter().for_each(|node| node.pause());
     let stale_gets = async |wanted: &str| {
-        let answer = client.page(&stale).await.map_err(|none| none.why)?;
-        (answer.header("rdb-error") == wanted).then_some(()).ok_or(answer.text())
+        let response = client.page(&stale).await.map_err(|none| none.why)?;
+        (response.header("rdb-error") == wanted).then_some(()).ok_or(response.text())
     };
     until("stale reads to end", WAIT_MAX, async || stale_gets("rights_old").await).await;
     assert!(client.status().await.unwrap().auth.unwrap().may_be_old);
@@ -133,17 +134,17 @@ async fn a_retry_finds_its_first_attempt_after_its_certificate_has_got_a_role() 
     let cluster = Cluster::start_with(Options::default().nodes(1)).await;
     let [cert, key] = ["client.crt", "client.key"].map(|file| cluster.ca.with_file_name(file));
     let shown = Shown { certificate: Some(Pair { cert, key }), ..Shown::default() };
-    let (anybody, operator) = (&cluster.node(0).client, cluster.operator());
-    let client = Client::showing(anybody.base(), &cluster.ca, Protocol::Http2, &shown);
+    let (anonymous, operator) = (&cluster.node(0).client, cluster.operator());
+    let client = Client::showing(anonymous.base(), &cluster.ca, Protocol::Http2, &shown);
     let append = |value, id| Command::append("c", "k", value).id(id);
     client.ok(&append("a", "own")).await;
-    anybody.ok(&append("b", "another's")).await;
+    anonymous.ok(&append("b", "another's")).await;
     operator.enable_auth(false, None).await.unwrap();
     assert!(client.ok(&append("a", "own")).await.is_replay());
     operator.put_certificate("client", "admin").await.unwrap();
     assert!(client.ok(&append("a", "own")).await.is_replay());
     for is_replay in [false, true] {
-        let answer = client.ok(&append("c", "another's")).await;
-        assert_eq!((&*answer.triple().value, answer.is_replay()), ("abc", is_replay));
+        let response = client.ok(&append("c", "another's")).await;
+        assert_eq!((&*response.triple().value, response.is_replay()), ("abc", is_replay));
     }
 }

@@ -63,9 +63,9 @@ async fn a_backup_under_load_and_moves_is_one_cut_and_fits_any_cluster() {
     let folder = tempfile::tempdir().unwrap();
     let back_up = async {
         let (mut taken, mut moved) = (BTreeMap::new(), 0);
-        for order in ["add", "remove 1", "add", "remove 2"] {
-            let order = format!("rdbctl group {order} --no-wait");
-            old.shell_beside(&order).await.ok();
+        for op in ["add", "remove 1", "add", "remove 2"] {
+            let op = format!("rdbctl group {op} --no-wait");
+            old.shell_beside(&op).await.ok();
             loop {
                 let file = folder.path().join(taken.len().to_string());
                 let before = acknowledged.each_ref().map(Cell::get);
@@ -110,7 +110,7 @@ async fn a_backup_under_load_and_moves_is_one_cut_and_fits_any_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_that_is_not_whole_is_refused_before_anything_is_written() {
+async fn a_damaged_backup_is_rejected_before_anything_is_written() {
     let cluster = Cluster::start_with(Options::default().nodes(1)).await;
     fill(&cluster, 1_000);
     let named = cluster.shell("rdbctl backup kept/ -o plain").ok();
@@ -139,7 +139,7 @@ async fn a_file_that_is_not_whole_is_refused_before_anything_is_written() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rights_stay_on_and_tokens_are_void_unless_kept() {
+async fn auth_stays_enabled_and_tokens_are_void_unless_kept() {
     let old = Cluster::start_with(Options::default().nodes(1)).await;
     fill(&old, 1);
     let admin = old.operator().enable_auth(true, None).await.unwrap().token;
@@ -152,9 +152,9 @@ async fn rights_stay_on_and_tokens_are_void_unless_kept() {
     drop(old);
     for (flags, kept) in [(&[][..], 401), (&["--keep-tokens"], 200)] {
         let new = Cluster::start_with(Options::default().nodes(1).restored(&file, flags)).await;
-        let said = new.dev_output();
-        let printed = said.lines().find(|line| line.starts_with("rdb_") && !line.contains(' '));
-        let (printed, node) = (printed.expect(&said), &new.node(0).client);
+        let output = new.dev_output();
+        let printed = output.lines().find(|line| line.starts_with("rdb_") && !line.contains(' '));
+        let (printed, node) = (printed.expect(&output), &new.node(0).client);
         assert_eq!(node.page("/v1/kv/still/1").await.unwrap().status, 401);
         for (secret, path, status) in [
             (printed, "/v1/auth/roles/reader", 200),
@@ -188,8 +188,8 @@ async fn a_restore_that_is_killed_serves_nothing_and_goes_on() {
     .await;
     first.kill().and_then(|()| first.wait()).unwrap();
     for path in ["/v1/kv/big/1", "/v1/kv/big/1?consistency=stale", "/v1/kv/big"] {
-        let answer = cluster.node(1).client.page(path).await.unwrap();
-        assert_eq!(answer.header("rdb-error"), "not_ready", "{answer:?}");
+        let response = cluster.node(1).client.page(path).await.unwrap();
+        assert_eq!(response.header("rdb-error"), "not_ready", "{response:?}");
     }
     cluster.shell(restore).ok();
     cluster.node(0).start_ready(WAIT_MAX).await;

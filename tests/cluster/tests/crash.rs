@@ -49,9 +49,9 @@ async fn any_two_nodes_then_all_five_killed_under_load_lose_and_repeat_nothing()
     eprintln!("all five: whole after {:?}", start.elapsed());
     load.wait_acknowledged(200, PROGRESS_MAX).await;
     let ledger = load.finish().await;
-    let judged = ledger.judge(&cluster.clients()).await;
-    assert!(judged.acknowledged > 1000, "too little happened: {judged:?}");
-    assert!(judged.reads > 100, "too little was read: {judged:?}");
+    let checked = ledger.judge(&cluster.clients()).await;
+    assert!(checked.acknowledged > 1000, "too little happened: {checked:?}");
+    assert!(checked.reads > 100, "too little was read: {checked:?}");
     cluster.wait_caught_up(READY_MAX).await;
 }
 
@@ -96,8 +96,8 @@ async fn a_node_killed_again_and_again_while_it_starts_recovers() {
         node.kill();
         node.start();
         // Each attempt is killed at a different point of startup.
-        let life = Duration::from_millis(15 + attempt * 40);
-        tokio::time::sleep(life).await;
+        let uptime = Duration::from_millis(15 + attempt * 40);
+        tokio::time::sleep(uptime).await;
         assert!(node.ended().is_none(), "it ended by itself:\n{}", node.log());
         tests::deadline::until("its lock", READY_MAX, async || {
             node.pid().map(|_| ()).ok_or_else(|| "not held yet".to_owned())

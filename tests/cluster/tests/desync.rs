@@ -62,11 +62,11 @@ async fn sing(client: &Client, number: usize, turn: usize) -> Result<(), String>
     let (key, value) = (format!("canary-{number}"), format!("{number} sings {turn}"));
     let put = Command::put_key("canaries", &key, &value);
     for command in [put, Command::get_key("canaries", &key)] {
-        let answer = client.send(&command).await.map_err(|none| none.why)?;
-        if answer.status != 200 {
-            return Err(format!("{value}: {} {}", answer.status, answer.text()));
+        let response = client.send(&command).await.map_err(|none| none.why)?;
+        if response.status != 200 {
+            return Err(format!("{value}: {} {}", response.status, response.text()));
         }
-        let row = answer.triple();
+        let row = response.triple();
         if (&row.key, &row.value) != (&key, &value) {
             return Err(format!("{value}: received another client's response: {row:?}"));
         }
@@ -81,7 +81,7 @@ async fn is_there(client: &Client, collection: &str, key: &str) -> bool {
 /// Sends the corpus to one endpoint, and describes each case with an unexpected outcome.
 async fn wrong(
     cluster: &Cluster,
-    door: &str,
+    endpoint: &str,
     base: &str,
     ca: &Path,
     expected: impl Fn(&Case) -> Outcome,
@@ -89,13 +89,13 @@ async fn wrong(
     let cases = corpus();
     let sent = stream::iter(&cases).map(|case| {
         let expected = expected(case);
-        async move { (case, expected, case.send(door, expected, base, ca).await) }
+        async move { (case, expected, case.send(endpoint, expected, base, ca).await) }
     });
     let came: Vec<_> = sent.buffered(AT_ONCE).collect().await;
     let reader = &cluster.node(1).client;
     let mut wrong = Vec::new();
     for (case, expected, came) in came {
-        let row = case.row(door);
+        let row = case.row(endpoint);
         let outer = is_there(reader, OUTER, &row).await;
         let inner = is_there(reader, INNER, &row).await;
         wrong.extend(case.judge(expected, &came, outer, inner));
@@ -104,7 +104,7 @@ async fn wrong(
 }
 
 /// Returns the number of requests that the nodes have served, according to their metrics.
-async fn answered(cluster: &Cluster) -> f64 {
+async fn served(cluster: &Cluster) -> f64 {
     let pages = futures::future::join_all(cluster.nodes.iter().map(scrape)).await;
     pages.iter().flat_map(|page| page.all("rdb_requests_total")).sum()
 }
@@ -121,7 +121,7 @@ async fn with_collections() -> Cluster {
 async fn through_the_proxy_a_request_is_one_request_and_nobody_gets_anothers_answer() {
     let cluster = with_collections().await;
     let proxy = Proxy::before(&cluster).await;
-    let counted = async || (answered(&cluster).await, proxy.answered_by_nodes().await);
+    let counted = async || (served(&cluster).await, proxy.answered_by_nodes().await);
     let before = counted().await;
     let canaries = Canaries::start(&proxy);
     let start = Instant::now();

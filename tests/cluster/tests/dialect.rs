@@ -12,7 +12,7 @@ use tests::dialect::{
 use tests::{Client, Cluster, Command, Effect, Options};
 
 /// Longer than a node's request timeout.
-const ANSWER_MAX: Duration = Duration::from_secs(7);
+const RESPONSE_MAX: Duration = Duration::from_secs(7);
 const READY_MAX: Duration = Duration::from_secs(20);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -129,7 +129,7 @@ async fn keys_conditions_and_searches_work_through_every_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_quorum_everything_but_stale_reads_is_refused_in_time() {
+async fn without_a_quorum_everything_but_stale_reads_is_rejected_in_time() {
     let cluster = Cluster::start().await;
     let put = cluster.node(0).client.ok(&Command::put_key("test", "k", "before")).await;
     cluster.wait_caught_up(READY_MAX).await;
@@ -137,7 +137,7 @@ async fn without_a_quorum_everything_but_stale_reads_is_refused_in_time() {
     let majority = &voters[voters.len() / 2..];
     majority.iter().for_each(|node| node.kill());
     for node in cluster.running() {
-        refused_without_quorum(&node.client).await;
+        rejected_without_quorum(&node.client).await;
         let stale = node.client.ok(&Command::get_key("test", "k").stale()).await;
         assert_eq!(stale.triple(), Triple::new("test", "k", "before"));
     }
@@ -146,25 +146,25 @@ async fn without_a_quorum_everything_but_stale_reads_is_refused_in_time() {
     voters[0].client.ok(&Command::put_key("test", "k", "after")).await;
 }
 
-async fn refused_without_quorum(client: &Client) {
+async fn rejected_without_quorum(client: &Client) {
     // At first, a leader that has not noticed the loss of its quorum may still propose a write.
-    let mut refused = false;
+    let mut rejected = false;
     let start = Instant::now();
-    while !refused && start.elapsed() < 3 * ANSWER_MAX {
-        let answer = client.ask(&Command::put_key("test", "k", "without quorum")).await;
-        assert!(answer.took < ANSWER_MAX, "{:?}", answer.took);
-        match answer.effect() {
+    while !rejected && start.elapsed() < 3 * RESPONSE_MAX {
+        let response = client.ask(&Command::put_key("test", "k", "without quorum")).await;
+        assert!(response.took < RESPONSE_MAX, "{:?}", response.took);
+        match response.effect() {
             Effect::None => {
-                assert_eq!(answer.status, 503, "{}", answer.text());
-                assert!(answer.text().contains("no leader available"), "{}", answer.text());
-                refused = true;
+                assert_eq!(response.status, 503, "{}", response.text());
+                assert!(response.text().contains("no leader available"), "{}", response.text());
+                rejected = true;
             }
-            Effect::Unknown => assert_eq!(answer.status, 504, "{}", answer.text()),
+            Effect::Unknown => assert_eq!(response.status, 504, "{}", response.text()),
             Effect::Done => panic!("a minority acknowledged a write"),
         }
     }
-    assert!(refused, "a leader without quorum goes on proposing");
+    assert!(rejected, "a leader without quorum goes on proposing");
     let read = client.ask(&Command::get_key("test", "k")).await;
     assert!(matches!(read.status, 503 | 504), "{}: {}", read.status, read.text());
-    assert!(read.took < ANSWER_MAX, "{:?}", read.took);
+    assert!(read.took < RESPONSE_MAX, "{:?}", read.took);
 }

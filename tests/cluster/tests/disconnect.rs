@@ -39,8 +39,8 @@ async fn clients_that_give_up_leave_nothing_hanging_and_nothing_half_done() {
         let (key, token) = (format!("k{}", number % 40), Token { writer: number, number });
         abandoned.attempt(&key, token);
         let append = Command::append("abandoned", &key, &token.text());
-        let patience = Duration::from_micros(u64::from(number) * 37 % 12_000);
-        let _given_up = tokio::time::timeout(patience, client.send(&append)).await;
+        let timeout = Duration::from_micros(u64::from(number) * 37 % 12_000);
+        let _given_up = tokio::time::timeout(timeout, client.send(&append)).await;
     }
     for number in 0..200_u32 {
         let node = &cluster.nodes[number as usize % cluster.nodes.len()];
@@ -53,8 +53,8 @@ async fn clients_that_give_up_leave_nothing_hanging_and_nothing_half_done() {
     load.wait_acknowledged(200, PROGRESS_MAX).await;
     let ledger = load.finish().await;
     ledger.judge(&cluster.clients()).await;
-    let judged = abandoned.judge(&cluster.clients()).await;
-    assert_eq!(judged.acknowledged, 0);
+    let checked = abandoned.judge(&cluster.clients()).await;
+    assert_eq!(checked.acknowledged, 0);
     for (node, before) in cluster.nodes.iter().zip(before) {
         is_clean(node, &before).await;
     }

@@ -52,13 +52,13 @@ impl Dkv {
     }
 
     #[track_caller]
-    fn answers(&self, line: &str, node: usize, body: &str) {
+    fn responds(&self, line: &str, node: usize, body: &str) {
         assert_eq!(self.curl(line, node), (200, body.to_owned()), "{line}");
     }
 
     /// Asserts that the request fails with this status and code, and returns the error message.
     #[track_caller]
-    fn refuses(&self, line: &str, status: u16, code: u8) -> String {
+    fn rejects(&self, line: &str, status: u16, code: u8) -> String {
         let (got, body) = self.curl(line, 0);
         let body: Value = serde_json::from_str(&body).unwrap();
         assert_eq!((got, &body["code"], &body["details"]), (status, &json!(code), &json!([])));
@@ -83,8 +83,8 @@ impl Dkv {
 #[tokio::test(flavor = "multi_thread")]
 async fn k01_a_put_succeeds_on_a_machine_that_has_nothing_yet() {
     let dkv = Dkv::on(Machine::untouched().await).await;
-    dkv.answers(PUT, 0, SUCCESS);
-    dkv.answers("curl localhost:7071/v1/kv/dkv/hello", 0, "world");
+    dkv.responds(PUT, 0, SUCCESS);
+    dkv.responds("curl localhost:7071/v1/kv/dkv/hello", 0, "world");
     let elsewhere = line(0).replace("c@127.0.0.1", "c@db3.example");
     dkv.machine.run(&elsewhere).fails(2, "run `rdb node` with certificates on each");
     dkv.machine.run(&line(0).replace("ID=a", "ID=d")).fails(2, "DKV_CLUSTER has no entry for d");
@@ -93,8 +93,8 @@ async fn k01_a_put_succeeds_on_a_machine_that_has_nothing_yet() {
 #[tokio::test(flavor = "multi_thread")]
 async fn k02_a_get_at_another_node_sees_the_put_at_once() {
     let dkv = Dkv::start().await;
-    dkv.answers(PUT, 0, SUCCESS);
-    dkv.answers(GET, 2, ROW);
+    dkv.responds(PUT, 0, SUCCESS);
+    dkv.responds(GET, 2, ROW);
     let [a, c] = [7071, 9091].map(|port| dkv.machine.at(port, Protocol::Http1));
     for number in 1000..1100 {
         let row = json!({"key": "aGVsbG8=", "value": number.to_string()});
@@ -106,28 +106,28 @@ async fn k02_a_get_at_another_node_sees_the_put_at_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn k03_every_node_takes_a_put() {
     let dkv = Dkv::start().await;
-    (0..3).for_each(|node| dkv.answers(PUT, node, SUCCESS));
+    (0..3).for_each(|node| dkv.responds(PUT, node, SUCCESS));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn k04_a_missing_key_is_not_found() {
-    assert_eq!(Dkv::start().await.refuses(GET, 404, 5), "key is not found in the DB");
+    assert_eq!(Dkv::start().await.rejects(GET, 404, 5), "key is not found in the DB");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn k05_a_key_that_is_no_base64_is_refused() {
-    let message = Dkv::start().await.refuses("curl 'localhost:7071/v0/kv/key/!!!'", 400, 3);
+async fn k05_a_key_that_is_no_base64_is_rejected() {
+    let message = Dkv::start().await.rejects("curl 'localhost:7071/v0/kv/key/!!!'", 400, 3);
     assert!(message.starts_with("type mismatch, parameter: key"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn k06_a_put_of_nothing_is_refused_and_harms_nobody() {
+async fn k06_an_empty_put_is_rejected_and_the_node_keeps_serving() {
     let dkv = Dkv::start().await;
     for body in ["{}", "", "[", r#"{"key":1}"#] {
-        dkv.refuses(&format!("curl -X POST localhost:7071/v0/kv -d '{body}'"), 400, 3);
+        dkv.rejects(&format!("curl -X POST localhost:7071/v0/kv -d '{body}'"), 400, 3);
     }
-    dkv.answers(PUT, 0, SUCCESS);
-    dkv.answers(GET, 0, ROW);
+    dkv.responds(PUT, 0, SUCCESS);
+    dkv.responds(GET, 0, ROW);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -137,10 +137,10 @@ async fn k07_keys_are_read_in_both_alphabets() {
         ("//8=", ["///8=", "/%2F%2F8%3D", "/__8=", "/__8", "?key=//8="]),
         ("++8=", ["/++8=", "/%2B%2B8%3D", "/--8=", "?key=++8=", "?key=%2B%2B8%3D"]),
     ] {
-        dkv.answers(&PUT.replace("aGVsbG8=", key), 0, SUCCESS);
+        dkv.responds(&PUT.replace("aGVsbG8=", key), 0, SUCCESS);
         for form in forms {
             let line = format!("curl 'localhost:7071/v0/kv/key{form}'");
-            dkv.answers(&line, 1, &ROW.replace("aGVsbG8=", key));
+            dkv.responds(&line, 1, &ROW.replace("aGVsbG8=", key));
         }
     }
 }
@@ -148,8 +148,8 @@ async fn k07_keys_are_read_in_both_alphabets() {
 #[tokio::test(flavor = "multi_thread")]
 async fn k08_a_value_may_be_empty() {
     let dkv = Dkv::start().await;
-    dkv.answers(&PUT.replace("d29ybGQ=", ""), 0, SUCCESS);
-    dkv.answers(GET, 2, &ROW.replace("d29ybGQ=", ""));
+    dkv.responds(&PUT.replace("d29ybGQ=", ""), 0, SUCCESS);
+    dkv.responds(GET, 2, &ROW.replace("d29ybGQ=", ""));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -169,10 +169,10 @@ async fn k09_the_status_names_the_leader_that_lives() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn k10_wrong_methods_and_paths_are_refused_in_its_shape() {
+async fn k10_wrong_methods_and_paths_are_rejected_in_its_shape() {
     let dkv = Dkv::start().await;
-    dkv.refuses("curl -X DELETE localhost:7071/v0/kv", 405, 12);
-    dkv.refuses("curl localhost:7071/v0/nothing", 404, 5);
+    dkv.rejects("curl -X DELETE localhost:7071/v0/kv", 405, 12);
+    dkv.rejects("curl localhost:7071/v0/nothing", 404, 5);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -181,10 +181,10 @@ async fn k11_a_follower_that_was_stopped_catches_up() {
     let leader = dkv.leader(0, None).await;
     let follower = (leader + 1) % 3;
     assert_eq!(dkv.machine.end(dkv.pids[follower], Signal::SIGINT), Some(0));
-    dkv.answers(PUT, leader, SUCCESS);
+    dkv.responds(PUT, leader, SUCCESS);
     dkv.machine.start(&line(follower));
     dkv.machine.wait_page(NODES[follower].1 + 1, "/v1/kv/dkv/hello?consistency=stale", 200).await;
-    dkv.answers(GET, follower, ROW);
+    dkv.responds(GET, follower, ROW);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -192,8 +192,8 @@ async fn k12_a_put_succeeds_after_the_leader_was_killed() {
     let dkv = Dkv::start().await;
     let leader = dkv.leader(0, None).await;
     dkv.machine.end(dkv.pids[leader], Signal::SIGKILL);
-    dkv.answers(PUT, (leader + 1) % 3, SUCCESS);
-    dkv.answers(GET, (leader + 2) % 3, ROW);
+    dkv.responds(PUT, (leader + 1) % 3, SUCCESS);
+    dkv.responds(GET, (leader + 2) % 3, ROW);
 }
 
 /// The messages are spelled out as bytes, so that a change to `dkv.proto` fails the test.
@@ -206,7 +206,7 @@ async fn k13_the_calls_of_grpc_have_its_messages() {
     assert_eq!(a.call("dkv.v0.KVStore/Put", b"").await.unwrap().header("grpc-status"), "3");
     assert_eq!(&a.call("dkv.v0.KVStore/Put", row).await.unwrap().body[5..], b"\x0a\x07success");
     assert_eq!(&c.call("dkv.v0.KVStore/Get", key).await.unwrap().body[5..], row);
-    dkv.answers(GET, 1, ROW);
+    dkv.responds(GET, 1, ROW);
     let (id, rpc) = NODES[dkv.leader(2, None).await];
     let status = c.call("dkv.v0.ClusterService/Status", b"").await.unwrap().body;
     let leader = dkv.machine.ours(&format!("\x0a\x14\x0a\x01{id}\x12\x0f127.0.0.1:{rpc}"));
@@ -217,20 +217,20 @@ async fn k13_the_calls_of_grpc_have_its_messages() {
 #[tokio::test(flavor = "multi_thread")]
 async fn k14_sigterm_ends_a_node_with_a_put_in_flight() {
     let dkv = Dkv::start().await;
-    dkv.answers(PUT, 0, SUCCESS);
+    dkv.responds(PUT, 0, SUCCESS);
     // With the other nodes stopped, the put cannot complete.
     dkv.pids[1..].iter().for_each(|pid| tests::process::signal(*pid, Signal::SIGSTOP));
-    let (client, is_answered) = (dkv.machine.at(7071, Protocol::Http2), Cell::new(false));
+    let (client, has_responded) = (dkv.machine.at(7071, Protocol::Http2), Cell::new(false));
     assert_eq!(client.page("/livez").await.unwrap().status, 200);
     let put = async {
-        let answer = client.request("POST", "/v0/kv", ROW).await;
-        is_answered.set(true);
-        answer
+        let response = client.request("POST", "/v0/kv", ROW).await;
+        has_responded.set(true);
+        response
     };
     let stop = async {
         // This request uses the same connection, so it arrives after the put.
         client.page("/livez").await.unwrap();
-        assert!(!is_answered.get());
+        assert!(!has_responded.get());
         dkv.machine.end(dkv.pids[0], Signal::SIGTERM)
     };
     let (put, code) = tokio::join!(put, stop);

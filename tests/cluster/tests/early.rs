@@ -12,7 +12,7 @@ use tests::proxy::{Place, Proxy, proxy_leaf};
 use tests::raw::{Raw, request};
 use tests::slot::Slot;
 
-const ANSWER_MAX: Duration = Duration::from_secs(60);
+const RESPONSE_MAX: Duration = Duration::from_secs(60);
 
 /// Exceeds the body limit, the gateway's retry buffer, and the socket buffers on the way.
 const BODY_BYTES: usize = 24 << 20;
@@ -33,53 +33,53 @@ async fn what_is_left_of_a_refused_body_is_in_nobody_elses_way() {
     curl.arg(format!("{}/command", proxy.base));
     for turn in 0..REJECTED_BODIES {
         // curl receives the response while it is still sending, and disconnects.
-        let refused = curl.output().unwrap();
-        assert_eq!(refused.stdout, b"413", "{refused:?}");
+        let rejected = curl.output().unwrap();
+        assert_eq!(rejected.stdout, b"413", "{rejected:?}");
         // Unlike an HTTP library, the raw client does not retry.
         let mut next = Raw::connect(&proxy.base, &proxy.ca).await.unwrap();
         next.send(b"GET /livez HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
-        let answer = next.answer(ANSWER_MAX).await.unwrap();
-        assert_eq!(answer.status, 200, "after {turn}: {answer:?}");
+        let response = next.answer(RESPONSE_MAX).await.unwrap();
+        assert_eq!(response.status, 200, "after {turn}: {response:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_sends_too_much_before_it_reads_is_told_so() {
+async fn a_client_that_sends_an_oversized_body_before_reading_gets_413() {
     let cluster = Cluster::start().await;
     let proxy = Proxy::before(&cluster).await;
     for base in [cluster.node(0).client.base(), &proxy.base] {
         let mut raw = Raw::connect(base, &cluster.ca).await.unwrap();
         let sent = raw.send(&request(&vec![b' '; BODY_BYTES])).await;
         assert_eq!(sent, Ok(()), "{base}");
-        let answer = raw.answer(ANSWER_MAX).await.unwrap();
-        assert_eq!(answer.status, 413, "{base}: {answer:?}");
-        assert!(answer.body.contains("limits.value_bytes_max"), "{base}: {answer:?}");
+        let response = raw.answer(RESPONSE_MAX).await.unwrap();
+        assert_eq!(response.status, 413, "{base}: {response:?}");
+        assert!(response.body.contains("limits.value_bytes_max"), "{base}: {response:?}");
     }
 }
 
 /// The listeners never complete a handshake, so no node is reachable.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_sends_much_while_no_node_is_there_is_told_so() {
+async fn a_client_that_sends_a_large_body_while_no_node_is_up_gets_503() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
-    let authority = Authority::found(folder.path(), "authority");
+    let issuer = Authority::found(folder.path(), "authority");
     let silent = [(); 5].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let place = Place {
         folder: folder.path(),
         port: slot.https_port,
-        ca: &authority.ca,
-        shows: authority.issue("proxy", &proxy_leaf()),
+        ca: &issuer.ca,
+        shows: issuer.issue("proxy", &proxy_leaf()),
         nodes: silent.each_ref().map(|listener| listener.local_addr().unwrap().to_string()),
         binary: binary::path(),
     };
     let proxy = Proxy::begin(&place);
-    let connected = tests::deadline::until("the proxy to listen", ANSWER_MAX, async || {
+    let connected = tests::deadline::until("the proxy to listen", RESPONSE_MAX, async || {
         Raw::connect(&proxy.base, &proxy.ca).await.map(drop)
     });
     connected.await;
     let mut raw = Raw::connect(&proxy.base, &proxy.ca).await.unwrap();
     assert_eq!(raw.send(&request(&vec![b' '; BODY_BYTES])).await, Ok(()));
-    let answer = raw.answer(ANSWER_MAX).await.unwrap();
-    assert_eq!(answer.status, 503, "{answer:?}");
-    assert!(answer.head.contains("\r\nrdb-applied: no\r\n"), "{answer:?}");
+    let response = raw.answer(RESPONSE_MAX).await.unwrap();
+    assert_eq!(response.status, 503, "{response:?}");
+    assert!(response.head.contains("\r\nrdb-applied: no\r\n"), "{response:?}");
 }

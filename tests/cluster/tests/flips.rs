@@ -9,7 +9,7 @@ use tests::scrape::scrape;
 use tests::{Cluster, Command, Options};
 
 const READY_MAX: Duration = Duration::from_secs(30);
-const REFUSED_MAX: Duration = Duration::from_secs(20);
+const EXIT_MAX: Duration = Duration::from_secs(20);
 const FOUND_MAX: Duration = Duration::from_secs(30);
 const BULK: Bulk = Bulk { rows: 2500, value_bytes: 400, writers: 32 };
 const STORAGE_FAULT: Option<i32> = Some(20);
@@ -30,7 +30,7 @@ async fn s1_a_node_with_a_damaged_page_starts_only_after_its_state_is_rebuilt() 
     .await;
     node.terminate();
     flip_page_numbers(&node.state(gid).join("data.mdb"), &marker);
-    let ended = node.run_to_end(&[], REFUSED_MAX).await;
+    let ended = node.run_to_end(&[], EXIT_MAX).await;
     assert_eq!(ended.code, STORAGE_FAULT, "{}", ended.output);
     let advice = format!("rebuild-state --config <file> --group {gid}");
     assert!(ended.output.contains(&advice), "{}", ended.output);

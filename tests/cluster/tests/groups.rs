@@ -36,7 +36,7 @@ fn ctl<T: DeserializeOwned>(cluster: &Cluster, words: &str) -> T {
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-fn is_refused(cluster: &Cluster, words: &str, code: i32) {
+fn assert_rejected(cluster: &Cluster, words: &str, code: i32) {
     let output = run(cluster, words);
     assert_eq!(output.status.code(), Some(code), "{words}: {output:?}");
 }
@@ -59,10 +59,10 @@ fn key(row: usize) -> String {
 /// Creates each row by an append with an idempotency key, or retries that. Returns the versions.
 async fn append(client: &Client, id: &str, is_retry: bool) -> Vec<u64> {
     let append = async |row| {
-        let answer =
+        let response =
             client.ok(&Command::append("rows", &key(row), "x").id(format!("{id}-{row}"))).await;
-        assert_eq!((answer.is_replay(), &*answer.triple().value), (is_retry, "x"), "row {row}");
-        answer.version().unwrap()
+        assert_eq!((response.is_replay(), &*response.triple().value), (is_retry, "x"), "row {row}");
+        response.version().unwrap()
     };
     join_all((0..ROWS).map(append)).await
 }
@@ -82,7 +82,7 @@ async fn scans_see(client: &Client, rows: usize) {
 }
 
 /// Retries and scans through one node after the other.
-async fn keep_asking(clients: Vec<Client>, versions: Vec<u64>, stop: Arc<AtomicBool>) {
+async fn keep_querying(clients: Vec<Client>, versions: Vec<u64>, stop: Arc<AtomicBool>) {
     for client in clients.iter().cycle().take_while(|_| !stop.load(Ordering::Relaxed)) {
         assert_eq!(append(client, "first", true).await, versions);
         scans_see(client, ROWS).await;
@@ -114,7 +114,8 @@ async fn writes_retries_and_scans_go_on_while_groups_change_and_all_survives_a_r
     let mut cluster = Cluster::start().await;
     let versions = append(&cluster.node(0).client, "first", false).await;
     let (load, stop) = (Workload::without_failures(&cluster.library(), "load"), Arc::default());
-    let asking = tokio::spawn(keep_asking(cluster.clients(), versions.clone(), Arc::clone(&stop)));
+    let querying =
+        tokio::spawn(keep_querying(cluster.clients(), versions.clone(), Arc::clone(&stop)));
     let planned: Plan = ctl(&cluster, "group add --dry-run");
     assert_eq!(planned.transfers.iter().map(|it| it.shards.len()).sum::<usize>(), 341);
     let mut maps = vec![balanced(&cluster, &[1, 2])];
@@ -132,7 +133,7 @@ async fn writes_retries_and_scans_go_on_while_groups_change_and_all_survives_a_r
         maps.push(map);
     }
     stop.store(true, Ordering::Relaxed);
-    asking.await.unwrap();
+    querying.await.unwrap();
     let ledger = load.finish().await;
     leaves_nothing(&cluster, 1).await;
     cluster.wait_at_rest().await;
@@ -146,7 +147,7 @@ async fn writes_retries_and_scans_go_on_while_groups_change_and_all_survives_a_r
     for map in maps {
         assert_eq!(ctl::<Map>(&cluster, &format!("map --number {}", map.number)), map);
     }
-    is_refused(&cluster, "group keep 1", NOT_FOUND);
+    assert_rejected(&cluster, "group keep 1", NOT_FOUND);
     assert_eq!(append(&cluster.node(4).client, "first", true).await, versions);
     scans_see(&cluster.node(4).client, ROWS).await;
     ledger.judge(&cluster.clients()).await;
@@ -163,12 +164,13 @@ async fn the_removal_of_a_dead_group_says_what_it_waits_for_and_can_be_taken_bac
     ctl::<Plan>(&cluster, "group remove 2 --no-wait");
     until("moves that wait for group 2", READY_MAX, async || {
         let Moves { moves, .. } = ctl(&cluster, "moves");
-        let told = moves.iter().any(|it| it.transfer.obstacle.is_some() && it.transfer.from == 2);
-        if told { Ok(()) } else { Err(format!("{moves:?}")) }
+        let is_reported =
+            moves.iter().any(|it| it.transfer.obstacle.is_some() && it.transfer.from == 2);
+        if is_reported { Ok(()) } else { Err(format!("{moves:?}")) }
     })
     .await;
-    is_refused(&cluster, "shard move 1 --to 2", CONFLICT);
-    is_refused(&cluster, "group remove 1", CONFLICT);
+    assert_rejected(&cluster, "shard move 1 --to 2", CONFLICT);
+    assert_rejected(&cluster, "group remove 1", CONFLICT);
     ctl::<Plan>(&cluster, "group keep 2 --no-wait");
     only.start_ready(READY_MAX).await;
     cluster.wait_at_rest().await;
@@ -181,8 +183,8 @@ async fn after_the_last_group_a_new_one_starts_empty_and_versions_go_on() {
     let mut cluster = Cluster::start_with(Options::default().nodes(3).groups(1)).await;
     let old = append(&cluster.node(0).client, "first", false).await;
     scans_see(&cluster.node(0).client, ROWS).await;
-    is_refused(&cluster, "group remove 1", CONFLICT);
-    is_refused(&cluster, "group remove 1 --last --confirm another", CONFLICT);
+    assert_rejected(&cluster, "group remove 1", CONFLICT);
+    assert_rejected(&cluster, "group remove 1 --last --confirm another", CONFLICT);
     // This node misses the removal of the group.
     cluster.holder(&[1]).await.kill();
     ctl::<Plan>(&cluster, &format!("group remove 1 --last --confirm {}", cluster.cluster_id));
@@ -190,16 +192,16 @@ async fn after_the_last_group_a_new_one_starts_empty_and_versions_go_on() {
     cluster.resume(&[]).await;
     leaves_nothing(&cluster, 1).await;
     cluster.wait_warning(WarningCode::NoGroups, "").await;
-    let ask = &cluster.node(1).client;
-    let refused = ask.ask(&Command::put_key("rows", "k", "v")).await;
-    assert_eq!((refused.header("rdb-error"), refused.effect()), ("no_groups", Effect::None));
-    assert_eq!(ask.ok(&Command::get_key("rows", &key(0))).await.triple().value, "");
-    scans_see(ask, 0).await;
+    let client = &cluster.node(1).client;
+    let rejected = client.ask(&Command::put_key("rows", "k", "v")).await;
+    assert_eq!((rejected.header("rdb-error"), rejected.effect()), ("no_groups", Effect::None));
+    assert_eq!(client.ok(&Command::get_key("rows", &key(0))).await.triple().value, "");
+    scans_see(client, 0).await;
 
     assert_eq!(ctl::<Plan>(&cluster, "group add").group, Some(2));
     balanced(&cluster, &[2]);
-    scans_see(ask, 0).await;
-    let new = append(ask, "second", false).await;
+    scans_see(client, 0).await;
+    let new = append(client, "second", false).await;
     assert!(old.iter().zip(&new).all(|(old, new)| old < new), "{old:?}, then {new:?}");
-    scans_see(ask, ROWS).await;
+    scans_see(client, ROWS).await;
 }

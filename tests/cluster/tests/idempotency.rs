@@ -20,11 +20,11 @@ async fn one_id_sent_through_all_nodes_at_once_takes_effect_once() {
         let (key, token) = (format!("k{}", number % 7), format!("<{number}>"));
         let command = Command::append(COLLECTION, &key, &token).id(format!("at-once-{number}"));
         let everywhere = clients.iter().chain(&clients).map(|client| client.ok(&command));
-        let answers: Vec<Answer> = join_all(everywhere).await;
-        let fresh = answers.iter().filter(|answer| !answer.is_replay()).count();
-        assert_eq!(fresh, 1, "{number}: {answers:?}");
-        let version = answers[0].version();
-        assert!(answers.iter().all(|answer| answer.version() == version), "{answers:?}");
+        let responses: Vec<Answer> = join_all(everywhere).await;
+        let fresh = responses.iter().filter(|response| !response.is_replay()).count();
+        assert_eq!(fresh, 1, "{number}: {responses:?}");
+        let version = responses[0].version();
+        assert!(responses.iter().all(|response| response.version() == version), "{responses:?}");
         for client in &clients {
             assert_eq!(value(client, &key).await.matches(&token).count(), 1);
         }
@@ -32,7 +32,7 @@ async fn one_id_sent_through_all_nodes_at_once_takes_effect_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_kind_of_write_is_replayed_with_its_first_answer() {
+async fn every_kind_of_write_is_replayed_with_its_first_response() {
     let cluster = Cluster::start().await;
     let [first, second] = [&cluster.node(1).client, &cluster.node(3).client];
     let made = first.ok(&Command::put_key(COLLECTION, "c", "one")).await.version().unwrap();
@@ -50,13 +50,13 @@ async fn every_kind_of_write_is_replayed_with_its_first_answer() {
     ];
     for (number, write) in writes.into_iter().enumerate() {
         let write = write.id(format!("kind-{number}"));
-        let answer = first.ask(&write).await;
-        assert!(!answer.is_replay(), "{write:?}");
+        let response = first.ask(&write).await;
+        assert!(!response.is_replay(), "{write:?}");
         let again = second.ask(&write).await;
         assert!(again.is_replay(), "{write:?}: {again:?}");
-        assert_eq!(again.status, answer.status, "{write:?}");
-        assert_eq!(again.json(), answer.json(), "{write:?}");
-        assert_eq!(again.version(), answer.version(), "{write:?}");
+        assert_eq!(again.status, response.status, "{write:?}");
+        assert_eq!(again.json(), response.json(), "{write:?}");
+        assert_eq!(again.version(), response.version(), "{write:?}");
     }
     assert_eq!(value(first, "c").await, "two");
 }
@@ -74,7 +74,7 @@ async fn a_replay_says_when_its_value_was_too_long_to_keep() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_id_used_for_another_request_is_refused_and_changes_nothing() {
+async fn an_id_used_for_another_request_is_rejected_and_changes_nothing() {
     let cluster = Cluster::start().await;
     let first = Command::put_key(COLLECTION, "k", "v").id("used");
     cluster.node(0).client.ok(&first).await;
@@ -85,13 +85,18 @@ async fn an_id_used_for_another_request_is_refused_and_changes_nothing() {
         Command::cas(COLLECTION, "k", "v", 0),
     ];
     for (other, node) in others.into_iter().zip(&cluster.nodes) {
-        let answer = node.client.ask(&other.id("used")).await;
-        assert_eq!((answer.status, answer.effect()), (422, Effect::None), "{}", answer.text());
+        let response = node.client.ask(&other.id("used")).await;
+        assert_eq!(
+            (response.status, response.effect()),
+            (422, Effect::None),
+            "{}",
+            response.text()
+        );
         assert_eq!(value(&node.client, "k").await, "v");
     }
     let long = Command::put_key(COLLECTION, "k", "w").id("i".repeat(256));
-    let answer = cluster.node(0).client.ask(&long).await;
-    assert_eq!((answer.status, answer.effect()), (400, Effect::None), "{}", answer.text());
+    let response = cluster.node(0).client.ask(&long).await;
+    assert_eq!((response.status, response.effect()), (400, Effect::None), "{}", response.text());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -143,8 +148,8 @@ async fn a_write_to_a_missing_collection_is_remembered_and_creates_it_only_with_
         (Command::cas_value(COLLECTION, "k", "new", Some("v")).id("cas-by-value"), 409),
     ];
     for (write, status) in &misses {
-        let answer = client.ask(write).await;
-        assert_eq!((answer.status, answer.is_replay()), (*status, false), "{write:?}");
+        let response = client.ask(write).await;
+        assert_eq!((response.status, response.is_replay()), (*status, false), "{write:?}");
     }
     assert_eq!(collections(client).await, "");
 
@@ -152,8 +157,8 @@ async fn a_write_to_a_missing_collection_is_remembered_and_creates_it_only_with_
     assert!(!client.ok(&put).await.is_replay());
     client.ok(&Command::put(COLLECTION, "member")).await;
     for (write, status) in &misses {
-        let answer = client.ask(write).await;
-        assert_eq!((answer.status, answer.is_replay()), (*status, true), "{write:?}");
+        let response = client.ask(write).await;
+        assert_eq!((response.status, response.is_replay()), (*status, true), "{write:?}");
     }
     assert_eq!(value(client, "k").await, "v");
     assert_eq!(client.ok(&Command::get(COLLECTION, "member")).await.triple().value, "member");

@@ -12,7 +12,7 @@ use tests::{Cluster, Command, Options};
 
 const READY_MAX: Duration = Duration::from_secs(20);
 const PROGRESS_MAX: Duration = Duration::from_secs(15);
-const REFUSED_MAX: Duration = Duration::from_secs(20);
+const EXIT_MAX: Duration = Duration::from_secs(20);
 /// The exit code for a directory that the node must not run on.
 const REFUSED: Option<i32> = Some(22);
 
@@ -28,15 +28,15 @@ async fn a_directory_put_back_from_an_old_copy_takes_no_part_and_the_newest_does
     node.start();
     let put = Command::put_key("rows", "k", "acknowledged");
     until("the restarted node", READY_MAX, async || {
-        let answer = node.client.send(&put).await.map_err(|none| none.why)?;
-        if answer.status == 200 { Ok(()) } else { Err(answer.text().to_owned()) }
+        let response = node.client.send(&put).await.map_err(|none| none.why)?;
+        if response.status == 200 { Ok(()) } else { Err(response.text().to_owned()) }
     })
     .await;
     node.kill();
     fs::rename(&node.data, &newest).unwrap();
 
     copy_directory(&old, &node.data).unwrap();
-    let ended = node.run_to_end(&[], REFUSED_MAX).await;
+    let ended = node.run_to_end(&[], EXIT_MAX).await;
     assert_eq!(ended.code, REFUSED, "{}", ended.output);
     for words in ["old copy", "with generation 2", "put the newest copy back"] {
         assert!(ended.output.contains(words), "{words:?} is not in {}", ended.output);
@@ -44,7 +44,7 @@ async fn a_directory_put_back_from_an_old_copy_takes_no_part_and_the_newest_does
 
     // A supervisor that restarts it must not get it accepted.
     for _ in 0..3 {
-        assert_eq!(node.run_to_end(&[], REFUSED_MAX).await.code, REFUSED);
+        assert_eq!(node.run_to_end(&[], EXIT_MAX).await.code, REFUSED);
     }
 
     fs::remove_dir_all(&node.data).unwrap();
@@ -52,8 +52,8 @@ async fn a_directory_put_back_from_an_old_copy_takes_no_part_and_the_newest_does
     node.start();
     until("the newest copy", READY_MAX, async || {
         let found = node.client.send(&Command::get_key("rows", "k")).await;
-        let answer = found.map_err(|none| none.why)?;
-        if answer.status == 200 { Ok(()) } else { Err(answer.text().to_owned()) }
+        let response = found.map_err(|none| none.why)?;
+        if response.status == 200 { Ok(()) } else { Err(response.text().to_owned()) }
     })
     .await;
 }
@@ -85,7 +85,7 @@ async fn a_copy_of_a_running_directory_stops_and_names_the_cause() {
     fs::rename(&copy, &node.data).unwrap();
 
     for cause in ["which this node had acknowledged", "is an old copy"] {
-        let ended = node.run_to_end(&[], REFUSED_MAX).await;
+        let ended = node.run_to_end(&[], EXIT_MAX).await;
         assert!(ended.code == REFUSED && ended.output.contains(cause), "{ended:?}");
     }
     let row = leader.client.ok(&Command::get_key("rows", "k")).await.triple();
@@ -93,7 +93,7 @@ async fn a_copy_of_a_running_directory_stops_and_names_the_cause() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn directories_of_others_are_refused() {
+async fn directories_of_others_are_rejected() {
     let cluster = Cluster::start().await;
     let [node, other] = [cluster.node(1), cluster.node(2)];
     let kept = cluster.root().join("kept");
@@ -102,7 +102,7 @@ async fn directories_of_others_are_refused() {
 
     fs::create_dir_all(&node.data).unwrap();
     fs::write(node.data.join("thesis.txt"), "not ours").unwrap();
-    let ended = node.run_to_end(&[], REFUSED_MAX).await;
+    let ended = node.run_to_end(&[], EXIT_MAX).await;
     assert_eq!(ended.code, REFUSED, "{}", ended.output);
     assert!(ended.output.contains("identity"), "{}", ended.output);
     assert_eq!(fs::read_to_string(node.data.join("thesis.txt")).unwrap(), "not ours");
@@ -110,14 +110,14 @@ async fn directories_of_others_are_refused() {
     other.kill();
     fs::remove_dir_all(&node.data).unwrap();
     copy_directory(&other.data, &node.data).unwrap();
-    let ended = node.run_to_end(&[], REFUSED_MAX).await;
+    let ended = node.run_to_end(&[], EXIT_MAX).await;
     assert_eq!(ended.code, REFUSED, "{}", ended.output);
     assert!(ended.output.contains(&other.name), "{}", ended.output);
 
     fs::remove_dir_all(&node.data).unwrap();
     copy_directory(&kept, &node.data).unwrap();
     fs::remove_dir_all(node.replication()).unwrap();
-    let ended = node.run_to_end(&[], REFUSED_MAX).await;
+    let ended = node.run_to_end(&[], EXIT_MAX).await;
     assert_eq!(ended.code, REFUSED, "{}", ended.output);
     assert!(ended.output.contains("log"), "{}", ended.output);
 
@@ -130,7 +130,7 @@ async fn directories_of_others_are_refused() {
 
 /// The node's name, ports and certificates are the same. Only the cluster id differs.
 #[tokio::test(flavor = "multi_thread")]
-async fn t28_a_directory_of_another_cluster_is_refused() {
+async fn t28_a_directory_of_another_cluster_is_rejected() {
     let mut cluster = Cluster::start().await;
     cluster.node(0).client.ok(&Command::put("rows", "of the first cluster")).await;
     assert_eq!(cluster.end_dev(Signal::SIGTERM), Some(0));
@@ -145,7 +145,7 @@ async fn t28_a_directory_of_another_cluster_is_refused() {
     node.kill();
     fs::remove_dir_all(&node.data).unwrap();
     copy_directory(&kept, &node.data).unwrap();
-    let ended = node.run_to_end(&[], REFUSED_MAX).await;
+    let ended = node.run_to_end(&[], EXIT_MAX).await;
     assert_eq!(ended.code, REFUSED, "{}", ended.output);
     assert!(ended.output.contains("cluster"), "{}", ended.output);
     load.wait_acknowledged(50, PROGRESS_MAX).await;
@@ -160,14 +160,14 @@ async fn t28_a_directory_of_another_cluster_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_process_on_a_directory_is_refused_and_the_first_goes_on() {
+async fn a_second_process_on_a_directory_is_rejected_and_the_first_goes_on() {
     let cluster = Cluster::start().await;
     let node = cluster.node(0);
     let pid = node.pid().unwrap();
     let [https, peer] = cluster.spare_addresses();
     let elsewhere = ["--https-listen", &https, "--peer-listen", &peer];
     for args in [&[][..], &elsewhere] {
-        let ended = node.run_to_end(args, REFUSED_MAX).await;
+        let ended = node.run_to_end(args, EXIT_MAX).await;
         assert_eq!(ended.code, REFUSED, "{}", ended.output);
         assert!(ended.output.contains(&pid.to_string()), "{}", ended.output);
     }

@@ -7,7 +7,7 @@ use tests::{Cluster, Options};
 use crate::backup::fill;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn any_row_survives_both_formats_and_a_break_of_either_verb() {
+async fn any_row_survives_both_formats_and_an_interrupted_export_or_import() {
     let cluster = Cluster::start_with(Options::default().nodes(1)).await;
     fill(&cluster, 3_000);
     for (key, value) in

@@ -151,11 +151,11 @@ async fn a_node_with_a_damaged_value_never_shows_it() {
             return Ok(());
         }
         let get = Command::get_key("rows", "marked").stale();
-        let answer = node.send(&get).await.map_err(|none| none.why)?;
-        if answer.status != 200 {
-            return Err(format!("{}: {}", answer.status, answer.text()));
+        let response = node.send(&get).await.map_err(|none| none.why)?;
+        if response.status != 200 {
+            return Err(format!("{}: {}", response.status, response.text()));
         }
-        assert_eq!(answer.triple().value, marker, "it shows the damaged value");
+        assert_eq!(response.triple().value, marker, "it shows the damaged value");
         Ok(())
     })
     .await;

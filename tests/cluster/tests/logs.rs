@@ -9,7 +9,7 @@ use tests::raw::Raw;
 use tests::{Cluster, Command, Node, Options, Protocol};
 
 const NOTICED_MAX: Duration = Duration::from_secs(15);
-const REFUSED_MAX: Duration = Duration::from_secs(20);
+const EXIT_MAX: Duration = Duration::from_secs(20);
 /// Traces rdb's own crates, but not libraries, which may log raw bytes.
 const LEVEL: &str =
     "info,api=trace,server=trace,raft=trace,control=trace,state=trace,wal=trace,disk=trace";
@@ -45,15 +45,19 @@ async fn failures_have_a_line_with_their_reason_and_values_never_do() {
     until("a rejected write and its log line", NOTICED_MAX, async || {
         let mut put = put.clone();
         put.idempotency_key = None;
-        let answer = survivor.client.ask(&put).await;
+        let response = survivor.client.ask(&put).await;
         let log = lines(&survivor.log());
-        let told = log.iter().any(|line| {
+        let is_logged = log.iter().any(|line| {
             line["message"] == "request failed"
                 && line["level"] == "WARN"
                 && line["op"] == "put"
                 && ["code", "reason"].iter().all(|field| line[*field].is_string())
         });
-        if matches!(answer.status, 503 | 504) && told { Ok(()) } else { Err(answer.text()) }
+        if matches!(response.status, 503 | 504) && is_logged {
+            Ok(())
+        } else {
+            Err(response.text())
+        }
     })
     .await;
     for node in &cluster.nodes {
@@ -86,7 +90,7 @@ async fn whatever_clients_send_neither_makes_a_line_nor_colours_one() {
         ];
         for command in commands {
             // Only the log matters here, not whether the request succeeds.
-            let _answer = client.ask(&command).await;
+            let _response = client.ask(&command).await;
         }
         let body = names.body.to_string();
         for line in ["x: a\x1b[31mb\r\n", "x-request-id: a\x1b[31mb\r\n", "a\x1b[31mb: x\r\n"] {
@@ -98,8 +102,8 @@ async fn whatever_clients_send_neither_makes_a_line_nor_colours_one() {
             );
             raw.send(head.as_bytes()).await.unwrap();
             let _sent = raw.send(body.as_bytes()).await;
-            let answer = raw.answer(REFUSED_MAX).await.unwrap();
-            assert_eq!(answer.status, 400, "{answer:?}");
+            let response = raw.answer(EXIT_MAX).await.unwrap();
+            assert_eq!(response.status, 400, "{response:?}");
         }
     }
     until("the proxy to log the rejected requests", NOTICED_MAX, async || {
@@ -120,8 +124,8 @@ async fn whatever_clients_send_neither_makes_a_line_nor_colours_one() {
 async fn the_same_failure_is_one_line_in_either_format() {
     let cluster = Cluster::start().await;
     // The node runs: its directory is in use.
-    let refused = async |format: &str| {
-        let ended = cluster.node(0).run_to_end(&["--log-format", format], REFUSED_MAX).await;
+    let rejected = async |format: &str| {
+        let ended = cluster.node(0).run_to_end(&["--log-format", format], EXIT_MAX).await;
         let output = ended.output;
         let errors: Vec<_> =
             output.lines().filter(|line| line.contains("ERROR")).map(str::to_owned).collect();
@@ -130,8 +134,8 @@ async fn the_same_failure_is_one_line_in_either_format() {
             Err(lines) => panic!("not one line but {lines:?} in {output}"),
         }
     };
-    let text = refused("text").await;
-    let json: Value = serde_json::from_str(&refused("json").await).unwrap();
+    let text = rejected("text").await;
+    let json: Value = serde_json::from_str(&rejected("json").await).unwrap();
     assert_eq!(json["level"], "ERROR");
     let reason = json["message"].as_str().unwrap();
     assert!(text.contains(" ERROR ") && text.ends_with(reason), "{text} or {reason}");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tests::{Cluster, Command};
 
 const READY_MAX: Duration = Duration::from_secs(30);
-const REFUSED_MAX: Duration = Duration::from_secs(20);
+const EXIT_MAX: Duration = Duration::from_secs(20);
 const STORAGE_FAULT: i32 = 20;
 const REFUSED: i32 = 22;
 
@@ -57,7 +57,7 @@ async fn a_node_that_lost_a_file_takes_no_part_and_says_what_to_do() {
                 None => fs::remove_file(&path).unwrap(),
                 Some(left) => fs::write(&path, left).unwrap(),
             }
-            let ended = node.run_to_end(&[], REFUSED_MAX).await;
+            let ended = node.run_to_end(&[], EXIT_MAX).await;
             let left = left.map(|left| left.len());
             assert_eq!(ended.code, Some(code), "{file}, {left:?}: {}", ended.output);
             assert!(ended.output.contains(words), "{file}, {left:?}: {}", ended.output);
@@ -96,7 +96,7 @@ async fn a_state_that_a_young_cluster_lost_comes_from_a_snapshot_that_a_peer_tak
     // With all other nodes down, no peer can provide a snapshot.
     cluster.nodes.iter().for_each(tests::Node::kill);
     let rebuilt = node.rebuild_state(gid);
-    let told = String::from_utf8_lossy(&rebuilt.stderr);
-    assert_eq!(rebuilt.status.code(), Some(5), "{told}");
-    assert!(told.contains("rdbctl snapshot"), "{told}");
+    let stderr = String::from_utf8_lossy(&rebuilt.stderr);
+    assert_eq!(rebuilt.status.code(), Some(5), "{stderr}");
+    assert!(stderr.contains("rdbctl snapshot"), "{stderr}");
 }

@@ -11,7 +11,7 @@ use tokio::io::AsyncWriteExt;
 /// Bounds on the median and the maximum latency, on two cores that run ten nodes and their clients.
 const FAST_MEDIAN: Duration = Duration::from_millis(250);
 const FAST_MAX: Duration = Duration::from_secs(3);
-const ANSWER_MAX: Duration = Duration::from_secs(8);
+const RESPONSE_MAX: Duration = Duration::from_secs(8);
 /// Longer than a node waits for a head or a body.
 const CUT_MAX: Duration = Duration::from_secs(60);
 const MEGABYTE: u64 = 1 << 20;
@@ -24,27 +24,27 @@ async fn committed(cluster: &Cluster) -> u64 {
 }
 
 async fn is_writable(cluster: &Cluster, value: &str) {
-    let mut pace = Vec::new();
+    let mut latencies = Vec::new();
     for node in &cluster.nodes {
-        pace.push(node.client.ok(&Command::put("well", value)).await.took);
+        latencies.push(node.client.ok(&Command::put("well", value)).await.took);
     }
-    is_fast(pace);
+    is_fast(latencies);
 }
 
-fn is_fast(mut pace: Vec<Duration>) {
-    pace.sort();
-    let (median, longest) = (pace[pace.len() / 2], pace[pace.len() - 1]);
-    assert!(median <= FAST_MEDIAN, "{median:?} in the middle of {}", pace.len());
-    assert!(longest <= FAST_MAX, "{longest:?} at the end of {}", pace.len());
+fn is_fast(mut latencies: Vec<Duration>) {
+    latencies.sort();
+    let (median, longest) = (latencies[latencies.len() / 2], latencies[latencies.len() - 1]);
+    assert!(median <= FAST_MEDIAN, "{median:?} in the middle of {}", latencies.len());
+    assert!(longest <= FAST_MAX, "{longest:?} at the end of {}", latencies.len());
 }
 
 /// Waits until every node accepts a write. A resumed node may first have to find the new leader.
 async fn serves_again(cluster: &Cluster) {
     for node in &cluster.nodes {
-        until(&format!("a write through {}", node.name), ANSWER_MAX, async || {
-            let answer = node.send(&Command::put("well", "again")).await;
-            let answer = answer.map_err(|none| none.why)?;
-            if answer.status == 200 { Ok(()) } else { Err(answer.text()) }
+        until(&format!("a write through {}", node.name), RESPONSE_MAX, async || {
+            let response = node.send(&Command::put("well", "again")).await;
+            let response = response.map_err(|none| none.why)?;
+            if response.status == 200 { Ok(()) } else { Err(response.text()) }
         })
         .await;
     }
@@ -113,22 +113,22 @@ fn nonsense() -> Vec<Vec<u8>> {
 async fn nonsense_is_refused_fast_and_reaches_no_log() {
     let cluster = Cluster::start().await;
     is_writable(&cluster, "before").await;
-    cluster.wait_caught_up(ANSWER_MAX).await;
+    cluster.wait_caught_up(RESPONSE_MAX).await;
     let before = committed(&cluster).await;
     let bodies = nonsense();
-    let mut pace = Vec::new();
+    let mut latencies = Vec::new();
     for node in &cluster.nodes {
         for body in &bodies {
-            let answer = node.client.request("POST", "/command", body.clone()).await.unwrap();
+            let response = node.client.request("POST", "/command", body.clone()).await.unwrap();
             let shown = String::from_utf8_lossy(body).chars().take(80).collect::<String>();
-            assert_eq!(answer.status, 400, "{shown}: {}", answer.text());
-            assert_eq!(answer.effect(), Effect::None, "{shown}");
-            assert!(answer.body.len() < 1000, "{shown}: {}", answer.text());
-            pace.push(answer.took);
+            assert_eq!(response.status, 400, "{shown}: {}", response.text());
+            assert_eq!(response.effect(), Effect::None, "{shown}");
+            assert!(response.body.len() < 1000, "{shown}: {}", response.text());
+            latencies.push(response.took);
         }
     }
-    let sent = pace.len() as u64;
-    is_fast(pace);
+    let sent = latencies.len() as u64;
+    is_fast(latencies);
     let after = committed(&cluster).await;
     assert!(after - before < sent / 4, "{sent} rejected requests, {} new entries", after - before);
     let poison = Command::drop_collection("collection");
@@ -139,7 +139,7 @@ async fn nonsense_is_refused_fast_and_reaches_no_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sizes_beyond_the_limits_are_refused_and_sizes_at_them_work() {
+async fn sizes_beyond_the_limits_are_rejected_and_sizes_at_them_work() {
     let cluster = Cluster::start().await;
     let client = &cluster.node(0).client;
     let reader = &cluster.node(1).client;
@@ -152,8 +152,13 @@ async fn sizes_beyond_the_limits_are_refused_and_sizes_at_them_work() {
     assert_eq!((more.status, more.effect()), (413, Effect::None), "{}", more.text());
     let larger = format!("{value}v");
     for command in [Command::put_key("large", "k", &larger), Command::put("large", &larger)] {
-        let answer = client.ask(&command).await;
-        assert_eq!((answer.status, answer.effect()), (413, Effect::None), "{}", answer.text());
+        let response = client.ask(&command).await;
+        assert_eq!(
+            (response.status, response.effect()),
+            (413, Effect::None),
+            "{}",
+            response.text()
+        );
     }
     let key = "k".repeat(481);
     assert_eq!(client.ask(&Command::put_key("large", &key, "v")).await.status, 400);
@@ -168,35 +173,35 @@ async fn sizes_beyond_the_limits_are_refused_and_sizes_at_them_work() {
 async fn oversized_frames(cluster: &Cluster) {
     let node = cluster.node(2);
     let connect = async || Raw::connect(node.client.base(), &cluster.ca).await.unwrap();
-    let refused = async |bytes: Vec<u8>, statuses: &[u16]| {
+    let rejected = async |bytes: Vec<u8>, statuses: &[u16]| {
         let mut raw = connect().await;
         // The node may close the connection before it has read everything.
         let _cut = raw.send(&bytes).await;
-        match raw.answer(ANSWER_MAX).await {
-            Ok(answer) => assert!(statuses.contains(&answer.status), "{answer:?}"),
+        match raw.answer(RESPONSE_MAX).await {
+            Ok(response) => assert!(statuses.contains(&response.status), "{response:?}"),
             Err(silence) => assert_eq!(silence, Silence::Closed),
         }
     };
-    refused(
+    rejected(
         b"POST /command HTTP/1.1\r\nhost: localhost\r\ncontent-length: 99999999999\r\n\r\n{"
             .to_vec(),
         &[413],
     )
     .await;
-    refused(request(&vec![b' '; 8 << 20]), &[413]).await;
+    rejected(request(&vec![b' '; 8 << 20]), &[413]).await;
     let header =
         format!("POST /command HTTP/1.1\r\nhost: localhost\r\nx: {}\r\n\r\n", "h".repeat(100_000));
-    refused(header.into_bytes(), &[400, 431]).await;
+    rejected(header.into_bytes(), &[400, 431]).await;
     let url = format!("GET /{} HTTP/1.1\r\nhost: localhost\r\n\r\n", "u".repeat(100_000));
-    refused(url.into_bytes(), &[400, 404, 414, 431]).await;
-    refused(b"\x16\x03\x01 not http\r\n\r\n".to_vec(), &[400]).await;
-    refused(
+    rejected(url.into_bytes(), &[400, 404, 414, 431]).await;
+    rejected(b"\x16\x03\x01 not http\r\n\r\n".to_vec(), &[400]).await;
+    rejected(
         b"POST /command HTTP/1.1\r\nhost: a\r\ncontent-length: 2\r\ncontent-length: 3\r\n\r\n{}"
             .to_vec(),
         &[400],
     )
     .await;
-    refused(
+    rejected(
         b"POST /command HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\nzz\r\n".to_vec(),
         &[400],
     )
@@ -233,9 +238,9 @@ async fn slow_and_abandoned_connections_are_cut_and_disturb_nobody() {
         half.push(raw);
     }
     let healthy = node.client_http1.clone();
-    let (start, mut pace) = (Instant::now(), Vec::new());
+    let (start, mut latencies) = (Instant::now(), Vec::new());
     loop {
-        pace.push(healthy.ok(&Command::put("well", "meanwhile")).await.took);
+        latencies.push(healthy.ok(&Command::put("well", "meanwhile")).await.took);
         // One byte more now and then must not keep a head alive.
         for raw in &mut half {
             let _cut = raw.send(b"a").await;
@@ -248,7 +253,7 @@ async fn slow_and_abandoned_connections_are_cut_and_disturb_nobody() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let cut = start.elapsed();
-    is_fast(pace);
+    is_fast(latencies);
     eprintln!("300 bad connections were gone after {cut:?}");
     drop((plain, half));
     is_writable(&cluster, "after").await;
@@ -276,12 +281,12 @@ async fn more_requests_than_fit_are_refused_as_busy_and_never_applied() {
     let mut statuses = std::collections::BTreeMap::<u16, usize>::new();
     while let Some(done) = tasks.join_next().await {
         let (key, reply) = done.unwrap();
-        let Ok(answer) = reply else { continue };
-        *statuses.entry(answer.status).or_default() += 1;
-        assert!(answer.took < Duration::from_secs(12), "{:?}", answer.took);
-        if answer.effect() == Effect::None {
-            assert!(!answer.header("retry-after").is_empty(), "{}", answer.text());
-            busy.push((key, answer));
+        let Ok(response) = reply else { continue };
+        *statuses.entry(response.status).or_default() += 1;
+        assert!(response.took < Duration::from_secs(12), "{:?}", response.took);
+        if response.effect() == Effect::None {
+            assert!(!response.header("retry-after").is_empty(), "{}", response.text());
+            busy.push((key, response));
         }
     }
     let peak = node.resident_bytes();
@@ -293,8 +298,8 @@ async fn more_requests_than_fit_are_refused_as_busy_and_never_applied() {
         peak / MEGABYTE,
         idle / MEGABYTE
     );
-    let refused = busy.iter().filter(|(_, answer)| answer.text().contains("busy")).count();
-    assert!(refused > 0, "nothing was rejected as busy: {statuses:?}");
+    let rejected = busy.iter().filter(|(_, response)| response.text().contains("busy")).count();
+    assert!(rejected > 0, "nothing was rejected as busy: {statuses:?}");
     assert!(peak < 700 * MEGABYTE, "{peak} bytes");
     let sample = busy.iter().step_by((busy.len() / 300).max(1));
     let reads = sample.map(|(key, _)| {

@@ -30,9 +30,9 @@ async fn deletes_its_rows(node: &Node) {
     .await;
 }
 
-async fn is_refused(through: &Node, order: AdminOp) {
-    let answer = through.client.order(&order).await.unwrap();
-    assert_eq!(answer.status, 409, "{order:?}: {}", answer.text());
+async fn assert_rejected(through: &Node, op: AdminOp) {
+    let response = through.client.order(&op).await.unwrap();
+    assert_eq!(response.status, 409, "{op:?}: {}", response.text());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -93,7 +93,7 @@ async fn t30_a_removed_node_ends_deletes_nothing_and_does_not_come_back_from_a_c
     copy_directory(&node.data, &copy).unwrap();
     node.resume();
     cluster.wait_settled().await;
-    is_refused(node, AdminOp::Remove(node.name.clone())).await;
+    assert_rejected(node, AdminOp::Remove(node.name.clone())).await;
 
     cluster.order(AdminOp::Drain(node.name.clone())).await;
     deletes_its_rows(node).await;
@@ -115,7 +115,7 @@ async fn t30_a_removed_node_ends_deletes_nothing_and_does_not_come_back_from_a_c
     let overview = cluster.wait_at_rest().await;
     assert_eq!((overview.nodes.len(), overview.removed.len()), (3, 2), "{overview:?}");
     let left: Vec<_> = cluster.running().collect();
-    is_refused(left[0], AdminOp::Drain(left[1].name.clone())).await;
+    assert_rejected(left[0], AdminOp::Drain(left[1].name.clone())).await;
     load.wait_acknowledged(50, READY_MAX).await;
     let ledger = load.finish().await;
 
@@ -140,7 +140,7 @@ async fn stays_removed(node: &Node, held: &[u32]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_replicas_answers_every_action() {
+async fn a_node_without_replicas_serves_every_action() {
     let mut cluster = Cluster::start_with(Options::default().nodes(3).replicas(3)).await;
     let spare = cluster.add_node(0);
     let spare = cluster.node(spare);
@@ -148,42 +148,42 @@ async fn a_node_without_replicas_answers_every_action() {
     cluster.order(AdminOp::Drain(spare.name.clone())).await;
     cluster.wait_at_rest().await;
     deletes_its_rows(spare).await;
-    let (ask, other) = (&spare.client, &cluster.node(0).client);
-    for (ask, other, name) in [(ask, other, "asked"), (other, ask, "other")] {
-        dialect::sets_of_values(ask, other, name).await;
-        dialect::catalogue(ask, other, name).await;
-        dialect::ranges(ask, name).await;
+    let (client, other) = (&spare.client, &cluster.node(0).client);
+    for (client, other, name) in [(client, other, "asked"), (other, client, "other")] {
+        dialect::sets_of_values(client, other, name).await;
+        dialect::catalogue(client, other, name).await;
+        dialect::ranges(client, name).await;
         let name = format!("{name}-keys");
-        dialect::rows_by_key(ask, other, &name).await;
-        dialect::conditions(ask, other, &name).await;
-        dialect::searches(ask, other, &name).await;
+        dialect::rows_by_key(client, other, &name).await;
+        dialect::conditions(client, other, &name).await;
+        dialect::searches(client, other, &name).await;
     }
     // These values are too long for a cursor, so the next page has to look the row up.
     let value = |key: &str| format!("{}{key}", "x".repeat(5000));
     let append = |key: &str| Command::append("long", key, &value(key)).id(key);
     let keys: Vec<_> = (10..30).map(|number| format!("k{number}")).collect();
     for key in &keys {
-        assert!(!ask.ok(&append(key)).await.is_replay());
+        assert!(!client.ok(&append(key)).await.is_replay());
         assert!(other.ok(&append(key)).await.is_replay());
     }
     cluster.wait_caught_up(READY_MAX).await;
     cluster.leader(1).await.kill();
     for key in &keys {
         for get in [Command::get_key("long", key).stale(), Command::get_key("long", key)] {
-            assert_eq!(ask.ok(&get).await.triple().value, value(key));
+            assert_eq!(client.ok(&get).await.triple().value, value(key));
         }
-        assert!(ask.ok(&append(key)).await.is_replay());
+        assert!(client.ok(&append(key)).await.is_replay());
     }
     let mut range = Command::range("long", "x").with("limit", 3);
     for expected in keys.chunks(3) {
-        let page = ask.ok(&range).await.json();
+        let page = client.ok(&range).await.json();
         let found = page["entries"].as_array().unwrap().iter().map(|row| &row["key"]);
         assert_eq!(found.collect::<Vec<_>>(), expected.iter().collect::<Vec<_>>());
         assert_eq!(page["cursor"].is_string(), expected.len() == 3);
         range = range.with("cursor", page["cursor"].clone());
     }
-    ask.ok(&Command::drop_collection("long")).await;
-    assert_eq!(ask.ok(&Command::get_key("long", &keys[0])).await.triple().value, "");
+    client.ok(&Command::drop_collection("long")).await;
+    assert_eq!(client.ok(&Command::get_key("long", &keys[0])).await.triple().value, "");
     assert_eq!(stored(spare), [0]);
 }
 

@@ -36,7 +36,7 @@ const ROUTES: [&str; 11] = [
 
 /// The outcomes that the callers of one route observed.
 #[derive(Debug, Default)]
-struct Told {
+struct Outcomes {
     done: Cell<usize>,
     /// The successful writes that had already run on the node that died.
     replayed: Cell<usize>,
@@ -51,26 +51,28 @@ async fn a_write_under_way_at_a_node_that_is_killed_takes_effect_once() {
     let client = Client::showing(&proxy.base, &proxy.ca, Protocol::Http2, &token(&secret));
     let builder = client::Client::builder().endpoints([&proxy.base]).token(&secret);
     let stream = builder.ca_pem(fs::read(&proxy.ca).unwrap()).stream().unwrap();
-    let (told, is_over) = (ROUTES.map(|_| Told::default()), Cell::new(false));
+    let (outcomes, is_over) = (ROUTES.map(|_| Outcomes::default()), Cell::new(false));
     let caller = async |n: usize| {
-        let (route, told) = (ROUTES[n % ROUTES.len()], &told[n % ROUTES.len()]);
+        let (route, outcomes) = (ROUTES[n % ROUTES.len()], &outcomes[n % ROUTES.len()]);
         while !is_over.get() {
             match write(&client, &stream, route).await {
                 Ok(replay) => {
-                    told.done.update(|it| it + 1);
-                    told.replayed.update(|it| it + usize::from(replay));
+                    outcomes.done.update(|it| it + 1);
+                    outcomes.replayed.update(|it| it + usize::from(replay));
                 }
-                Err(is_unknown) => told.unknown.update(|it| it + usize::from(is_unknown)),
+                Err(is_unknown) => outcomes.unknown.update(|it| it + usize::from(is_unknown)),
             }
         }
     };
     let killer = async {
         for node in cluster.nodes.iter().cycle().take(KILLS_MAX) {
-            let before = told.each_ref().map(|it| it.done.get() + 5 * CALLERS);
-            let goes_on = || told.iter().zip(before).all(|(it, least)| it.done.get() > least);
-            until("writes", WAIT_MAX, async || goes_on().then_some(()).ok_or(format!("{told:?}")))
-                .await;
-            if told.iter().all(|it| it.replayed.get() > 0) {
+            let before = outcomes.each_ref().map(|it| it.done.get() + 5 * CALLERS);
+            let goes_on = || outcomes.iter().zip(before).all(|(it, least)| it.done.get() > least);
+            until("writes", WAIT_MAX, async || {
+                goes_on().then_some(()).ok_or(format!("{outcomes:?}"))
+            })
+            .await;
+            if outcomes.iter().all(|it| it.replayed.get() > 0) {
                 break;
             }
             node.kill();
@@ -79,10 +81,13 @@ async fn a_write_under_way_at_a_node_that_is_killed_takes_effect_once() {
         is_over.set(true);
     };
     tokio::join!(join_all((0..CALLERS * ROUTES.len()).map(caller)), killer);
-    for (route, told) in ROUTES.iter().zip(&told) {
-        let (times, done) = (times(&client, route).await, told.done.get());
-        assert!((done..=done + told.unknown.get()).contains(&times), "{route}: {times}, {told:?}");
-        assert!(told.replayed.get() > 0, "{route} never had a write at a node that died");
+    for (route, outcomes) in ROUTES.iter().zip(&outcomes) {
+        let (times, done) = (times(&client, route).await, outcomes.done.get());
+        assert!(
+            (done..=done + outcomes.unknown.get()).contains(&times),
+            "{route}: {times}, {outcomes:?}"
+        );
+        assert!(outcomes.replayed.get() > 0, "{route} never had a write at a node that died");
     }
 }
 
@@ -104,9 +109,9 @@ async fn write(
     stream: &client::stream::Stream,
     route: &str,
 ) -> Result<bool, bool> {
-    let ((door, op), key) = (route.split_once(' ').unwrap(), route.replace(' ', "-"));
+    let ((front_end, op), key) = (route.split_once(' ').unwrap(), route.replace(' ', "-"));
     let (collection, value) = ("c".to_owned(), if op == "append" { "x" } else { "" });
-    let reply = match door {
+    let reply = match front_end {
         "command" => {
             let payload = json!({"collection": collection, "key": key, "value": value});
             let body = json!({"action": op, "payload": payload}).to_string();
@@ -131,10 +136,12 @@ async fn write(
             return written.map(|it| it.replay).map_err(|it| it.applied() != api::Applied::No);
         }
     };
-    let answer: Answer = reply.map_err(|_| true)?;
-    match (answer.status, answer.header("grpc-status"), door) {
-        (200, "", "grpc") => Ok(kv::WriteResponse::decode(answer.body.slice(5..)).unwrap().replay),
-        (200 | 204, "", _) => Ok(answer.is_replay()),
-        _ => Err(answer.header("rdb-applied") != "no"),
+    let response: Answer = reply.map_err(|_| true)?;
+    match (response.status, response.header("grpc-status"), front_end) {
+        (200, "", "grpc") => {
+            Ok(kv::WriteResponse::decode(response.body.slice(5..)).unwrap().replay)
+        }
+        (200 | 204, "", _) => Ok(response.is_replay()),
+        _ => Err(response.header("rdb-applied") != "no"),
     }
 }

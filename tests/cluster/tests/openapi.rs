@@ -23,6 +23,6 @@ async fn schemathesis_finds_nothing() {
     }
     let ran =
         tokio::task::block_in_place(|| run.output()).expect("`cargo xtask setup` installs it");
-    let said = String::from_utf8_lossy(&ran.stdout) + String::from_utf8_lossy(&ran.stderr);
-    assert!(ran.status.success(), "{said}");
+    let output = String::from_utf8_lossy(&ran.stdout) + String::from_utf8_lossy(&ran.stderr);
+    assert!(ran.status.success(), "{output}");
 }

@@ -28,8 +28,8 @@ async fn a_paused_leader_that_wakes_shows_nothing_old_and_acknowledges_nothing_f
         load.wait_acknowledged(300, PROGRESS_MAX).await;
         cluster.wait_settled().await;
         let ledger = load.finish().await;
-        let judged = ledger.judge(&cluster.clients()).await;
-        assert!(judged.reads > 50, "too little was read: {judged:?}");
+        let checked = ledger.judge(&cluster.clients()).await;
+        assert!(checked.reads > 50, "too little was read: {checked:?}");
         cluster.wait_caught_up(PROGRESS_MAX).await;
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api::wire::kv::stream_answer::Result as Answered;
+use api::wire::kv::stream_answer::Result as StreamResult;
 use api::wire::kv::stream_request::Action;
 use api::wire::kv::{self, put_request::Condition};
 use bytes::Bytes;
@@ -95,7 +95,7 @@ async fn each_principal_is_let_in_where_the_table_says() {
 
 /// Creates the principals, in the order of the table's columns.
 async fn principals(cluster: &Cluster, admin: String) -> [Shown; 13] {
-    let (operator, authority) = (cluster.operator(), Authority::of(cluster));
+    let (operator, ca) = (cluster.operator(), Authority::of(cluster));
     for collection in ["c", "ravel", "dkv"] {
         grant(&operator, "reader", collection, "", &["read"]).await;
         grant(&operator, "writer", collection, "a/", &["write"]).await;
@@ -109,10 +109,7 @@ async fn principals(cluster: &Cluster, admin: String) -> [Shown; 13] {
     let of = async |role| token(operator.create_token(role, None, None).await.unwrap().token);
     let certificate = |name, role| {
         let leaf = Leaf { name: Some(name), role: Some(role), ..Leaf::node("client") };
-        Shown {
-            certificate: Some(authority.issue(&format!("{name}-{role}"), &leaf)),
-            ..Shown::default()
-        }
+        Shown { certificate: Some(ca.issue(&format!("{name}-{role}"), &leaf)), ..Shown::default() }
     };
     [
         Shown::default(),
@@ -149,8 +146,8 @@ async fn certificates_that_do_not_verify_count_as_none(cluster: &Cluster, proxy:
         let client = Client::showing(&proxy.base, &cluster.ca, Protocol::Http1, &shown);
         // Later connections resume the first one's TLS session.
         for _ in 0..3 {
-            let answer = client.request_once("POST", "/v1/auth/enable").await.unwrap();
-            assert_eq!(answer.status, if n == 0 { 200 } else { 401 }, "{shown:?}");
+            let response = client.request_once("POST", "/v1/auth/enable").await.unwrap();
+            assert_eq!(response.status, if n == 0 { 200 } else { 401 }, "{shown:?}");
         }
     }
 }
@@ -160,7 +157,7 @@ async fn certificates_that_do_not_verify_count_as_none(cluster: &Cluster, proxy:
 async fn outcome(client: &Client, request: &str) -> char {
     let (kind, rest) = request.split_once(' ').unwrap();
     let (target, body) = rest.split_once(' ').unwrap_or((rest, ""));
-    let answer = match kind {
+    let response = match kind {
         // The message has only a key, so it decodes as both a get and a put.
         "grpc" if target.starts_with("dkv.v0.KVStore") => client.call(target, b"\x0a\x03a/1").await,
         "grpc" => client.call(target, &message(target.rsplit('/').next().unwrap(), body)).await,
@@ -180,14 +177,15 @@ async fn outcome(client: &Client, request: &str) -> char {
             client.request(method, &examples.fold(target.to_owned(), fill), body.to_owned()).await
         }
     };
-    let answer = answer.unwrap();
-    let status = if kind == "grpc" { grpc_status(target, &answer) } else { answer.status.into() };
-    assert_ne!(answer.header("rdb-applied"), "unknown", "{request}");
+    let response = response.unwrap();
+    let status =
+        if kind == "grpc" { grpc_status(target, &response) } else { response.status.into() };
+    assert_ne!(response.header("rdb-applied"), "unknown", "{request}");
     match status {
         401 => '1',
         403 => '3',
         200..300 | 404 | 409 => '+',
-        _ => panic!("{request}: {answer:?}"),
+        _ => panic!("{request}: {response:?}"),
     }
 }
 
@@ -221,25 +219,25 @@ fn message(method: &str, detail: &str) -> Vec<u8> {
 }
 
 /// Converts the outcome of a gRPC call to an HTTP status.
-fn grpc_status(method: &str, answer: &Answer) -> u32 {
-    match answer.header("grpc-status") {
+fn grpc_status(method: &str, response: &Answer) -> u32 {
+    match response.header("grpc-status") {
         "16" => return 401,
         "7" => return 403,
         "5" => return 404,
-        "" if answer.body.is_empty() => return 500,
+        "" if response.body.is_empty() => return 500,
         "" if method.ends_with("/Stream") => {}
         "" => return 200,
         _ => return 500,
     }
-    let (mut rest, mut answers) = (&answer.body[..], Vec::new());
+    let (mut rest, mut responses) = (&response.body[..], Vec::new());
     while let Some(([_, length @ ..], tail)) = rest.split_first_chunk::<5>() {
         let (message, tail) = tail.split_at(u32::from_be_bytes(*length) as usize);
-        answers.extend(kv::StreamAnswers::decode(message).unwrap().answers);
+        responses.extend(kv::StreamAnswers::decode(message).unwrap().answers);
         rest = tail;
     }
-    match &answers[0].result {
-        Some(Answered::Refused(refused)) if !refused.unknown => refused.status,
-        Some(Answered::Written(_) | Answered::Found(_)) => 200,
+    match &responses[0].result {
+        Some(StreamResult::Refused(rejected)) if !rejected.unknown => rejected.status,
+        Some(StreamResult::Written(_) | StreamResult::Found(_)) => 200,
         _ => 500,
     }
 }

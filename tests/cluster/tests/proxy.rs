@@ -78,10 +78,10 @@ async fn long_messages_have_a_code(proxy: &Proxy) {
     for bytes in [3 << 20, 20 << 20] {
         let (collection, key, value) = ("c".to_owned(), "k".into(), vec![b'v'; bytes].into());
         let put = PutRequest { collection, key, value, ..PutRequest::default() };
-        let refused = client.put(put).await.unwrap_err();
-        let told = |name| refused.metadata().get(name).map(|value| value.to_str().unwrap());
-        let told = (told("rdb-code"), told("rdb-applied"));
-        assert_eq!(told, (Some("too_large"), Some("no")), "{bytes}: {refused:?}");
+        let rejected = client.put(put).await.unwrap_err();
+        let metadata = |name| rejected.metadata().get(name).map(|value| value.to_str().unwrap());
+        let metadata = (metadata("rdb-code"), metadata("rdb-applied"));
+        assert_eq!(metadata, (Some("too_large"), Some("no")), "{bytes}: {rejected:?}");
     }
 }
 
@@ -104,8 +104,8 @@ async fn a_client_of_tls_1_2_finds_a_cipher_for_an_rsa_certificate() {
     until("a handshake", Duration::from_secs(30), async || {
         let mut curl = Command::new("curl");
         curl.args(["--noproxy", "*", "-sS", "--tls-max", "1.2", "--cacert"]).arg(&cert);
-        let asked = curl.arg(format!("{}/metrics", proxy.base)).output().unwrap();
-        if asked.status.success() { Ok(()) } else { Err(format!("{asked:?}")) }
+        let output = curl.arg(format!("{}/metrics", proxy.base)).output().unwrap();
+        if output.status.success() { Ok(()) } else { Err(format!("{output:?}")) }
     })
     .await;
 }
@@ -115,8 +115,8 @@ async fn the_proxy_forwards_a_subject_as_utf8_whatever_its_string_type() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str| folder.path().join(name);
-    let authority = Authority::found(folder.path(), "authority");
-    let upstream = Upstream::start(&authority).await;
+    let issuer = Authority::found(folder.path(), "authority");
+    let upstream = Upstream::start(&issuer).await;
     // OpenSSL's default mask picks the narrowest type: Printable, Teletex or BMP.
     fs::write(file("cnf"), "[req]\ndistinguished_name=dn\nstring_mask=default\n[dn]\n").unwrap();
     let subjects = [
@@ -130,7 +130,7 @@ async fn the_proxy_forwards_a_subject_as_utf8_whatever_its_string_type() {
         ("/OU=client/O=CN=a", None),
     ];
     // Each is its own issuer, and the proxy trusts them all.
-    let mut trusted = fs::read(&authority.ca).unwrap();
+    let mut trusted = fs::read(&issuer.ca).unwrap();
     for (number, (subject, _)) in subjects.iter().enumerate() {
         let mut make = Command::new("openssl");
         make.current_dir(&folder).args(["req", "-x509", "-config", "cnf", "-utf8", "-nodes"]);
@@ -144,7 +144,7 @@ async fn the_proxy_forwards_a_subject_as_utf8_whatever_its_string_type() {
         folder: folder.path(),
         port: slot.https_port,
         ca: &file("trusted.crt"),
-        shows: authority.issue("proxy", &proxy_leaf()),
+        shows: issuer.issue("proxy", &proxy_leaf()),
         nodes: upstream.addresses.clone(),
         binary: binary::path(),
     })
@@ -197,18 +197,18 @@ impl Drop for Gateway {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_gateway_follows_its_file_and_a_node_that_goes_answers_what_it_has() {
+async fn the_gateway_follows_its_file_and_a_removed_node_finishes_its_requests() {
     let folder = tempfile::tempdir().unwrap();
-    let authority = Authority::found(folder.path(), "authority");
-    let (old, new) = (Upstream::start(&authority).await, Upstream::start(&authority).await);
+    let issuer = Authority::found(folder.path(), "authority");
+    let (old, new) = (Upstream::start(&issuer).await, Upstream::start(&issuer).await);
     let (file, log) = (folder.path().join("nodes"), folder.path().join("log"));
     let list = |address: &str| fs::write(&file, format!("rdb_replica_0={address}\n")).unwrap();
     list(&old.addresses[0]);
-    let Pair { cert, key } = authority.issue("proxy", &proxy_leaf());
+    let Pair { cert, key } = issuer.issue("proxy", &proxy_leaf());
     let socket = format!("rdb-{}", old.addresses[0]);
     let mut command = binary::command();
     command.args(["gateway", "--listen", &socket, "--nodes-file"]).arg(&file);
-    command.arg("--cert").arg(cert).arg("--key").arg(key).arg("--ca").arg(&authority.ca);
+    command.arg("--cert").arg(cert).arg("--key").arg(key).arg("--ca").arg(&issuer.ca);
     let _gateway = Gateway(command.stderr(File::create(&log).unwrap()).spawn().unwrap());
     let logged = async |words: &str| {
         until(words, Duration::from_secs(30), async || {
@@ -225,10 +225,10 @@ async fn the_gateway_follows_its_file_and_a_node_that_goes_answers_what_it_has()
         stream
     };
     let finish = async |mut stream: UnixStream| {
-        let mut answer = String::new();
+        let mut response = String::new();
         stream.write_all(b"x").await.unwrap();
-        stream.read_to_string(&mut answer).await.unwrap();
-        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+        stream.read_to_string(&mut response).await.unwrap();
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
         (old.heard().len(), new.heard().len())
     };
     logged("connected to a node").await;

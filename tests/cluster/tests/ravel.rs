@@ -45,22 +45,22 @@ impl Ravel {
     }
 
     #[track_caller]
-    fn refuses(&self, path: &str, body: &str, status: u16, words: &str) {
-        let (got, said) = self.post(path, body);
-        let is_error = said.starts_with(r#"{"error":""#) && said.contains(words);
-        assert!(got == status && is_error, "{path} {body}: {got} {said}");
+    fn rejects(&self, path: &str, body: &str, status: u16, words: &str) {
+        let (got, error) = self.post(path, body);
+        let is_error = error.starts_with(r#"{"error":""#) && error.contains(words);
+        assert!(got == status && is_error, "{path} {body}: {got} {error}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a01_a_put_says_ok_and_other_doors_show_its_row() {
+async fn a01_a_put_says_ok_and_other_apis_show_its_row() {
     let ravel = Ravel::start().await;
     ravel.put("the_answer", "val", "42");
     let client = &ravel.0.node(0).client;
     assert_eq!(client.page("/v1/kv/ravel/the_answer").await.unwrap().text(), "42");
     assert_eq!(client.ok(&Command::get_key("ravel", "the_answer")).await.triple().value, "42");
     client.ok(&Command::put_key("ravel", "the_answer", "forty-two")).await;
-    ravel.refuses("/get", r#"{"key":"the_answer"}"#, 409, "is not JSON");
+    ravel.rejects("/get", r#"{"key":"the_answer"}"#, 409, "is not JSON");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -68,7 +68,7 @@ async fn a02_value_is_an_alias_of_val() {
     let ravel = Ravel::start().await;
     ravel.put("the_answer", "value", "42");
     assert_eq!(ravel.post("/put", r#"{"key":"the_answer","val":42,"value":42}"#).0, 200);
-    ravel.refuses("/put", r#"{"key":"the_answer","val":1,"value":2}"#, 400, "differ");
+    ravel.rejects("/put", r#"{"key":"the_answer","val":1,"value":2}"#, 400, "differ");
     ravel.has("the_answer", "42");
 }
 
@@ -83,7 +83,7 @@ async fn a04_an_object_is_put() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a05_a_get_answers_with_val() {
+async fn a05_a_get_responds_with_val() {
     let ravel = Ravel::start().await;
     ravel.put("dogegod", "value", r#""Elon Musk""#);
     let row = r#"{"key":"dogegod","val":"Elon Musk"}"#;
@@ -135,16 +135,16 @@ async fn a10_null_and_lists_are_values() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a11_a_put_without_a_value_is_refused() {
-    Ravel::start().await.refuses("/put", r#"{"key":"k"}"#, 400, "val is missing");
+async fn a11_a_put_without_a_value_is_rejected() {
+    Ravel::start().await.rejects("/put", r#"{"key":"k"}"#, 400, "val is missing");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a12_an_empty_or_missing_key_is_refused() {
+async fn a12_an_empty_or_missing_key_is_rejected() {
     let ravel = Ravel::start().await;
     for path in ["/put", "/get", "/delete"] {
-        ravel.refuses(path, r#"{"key":"","val":1}"#, 400, "key is missing or empty");
-        ravel.refuses(path, r#"{"val":1}"#, 400, "key is missing or empty");
+        ravel.rejects(path, r#"{"key":"","val":1}"#, 400, "key is missing or empty");
+        ravel.rejects(path, r#"{"val":1}"#, 400, "key is missing or empty");
     }
 }
 
@@ -157,15 +157,15 @@ async fn a13_a_body_is_json_whatever_its_type() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a14_bad_json_is_refused_in_json() {
+async fn a14_bad_json_is_rejected_in_json() {
     let ravel = Ravel::start().await;
     for body in [r#"{"key":"#, r#"["k",1]"#, r#"{"key":7,"val":1}"#, r#"{"key":"k","val":1}x"#] {
-        ravel.refuses("/put", body, 400, "");
+        ravel.rejects("/put", body, 400, "");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a15_the_root_answers_with_a_string() {
+async fn a15_the_root_responds_with_a_string() {
     let (status, body) = Ravel::start().await.curl("/", "");
     assert!(status == 200 && serde_json::from_str::<String>(&body).is_ok(), "{status} {body}");
 }
@@ -188,7 +188,7 @@ async fn a17_requests_before_the_first_group_are_503() {
     let last = format!("rdbctl group remove 1 --last --confirm {}", ravel.0.cluster_id);
     ravel.0.shell(&last).ok();
     for path in ["/put", "/get", "/delete"] {
-        ravel.refuses(path, r#"{"key":"k","val":1}"#, 503, "group");
+        ravel.rejects(path, r#"{"key":"k","val":1}"#, 503, "group");
     }
     ravel.0.shell("rdbctl group add").ok();
     ravel.put("k", "val", "1");

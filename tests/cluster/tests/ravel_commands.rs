@@ -45,12 +45,12 @@ impl Ravel {
     async fn with(leaders: u16, nodes: u16) -> (Self, Vec<u32>) {
         let ravel = Self::controller().await;
         let pids = Vec::from_iter((0..nodes).map(|n| ravel.machine.start(&node(n, n < leaders))));
-        ravel.rests(leaders.into(), nodes.into()).await;
+        ravel.wait_idle(leaders.into(), nodes.into()).await;
         (ravel, pids)
     }
 
     /// Waits until the cluster is idle with this many groups and nodes, not counting controllers.
-    async fn rests(&self, groups: usize, nodes: usize) -> Overview {
+    async fn wait_idle(&self, groups: usize, nodes: usize) -> Overview {
         let client = self.machine.at(5000, Protocol::Http1);
         until("an idle cluster", WAIT_MAX, async || {
             let all = client.overview().await?;
@@ -67,11 +67,11 @@ impl Ravel {
     /// Sends each row to a path of the controller.
     async fn each(&self, rows: usize, path: &str, expected: impl Fn(usize) -> Value) {
         let client = self.machine.at(5000, Protocol::Http2);
-        let ask = async |n| {
-            let answer = client.request("POST", path, row(n).to_string()).await.unwrap();
-            assert_eq!((answer.status, answer.json()), (200, expected(n)));
+        let send = async |n| {
+            let response = client.request("POST", path, row(n).to_string()).await.unwrap();
+            assert_eq!((response.status, response.json()), (200, expected(n)));
         };
-        stream::iter(0..rows).for_each_concurrent(64, ask).await;
+        stream::iter(0..rows).for_each_concurrent(64, send).await;
     }
 
     async fn load(&self, rows: usize) {
@@ -111,7 +111,7 @@ async fn a18_one_controller_or_three_start_without_groups() {
         machine.wait_page(5000 + n, "/v1/cluster", 200).await;
     }
     machine.start(&node(0, true));
-    assert_eq!(votes(&ravel.rests(1, 1).await), [0, 0, 0, 1]);
+    assert_eq!(votes(&ravel.wait_idle(1, 1).await), [0, 0, 0, 1]);
     ravel.load(ROWS).await;
     machine.end(ravel.admin, Signal::SIGKILL);
     machine.wait_page(5001, "/get?key=key-1", 200).await;
@@ -122,7 +122,7 @@ async fn a18_one_controller_or_three_start_without_groups() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a19_two_leaders_make_two_groups() {
     let (ravel, _) = Ravel::with(2, 2).await;
-    let shards = Vec::from_iter(ravel.rests(2, 2).await.groups.iter().map(|it| it.shards));
+    let shards = Vec::from_iter(ravel.wait_idle(2, 2).await.groups.iter().map(|it| it.shards));
     assert_eq!(shards, [0, 512, 512]);
 }
 
@@ -130,7 +130,7 @@ async fn a19_two_leaders_make_two_groups() {
 async fn a20_four_replicas_make_two_groups_of_three() {
     let (ravel, _) = Ravel::with(2, 2).await;
     (2..6).for_each(|n| _ = ravel.machine.start(&node(n, false)));
-    assert_eq!(votes(&ravel.rests(2, 6).await), [0, 1, 1, 1, 1, 1, 1]);
+    assert_eq!(votes(&ravel.wait_idle(2, 6).await), [0, 1, 1, 1, 1, 1, 1]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -141,7 +141,7 @@ async fn a21_a_third_leader_takes_its_share_while_every_key_is_read() {
     let has_grown = Cell::new(false);
     let grow = async {
         (6..9).for_each(|n| _ = ravel.machine.start(&node(n, n == 6)));
-        let overview = ravel.rests(3, 9).await;
+        let overview = ravel.wait_idle(3, 9).await;
         has_grown.set(true);
         overview
     };
@@ -172,7 +172,7 @@ async fn a22_a_node_that_is_stopped_keeps_its_data_and_catches_up() {
         let own = format!("/v1/kv/ravel/key-{}?consistency=stale", rows - 1);
         ravel.machine.wait_page(50_000 + n, &own, 200).await;
     }
-    assert_eq!(votes(&ravel.rests(1, 3).await), [0, 1, 1, 1]);
+    assert_eq!(votes(&ravel.wait_idle(1, 3).await), [0, 1, 1, 1]);
     ravel.has(3 * ROWS).await;
 }
 
@@ -184,7 +184,7 @@ async fn a23_kill_removes_a_node_whether_it_runs_or_not() {
     assert_eq!(ravel.machine.ended(pids[2]), Some(23));
     ravel.machine.end(pids[0], Signal::SIGTERM);
     ravel.kill(0, "");
-    ravel.rests(1, 1).await;
+    ravel.wait_idle(1, 1).await;
     ravel.has(ROWS).await;
     ravel.machine.run(r#"ravel_node kill -s="<dir>/ravel_0""#).fails(3, "has no node");
 }
@@ -207,7 +207,7 @@ async fn an_interrupted_kill_stops_the_node_that_it_started_and_deletes_nothing(
 async fn a24_a_group_outlives_all_its_replicas() {
     let (ravel, _) = Ravel::with(2, 6).await;
     ravel.load(ROWS).await;
-    let overview = ravel.rests(2, 6).await;
+    let overview = ravel.wait_idle(2, 6).await;
     let holds = |n: &u16| {
         let name = ravel.machine.ours(&format!("node-{}-", 50_000 + n));
         let node = overview.nodes.iter().find(|it| it.name.starts_with(&name)).unwrap();
@@ -217,7 +217,7 @@ async fn a24_a_group_outlives_all_its_replicas() {
         ravel.kill(n, "");
         ravel.has(ROWS).await;
     }
-    assert_eq!(votes(&ravel.rests(2, 3).await), [0, 2, 2, 2]);
+    assert_eq!(votes(&ravel.wait_idle(2, 3).await), [0, 2, 2, 2]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -230,7 +230,7 @@ async fn a25_the_last_node_goes_only_by_force() {
     ravel.kill(0, "--force");
     ravel.machine.wait_page(5000, "/get?key=key-1", 503).await;
     ravel.machine.start(&node(0, true));
-    ravel.rests(1, 1).await;
+    ravel.wait_idle(1, 1).await;
     assert_eq!(ravel.machine.curl("curl localhost:5000/get?key=key-1").0, 404);
     ravel.load(ROWS).await;
     ravel.has(ROWS).await;
@@ -258,7 +258,7 @@ async fn a27_all_five_keys_of_the_yaml_file_count() {
     machine.start("ravel_node start -y node.yaml");
     machine.wait_page(50_007, "/get?key=k", 404).await;
     let ravel = Ravel { machine, admin };
-    let (overview, machine) = (ravel.rests(1, 1).await, &ravel.machine);
+    let (overview, machine) = (ravel.wait_idle(1, 1).await, &ravel.machine);
     assert!(overview.nodes.iter().any(|it| it.address == machine.ours("127.0.0.1:60007")));
     assert!(machine.root().join("from_yaml/data/identity").exists());
     machine.run("echo 'storage: x' >bad.yaml; ravel_node start -y bad.yaml").fails(2, "`storage`");

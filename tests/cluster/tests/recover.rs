@@ -43,7 +43,7 @@ async fn the_newest_survivor_counts_and_the_originals_stay() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn shards_that_nobody_has_are_named_and_start_empty() {
+async fn lost_shards_are_named_and_start_empty() {
     let mut old = Cluster::start_with(Options::default().nodes(3).groups(1).replicas(3)).await;
     fill(&old, 1_000);
     old.shell("rdbctl group add --replicas 1").ok();
@@ -51,9 +51,9 @@ async fn shards_that_nobody_has_are_named_and_start_empty() {
     let map = old.library().map(None).await.unwrap();
     let survivor = &format!("cluster/{}", old.beside(old.leader(2).await).name);
     old.kill_all();
-    let said = old.shell(&format!("rdb recover {survivor} --dry-run")).ok();
+    let output = old.shell(&format!("rdb recover {survivor} --dry-run")).ok();
     let lost = format!("512 shards are lost and will be empty: {}", map.groups[1].shards);
-    assert!(said.contains(&lost), "{said}");
+    assert!(output.contains(&lost), "{output}");
     let new = recovered(old, survivor).await;
     let left = new.shell("rdbctl export").ok().lines().count();
     assert!((400..600).contains(&left), "{left}");

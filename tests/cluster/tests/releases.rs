@@ -33,28 +33,28 @@ async fn upgrade(cluster: &Cluster, index: usize) {
 
 /// Writes every kind of log entry through `node`.
 async fn several_of_everything(node: &Node, turn: usize) {
-    let (ask, kept, gone) = (&node.client, format!("kept-{turn}"), format!("gone-{turn}"));
+    let (client, kept, gone) = (&node.client, format!("kept-{turn}"), format!("gone-{turn}"));
     for collection in [&kept, &gone] {
-        ask.ok(&Command::create_collection(collection)).await;
+        client.ok(&Command::create_collection(collection)).await;
         for n in 0..20 {
             let key = format!("k{n}");
             let put = Command::put_key(collection, &key, &format!("v{}", n % 7));
-            ask.ok(&put.id(format!("{collection}-{key}"))).await;
-            ask.ok(&Command::append(collection, &key, &"+".repeat(n * n + 1))).await;
+            client.ok(&put.id(format!("{collection}-{key}"))).await;
+            client.ok(&Command::append(collection, &key, &"+".repeat(n * n + 1))).await;
         }
-        ask.ok(&Command::put(collection, &"long ".repeat(20_000))).await;
-        ask.ok(&Command::delete_key(collection, "k3")).await;
-        let answer = ask.ok(&Command::put_key(collection, "k4", "one")).await;
-        let version = answer.version().expect("a write has a version");
-        ask.ok(&Command::cas(collection, "k4", "two", version)).await;
+        client.ok(&Command::put(collection, &"long ".repeat(20_000))).await;
+        client.ok(&Command::delete_key(collection, "k3")).await;
+        let response = client.ok(&Command::put_key(collection, "k4", "one")).await;
+        let version = response.version().expect("a write has a version");
+        client.ok(&Command::cas(collection, "k4", "two", version)).await;
         // The first search has every group make an index.
         until("a search", READY_MAX, async || {
-            let found = ask.ask(&Command::find(collection, "two")).await;
+            let found = client.ask(&Command::find(collection, "two")).await;
             if found.status == 200 { Ok(()) } else { Err(found.text()) }
         })
         .await;
     }
-    ask.ok(&Command::drop_collection(&gone)).await;
+    client.ok(&Command::drop_collection(&gone)).await;
 }
 
 /// Retries a write at every node with a quoted idempotency key, which releases parse differently.
@@ -157,18 +157,18 @@ async fn upgrade_all_at_once(release: &'static str) {
     compare(&cluster).await;
 
     // Every row, index entry and request leaves the group in which the release put it.
-    let (library, ask) = (cluster.library(), &cluster.node(0).client);
+    let (library, client) = (cluster.library(), &cluster.node(0).client);
     let first = library.map(Some(1)).await.unwrap();
     assert!(first.groups.iter().map(|it| (it.shards.len(), it.nodes.len())).eq([(512, NODES); 2]));
     cluster.order(AdminOp::AddGroup { replicas: None }).await;
     for gid in [1, 2] {
         cluster.order(AdminOp::RemoveGroup { gid, last: None }).await;
-        assert_eq!(ask.ok(&all).await.json(), before);
+        assert_eq!(client.ok(&all).await.json(), before);
     }
-    let again = ask.ok(&once).await;
+    let again = client.ok(&once).await;
     assert_eq!((again.is_replay(), again.group(), &*again.triple().value), (true, Some(3), "x"));
     quoted_keys_run_once(&cluster, "before", 0).await;
-    assert_eq!(ask.ok(&Command::find("kept-1", "two")).await.json()["entries"][0]["key"], "k4");
+    assert_eq!(client.ok(&Command::find("kept-1", "two")).await.json()["entries"][0]["key"], "k4");
     assert_eq!(library.map(Some(1)).await.unwrap(), first);
     cluster.wait_at_rest().await;
     compare(&cluster).await;
@@ -189,13 +189,13 @@ async fn changes_and_backups_work_beside(cluster: &Cluster, old: usize) {
 /// Asserts that admin operations, auth changes and increments fail while `old` runs the release.
 async fn changes_wait_for(cluster: &mut Cluster, old: usize) {
     let name = cluster.node(old).name.clone();
-    for order in [
+    for op in [
         AdminOp::Drain(cluster.node(1).name.clone()),
         AdminOp::AddGroup { replicas: None },
         AdminOp::RemoveGroup { gid: 1, last: None },
         AdminOp::Pin { shards: api::ShardSet::ALL, to: 2 },
     ] {
-        waits_for(cluster, order, &name).await;
+        waits_for(cluster, op, &name).await;
     }
     let increment = cluster.node(0).client.request("POST", "/v1/kv/n/n?op=increment", "").await;
     let enable = cluster.operator().enable_auth(false, None).await.unwrap_err();
@@ -211,12 +211,12 @@ async fn changes_wait_for(cluster: &mut Cluster, old: usize) {
 }
 
 /// Waits until the operation is rejected with the name of a node that runs the old release.
-async fn waits_for(cluster: &Cluster, order: AdminOp, name: &str) {
-    until(&format!("a rejection of {order:?} that names {name}"), READY_MAX, async || {
-        let answer = cluster.node(0).client.order(&order).await.map_err(|none| none.why)?;
-        assert!(answer.status >= 400, "{order:?} was accepted: {}", answer.text());
-        let pending = (answer.status, answer.header("rdb-error")) == (409, "upgrade_pending");
-        if pending && answer.text().contains(name) { Ok(()) } else { Err(answer.text()) }
+async fn waits_for(cluster: &Cluster, op: AdminOp, name: &str) {
+    until(&format!("a rejection of {op:?} that names {name}"), READY_MAX, async || {
+        let response = cluster.node(0).client.order(&op).await.map_err(|none| none.why)?;
+        assert!(response.status >= 400, "{op:?} was accepted: {}", response.text());
+        let pending = (response.status, response.header("rdb-error")) == (409, "upgrade_pending");
+        if pending && response.text().contains(name) { Ok(()) } else { Err(response.text()) }
     })
     .await;
 }

@@ -14,7 +14,7 @@ use tests::slot::Slot;
 use tests::upstream::{DIES, KILLS, Upstream, WAKES};
 
 const STARTS_MAX: Duration = Duration::from_secs(30);
-const ANSWER_MAX: Duration = Duration::from_secs(20);
+const RESPONSE_MAX: Duration = Duration::from_secs(20);
 
 /// Starts a proxy in front of mock nodes. `misplace` may alter the addresses that the proxy gets.
 async fn begin(folder: &Path, slot: &Slot, misplace: fn(&mut [String])) -> (Proxy, Upstream) {
@@ -27,12 +27,12 @@ async fn begin_before(
     misplace: fn(&mut [String]),
     knows_calls: bool,
 ) -> (Proxy, Upstream) {
-    let authority = Authority::found(folder, "authority");
-    let upstream = Upstream::start_as(&authority, knows_calls).await;
+    let issuer = Authority::found(folder, "authority");
+    let upstream = Upstream::start_as(&issuer, knows_calls).await;
     let mut nodes = upstream.addresses.clone();
     misplace(&mut nodes);
-    let shows = authority.issue("proxy", &proxy_leaf());
-    let (port, ca, binary) = (slot.https_port, &authority.ca, binary::path());
+    let shows = issuer.issue("proxy", &proxy_leaf());
+    let (port, ca, binary) = (slot.https_port, &issuer.ca, binary::path());
     let place = Place { folder, port, ca, shows, nodes, binary };
     let proxy = Proxy::begin(&place);
     until("the proxy to listen", STARTS_MAX, async || {
@@ -43,8 +43,8 @@ async fn begin_before(
 }
 
 async fn served(proxy: &Proxy, path: &str, body: impl Into<String>) {
-    let answer = proxy.client(Protocol::Http1).request("POST", path, body.into()).await.unwrap();
-    assert_eq!(answer.status, 200, "{answer:?}\n{}", proxy.log());
+    let response = proxy.client(Protocol::Http1).request("POST", path, body.into()).await.unwrap();
+    assert_eq!(response.status, 200, "{response:?}\n{}", proxy.log());
 }
 
 /// Makes a gRPC call whose node dies after receiving it. Returns the head of the response.
@@ -56,9 +56,9 @@ async fn called(proxy: &Proxy, name: &str) -> String {
          5\r\n\0\0\0\0\0\r\n0\r\n\r\n"
     );
     raw.send(head.as_bytes()).await.unwrap();
-    let answer = raw.answer(ANSWER_MAX).await.unwrap();
-    assert_eq!(answer.status, 200, "{answer:?}\n{}", proxy.log());
-    answer.head
+    let response = raw.answer(RESPONSE_MAX).await.unwrap();
+    assert_eq!(response.status, 200, "{response:?}\n{}", proxy.log());
+    response.head
 }
 
 /// The request has no content length.
@@ -101,8 +101,8 @@ async fn no_stream_of_a_client_without_a_name() {
     ];
     let fields: Vec<_> = fields.map(|(name, value)| (name.into(), value.into())).into();
     let request = frames::request(&fields, b"\0\0\0\0\0");
-    let answered = frames::answered(&proxy.base, &proxy.ca, &request, ANSWER_MAX).await;
-    assert_eq!(answered, Ok(vec![200]), "{}", proxy.log());
+    let statuses = frames::answered(&proxy.base, &proxy.ca, &request, RESPONSE_MAX).await;
+    assert_eq!(statuses, Ok(vec![200]), "{}", proxy.log());
     assert_eq!(upstream.heard().len(), 1);
 }
 
@@ -125,8 +125,8 @@ async fn what_is_too_long_to_be_kept_may_have_happened() {
     let folder = tempfile::tempdir().unwrap();
     let (proxy, upstream) = begin(folder.path(), &slot, |_| ()).await;
     let client = proxy.client(Protocol::Http1);
-    let answer = client.request("POST", DIES, "x".repeat((1 << 20) + 1)).await.unwrap();
-    assert_eq!((answer.status, answer.header("rdb-applied")), (502, "unknown"), "{answer:?}");
+    let response = client.request("POST", DIES, "x".repeat((1 << 20) + 1)).await.unwrap();
+    assert_eq!((response.status, response.header("rdb-applied")), (502, "unknown"), "{response:?}");
     assert_eq!(upstream.heard().len(), 1);
     served(&proxy, "/command", "{}").await;
 }
@@ -136,8 +136,8 @@ async fn what_ends_whoever_gets_it_does_not_reach_all() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
     let (proxy, upstream) = begin(folder.path(), &slot, |_| ()).await;
-    let answer = proxy.client(Protocol::Http1).request("POST", KILLS, "{}").await.unwrap();
-    assert_eq!((answer.status, answer.header("rdb-applied")), (502, "unknown"), "{answer:?}");
+    let response = proxy.client(Protocol::Http1).request("POST", KILLS, "{}").await.unwrap();
+    assert_eq!((response.status, response.header("rdb-applied")), (502, "unknown"), "{response:?}");
     assert_eq!(upstream.heard().len(), 3);
 }
 
@@ -145,8 +145,8 @@ async fn what_ends_whoever_gets_it_does_not_reach_all() {
 async fn the_gateways_errors_have_the_format_of_their_route_and_log_no_key() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
-    let nobody = |nodes: &mut [String]| nodes.fill("127.0.0.1:1".to_owned());
-    let (proxy, _upstream) = begin(folder.path(), &slot, nobody).await;
+    let unreachable = |nodes: &mut [String]| nodes.fill("127.0.0.1:1".to_owned());
+    let (proxy, _upstream) = begin(folder.path(), &slot, unreachable).await;
     let client = proxy.client(Protocol::Http2);
     let (row, query, ravel, dkv, unknown) = tokio::join!(
         client.request("GET", "/v1/kv/s3cret/s3cret", ""),
@@ -164,7 +164,7 @@ async fn the_gateways_errors_have_the_format_of_their_route_and_log_no_key() {
     assert_eq!([&row.json()["code"], &row.json()["applied"]], ["no_node", "no"]);
     assert_eq!(ravel.json()["error"], unknown.text());
     assert_eq!(dkv.json()["code"], 14);
-    until("a log line for each", ANSWER_MAX, async || {
+    until("a log line for each", RESPONSE_MAX, async || {
         let log = proxy.log();
         if log.matches(" GET ").count() == 5 { Ok(()) } else { Err(log) }
     })
@@ -177,15 +177,15 @@ async fn the_gateways_errors_have_the_format_of_their_route_and_log_no_key() {
 async fn what_reaches_no_node_has_not_happened() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
-    let nobody = |nodes: &mut [String]| nodes.fill("127.0.0.1:1".to_owned());
-    let (proxy, _upstream) = begin(folder.path(), &slot, nobody).await;
-    let answer = proxy.client(Protocol::Http1).request("POST", "/command", "{}").await.unwrap();
-    assert_eq!((answer.status, answer.header("rdb-applied")), (503, "no"), "{answer:?}");
+    let unreachable = |nodes: &mut [String]| nodes.fill("127.0.0.1:1".to_owned());
+    let (proxy, _upstream) = begin(folder.path(), &slot, unreachable).await;
+    let response = proxy.client(Protocol::Http1).request("POST", "/command", "{}").await.unwrap();
+    assert_eq!((response.status, response.header("rdb-applied")), (503, "no"), "{response:?}");
 }
 
 /// A restarted node accepts a connection meant for its previous run while it still opens its data.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_node_refuses_because_it_has_just_come_up() {
+async fn a_request_that_a_starting_node_rejects_is_retried() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
     let (proxy, upstream) = begin(folder.path(), &slot, |_| ()).await;

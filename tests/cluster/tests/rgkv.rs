@@ -76,8 +76,8 @@ async fn g05_a_query_gives_the_same_maps_after_each_restart() {
         node.start_ready(tests::legacy::WAIT_MAX).await;
         cluster.wait_led().await;
         for (number, map) in [(first.number.to_string(), &first), ("999999".into(), &latest)] {
-            let answer = node.client.page(&format!("/v1/map?number={number}")).await.unwrap();
-            assert_eq!(&serde_json::from_slice::<Map>(&answer.body).unwrap(), map);
+            let response = node.client.page(&format!("/v1/map?number={number}")).await.unwrap();
+            assert_eq!(&serde_json::from_slice::<Map>(&response.body).unwrap(), map);
         }
         assert_eq!(node.client.page("/v1/map?number=-2").await.unwrap().status, 400);
     }
@@ -87,7 +87,7 @@ async fn g05_a_query_gives_the_same_maps_after_each_restart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn g06_each_join_leave_and_move_makes_the_next_map() {
     let cluster = alone().await;
-    for (order, expected) in [
+    for (op, expected) in [
         ("group add", &[1, 2, 3][..]),
         ("group add", &[1, 2, 3, 4]),
         ("shard move 7 --to 4", &[1, 2, 3, 4]),
@@ -95,15 +95,15 @@ async fn g06_each_join_leave_and_move_makes_the_next_map() {
         ("group remove 3", &[2, 4]),
     ] {
         let before = query(&cluster, "-1");
-        let plan: api::cluster::Plan = cluster.shell(&format!("rdbctl {order} -o json")).json();
-        assert_eq!(plan.config, before.number + 1, "{order}");
+        let plan: api::cluster::Plan = cluster.shell(&format!("rdbctl {op} -o json")).json();
+        assert_eq!(plan.config, before.number + 1, "{op}");
         assert_eq!(gids(&query(&cluster, "-1")), expected);
     }
     assert_eq!(query(&cluster, "-1").shards[7], Some(4));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn g07_a_move_to_nowhere_is_refused_and_not_logged() {
+async fn g07_a_move_to_nowhere_is_rejected_and_not_logged() {
     let cluster = alone().await;
     let node = cluster.node(0);
     let logged = async || node.status().await.unwrap().group(0).unwrap().committed;
@@ -135,8 +135,8 @@ async fn g09_a_node_with_an_old_map_finds_the_new_group() {
     let others = cluster.node(0).client.base();
     cluster.shell(&format!("rdbctl group remove {from} -e {others}")).ok();
     late.resume();
-    let answer = late.client.ok(&Command::append("c", "k", "w")).await;
-    assert_eq!((answer.group(), &*answer.triple().value), (Some(3 - from), "vw"));
+    let response = late.client.ok(&Command::append("c", "k", "w")).await;
+    assert_eq!((response.group(), &*response.triple().value), (Some(3 - from), "vw"));
 }
 
 #[test]

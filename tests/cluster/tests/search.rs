@@ -12,7 +12,7 @@ use tests::{Client, Cluster, Command, Options};
 /// Several steps of indexing for each group.
 const ROWS: u32 = 5_000;
 const WRITES_AT_ONCE: usize = 32;
-const ANSWERED_MAX: Duration = Duration::from_secs(30);
+const RESPONSE_MAX: Duration = Duration::from_secs(30);
 const READY_MAX: Duration = Duration::from_secs(20);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -22,7 +22,7 @@ async fn an_index_that_is_made_while_rows_change_and_a_leader_dies_has_every_row
     put(&any, 0..ROWS, "old").await;
     let leader = cluster.leader(1).await;
     let rest = cluster.clients_but(leader.index);
-    let search = answered(&rest[0], Command::find("rows", "old-04999"));
+    let search = retry_until_ok(&rest[0], Command::find("rows", "old-04999"));
     let change = put(&rest, 0..ROWS / 2, "new");
     let death = async { leader.kill() };
     let (found, (), ()) = tokio::join!(search, change, death);
@@ -51,20 +51,20 @@ async fn a_search_that_ends_before_its_index_is_made_says_so() {
     let cluster = Cluster::start_with(Options::default().groups(1)).await;
     put(&cluster.clients(), 0..2 * ROWS, "old").await;
     let find = Command::find("rows", "old-00001").within(Duration::from_millis(25));
-    let mut refusals = Vec::new();
+    let mut errors = Vec::new();
     let client = &cluster.holder(&[1]).await.client;
-    while refusals.len() < 1_000 {
-        let answer = client.ask(&find).await;
-        if answer.status == 200 {
+    while errors.len() < 1_000 {
+        let response = client.ask(&find).await;
+        if response.status == 200 {
             break;
         }
-        refusals.push(answer.header("rdb-error").to_owned());
+        errors.push(response.header("rdb-error").to_owned());
     }
     // Before the index build starts and after it ends, so short a deadline may cause other errors.
-    let first = refusals.iter().position(|code| code == "indexing").unwrap_or(0);
-    let last = refusals.iter().rposition(|code| code == "indexing").unwrap_or(0);
-    assert!(refusals[first..last].iter().all(|code| code == "indexing"), "{refusals:?}");
-    let found = answered(client, Command::find("rows", "old-00001")).await;
+    let first = errors.iter().position(|code| code == "indexing").unwrap_or(0);
+    let last = errors.iter().rposition(|code| code == "indexing").unwrap_or(0);
+    assert!(errors[first..last].iter().all(|code| code == "indexing"), "{errors:?}");
+    let found = retry_until_ok(client, Command::find("rows", "old-00001")).await;
     assert_eq!(found["entries"][0]["key"], key(1));
 }
 
@@ -106,9 +106,9 @@ async fn behind_a_long_row_that_changed_comes_the_right_page_or_none() {
     let next = page("x").with("cursor", first["cursor"].as_str().unwrap());
     assert_eq!(keys(&client.ok(&next).await.json()), ["k2", "k3"]);
     put(1, &format!("{long}5")).await;
-    let refused = client.ask(&next).await;
-    assert_eq!((refused.status, refused.header("rdb-error")), (400, "bad_cursor"));
-    assert!(refused.text().ends_with("start without one"), "{}", refused.text());
+    let rejected = client.ask(&next).await;
+    assert_eq!((rejected.status, rejected.header("rdb-error")), (400, "bad_cursor"));
+    assert!(rejected.text().ends_with("start without one"), "{}", rejected.text());
 }
 
 fn key(number: u32) -> String {
@@ -121,7 +121,7 @@ fn value(number: u32, what: &str) -> String {
 
 async fn put(clients: &[Client], rows: Range<u32>, what: &str) {
     let puts = rows.zip(clients.iter().cycle()).map(|(number, client)| {
-        answered(client, Command::put_key("rows", &key(number), &value(number, what)))
+        retry_until_ok(client, Command::put_key("rows", &key(number), &value(number, what)))
     });
     stream::iter(puts).buffer_unordered(WRITES_AT_ONCE).for_each(async |_| ()).await;
 }
@@ -129,20 +129,20 @@ async fn put(clients: &[Client], rows: Range<u32>, what: &str) {
 /// Every row of the collection, value and key, page by page.
 async fn all_by_value(client: &Client) -> Vec<(String, String)> {
     let mut rows = Vec::new();
-    let mut page = answered(client, Command::range("rows", "a")).await;
+    let mut page = retry_until_ok(client, Command::range("rows", "a")).await;
     loop {
         let text = |row: &Value, field: &str| row[field].as_str().unwrap().to_owned();
         let entries = page["entries"].as_array().unwrap();
         rows.extend(entries.iter().map(|row| (text(row, "value"), text(row, "key"))));
         let Some(cursor) = page["cursor"].as_str() else { return rows };
-        page = answered(client, Command::range("rows", "a").with("cursor", cursor)).await;
+        page = retry_until_ok(client, Command::range("rows", "a").with("cursor", cursor)).await;
     }
 }
 
 /// Retries the command until it succeeds, and returns the response body.
-async fn answered(client: &Client, command: Command) -> Value {
-    until("a response", ANSWERED_MAX, async || match client.send(&command).await {
-        Ok(answer) if answer.status == 200 => Ok(answer.json()),
+async fn retry_until_ok(client: &Client, command: Command) -> Value {
+    until("a response", RESPONSE_MAX, async || match client.send(&command).await {
+        Ok(response) if response.status == 200 => Ok(response.json()),
         other => Err(format!("{other:?}")),
     })
     .await

@@ -18,7 +18,7 @@ const EACH: usize = 40;
 /// The pause between two bytes of a client that sends them one by one.
 const PAUSE: Duration = Duration::from_millis(500);
 /// How often a client's unread bytes are polled. Each poll reads the list of all connections.
-const GLANCE: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// What a busy machine may add to a documented time.
 const SLACK: Duration = Duration::from_secs(8);
 /// The time allowed before the timeout starts, for the buffers of clients that never read to fill.
@@ -31,9 +31,9 @@ const WINDOW_BYTES: u32 = 64 << 10;
 /// More than the proxy reads of a request before it passes it on.
 const PASSED_ON_BYTES: usize = 80 << 10;
 /// The number of requests from which a healthy client's latency is measured.
-const PACE: usize = 100;
+const LATENCY_SAMPLES: usize = 100;
 /// On a busy machine, differences in latency below this are noise.
-const PACE_FLOOR: Duration = Duration::from_millis(400);
+const LATENCY_FLOOR: Duration = Duration::from_millis(400);
 /// Hundreds of concurrent handshakes may take this long. Most slow connections stay open longer.
 const SETTLED_MAX: Duration = Duration::from_secs(20);
 const RELEASED_MAX: Duration = Duration::from_secs(20);
@@ -125,7 +125,9 @@ impl Kind {
         loop {
             match raw.answer(PAUSE).await {
                 Err(Silence::Waiting) if raw.send(then).await.is_ok() => {}
-                Ok(answer) => assert!(matches!(answer.status, 400 | 408), "{self:?}: {answer:?}"),
+                Ok(response) => {
+                    assert!(matches!(response.status, 400 | 408), "{self:?}: {response:?}")
+                }
                 Err(_) => return,
             }
         }
@@ -141,7 +143,7 @@ impl Kind {
             if now != untaken {
                 (untaken, since) = (now, Instant::now());
             }
-            tokio::time::sleep(GLANCE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         let took = since.elapsed();
         let (mut read, piece) = (0, 4096);
@@ -154,20 +156,20 @@ impl Kind {
 }
 
 /// Returns the 99th percentile of the latency, or an error if any request fails.
-async fn pace(clients: &[&Client]) -> Result<Duration, String> {
-    let asked = clients.iter().map(|client| async move {
+async fn p99_latency(clients: &[&Client]) -> Result<Duration, String> {
+    let measured = clients.iter().map(|client| async move {
         let mut took = Vec::new();
-        for number in 0..PACE {
+        for number in 0..LATENCY_SAMPLES {
             let key = format!("k{number}");
-            let answer = client.ask(&Command::put_key("healthy", &key, "v")).await;
-            if answer.status != 200 {
-                return Err(format!("{} after {:?}", answer.text(), answer.took));
+            let response = client.ask(&Command::put_key("healthy", &key, "v")).await;
+            if response.status != 200 {
+                return Err(format!("{} after {:?}", response.text(), response.took));
             }
-            took.push(answer.took);
+            took.push(response.took);
         }
         Ok(took)
     });
-    let mut took = try_join_all(asked).await?.concat();
+    let mut took = try_join_all(measured).await?.concat();
     took.sort();
     Ok(took[took.len() * 99 / 100])
 }
@@ -181,21 +183,21 @@ async fn whoever_takes_his_time_is_cut_in_time_and_nobody_else_notices() {
     node.client.ok(&large).await;
     let through = proxy.client(Protocol::Http2);
     let healthy = [&through, &node.client];
-    let quiet = pace(&healthy).await.unwrap();
-    let doors = [(proxy.pid(), &*proxy.base), (node.pid().unwrap(), node.client.base())];
-    let before = doors.map(|(pid, _)| process::descriptors(pid).unwrap());
+    let quiet = p99_latency(&healthy).await.unwrap();
+    let endpoints = [(proxy.pid(), &*proxy.base), (node.pid().unwrap(), node.client.base())];
+    let before = endpoints.map(|(pid, _)| process::descriptors(pid).unwrap());
 
     let attacks = KINDS.iter().flat_map(|&(kind, at_proxy, at_node)| {
-        let of_door = [(&proxy.base, at_proxy), (&node.client.base().to_owned(), at_node)]
+        let targets = [(&proxy.base, at_proxy), (&node.client.base().to_owned(), at_node)]
             .map(|(base, seconds)| (base.clone(), Duration::from_secs(seconds)));
-        of_door.into_iter().flat_map(move |door| std::iter::repeat_n((kind, door), EACH))
+        targets.into_iter().flat_map(move |endpoint| std::iter::repeat_n((kind, endpoint), EACH))
     });
     let attacked = attacks.map(|(kind, (base, limit))| {
         let ca = cluster.ca.clone();
         tokio::spawn(async move { (kind, limit, kind.attack(&base, &ca, limit).await) })
     });
     let attacked: Vec<_> = attacked.collect();
-    for ((pid, base), before) in doors.into_iter().zip(before) {
+    for ((pid, base), before) in endpoints.into_iter().zip(before) {
         // At either endpoint, half of the kinds have a long timeout.
         until("slow connections", RELEASED_MAX, async || {
             let open = process::descriptors(pid).unwrap();
@@ -205,10 +207,10 @@ async fn whoever_takes_his_time_is_cut_in_time_and_nobody_else_notices() {
         .await;
     }
     until("normal latency beside slow connections", SETTLED_MAX, async || {
-        let disturbed = pace(&healthy).await?;
-        let paces = format!("p99 latency is {disturbed:?}, and {quiet:?} without slow clients");
-        eprintln!("{paces}");
-        if disturbed < (2 * quiet).max(PACE_FLOOR) { Ok(()) } else { Err(paces) }
+        let disturbed = p99_latency(&healthy).await?;
+        let latencies = format!("p99 latency is {disturbed:?}, and {quiet:?} without slow clients");
+        eprintln!("{latencies}");
+        if disturbed < (2 * quiet).max(LATENCY_FLOOR) { Ok(()) } else { Err(latencies) }
     })
     .await;
     let ended = join_all(attacked).await;
@@ -217,7 +219,7 @@ async fn whoever_takes_his_time_is_cut_in_time_and_nobody_else_notices() {
         let took: Vec<_> = took.filter(|(of, ..)| *of == kind).map(|(.., took)| *took).collect();
         eprintln!("{kind:?}: cut after {:?} to {:?}", took.iter().min(), took.iter().max());
     }
-    for ((pid, base), before) in doors.into_iter().zip(before) {
+    for ((pid, base), before) in endpoints.into_iter().zip(before) {
         until("the end of every slow connection", RELEASED_MAX, async || {
             let open = process::descriptors(pid).unwrap();
             if open < before + OTHER_DESCRIPTORS {

@@ -93,41 +93,41 @@ async fn snapshots_are_gzip_named_by_their_hash_and_old_ones_go() {
 }
 
 /// Requests snapshots from a node, which takes them in the background.
-async fn ask(node: &Node) -> SnapshotRequested {
-    let answer = node.client.request("POST", "/v1/snapshots", "").await;
-    let answer = answer.unwrap_or_else(|none| panic!("{}: {}", node.name, none.why));
-    assert_eq!(answer.status, 202, "{}: {}", node.name, answer.text());
-    let noted: SnapshotRequested = serde_json::from_slice(&answer.body).unwrap();
-    assert_eq!(noted.node, node.name);
-    noted
+async fn request_snapshots(node: &Node) -> SnapshotRequested {
+    let response = node.client.request("POST", "/v1/snapshots", "").await;
+    let response = response.unwrap_or_else(|none| panic!("{}: {}", node.name, none.why));
+    assert_eq!(response.status, 202, "{}: {}", node.name, response.text());
+    let requested: SnapshotRequested = serde_json::from_slice(&response.body).unwrap();
+    assert_eq!(requested.node, node.name);
+    requested
 }
 
 /// Waits until the node's snapshots reach the requested indexes, and returns them by group.
-async fn taken(node: &Node, noted: &SnapshotRequested) -> BTreeMap<u32, SnapshotStatus> {
+async fn taken(node: &Node, requested: &SnapshotRequested) -> BTreeMap<u32, SnapshotStatus> {
     until(&format!("snapshots of {}", node.name), READY_MAX, async || {
         let status = node.status().await?;
         let enough = |goal: &Goal| {
             let snapshot = status.group(goal.gid)?.snapshot.clone();
             Some((goal.gid, snapshot.filter(|snapshot| snapshot.index >= goal.index)?))
         };
-        let all: Option<_> = noted.groups.iter().map(enough).collect();
-        all.ok_or_else(|| format!("{noted:?}: {status:?}"))
+        let all: Option<_> = requested.groups.iter().map(enough).collect();
+        all.ok_or_else(|| format!("{requested:?}: {status:?}"))
     })
     .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_asks_for_snapshots_gets_them_and_another_only_of_what_is_new() {
+async fn a_request_takes_snapshots_and_a_second_one_only_of_changed_groups() {
     let cluster = Cluster::start().await;
     let node = cluster.holder(&[1, 2]).await;
-    let answer = node.client.ok(&Command::put_key("users", "alice", "1")).await;
-    let written = answer.group().unwrap();
+    let response = node.client.ok(&Command::put_key("users", "alice", "1")).await;
+    let written = response.group().unwrap();
     cluster.wait_caught_up(READY_MAX).await;
     assert!(cluster.groups().into_iter().all(|gid| node.snapshots(gid).is_empty()));
 
-    let noted = ask(node).await;
-    assert!(noted.groups.iter().map(|goal| goal.gid).eq(cluster.groups()), "{noted:?}");
-    let first = taken(node, &noted).await;
+    let requested = request_snapshots(node).await;
+    assert!(requested.groups.iter().map(|goal| goal.gid).eq(cluster.groups()), "{requested:?}");
+    let first = taken(node, &requested).await;
     for (&gid, snapshot) in &first {
         let path = node.state(gid).join(&snapshot.file);
         assert_eq!(node.snapshots(gid), std::slice::from_ref(&path));
@@ -140,15 +140,15 @@ async fn who_asks_for_snapshots_gets_them_and_another_only_of_what_is_new() {
     }
 
     // An immediate second request has nothing to do. After a write, that row's group has.
-    ask(node).await;
+    request_snapshots(node).await;
     node.client.ok(&Command::put_key("users", "alice", "2")).await;
     cluster.wait_caught_up(READY_MAX).await;
-    let noted = ask(node).await;
-    let second = taken(node, &noted).await;
+    let requested = request_snapshots(node).await;
+    let second = taken(node, &requested).await;
     assert!(second[&written].index > first[&written].index);
     is_whole(&node.state(written).join(&second[&written].file));
     let page = scrape(node).await;
-    for Goal { gid, index } in noted.groups {
+    for Goal { gid, index } in requested.groups {
         let series = format!("rdb_snapshot_build_duration_seconds_count{{group=\"{gid}\"}}");
         // A new leader's first entry also causes a new snapshot.
         if index <= first[&gid].index {

@@ -9,8 +9,8 @@ use tests::bulk::Bulk;
 use tests::deadline::until;
 use tests::{Client, Cluster, Command, Options};
 
-const REFUSED_MAX: Duration = Duration::from_secs(30);
-const NO_ROOM: [&str; 2] = ["env", "RDB_STORAGE_DISK_RESERVE=1000000GiB"];
+const WAIT_MAX: Duration = Duration::from_secs(30);
+const NO_SPACE: [&str; 2] = ["env", "RDB_STORAGE_DISK_RESERVE=1000000GiB"];
 /// Election timeouts so long that the node never campaigns during a test.
 const NEVER_LEADS: [&str; 3] = ["env", "RDB_RAFT_ELECTION_MIN=5m", "RDB_RAFT_ELECTION_MAX=10m"];
 
@@ -22,12 +22,12 @@ fn long_values(snapshot_log_bytes: &str) -> Options {
 
 /// Writes a row, retrying across leader changes. Returns false if the cluster is out of space.
 async fn written(client: &Client, put: &Command) -> bool {
-    until("a written row or an out-of-space error", REFUSED_MAX, async || {
-        let answer = client.ask(put).await;
-        match (answer.status, answer.header("rdb-applied")) {
+    until("a written row or an out-of-space error", WAIT_MAX, async || {
+        let response = client.ask(put).await;
+        match (response.status, response.header("rdb-applied")) {
             (200, _) => Ok(true),
             (507, "no") => Ok(false),
-            _ => Err(format!("{answer:?}")),
+            _ => Err(format!("{response:?}")),
         }
     })
     .await
@@ -35,36 +35,36 @@ async fn written(client: &Client, put: &Command) -> bool {
 
 /// A minority of the nodes is out of space, and leads at first.
 #[tokio::test(flavor = "multi_thread")]
-async fn while_a_majority_has_room_every_node_takes_writes_and_others_lead() {
+async fn while_a_majority_has_space_every_node_takes_writes_and_others_lead() {
     let cluster = Cluster::start_with(Options::default().replicas(5)).await;
     cluster.node(0).client.ok(&Command::put_key("rows", "k", "v")).await;
     cluster.nodes.iter().for_each(tests::Node::kill);
-    let (full, roomy) = cluster.nodes.split_at(2);
+    let (full, with_space) = cluster.nodes.split_at(2);
     for node in full {
-        node.start_through(&NO_ROOM.map(str::to_owned));
+        node.start_through(&NO_SPACE.map(str::to_owned));
     }
-    roomy[0].start();
-    until("a rejected write without such a majority", REFUSED_MAX, async || {
-        match roomy[0].send(&Command::put_key("rows", "k", "w")).await {
-            Ok(answer) if answer.status == 507 => Ok(()),
+    with_space[0].start();
+    until("a rejected write without such a majority", WAIT_MAX, async || {
+        match with_space[0].send(&Command::put_key("rows", "k", "w")).await {
+            Ok(response) if response.status == 507 => Ok(()),
             other => Err(format!("{other:?}")),
         }
     })
     .await;
 
-    roomy[1..].iter().for_each(tests::Node::start);
+    with_space[1..].iter().for_each(tests::Node::start);
     let is_full = |name: &str| full.iter().any(|node| node.name == name);
-    until("writes through every node, and leaders with free space", REFUSED_MAX, async || {
+    until("writes through every node, and leaders with free space", WAIT_MAX, async || {
         for node in &cluster.nodes {
             let put = (0..20).map(|key| Command::put_key("rows", &format!("k{key}"), "v"));
             for write in put.chain([Command::create_collection(&format!("of-{}", node.name))]) {
-                let answer = node.send(&write).await.map_err(|none| none.why)?;
-                if answer.status != 200 {
-                    return Err(format!("{}: {answer:?}", node.name));
+                let response = node.send(&write).await.map_err(|none| none.why)?;
+                if response.status != 200 {
+                    return Err(format!("{}: {response:?}", node.name));
                 }
             }
         }
-        let status = roomy[0].status().await?;
+        let status = with_space[0].status().await?;
         let leaders: Vec<_> = cluster.groups().iter().map(|gid| status.leader(*gid)).collect();
         let led = leaders.iter().all(|leader| leader.is_some_and(|name| !is_full(name)));
         if led { Ok(()) } else { Err(format!("{leaders:?}")) }
@@ -79,59 +79,59 @@ async fn a_node_that_starts_on_a_full_disk_ends_before_it_opens_its_data() {
     let node = cluster.node(1);
     node.terminate();
     let limits = ["--storage-disk-reserve", "1000001GiB", "--storage-disk-floor", "1000000GiB"];
-    let ended = node.run_to_end(&limits, REFUSED_MAX).await;
+    let ended = node.run_to_end(&limits, WAIT_MAX).await;
     assert_eq!(ended.code, Some(21), "{}", ended.output);
     assert!(!ended.output.contains("new leader"), "{}", ended.output);
 }
 
 /// Every possible leader is out of space, but the node that receives the request is not.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_without_room_refuses_the_writes_that_others_send_it() {
+async fn a_leader_out_of_space_rejects_forwarded_writes() {
     let cluster = Cluster::start().await;
-    let roomy = &cluster.node(4).client;
+    let with_space = &cluster.node(4).client;
     let keys: Vec<_> = (0..60).map(|n| format!("k{n}")).collect();
     for key in &keys {
-        roomy.ok(&Command::put_key("rows", key, "v")).await;
+        with_space.ok(&Command::put_key("rows", key, "v")).await;
     }
     for node in &cluster.nodes {
         node.kill();
     }
     for node in &cluster.nodes[..4] {
-        node.start_through(&NO_ROOM.map(str::to_owned));
+        node.start_through(&NO_SPACE.map(str::to_owned));
     }
     cluster.node(4).start_through(&NEVER_LEADS.map(str::to_owned));
     // A write that is forwarded to a former leader has an unknown outcome.
     cluster.wait_led().await;
-    let refused = until("a rejected write", REFUSED_MAX, async || {
-        match roomy.send(&Command::put_key("rows", "new", "v")).await {
-            Ok(answer) if answer.status == 507 => Ok(answer),
+    let rejected = until("a rejected write", WAIT_MAX, async || {
+        match with_space.send(&Command::put_key("rows", "new", "v")).await {
+            Ok(response) if response.status == 507 => Ok(response),
             other => Err(format!("{other:?}")),
         }
     })
     .await;
-    assert_eq!(refused.header("rdb-applied"), "no");
-    let created = roomy.ask(&Command::create_collection("new")).await;
+    assert_eq!(rejected.header("rdb-applied"), "no");
+    let created = with_space.ask(&Command::create_collection("new")).await;
     assert_eq!((created.status, created.header("rdb-applied")), (507, "no"), "{created:?}");
 
     // Deletes share a batch with puts, and must not be rejected with them.
     let puts = keys.iter().map(|key| (Command::put_key("rows", key, "w"), 507));
     let deletes = keys.iter().map(|key| (Command::delete_key("rows", key), 200));
-    let asked = puts.zip(deletes).flat_map(|(put, delete)| [put, delete]);
-    let answers = asked.map(async |(command, status)| {
-        let answer = roomy.ask(&command).await;
-        assert_eq!(answer.status, status, "{command:?}: {answer:?}");
+    let commands = puts.zip(deletes).flat_map(|(put, delete)| [put, delete]);
+    let responses = commands.map(async |(command, status)| {
+        let response = with_space.ask(&command).await;
+        assert_eq!(response.status, status, "{command:?}: {response:?}");
     });
-    futures::future::join_all(answers).await;
+    futures::future::join_all(responses).await;
     for key in &keys {
-        let gone = roomy.ok(&Command::get_key("rows", key)).await;
+        let gone = with_space.ok(&Command::get_key("rows", key)).await;
         assert_eq!(gone.version(), Some(0), "{key}: {gone:?}");
     }
-    assert_eq!(roomy.ask(&Command::drop_collection("rows")).await.status, 200);
+    assert_eq!(with_space.ask(&Command::drop_collection("rows")).await.status, 200);
 }
 
 /// The map size bounds the log and the states, and is the same on every node.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_map_that_is_nearly_full_takes_deletes_only_until_there_is_room_or_a_larger_one() {
+async fn a_nearly_full_map_accepts_only_deletes_until_space_is_freed_or_added() {
     let options = long_values("2MiB").set("storage.map_size", "24MiB");
     let mut cluster = Cluster::start_with(options.set("storage.log_keep_entries", "10")).await;
     let any = cluster.node(0).client.clone();
@@ -139,7 +139,7 @@ async fn a_map_that_is_nearly_full_takes_deletes_only_until_there_is_room_or_a_l
     let put = |n: u32| Command::put_key("rows", &format!("k{n}"), &value);
     let taken = async |what, n| {
         let is_taken = async || written(&any, &put(n)).await.then_some(()).ok_or("full".into());
-        until(what, REFUSED_MAX, is_taken).await;
+        until(what, WAIT_MAX, is_taken).await;
     };
     // Writes of the last two seconds count up to three times, so a burst may have to wait.
     let mut rows = 20;
@@ -177,31 +177,31 @@ async fn a_group_whose_state_fills_its_map_is_relieved_by_another_group() {
     node.terminate();
     node.start_through(&["env", "RDB_STORAGE_MAP_SIZE=16MiB"].map(str::to_owned));
     let is_full = async || node.client.is_map_full().await.then_some(()).ok_or("not full".into());
-    until("a full map", REFUSED_MAX, is_full).await;
+    until("a full map", WAIT_MAX, is_full).await;
     assert!(!written(&node.client, &put).await);
 
     cluster.order(AdminOp::AddGroup { replicas: None }).await;
     let is_taken = async || written(&node.client, &put).await.then_some(()).ok_or("full".into());
-    until("a write after the moves", REFUSED_MAX, is_taken).await;
+    until("a write after the moves", WAIT_MAX, is_taken).await;
     BULK.verify(&cluster.clients(), BULK.rows).await;
 }
 
 /// Every replica must apply what is committed, however small its configured map is.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_map_the_others_overfill_goes_on_and_has_room_when_rows_are_deleted() {
+async fn a_node_whose_map_the_others_overfill_runs_on_and_recovers_after_deletes() {
     const SMALL: [&str; 4] = ["env", "RDB_STORAGE_MAP_SIZE=16MiB", NEVER_LEADS[1], NEVER_LEADS[2]];
     const ROWS: u32 = 24;
     let options = long_values("1MiB");
     let cluster = Cluster::start_with(options).await;
     let small = cluster.holder(&[1]).await;
-    let roomy = &cluster.beside(small).client;
+    let with_space = &cluster.beside(small).client;
     small.kill();
     small.start_through(&SMALL.map(str::to_owned));
     cluster.wait_settled().await;
     let value = "v".repeat(1_000_000);
     let key = |n: u32| format!("k{n}");
     for n in 0..ROWS {
-        assert!(written(roomy, &Command::put_key("rows", &key(n), &value)).await, "row {n}");
+        assert!(written(with_space, &Command::put_key("rows", &key(n), &value)).await, "row {n}");
     }
     // Before and after it starts with a map that is full.
     for restart in [false, true] {
@@ -209,7 +209,7 @@ async fn a_node_whose_map_the_others_overfill_goes_on_and_has_room_when_rows_are
             small.kill();
             small.start_through(&SMALL.map(str::to_owned));
         }
-        until("the last row on the small node, which is full", REFUSED_MAX, async || {
+        until("the last row on the small node, which is full", WAIT_MAX, async || {
             let read = small.client.send(&Command::get_key("rows", &key(ROWS - 1))).await;
             let has_row = read.is_ok_and(|read| read.version() > Some(0));
             let is_full = small.client.is_map_full().await;
@@ -220,7 +220,7 @@ async fn a_node_whose_map_the_others_overfill_goes_on_and_has_room_when_rows_are
     for n in 0..ROWS {
         small.client.ok(&Command::delete_key("rows", &key(n))).await;
     }
-    small.wait_ready(REFUSED_MAX).await;
+    small.wait_ready(WAIT_MAX).await;
     assert!(cluster.nodes.iter().all(tests::Node::runs), "a node ended");
 }
 
@@ -236,12 +236,12 @@ async fn a_log_of_long_values_does_not_fill_its_map_for_good() {
     let value = "v".repeat(500_000);
     for n in 0..100 {
         let put = Command::put_key("rows", &format!("k{}", n % 8), &value);
-        until(&format!("space for put {n}"), REFUSED_MAX, async || {
+        until(&format!("space for put {n}"), WAIT_MAX, async || {
             written(any, &put).await.then_some(()).ok_or_else(|| "full".to_owned())
         })
         .await;
     }
     behind.resume();
-    cluster.wait_caught_up(REFUSED_MAX).await;
+    cluster.wait_caught_up(WAIT_MAX).await;
     assert!(cluster.nodes.iter().all(tests::Node::runs), "a node ended");
 }

@@ -13,7 +13,7 @@ use tests::slot::Slot;
 use tests::upstream::{DIES, Upstream};
 use tests::{Cluster, Command};
 
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const RESPONSE_MAX: Duration = Duration::from_secs(10);
 
 /// Headers that a client must not be able to set.
 const SPOOFED: [(&str, &str); 14] = [
@@ -70,13 +70,13 @@ fn values<'h>(head: &'h str, name: &str) -> Vec<&'h str> {
 async fn what_a_client_says_of_itself_ends_at_the_proxy() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
-    let authority = Authority::found(folder.path(), "authority");
-    let upstream = Upstream::start(&authority).await;
+    let issuer = Authority::found(folder.path(), "authority");
+    let upstream = Upstream::start(&issuer).await;
     let place = Place {
         folder: folder.path(),
         port: slot.https_port,
-        ca: &authority.ca,
-        shows: authority.issue("proxy", &proxy_leaf()),
+        ca: &issuer.ca,
+        shows: issuer.issue("proxy", &proxy_leaf()),
         nodes: upstream.addresses.clone(),
         binary: binary::path(),
     };
@@ -86,13 +86,13 @@ async fn what_a_client_says_of_itself_ends_at_the_proxy() {
     for connection in ["keep-alive", "close, rdb-proxy-request, x-request-id"] {
         let mut raw = Raw::connect(&proxy.base, &proxy.ca).await.unwrap();
         raw.send(&http1("/command", connection)).await.unwrap();
-        assert_eq!(raw.answer(ANSWER_MAX).await.unwrap().status, 200);
+        assert_eq!(raw.answer(RESPONSE_MAX).await.unwrap().status, 200);
     }
-    let answered = frames::answered(&proxy.base, &proxy.ca, &http2("/command"), ANSWER_MAX).await;
-    assert_eq!(answered, Ok(vec![200]));
+    let statuses = frames::answered(&proxy.base, &proxy.ca, &http2("/command"), RESPONSE_MAX).await;
+    assert_eq!(statuses, Ok(vec![200]));
     let mut raw = Raw::connect(&proxy.base, &proxy.ca).await.unwrap();
     raw.send(&http1(DIES, "close")).await.unwrap();
-    assert_eq!(raw.answer(ANSWER_MAX).await.unwrap().status, 200);
+    assert_eq!(raw.answer(RESPONSE_MAX).await.unwrap().status, 200);
 
     let heads = upstream.heard();
     assert_eq!(heads.len(), 5, "{heads:#?}");
@@ -129,7 +129,7 @@ async fn sent(base: &str, ca: &std::path::Path, name: &str, body: &str) -> tests
         body.len()
     );
     raw.send(request.as_bytes()).await.unwrap();
-    raw.answer(ANSWER_MAX).await.unwrap()
+    raw.answer(RESPONSE_MAX).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -142,17 +142,17 @@ async fn a_client_that_calls_itself_the_proxy_is_a_client() {
         let name = format!("{}-spoofed", now_ms());
         let append = Command::append("spoofed", key, "x").body.to_string();
         for times in 1..=2 {
-            let answer = sent(base, &cluster.ca, &name, &append).await;
-            assert_eq!(answer.status, 200, "{answer:?}");
+            let response = sent(base, &cluster.ca, &name, &append).await;
+            assert_eq!(response.status, 200, "{response:?}");
             let row = node.client.ok(&Command::get_key("spoofed", key)).await.triple();
             assert_eq!(row.value, "x".repeat(times), "{key}: a name that is not the proxy's");
         }
         let not_a_time = sent(base, &cluster.ca, "no time", &append).await;
         assert_eq!(not_a_time.status, 200, "{not_a_time:?}");
         let unknown = json!({"action": "append", "payload": {"collection": "spoofed"}}).to_string();
-        let refused = sent(base, &cluster.ca, &name, &unknown).await;
-        assert_eq!(refused.status, 400, "{refused:?}");
-        assert!(refused.head.contains("rdb-applied: no\r\n"), "{refused:?}");
+        let rejected = sent(base, &cluster.ca, &name, &unknown).await;
+        assert_eq!(rejected.status, 400, "{rejected:?}");
+        assert!(rejected.head.contains("rdb-applied: no\r\n"), "{rejected:?}");
     }
 }
 
@@ -172,8 +172,8 @@ async fn nobody_else_opens_the_gateways_stream() {
                 server::relayed::PATH
             );
             raw.send(&[head.into_bytes(), vec![0; bytes]].concat()).await.unwrap();
-            let answer = raw.answer(ANSWER_MAX).await.unwrap();
-            assert_eq!(answer.status, 404, "{kind}, {bytes} bytes, {base}: {answer:?}");
+            let response = raw.answer(RESPONSE_MAX).await.unwrap();
+            assert_eq!(response.status, 404, "{kind}, {bytes} bytes, {base}: {response:?}");
         }
     }
 }
@@ -217,7 +217,7 @@ async fn no_spelling_of_the_path_leads_through_the_proxy_to_metrics() {
                                 connection: close\r\n\r\n"
             );
             raw.send(head.as_bytes()).await.unwrap();
-            let text = raw.text(ANSWER_MAX).await;
+            let text = raw.text(RESPONSE_MAX).await;
             assert!(!text.contains("rdb_build_info"), "{method} {path}: {text}");
             assert!(text.is_empty() || text.starts_with("HTTP/1.1 4"), "{method} {path}: {text}");
         }
@@ -225,7 +225,7 @@ async fn no_spelling_of_the_path_leads_through_the_proxy_to_metrics() {
         let fields = fields.into_iter().chain([(":authority", "localhost")]);
         let fields: Vec<_> = fields.map(|(name, value)| (name.into(), value.into())).collect();
         let request = frames::request(&fields, b"");
-        let came = frames::answered(&proxy.base, &proxy.ca, &request, ANSWER_MAX).await.unwrap();
+        let came = frames::answered(&proxy.base, &proxy.ca, &request, RESPONSE_MAX).await.unwrap();
         // Over HTTP/2, `*` arrives as no path at all, which is the greeting at `/`.
         let is_right = |status: &u16| (400..500).contains(status) || (path, *status) == ("*", 200);
         assert!(came.iter().all(is_right), "{path}: {came:?}");

@@ -29,14 +29,14 @@ async fn calls_through_the_proxy_take_effect_once_and_no_means_no() {
         callers.wait_done(10 * CALLERS).await;
     }
     let mut wrong = Vec::new();
-    for (row, told) in callers.finish() {
-        assert!(told[0].words.starts_with("no INVALID_ARGUMENT no: "), "{:?}", told[0]);
+    for (row, reported) in callers.finish() {
+        assert!(reported[0].words.starts_with("no INVALID_ARGUMENT no: "), "{:?}", reported[0]);
         let found = cluster.node(0).client.ok(&Command::get_key(COLLECTION, &row)).await.triple();
-        for told in told {
+        for reported in reported {
             let tokens = found.value.split_inclusive(';');
-            let times = tokens.filter(|token| *token == told.token).count();
-            if told.applied.map_or(times > 1, |applied| times != usize::from(applied)) {
-                wrong.push((row.clone(), times, told));
+            let times = tokens.filter(|token| *token == reported.token).count();
+            if reported.applied.map_or(times > 1, |applied| times != usize::from(applied)) {
+                wrong.push((row.clone(), times, reported));
             }
         }
     }

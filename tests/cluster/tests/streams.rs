@@ -70,7 +70,7 @@ async fn so_do_those_of_one_through_the_proxy() {
 
 /// The requests pass through HAProxy twice, once over HTTP/1.1.
 #[tokio::test]
-async fn who_gives_no_name_speaks_and_hears_in_turn_through_the_proxy() {
+async fn an_unnamed_stream_alternates_requests_and_responses_through_the_proxy() {
     let cluster = Cluster::start().await;
     let proxy = Proxy::before(&cluster).await;
     let mut client = KvClient::new(proxy.channel().await);
@@ -83,8 +83,11 @@ async fn who_gives_no_name_speaks_and_hears_in_turn_through_the_proxy() {
         let action = Some(Action::Append(AppendRequest { collection, key, value }));
         let requests = vec![StreamRequest { sequence, sent_at_ms: 0, action }];
         outbox.unbounded_send(StreamRequests { requests }).unwrap();
-        let answers = inbox.message().await.unwrap().unwrap().answers;
-        assert_eq!(answers.iter().map(|answer| answer.sequence).collect::<Vec<_>>(), [sequence]);
+        let responses = inbox.message().await.unwrap().unwrap().answers;
+        assert_eq!(
+            responses.iter().map(|response| response.sequence).collect::<Vec<_>>(),
+            [sequence]
+        );
     }
     drop(outbox);
     assert_eq!(inbox.message().await.unwrap(), None);

@@ -24,7 +24,7 @@ use tokio_rustls::TlsAcceptor;
 /// A node logs one rejection per second, and polls its certificate files every five seconds.
 const NOTICE_MAX: Duration = Duration::from_secs(15);
 const SERVES_MAX: Duration = Duration::from_secs(15);
-const REFUSED_MAX: Duration = Duration::from_secs(20);
+const EXIT_MAX: Duration = Duration::from_secs(20);
 /// A second handshake takes milliseconds.
 const AGAIN_MAX: Duration = Duration::from_secs(3);
 /// The number of clients that connect at the same time.
@@ -32,9 +32,9 @@ const CROWD: usize = 64;
 /// The exit code for settings that cannot be used.
 const USAGE: Option<i32> = Some(2);
 
-const CLIENT_DOOR: &str = "TLS handshake failed";
-const PEER_DOOR: &str = "rejected a peer connection";
-const PROXYS_DOOR: &str = "SSL handshake failure, error:";
+const CLIENT_REJECTED: &str = "TLS handshake failed";
+const PEER_REJECTED: &str = "rejected a peer connection";
+const PROXY_REJECTED: &str = "SSL handshake failure, error:";
 /// The first byte of a TLS alert.
 const ALERT: char = '\x15';
 const NO_TLS: &str = "HTTP/1.1 400 ";
@@ -42,7 +42,7 @@ const DIALLED: &str = "cannot connect to a node";
 
 /// Connects repeatedly until the log has a line with `words` for one of the attempts. Each attempt
 /// must be rejected, with an error on the client that contains `client_words`.
-async fn refused(
+async fn assert_rejected(
     log: impl Fn() -> String,
     words: &[&str],
     client_words: &str,
@@ -51,15 +51,15 @@ async fn refused(
     let sources = RefCell::default();
     until(&format!("{words:?} in the log"), NOTICE_MAX, async || {
         let knock = knock().await;
-        let told = match &knock.came {
+        let client_error = match &knock.came {
             Ok(closed) if closed.is_empty() => "closed",
             Ok(alert) if alert.starts_with(ALERT) => "an alert",
             // The client listener responds to plain HTTP with an explanation.
-            Ok(answer) if answer.starts_with(NO_TLS) => answer,
+            Ok(response) if response.starts_with(NO_TLS) => response,
             Ok(came) => panic!("{words:?}: expected a rejection, but received {came}"),
             Err(why) => why,
         };
-        assert!(told.contains(client_words), "{words:?}: the client sees {told}");
+        assert!(client_error.contains(client_words), "{words:?}: the client sees {client_error}");
         logged(&log(), words, &from_any(&sources, &knock))
     })
     .await;
@@ -95,8 +95,8 @@ async fn says(node: &Node, words: &[&str]) {
 async fn serves(cluster: &Cluster, value: &str) {
     let put = Command::put("trust", value);
     until("a write", SERVES_MAX, async || {
-        let answer = cluster.node(0).send(&put).await.map_err(|none| none.why)?;
-        if answer.status == 200 { Ok(()) } else { Err(answer.text()) }
+        let response = cluster.node(0).send(&put).await.map_err(|none| none.why)?;
+        if response.status == 200 { Ok(()) } else { Err(response.text()) }
     })
     .await;
     let read = cluster.node(1).client.ok(&Command::get("trust", value)).await;
@@ -104,11 +104,11 @@ async fn serves(cluster: &Cluster, value: &str) {
 }
 
 /// Restarts a node with other certificates.
-fn restart(cluster: &mut Cluster, index: usize, door: &str, pair: &Pair) {
+fn restart(cluster: &mut Cluster, index: usize, endpoint: &str, pair: &Pair) {
     let flags = [
-        format!("--{door}-cert"),
+        format!("--{endpoint}-cert"),
         pair.cert.display().to_string(),
-        format!("--{door}-key"),
+        format!("--{endpoint}-key"),
         pair.key.display().to_string(),
     ];
     cluster.nodes[index].command.extend(flags);
@@ -121,7 +121,7 @@ enum Comes {
     /// Trusting only this CA.
     Trusting(PathBuf),
     /// Requesting this server name.
-    AskingFor(&'static str),
+    Requesting(&'static str),
     /// With no certificate.
     Bare,
     /// With this certificate and this key.
@@ -136,14 +136,14 @@ enum Comes {
 /// two listeners logs. An empty reason means that the case does not apply to that listener.
 struct Row {
     comes: Comes,
-    told: &'static str,
+    client_error: &'static str,
     at_clients: &'static str,
     at_peers: &'static str,
     at_the_proxy: bool,
 }
 
-fn row(comes: Comes, told: &'static str) -> Row {
-    Row { comes, told, at_clients: "", at_peers: "", at_the_proxy: false }
+fn row(comes: Comes, client_error: &'static str) -> Row {
+    Row { comes, client_error, at_clients: "", at_peers: "", at_the_proxy: false }
 }
 
 impl Row {
@@ -179,7 +179,7 @@ fn table(cluster: &Cluster) -> Vec<Row> {
     vec![
         row(Comes::Trusting(stranger.ca), "invalid peer certificate")
             .everywhere("the remote end does not trust the CA that signed this node's certificate"),
-        row(Comes::AskingFor("rdb.example"), "not valid for name")
+        row(Comes::Requesting("rdb.example"), "not valid for name")
             .everywhere("check that the requested host name is among the alternative names"),
         row(Comes::Bare, "CertificateRequired").peers("the client presented no certificate"),
         row(foreign, "DecryptError").both(untrusted),
@@ -216,7 +216,7 @@ impl Comes {
     async fn knock(&self, address: &str, name: &str, ca: &Path) -> Knock {
         match self {
             Self::Trusting(other) => knock(address, name, other, None).await,
-            Self::AskingFor(other) => knock(address, other, ca, None).await,
+            Self::Requesting(other) => knock(address, other, ca, None).await,
             Self::Bare => knock(address, name, ca, None).await,
             Self::With(pair) => knock(address, name, ca, Some((&pair.cert, &pair.key))).await,
             Self::Saying(hello) => knock_saying(address, *hello).await,
@@ -231,31 +231,35 @@ async fn strangers_are_turned_away_with_a_reason_on_either_side() {
     let cluster = Cluster::start().await;
     let proxy = Proxy::before(&cluster).await;
     let rows = table(&cluster);
-    let turned_away = rows.iter().enumerate().map(async |(number, row)| {
+    let rejections = rows.iter().enumerate().map(async |(number, row)| {
         let (node, ca) = (cluster.node(number % NODES), &cluster.ca);
         let (https, log) = (node.client.base(), || node.log());
         if !row.at_clients.is_empty() {
             let knock = async || row.comes.knock(https, "localhost", ca).await;
-            refused(log, &[CLIENT_DOOR, row.at_clients], row.told, knock).await;
+            assert_rejected(log, &[CLIENT_REJECTED, row.at_clients], row.client_error, knock).await;
         }
         if !row.at_peers.is_empty() {
             let knock = async || row.comes.knock(&node.peer, &node.name, ca).await;
-            refused(log, &[PEER_DOOR, row.at_peers], row.told, knock).await;
+            assert_rejected(log, &[PEER_REJECTED, row.at_peers], row.client_error, knock).await;
         }
         if row.at_the_proxy {
             let knock = async || row.comes.knock(&proxy.base, "localhost", ca).await;
-            refused(|| proxy.log(), &[PROXYS_DOOR], row.told, knock).await;
+            assert_rejected(|| proxy.log(), &[PROXY_REJECTED], row.client_error, knock).await;
         }
     });
-    join_all(turned_away).await;
+    join_all(rejections).await;
     for log in cluster.nodes.iter().map(Node::log).chain([proxy.log()]) {
         assert!(!log.contains('\u{1b}'), "colours of a stranger: {log}");
         assert!(!log.lines().any(|line| line.starts_with("2026-01-01")), "a forged line: {log}");
     }
     // As a control, a valid handshake must be accepted.
     let good = Hello::TLS_1_2;
-    for door in [cluster.node(0).client.base(), &cluster.node(0).peer, &proxy.base] {
-        assert_eq!(knock_saying(door, good).await.came, Ok("it goes on".to_owned()), "{door}");
+    for endpoint in [cluster.node(0).client.base(), &cluster.node(0).peer, &proxy.base] {
+        assert_eq!(
+            knock_saying(endpoint, good).await.came,
+            Ok("it goes on".to_owned()),
+            "{endpoint}"
+        );
     }
     serves(&cluster, "after the strangers").await;
     let read = Command::get("trust", "after the strangers");
@@ -265,17 +269,17 @@ async fn strangers_are_turned_away_with_a_reason_on_either_side() {
 
 /// TLS renegotiation is rejected, because it lets a client cause expensive handshakes cheaply.
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_shakes_hands_twice_on_one_connection() {
+async fn tls_renegotiation_is_rejected() {
     let cluster = Cluster::start().await;
     let proxy = Proxy::before(&cluster).await;
     let node = cluster.node(0);
     let pair = Authority::of(&cluster).issue("again", &Leaf::node("rdb_replica_1"));
-    for door in [node.client.base(), &*node.peer, &proxy.base] {
-        let printed = renegotiate(door.trim_start_matches("https://"), &cluster.ca, &pair);
-        assert!(printed.contains("Protocol  : TLSv1.2"), "{door}: {printed}");
+    for endpoint in [node.client.base(), &*node.peer, &proxy.base] {
+        let printed = renegotiate(endpoint.trim_start_matches("https://"), &cluster.ca, &pair);
+        assert!(printed.contains("Protocol  : TLSv1.2"), "{endpoint}: {printed}");
         // OpenSSL prints the server's certificate at each handshake.
-        assert!(printed.contains("RENEGOTIATING"), "{door}: {printed}");
-        assert_eq!(printed.matches("depth=0").count(), 1, "{door}: {printed}");
+        assert!(printed.contains("RENEGOTIATING"), "{endpoint}: {printed}");
+        assert_eq!(printed.matches("depth=0").count(), 1, "{endpoint}: {printed}");
     }
     serves(&cluster, "after the second handshakes").await;
 }
@@ -307,8 +311,8 @@ fn renegotiate(address: &str, ca: &Path, pair: &Pair) -> String {
     command.arg("-cert").arg(&pair.cert).arg("-key").arg(&pair.key);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut client = command.spawn().expect("start openssl");
-    let mut asks = client.stdin.take().unwrap();
-    asks.write_all(b"R\n").unwrap();
+    let mut stdin = client.stdin.take().unwrap();
+    stdin.write_all(b"R\n").unwrap();
     // If the server ignores the request, OpenSSL waits forever.
     let start = Instant::now();
     while client.try_wait().unwrap().is_none() && start.elapsed() < AGAIN_MAX {
@@ -320,7 +324,7 @@ fn renegotiate(address: &str, ca: &Path, pair: &Pair) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn plain_http_is_told_so() {
+async fn plain_http_gets_an_explanation() {
     let cluster = Cluster::start().await;
     let node = cluster.node(0);
     let came = knock_with(node.client.base(), &request(b"{}")).await.came;
@@ -331,7 +335,7 @@ async fn plain_http_is_told_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn expired_certificates_are_refused_until_they_are_renewed() {
+async fn expired_certificates_are_rejected_until_they_are_renewed() {
     let mut cluster = Cluster::start().await;
     let own = Authority::of(&cluster);
     let names: Vec<_> = cluster.nodes.iter().map(|node| node.name.clone()).collect();
@@ -348,21 +352,21 @@ async fn expired_certificates_are_refused_until_they_are_renewed() {
         &["ERROR", complaint, "listener=\"other nodes\"", "Jan  1 00:00:00 2001"],
     )
     .await;
-    let heard = "the remote end reports that this node's certificate has expired: renew it";
+    let reported = "the remote end reports that this node's certificate has expired: renew it";
     let https = cluster.node(3).client.base();
     let node = cluster.node(3);
-    refused(
+    assert_rejected(
         || node.log(),
-        &[CLIENT_DOOR, heard],
+        &[CLIENT_REJECTED, reported],
         "certificate expired",
         async || knock(https, "localhost", &own.ca, None).await,
     )
     .await;
-    says(cluster.node(4), &[PEER_DOOR, heard]).await;
+    says(cluster.node(4), &[PEER_REJECTED, reported]).await;
     let expired = "the remote certificate has expired: renew it";
     let node = format!("node=\"{}\"", names[4]);
     says(cluster.node(0), &["WARN", DIALLED, &node, expired]).await;
-    says(cluster.node(0), &["WARN", PEER_DOOR, expired]).await;
+    says(cluster.node(0), &["WARN", PEER_REJECTED, expired]).await;
     serves(&cluster, "while two are rejected").await;
 
     let _renewed = (own.issue("https", &at_clients), own.issue("peer", &at_peers));
@@ -415,7 +419,7 @@ async fn a_certificate_of_another_is_refused_by_its_node_and_by_who_dials() {
     for (pair, at_start, _) in &cases {
         let [cert, key] = [&pair.cert, &pair.key].map(|path| path.to_str().unwrap());
         let flags = ["--peer-cert", cert, "--peer-key", key];
-        let ended = node.run_to_end(&flags, REFUSED_MAX).await;
+        let ended = node.run_to_end(&flags, EXIT_MAX).await;
         assert_eq!(ended.code, USAGE, "{}", ended.output);
         let line = ended.output.lines().find(|line| line.contains("ERROR")).unwrap_or_default();
         assert!(line.contains(at_start) && line.contains("it must have"), "{}", ended.output);

@@ -17,16 +17,16 @@ async fn alone() -> Cluster {
 
 /// The value of `k`, and its version; 0 if there is none.
 async fn get(client: &Client) -> (String, u64) {
-    let answer = client.ok(&Command::get_key("c", "k")).await;
-    (answer.triple().value, answer.version().unwrap_or(0))
+    let response = client.ok(&Command::get_key("c", "k")).await;
+    (response.triple().value, response.version().unwrap_or(0))
 }
 
 /// Puts conditionally. If `is_lossy`, abandons a first attempt and retries with the same id.
 async fn put(client: &Client, value: &str, version: u64, is_lossy: bool) -> Answer {
     let put = Command::cas("c", "k", value, version).id(rand::random::<u128>().to_string());
     if is_lossy {
-        let patience = Duration::from_micros(rand::random_range(0..2_000));
-        let _lost = tokio::time::timeout(patience, client.send(&put)).await;
+        let timeout = Duration::from_micros(rand::random_range(0..2_000));
+        let _lost = tokio::time::timeout(timeout, client.send(&put)).await;
     }
     client.ask(&put).await
 }

@@ -17,7 +17,7 @@ const WATCHED: Duration = Duration::from_secs(4);
 const BULK: Bulk = Bulk { rows: 1000, value_bytes: 400, writers: 32 };
 
 /// Asserts that the nodes stay without a cluster for a while, and reject a write.
-async fn found_nothing(wiped: &[Node]) {
+async fn assert_no_bootstrap(wiped: &[Node]) {
     let start = Instant::now();
     while start.elapsed() < WATCHED {
         for node in wiped {
@@ -27,8 +27,8 @@ async fn found_nothing(wiped: &[Node]) {
         }
         tokio::time::sleep(WATCHED / 10).await;
     }
-    let refused = wiped[0].client.ask(&Command::put("rows", "new")).await;
-    assert_eq!((refused.status, refused.effect()), (503, Effect::None), "{}", refused.text());
+    let rejected = wiped[0].client.ask(&Command::put("rows", "new")).await;
+    assert_eq!((rejected.status, rejected.effect()), (503, Effect::None), "{}", rejected.text());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -77,8 +77,13 @@ async fn a_wiped_node_never_votes() {
     wiped.wait_reason(&[&cluster.cluster_id], READY_MAX).await;
     for _ in 0..2 {
         for node in &cluster.nodes[..2] {
-            let answer = node.client.ask(&Command::put_key("votes", "k", "after")).await;
-            assert!(matches!(answer.status, 503 | 504), "{}: {}", answer.status, answer.text());
+            let response = node.client.ask(&Command::put_key("votes", "k", "after")).await;
+            assert!(
+                matches!(response.status, 503 | 504),
+                "{}: {}",
+                response.status,
+                response.text()
+            );
         }
     }
     cluster.node(3).start_ready(READY_MAX).await;
@@ -98,7 +103,7 @@ async fn t26_three_wiped_nodes_of_five_found_nothing_and_heal_when_one_is_restor
     copy_directory(&cluster.node(0).data, &kept).unwrap();
     cluster.nodes[..3].iter().for_each(Node::wipe);
     cluster.nodes.iter().for_each(Node::start);
-    found_nothing(&cluster.nodes[..3]).await;
+    assert_no_bootstrap(&cluster.nodes[..3]).await;
     cluster.wait_warning(WarningCode::NoMajority, "").await;
 
     for index in 0..3 {
@@ -108,7 +113,7 @@ async fn t26_three_wiped_nodes_of_five_found_nothing_and_heal_when_one_is_restor
     }
     let wiped = &cluster.nodes[..3];
     wiped.iter().for_each(Node::start);
-    found_nothing(wiped).await;
+    assert_no_bootstrap(wiped).await;
     for node in wiped {
         node.wait_reason(&[&cluster.cluster_id], READY_MAX).await;
     }
@@ -126,7 +131,7 @@ async fn t26_three_wiped_nodes_of_five_found_nothing_and_heal_when_one_is_restor
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn t26_four_wiped_nodes_found_nothing_while_the_fifth_is_away_or_back() {
+async fn t26_four_wiped_nodes_do_not_bootstrap_while_the_fifth_is_away_or_back() {
     let mut cluster = Cluster::start().await;
     cluster.kill_all();
     let (fifth, wiped) = cluster.nodes.split_first().unwrap();
@@ -135,18 +140,18 @@ async fn t26_four_wiped_nodes_found_nothing_while_the_fifth_is_away_or_back() {
     for node in wiped {
         node.wait_reason(&["no response yet from", &fifth.name], READY_MAX).await;
     }
-    found_nothing(wiped).await;
+    assert_no_bootstrap(wiped).await;
     fifth.start();
     for node in wiped {
         node.wait_reason(&[&cluster.cluster_id], READY_MAX).await;
     }
-    found_nothing(wiped).await;
+    assert_no_bootstrap(wiped).await;
     let status = fifth.status().await.unwrap();
     assert_eq!((status.ready, &status.cluster_id), (false, &cluster.cluster_id));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn t26_the_wiped_founder_of_a_grown_cluster_joins_it_though_its_seeds_name_only_itself() {
+async fn t26_the_wiped_first_node_of_a_grown_cluster_rejoins_though_it_is_its_only_seed() {
     let mut cluster = Cluster::start_with(Options::default().nodes(1)).await;
     // `rdb dev` would add the others to the seeds in its file.
     cluster.set_seeds(0, &[0]);
@@ -162,15 +167,15 @@ async fn t26_the_wiped_founder_of_a_grown_cluster_joins_it_though_its_seeds_name
         let warns = warnings.iter().any(|warning| warning.code == WarningCode::SingleVoter);
         assert_eq!(warns, voters == 1, "{warnings:?}");
     }
-    let (grown, founder) = (growing.finish().await, cluster.node(0));
-    cluster.wait_warning(WarningCode::LoneSeeds, &founder.name).await;
+    let (grown, first) = (growing.finish().await, cluster.node(0));
+    cluster.wait_warning(WarningCode::LoneSeeds, &first.name).await;
 
     let load = Workload::without_failures(&cluster.library(), "healing");
-    founder.kill();
-    founder.wipe();
-    founder.start();
-    assert_eq!(founder.wait_id(READY_MAX).await, 4);
-    assert_eq!(founder.status().await.unwrap().cluster_id, cluster.cluster_id);
+    first.kill();
+    first.wipe();
+    first.start();
+    assert_eq!(first.wait_id(READY_MAX).await, 4);
+    assert_eq!(first.status().await.unwrap().cluster_id, cluster.cluster_id);
     cluster.wait_at_rest().await;
     assert_eq!(cluster.voters(1).await.len(), 3);
     load.finish().await.judge(&cluster.clients()).await;
