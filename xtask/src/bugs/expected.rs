@@ -61,7 +61,7 @@ pub(crate) const EXPECTED: [Expected; 20] = [
         bug: "join-round-in-flight",
         layer: units(
             "raft",
-            "request::reader::tests::\
+            "group::reader::tests::\
              a_reader_that_arrives_during_a_round_waits_for_the_next_one",
         ),
         says: &["reader/tests.rs"],
@@ -75,7 +75,7 @@ pub(crate) const EXPECTED: [Expected; 20] = [
     },
     Expected {
         bug: "owner-unchecked",
-        layer: units("state", "data::tests::scripts::scripts_answer_as_they_are_written"),
+        layer: units("state", "data::tests::scripts::scripts_produce_their_expected_output"),
         says: &["only an owned shard"],
     },
     Expected {
@@ -98,17 +98,14 @@ pub(crate) const EXPECTED: [Expected; 20] = [
         layer: test(
             "client",
             "calls",
-            "retries::an_unknown_outcome_is_settled_through_another_door",
+            "retries::an_unknown_outcome_is_resolved_through_another_endpoint",
         ),
         says: &["replay"],
     },
     Expected { bug: "go-on-after-failed-sync", layer: sim(8), says: &["W6: "] },
     Expected {
         bug: "lost-log-starts",
-        layer: units(
-            "raft",
-            "membership::identity::tests::a_started_directory_without_its_log_is_refused",
-        ),
+        layer: units("raft", "identity::tests::a_started_directory_without_its_log_is_rejected"),
         says: &["LostLog"],
     },
     Expected {
