@@ -14,9 +14,9 @@
 #[cfg(test)]
 mod containers;
 #[cfg(test)]
-mod doors;
-#[cfg(test)]
 mod faults;
+#[cfg(test)]
+mod proxy;
 #[cfg(test)]
 mod renewal;
 #[cfg(test)]
@@ -29,7 +29,7 @@ mod tests {
 
     use tests::compose::{Compose, has_engine};
 
-    use crate::{containers, doors, faults, renewal, resizing};
+    use crate::{containers, faults, proxy, renewal, resizing};
 
     /// How often the check that chance decides most is repeated.
     const ROUNDS: &str = "RDB_TEST_ROUNDS";
@@ -45,13 +45,13 @@ mod tests {
         let said = |what: &str| eprintln!("{:6.1?} {what}", start.elapsed());
         let (compose, printed) = Compose::start();
         said("serves");
-        doors::the_printed_line_works(&printed);
-        doors::the_manual_is_true(&compose).await;
+        proxy::the_printed_line_works(&printed);
+        proxy::the_manual_is_true(&compose).await;
         said("manual");
-        doors::the_page_is_true(&compose);
+        proxy::the_page_is_true(&compose);
         said("readme");
-        doors::the_dialect_is_the_nodes(&compose).await;
-        doors::wrong_trust_is_refused_with_a_reason(&compose);
+        proxy::the_dialect_is_the_nodes(&compose).await;
+        proxy::wrong_trust_is_refused_with_a_reason(&compose);
         said("doors");
         containers::nothing_is_exposed(&compose);
         containers::running_files_can_be_inspected(&compose);
@@ -59,7 +59,7 @@ mod tests {
         said("containers");
         let base = format!("https://localhost:{}", compose.port());
         let ca = compose.certificate("ca.crt");
-        let idle = tokio::spawn(doors::idle_connections_still_serve(base, ca));
+        let idle = tokio::spawn(proxy::idle_connections_still_serve(base, ca));
         resizing::five_become_seven_and_five(&compose).await;
         said("resizing");
         for round in 0..rounds() {
@@ -79,7 +79,7 @@ mod tests {
         faults::full_disks_leave_reads_and_deletes(&compose).await;
         said("full disks");
         containers::the_proxy_stops_for_requests_only(&compose).await;
-        doors::rights_are_switched_on(&compose).await;
+        proxy::rights_are_switched_on(&compose).await;
         said("rights");
         containers::stopped_files_can_be_inspected(compose);
         said("stopped");

@@ -10,7 +10,7 @@ use tests::deadline::until;
 use tests::workload::{Size, Workload};
 use tests::{Client, NODES, Protocol, readme};
 
-use crate::{doors, faults};
+use crate::{faults, proxy};
 
 const CHANGE_MAX: Duration = Duration::from_secs(120);
 /// Light, so that the script has a processor too.
@@ -19,10 +19,10 @@ const LOAD: Size = Size { writers: 1, soloists: 2, readers: 1, keys: 8 };
 /// The manual's block, under load. The new nodes take replicas by themselves. In between, one is
 /// removed by hand and made anew.
 pub async fn five_become_seven_and_five(compose: &Compose) {
-    let lines = readme::manual(doors::RESIZING, &doors::places());
+    let lines = readme::manual(proxy::RESIZING, &proxy::places());
     let (grow, shrink) = lines.split_at(2);
     let run = |lines| {
-        let check = || readme::check(lines, &mut compose.shell(), compose.home(), &doors::names());
+        let check = || readme::check(lines, &mut compose.shell(), compose.home(), &proxy::names());
         tokio::task::block_in_place(check);
     };
     let before = processes(compose);
