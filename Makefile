@@ -1,7 +1,7 @@
-# The targets of dkv's Makefile. Cargo does the work.
+# The same targets as dkv's Makefile, implemented with cargo.
 #
-#   make build                   the programs, in build/
-#   make install PREFIX=~/.local the same in PREFIX/bin; by default beside cargo
+#   make build                    builds the programs into build/
+#   make install PREFIX=~/.local  installs them in PREFIX/bin (default: ~/.cargo/bin)
 
 PROGRAMS := rdb rdbctl dkv ravel_cluster_admin ravel_node
 PREFIX ?= $(HOME)/.cargo

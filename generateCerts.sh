@@ -1,9 +1,8 @@
 #!/bin/sh
 # shellcheck shell=bash
-# Makes the certificates of a cluster: a private authority, and under it one
-# certificate for the proxy, one for each node, one for clients and one for
-# administrators. Needs openssl only. What is there and good is kept, so that it
-# may be run at any time; nodes and proxy take new files without a restart.
+# Creates the certificates of a cluster: a private CA, and a certificate signed by it for the proxy,
+# each node, clients and administrators. Needs only openssl. Valid certificates are kept, so the
+# script can run at any time. The nodes and the proxy load new files without a restart.
 case ${BASH:-} in */bash) ;; *)
     command -v bash >/dev/null && exec bash "$0" "$@"
     echo "error: bash is missing; install the package bash" >&2
@@ -14,9 +13,9 @@ set -euo pipefail
 umask 077
 
 readonly authority_days=3650
-# Some TLS clients refuse server certificates that live longer.
+# Some TLS clients reject server certificates with a longer lifetime.
 readonly leaf_days=820
-# What ends sooner is made anew.
+# A certificate that expires within this many days is renewed.
 readonly renew_days=30
 readonly nodes_max=9
 
@@ -24,20 +23,25 @@ usage() {
     cat <<'TEXT'
 Usage: ./generateCerts.sh [--host NAME]... [--renew | --renew-ca]
 
-Makes the certificates of an rdb cluster under ${RDB_HOME:-$HOME}/rdb/certs.
-What is there and good for 30 more days is kept. RDB_NODES says for how many nodes (5).
+Creates the certificates of an rdb cluster in ${RDB_HOME:-$HOME}/rdb/certs. Certificates that are
+valid for at least 30 more days are kept. RDB_NODES sets the number of nodes (default: 5).
 
-  --host NAME   a further DNS name or IP address by which clients reach the proxy;
-                remembered, so give it once
-  --renew       make all certificates anew; clients notice nothing
-  --renew-ca    make a new authority for later. From now on everybody trusts both: ca.crt
-                holds them. Give clients the new ca.crt, then run --renew, which signs with
-                the new one. The old one leaves ca.crt with the next --renew-ca
-  --help        this text
+  --host NAME   add a DNS name or IP address that clients use to reach the proxy;
+                later runs remember it
+  --renew       reissue all certificates; clients are not affected
+  --renew-ca    create the next CA and add it to ca.crt, so that both CAs are trusted.
+                Give clients the new ca.crt, then run --renew to sign with the new CA.
+                The next --renew-ca removes the old CA from ca.crt
+  --help        print this help
 
-Files: ca.crt (to trust), ca.own.crt and ca.key (which sign), haproxy/haproxy.{pem,crt},
-nodes/rdb_replica_N.{crt,key}, clients/{admin,client}.{crt,key}; containers/ has copies for each container. Keys are
-readable by their owner alone.
+Files:
+  ca.crt                            the CA certificates to trust
+  ca.own.crt, ca.key                the CA that signs
+  haproxy/haproxy.{pem,crt}         the proxy
+  nodes/rdb_replica_N.{crt,key}     the nodes
+  clients/{admin,client}.{crt,key}  administrators and clients
+  containers/                       the copies that each container mounts
+Only their owner can read the keys. See docs/operations/tls.md.
 TEXT
 }
 
@@ -62,7 +66,7 @@ main() {
             usage
             return
             ;;
-        *) fail "unknown argument '$1'; --help shows what there is" 2 ;;
+        *) fail "unknown argument '$1'; see --help" 2 ;;
         esac
         shift
     done
@@ -93,7 +97,7 @@ main() {
     report
 }
 
-# One at a time: the lock of this process's file 9. macOS has perl, but no flock.
+# Serializes runs of this script by locking file descriptor 9. macOS has perl, but no flock.
 wait_turn() {
     if command -v flock >/dev/null; then
         flock 9
@@ -103,7 +107,7 @@ wait_turn() {
     fi || fail "cannot lock $certs/.lock"
 }
 
-# A node that has left keeps a good certificate, for the next one of its name.
+# Includes removed nodes: their certificates stay valid for a later node of the same name.
 node_numbers() {
     local n
     for ((n = 0; n < nodes_max; n++)); do
@@ -120,7 +124,7 @@ is_address() {
     [[ $1 =~ ^($byte\.){3}$byte$ || $1 =~ ^[0-9A-Fa-f:]*:[0-9A-Fa-f:]*:[0-9A-Fa-f:.]*$ ]]
 }
 
-# One host per line; the file is what makes --host lasting.
+# Saves the --host arguments for later runs, one per line.
 remember_hosts() {
     local host
     touch hosts
@@ -162,7 +166,7 @@ trust() {
     place "$work/ca.crt" ca.crt 644
 }
 
-# The whole configuration of openssl, so that no system's own adds to it.
+# Prints a complete openssl configuration, so that the system's configuration has no effect.
 # settings [USAGE ALTERNATIVE-NAMES]
 settings() {
     cat <<TEXT
@@ -195,8 +199,8 @@ subjectAltName = ${2:-none}
 TEXT
 }
 
-# sign SUBJECT KEY DAYS ARGUMENT...: makes $work/crt by the settings that are there. It is
-# valid from an hour ago on, for clocks that are behind this one.
+# sign SUBJECT KEY DAYS ARGUMENT...: creates $work/crt using $work/openssl.cnf. The certificate is
+# backdated by an hour, to tolerate clock skew.
 sign() {
     local subject=$1 key=$2 days=$3
     shift 3
@@ -206,10 +210,10 @@ sign() {
         openssl ca -batch -notext -preserveDN -config "$work/openssl.cnf" \
             -startdate "$(TZ=AGO1 date +%y%m%d%H%M%SZ)" -days "$days" -in "$work/csr" \
             -out "$work/crt" "$@" 2>"$work/reason" ||
-        fail "openssl could not make the certificate of $subject: $(cat "$work/reason")"
+        fail "openssl could not create the certificate for $subject: $(cat "$work/reason")"
 }
 
-# The key comes first: a certificate that is there has its key.
+# Installs the key first, so that a certificate never exists without its key.
 new_authority() {
     new_key "$work/ca.key"
     settings >"$work/openssl.cnf"
@@ -228,7 +232,7 @@ ensure_leaf() {
     fi
     case $role in node | proxy) usage=serverAuth,clientAuth ;; esac
     new_key "$work/key"
-    # The subject says who (CN) and as what (OU); nodes and proxy go by it.
+    # The nodes and the proxy take the name from the subject's CN, and the role from its OU.
     settings "$usage" "$names" >"$work/openssl.cnf"
     sign "/O=rdb/OU=$role/CN=$name" "$work/key" "$leaf_days" \
         -extensions leaf -cert ca.own.crt -keyfile ca.key
@@ -239,10 +243,10 @@ ensure_leaf() {
 
 new_key() {
     openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out "$1" 2>/dev/null ||
-        fail "openssl could not make a key"
+        fail "openssl could not generate a key"
 }
 
-# HAProxy wants certificate and key in one file.
+# HAProxy needs the certificate and the key in one file.
 bundle_for_haproxy() {
     local file=haproxy/haproxy
     if [ -f "$file.key" ]; then
@@ -252,8 +256,8 @@ bundle_for_haproxy() {
     fi
 }
 
-# Each container gets a directory of its own with what it needs and no more. Whole
-# directories are mounted, because a mounted file would stay the old one for ever.
+# Gives each container a directory with only the files that it needs. Containers mount the whole
+# directory, because a mounted file would not change when it is replaced.
 fill_containers() {
     local n
     put_into rdbproxy haproxy/haproxy.pem haproxy.pem 600
@@ -277,15 +281,16 @@ put_into() {
     give_away "$directory"
 }
 
-# Containers do not run as root; started by root, they run as RDB_UID.
+# Containers do not run as root. If root starts them, they run as RDB_UID.
 give_away() {
     if [ "$(id -u)" -eq 0 ]; then
         chown "${RDB_UID:-10001}:${RDB_GID:-10001}" "$1"
     fi
 }
 
-# Whether key and certificate are there, fit each other and last a while. An authority that
-# OpenSSL 1.1.1 made by its system's own settings says twice what it is, and no node takes it.
+# Succeeds if the key and the certificate exist, match and do not expire soon. A CA that OpenSSL
+# 1.1.1 created with the system's configuration has a duplicate Basic Constraints extension, which
+# nodes reject.
 good() {
     local path=$1 certificate=$2 key=$1.key
     [ -f "$key" ] || key=$path.pem
@@ -296,7 +301,7 @@ good() {
             "$(openssl pkey -in "$key" -pubout 2>/dev/null)" ]
 }
 
-# A reader sees the old file or the new one, never a part.
+# Replaces a file atomically.
 place() {
     chmod "$3" "$1"
     mv -f "$1" "$2"

@@ -1,7 +1,7 @@
 #!/bin/sh
 # shellcheck shell=bash
-# Starts a cluster of containers and a proxy on this machine, and waits until
-# it serves. May be run again at any time: what runs and fits goes on running.
+# Starts a cluster and its proxy in containers on this machine, and waits until it serves requests.
+# The script can be rerun at any time: containers that are up to date keep running.
 case ${BASH:-} in */bash) ;; *)
     command -v bash >/dev/null && exec bash "$0" "$@"
     echo "error: bash is missing; install the package bash" >&2
@@ -19,24 +19,24 @@ usage() {
     cat <<'TEXT'
 Usage: ./startupDev.sh [--auth] [--binaries DIRECTORY]
 
-Makes certificates where they are missing, builds the images, starts the nodes and
-the proxy, waits until every group has a leader, and prints how to ask it. Nodes that run
-and have changed are started again one after the other, so that the cluster goes on serving.
+Creates any missing certificates, builds the images, starts the nodes and the proxy, waits until
+every group has a leader, and prints an example request. Running nodes whose image or settings
+have changed are restarted one at a time, so that the cluster stays available.
 
-  --auth                switch rights on: requests need a token, and an administrator's
-                        is kept in $RDB_HOME/rdb/admin.token
-  --binaries DIRECTORY  take rdb and rdbctl from there instead of building them
-  --help                this text
+  --auth                enable auth: requests need a token, and an admin token is saved
+                        in $RDB_HOME/rdb/admin.token
+  --binaries DIRECTORY  use rdb and rdbctl from DIRECTORY instead of building them
+  --help                print this help
 
-Settings, as environment variables:
-  RDB_NODES         how many nodes, 1 to 9; remembered          [default: 5]
-  RDB_HOME          where data and certificates go              [default: $HOME]
+Environment variables:
+  RDB_NODES         number of nodes, 1 to 9; remembered         [default: 5]
+  RDB_HOME          directory for data and certificates         [default: $HOME]
   RDB_HTTPS_PORT    the proxy's port on 127.0.0.1               [default: 443]
-  RDB_GROUPS        data groups of a new cluster                [default: 2]
-  RDB_DISK_RESERVE  free disk below which a node has no room    [default: 512MiB]
-  RDB_VOLUMES       named: data in volumes of the engine        [default: on Docker Desktop]
-  RDB_PROFILE       dist: the fastest build, slow to repeat     [default: incremental]
-Other settings of the nodes go into $RDB_HOME/rdb/node.env.
+  RDB_GROUPS        number of data groups in a new cluster      [default: 2]
+  RDB_DISK_RESERVE  free space below which a disk is full       [default: 512MiB]
+  RDB_VOLUMES       named: keep data in Docker volumes          [default: on Docker Desktop]
+  RDB_PROFILE       dist: fastest binaries, slow rebuilds       [default: incremental]
+Put other node settings in $RDB_HOME/rdb/node.env. See docs/operations/containers.md.
 
 Examples:
   RDB_NODES=7 ./startupDev.sh    grows the running cluster
@@ -64,7 +64,7 @@ main() {
     done
     command -v curl >/dev/null || fail "curl is missing" "install the package curl"
     [[ ${RDB_NODES:-5} == [1-$nodes_max] ]] ||
-        fail "RDB_NODES is '$RDB_NODES'" "give a number from 1 to $nodes_max"
+        fail "RDB_NODES is '$RDB_NODES'" "set it to a number from 1 to $nodes_max"
     choose_home
     [ -z "${RDB_NODES:-}" ] || keep_settings
     choose_volumes
@@ -88,7 +88,8 @@ main() {
     report
 }
 
-# A change of size replaces no container because a setting was not given again.
+# Reuses the settings of the last run, so that a resize does not recreate containers just because a
+# variable was omitted.
 keep_settings() {
     local name value
     [ -f "$RDB_HOME/rdb/compose.env" ] || return 0
@@ -101,7 +102,8 @@ keep_settings() {
     done <"$RDB_HOME/rdb/compose.env"
 }
 
-# A new cluster is founded at its size. Any other starts as it was, and is resized then.
+# A new cluster is bootstrapped at the requested size. An existing cluster starts with its current
+# nodes, and is resized afterwards.
 choose_nodes() {
     local n size
     read_nodes
@@ -119,8 +121,8 @@ is_founded() {
     fi
 }
 
-# Data stays where it is. A new cluster on Docker Desktop gets named volumes: shared folders
-# lack the locks and the coherent mappings that LMDB needs.
+# An existing cluster keeps its storage. A new cluster on Docker Desktop uses named volumes, because
+# shared folders lack the locks and the coherent memory maps that LMDB needs.
 choose_volumes() {
     if ls "$RDB_HOME"/rdb_replica_*/identity >/dev/null 2>&1; then
         [ "${RDB_VOLUMES:-}" != named ] ||
@@ -132,11 +134,11 @@ choose_volumes() {
     fi
 }
 
-# Whoever listens there, unless it is our own proxy.
+# Fails if a program other than this cluster's proxy listens on the port.
 check_port() {
     [ -n "$(running rdbproxy)" ] && return
     if (exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null; then
-        fail "port $port is taken by another program" \
+        fail "port $port is in use by another program" \
             "choose another one: RDB_HTTPS_PORT=8443 ./startupDev.sh"
     fi
 }
@@ -145,7 +147,7 @@ running() {
     docker ps --quiet --filter "name=^/${RDB_PREFIX:-}$1\$"
 }
 
-# Certificates and data directories.
+# Creates the certificates and the data directories.
 prepare_nodes() {
     local names name volume
     names=$(nodes joining member leaving)
@@ -159,12 +161,12 @@ prepare_nodes() {
     done
 }
 
-# So that stopDev.sh, and whoever calls Compose later, need no variables.
+# Saves the variables for stopDev.sh and for later Compose commands.
 write_variables() {
     local name
     RDB_SETTINGS=$RDB_HOME/rdb/node.env
     [ -e "$RDB_SETTINGS" ] || cp deploy/node.env "$RDB_SETTINGS"
-    # All that the proxy is made of, except rdb itself.
+    # Covers everything that defines the proxy, except the rdb binary.
     RDB_PROXY_CHECKSUM=$(cat - deploy/*haproxy* deploy/errors/* deploy/docker-compose.yml \
         <<<"$port $RDB_UID:$RDB_GID" | cksum | tr ' ' -)
     export RDB_SETTINGS RDB_PROXY_CHECKSUM
@@ -179,7 +181,7 @@ build() {
     local binaries=$1 context
     if [ -n "$binaries" ]; then
         base_images debian:bookworm-slim
-        say "taking binaries from $binaries"
+        say "using the binaries from $binaries"
         context=$(mktemp -d)
         # shellcheck disable=SC2064
         trap "rm -rf '$context'" EXIT
@@ -193,11 +195,12 @@ build() {
         --build-arg "RDB_IMAGE=${RDB_IMAGE:-rdb:dev}" . >/dev/null
 }
 
-# The first build with these dependencies stays as an image; later ones start from its cache.
+# Keeps the first build with the current dependencies as an image. Later builds reuse its
+# incremental cache.
 compile() {
     local build=(docker build -q -f deploy/Dockerfile --build-arg "PROFILE=${RDB_PROFILE:-incremental}")
     local layers cache old
-    say "building the dependencies in a container; the first time takes some minutes"
+    say "building the dependencies in a container; the first time takes a few minutes"
     "${build[@]}" --target dependencies -t rdb-dependencies . >/dev/null
     layers=$(docker image inspect --format '{{.RootFS.Layers}}' rdb-dependencies | cksum)
     cache=rdb-cache:${layers%% *}
@@ -211,13 +214,13 @@ compile() {
     "${build[@]}" --build-arg "CACHE=$cache" -t "${RDB_IMAGE:-rdb:dev}" . >/dev/null
 }
 
-# From a registry, or made here where there is none.
+# Pulls the base images, or builds them locally if the pull fails.
 base_images() {
     local image
     for image in "$@"; do
         docker image inspect "$image" >/dev/null 2>&1 && continue
         if ! at_most 300 docker pull -q "$image" >/dev/null 2>&1; then
-            say "no registry gives $image: making the base images on this machine"
+            say "cannot pull $image; building the base images on this machine"
             deploy/offline/make-base-images.sh "${image%%:*}" >&2
         fi
     done
@@ -231,14 +234,15 @@ start() {
         up
         return
     fi
-    # Nodes that do not serve go first: the others may need them for a majority.
+    # Start the unhealthy nodes first: their groups may need them for a majority while the others
+    # restart.
     for name in $(nodes joining member leaving); do
         if serves "$name"; then serving+=" $name"; else up "$name"; fi
     done
     for name in $serving; do
         up "$name"
         eventually is_back "$name" ||
-            fail "$name does not serve again; the nodes after it are as they were" \
+            fail "$name did not become ready again; the remaining nodes were not restarted" \
                 "docker logs --tail 20 ${RDB_PREFIX:-}$name"
     done
     start_proxy
@@ -248,16 +252,16 @@ up() {
     "${compose[@]}" up -d --no-build "$@" >&2
 }
 
-# Replacing the proxy closes its port for a moment, and its gateway works with newer nodes.
-# So a new rdb alone does not replace it.
+# Replacing the proxy briefly closes its port, and an old gateway works with newer nodes. So the
+# proxy is not replaced if only rdb has changed.
 start_proxy() {
     if [ "$(inspect rdbproxy '{{.State.Running}} {{index .Config.Labels "rdb.settings"}}')" != \
         "true $RDB_PROXY_CHECKSUM" ]; then
         up rdbproxy
     elif [ "$(inspect rdbproxy '{{.Image}}')" != \
         "$(docker image inspect --format '{{.Id}}' "${RDB_PROXY_IMAGE:-rdb-proxy:dev}")" ]; then
-        say "note: the proxy still runs the rdb that it started with. Replace it when its port"
-        say "      may close for a moment: deploy/compose.sh up -d rdbproxy"
+        say "note: the proxy still runs the rdb that it started with. Replacing it briefly"
+        say "      closes its port. To do so, run: deploy/compose.sh up -d rdbproxy"
     fi
 }
 
@@ -265,7 +269,7 @@ serves() {
     docker exec "${RDB_PREFIX:-}$1" rdbctl health --quiet --timeout 2s >/dev/null 2>&1
 }
 
-# A removal that was under way may have reached it meanwhile.
+# Succeeds if the node is ready, or if a pending removal has removed it in the meantime.
 is_back() {
     serves "$1" || { overview=$(ask /v1/cluster) && was_removed "$1"; }
 }
@@ -279,14 +283,14 @@ first_serving() {
     return 1
 }
 
-# ask PATH [OPTION]...: through the proxy, as the operator.
+# ask PATH [OPTION]...: sends a request through the proxy, with the admin certificate.
 ask() {
     curl --silent --fail --max-time 5 --cacert "$ca" --cert "$admin.crt" --key "$admin.key" \
         "${@:2}" "https://localhost:$port$1"
 }
 
-# as_operator NODE ARGUMENT...: runs rdbctl there. The key passes through a pipe, so that no
-# container keeps it.
+# as_operator NODE ARGUMENT...: runs rdbctl in the node's container, with the admin certificate. The
+# key passes through a pipe, so that no container stores it.
 as_operator() {
     cat "$admin.crt" "$admin.key" |
         docker exec -i "${RDB_PREFIX:-}$1" rdbctl --cert /dev/stdin --key /dev/null "${@:2}"
@@ -296,7 +300,7 @@ has_rights() {
     [[ $(ask /v1/status --retry 3) == *'"auth":{"enabled":true'* ]]
 }
 
-# Rights that are on stay as their administrators have set them.
+# If auth is already enabled, its configuration is left unchanged.
 enable_rights() {
     local closed=--closed made
     if has_rights; then
@@ -304,11 +308,11 @@ enable_rights() {
         closed=
     fi
     made=$(as_operator "$(first_serving member)" auth enable --quiet $closed) ||
-        fail "rights could not be switched on" "mend what is said above, and run this again"
+        fail "cannot enable auth" "fix the error above, and rerun this script"
     (umask 077 && printf '%s\n' "$made" >"$token")
 }
 
-# eventually COMMAND...: whether it succeeds within two minutes.
+# eventually COMMAND...: retries the command for up to two minutes.
 eventually() {
     local end=$((SECONDS + 120))
     until "$@"; do
@@ -321,27 +325,28 @@ wait_for_cluster() {
     local reason
     eventually cluster_serves && return
     "${compose[@]}" ps >&2
-    fail "the cluster does not serve: $reason" "deploy/compose.sh logs --tail 20"
+    fail "the cluster is not ready: $reason" "deploy/compose.sh logs --tail 20"
 }
 
-# Whether every group has a leader and the proxy answers. If not, `reason` says why.
+# Succeeds if every group has a leader and the proxy responds. Otherwise `reason` says why not.
 cluster_serves() {
     local name
     reason="no node is ready"
     name=$(first_serving member) || return 1
     reason=$(as_operator "$name" wait --nodes 1 --for 5s 2>&1) || return 1
-    reason="the proxy does not answer"
+    reason="the proxy does not respond"
     ask /readyz >/dev/null
 }
 
-# Long enough for a wiped node to get its name back. Then it goes without those that are late.
+# Waits long enough for a wiped node to rejoin under its name, then warns about the nodes that are
+# still not ready.
 wait_for_members() {
     local name
     (rdbctl wait --endpoints "$(listed https://@:8080 member | commas)" --for 15s) 2>/dev/null &&
         return
     for name in $(nodes member); do
         serves "$name" ||
-            say "warning: $name does not serve; docker logs --tail 20 ${RDB_PREFIX:-}$name says why"
+            say "warning: $name does not serve requests; see docker logs --tail 20 ${RDB_PREFIX:-}$name"
     done
 }
 
@@ -360,7 +365,7 @@ rdb serves at $base ($size; data in $(data_place))
 Try it:${pass:+$(token_line)}
   curl --cacert $(printf %q "$ca")$bearer $base/command -d '{"action":"put","payload":{"collection":"test","value":"test1"}}'
 
-  docker exec $pass${RDB_PREFIX:-}${members%%[[:space:]]*} rdbctl status     how the cluster is
+  docker exec $pass${RDB_PREFIX:-}${members%%[[:space:]]*} rdbctl status     shows the cluster's status
   ./stopDev.sh                             stops it and keeps the data
 TEXT
 }
@@ -370,7 +375,7 @@ token_line() {
         # shellcheck disable=SC2016
         printf '\n  export RDBCTL_TOKEN=$(cat %q)' "$token"
     else
-        printf '\n  export RDBCTL_TOKEN=...                  rights are on; --auth makes a token'
+        printf '\n  export RDBCTL_TOKEN=...                  auth is enabled; --auth creates a token'
     fi
 }
 

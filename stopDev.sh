@@ -1,7 +1,6 @@
 #!/bin/sh
 # shellcheck shell=bash
-# Stops the cluster that startupDev.sh started. Data and certificates stay, unless
-# it is told otherwise.
+# Stops the cluster that startupDev.sh started. Keeps the certificates and, by default, the data.
 case ${BASH:-} in */bash) ;; *)
     command -v bash >/dev/null && exec bash "$0" "$@"
     echo "error: bash is missing; install the package bash" >&2
@@ -17,11 +16,11 @@ usage() {
     cat <<'TEXT'
 Usage: ./stopDev.sh [--volumes [--yes]]
 
-Stops the nodes, which finish their requests first, and the proxy.
+Stops the nodes, after they finish their requests, and the proxy.
 
-  --volumes  then remove the nodes' data, but not what is kept of removed nodes; asks first
-  --yes      does not ask
-  --help     this text
+  --volumes  also delete the nodes' data, except the data saved from removed nodes
+  --yes      delete without asking for confirmation
+  --help     print this help
 TEXT
 }
 
@@ -41,7 +40,7 @@ main() {
     done
     choose_home
     read_variables
-    # Whichever nodes there are.
+    # Cover every node that may exist.
     for ((n = 0; n < nodes_max; n++)); do states[n]=member; done
     choose_profiles
     choose_compose
@@ -55,9 +54,9 @@ main() {
 remove_volumes() {
     local answer n
     if [ "$1" = no ]; then
-        [ -t 0 ] || fail "not removing data without being asked to" "add --yes"
+        [ -t 0 ] || fail "removing the data needs confirmation" "add --yes"
         read -r -p "Remove all data in $(data_place)? [y/N] " answer
-        [[ $answer =~ ^[yY]$ ]] || { say "kept"; return; }
+        [[ $answer =~ ^[yY]$ ]] || { say "kept the data"; return; }
     fi
     "${compose[@]}" down --volumes >&2
     for ((n = 0; n < nodes_max; n++)); do

@@ -1,13 +1,13 @@
-# A node: the binaries and the libraries they need, nothing else.
+# The node image: only the binaries and the libraries that they need.
 #
 # Build from the repository's root: docker build -f deploy/Dockerfile .
-# Without an image registry, deploy/offline/make-base-images.sh makes the base.
+# Without an image registry, deploy/offline/make-base-images.sh builds the base images.
 #
-# Each stage takes only the files that matter to it, so a change builds only what it touches:
-# dependencies follow the manifests, and the programs follow their own crates.
+# Each stage copies only the files that it needs, to keep rebuilds small: dependencies are rebuilt
+# when a manifest changes, and the programs when one of their crates changes.
 
-# Where compiling starts. An image of the stage `build` with the same dependencies has the
-# compiler's incremental cache; startupDev.sh keeps one.
+# The image that compilation starts from. An earlier image of the `build` stage with the same
+# dependencies provides the compiler's incremental cache. startupDev.sh keeps one.
 ARG CACHE=dependencies
 
 FROM rust:1.95-slim-bookworm AS sources
@@ -16,7 +16,7 @@ RUN /all/deploy/sources.sh manifests /all /manifests \
     && /all/deploy/sources.sh used /all /used
 
 FROM rust:1.95-slim-bookworm AS dependencies
-# `dist` is the fastest, and optimizes the whole program again after any change.
+# `dist` gives the fastest binaries, but optimizes the whole program again after any change.
 ARG PROFILE=dist
 ENV PROFILE=$PROFILE
 WORKDIR /src
@@ -32,8 +32,8 @@ RUN /used/sources.sh changed /used /src \
 
 FROM scratch
 COPY --from=build /rootfs /
-# A number, because there is no user database to look a name up in. Compose runs
-# the container as whoever started it, so that the volumes are theirs.
+# Numeric ids need no user database. Compose runs the container as the user who started it, so that
+# this user owns the volumes.
 USER 10001:10001
 ENV PATH=/usr/local/bin
 ENTRYPOINT ["/usr/local/bin/rdb"]

@@ -1,7 +1,7 @@
 # Up to nine nodes behind a proxy on this machine, for Compose v2 and docker-compose 1.29.
-# Start it with ../startupDev.sh: that makes the certificates and directories this
-# file expects, and keeps the variables it needs in $RDB_HOME/rdb/compose.env.
-# Of those, COMPOSE_PROFILES names the nodes that the cluster has.
+# Start it with ../startupDev.sh, which creates the certificates and directories that this file
+# expects, and saves its variables in $RDB_HOME/rdb/compose.env. COMPOSE_PROFILES selects the nodes
+# that belong to the cluster.
 
 x-node: &node
   image: ${RDB_IMAGE:-rdb:dev}
@@ -14,11 +14,12 @@ x-node: &node
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   networks: [cluster]
-  # Not ready, leadership handed over, requests finished, files closed.
+  # On SIGTERM a node reports not ready, transfers leadership, finishes its requests and closes its
+  # files.
   stop_signal: SIGTERM
   stop_grace_period: 20s
   mem_limit: ${RDB_NODE_MEMORY:-1g}
-  # Counts threads: several for each processor, and two for each of up to 64 groups.
+  # The limit counts threads: several per CPU, and two for each of up to 64 groups.
   pids_limit: 1024
   logging: &logging
     driver: json-file
@@ -31,13 +32,13 @@ x-node: &node
     start_period: 20s
 
 x-node-settings: &node-settings
-  # An engine starts containers again whatever their exit code.
+  # The engine restarts a container regardless of its exit code.
   RDB_NODE_STAY_DOWN: "true"
   RDB_NODE_DATA_DIR: /var/lib/rdb
   RDB_HTTPS_LISTEN: 0.0.0.0:8080
   RDB_HTTPS_CERT: /etc/rdb/certs/node.crt
   RDB_HTTPS_KEY: /etc/rdb/certs/node.key
-  # The proxy shows a certificate of this authority; that makes its retries safe.
+  # Nodes verify the proxy's certificate against this CA, which its safe retries depend on.
   RDB_HTTPS_CLIENT_CA: /etc/rdb/certs/ca.crt
   RDB_PEER_CA: /etc/rdb/certs/ca.crt
   RDB_PEER_CERT: /etc/rdb/certs/node.crt
@@ -70,11 +71,12 @@ services:
     ports: ["127.0.0.1:${RDB_HTTPS_PORT:-443}:8443"]
     volumes:
       - ${RDB_HOME:?run ./startupDev.sh, or set RDB_HOME to your home directory}/rdb/certs/containers/rdbproxy:/etc/rdb/certs:ro
-      # Lists of the nodes, which change while the containers run (nodes.sh).
+      # The node lists, which change while the containers run (see nodes.sh).
       - &nodes ${RDB_HOME:?}/rdb/nodes:/etc/rdb/nodes:ro
     stop_grace_period: 25s
     mem_limit: 1g
-    # Counts threads: up to 64 for each process of HAProxy, and a renewal starts another one.
+    # The limit counts threads: up to 64 per HAProxy process. A certificate renewal starts another
+    # process.
     pids_limit: 1024
     logging: *logging
     healthcheck:

@@ -1,19 +1,21 @@
 #!/bin/bash
-# Runs HAProxy in the container, with the gateway behind it, and takes up renewed
-# certificates: a new process of HAProxy gets the listening sockets, the old one finishes
-# its requests; the gateway reads them whenever it connects to a node. Both follow the
-# mounted list of nodes without a new process.
-# `check` asks whether it serves, for the container's health check; `servers` lists the nodes.
+# The entry point of the proxy container: runs HAProxy, and the gateway behind it.
+#
+# When the certificates change, a new HAProxy process takes over the listening sockets and the old
+# one finishes its requests. The gateway reads the certificates whenever it connects to a node. Both
+# follow the mounted node list without a restart.
+#
+# `check` is the container's health check. `servers` lists the nodes.
 set -u
 
 readonly shipped=/etc/haproxy/haproxy.cfg
 # The root file system is read-only.
 readonly config=/dev/shm/haproxy.cfg
-# A line of NAME=HOST:PORT for each node.
+# One NAME=HOST:PORT line per node.
 readonly nodes=/etc/rdb/nodes/servers
 readonly certs=/etc/rdb/certs
 readonly look_every=1
-# Longer than a request takes, and shorter than the engine waits before it kills.
+# Longer than a request takes, and shorter than the engine's grace period.
 readonly finish_max=15
 export RDB_STATS_PORT=8405
 
@@ -28,7 +30,7 @@ looks() {
     stat -c '%i %s %y' "$certs/haproxy.pem" "$certs/ca.crt" 2>/dev/null
 }
 
-# configure LIST: for the next process, the shipped configuration with these servers only.
+# configure LIST: writes the shipped configuration with only these servers enabled.
 configure() {
     awk 'NR == FNR { split($0, node, "="); address[node[1]] = node[2]; next }
         $1 == "server" && $2 ~ /^rdb_replica_/ {
@@ -38,7 +40,7 @@ configure() {
         { print }' - "$shipped" <<<"$1" >"$config.new" && mv "$config.new" "$config"
 }
 
-# Tells the running process of the same. A server that goes finishes what it has.
+# Applies the configured servers to the running process. A removed server finishes its requests.
 switch_servers() {
     {
         awk '$1 == "server" && $2 ~ /^rdb_replica_/ {
@@ -51,16 +53,16 @@ switch_servers() {
     } 3<>/dev/tcp/127.0.0.1/$RDB_STATS_PORT
 }
 
-# stop MASTER: finishes the requests at hand. Idle clients and streams are not waited for.
+# stop MASTER: waits for the requests in flight, but not for idle clients or streams.
 stop() {
     local end=$((SECONDS + finish_max))
-    # Before the signal, which closes every listener.
+    # Connect before sending the signal, which closes every listener.
     exec 3<>/dev/tcp/127.0.0.1/$RDB_STATS_PORT && echo prompt >&3 && read -r -t 2 -d '>' _ <&3
     kill -USR1 "$1"
     trap '' PIPE
     while sleep 0.2 && [ $SECONDS -lt $end ] && [ "$(requests_at_hand)" != 0 ]; do :; done
     exec 3>&-
-    # For the last answers to leave. Without idle clients it ends by itself meanwhile.
+    # Let the last responses go out. If no client is idle, HAProxy exits by itself meanwhile.
     sleep 0.5
     kill -TERM "$1"
 }
@@ -85,7 +87,7 @@ run() {
         sleep $look_every &
         wait -n $! $master $gateway
         if ! kill -0 $gateway 2>/dev/null; then
-            echo "the gateway has ended; the container starts anew" >&2
+            echo "the gateway exited; restarting the container" >&2
             kill -USR1 $master
             wait $master
             exit 1
@@ -98,25 +100,25 @@ run() {
         now=$(looks)
         if [ "$now" != "$seen" ]; then
             if haproxy -c -q -f "$config"; then
-                echo "certificates changed: a new process takes over"
+                echo "certificates changed: reloading HAProxy"
                 kill -USR2 $master
                 seen=$now
             else
-                echo "certificates changed and cannot be used yet; the old ones stay" >&2
+                echo "cannot load the new certificates yet; keeping the old ones" >&2
             fi
         fi
     done
     wait $master
     ended=$?
-    # It ends so on the SIGTERM of stop.
+    # 143 is the result of the SIGTERM that `stop` sends.
     [ $ended -ne 143 ] || ended=0
-    # Until now it may have had requests.
+    # Stop the gateway last, because HAProxy uses it until it exits.
     kill $gateway
     wait $gateway
     return $ended
 }
 
-# Each node and whether it gets requests.
+# Prints each node and its state in HAProxy.
 servers() {
     exec 3<>/dev/tcp/127.0.0.1/8404 || exit 1
     printf 'GET /servers;csv HTTP/1.0\r\n\r\n' >&3

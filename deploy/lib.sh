@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# What startupDev.sh and stopDev.sh share: whom to run containers as, where the
-# data is, and which Compose there is.
+# Functions that startupDev.sh and stopDev.sh share. They choose the containers' user, the data
+# directory and the Compose command.
 
 readonly deploy_dir=$PWD/deploy
 # shellcheck source=deploy/nodes.sh
@@ -17,22 +17,22 @@ fail() {
     exit 1
 }
 
-# A path that is not absolute begins where the script was called.
+# Resolves a relative RDB_HOME against the caller's working directory.
 choose_home() {
     RDB_HOME=${RDB_HOME:-$HOME}
     [[ $RDB_HOME == /* ]] || RDB_HOME=$OLDPWD/$RDB_HOME
     export RDB_HOME
 }
 
-# What the cluster there was started with, if there is one.
+# Loads the variables that the cluster in RDB_HOME was started with, if there is one.
 read_variables() {
     local name value
     [ -f "$RDB_HOME/rdb/compose.env" ] || return 0
     while IFS='=' read -r name value; do export "$name=$value"; done <"$RDB_HOME/rdb/compose.env"
 }
 
-# Containers run as the caller, so that the volumes are the caller's; started by root, as an
-# ordinary id all the same. An engine without root maps ids: its 0 is the caller.
+# Containers run as the caller, who then owns the volumes. If the caller is root, they run as an
+# unprivileged id instead. A rootless engine maps id 0 to the caller.
 choose_owner() {
     local uid gid
     uid=$(id -u) gid=$(id -g)
@@ -46,11 +46,11 @@ choose_owner() {
 
 choose_compose() {
     command -v docker >/dev/null ||
-        fail "there is no container engine: the command docker is missing" \
+        fail "no container engine found: the command docker is missing" \
             "install Docker, or run a cluster without containers: cargo run --release --bin rdb -- dev"
     local reason
     reason=$(docker version --format '{{.Server.Version}}' 2>&1 >/dev/null) ||
-        fail "the container engine does not answer: $(tail -1 <<<"$reason")" \
+        fail "the container engine does not respond: $(tail -1 <<<"$reason")" \
             "start it (systemctl start docker), join the group docker, or run a cluster without containers: cargo run --release --bin rdb -- dev"
     if docker compose version >/dev/null 2>&1; then
         compose=(docker compose)
@@ -68,7 +68,7 @@ inspect() {
     docker container inspect --format "$2" "${RDB_PREFIX:-}$1" 2>/dev/null || true
 }
 
-# Leaves alone a cluster of the same names whose files are elsewhere.
+# Fails if containers with the same names belong to a cluster in another RDB_HOME.
 check_home() {
     local mounted='{{range .Mounts}}{{if eq .Destination "/etc/rdb/certs"}}{{.Source}}{{end}}{{end}}'
     local name home
@@ -96,7 +96,7 @@ at_most() {
     if command -v timeout >/dev/null; then
         timeout "$@"
     else
-        # As macOS has it.
+        # macOS has perl, but no timeout.
         perl -e 'alarm shift; exec @ARGV' "$@"
     fi
 }

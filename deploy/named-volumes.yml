@@ -1,5 +1,5 @@
-# For engines that do not share folders of this machine well enough for a database:
-# startupDev.sh adds this file where data is in volumes of the engine's own.
+# Keeps the nodes' data in named volumes, for engines whose shared folders cannot hold a database.
+# startupDev.sh adds this file when RDB_VOLUMES=named.
 
 services:
   rdb_replica_0: {volumes: ["rdb_replica_0:/var/lib/rdb"]}

@@ -1,13 +1,13 @@
 # shellcheck shell=bash
-# Which nodes the containers' cluster has, and the mounted files that tell the containers.
+# Tracks the cluster's nodes, and writes the node lists that the containers mount.
 #
-# states[N] is what rdb_replica_N is to the scripts. It is saved before each step, so that a
-# run that is broken off can be repeated:
+# states[N] is the state of rdb_replica_N. It is saved before each step, so that an interrupted run
+# can be repeated:
 #
 #   joining  runs, and is not in the proxy yet
 #   member   runs, and is in the proxy
 #   leaving  runs, is out of the proxy, and is to be drained and removed
-#   removed  the cluster has ended its id; container and data are to be put away
+#   removed  the cluster has removed it; its container and data are not cleaned up yet
 
 # shellcheck disable=SC2034
 readonly nodes_max=9
@@ -23,7 +23,7 @@ read_nodes() {
     choose_profiles
 }
 
-# nodes STATE...: the names of those in one of these states, a line each.
+# nodes STATE...: prints the names of the nodes in these states, one per line.
 nodes() {
     local n
     for n in "${!states[@]}"; do
@@ -36,7 +36,7 @@ count() {
     nodes "$@" | grep -c . || true
 }
 
-# listed PATTERN STATE...: the same lines, each as the pattern with the name for its @.
+# listed PATTERN STATE...: prints PATTERN for each such node, with @ replaced by its name.
 listed() {
     local name
     for name in $(nodes "${@:2}"); do echo "${1//@/$name}"; done
@@ -67,7 +67,7 @@ save_nodes() {
     publish ../compose.env "$variables"$'\n'"COMPOSE_PROFILES=$COMPOSE_PROFILES"
 }
 
-# publish FILE TEXT: a reader sees the old file or the new one, never a part.
+# publish FILE TEXT: replaces a file atomically.
 publish() {
     local file=$RDB_HOME/rdb/nodes/$1
     printf '%s\n' "$2" >"$file.new"

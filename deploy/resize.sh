@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# The part of startupDev.sh that brings a serving cluster to RDB_NODES nodes, or finishes what
-# an earlier run began. nodes.sh has the states.
+# The part of startupDev.sh that resizes a running cluster to RDB_NODES nodes, or finishes an
+# interrupted resize. nodes.sh describes the node states.
 
 resize() {
     local name
@@ -14,10 +14,10 @@ resize() {
     [ -z "$(nodes leaving)" ] || shrink
 }
 
-# Fetches what the functions below search.
+# Fetches the cluster overview, which the functions below search.
 look() {
     overview=$(ask /v1/cluster --retry 3) ||
-        fail "the proxy does not say which nodes there are" "deploy/compose.sh logs --tail 20"
+        fail "cannot get the node list through the proxy" "deploy/compose.sh logs --tail 20"
 }
 
 # has NAME [PATTERN]: whether the cluster has such a node, with fields that match.
@@ -26,28 +26,28 @@ has() {
     [[ $overview =~ $pattern ]]
 }
 
-# Whether the name has only ids that have ended or are ending.
+# Succeeds if every node with this name has been removed or is being removed.
 was_removed() {
     [[ $overview == *"\"name\":\"$1\""* ]] &&
         ! has "$1" '"state":"(joining|active|spare|draining|drained|dead)"'
 }
 
-# Runs rdbctl in a node that serves and stays.
+# Runs rdbctl in a node that is ready and is not leaving.
 rdbctl() {
     local name
-    name=$(first_serving member) || fail "no node that stays is ready" "deploy/compose.sh ps"
+    name=$(first_serving member) || fail "none of the remaining nodes is ready" "deploy/compose.sh ps"
     as_operator "$name" "$@" >&2
 }
 
-# Nodes that were to leave stay before new ones come, which take the lowest free numbers.
-# Those that have not joined yet leave first, then the highest numbers.
+# To grow, keeps nodes that were leaving, then adds new ones with the lowest free numbers. To
+# shrink, picks nodes that have not joined yet, then those with the highest numbers.
 plan() {
     local n name state few='"replicas":[12][,}]'
     if [ "$RDB_NODES" -lt 3 ] && [ "$(count member leaving)" -ge 3 ] &&
         [[ ! $overview =~ $few ]]; then
         name=${RDB_PREFIX:-}$(first_serving member)
-        fail "RDB_NODES=$RDB_NODES would leave one voter, whose loss nothing heals" \
-            "keep 3 nodes, or accept that: docker exec $name rdbctl cluster set replicas=1"
+        fail "RDB_NODES=$RDB_NODES would leave one voter, whose loss cannot be repaired" \
+            "keep 3 nodes, or accept the risk: docker exec $name rdbctl cluster set replicas=1"
     fi
     for name in $(nodes leaving); do
         [ "$(count joining member)" -lt "$RDB_NODES" ] || break
@@ -63,7 +63,7 @@ plan() {
         done
     done
     first_serving member >/dev/null ||
-        fail "no node that would stay is ready" "see why: deploy/compose.sh logs --tail 20"
+        fail "none of the nodes that would remain is ready" "see why: deploy/compose.sh logs --tail 20"
     save_nodes
 }
 
@@ -76,14 +76,14 @@ grow() {
     for name in $(nodes joining); do
         eventually has_joined "$name" ||
             fail "$name has not joined yet, or is still copying" \
-                "see docker exec ${RDB_PREFIX:-}$name rdbctl status, then run this again"
+                "see docker exec ${RDB_PREFIX:-}$name rdbctl status, then rerun this script"
         states[${name##*_}]=member
     done
     save_nodes
     wait_for_proxy
 }
 
-# It serves, and no step is left for it.
+# Succeeds if the node is ready and no placement step is pending for it.
 has_joined() {
     serves "$1" && look && has "$1" && [[ $overview != *"\"node\":\"$1\""* ]]
 }
@@ -100,7 +100,7 @@ shrink() {
             remove "$name"
         fi
     done
-    # All at once, so that no replica moves to a node that goes next.
+    # Start all drains together, so that no replica moves to a node that is about to leave.
     for name in $living; do rdbctl node drain "$name" --no-wait || stuck "$name"; done
     for name in $living; do
         rdbctl node drain "$name" || stuck "$name"
@@ -109,9 +109,9 @@ shrink() {
     put_away
 }
 
-# The cluster has the last word: it refuses to remove a node that it still needs.
+# The cluster rejects the removal of a node that it still needs.
 remove() {
-    # One that has not joined must not do so afterwards. For it, rdbctl exits with 3.
+    # Stop a node that has not joined, so that it cannot join later. rdbctl then exits with 3.
     has "$1" || docker stop "${RDB_PREFIX:-}$1" >/dev/null
     rdbctl node remove "$1" || [ $? -eq 3 ] || stuck "$1"
     states[${1##*_}]=removed
@@ -120,7 +120,7 @@ remove() {
 
 stuck() {
     fail "$1 cannot leave yet" \
-        "mend that and repeat, or keep it: RDB_NODES=$(count member leaving) ./startupDev.sh"
+        "fix that and retry, or keep the node: RDB_NODES=$(count member leaving) ./startupDev.sh"
 }
 
 put_away() {
@@ -136,7 +136,7 @@ put_away() {
     done
 }
 
-# A later node of this name starts empty, and nothing is deleted.
+# Keeps a removed node's data, but lets a later node of the same name start empty.
 move_data_aside() {
     local volume=${COMPOSE_PROJECT_NAME:-rdb}_$1 aside
     aside=$1-$(date -u +%Y%m%dT%H%M%SZ)
@@ -158,7 +158,7 @@ move_data_aside() {
 
 wait_for_proxy() {
     eventually proxy_has_members ||
-        fail "the proxy does not take up its new nodes" \
+        fail "the proxy has not loaded the new node list" \
             "docker logs --tail 20 ${RDB_PREFIX:-}rdbproxy"
 }
 

@@ -7,7 +7,7 @@ set -eu
 root=$1
 shift
 mkdir -p "$root/usr/local/bin" "$root/var/lib/rdb" "$root/tmp" "$root/etc"
-# A volume of the engine's own begins as this directory, and the container may run as any id.
+# A new named volume copies this directory's permissions, and the container may run as any id.
 chmod 1777 "$root/tmp" "$root/var/lib/rdb"
 for program in "$@"; do
     copy="$root/usr/local/bin/$(basename "$program")"
@@ -20,6 +20,6 @@ for program in "$@"; do
             cp -L "$library" "$root$library"
         done
 done
-# Names for the ids, for programs that ask; the container may run as any id.
+# For programs that look up user and group names. The container may still run as any id.
 echo 'rdb:x:10001:10001::/:/' >"$root/etc/passwd"
 echo 'rdb:x:10001:' >"$root/etc/group"

@@ -1,10 +1,10 @@
 #!/bin/sh
-# Lays out what an image is built from, so that an engine that compares files builds only
+# Splits the sources into the layers of an image build, so that the engine's cache rebuilds only
 # what has changed. Usage: sources.sh manifests|used|changed FROM TO
 #
-# manifests  the workspace without its code: what decides which crates of others are built
+# manifests  the workspace without its code, which is enough to build the dependencies
 # used       the product's crates, and the scripts that the build runs
-# changed    the files that differ from those of the last call; cargo goes by their times
+# changed    only the files that changed since the last call, because cargo compares mtimes
 set -eu
 what=$1 from=$2 to=$3
 
@@ -17,7 +17,7 @@ manifests)
             mkdir -p "$to/$(dirname "$file")"
             cp "$file" "$to/$file"
         done
-    # Cargo wants the files that crates begin with.
+    # Cargo needs the root file of each target to exist.
     find . -name lib.rs -o -name main.rs -o -name build.rs -o -path '*/src/bin/*.rs' |
         while read -r file; do
             mkdir -p "$to/$(dirname "$file")"

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Makes the base images that the Dockerfiles name, where no image registry can be
-# reached: debian:bookworm-slim from Debian's packages, rust:1.95-slim-bookworm
-# from that and the Rust toolchain of this machine. Images that are there stay.
-# Usage: make-base-images.sh [debian] [rust]; both if nothing is said.
+# Builds the Dockerfiles' base images without an image registry: debian:bookworm-slim from Debian's
+# packages, and rust:1.95-slim-bookworm from that image and the local Rust toolchain. Existing
+# images are kept.
+# Usage: make-base-images.sh [debian] [rust] (default: both)
 set -euo pipefail
 cd "$(dirname "$0")"
 
@@ -25,7 +25,7 @@ make_debian() {
     root=$(mktemp -d)
     trap 'rm -rf "$root"' RETURN
     debootstrap --variant=minbase bookworm "$root" ${RDB_DEBIAN_MIRROR:+"$RDB_DEBIAN_MIRROR"} >/dev/null
-    # What the published slim image leaves out as well.
+    # The published slim image omits these too.
     rm -rf "$root"/usr/share/{doc,man,info,locale,lintian}/* "$root"/var/lib/apt/lists/* \
         "$root"/var/cache/apt/*.bin "$root"/var/cache/apt/archives/*.deb "$root"/var/log/*.log
     tar -C "$root" -c . | docker import - "$debian" >/dev/null
@@ -41,8 +41,7 @@ make_rust() {
     trap 'rm -rf "$context"' RETURN
     mkdir "$context/rust"
     tar -C "$toolchain" -c --exclude=./share --exclude=./lib/rustlib/src . | tar -C "$context/rust" -x
-    # Where registries are reached through a proxy of its own authority, this machine
-    # trusts that one already.
+    # If package registries are behind a proxy with its own CA, the host already trusts that CA.
     cp -L "${SSL_CERT_FILE:-/etc/ssl/certs/ca-certificates.crt}" "$context/authorities.crt"
     cat >"$context/Dockerfile" <<DOCKERFILE
 FROM $debian
@@ -58,11 +57,11 @@ DOCKERFILE
 
 [ $# -gt 0 ] || set -- debian rust
 for image in "$@"; do
-    case $image in debian | rust) ;; *) fail "unknown image '$image': debian or rust" ;; esac
+    case $image in debian | rust) ;; *) fail "unknown image '$image': expected debian or rust" ;; esac
     if have "${!image}"; then
-        echo "${!image}: there"
+        echo "${!image}: already exists"
     else
-        echo "${!image}: making it"
+        echo "${!image}: building"
         "make_$image"
     fi
 done
