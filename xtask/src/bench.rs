@@ -1,4 +1,4 @@
-//! Bench: builds the benchmarks and rdb as it is deployed, and runs them.
+//! The `bench` command: builds rdb and the benchmarks with the `dist` profile, and runs them.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,8 +8,7 @@ use crate::{cargo, metadata};
 const BUILD: [&str; 8] =
     ["build", "--profile", "dist", "--locked", "--package", "rdb", "--package", "bench"];
 
-/// Builds `rdb` and `bench` and runs the latter with these arguments;
-/// whether it ended well.
+/// Builds `rdb` and `bench`, runs `bench` with these arguments, and returns whether it succeeded.
 pub(crate) fn run(root: &Path, arguments: impl Iterator<Item = String>) -> bool {
     if !cargo::run(root, &BUILD, &[]) {
         return false;

@@ -1,4 +1,4 @@
-//! Bugs: do the tests catch every injected bug?
+//! The `bugs` command: checks that the tests catch every injected bug.
 //!
 //! Each bug of the crate `failpoints` is activated in the test or simulation that is
 //! [`expected`] to catch it. That run must fail with a message about the broken rule, and the
@@ -13,16 +13,16 @@ use std::time::Instant;
 use expected::{EXPECTED, Expected};
 use trial::{Caught, Lab};
 
-/// What was asked for.
+/// The command's arguments.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Plan {
-    /// Only names what there is.
+    /// Lists the bugs without running anything.
     list: bool,
-    /// This bug and no other.
+    /// Tries only this bug.
     only: Option<String>,
-    /// So many of them.
+    /// Tries only this many bugs.
     rotate: Option<usize>,
-    /// Which ones: consecutive turns come to all.
+    /// Selects the bugs for `rotate`. Consecutive turns cover all of them.
     turn: usize,
 }
 
@@ -57,7 +57,7 @@ impl Plan {
         EXPECTED.iter().cycle().skip(first % all).take(count).collect()
     }
 
-    /// Tries them; whether all were caught.
+    /// Tries the chosen bugs, and returns whether all were caught.
     pub(crate) fn run(&self, root: &Path) -> bool {
         let chosen = self.chosen();
         if self.list {
@@ -78,7 +78,7 @@ impl Plan {
     }
 }
 
-/// Tries one after the other; the names of those that survived.
+/// Tries the bugs one at a time, and returns the names of those that survived.
 fn try_all(lab: &Lab, chosen: &[&'static Expected]) -> Result<Vec<&'static str>, String> {
     let mut survived = Vec::new();
     for expected in chosen {

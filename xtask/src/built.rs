@@ -1,4 +1,4 @@
-//! Built: the executables of the whole workspace, tests and all, as the tests build it.
+//! Builds the workspace's binaries and tests, and finds their executables.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::cargo;
 use crate::metadata::{list, text};
 
-/// The name that a crate's unit tests go by.
+/// The target name that stands for a crate's unit tests.
 pub(crate) const UNITS: &str = "units";
 
 /// All binaries and tests of the workspace, so that cargo chooses the same features of all crates
@@ -25,11 +25,11 @@ const BUILD: [&str; 7] = [
     "json-render-diagnostics",
 ];
 
-/// Where they lie.
+/// The paths of the executables.
 #[derive(Debug, Default)]
 pub(crate) struct Built {
     binaries: BTreeMap<String, PathBuf>,
-    /// By the folder of their crate and their own name.
+    /// Keyed by crate folder and target name.
     tests: BTreeMap<(PathBuf, String), PathBuf>,
 }
 
@@ -51,7 +51,7 @@ impl Built {
         Ok(built)
     }
 
-    /// Takes in one message of cargo's, if it names an executable.
+    /// Records the executable that a cargo message names, if any.
     fn take_in(&mut self, message: &Value) -> Option<()> {
         let executable = PathBuf::from(message.get("executable")?.as_str()?);
         let target = message.get("target")?;
@@ -67,7 +67,7 @@ impl Built {
         Some(())
     }
 
-    /// A binary.
+    /// The path of the binary `name`.
     pub(crate) fn binary(&self, name: &str) -> Result<&Path, String> {
         let found = self.binaries.get(name).map(PathBuf::as_path);
         found.ok_or_else(|| format!("there is no binary `{name}`"))

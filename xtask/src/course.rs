@@ -1,11 +1,11 @@
-//! Course: runs the tests that `tests/course.txt` gives for a name of the course MIT 6.5840.
+//! The `course` command: runs the equivalents of MIT 6.5840 tests, as `tests/course.txt` maps them.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use crate::{driver, suite};
 
-/// Runs ours for every name that contains `name`.
+/// Runs the equivalent of every course test whose name contains `name`.
 pub(crate) fn run(root: &Path, name: &str) -> bool {
     let rows = include_str!("../../tests/course.txt").lines().filter(|row| !row.starts_with('#'));
     let ours = BTreeSet::from_iter(rows.filter_map(|row| {

@@ -1,4 +1,4 @@
-//! Finding: where a rule is broken, and what to do about it.
+//! A violation of a house rule, with its location.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ pub(crate) struct Finding {
     pub path: String,
     /// The line, counted from 1; 0 if the whole file is meant.
     pub line: usize,
-    /// What is wrong, and what would be right.
+    /// What is wrong, and how to fix it.
     pub message: String,
 }
 

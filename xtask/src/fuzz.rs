@@ -1,7 +1,7 @@
-//! Fuzz: the decoders' targets, for longer than CI has time.
+//! The `fuzz` command: runs the decoders' fuzz targets for longer than CI does.
 //!
-//! The targets are tests whose names begin with `fuzz_`; crate `fuzz` reads the
-//! time from the environment. The dev profile it is: it checks arithmetic.
+//! The targets are tests whose names begin with `fuzz_`. The crate `fuzz` reads the duration from
+//! the environment. The dev profile is used because it checks for arithmetic overflow.
 
 use std::path::Path;
 
@@ -9,12 +9,12 @@ use crate::cargo;
 
 const SECONDS_DEFAULT: u64 = 60;
 
-/// What was asked for.
+/// The command's arguments.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Plan {
-    /// For each target.
+    /// How long each target runs.
     seconds: u64,
-    /// A part of the names of those that are to run.
+    /// Runs the targets whose names contain this text.
     targets: String,
 }
 
@@ -35,7 +35,7 @@ impl Plan {
         Some(plan)
     }
 
-    /// Runs the targets; whether none found anything.
+    /// Runs the targets, and returns whether all passed.
     pub(crate) fn run(&self, root: &Path) -> bool {
         let seconds = self.seconds.to_string();
         let arguments =

@@ -5,7 +5,7 @@
 //! No crate of the workspace depends on this one, and it depends on none of
 //! them: xtask must still build when they do not.
 
-#![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command line tool talks")]
+#![expect(clippy::print_stdout, clippy::print_stderr, reason = "xtask is a command-line tool")]
 
 mod bench;
 mod bugs;
@@ -41,27 +41,27 @@ const USAGE: &str = "usage: cargo xtask <command>
          make a Debian package (in target/debian); builds rdb and rdbctl unless given
   sim    run simulated clusters: --seed S, or --seeds N for N new ones
   course NAME
-         run what stands for a test of the course MIT 6.5840, as `go test -run NAME` would
+         run the equivalent of a test of the course MIT 6.5840, as `go test -run NAME` would
   chaos [--seconds N] [--seed S] [--replicas N] [--only FAULT,...] [--history FILE]
-         break five real nodes for a while, and let nodes join and leave
+         inject faults into five real nodes, and add and remove nodes
   crashes [--rounds N] [--seed S] [--only POINT,...]
-         kill nodes at every crash point, N times each (1)
+         kill nodes at every crash point, N times each (default: 1)
   soak [--rounds N]
-         simulations, chaos and crashes, N times (20) with new seeds
+         run simulations, chaos and crashes N times with new seeds (default: 20)
   bench compare [--quick] [--only PATH/OP,...] [--json FILE] [--chart FILE.svg]
-         rdb beside etcd (five members each) and the machine's limits, in one run
+         measure rdb, etcd (five members each) and the machine's limits in one run
   bench against [OTHER] [--other-groups N] [--other-keys N] [--other-age S,...] [--only PATH/OP,...]
-         this rdb and one of another build, size or age, in turn: what does that make?
+         compare this rdb with another build, size or age, in alternating runs
   bench heal [--keys N]
-         how long a wiped node takes to be a full member again, and what others get meanwhile
+         measure how long a wiped node takes to recover, and the effect on clients
   bench grow [--keys N] [--rounds N] [--kill]
-         how fast rows move to a new group, and what clients get meanwhile
+         measure how fast rows move to a new group, and the effect on clients
   bench idle
-         what idle groups cost
+         measure the cost of idle groups
   fuzz [--seconds N] [NAME]
-         try every decoder, or those with NAME in theirs, N seconds each (60)
+         fuzz every decoder, or those that match NAME, for N seconds each (default: 60)
   bugs [--only NAME] [--list] [--rotate N --turn T]
-         see that every injected bug is noticed, or N of them, others at each turn";
+         check that tests catch every injected bug, or the N bugs of turn T";
 
 fn main() -> ExitCode {
     let root = tree::root();
@@ -108,7 +108,7 @@ fn misused() -> ExitCode {
     ExitCode::from(2)
 }
 
-/// Prints what a check found and whether that is nothing.
+/// Prints a check's findings, and returns whether there were none.
 fn report(check: &str, found: Result<Vec<finding::Finding>, String>) -> bool {
     match found {
         Ok(findings) if findings.is_empty() => {
@@ -129,7 +129,7 @@ fn report(check: &str, found: Result<Vec<finding::Finding>, String>) -> bool {
     }
 }
 
-/// Where a file lies, as findings name it: relative to the root, with `/`.
+/// Formats a path for a finding: relative to the root, with `/`.
 fn relative(root: &Path, path: &Path) -> String {
     path.strip_prefix(root).unwrap_or(path).to_string_lossy().replace('\\', "/")
 }

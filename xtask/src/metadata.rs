@@ -1,11 +1,11 @@
-//! Metadata: what cargo knows about our crates.
+//! Reads the workspace's crates and targets from `cargo metadata`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value;
 
-/// What `cargo metadata` answers.
+/// Runs `cargo metadata` and parses its output.
 pub(crate) fn query(root: &Path) -> Result<Value, String> {
     let mut cargo = Command::new(std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned()));
     cargo.current_dir(root).args(["metadata", "--format-version", "1", "--no-deps", "--offline"]);

@@ -1,4 +1,4 @@
-//! Package: builds the Debian package. `deploy/debian/build.sh` says what goes into it.
+//! The `package` command: builds the Debian package with `deploy/debian/build.sh`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,7 +8,7 @@ use crate::{cargo, metadata};
 const BUILD: [&str; 8] =
     ["build", "--profile", "dist", "--locked", "--package", "rdb", "--package", "rdbctl"];
 
-/// What was asked for.
+/// The command's arguments.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     /// A folder with `rdb` and `rdbctl`; without one they are built.
@@ -31,7 +31,7 @@ impl Plan {
         Some(plan)
     }
 
-    /// Builds the package; whether that worked.
+    /// Builds the package, and returns whether that succeeded.
     pub(crate) fn run(self, root: &Path) -> bool {
         if self.binaries.is_none() && !cargo::run(root, &BUILD, &[]) {
             return false;

@@ -28,21 +28,21 @@ struct Plugin {
 const NEXTEST: Plugin = Plugin { name: "cargo-nextest", version: "0.9.132" };
 const DENY: Plugin = Plugin { name: "cargo-deny", version: "0.19.0" };
 
-/// How one sees that something is there.
+/// How to detect that a dependency is installed.
 #[derive(Clone, Copy, Debug)]
 enum Sign {
     Program(&'static str),
-    /// A command that ends well.
+    /// A command that must succeed.
     Works(&'static str, &'static [&'static str]),
     /// One of these files.
     File(&'static [&'static str]),
 }
 
-/// Whose tests need it.
+/// When a dependency is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Need {
     Always,
-    /// Chaos breaks more of a machine if it may.
+    /// Chaos injects more kinds of faults when it runs as root.
     Root,
     /// CI tests the deployment in containers if there is an engine.
     Engine,
@@ -53,7 +53,7 @@ const FAKETIME: [&str; 2] = [
     "/usr/lib/aarch64-linux-gnu/faketime/libfaketime.so.1",
 ];
 
-/// What it is needed for, the sign of it, and Debian's package.
+/// Each dependency: when it is needed, how to detect it, and its Debian package.
 const NEEDED: [(Need, Sign, &str); 18] = [
     (Need::Always, Sign::Program("curl"), "curl"),
     (Need::Always, Sign::Program("git"), "git"),
@@ -63,9 +63,9 @@ const NEEDED: [(Need, Sign, &str); 18] = [
     (Need::Always, Sign::Program("openssl"), "openssl"),
     (Need::Always, Sign::Program("prometheus"), "prometheus"),
     (Need::Always, Sign::Program("promtool"), "prometheus"),
-    // Earlier releases, which are tested beside this one, may lie packed beside the checkout.
+    // Unpacks the archived binaries of earlier releases.
     (Need::Always, Sign::Program("xz"), "xz-utils"),
-    // A gRPC library that is not ours, for the Python that Debian's packages are for.
+    // An independent gRPC library. Debian installs it for the system's Python.
     (Need::Always, Sign::Works("/usr/bin/python3", &["-c", "import grpc"]), "python3-grpcio"),
     (Need::Always, Sign::Works("python3", &["-c", "import ensurepip"]), "python3-venv"),
     (Need::Root, Sign::Program("ip"), "iproute2"),
@@ -73,7 +73,7 @@ const NEEDED: [(Need, Sign, &str); 18] = [
     (Need::Root, Sign::Program("nft"), "nftables"),
     (Need::Root, Sign::Program("strace"), "strace"),
     (Need::Root, Sign::File(&FAKETIME), "libfaketime"),
-    // For the base images, where no registry gives them.
+    // Builds the base images if they cannot be pulled.
     (Need::Engine, Sign::Program("debootstrap"), "debootstrap"),
     (Need::Engine, Sign::Program("objcopy"), "binutils"),
 ];

@@ -1,4 +1,4 @@
-//! Tidy: the house rules that no compiler knows.
+//! The `tidy` command: checks the house rules that the compiler and clippy do not.
 //!
 //! * [`source`]: headers, sizes, names and words of Rust files.
 //! * [`markdown`]: titles and links of documents.
@@ -7,7 +7,7 @@
 //! * [`targets`]: no test or example is in a target that runs none.
 //! * [`invariants`]: every numbered property is in code and has a test.
 //! * [`bugs`]: every injected bug is in the code, tested and documented.
-//! * [`mirrors`]: what documents repeat from code is what the code says.
+//! * [`mirrors`]: documents agree with the code that they repeat.
 //!
 //! Every rule is a function of text, tested on small inputs beside it.
 

@@ -1,4 +1,4 @@
-//! Tree: which files belong to the repository, and what is in them?
+//! Reads the repository's text files for the `tidy` rules.
 
 use std::fs;
 use std::io;
@@ -6,17 +6,17 @@ use std::path::{Path, PathBuf};
 
 use crate::relative;
 
-/// Folders that hold nothing of ours.
+/// Folders that are skipped.
 const FOREIGN: [&str; 4] = [".git", "target", "rdb-dev", "node_modules"];
 
-/// The kinds of files that rules look at.
+/// The file extensions that the rules check.
 const KINDS: [&str; 6] = ["rs", "md", "toml", "proto", "sh", "yml"];
 
 /// One text file of the repository.
 pub(crate) struct Text {
     /// Relative to the root, with `/`.
     pub path: String,
-    /// What is in it.
+    /// The file's content.
     pub text: String,
 }
 
@@ -65,7 +65,7 @@ fn walk(root: &Path, folder: &Path, texts: &mut Vec<Text>) -> io::Result<()> {
     Ok(())
 }
 
-/// Golden scripts have no extension; their folder tells.
+/// Golden scripts are recognized by their folder.
 fn is_script(path: &Path) -> bool {
     path.components().any(|component| component.as_os_str() == "scripts")
 }

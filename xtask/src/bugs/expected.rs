@@ -1,4 +1,4 @@
-//! Expected: which layer notices which bug, by what, and within which budget.
+//! Maps each injected bug to the test or simulation that must catch it, and the expected message.
 
 use std::fmt;
 
@@ -7,36 +7,36 @@ use crate::built::UNITS;
 /// A bug and what is expected to notice it.
 #[derive(Debug)]
 pub(crate) struct Expected {
-    /// What `failpoints` calls it.
+    /// The bug's name in `failpoints`.
     pub bug: &'static str,
-    /// What notices it.
+    /// What must catch the bug.
     pub layer: Layer,
     /// A finding or an assertion of that layer contains one of these.
     pub says: &'static [&'static str],
 }
 
-/// What is run.
+/// The test or simulation to run.
 #[derive(Debug)]
 pub(crate) enum Layer {
     /// The simulation: its first seeds, until one notices.
     Sim {
-        /// How many at most.
+        /// The maximum number of seeds.
         seeds: u64,
-        /// Milliseconds in which things break, each.
+        /// Simulated milliseconds of fault injection per seed.
         ticks: u32,
     },
     /// The scenario of this name: its first [`SCENARIO_SEEDS`] seeds, until one notices.
     Scenario(&'static str),
     /// One test.
     Test {
-        /// Its crate's folder and the target in it.
+        /// The crate's folder and the name of the test target.
         target: (&'static str, &'static str),
-        /// Its name.
+        /// The test's full path within the target.
         name: &'static str,
     },
 }
 
-/// A scenario leaves little to its seed.
+/// Scenarios depend little on their seed, so few seeds are enough.
 pub(crate) const SCENARIO_SEEDS: u64 = 2;
 
 const fn sim(seeds: u64) -> Layer {
@@ -51,7 +51,7 @@ const fn units(crate_folder: &'static str, name: &'static str) -> Layer {
     test(crate_folder, UNITS, name)
 }
 
-/// The log's scripts, whose test prints those that come out otherwise.
+/// The test that runs the log's scripts, and prints those whose output differs.
 const SCRIPTS: Layer = test("wal", "wal", "script::every_script_holds_in_memory_and_on_lmdb");
 
 /// Every bug. `tidy` compares this with the list in `failpoints`.

@@ -1,4 +1,4 @@
-//! Trial: runs a test or simulation with an injected bug, then without it as a control.
+//! Runs a test or simulation with an injected bug, then without it as a control.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -12,25 +12,25 @@ use crate::built::Built;
 /// The environment variable that activates a bug.
 const VARIABLE: &str = "RDB_INJECTED_BUG";
 
-/// How long one run may take: one that does not end notices nothing.
+/// A run that takes longer is killed.
 const RUN_MAX: Duration = Duration::from_secs(600);
 
-/// Between two looks at a process.
+/// How often a running process is polled.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// What is shown of a finding.
+/// The number of characters of a finding that are printed.
 const SHOWN_CHARS: usize = 110;
 
 /// What every trial needs.
 pub(crate) struct Lab {
     root: PathBuf,
     built: Built,
-    /// Where what the runs said is kept.
+    /// The folder for the output of the runs.
     kept: PathBuf,
 }
 
 impl Lab {
-    /// Builds what is tried.
+    /// Builds the tests and the simulator.
     pub(crate) fn open(root: &Path) -> Result<Self, String> {
         let built = Built::all(root)?;
         let kept = root.join("target/bugs");
@@ -41,14 +41,14 @@ impl Lab {
 
 /// A bug that was noticed.
 pub(crate) struct Caught {
-    /// Where.
+    /// The test or seed that caught the bug.
     pub after: String,
-    /// What the layer said of it.
+    /// The finding or panic message.
     pub by: String,
 }
 
-/// Tries a bug: where and by what it was caught, or why it was not. The outer
-/// error is one of the trial itself.
+/// Tries a bug. The inner result says what caught it, or why it survived. The outer error means
+/// that the trial could not run.
 pub(crate) fn run(lab: &Lab, expected: &Expected) -> Result<Result<Caught, String>, String> {
     match &expected.layer {
         Layer::Sim { seeds, ticks } => {
@@ -59,7 +59,7 @@ pub(crate) fn run(lab: &Lab, expected: &Expected) -> Result<Result<Caught, Strin
     }
 }
 
-/// Runs seeds, as many at once as there are processors, until one notices.
+/// Runs seeds, one per CPU at a time, until one catches the bug.
 fn simulate(
     lab: &Lab,
     expected: &Expected,
@@ -95,7 +95,7 @@ fn simulate(
         }
     }
     let other = others.first().map_or_else(String::new, |it| format!("; instead: {}", shown(it)));
-    Ok(Err(format!("no finding in {seeds} seeds speaks of it{other}")))
+    Ok(Err(format!("no matching finding in {seeds} seeds{other}")))
 }
 
 /// Runs one test.
@@ -126,7 +126,7 @@ fn test(
 }
 
 impl Expected {
-    /// Whether that is what was to be found.
+    /// Whether the finding is one that this bug is expected to cause.
     fn is_meant(&self, finding: &str) -> bool {
         self.says.iter().any(|says| finding.contains(says))
     }
@@ -137,7 +137,7 @@ fn shown(finding: &str) -> String {
     finding.chars().take(SHOWN_CHARS).collect()
 }
 
-/// What a run says that it found: findings, violations, and panics with their place.
+/// Extracts findings, violations, and panics with their locations from a run's output.
 fn findings(text: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut lines = text.lines();

@@ -1,16 +1,16 @@
-//! Bugs: is every injected bug in the code, tested and documented?
+//! Checks that every injected bug is in the code, tested and documented.
 //!
-//! Bugs are listed in `failpoints`, as lines `Variant = "name",`. Each is asked for in
-//! exactly one place, stands in the driver's table, and in docs/internals/testing.md.
+//! `failpoints` lists the bugs as lines `Variant = "name",`. Each must be injected in exactly one
+//! place, and appear in `bugs/expected.rs` and in docs/internals/testing.md.
 
 use crate::bugs::expected::EXPECTED;
 use crate::finding::Finding;
 use crate::tree::Text;
 
-/// Where the list is.
+/// The file that lists the bugs.
 const LIST: &str = "lib/failpoints/src/injected_bug.rs";
 
-/// Where they are explained.
+/// The document that explains the bugs.
 const DOCUMENT: &str = "docs/internals/testing.md";
 
 /// A bug of the list.
@@ -28,7 +28,7 @@ pub(crate) fn check(texts: &[Text], findings: &mut Vec<Finding>) {
 
 fn compare(texts: &[Text], expected: &[&str], findings: &mut Vec<Finding>) {
     let Some(list) = texts.iter().find(|text| text.path == LIST) else {
-        findings.push(Finding::in_file(LIST, "the list of bugs is not there"));
+        findings.push(Finding::in_file(LIST, "the list of bugs is missing"));
         return;
     };
     let document = texts.iter().find(|text| text.path == DOCUMENT);
@@ -39,11 +39,11 @@ fn compare(texts: &[Text], expected: &[&str], findings: &mut Vec<Finding>) {
         let places = texts.iter().filter(|text| text.is("rs") && text.path != LIST);
         match places.map(|text| text.text.matches(&question).count()).sum() {
             1 => {}
-            0 => found(format!("`{name}` is injected nowhere: nothing asks {question}")),
-            count => found(format!("`{name}` is injected {count} times: a bug has one place")),
+            0 => found(format!("`{name}` is injected nowhere: nothing calls {question}")),
+            count => found(format!("`{name}` is injected {count} times: inject it in one place")),
         }
         if !expected.contains(name) {
-            found(format!("xtask/src/bugs/expected.rs does not say who notices `{name}`"));
+            found(format!("xtask/src/bugs/expected.rs does not say what catches `{name}`"));
         }
         if !document.is_some_and(|document| document.text.contains(&format!("`{name}`"))) {
             found(format!("{DOCUMENT} does not explain `{name}`"));
@@ -89,7 +89,7 @@ mod tests {
         assert!(found("", "`lost`", &["lost"])[0].contains("injected nowhere"));
         let twice = format!("{injected}{injected}");
         assert!(found(&twice, "`lost`", &["lost"])[0].contains("2 times"));
-        assert!(found(injected, "`lost`", &[])[0].contains("who notices"));
+        assert!(found(injected, "`lost`", &[])[0].contains("what catches"));
         assert!(found(injected, "lost", &["lost"])[0].contains("explain"));
         assert!(found(injected, "`lost`", &["lost", "gone"])[0].contains("no bug `gone`"));
     }

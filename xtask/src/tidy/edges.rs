@@ -1,4 +1,4 @@
-//! Edges: which crate may depend on which?
+//! Checks which crate depends on which.
 //!
 //! Dependencies point strictly downwards. A new edge in this table is a
 //! decision of its own: it comes with an ADR under docs/adr.
@@ -92,14 +92,14 @@ const CRATES: [Crate; 26] = [
     Crate { name: "xtask", uses: &[], tests_use: &[] },
 ];
 
-/// Outside crates that only some of ours may name, and why.
+/// External crates that only some workspace crates may depend on, and why.
 const OWNED: [(&str, &[&str], &str); 3] = [
     (
         "heed",
         &["disk", "wal", "state", "bench"],
-        "LMDB is opened in disk, its tables are wal's and state's; bench measures it",
+        "disk opens LMDB, wal and state own its tables, and bench measures it",
     ),
-    ("openraft", &["wal", "state", "raft", "tests"], "its API moves; few crates may follow it"),
+    ("openraft", &["wal", "state", "raft", "tests"], "its API is unstable, so few crates use it"),
     ("axum", &["server"], "HTTP ends at the server"),
 ];
 

@@ -1,4 +1,4 @@
-//! Invariants: every numbered property is in code, in the list, and in a test.
+//! Checks that every numbered invariant is stated in code, listed, and tested.
 //!
 //! The list is docs/internals/invariants.md: table rows `| id | property | asserted in |
 //! tests |`; a test is a function's name or a golden script's path. A module
@@ -152,7 +152,10 @@ mod tests {
 
     #[test]
     fn an_unlisted_invariant_is_found() {
-        assert_eq!(messages("# I\n", CODE), ["invariant W1 is not in docs/internals/invariants.md"]);
+        assert_eq!(
+            messages("# I\n", CODE),
+            ["invariant W1 is not in docs/internals/invariants.md"]
+        );
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Layout: is everything in the folder where a reader looks for it?
+//! Checks the repository's folders, and the dependencies between them.
 //!
 //! The root shows the product. What only tests or measures it is under `tests/` and `bench/`,
 //! and no released program links that. In `raft/src`, each subject has a folder, and the folders

@@ -1,4 +1,4 @@
-//! Markdown: documents have a title, and their links lead somewhere.
+//! Checks that each Markdown document has a title and no broken links.
 
 use std::fs;
 use std::path::{Component, Path, PathBuf};

@@ -1,9 +1,9 @@
-//! Source: headers, sizes, names and words of the files we write.
+//! Checks the headers, sizes, names and leftover markers of source files.
 
 use crate::finding::Finding;
 use crate::tree::Text;
 
-/// The most production lines of one file. Over 400 one already looks for the split.
+/// The maximum number of production lines in a file. Consider splitting a file at 400.
 const LINES_MAX: usize = 500;
 
 /// The longest line, in characters. rustfmt does not break strings and comments.
@@ -14,7 +14,7 @@ const BANNED_NAMES: [&str; 10] = [
     "common", "helper", "helpers", "manager", "misc", "service", "types", "util", "utils", "stuff",
 ];
 
-/// Files whose banned name is what they are about.
+/// Files that are exempt, because the banned name is their subject.
 const NAMED_RIGHTLY: [&str; 2] = ["api/src/service.rs", "control/src/service.rs"];
 
 /// Leftovers. Spelled in parts, so that this file does not find itself.
@@ -75,7 +75,7 @@ fn header(text: &Text, findings: &mut Vec<Finding>) {
 fn width(text: &Text, findings: &mut Vec<Finding>) {
     for (number, line) in numbered(&text.text) {
         let width = line.chars().count();
-        // An address cannot be broken.
+        // A URL cannot be wrapped.
         if width > WIDTH_MAX && !line.contains("://") {
             let message = format!("{width} characters; the limit is {WIDTH_MAX}");
             findings.push(Finding::at(&text.path, number, message));
