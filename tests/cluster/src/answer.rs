@@ -1,4 +1,4 @@
-//! Answer: what did a node say, and did the write happen?
+//! A node's HTTP response, and what it implies about the effect of a write.
 
 use std::time::Duration;
 
@@ -6,43 +6,43 @@ use bytes::Bytes;
 use reqwest::header::HeaderMap;
 use serde_json::Value;
 
-/// What came of a request.
+/// The result of a request.
 pub type Reply = Result<Answer, NoAnswer>;
 
-/// An HTTP answer.
+/// An HTTP response.
 #[derive(Clone, Debug)]
 pub struct Answer {
-    /// Its status.
+    /// The status code.
     pub status: u16,
-    /// Its headers.
+    /// The headers.
     pub headers: HeaderMap,
-    /// Its body.
+    /// The body.
     pub body: Bytes,
-    /// How long it took.
+    /// How long the request took.
     pub took: Duration,
 }
 
-/// Why there is no answer.
+/// Why there is no response.
 #[derive(Clone, Debug)]
 pub struct NoAnswer {
-    /// No connection was made, so the request did not reach the node.
+    /// Whether a connection was made. If not, the request did not reach the node.
     pub connected: bool,
-    /// What the client says.
+    /// The HTTP client's error.
     pub why: String,
 }
 
 /// Whether a write happened, as far as its client knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// It did.
+    /// The write was applied.
     Done,
-    /// It certainly did not and never will.
+    /// The write was not applied, and never will be.
     None,
-    /// It may have, or may yet.
+    /// The write may have been applied, or may be applied later.
     Unknown,
 }
 
-/// The three fields of rdbv2's answers.
+/// The three fields of rdbv2's responses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Triple {
     /// The collection.
@@ -64,18 +64,18 @@ impl Answer {
     ///
     /// # Panics
     ///
-    /// If it is none.
+    /// If the body is not JSON.
     #[must_use]
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body)
-            .unwrap_or_else(|error| panic!("{error} in answer {}: {}", self.status, self.text()))
+            .unwrap_or_else(|error| panic!("{error} in response {}: {}", self.status, self.text()))
     }
 
-    /// The body as rdbv2's three fields, from a successful answer.
+    /// The body as rdbv2's three fields, from a successful response.
     ///
     /// # Panics
     ///
-    /// If it is another answer.
+    /// If the status is not 200, or a field is missing.
     #[must_use]
     pub fn triple(&self) -> Triple {
         assert_eq!(self.status, 200, "{}", self.text());
@@ -88,7 +88,7 @@ impl Answer {
         self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
     }
 
-    /// Whether it is the answer of an earlier request with the same id.
+    /// Whether it is the response of an earlier request with the same id.
     #[must_use]
     pub fn is_replay(&self) -> bool {
         self.header("rdb-replay") == "true"
@@ -106,11 +106,11 @@ impl Answer {
         self.header("rdb-version").parse().ok()
     }
 
-    /// What it says about the effect of a write.
+    /// What the response implies about the effect of a write.
     ///
     /// # Panics
     ///
-    /// If it is an error that does not say so: that is a broken promise.
+    /// If an error response has no valid `Rdb-Applied` header.
     #[must_use]
     pub fn effect(&self) -> Effect {
         match (self.status, self.header("rdb-applied")) {

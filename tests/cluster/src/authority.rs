@@ -1,4 +1,4 @@
-//! Authority: certificates as a test needs them, good and bad.
+//! A CA that issues valid and invalid certificates for tests.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -12,13 +12,13 @@ use rcgen::{
 
 use crate::cluster::Cluster;
 
-/// What `rdb dev` calls its authorities, so all of them.
+/// The common name of every CA that `rdb dev` creates. Test CAs use it too.
 const NAME: &str = "rdb dev authority";
 
-/// Who signs.
+/// A certificate authority.
 #[derive(Debug)]
 pub struct Authority {
-    /// Its certificate.
+    /// The CA's certificate file.
     pub ca: PathBuf,
     folder: PathBuf,
     issuer: Issuer<'static, KeyPair>,
@@ -33,7 +33,7 @@ pub struct Pair {
     pub key: PathBuf,
 }
 
-/// What a certificate says.
+/// The contents of a certificate to issue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leaf<'l> {
     /// The common name of the subject.
@@ -42,7 +42,7 @@ pub struct Leaf<'l> {
     pub role: Option<&'l str>,
     /// The alternative name besides localhost.
     pub alternative: &'l str,
-    /// One more, an address.
+    /// An additional alternative name: an IP address.
     pub address: Option<&'l str>,
     /// When it is valid.
     pub valid: Valid,
@@ -55,14 +55,14 @@ pub struct Leaf<'l> {
 pub enum Valid {
     /// Now, and for longer than any test.
     Now,
-    /// It was, and is not any more.
+    /// Expired.
     Once,
-    /// It will be.
+    /// Not valid yet.
     Later,
 }
 
 impl<'l> Leaf<'l> {
-    /// A good one for the node of that name.
+    /// A valid certificate for the node `name`.
     #[must_use]
     pub fn node(name: &'l str) -> Self {
         Self {
@@ -77,7 +77,7 @@ impl<'l> Leaf<'l> {
 }
 
 impl Authority {
-    /// The cluster's own.
+    /// Loads the cluster's CA.
     ///
     /// # Panics
     ///
@@ -85,12 +85,12 @@ impl Authority {
     #[must_use]
     pub fn of(cluster: &Cluster) -> Self {
         let key = fs::read_to_string(cluster.ca.with_extension("key"));
-        let key = KeyPair::from_pem(&key.expect("the authority's key is beside it"));
+        let key = KeyPair::from_pem(&key.expect("the CA's key is beside it"));
         let issuer = Issuer::new(params(), key.expect("a PEM key"));
         Self { ca: cluster.ca.clone(), folder: cluster.root().to_owned(), issuer }
     }
 
-    /// A stranger that calls itself as the cluster's own does.
+    /// Creates an untrusted CA with the same name as the cluster's CA.
     ///
     /// # Panics
     ///
@@ -100,8 +100,8 @@ impl Authority {
         Self::found(cluster.root(), "stranger")
     }
 
-    /// A new one, whose certificate is the file `name` of the folder, and which
-    /// issues into that folder.
+    /// Creates a CA that stores its certificate as `name.crt` in `folder`, and issues certificates
+    /// into that folder.
     ///
     /// # Panics
     ///
@@ -115,7 +115,7 @@ impl Authority {
         Self { ca, folder, issuer: Issuer::new(params(), key) }
     }
 
-    /// Makes a certificate, in files of the cluster's directory called `file`.
+    /// Issues a certificate, and stores it as `file.crt` and `file.key` in the CA's folder.
     ///
     /// # Panics
     ///
@@ -127,7 +127,7 @@ impl Authority {
         self.store(file, &certificate, &key)
     }
 
-    /// Makes a certificate that nobody has signed but its own key.
+    /// Creates a self-signed certificate.
     ///
     /// # Panics
     ///
@@ -179,7 +179,7 @@ fn params() -> CertificateParams {
     params
 }
 
-/// Nodes refuse a key that others may read.
+/// Stores a key with mode 0600, because nodes reject keys that other users can read.
 fn store_key(path: &Path, pem: &str) {
     let mut options = File::options();
     let file = options.create(true).truncate(true).write(true).mode(0o600).open(path);

@@ -32,7 +32,7 @@ pub fn built(name: &str) -> PathBuf {
     })
 }
 
-/// A command that runs the binary, deaf to the settings of whoever runs the tests.
+/// A command that runs the binary without the caller's `RDB_*` settings.
 #[must_use]
 pub fn command() -> Command {
     quiet(Command::new(path()))
@@ -45,7 +45,7 @@ pub(crate) fn has_setting(path: &Path, key: &str) -> bool {
     String::from_utf8_lossy(&example.stdout).contains(key)
 }
 
-/// The same program with no `RDB_*` variable of ours in its environment.
+/// Removes all `RDB_*` variables from the command's environment.
 pub(crate) fn quiet(mut command: Command) -> Command {
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("RDB_") {

@@ -1,4 +1,4 @@
-//! Bulk: how does a cluster take many rows?
+//! Loads many rows into a cluster, and reads samples back.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -16,7 +16,7 @@ const ROW_MAX: Duration = Duration::from_secs(30);
 /// Rows to load.
 #[derive(Clone, Copy, Debug)]
 pub struct Bulk {
-    /// How many.
+    /// The number of rows.
     pub rows: u32,
     /// Bytes of each value.
     pub value_bytes: usize,
@@ -24,7 +24,7 @@ pub struct Bulk {
     pub writers: u32,
 }
 
-/// How loading went.
+/// The measurements of a load.
 #[derive(Clone, Copy, Debug)]
 pub struct Loaded {
     /// How long it took.
@@ -71,7 +71,7 @@ impl Bulk {
         self.compare(clients, samples, |get| get).await;
     }
 
-    /// The same, but each node shows what it has itself.
+    /// Like [`Self::verify`], but with stale reads, which show each node's local state.
     ///
     /// # Panics
     ///
@@ -98,7 +98,7 @@ impl Bulk {
         .await;
     }
 
-    /// Text that gzip cannot make much of, the same every time.
+    /// A deterministic value that compresses poorly.
     fn value(self, row: u32) -> String {
         let mut state = u64::from(row).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
         let mut value = String::with_capacity(self.value_bytes + 16);

@@ -1,4 +1,4 @@
-//! Client: how is one node asked?
+//! An HTTP client for a single node.
 
 use std::fs;
 use std::net::IpAddr;
@@ -17,25 +17,25 @@ use crate::answer::{Answer, NoAnswer, Reply};
 use crate::authority::Pair;
 use crate::command::Command;
 
-/// Longer than a node works on a request, so that its own answer comes first.
+/// Longer than a node's request timeout, so that the node's own response arrives first.
 const TIMEOUT: Duration = Duration::from_secs(12);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Asks one node. Cheap to clone; clones share their connections.
+/// A client for one node. Cheap to clone; clones share their connections.
 #[derive(Clone, Debug)]
 pub struct Client {
     http: reqwest::Client,
     base: Arc<str>,
 }
 
-/// Who a client is.
+/// The credentials and source address that a client presents.
 #[derive(Clone, Debug, Default)]
 pub struct Shown {
-    /// Its bearer token.
+    /// The bearer token.
     pub token: Option<String>,
-    /// Its certificate.
+    /// The client certificate.
     pub certificate: Option<Pair>,
-    /// Which of this machine's addresses it has.
+    /// The local address to connect from.
     pub address: Option<IpAddr>,
 }
 
@@ -49,7 +49,7 @@ pub enum Protocol {
 }
 
 impl Client {
-    /// Asks the node at `base`, which shows a certificate of the authority in `ca`.
+    /// A client for the node at `base`, whose certificate is signed by the CA in `ca`.
     ///
     /// # Panics
     ///
@@ -59,7 +59,7 @@ impl Client {
         Self::showing(base, ca, protocol, &Shown::default())
     }
 
-    /// The same as somebody.
+    /// Like [`Self::new`], but presents these credentials.
     ///
     /// # Panics
     ///
@@ -90,7 +90,7 @@ impl Client {
         Self { http, base: base.trim_end_matches('/').into() }
     }
 
-    /// Asks the node at `base` without TLS.
+    /// A client for the node at `base`, without TLS.
     ///
     /// # Panics
     ///
@@ -111,7 +111,7 @@ impl Client {
         self.send_within(command, TIMEOUT).await
     }
 
-    /// Sends a command and gives up on the answer after `timeout`.
+    /// Sends a command and gives up on the response after `timeout`.
     pub async fn send_within(&self, command: &Command, timeout: Duration) -> Reply {
         let mut request = self.http.post(self.url("/command")).json(&command.body);
         if let Some(key) = &command.idempotency_key {
@@ -123,7 +123,7 @@ impl Client {
         answered(request.timeout(timeout)).await
     }
 
-    /// Sends a command to which the node must answer.
+    /// Sends a command to which the node must respond.
     ///
     /// # Panics
     ///
@@ -151,7 +151,7 @@ impl Client {
         answered(self.http.request(method, self.url(path)).body(body)).await
     }
 
-    /// Sends a request after which its connection of HTTP/1.1 ends.
+    /// Sends a request with `Connection: close`.
     pub async fn request_once(&self, method: &str, path: &str) -> Reply {
         let method = Method::from_bytes(method.as_bytes()).expect("a method of the test");
         answered(self.http.request(method, self.url(path)).header("connection", "close")).await
@@ -165,29 +165,29 @@ impl Client {
         answered(request.body([&[0], &length[..], message].concat())).await
     }
 
-    /// Asks for a page.
+    /// Sends a GET request.
     pub async fn page(&self, path: &str) -> Reply {
         answered(self.http.get(self.url(path)).timeout(CONNECT_TIMEOUT)).await
     }
 
-    /// Asks what the node knows of the cluster.
+    /// Fetches the node's status.
     pub async fn status(&self) -> Result<Status, String> {
         let answer = self.page("/v1/status").await.map_err(|none| none.why)?;
         serde_json::from_slice(&answer.body)
             .map_err(|error| format!("{error} in status {}: {}", answer.status, answer.text()))
     }
 
-    /// Asks what the node knows of nodes and replicas.
+    /// Fetches the node's overview of nodes and replicas.
     pub async fn overview(&self) -> Result<Overview, String> {
         self.status().await?.cluster.ok_or_else(|| format!("{} has no overview", self.base))
     }
 
-    /// Gives an order, once.
+    /// Submits an admin operation, without retries.
     pub async fn order(&self, order: &AdminOp) -> Reply {
         answered(self.ordering(order)).await
     }
 
-    /// The same under an idempotency key.
+    /// Submits an admin operation with an idempotency key, without retries.
     pub(crate) async fn order_as(&self, order: &AdminOp, key: &str) -> Reply {
         answered(self.ordering(order).header("idempotency-key", key)).await
     }
@@ -223,18 +223,18 @@ impl Client {
         }
     }
 
-    /// Whether the node says it takes requests.
+    /// Whether the node reports that it is ready.
     pub async fn is_ready(&self) -> bool {
         self.page("/readyz").await.is_ok_and(|answer| answer.status == 200)
     }
 
-    /// Whether the node says that it has no room in its maps.
+    /// Whether the node reports that an LMDB map is nearly full.
     pub async fn is_map_full(&self) -> bool {
         let page = self.page("/readyz?verbose").await;
         page.is_ok_and(|page| page.status == 503 && page.text().contains("map nearly full"))
     }
 
-    /// Where it asks.
+    /// The node's base URL.
     #[must_use]
     pub fn base(&self) -> &str {
         &self.base
@@ -257,7 +257,7 @@ async fn answered(request: reqwest::RequestBuilder) -> Reply {
     Ok(Answer { status, headers, body, took: start.elapsed() })
 }
 
-/// rustls needs to be told its cryptography once per process.
+/// Installs the crypto provider of rustls, once per process.
 pub(crate) fn install_crypto() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {

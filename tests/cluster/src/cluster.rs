@@ -1,4 +1,4 @@
-//! Cluster: its processes, from their first start to their last.
+//! Starts a cluster of real processes with `rdb dev`, and stops it when the test ends.
 
 mod members;
 mod options;
@@ -30,20 +30,20 @@ pub use options::Options;
 
 /// Past the nodes' own ports, within what the slot holds.
 const SPARE_PORT_OFFSET: u16 = 18;
-/// Likewise; the port after it is free as well.
+/// Also a spare port. The port after it is free as well.
 const PROXY_PORT_OFFSET: u16 = 16;
 const START_MAX: Duration = Duration::from_secs(60);
 const STOP_MAX: Duration = Duration::from_secs(30);
 const SETTLE_MAX: Duration = Duration::from_secs(30);
 
-/// A cluster on this machine. Dropped, it leaves no process behind.
+/// A cluster on this machine. Dropping it kills all its processes.
 #[derive(Debug)]
 pub struct Cluster {
     /// The nodes, in the order of dev.json, then those that were added.
     pub nodes: Vec<Node>,
     /// The cluster's id.
     pub cluster_id: String,
-    /// The authority of its certificates.
+    /// The certificate of the cluster's CA.
     pub ca: PathBuf,
     /// A certificate for clients.
     pub client_cert: PathBuf,
@@ -137,7 +137,7 @@ impl Cluster {
     /// If it runs already or cannot be started.
     pub fn spawn_dev(&mut self, args: &[&str]) {
         assert!(self.dev.is_none(), "rdb dev runs already");
-        // What an earlier run left must not be taken for this one's.
+        // Remove an earlier run's file, so that it is not mistaken for this run's.
         let _absent = fs::remove_file(self.directory().join("dev.json"));
         let log = File::options().create(true).append(true).open(self.dev_log());
         let log = log.expect("open the log of rdb dev");
@@ -153,12 +153,12 @@ impl Cluster {
         self.dev = Some(command.spawn().expect("start rdb dev"));
     }
 
-    /// Another `rdb` from its next start on.
+    /// Uses another `rdb` binary from the next start on.
     pub fn use_binary(&mut self, path: &Path) {
         self.options.binary = Some(path.to_owned());
     }
 
-    /// Sends a signal to `rdb dev`; gives its exit code.
+    /// Sends a signal to `rdb dev`; returns its exit code.
     ///
     /// # Panics
     ///
@@ -172,7 +172,7 @@ impl Cluster {
         status.code()
     }
 
-    /// How `rdb dev` ended by itself, within `limit`.
+    /// Waits up to `limit` for `rdb dev` to exit by itself, and returns its exit code.
     ///
     /// # Panics
     ///
@@ -203,7 +203,7 @@ impl Cluster {
         self.root().join("cluster")
     }
 
-    /// A directory for the test's own files; it goes with the cluster.
+    /// A directory for the test's own files, which is removed with the cluster.
     #[must_use]
     pub fn root(&self) -> &Path {
         self.root.as_ref().expect("held until the drop").path()
@@ -231,7 +231,7 @@ impl Cluster {
         self.nodes.iter().map(|node| node.client.clone()).collect()
     }
 
-    /// The same without that of one node.
+    /// A client of each node except the one at `index`.
     #[must_use]
     pub fn clients_but(&self, index: usize) -> Vec<Client> {
         let others = self.nodes.iter().filter(|node| node.index != index);
@@ -242,13 +242,13 @@ impl Cluster {
     ///
     /// # Panics
     ///
-    /// If the authority's certificate cannot be read.
+    /// If the CA's certificate cannot be read.
     #[must_use]
     pub fn library(&self) -> client::Client {
         self.builder().build().expect("a client")
     }
 
-    /// The same with the operator's certificate.
+    /// Like [`Self::library`], but with the admin certificate.
     ///
     /// # Panics
     ///
@@ -259,13 +259,13 @@ impl Cluster {
         self.builder().identity_pem(read("admin.crt"), read("admin.key")).build().expect("a client")
     }
 
-    /// Runs a line of the shell in [`Self::root`], whose `rdbctl` asks the running nodes.
+    /// Runs a shell line in [`Self::root`], with `rdbctl` configured for the running nodes.
     #[must_use]
     pub fn shell(&self, line: &str) -> Ran {
         Ran::of(&mut self.shell_for(line))
     }
 
-    /// The same, while the caller's other futures go on.
+    /// Like [`Self::shell`], but does not block the caller's other futures.
     ///
     /// # Panics
     ///
@@ -283,7 +283,7 @@ impl Cluster {
     }
 
     fn builder(&self) -> client::Builder {
-        let ca = fs::read(&self.ca).expect("read the authority's certificate");
+        let ca = fs::read(&self.ca).expect("read the CA's certificate");
         let bases = self.nodes.iter().map(|node| node.client.base());
         client::Client::builder().endpoints(bases).ca_pem(ca)
     }
@@ -307,7 +307,7 @@ impl Cluster {
         Client::new(self.node(index).client.base(), &self.ca, Protocol::Http2)
     }
 
-    /// The ids of the groups that it was founded with, the meta group's first.
+    /// The ids of the initial groups, starting with the meta group.
     #[must_use]
     pub fn groups(&self) -> Vec<u32> {
         (0..=self.options.groups).collect()
@@ -355,7 +355,7 @@ impl Cluster {
 
     /// Waits until all running nodes name the same one of them as leader of each group.
     ///
-    /// Most are not enough: after a start they may name one that leads no more.
+    /// A majority is not enough: after a start, it may name a former leader.
     ///
     /// # Panics
     ///
@@ -387,7 +387,7 @@ impl Cluster {
             .into_iter()
             .map(|gid| (gid, committed(gid).unwrap_or(0)))
             .collect();
-        until("everybody catching up", limit, async || {
+        until("catch-up of all replicas", limit, async || {
             let statuses = self.statuses().await;
             let reached = |status: &Status, (gid, goal): (u32, u64)| {
                 !holds(status, gid) || status.group(gid).is_some_and(|group| group.applied >= goal)
@@ -442,7 +442,7 @@ impl Cluster {
         self.client_key = file.client_key;
     }
 
-    /// Ends `rdb dev` first, so that it starts nothing more, then what it and we started.
+    /// Kills `rdb dev` first, so that it starts no more nodes, and then all nodes.
     fn end_processes(&mut self) {
         if let Some(mut dev) = self.dev.take() {
             let _gone = dev.kill();

@@ -1,17 +1,17 @@
-//! Command: what is asked of `POST /command`?
+//! Builds requests for `POST /command`.
 
 use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
-/// One request in rdbv2's dialect and ours.
+/// One request, in rdbv2's dialect with rdb's extensions.
 #[derive(Clone, Debug)]
 pub struct Command {
-    /// Its body.
+    /// The JSON body.
     pub body: Value,
-    /// Its `Idempotency-Key`.
+    /// The `Idempotency-Key` header.
     pub idempotency_key: Option<String>,
-    /// Its `Rdb-Timeout-Ms`.
+    /// The `Rdb-Timeout-Ms` header.
     pub timeout: Option<Duration>,
 }
 
@@ -114,7 +114,7 @@ impl Command {
         Self { body: json!({"action": "list collections"}), idempotency_key: None, timeout: None }
     }
 
-    /// The same request with one more field in its payload.
+    /// Adds a field to the payload.
     #[must_use]
     pub fn with(mut self, field: &str, value: impl Into<Value>) -> Self {
         let payload = self.body.get_mut("payload").and_then(Value::as_object_mut);
@@ -122,20 +122,20 @@ impl Command {
         self
     }
 
-    /// The same request, content with whatever the node has.
+    /// Allows a stale read.
     #[must_use]
     pub fn stale(self) -> Self {
         self.with("consistency", "stale")
     }
 
-    /// The same request under a client's own id.
+    /// Sets the idempotency key.
     #[must_use]
     pub fn id(mut self, key: impl Into<String>) -> Self {
         self.idempotency_key = Some(key.into());
         self
     }
 
-    /// The same request of a client that says how long it waits.
+    /// Sets the timeout that the node is asked to keep.
     #[must_use]
     pub fn within(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);

@@ -1,9 +1,9 @@
-//! Compose: the cluster as its users start it, in containers behind the proxy.
+//! Runs the container deployment as users do, with the nodes behind the proxy.
 //!
-//! Started by `startupDev.sh` from the binaries under test, in a directory, on a
-//! port and under names of its own, so that it leaves a cluster of the user's
-//! alone. Stopped by `stopDev.sh` when it is dropped. With [`FROM_SOURCE`] set the
-//! script builds the image itself, which takes minutes, as for its users.
+//! `startupDev.sh` starts the cluster from the binaries under test. The cluster has its own
+//! directory, port and container names, so it does not disturb a user's cluster. Dropping it runs
+//! `stopDev.sh`. If [`FROM_SOURCE`] is set, the script builds the image from source, which takes
+//! minutes.
 
 use std::env;
 use std::ffi::OsStr;
@@ -21,7 +21,7 @@ use crate::binary;
 use crate::client::{Client, Protocol};
 use crate::deadline::until;
 
-/// What stands before every container's name.
+/// The prefix of every container's name.
 pub const PREFIX: &str = "rdbtest_";
 /// The environment variable that says: build the image from source.
 pub const FROM_SOURCE: &str = "RDB_TEST_IMAGE_FROM_SOURCE";
@@ -46,7 +46,7 @@ pub fn has_engine() -> bool {
 }
 
 impl Compose {
-    /// Starts it, and returns when it serves. Gives what the script printed.
+    /// Starts the cluster, waits until it is ready, and also returns the output of the script.
     ///
     /// # Panics
     ///
@@ -61,7 +61,7 @@ impl Compose {
         (compose, printed)
     }
 
-    /// Runs the start script, on whatever is there.
+    /// Runs the start script again, on the existing containers and data.
     ///
     /// # Panics
     ///
@@ -71,7 +71,7 @@ impl Compose {
         self.start_with(&[])
     }
 
-    /// The same with flags.
+    /// Runs the start script with these flags.
     ///
     /// # Panics
     ///
@@ -94,8 +94,7 @@ impl Compose {
         self.beside(root().join(name))
     }
 
-    /// Runs Compose on the containers, as docs/operations.md shows, with one more
-    /// variable.
+    /// Runs Compose as docs/operations/containers.md shows, with one additional variable.
     ///
     /// # Panics
     ///
@@ -147,7 +146,7 @@ impl Compose {
         self.port
     }
 
-    /// Asks the proxy, with nothing kept from other clients.
+    /// A new client for the proxy, which shares no connection with other clients.
     #[must_use]
     pub fn client(&self, protocol: Protocol) -> Client {
         let base = format!("https://localhost:{}", self.port);
@@ -163,8 +162,8 @@ impl Compose {
         printed(Command::new("docker").args(words))
     }
 
-    /// Freezes node `n`'s container. The engine cannot while a process of it waits for
-    /// the disk, and says so; then it is asked again.
+    /// Pauses node `n`'s container. Retries, because the engine fails to pause a container while
+    /// one of its processes waits for the disk.
     ///
     /// # Panics
     ///
@@ -216,12 +215,12 @@ impl Compose {
     ///
     /// # Panics
     ///
-    /// If nobody leads it for a minute.
+    /// If the group has no leader for a minute.
     pub async fn leader(&self, gid: u32) -> usize {
         let client = self.client(Protocol::Http1);
         until(&format!("a leader of group {gid}"), SERVES_MAX, async || {
             let status = client.status().await?;
-            let name = status.leader(gid).ok_or("nobody leads it")?;
+            let name = status.leader(gid).ok_or("the group has no leader")?;
             name.rsplit('_').next().and_then(|n| n.parse().ok()).ok_or(name.to_owned())
         })
         .await
@@ -235,7 +234,7 @@ impl Compose {
     pub async fn wait_whole(&self) {
         let all: Vec<_> = (0..NODES).map(|n| format!("https://rdb_replica_{n}:8080")).collect();
         let all = all.join(",");
-        until("every container to be whole", SERVES_MAX, async || {
+        until("every container to be ready", SERVES_MAX, async || {
             let words = ["exec", &self.node(0), "rdbctl", "wait", "-e", &all, "--for", "5s"];
             let waited = output(Command::new("docker").args(words));
             match waited.status.success() {
@@ -247,7 +246,7 @@ impl Compose {
         self.wait_backends(NODES).await;
     }
 
-    /// Waits until the proxy sends requests to so many nodes, and knows no others.
+    /// Waits until the proxy has exactly `count` servers, and all are up.
     ///
     /// # Panics
     ///
@@ -270,7 +269,7 @@ impl Drop for Compose {
         if std::thread::panicking() {
             for name in (0..NODES_MAX).map(|n| self.node(n)).chain([self.proxy()]) {
                 let logs = output(Command::new("docker").args(["logs", "--timestamps", &name]));
-                // Apart: the proxy's requests are in one of them, its servers in the other.
+                // Separately: the proxy logs requests to one stream and server events to the other.
                 for log in [logs.stdout, logs.stderr] {
                     let log = String::from_utf8_lossy(&log);
                     let start = log.lines().count().saturating_sub(LOG_LINES_SHOWN);

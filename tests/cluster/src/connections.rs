@@ -1,17 +1,17 @@
-//! Connections: what does the kernel say of a TCP connection on this machine?
+//! Reads the state of local TCP connections from `/proc/net/tcp`.
 
 use std::fs;
 use std::net::SocketAddr;
 
-/// As the kernel writes it.
+/// The state's code in `/proc/net/tcp`.
 const ESTABLISHED: &str = "01";
 const READINGS: usize = 3;
 
-/// How many bytes the end at `local` has for `remote` that did not get there yet, or `None`
-/// if it no longer has their connection open in both directions.
+/// The number of bytes in the send queue of the socket from `local` to `remote`, or `None` if the
+/// connection is no longer established.
 ///
-/// The list is written piece by piece: while others come and go, a line may be missing.
-/// So it is read again before the answer is `None`.
+/// The kernel does not write the list atomically, so a line may be missing while other connections
+/// open and close. The list is therefore read several times before this returns `None`.
 ///
 /// # Panics
 ///

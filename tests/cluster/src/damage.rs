@@ -1,4 +1,4 @@
-//! Damage: how does a bit of a node's files change behind its back?
+//! Corrupts a node's files by flipping bits.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -9,7 +9,7 @@ use crate::node::Node;
 
 const PAGE_BYTES: u64 = 4096;
 
-/// Where `words` stand in the file: in the page in use, and in ones it replaced.
+/// The offsets of `words` in the file, both in live pages and in replaced ones.
 ///
 /// # Panics
 ///
@@ -33,7 +33,8 @@ pub fn group_of(node: &Node, words: &str) -> u32 {
     [1, 2].into_iter().find(has).expect("one of the groups has the row")
 }
 
-/// Flips a bit of the byte at `at`, in place: the file may be mapped. Again, and it is as before.
+/// Flips a bit of the byte at `at`, in place because the file may be mapped. A second call undoes
+/// it.
 ///
 /// # Panics
 ///
@@ -45,9 +46,9 @@ pub fn flip(path: &Path, at: u64) {
     file.write_all_at(&[byte[0] ^ 0x10], at).expect("write it back");
 }
 
-/// Flips a bit of the number of each page of LMDB that shows `words`: no checksum of ours
-/// covers it. Once each, as a page may show them twice: LMDB moves rows up when one goes, and
-/// clears nothing.
+/// Flips a bit in the page number of each LMDB page that contains `words`. No rdb checksum covers
+/// that number. Each page is changed once, although it may contain `words` twice: LMDB moves rows
+/// when it deletes one, and does not clear the old bytes.
 ///
 /// # Panics
 ///

@@ -1,11 +1,11 @@
-//! Deadline: has it happened yet?
+//! Polls for a condition until a deadline.
 
 use std::future::Future;
 use std::time::{Duration, Instant};
 
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Tries until `attempt` succeeds; gives what it gave.
+/// Retries `attempt` until it succeeds, and returns its result.
 ///
 /// # Panics
 ///
@@ -26,7 +26,7 @@ where
     }
 }
 
-/// The same for an attempt that waits for nothing. Blocks the thread.
+/// Like [`until`], but for a synchronous attempt. Blocks the thread.
 ///
 /// # Panics
 ///

@@ -1,9 +1,9 @@
-//! Desync: requests on whose end two readers might not agree.
+//! Sends requests with ambiguous framing, to test the proxy and the nodes for request smuggling.
 //!
-//! The corpus is data, in `tests/cluster/desync`: a case is its name, what must come of it
-//! at the proxy and at a node, and its bytes. Each case would write a row of its own,
-//! and many carry a whole request inside that would write another one: whoever
-//! mistakes where the first one ends carries the second one out.
+//! The corpus is in `tests/cluster/desync`. A case has a name, the expected outcome at the proxy
+//! and at a node, and its bytes. Each case tries to write a row of its own. Many also embed a whole
+//! request that writes a second row, which a server executes if it misreads where the first request
+//! ends.
 //!
 //! A file has one thing per line:
 //!
@@ -31,36 +31,36 @@ pub const OUTER: &str = "outer";
 /// The collection of rows that only a request inside another one would write.
 pub const INNER: &str = "inner";
 
-/// Within this anything that is decided without waiting for more bytes is.
+/// How long to wait for a response that needs no further bytes from the client.
 const PROMPT: Duration = Duration::from_secs(2);
-/// What must be answered is, on a busy machine.
+/// How long to wait for a required response, on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// A second answer follows the first by no more.
+/// How long to wait for a further response after the previous one.
 const QUIET: Duration = Duration::from_millis(300);
 
-/// What may come of a case.
+/// The expected outcome of a case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// `refused`: answered with 4xx, or not at all; nothing is written.
+    /// `refused`: a 4xx response or none, and nothing is written.
     Refused,
-    /// `one`: answered and carried out as one request. What follows it is refused.
+    /// `one`: executed as one request. Any bytes after it are rejected.
     One,
     /// `either`: one of the two above.
     Either,
-    /// `two`: two requests in a row, both answered and carried out.
+    /// `two`: two requests in a row, both executed.
     Two,
-    /// `second`: two requests in a row, of which the first is refused.
+    /// `second`: two requests in a row, of which the first is rejected.
     Second,
 }
 
 /// One case.
 #[derive(Clone, Debug)]
 pub struct Case {
-    /// Its name; its rows are called by it.
+    /// The case's name, which is also part of its rows' keys.
     pub name: String,
-    /// What must come of it at the proxy.
+    /// The expected outcome at the proxy.
     pub proxy: Outcome,
-    /// What must come of it at a node.
+    /// The expected outcome at a node.
     pub node: Outcome,
     lines: Vec<String>,
 }
@@ -68,9 +68,9 @@ pub struct Case {
 /// What came back from one case.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Came {
-    /// The statuses of the answers, without those that only say to go on.
+    /// The statuses of the responses, without informational (1xx) ones.
     pub statuses: Vec<u16>,
-    /// Whatever came that is no answer.
+    /// Received bytes that are not part of a response.
     pub unread: String,
 }
 
@@ -84,7 +84,7 @@ pub fn corpus() -> Vec<Case> {
     let files = [include_str!("../desync/http1.txt"), include_str!("../desync/http2.txt")];
     let cases: Vec<_> = files.iter().flat_map(|file| parse(file)).collect();
     let names: BTreeMap<_, _> = cases.iter().map(|case| (&case.name, ())).collect();
-    assert_eq!(names.len(), cases.len(), "a name stands twice");
+    assert_eq!(names.len(), cases.len(), "duplicate case name");
     cases
 }
 
@@ -114,12 +114,12 @@ fn outcome(word: &str) -> Outcome {
         "either" => Outcome::Either,
         "two" => Outcome::Two,
         "second" => Outcome::Second,
-        _ => panic!("{word} is no outcome"),
+        _ => panic!("unknown outcome {word}"),
     }
 }
 
 impl Outcome {
-    /// Answers that must come, however long they take.
+    /// The number of responses to wait for.
     fn answers(self) -> usize {
         match self {
             Self::Refused => 0,
@@ -130,8 +130,7 @@ impl Outcome {
 }
 
 impl Case {
-    /// The row that it would write itself, at the door of that name, or that what is
-    /// inside it would write.
+    /// The key that the case, or the request embedded in it, writes through the named endpoint.
     #[must_use]
     pub fn row(&self, door: &str) -> String {
         format!("{door} {}", self.name)
@@ -141,7 +140,7 @@ impl Case {
     ///
     /// # Panics
     ///
-    /// If there is no connection, or it says nothing and is not closed either.
+    /// If the connection fails, or the server neither responds nor closes it.
     pub async fn send(&self, door: &str, expected: Outcome, base: &str, ca: &Path) -> Came {
         let came = match self.fields(door) {
             Some((fields, body)) => {
@@ -154,8 +153,8 @@ impl Case {
         came.unwrap_or_else(|silence| panic!("{door} {}: {silence:?}", self.name))
     }
 
-    /// What is wrong with what came, if anything is. `outer` and `inner`: whether the
-    /// rows are there.
+    /// Describes how the result differs from the expected outcome, if it does. `outer` and `inner`
+    /// say whether the two rows exist.
     #[must_use]
     pub fn judge(
         &self,
@@ -187,7 +186,7 @@ impl Case {
         let wrote = |wrote: bool| if wrote { "" } else { "not " };
         (!fits || came.unread.contains("HTTP/")).then(|| {
             format!(
-                "{}: {expected:?} is expected, {came:?} came; it was {}written, what is inside \
+                "{}: expected {expected:?}, got {came:?}; the outer row was {}written, the inner \
                  was {}written",
                 self.name,
                 wrote(outer),
@@ -258,18 +257,18 @@ impl Case {
             "body" => Command::put_key(OUTER, &row, "v").body.to_string().into_bytes(),
             "smuggled" => request(Command::put_key(INNER, &row, "v").body.to_string().as_bytes()),
             "rest" => rest.to_vec(),
-            _ => panic!("{}: {{{what}}} is nothing", self.name),
+            _ => panic!("{}: unknown placeholder {{{what}}}", self.name),
         };
         match form {
             "" => thing,
             "len" => thing.len().to_string().into_bytes(),
             "hex" => format!("{:x}", thing.len()).into_bytes(),
-            _ => panic!("{}: {{{what}}} is nothing", self.name),
+            _ => panic!("{}: unknown placeholder {{{what}}}", self.name),
         }
     }
 }
 
-/// Adds the byte that `text` begins with in words; gives the length of the words.
+/// Decodes the escape sequence at the start of `text` into `bytes`, and returns its length.
 fn escape(text: &str, bytes: &mut Vec<u8>) -> usize {
     let byte = match text.as_bytes().get(1) {
         Some(b'r') => b'\r',
@@ -282,16 +281,16 @@ fn escape(text: &str, bytes: &mut Vec<u8>) -> usize {
             bytes.push(u8::from_str_radix(digits, 16).expect("hexadecimal digits"));
             return 4;
         }
-        _ => panic!("{text} begins with no byte"),
+        _ => panic!("invalid escape sequence in {text}"),
     };
     bytes.push(byte);
     2
 }
 
-/// Sends a request of HTTP/1.1 to which so many answers must come, or none.
+/// Sends an HTTP/1.1 request, and waits for `must_come` responses or the end of the connection.
 async fn http1(bytes: &[u8], base: &str, ca: &Path, must_come: usize) -> Result<Came, Silence> {
     let mut raw = Raw::connect(base, ca).await.expect("a connection");
-    // It may be closed before it has read everything.
+    // The server may close the connection before it has read everything.
     let _cut = raw.send(bytes).await;
     let mut statuses = Vec::new();
     let mut finished = false;
@@ -307,7 +306,7 @@ async fn http1(bytes: &[u8], base: &str, ca: &Path, must_come: usize) -> Result<
             Ok(answer) => statuses.push(answer.status),
             Err(Silence::Closed) => break,
             Err(Silence::Waiting) if finished => return Err(Silence::Waiting),
-            // Whatever waits for more is told that there is none.
+            // Half-close the connection, in case the server waits for more bytes.
             Err(Silence::Waiting) => {
                 raw.finish().await;
                 finished = true;

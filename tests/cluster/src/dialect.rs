@@ -1,16 +1,16 @@
-//! Dialect: what must every door answer, wherever it is?
+//! Checks of the `/command` dialect that every endpoint must pass, on a node or the proxy.
 //!
-//! R1 to R18 are rdbv2's cases, which its clients rely on; the rest is ours.
-//! `client` and `other` are two ways into the same cluster.
+//! R1 to R18 are rdbv2's cases, which its clients rely on. The others cover rdb's extensions.
+//! `client` and `other` are two endpoints of the same cluster.
 //!
 //! # Panics
 //!
-//! Each function, at the first answer that is not as it should be.
+//! Each function panics at the first unexpected response.
 
 #![allow(
     clippy::indexing_slicing,
     clippy::unwrap_used,
-    reason = "a check that panics has failed, which is what it is for"
+    reason = "a panic is how these checks fail"
 )]
 
 use serde_json::{Value, json};
@@ -87,7 +87,7 @@ pub async fn ranges(client: &Client, collection: &str) {
     assert_eq!(values(&page), ["pear", "\u{e4}pfel"]);
 }
 
-/// R12 to R16 and R18: what makes no sense.
+/// R12 to R16 and R18: invalid requests.
 pub async fn bad_requests(client: &Client, collection: &str) {
     let bodies = [
         "{}",
@@ -143,7 +143,7 @@ pub async fn rows_by_key(client: &Client, other: &Client, collection: &str) {
     assert_eq!(found.triple(), row(odd, "v\u{0}\u{ffff}"));
 }
 
-/// Writes that depend on what is there.
+/// Conditional writes.
 pub async fn conditions(client: &Client, other: &Client, collection: &str) {
     let cas = |value: &str, version| Command::cas(collection, "cas", value, version);
     let made = client.ok(&cas("one", 0)).await;
@@ -160,7 +160,7 @@ pub async fn conditions(client: &Client, other: &Client, collection: &str) {
     assert_eq!(found.triple().value, "two");
 }
 
-/// Rows by what they hold.
+/// Lookups by value.
 pub async fn searches(client: &Client, other: &Client, collection: &str) {
     for key in ["s1", "s2", "s3"] {
         client.ok(&Command::put_key(collection, key, "same")).await;
@@ -173,7 +173,7 @@ pub async fn searches(client: &Client, other: &Client, collection: &str) {
     assert_eq!(none["entries"], json!([]));
 }
 
-/// What a set of values answers for a member.
+/// The response that a set of values returns for a member.
 #[must_use]
 pub fn triple_of(collection: &str, value: &str) -> Triple {
     Triple::new(collection, &key_of(collection, value), value)

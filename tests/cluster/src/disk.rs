@@ -1,8 +1,8 @@
-//! Disk: how long did the machine's disk itself stand still?
+//! Measures stalls of the machine's disk.
 //!
-//! All nodes share one disk with everything else on the machine, and a sync can
-//! take seconds while others write. No database answers faster than its disk, so
-//! a test that bounds a time measures the disk beside the nodes and allows for it.
+//! All nodes share one disk with everything else on the machine, and a sync can take seconds while
+//! other processes write. A test with a time limit therefore probes the disk, and extends the limit
+//! by the stalls.
 
 use std::fs::File;
 use std::io::{Seek, Write};
@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-/// How often the disk is tried.
+/// How often the disk is probed.
 const TRY_EVERY: Duration = Duration::from_millis(20);
 
 /// A sync that takes longer is a stall: nodes' timers allow for less.
@@ -56,7 +56,7 @@ impl DiskProbe {
         Self { stalls, stop, thread: Some(thread) }
     }
 
-    /// For how long the disk stood still since `start`, in all.
+    /// The total duration of the stalls since `start`.
     #[must_use]
     pub fn stalled_since(&self, start: Instant) -> Duration {
         let stalls = self.stalls.lock().unwrap_or_else(PoisonError::into_inner);

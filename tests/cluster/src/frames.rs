@@ -1,7 +1,7 @@
-//! Frames: HTTP/2 of which the test decides about every byte.
+//! Builds HTTP/2 requests byte by byte.
 //!
-//! Header fields are sent as they are given, compressed not at all, so that they
-//! may hold what no client library would send.
+//! Header fields are sent uncompressed and unvalidated, so they may contain what no client library
+//! would send.
 
 use std::path::Path;
 use std::time::Duration;
@@ -43,7 +43,7 @@ pub fn request(fields: &[Field], body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Sends such a request on a connection of its own. Gives the statuses that came,
+/// Sends such a request on a connection of its own. Returns the statuses that came,
 /// or none if the stream or the connection was ended instead.
 ///
 /// # Errors
@@ -113,11 +113,10 @@ fn text(bytes: &[u8]) -> Vec<u8> {
     coded
 }
 
-/// The status of an answer's head, which is its first field. One that stands in no
-/// table is three digits after an index and their length, which says whether they
-/// are in Huffman's code.
+/// Decodes the status from a response's header block, where it is the first field. A status that is
+/// not in the static table has an index, a length with the Huffman flag, and three digits.
 fn status(block: &[u8]) -> u16 {
-    let first = *block.first().expect("an answer's head has a field");
+    let first = *block.first().expect("a response's head has a field");
     let indexed = first.checked_sub(INDEXED_FROM).and_then(|at| INDEXED.get(usize::from(at)));
     let digits = || {
         let length = *block.get(1)?;

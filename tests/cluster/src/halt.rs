@@ -1,8 +1,8 @@
-//! Halt: did the machine itself stand still?
+//! Detects pauses of the whole machine.
 //!
-//! Whoever hosts a virtual machine may halt it, for a minute even. Its clocks jump then,
-//! and what was under way runs out of time at once, whoever serves it. A test that allows
-//! no failure watches for halts, and allows for what was under way.
+//! A hypervisor may pause a virtual machine for as long as a minute. The clocks then jump, and all
+//! requests in flight time out. A test that allows no failures watches for such halts, and
+//! tolerates the requests that they interrupt.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -33,9 +33,9 @@ impl HaltWatch {
             while !stopped.load(Ordering::Relaxed) {
                 let (turn, wall) = (Instant::now(), SystemTime::now());
                 thread::sleep(LOOK_EVERY);
-                // One of the two may not have noticed.
+                // Only one of the two clocks may have advanced during the halt.
                 if turn.elapsed().max(wall.elapsed().unwrap_or_default()) >= HALT_MIN {
-                    eprintln!("the machine stood still for {:?}", wall.elapsed());
+                    eprintln!("the machine was halted for {:?}", wall.elapsed());
                     counted.fetch_add(1, Ordering::Relaxed);
                 }
             }
@@ -43,7 +43,7 @@ impl HaltWatch {
         Self { halts, stop, thread: Some(thread) }
     }
 
-    /// How often it stood still so far.
+    /// The number of halts so far.
     #[must_use]
     pub fn halts(&self) -> u32 {
         self.halts.load(Ordering::Relaxed)

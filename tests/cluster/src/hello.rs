@@ -1,19 +1,19 @@
-//! Hello: the first words of a TLS handshake, as no library of ours says them.
+//! Hand-written TLS `ClientHello` messages.
 //!
-//! Old versions and weak suites are offered by hand: whether a machine's own tools
-//! still know them must not decide what is tested.
+//! They offer old versions and weak cipher suites, so that tests do not depend on whether the
+//! machine's TLS tools still support those.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// What somebody offers who wants to speak TLS.
+/// The version and cipher suites that a client offers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hello {
     version: u16,
     suites: &'static [u16],
 }
 
-/// What any server of TLS 1.2 with a key on a curve takes.
+/// Suites that any TLS 1.2 server with an ECDSA key accepts.
 const GOOD: &[u16] = &[0xc02b, 0xc02c, 0xcca9, 0xc009, 0xc00a];
 /// No encryption, no authentication, export, RC4, DES, CBC, and RSA without secrecy.
 const WEAK: &[u16] =
@@ -34,12 +34,12 @@ impl Hello {
     pub const TLS_1_0: Self = Self { version: 0x0301, suites: GOOD };
     /// TLS 1.1 and nothing newer.
     pub const TLS_1_1: Self = Self { version: 0x0302, suites: GOOD };
-    /// TLS 1.2 with suites that are no good.
+    /// TLS 1.2 with only weak suites.
     pub const WEAK: Self = Self { version: 0x0303, suites: WEAK };
-    /// TLS 1.2 as it should be.
+    /// TLS 1.2 with strong suites.
     pub const TLS_1_2: Self = Self { version: 0x0303, suites: GOOD };
 
-    /// Says it. Gives what a server that goes on says next, or the alert it ends with.
+    /// Sends the hello. Describes the server's next record, or returns its alert as an error.
     pub(crate) async fn say(self, tcp: &mut TcpStream) -> std::io::Result<String> {
         tcp.write_all(&self.record()).await?;
         let mut head = [0; 5];
@@ -75,7 +75,7 @@ impl Hello {
     }
 }
 
-/// A length in two bytes, and what is that long.
+/// Prefixes `bytes` with their length in two bytes.
 fn long(bytes: &[u8]) -> Vec<u8> {
     let length = u16::try_from(bytes.len()).expect("a hello is short").to_be_bytes();
     [&length[..], bytes].concat()

@@ -1,16 +1,16 @@
-//! Ledger: is what is found what was acknowledged?
+//! Records writes and their outcomes, and checks the cluster's data against them.
 //!
-//! Two kinds of writes are entered. *Appends* add a unique token to the value
-//! under a key, under one request id, until some node acknowledges them. *Solos*
-//! put a unique value under a key of their own and are never sent again.
+//! There are two kinds of writes. An *append* adds a unique token to the value under a key, and is
+//! retried with the same request id until a node acknowledges it. A *solo* puts a unique value
+//! under a key of its own, and is never retried.
 //!
 //! # What must hold
 //!
 //! * An acknowledged token occurs, exactly once.
-//! * No other token occurs twice, and none that nobody sent.
+//! * No other token occurs twice, and none that was never sent.
 //! * Tokens of one writer occur in the order in which it sent them.
 //! * A read that began after an acknowledgement shows the acknowledged token.
-//! * A solo that was acknowledged is there; one that was refused as not applied
+//! * A solo that was acknowledged is there; one that was rejected as not applied
 //!   is not, now or later.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +29,7 @@ const READS_AT_ONCE: usize = 32;
 const FAILURES_SHOWN: usize = 5;
 const BROKEN_SHOWN: usize = 10;
 
-/// What was sent and what came of it.
+/// The writes that were sent, and their outcomes.
 #[derive(Debug)]
 pub struct Ledger {
     collection: String,
@@ -52,13 +52,13 @@ struct Book {
 /// What one append adds: unique, and ordered within its writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Token {
-    /// Who appends it.
+    /// The writer that appends the token.
     pub writer: u32,
-    /// The how many-th append of that writer.
+    /// The sequence number within that writer.
     pub number: u32,
 }
 
-/// That a write was acknowledged.
+/// The acknowledgement of a write.
 #[derive(Clone, Copy, Debug)]
 pub struct Acknowledgement {
     /// When.
@@ -67,14 +67,14 @@ pub struct Acknowledgement {
     pub group: u32,
 }
 
-/// How much was judged.
+/// The numbers of operations that were checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Judged {
     /// Appends that were acknowledged.
     pub acknowledged: usize,
-    /// Appends whose outcome nobody knows.
+    /// Appends whose outcome is unknown.
     pub unknown: usize,
-    /// Solos that were refused and did not happen.
+    /// Solos that were rejected and did not happen.
     pub refused: usize,
     /// Reads that were compared.
     pub reads: usize,
@@ -108,12 +108,12 @@ impl Ledger {
         &self.collection
     }
 
-    /// Enters an append before it is sent.
+    /// Records an append before it is sent.
     pub fn attempt(&self, key: &str, token: Token) {
         self.book().appends.entry(key.to_owned()).or_default().insert(token, false);
     }
 
-    /// Enters that an append was acknowledged, after `sent` attempts.
+    /// Records that an append was acknowledged, after `sent` attempts.
     pub fn acknowledged(&self, key: &str, token: Token, group: u32, sent: usize) {
         let at = Instant::now();
         let mut book = self.book();
@@ -122,7 +122,7 @@ impl Ledger {
         book.retries += sent.saturating_sub(1);
     }
 
-    /// Enters why a request failed for its client.
+    /// Records why a request failed.
     pub fn failed(&self, why: String) {
         let mut book = self.book();
         book.failures += 1;
@@ -132,13 +132,13 @@ impl Ledger {
         book.last_failure = why;
     }
 
-    /// Why the last request that failed did.
+    /// The reason for the most recent failure.
     #[must_use]
     pub fn last_failure(&self) -> String {
         self.book().last_failure.clone()
     }
 
-    /// Enters what came of a solo.
+    /// Records the outcome of a solo.
     pub fn solo(&self, key: &str, effect: Effect) {
         self.book().solos.insert(key.to_owned(), effect);
     }
@@ -152,7 +152,7 @@ impl Ledger {
         (book.solos.len(), failed.map(|(key, effect)| (key.clone(), *effect)).collect())
     }
 
-    /// Enters a promise that was broken on the way.
+    /// Records a violated guarantee.
     pub fn broken(&self, what: String) {
         self.book().broken.push(what);
     }
@@ -230,7 +230,7 @@ impl Ledger {
         let mut broken = Vec::new();
         for text in value.split_terminator(';') {
             let Some(token) = Token::parse(text).filter(|token| sent.contains_key(token)) else {
-                broken.push(format!("{key} holds {text:?}, which nobody appended"));
+                broken.push(format!("{key} holds {text:?}, which was never appended"));
                 continue;
             };
             if !seen.insert(token) {
@@ -253,7 +253,7 @@ impl Ledger {
                 self.broken(format!("{key} was acknowledged and is not there"));
             }
             Effect::None if !value.is_empty() => {
-                self.broken(format!("{key} was refused as not applied and is there"));
+                self.broken(format!("{key} was rejected as not applied and is there"));
             }
             Effect::Done | Effect::None | Effect::Unknown => {}
         }
@@ -263,7 +263,7 @@ impl Ledger {
         let book = self.book();
         let broken = &book.broken;
         let shown = broken.iter().take(BROKEN_SHOWN).cloned().collect::<Vec<_>>().join("\n");
-        assert!(broken.is_empty(), "{} promises broken, among them:\n{shown}", broken.len());
+        assert!(broken.is_empty(), "{} violations, among them:\n{shown}", broken.len());
         let sent = || book.appends.values().flatten();
         let judged = Judged {
             acknowledged: sent().filter(|(_, acknowledged)| **acknowledged).count(),

@@ -1,6 +1,6 @@
-//! Legacy: a machine on which the command lines of the manuals of dkv and Ravel run.
+//! Runs the command lines from the manuals of dkv and Ravel.
 //!
-//! They run as they stand, but for their ports and `<dir>`, which a test has its own of.
+//! The lines run unchanged, except that their ports and `<dir>` are replaced with the test's own.
 
 use std::fs::{self, File};
 use std::os::unix::fs::DirBuilderExt;
@@ -18,13 +18,13 @@ use crate::shell::{self, Ran};
 use crate::slot::Slot;
 use crate::{binary, process};
 
-/// For anything that must happen.
+/// The timeout of every wait.
 pub const WAIT_MAX: Duration = Duration::from_secs(90);
 
 /// The ports of the manuals whose nodes have no flag for their peer port.
 const WITHOUT_PEER_PORT: [u16; 6] = [7070, 8080, 9090, 42_000, 42_001, 42_002];
 
-/// Dropped, it leaves no process behind.
+/// An environment for these commands. Dropping it kills all its processes.
 #[derive(Debug)]
 pub struct Machine {
     root: TempDir,
@@ -38,7 +38,7 @@ fn manual_ports() -> impl Iterator<Item = u16> {
 }
 
 impl Machine {
-    /// One whose commands choose their peer ports. Two such would choose the same.
+    /// A machine whose commands choose their own peer ports. Two such machines would conflict.
     ///
     /// # Panics
     ///
@@ -52,7 +52,7 @@ impl Machine {
         Self { root: root.expect("make a temporary directory"), children: Mutex::default(), slot }
     }
 
-    /// One that has chosen them already, among the test's own.
+    /// A machine whose peer ports are assigned in advance, from the test's own range.
     ///
     /// # Panics
     ///
@@ -91,7 +91,7 @@ impl Machine {
         ours.collect::<String>().replace("<dir>", &self.root().to_string_lossy())
     }
 
-    /// Starts a command, and gives its pid.
+    /// Starts a command, and returns its pid.
     ///
     /// # Panics
     ///
@@ -106,7 +106,7 @@ impl Machine {
         pid
     }
 
-    /// Sends it a signal, and gives its exit code.
+    /// Sends it a signal, and returns its exit code.
     pub fn end(&self, pid: u32, signal: Signal) -> Option<i32> {
         process::signal(pid, signal);
         self.ended(pid)
@@ -132,11 +132,11 @@ impl Machine {
         Ran::of(&mut shell::command(self.root(), &self.ours(line)))
     }
 
-    /// Runs a line of curl, and gives status and body.
+    /// Runs a line of curl, and returns status and body.
     ///
     /// # Panics
     ///
-    /// If there is no answer.
+    /// If there is no response.
     #[must_use]
     pub fn curl(&self, line: &str) -> (u16, String) {
         let out = self.run(&format!("{line} -sS -w '\\n%{{http_code}}'")).ok();
@@ -144,13 +144,13 @@ impl Machine {
         (status.parse().expect("a status"), body.trim_end().to_owned())
     }
 
-    /// Asks at a port of the manuals.
+    /// A client for a port that the manuals name.
     #[must_use]
     pub fn at(&self, port: u16, protocol: Protocol) -> Client {
         Client::plain(&format!("http://127.0.0.1:{}", self.port(port)), protocol)
     }
 
-    /// Waits until that port answers.
+    /// Waits until a GET of `path` on that port returns `status`.
     pub async fn wait_page(&self, port: u16, path: &str, status: u16) {
         let client = self.at(port, Protocol::Http1);
         until(&format!("{status} from {port}{path}"), WAIT_MAX, async || {

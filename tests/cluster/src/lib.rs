@@ -1,8 +1,7 @@
-//! Tests: does the whole of it keep its promises while processes die?
+//! The harness for end-to-end tests, which run real clusters and inject faults.
 //!
-//! Five real processes of the real binary, started by `rdb dev`, asked over
-//! HTTPS. The tests in `tests/` name a fault and what is expected of it; this
-//! library is what they share:
+//! By default, `rdb dev` starts five processes of the real binary, and tests send requests over
+//! HTTPS. Each test in `tests/` injects a fault and checks the result. They share these parts:
 //!
 //! * [`Cluster`] owns the processes and the directory; [`Node`] is one of them,
 //!   which can be killed, paused, wiped and started again. Nodes can be added, drained and
@@ -10,31 +9,28 @@
 //!   a test's [`Options`] say otherwise.
 //! * [`Compose`](compose::Compose) owns the same cluster in containers behind its proxy.
 //! * [`Proxy`](proxy::Proxy) is the shipped proxy in front of the processes, or of an
-//!   [`Upstream`](upstream::Upstream) that writes down what reaches a node, which
+//!   [`Upstream`](upstream::Upstream) that records what reaches a node, which
 //!   [`stand_in`] serves like one.
-//! * [`Client`] asks one node; [`Command`] is what it asks, [`Answer`] what it
-//!   gets. [`raw`] speaks to a node without any manners, [`frames`] and [`hello`] with
-//!   bytes that no library sends; [`desync`] reads a corpus of such requests.
+//! * [`Client`] sends a [`Command`] to one node and returns an [`Answer`]. [`raw`], [`frames`] and
+//!   [`hello`] send bytes that no library would; [`desync`] reads a corpus of such requests.
 //! * [`Authority`](authority::Authority) makes certificates, good and bad.
-//! * [`Ledger`] remembers what was acknowledged and judges what is found.
-//! * [`scrape`] reads a node's metrics; [`prometheus`] is the real one, to read
-//!   them as well.
-//! * [`released`] is an earlier release's `rdb`; [`replicas`] tells whether nodes hold the same.
+//! * [`Ledger`] records acknowledged writes and checks the data against them.
+//! * [`scrape`] reads a node's metrics; [`prometheus`] runs a real Prometheus on them.
+//! * [`released`] provides an earlier release's `rdb`; [`replicas`] compares the nodes' data.
 //! * [`damage`] changes bits of a node's files.
-//! * [`disk`] and [`halt`] notice when the machine itself stands still; [`connections`]
-//!   reads what its kernel knows of one.
-//! * [`program`] is how a program among these ends: with all that it started.
+//! * [`disk`] and [`halt`] detect stalls of the machine; [`connections`] reads TCP state from the
+//!   kernel.
+//! * [`program`] runs a test program, and cleans up when it is interrupted.
 //! * [`legacy`] runs the command lines of the manuals of dkv and Ravel.
 //! * [`readme`] runs what the README tells its readers to paste, [`shell`] any other line.
-//! * [`stock`] are callers with somebody else's gRPC library.
+//! * [`stock`] runs callers that use a third-party gRPC library.
 //! * [`workload`] keeps a cluster busy and fills a ledger; [`bulk`] loads rows.
 //!
 //! # Limits
 //!
-//! Two clusters run at once on one machine, or one that must not be disturbed:
-//! see [`slot`]. Every wait has an end. Whatever a test started is gone when
-//! its [`Cluster`] is dropped; if the test failed, the directory stays and its
-//! path is printed.
+//! [`slot`] limits how many clusters run at once on one machine. Every wait has a timeout. Dropping
+//! a [`Cluster`] kills everything that the test started. If the test failed, the directory is kept
+//! and its path is printed.
 //!
 //! # Not here
 //!

@@ -1,4 +1,4 @@
-//! Marker: the file beside a group's state, as if the machine had gone down.
+//! Edits the marker file of a group's state, to simulate a crash of the machine.
 
 use std::io;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Node: what can be done to one process of a cluster?
+//! Controls one node of a test cluster: start, kill, pause, wipe and inspect.
 
 use std::fs::{self, File};
 use std::io;
@@ -25,21 +25,22 @@ const STOP_MAX: Duration = Duration::from_secs(20);
 /// One node of a cluster, running or not.
 #[derive(Debug)]
 pub struct Node {
-    /// Its place in dev.json.
+    /// The node's index in dev.json.
     pub index: usize,
     /// Its name.
     pub name: String,
-    /// Its id in dev.json; 0 if it is not there. [`wait_id`](Self::wait_id) asks the node.
+    /// The node's id in dev.json, or 0 if it is not listed. [`wait_id`](Self::wait_id) queries the
+    /// node.
     pub node_id: u64,
     /// Where nodes reach it.
     pub peer: String,
     /// Its data directory.
     pub data: PathBuf,
-    /// What starts it.
+    /// The command line that starts the node.
     pub command: Vec<String>,
-    /// Asks it over HTTP/2.
+    /// An HTTP/2 client for the node.
     pub client: Client,
-    /// Asks it over HTTP/1.1.
+    /// An HTTP/1.1 client for the node.
     pub client_http1: Client,
     log: PathBuf,
     // The process, if we started it and not `rdb dev`.
@@ -61,7 +62,7 @@ pub struct Described {
     pub peer: String,
     /// Its data directory.
     pub data: PathBuf,
-    /// What starts it.
+    /// The command line that starts the node.
     pub command: Vec<String>,
 }
 
@@ -75,11 +76,11 @@ pub struct Ended {
 }
 
 impl Node {
-    /// The node that is described so, whoever starts it. Its output goes to `log`.
+    /// A handle for the described node, which need not be running. Its output goes to `log`.
     ///
     /// # Panics
     ///
-    /// If the certificate of its authority cannot be read.
+    /// If the certificate of its CA cannot be read.
     #[must_use]
     pub fn new(index: usize, described: &Described, ca: &Path, log: PathBuf) -> Self {
         Self {
@@ -109,7 +110,7 @@ impl Node {
         self.pid().is_some()
     }
 
-    /// Ends it without warning.
+    /// Kills the node with SIGKILL.
     ///
     /// # Panics
     ///
@@ -120,7 +121,7 @@ impl Node {
         self.until_gone(pid, KILL_MAX);
     }
 
-    /// Asks it to end; returns when it has, and how long that took.
+    /// Sends SIGTERM, waits for the node to exit, and returns how long that took.
     ///
     /// # Panics
     ///
@@ -132,7 +133,7 @@ impl Node {
         start.elapsed()
     }
 
-    /// Stops its clock: it does nothing until [`resume`](Self::resume).
+    /// Pauses the node with SIGSTOP until [`resume`](Self::resume).
     ///
     /// # Panics
     ///
@@ -145,7 +146,7 @@ impl Node {
         });
     }
 
-    /// Lets it go on.
+    /// Resumes a paused node.
     ///
     /// # Panics
     ///
@@ -163,7 +164,7 @@ impl Node {
         self.start_through(&[]);
     }
 
-    /// The same, by a command in front that becomes the node's own process, such as `env`.
+    /// Starts the node through a wrapper that executes it in the same process, such as `env`.
     ///
     /// # Panics
     ///
@@ -208,7 +209,8 @@ impl Node {
         Ended { code: ended.status.code(), output }
     }
 
-    /// Has a group's state fetched from another node. It must not run.
+    /// Runs `rdb rebuild-state`, so that the group's state is fetched from another node. The node
+    /// must be stopped.
     ///
     /// # Panics
     ///
@@ -237,7 +239,7 @@ impl Node {
         status
     }
 
-    /// Starts it and waits until it takes requests; gives how long that took.
+    /// Starts it and waits until it takes requests; returns how long that took.
     ///
     /// # Panics
     ///
@@ -265,7 +267,7 @@ impl Node {
         .await;
     }
 
-    /// Waits until it has an id, and gives it.
+    /// Waits until it has an id, and returns it.
     ///
     /// # Panics
     ///
@@ -313,7 +315,7 @@ impl Node {
         self.client.status().await
     }
 
-    /// The environment of its log.
+    /// The folder of the node's log store.
     #[must_use]
     pub fn replication(&self) -> PathBuf {
         self.data.join("replication")
@@ -342,7 +344,7 @@ impl Node {
         process::resident_bytes(self.running()).unwrap_or_default()
     }
 
-    /// What it has printed in all its lives.
+    /// The node's output from all its runs.
     #[must_use]
     pub fn log(&self) -> String {
         fs::read_to_string(&self.log).unwrap_or_default()
@@ -357,7 +359,7 @@ impl Node {
             self.ended();
             if process::runs(pid) { Err(format!("process {pid} runs")) } else { Ok(()) }
         });
-        // It is our child and a zombie, or somebody else's.
+        // Reap the process if the test started it. Otherwise it is a child of `rdb dev`.
         if let Some(mut child) = self.slot().take() {
             let _ended = child.wait();
         }
@@ -375,7 +377,7 @@ fn as_command(words: &[String]) -> Command {
     command
 }
 
-/// Copies a data directory that nobody uses.
+/// Copies the data directory of a stopped node.
 pub fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {

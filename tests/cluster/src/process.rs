@@ -1,7 +1,7 @@
-//! Process: what does the system know of one of ours?
+//! Signals processes, and reads their state from `/proc`.
 //!
-//! Processes are addressed by id, and only after their command line has shown
-//! that they are ours: an id may have been given to somebody else meanwhile.
+//! Callers address a process by id only after its command line has shown that it belongs to the
+//! test, because the system may have reused the id.
 
 use std::fs;
 use std::path::Path;
@@ -72,7 +72,7 @@ pub fn resident_bytes(pid: u32) -> Option<u64> {
     status_bytes(pid, "VmRSS:")
 }
 
-/// Processor time that the process has taken, in all its threads.
+/// The CPU time that the process has used, in all its threads.
 #[must_use]
 pub fn processor_time(pid: u32) -> Option<Duration> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;

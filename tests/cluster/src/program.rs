@@ -1,16 +1,16 @@
-//! Program: runs to its end, or until it is told to stop, and leaves nothing behind.
+//! Runs a test program until it finishes or receives a signal, and cleans up in both cases.
 
 use std::process::ExitCode;
 
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Does `work` with all processors; see [`run_on`].
+/// Runs `work` on all CPUs; see [`run_on`].
 pub fn run(name: &str, work: impl Future<Output = Result<ExitCode, String>>) -> ExitCode {
     run_on(&Runtime::new().expect("the system gives threads"), name, work)
 }
 
-/// Does `work`, which is dropped with all that it made if a signal comes first.
+/// Runs `work`. A signal drops it, and with it everything that it started.
 pub fn run_on(
     runtime: &Runtime,
     name: &str,

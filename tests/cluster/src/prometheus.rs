@@ -1,4 +1,4 @@
-//! Prometheus: what does the real one make of our files and pages?
+//! Runs a real Prometheus and promtool against rdb's metrics and shipped configuration.
 //!
 //! Debian's package `prometheus` has both programs.
 
@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::client::{Client, Protocol};
 use crate::cluster::Cluster;
 
-/// A Prometheus that scrapes a cluster. Dropped, it is gone.
+/// A Prometheus that scrapes a cluster. Dropping it kills the process.
 #[derive(Debug)]
 pub struct Prometheus {
     process: Child,
@@ -21,8 +21,8 @@ pub struct Prometheus {
 }
 
 impl Prometheus {
-    /// Starts one with the configuration that `deploy/prometheus` has, which
-    /// asks this cluster's nodes instead, and more often.
+    /// Starts Prometheus with the configuration in `deploy/prometheus`, changed to scrape this
+    /// cluster's nodes, and more often.
     ///
     /// # Panics
     ///
@@ -50,7 +50,7 @@ impl Prometheus {
     ///
     /// # Errors
     ///
-    /// If Prometheus gives no answer yet, or does not understand.
+    /// If Prometheus does not respond yet, or rejects the query.
     pub async fn query(&self, expression: &str) -> Result<Vec<Value>, String> {
         let answer = self.api(&format!("query?query={}", percent_encoded(expression))).await?;
         let result = answer.pointer("/data/result").and_then(Value::as_array).cloned();
@@ -61,7 +61,7 @@ impl Prometheus {
     ///
     /// # Errors
     ///
-    /// If it gives no answer yet.
+    /// If Prometheus does not respond yet.
     pub async fn rules(&self) -> Result<Vec<Value>, String> {
         let answer = self.api("rules").await?;
         let groups = answer.pointer("/data/groups").and_then(Value::as_array);
@@ -92,7 +92,7 @@ pub fn deployed(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy").join(path)
 }
 
-/// Runs promtool, which must agree.
+/// Runs promtool, which must succeed.
 ///
 /// # Panics
 ///
@@ -102,7 +102,7 @@ pub fn promtool(args: &[&str], input: &str) {
     command.args(args).current_dir(deployed("prometheus"));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut process = command.spawn().expect("Debian's package prometheus is installed");
-    let mut stdin = process.stdin.take().expect("it was asked for");
+    let mut stdin = process.stdin.take().expect("stdin is piped");
     // It prints nothing before it has read everything.
     stdin.write_all(input.as_bytes()).expect("promtool reads its input");
     drop(stdin);

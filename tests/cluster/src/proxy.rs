@@ -1,8 +1,8 @@
-//! Proxy: the shipped proxy in front of nodes on this machine.
+//! Runs the shipped proxy in front of local nodes.
 //!
-//! A real HAProxy with the product's own `deploy/haproxy.cfg`. Addresses, ports, paths
-//! and [`PATIENCE`] are its only differences from what users run; they are replaced here
-//! and nowhere else, and one that is not found where it is expected ends the test.
+//! This is a real HAProxy with `deploy/haproxy.cfg`. Only addresses, ports, paths and [`PATIENCE`]
+//! differ from what users run. This module replaces them, and fails the test if one is not where it
+//! is expected.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -20,20 +20,20 @@ use crate::compose;
 use crate::deadline::until;
 use crate::scrape::Page;
 
-/// Not in every user's path.
+/// HAProxy's path, which is not in every user's `PATH`.
 pub const INSTALLED: &str = "/usr/sbin/haproxy";
 const STARTS_MAX: Duration = Duration::from_secs(30);
-/// How long a client may be silent, in seconds. Users' proxies wait for two minutes.
+/// The timeout for idle clients, in seconds. The shipped configuration allows minutes.
 pub const PATIENCE: u64 = 30;
 /// The backends through which requests get to nodes.
 const TO_NODES: [&str; 3] = ["gateway", "calls", "nodes"];
 
-/// HAProxy, running. Dropped, it is gone.
+/// A running HAProxy. Dropping it kills the process.
 #[derive(Debug)]
 pub struct Proxy {
     /// Where clients reach it.
     pub base: String,
-    /// The authority of its certificate.
+    /// The CA that signed the proxy's certificate.
     pub ca: PathBuf,
     inside: Client,
     log: PathBuf,
@@ -42,16 +42,16 @@ pub struct Proxy {
     gateway: Child,
 }
 
-/// What the proxy needs to be told.
+/// The parameters of a proxy.
 #[derive(Clone, Debug)]
 pub struct Place<'p> {
     /// Where its files go.
     pub folder: &'p Path,
-    /// Its port for clients, and the one after it for the inside.
+    /// The port for clients. The next port serves health checks and metrics.
     pub port: u16,
-    /// The certificate of the nodes' authority.
+    /// The certificate of the nodes' CA.
     pub ca: &'p Path,
-    /// What it shows to clients and to nodes.
+    /// The certificate that the proxy presents to clients and to nodes.
     pub shows: Pair,
     /// Where the nodes listen, node N at index N.
     pub nodes: [String; NODES],
@@ -90,16 +90,16 @@ impl Proxy {
         proxy
     }
 
-    /// Starts it, whoever listens there.
+    /// Starts the proxy without waiting for the nodes.
     ///
     /// # Panics
     ///
-    /// If the system refuses.
+    /// If a process cannot be started.
     #[must_use]
     pub fn begin(place: &Place<'_>) -> Self {
         let folder = place.folder.join("haproxy");
         fs::create_dir_all(&folder).expect("make a directory");
-        fs::copy(place.ca, folder.join("ca.crt")).expect("copy the authority's certificate");
+        fs::copy(place.ca, folder.join("ca.crt")).expect("copy the CA's certificate");
         let both = [&place.shows.cert, &place.shows.key].map(|path| fs::read(path).expect("read"));
         fs::write(folder.join("haproxy.pem"), both.concat()).expect("store the certificate");
         let config = folder.join("haproxy.cfg");
@@ -129,7 +129,7 @@ impl Proxy {
         both.find_map(|child| child.try_wait().ok().flatten())
     }
 
-    /// Asks it, with nothing kept from other clients.
+    /// A new client for the proxy, which shares no connection with other clients.
     #[must_use]
     pub fn client(&self, protocol: Protocol) -> Client {
         Client::new(&self.base, &self.ca, protocol)
@@ -141,10 +141,9 @@ impl Proxy {
     ///
     /// If it takes none.
     pub async fn channel(&self) -> Channel {
-        let ca = Certificate::from_pem(fs::read(&self.ca).expect("read the authority"));
+        let ca = Certificate::from_pem(fs::read(&self.ca).expect("read the CA"));
         let door = Endpoint::from_shared(self.base.clone()).expect("an address of ours");
-        let door =
-            door.tls_config(ClientTlsConfig::new().ca_certificate(ca)).expect("an authority");
+        let door = door.tls_config(ClientTlsConfig::new().ca_certificate(ca)).expect("a CA");
         door.connect().await.expect("connect to the proxy")
     }
 
@@ -161,13 +160,13 @@ impl Proxy {
         self.child.id()
     }
 
-    /// How many requests nodes have answered it, its checks left out.
+    /// The number of responses that the proxy has received from nodes, without health checks.
     ///
     /// # Panics
     ///
     /// If it does not say.
     pub async fn answered_by_nodes(&self) -> f64 {
-        let page = self.figures().await.expect("the proxy's figures");
+        let page = self.figures().await.expect("the proxy's metrics");
         let of = |backend| format!("haproxy_server_http_responses_total{{proxy=\"{backend}\",");
         let prefixes = TO_NODES.map(of);
         let counts = |series: &str| prefixes.iter().any(|prefix| series.starts_with(prefix));
@@ -209,8 +208,8 @@ pub fn proxy_leaf() -> Leaf<'static> {
     Leaf { role: Some("proxy"), ..Leaf::node("rdbproxy") }
 }
 
-/// Its executable. OpenSSL has its own defaults there, as in the proxy's image: a machine's
-/// may ask for a curve on which each check of a node takes milliseconds of both.
+/// A command for HAProxy with OpenSSL's built-in defaults, as in the proxy's image. The machine's
+/// configuration may select a curve that makes each health check cost milliseconds on both ends.
 #[must_use]
 pub fn program() -> Command {
     let installed = Path::new(INSTALLED).is_file();
@@ -236,7 +235,7 @@ fn gateway(place: &Place<'_>, folder: &Path) -> Command {
     command
 }
 
-/// Names of such sockets are the machine's, not the file system's.
+/// The name of an abstract socket. These names are machine-wide, so it includes the port.
 fn socket(place: &Place<'_>, name: &str) -> String {
     format!("rdb-{}-{name}", place.port)
 }

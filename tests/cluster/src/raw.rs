@@ -1,6 +1,4 @@
-//! Raw: what does a node do when a client has no manners?
-//!
-//! Connections on which the test decides about every byte.
+//! Raw connections for tests that control every byte, including malformed requests and handshakes.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -28,14 +26,14 @@ const ANSWER_BYTES_MAX: usize = 1 << 20;
 #[derive(Debug)]
 pub struct Raw {
     stream: TlsStream<TcpStream>,
-    /// Answer bytes that belong to nothing yet.
+    /// Received bytes that have not been parsed yet.
     rest: Vec<u8>,
 }
 
 /// What came back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RawAnswer {
-    /// The status of the answer.
+    /// The status of the response.
     pub status: u16,
     /// Its head, in lower case.
     pub head: String,
@@ -53,7 +51,7 @@ pub enum Silence {
 }
 
 impl Raw {
-    /// Connects to `base`, an address as dev.json gives it.
+    /// Connects to `base`, an address from dev.json.
     ///
     /// # Errors
     ///
@@ -66,7 +64,7 @@ impl Raw {
         Self::speaking("http/1.1", base, ca).await
     }
 
-    /// The same with another protocol inside.
+    /// Like [`Self::connect`], but negotiates this protocol with ALPN.
     ///
     /// # Errors
     ///
@@ -101,7 +99,7 @@ impl Raw {
         self.stream.flush().await.map_err(|_| Silence::Closed)
     }
 
-    /// Reads one answer.
+    /// Reads one response.
     ///
     /// # Errors
     ///
@@ -110,7 +108,7 @@ impl Raw {
         tokio::time::timeout(limit, self.next()).await.unwrap_or(Err(Silence::Waiting))
     }
 
-    /// Says that nothing more will be sent.
+    /// Closes the sending side of the connection.
     pub async fn finish(&mut self) {
         let _gone = self.stream.shutdown().await;
     }
@@ -129,9 +127,9 @@ impl Raw {
         tokio::time::timeout(limit, read).await.unwrap_or(Err(Silence::Waiting))
     }
 
-    /// How many bytes the other end, on this machine too, cannot get rid of, or `None` if it
-    /// has given the connection up. What it had sent may still wait here: whoever reads, to
-    /// find out, lets it send more.
+    /// The number of bytes in the send queue of the other end, which must be on this machine, or
+    /// `None` if it has closed the connection. Reading would not reveal this: data may still be
+    /// buffered here, and each read lets the other end send more.
     ///
     /// # Panics
     ///
@@ -149,7 +147,7 @@ impl Raw {
         String::from_utf8_lossy(&all).into_owned()
     }
 
-    /// What came that is no answer.
+    /// The received bytes that are not part of a response.
     #[must_use]
     pub fn unread(&self) -> &[u8] {
         &self.rest
@@ -175,27 +173,26 @@ impl Raw {
 ///
 /// # Errors
 ///
-/// If nobody listens.
+/// If the connection fails.
 pub async fn tcp(base: &str) -> std::io::Result<TcpStream> {
     TcpStream::connect(base.trim_start_matches("https://").trim_end_matches('/')).await
 }
 
-/// One attempt to get in, with or without TLS.
+/// One connection attempt, with or without TLS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Knock {
-    /// Where it came from: so the node names it in its log.
+    /// The source address, which identifies the attempt in the node's log.
     pub from: SocketAddr,
     /// What came back, or why nothing did.
     pub came: Result<String, String>,
 }
 
-/// Knocks at a port with TLS and HTTP/2: as somebody who trusts the authority in
-/// `ca`, asks for the node called `name`, and shows this certificate with its
-/// key, or none.
+/// Connects with TLS and HTTP/2. The client trusts the CA in `ca`, requests the server name `name`,
+/// and presents the certificate and key in `shows`, if any.
 ///
 /// # Panics
 ///
-/// If the files cannot be read or nobody listens.
+/// If the files cannot be read or the TCP connection fails.
 pub async fn knock(address: &str, name: &str, ca: &Path, shows: Option<(&Path, &Path)>) -> Knock {
     install_crypto();
     let builder = ClientConfig::builder().with_root_certificates(roots(ca));
@@ -215,18 +212,18 @@ pub async fn knock(address: &str, name: &str, ca: &Path, shows: Option<(&Path, &
     let from = tcp.local_addr().expect("a connected socket has an address");
     let answered = async {
         let mut stream = TlsConnector::from(Arc::new(config)).connect(name, tcp).await?;
-        // Whoever is let in gets settings back. TLS 1.3 tells who is not so late.
+        // An accepted client receives SETTINGS. TLS 1.3 reports a rejected certificate only now.
         stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await?;
         first_bytes(&mut stream).await
     };
     Knock { from, came: within_limit(answered).await }
 }
 
-/// Knocks at a port with these bytes and without TLS.
+/// Connects without TLS and sends these bytes.
 ///
 /// # Panics
 ///
-/// If nobody listens.
+/// If the TCP connection fails.
 pub async fn knock_with(address: &str, bytes: &[u8]) -> Knock {
     let mut tcp = tcp(address).await.expect("the port is listened on");
     let from = tcp.local_addr().expect("a connected socket has an address");
@@ -239,11 +236,11 @@ pub async fn knock_with(address: &str, bytes: &[u8]) -> Knock {
     Knock { from, came: within_limit(answered).await }
 }
 
-/// Knocks at a port with a hello, and says nothing more.
+/// Connects and sends only a TLS hello.
 ///
 /// # Panics
 ///
-/// If nobody listens.
+/// If the TCP connection fails.
 pub async fn knock_saying(address: &str, hello: Hello) -> Knock {
     let mut tcp = tcp(address).await.expect("the port is listened on");
     let from = tcp.local_addr().expect("a connected socket has an address");
@@ -282,7 +279,7 @@ pub fn shown(
 fn roots(ca: &Path) -> RootCertStore {
     let ca = CertificateDer::from_pem_file(ca).expect("dev.json names a PEM certificate");
     let mut roots = RootCertStore::empty();
-    roots.add(ca).expect("the authority's certificate is one");
+    roots.add(ca).expect("the CA's certificate is one");
     roots
 }
 
@@ -297,7 +294,7 @@ pub fn request(body: &[u8]) -> Vec<u8> {
     [head.as_bytes(), body].concat()
 }
 
-/// The first answer in `bytes` and its length, once it is whole.
+/// The first response in `bytes` and its length, once it is whole.
 fn parse(bytes: &[u8]) -> Option<(RawAnswer, usize)> {
     let end = bytes.windows(4).position(|window| window == b"\r\n\r\n")? + 4;
     let head = String::from_utf8_lossy(bytes.get(..end)?).to_lowercase();

@@ -1,4 +1,4 @@
-//! Replicas: what does each group's copy on a node come to?
+//! Compares the replicas of each group by their digests.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,12 +17,12 @@ const EQUAL_MAX: Duration = Duration::from_secs(30);
 pub struct Replica {
     /// The last log index in it.
     pub applied: u64,
-    /// Of its rows: the same text for the same rows.
+    /// The digest of the replica's rows.
     pub digest: String,
 }
 
-/// Every group's copy in a data directory, whether its node runs or not; `None` if the node
-/// went on meanwhile, so that digests and indexes do not belong together.
+/// Inspects every replica in a data directory, whether or not its node runs. Returns `None` if the
+/// node applied entries meanwhile, so that digests and indexes do not match.
 pub fn inspect(data: &Path) -> Result<Option<BTreeMap<u64, Replica>>, String> {
     let inspected = |what: &str| -> Result<Value, String> {
         let output = binary::inspect(data, &[what, "-o", "json"]);
@@ -64,14 +64,14 @@ pub async fn compare(cluster: &Cluster) {
                 assert_eq!(replica, *first, "group {gid} differs on {}", node.name);
             }
         }
-        // The folder of a group that has ended goes a moment later.
+        // The folder of a removed group is deleted a moment later.
         let groups = cluster.groups_in(&cluster.statuses().await);
         if firsts.len() == groups.len() { Ok(()) } else { Err(format!("{groups:?}: {firsts:?}")) }
     })
     .await;
 }
 
-/// The values of one column of a sheet, by group.
+/// The values of one column of a table, by group.
 fn column(inspected: &Value, sheet: &str, name: &str) -> BTreeMap<u64, Value> {
     let rows = inspected.get(sheet).and_then(Value::as_array);
     let cell = |row: &Value| Some((row.get("group")?.as_u64()?, row.get(name)?.clone()));

@@ -1,4 +1,4 @@
-//! Scrape: what does a node's page of metrics say?
+//! Fetches and parses a node's `/metrics` page.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ impl Page {
     ///
     /// # Panics
     ///
-    /// If it is none.
+    /// If the text is not in that format.
     #[must_use]
     pub fn parse(text: &str) -> Self {
         let mut page = Self::default();
@@ -29,7 +29,7 @@ impl Page {
                 let (series, value) = line.rsplit_once(' ').expect("a series and its value");
                 let value = value.parse().unwrap_or_else(|error| panic!("{error}: {line}"));
                 let before = page.samples.insert(series.to_owned(), value);
-                assert_eq!(before, None, "{series} stands twice");
+                assert_eq!(before, None, "duplicate series {series}");
             }
         }
         page

@@ -1,4 +1,4 @@
-//! Shell: runs a line as a user would type it, with the programs under test on the `PATH`.
+//! Runs a shell line as a user would type it, with the programs under test on the `PATH`.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -61,11 +61,11 @@ impl Ran {
         self.out
     }
 
-    /// The same as JSON.
+    /// Parses stdout as JSON.
     ///
     /// # Panics
     ///
-    /// If it has failed, or that is not what it wrote.
+    /// If the command failed, or its output does not parse.
     #[track_caller]
     #[must_use]
     pub fn json<T: DeserializeOwned>(self) -> T {

@@ -1,8 +1,8 @@
-//! Slot: who may run a cluster now, and on which ports?
+//! Limits how many test clusters run at once, and assigns their ports.
 //!
-//! Nodes wait more than they work, so two cores bear twenty. A slot is a locked file in
-//! the system's temporary directory, so it binds tests of one process and
-//! test processes alike, and the system frees it however its holder ends.
+//! Nodes mostly wait, so two cores can run twenty of them. A slot is a locked file in the system's
+//! temporary directory. It therefore works within and across test processes, and the system
+//! releases it when its holder exits.
 
 use std::fs::File;
 use std::net::TcpListener;
@@ -20,7 +20,7 @@ const PEER_PORTS_OFFSET: u16 = 20;
 const PAUSE: Duration = Duration::from_millis(50);
 const WAIT_MAX: Duration = Duration::from_secs(1800);
 
-/// Leave to run one cluster, while it is held.
+/// The permission to run one cluster, until it is dropped.
 #[derive(Debug)]
 pub struct Slot {
     /// The port of node 0 for clients; node N listens N above.
@@ -44,8 +44,7 @@ impl Slot {
     }
 }
 
-/// Whoever waits for slots has the turn: those who come later wait behind him, or one that
-/// needs all of them would never find them free.
+/// Callers queue on the `turn` lock. Otherwise a caller that needs all slots could starve.
 async fn take(alone: bool) -> (u16, Vec<Flock<File>>) {
     let _turn = lock("turn").await;
     if alone {
@@ -86,8 +85,8 @@ fn try_lock(name: &str) -> Option<Flock<File>> {
     Flock::lock(file, FlockArg::LockExclusiveNonblock).ok()
 }
 
-/// Ports of this slot that nobody listens on, other ones each time if possible:
-/// an old client's last packets must not meet a new cluster.
+/// Finds unused ports in this slot. They are chosen at random, so that an old client's last packets
+/// are unlikely to reach a new cluster.
 fn free_ports(slot: u16) -> (u16, u16) {
     let blocks = PORTS_PER_SLOT / PORTS_PER_CLUSTER;
     let start: u16 = rand::random_range(0..blocks);

@@ -1,4 +1,4 @@
-//! Stand-in: serves a connection as a node does, with somebody else's answers.
+//! Serves a connection as a node does, with responses from a handler that the test provides.
 
 use std::convert::Infallible;
 
@@ -15,8 +15,8 @@ use tokio_rustls::server::TlsStream;
 use tonic::body::Body;
 use tower::ServiceExt;
 
-/// Has all requests of a connection answered: those that come alone, and those that come on
-/// the gateway's stream.
+/// Passes every request on the connection to the handler, both direct requests and those on the
+/// gateway's stream.
 pub async fn serve<F, A>(stream: TlsStream<TcpStream>, answer: F)
 where
     F: Fn(Request<Bytes>) -> A + Clone + Send + Sync + 'static,
@@ -25,7 +25,8 @@ where
     serve_as(true, stream, answer).await;
 }
 
-/// The same as a node that knows the names of calls over gRPC, or as one of an earlier release.
+/// Like [`serve`]. If `knows_calls` is false, acts as an earlier release, which does not accept
+/// request ids on gRPC calls.
 pub async fn serve_as<F, A>(knows_calls: bool, stream: TlsStream<TcpStream>, answer: F)
 where
     F: Fn(Request<Bytes>) -> A + Clone + Send + Sync + 'static,

@@ -1,7 +1,7 @@
-"""Callers with a gRPC library as everybody has it, that know of rdb only what its messages are.
+"""Callers that use the stock gRPC library, and know only rdb's message formats.
 
 Each appends tokens to a row of its own, one call after the other, until standard input ends.
-A line says what became of each: row, token, `ok`, `no` or `unknown`, and the library's words.
+Each call prints a line: row, token, `ok`, `no` or `unknown`, and the library's error.
 """
 
 import os
@@ -16,8 +16,8 @@ except ImportError:
 
 CALL_SECONDS_MAX = 20
 PAUSE_SECONDS = 0.05
-# How the library reports that a stream was refused before anybody looked at it. Those for Go
-# and Java send such a call again by themselves, as RFC 9113, section 8.7, allows.
+# How the library reports a stream that was reset before it was processed. The Go and Java libraries
+# retry such a call automatically, as RFC 9113, section 8.7, allows.
 REFUSED_STREAM = "RST_STREAM with error code 7"
 
 address, authority, collection, callers = sys.argv[1:]
@@ -40,7 +40,7 @@ def call(append, message):
             if REFUSED_STREAM in error.details():
                 continue
             applied = dict(error.trailing_metadata() or ()).get("rdb-applied")
-            # Whoever has a library repeat calls has it do so after this status.
+            # Retry policies resend a call after this status, so it must mean "not applied".
             is_no = applied == "no" or error.code() == grpc.StatusCode.UNAVAILABLE
             outcome = "no" if is_no else "unknown"
             return f"{outcome} {error.code().name} {applied}: {error.details()}"
@@ -53,7 +53,7 @@ def run(caller):
     row, number = f"caller-{caller}", 0
     while not stopped.is_set():
         token = f"{number};"
-        # The first has no collection, and must be refused.
+        # The first call has no collection, and must be rejected.
         place = field(1, collection) if number > 0 else b""
         became = call(append, place + field(2, row) + field(3, token))
         # Whole lines: all callers write at once.

@@ -1,6 +1,6 @@
-//! Stock: what do clients see that know gRPC, and nothing of rdb?
+//! Runs gRPC callers that have no rdb-specific logic.
 //!
-//! Callers in a process of its own, with the library that most others are made of.
+//! They run in a separate process, and use the C core library that most gRPC clients are built on.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -12,30 +12,30 @@ use std::time::Duration;
 use crate::compose;
 use crate::deadline::until;
 
-/// Debian's, which has its packages.
+/// The system's Python, for which Debian installs its packages.
 const PYTHON: &str = "/usr/bin/python3";
 const STARTS_MAX: Duration = Duration::from_secs(60);
 
-/// Callers that append to a row each. Dropped, they are gone.
+/// Callers that each append to their own row. Dropping this kills them.
 #[derive(Debug)]
 pub struct Stock {
     process: Child,
     said: PathBuf,
 }
 
-/// What a caller was told of one append.
+/// The outcome of one append, as its caller saw it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Told {
     /// What it appended: unique in its row.
     pub token: String,
     /// Whether it took effect. `None`: the caller does not know.
     pub applied: Option<bool>,
-    /// The same in the library's words.
+    /// The outcome as the library reported it.
     pub words: String,
 }
 
 impl Stock {
-    /// Has so many callers append to rows of `collection`, one call after the other each.
+    /// Starts callers that each append to a row of `collection`, one call at a time.
     ///
     /// # Panics
     ///
@@ -54,7 +54,7 @@ impl Stock {
         Self { process, said }
     }
 
-    /// Waits until so many more appends took effect.
+    /// Waits until `more` further appends have succeeded.
     ///
     /// # Panics
     ///
@@ -70,7 +70,7 @@ impl Stock {
         .await;
     }
 
-    /// Lets them finish, and gives what each was told, by row.
+    /// Stops the callers, and returns their outcomes by row.
     ///
     /// # Panics
     ///

@@ -1,7 +1,7 @@
-//! Upstream: what reaches a node?
+//! Mock nodes that record the requests that the proxy forwards.
 //!
-//! Five listeners that show the certificates of nodes, keep the heads of what they are asked
-//! and answer all of it, so that a test sees a request as a node would.
+//! Five listeners present node certificates, record the head of each request and respond to it, so
+//! that a test sees a request as a node would.
 
 use std::fmt::Write;
 use std::future::pending;
@@ -23,14 +23,14 @@ use crate::client::install_crypto;
 use crate::raw::shown;
 use crate::stand_in;
 
-/// A request to this path is taken once without an answer, as by a node that dies.
+/// The first attempt of a request to this path gets no response, as if the node had died.
 pub const DIES: &str = "/dies";
-/// Whoever takes a request to this path dies.
+/// Every attempt of a request to this path closes the connection without a response.
 pub const KILLS: &str = "/kills";
-/// A request to this path is refused once, as by a node that has just come up.
+/// The first attempt of a request to this path is rejected, as by a node that has just started.
 pub const WAKES: &str = "/wakes";
 
-/// The listeners. Dropped, they are gone.
+/// The listeners. Dropping this closes them.
 #[derive(Debug)]
 pub struct Upstream {
     /// Where they listen.
@@ -39,11 +39,11 @@ pub struct Upstream {
     _listening: JoinSet<()>,
 }
 
-/// What was asked so far.
+/// The request heads received so far.
 type Heads = Arc<std::sync::Mutex<Vec<String>>>;
 
 impl Upstream {
-    /// Starts them with certificates of this authority.
+    /// Starts them with certificates of this CA.
     ///
     /// # Panics
     ///
@@ -52,7 +52,8 @@ impl Upstream {
         Self::start_as(authority, true).await
     }
 
-    /// Starts them as nodes that know the names of calls over gRPC, or as earlier ones.
+    /// Starts the listeners. If `knows_calls` is false, they act as an earlier release, which does
+    /// not accept request ids on gRPC calls.
     ///
     /// # Panics
     ///
@@ -100,7 +101,7 @@ async fn listen(listener: TcpListener, tls: TlsAcceptor, heads: Heads, knows_cal
     }
 }
 
-/// Answers all requests of a connection, until it dies with one.
+/// Serves a connection until it closes, or a request simulates the node's death.
 async fn serve(stream: TlsStream<TcpStream>, heads: &Heads, knows_calls: bool) {
     let died = Arc::new(Notify::new());
     let (heads, dies) = (Arc::clone(heads), Arc::clone(&died));
@@ -123,10 +124,10 @@ async fn answer(request: Request<Bytes>, heads: Heads, died: Arc<Notify>) -> Res
     } else {
         Response::builder().body(Full::from("{}"))
     };
-    answer.expect("constants make an answer")
+    answer.expect("constants make a response")
 }
 
-/// Keeps the head; whether the request has come for the first time.
+/// Records the head, and returns whether this is the request's first attempt.
 fn note(heads: &Heads, head: &str) -> bool {
     let mut heads = heads.lock().expect("no listener panics");
     let name = head.lines().find(|line| line.starts_with("rdb-proxy-request: "));

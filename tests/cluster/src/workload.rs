@@ -1,4 +1,4 @@
-//! Workload: who keeps the cluster busy while it breaks?
+//! Background writers and readers that keep a cluster busy during faults, and fill a ledger.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,17 +19,17 @@ const SOLO_PAUSE: Duration = Duration::from_millis(10);
 const CALLERS: u32 = 4;
 const CALLERS_KEYS: u32 = 64;
 
-/// How busy.
+/// The size of a workload.
 #[derive(Clone, Copy, Debug)]
 pub struct Size {
     /// Tasks that append, each one token at a time.
     pub writers: u32,
-    /// Tasks that put values nobody else touches and never retry.
+    /// Tasks that put values under unique keys and never retry.
     pub soloists: u32,
     /// Tasks that read what is appended to.
     pub readers: u32,
-    /// Keys that are appended to. As many as writers: each writer has its own,
-    /// so that a group that stands still stops no writer of another one.
+    /// The number of keys that are appended to. If it equals `writers`, each writer has its own
+    /// key, so that a stalled group does not block the writers of other groups.
     pub keys: u32,
 }
 
@@ -44,9 +44,9 @@ pub struct Workload {
 /// What all tasks share.
 #[derive(Clone, Debug)]
 struct Shared {
-    // Writers ask these,
+    // The clients that writers use.
     writers_ask: Arc<[Client]>,
-    // soloists and readers these.
+    // The clients that soloists and readers use.
     others_ask: Arc<[Client]>,
     ledger: Arc<Ledger>,
     stop: Arc<AtomicBool>,
@@ -56,13 +56,13 @@ struct Shared {
 
 impl Workload {
     /// Starts the tasks. Each begins at another client and goes to the next one when
-    /// it gets no answer.
+    /// it gets no response.
     #[must_use]
     pub fn start(clients: Vec<Client>, collection: &str, size: Size) -> Self {
         Self::start_apart(clients.clone(), clients, collection, size)
     }
 
-    /// The same, but soloists and readers ask other clients than writers.
+    /// Like [`Self::start`], but soloists and readers use different clients than writers.
     #[must_use]
     pub fn start_apart(
         writers_ask: Vec<Client>,
@@ -102,7 +102,7 @@ impl Workload {
         Self { tasks: (0..CALLERS).map(caller).collect(), ledger, stop }
     }
 
-    /// What they have written down.
+    /// The ledger that the tasks fill.
     #[must_use]
     pub fn ledger(&self) -> &Ledger {
         &self.ledger
@@ -123,7 +123,7 @@ impl Workload {
         .await;
     }
 
-    /// Lets every task finish what it is at, and gives the ledger.
+    /// Lets every task finish what it is at, and returns the ledger.
     ///
     /// # Panics
     ///
@@ -218,7 +218,7 @@ async fn call(library: client::Client, ledger: Arc<Ledger>, stop: Arc<AtomicBool
         let (key, token) = (format!("key-{}", number % CALLERS_KEYS), Token { writer, number });
         ledger.attempt(&key, token);
         match library.append(collection, &key, &token.text()).await {
-            // The library tells neither the group nor its attempts.
+            // The library reports neither the group nor the number of attempts.
             Ok(_) => ledger.acknowledged(&key, token, 0, 1),
             Err(error) => ledger.broken(format!("an append to {key} failed: {error}")),
         }

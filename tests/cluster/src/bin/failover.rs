@@ -1,11 +1,10 @@
-//! Failover: how long does a group stand still when the node that leads it dies?
+//! Measures how long a group is unavailable when its leader dies.
 //!
-//! `cargo run --release -p tests --bin failover` starts a cluster, keeps 64 writers
-//! busy, kills a leader, waits until all is whole, and again. Build the nodes first,
-//! in the same profile: `cargo build --release --bin rdb`. Every round's writes are
-//! read back and judged.
+//! `cargo run --release -p tests --bin failover` starts a cluster and 64 writers, then repeatedly
+//! kills a leader and waits for the cluster to recover. Each round's writes are read back and
+//! checked. Build the nodes first, in the same profile: `cargo build --release --bin rdb`.
 
-#![allow(clippy::print_stdout, reason = "its output is what it is for")]
+#![allow(clippy::print_stdout, reason = "the program prints its results")]
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -18,13 +17,13 @@ use tests::{Cluster, Options};
 const PROGRESS_MAX: Duration = Duration::from_secs(30);
 const READY_MAX: Duration = Duration::from_secs(30);
 
-/// Every writer has a key of its own, so that a group that stands still stops no
-/// writer of another one.
+/// Every writer has its own key, so that a stalled group does not block the writers of other
+/// groups.
 const SIZE: Size = Size { writers: 64, soloists: 0, readers: 0, keys: 64 };
-/// Acknowledged before a kill, and again after it.
+/// The number of writes to wait for before a kill, and again after it.
 const ACKNOWLEDGED: usize = 500;
 
-/// Kills leaders and measures for how long nobody's writes are acknowledged.
+/// Kills leaders and measures how long no write is acknowledged.
 #[derive(Debug, Parser)]
 struct Args {
     /// Leaders to kill, one after the other.
@@ -33,7 +32,7 @@ struct Args {
     /// Data groups, whose leaders die in turn.
     #[arg(long, default_value_t = 4)]
     groups: u32,
-    /// Stop them instead, as an operator does.
+    /// Stop the leaders with SIGTERM instead of killing them.
     #[arg(long)]
     graceful: bool,
 }
@@ -76,7 +75,7 @@ async fn main() {
         let ledger = load.finish().await;
         ledger.judge(&cluster.clients()).await;
     }
-    println!("the disk itself stood still for {stalled:.3?} at most");
+    println!("the disk itself stalled for {stalled:.3?} at most");
     print_gaps("groups that lost their leader", affected);
     print_gaps("other groups", others);
 }

@@ -1,10 +1,10 @@
-//! Load: what does a cluster of five make of a million rows on this machine?
+//! Measures load time, restart time and memory of a five-node cluster with a million rows.
 //!
 //! `cargo run --release -p tests --bin fill` starts a cluster, loads rows,
 //! kills every node, starts them again and prints what it measured. Build the
 //! nodes first, in the same profile: `cargo build --release --bin rdb`.
 
-#![allow(clippy::print_stdout, reason = "its output is what it is for")]
+#![allow(clippy::print_stdout, reason = "the program prints its results")]
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Members: which node holds what, and how do nodes come and go?
+//! Adds nodes, submits admin operations, and finds out which node holds which replica.
 
 use std::fs;
 use std::time::Duration;
@@ -12,12 +12,12 @@ use crate::cluster::{Cluster, SETTLE_MAX};
 use crate::deadline::until;
 use crate::node::{Described, Node};
 
-/// For a change of members with little data, on a busy machine.
+/// The timeout for a membership change with little data, on a busy machine.
 const CHANGE_MAX: Duration = Duration::from_secs(60);
 
 impl Cluster {
     /// Starts one more node on an empty directory, with itself and node `seed` as its seeds.
-    /// Gives its index, and waits for nothing. `rdb dev` will not start it again.
+    /// Returns its index, and waits for nothing. `rdb dev` will not start it again.
     ///
     /// # Panics
     ///
@@ -82,7 +82,7 @@ impl Cluster {
         self.wait_overview("an overview", |_| true).await
     }
 
-    /// Waits until the newest overview is as wanted, and gives it.
+    /// Waits until the newest overview is as wanted, and returns it.
     ///
     /// # Panics
     ///
@@ -90,7 +90,7 @@ impl Cluster {
     pub async fn wait_overview(&self, what: &str, wanted: impl Fn(&Overview) -> bool) -> Overview {
         until(what, CHANGE_MAX, async || {
             let all = self.statuses().await.into_iter().filter_map(|status| status.cluster);
-            let newest = all.max_by_key(changes).ok_or("nobody has one")?;
+            let newest = all.max_by_key(changes).ok_or("no node has an overview")?;
             if wanted(&newest) { Ok(newest) } else { Err(format!("{newest:?}")) }
         })
         .await
@@ -138,7 +138,7 @@ impl Cluster {
             .unwrap_or_else(|| panic!("no node votes in all of {gids:?}: {overview:?}"))
     }
 
-    /// Gives an order, again while it fails or is refused, and waits until it is carried out.
+    /// Submits an admin operation, retries until it is accepted, and waits until it is complete.
     ///
     /// # Panics
     ///
@@ -149,7 +149,7 @@ impl Cluster {
         let plan: Plan = until(&what, SETTLE_MAX, async || {
             let node = self.running().next().ok_or("no node runs")?;
             let answer = match order {
-                // Repeated without a key, it would make another group.
+                // Without an idempotency key, a retry would add another group.
                 AdminOp::AddGroup { .. } => node.client.order_as(&order, &key).await,
                 _ => node.client.order(&order).await,
             };
@@ -185,7 +185,7 @@ impl Cluster {
             match statuses.iter().find(|status| !rests(status)) {
                 Some(status) => Err(format!("{status:?}")),
                 None if statuses.len() == self.running().count() => Ok(()),
-                None => Err("a node does not answer".to_owned()),
+                None => Err("a node does not respond".to_owned()),
             }
         })
         .await;
@@ -210,7 +210,7 @@ pub(super) fn holds(status: &Status, gid: u32) -> bool {
     own.is_none_or(|own| own.replicas.iter().any(|replica| replica.gid == gid))
 }
 
-/// Whom the node takes for the group's leader, with or without a replica of it.
+/// The group's leader according to this node, which need not hold a replica of the group.
 pub(super) fn leader_of(status: &Status, gid: u32) -> Option<&str> {
     if holds(status, gid) {
         return status.leader(gid);

@@ -1,10 +1,10 @@
-//! Options: how is a cluster started?
+//! Options for starting a test cluster.
 
 use std::path::{Path, PathBuf};
 
 use crate::NODES;
 
-/// Says how many replicas a group has in every test that does not choose.
+/// Sets the number of replicas per group, for tests that do not set it themselves.
 const REPLICAS_VARIABLE: &str = "RDB_TEST_REPLICAS";
 
 /// How a cluster is started.
@@ -40,22 +40,22 @@ impl Default for Options {
 }
 
 impl Options {
-    /// As many founders.
+    /// Sets the number of initial nodes.
     #[must_use]
     pub fn nodes(mut self, nodes: usize) -> Self {
         self.nodes = nodes;
         self
     }
 
-    /// As many replicas of each group, whatever `RDB_TEST_REPLICAS` says. Release 0.1.0 has
-    /// one on every node.
+    /// Sets the number of replicas per group, overriding `RDB_TEST_REPLICAS`. Release 0.1.0 has a
+    /// replica on every node.
     #[must_use]
     pub fn replicas(mut self, replicas: usize) -> Self {
         self.replicas = Some(replicas);
         self
     }
 
-    /// As many data groups.
+    /// Sets the number of data groups.
     #[must_use]
     pub fn groups(mut self, groups: u32) -> Self {
         self.groups = groups;
@@ -69,13 +69,13 @@ impl Options {
         self
     }
 
-    /// Snapshots after little log, and little log kept behind them.
+    /// Takes snapshots often, and keeps few log entries behind them.
     #[must_use]
     pub fn small_snapshots(self) -> Self {
         self.set("storage.snapshot_log_bytes", "128KiB").set("storage.log_keep_entries", "20")
     }
 
-    /// Founded from a backup, with these further flags.
+    /// Bootstraps the cluster from a backup, with these additional flags.
     #[must_use]
     pub fn restored(mut self, file: &Path, flags: &[&str]) -> Self {
         self.founding = vec![format!("--restore={}", file.display())];
@@ -90,14 +90,14 @@ impl Options {
         self
     }
 
-    /// Nothing else of ours runs meanwhile: for tests that measure.
+    /// Keeps other test clusters from running at the same time, for tests that measure.
     #[must_use]
     pub fn alone(mut self) -> Self {
         self.alone = true;
         self
     }
 
-    /// Another `rdb` than the one under test.
+    /// Runs this `rdb` instead of the one under test.
     #[must_use]
     pub fn binary(mut self, path: &Path) -> Self {
         self.binary = Some(path.to_owned());
