@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# build.sh BINARIES OUT: packs rdb and rdbctl from the folder BINARIES into a Debian package
-# in the folder OUT. They are run, so they must be built for this machine. Needs no root.
+# build.sh BINARIES OUT: packs rdb and rdbctl from the directory BINARIES into a Debian package in
+# the directory OUT. The script runs both, so they must be built for this machine. It needs no root.
 set -euo pipefail
 umask 022
 
@@ -11,7 +11,7 @@ fail() {
 
 [ $# -eq 2 ] || fail "usage: build.sh BINARIES OUT"
 binaries=$1 out=$2 here=$(dirname "$0")
-command -v cargo >/dev/null || fail "cargo is missing; it names the licences of what is linked"
+command -v cargo >/dev/null || fail "cargo is missing; it is needed to list the linked crates"
 for tool in dpkg-deb objdump strip; do
     command -v $tool >/dev/null || fail "$tool is missing; install the packages dpkg and binutils"
 done
@@ -27,7 +27,7 @@ for name in rdb rdbctl; do
     [ -x "$binaries/$name" ] || fail "there is no program $binaries/$name"
     program=$tree/usr/bin/$name
     install -D "$binaries/$name" "$program"
-    # Symbols stay, for backtraces.
+    # Keep the symbols, for backtraces.
     strip --strip-debug "$program"
     "$program" man "$share/man/man1" >/dev/null
     "$program" completion bash >"$share/bash-completion/completions/$name"
@@ -38,11 +38,14 @@ gzip -9n "$share"/man/man1/*
 
 install -D -m 644 -t "$tree/etc/rdb" "$here/node.toml"
 install -D -m 644 -t "$tree/usr/lib/systemd/system" "$here/rdb.service"
-install -D -m 644 -t "$share/doc/rdb" "$here/README.Debian" "$here/../../docs/operations.md"
+install -D -m 644 -t "$share/doc/rdb" "$here/README.Debian"
+for section in operations reference; do
+    install -D -m 644 -t "$share/doc/rdb/$section" "$here/../../docs/$section"/*.md
+done
 "$here/copyright.sh" >"$share/doc/rdb/copyright"
 gzip -9n <"$here/../../CHANGELOG.md" >"$share/doc/rdb/NEWS.gz"
 
-# In Debian's order, 1.0.0~rc.1 comes before 1.0.0.
+# Debian sorts 1.0.0~rc.1 before 1.0.0.
 version=$("$tree/usr/bin/rdb" --version | cut -d ' ' -f 2 | tr - '~')
 built=${SOURCE_DATE_EPOCH:-$(git -C "$here" log -1 --format=%ct 2>/dev/null || date +%s)}
 gzip -9n >"$share/doc/rdb/changelog.gz" <<TEXT

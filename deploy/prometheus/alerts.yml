@@ -1,14 +1,13 @@
-# What an operator is to be told. `page`: requests fail or soon will, somebody
-# should look now. `ticket`: it can wait for the morning.
+# Alerting rules for rdb. Severity `page` means that requests fail or soon will, and needs
+# attention now. Severity `ticket` can wait for working hours.
 #
-# Each rule has a test in alerts_test.yml and a section to follow in
-# docs/operations.md.
+# Each rule has a test in alerts_test.yml, and a `runbook` link to a section in docs/operations.
 
 groups:
   - name: rdb-availability
     rules:
       - alert: RdbNoLeader
-        # No node that answers knows a leader: not one node's view, an outage.
+        # Fires only if no scraped node knows a leader, so one isolated node does not trigger it.
         expr: max by (group) (rdb_raft_has_leader) == 0
         for: 15s
         labels:
@@ -16,9 +15,9 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} has no leader"
           description: >-
-            No node has known a leader of group {{ $labels.group }} for 15 seconds. Its writes and
-            linearizable reads fail. Usually a majority of its replicas is down or apart.
-          runbook: docs/operations.md#no-leader
+            No node has seen a leader of group {{ $labels.group }} for 15 seconds, so its writes and
+            linearizable reads fail. Usually a majority of its replicas is down or partitioned.
+          runbook: docs/operations/troubleshooting.md#no-leader
 
       - alert: RdbLeadersChangeOften
         expr: max by (group) (increase(rdb_raft_leader_changes_total[10m])) > 5
@@ -26,11 +25,11 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "Group {{ $labels.group }} changes its leader again and again"
+          summary: "Group {{ $labels.group }} changes its leader frequently"
           description: >-
-            A node saw {{ $value | printf "%.0f" }} leaders of group {{ $labels.group }} take
-            office within ten minutes. Each change stops its writes for about a second.
-          runbook: docs/operations.md#leaders-change-often
+            A node saw {{ $value | printf "%.0f" }} leader changes in group {{ $labels.group }}
+            within ten minutes. Each change pauses writes to the group for about a second.
+          runbook: docs/operations/troubleshooting.md#frequent-leader-changes
 
       - alert: RdbNodeDown
         expr: up{job="rdb"} == 0
@@ -38,11 +37,11 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} is not responding"
           description: >-
-            {{ $labels.instance }} has not answered a scrape for a minute. Its groups need a
-            majority of their voters; rdbctl status says how many more nodes may fail.
-          runbook: docs/operations.md#lose-a-node
+            {{ $labels.instance }} has not responded to scrapes for a minute. Its groups need a
+            majority of their voters. Run rdbctl status to see how many more nodes may fail.
+          runbook: docs/operations/troubleshooting.md#a-node-is-lost
 
       - alert: RdbNodeNotReady
         expr: min by (instance, name) (rdb_healthcheck{type="readyz"}) == 0
@@ -52,9 +51,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not ready: {{ $labels.name }}"
           description: >-
-            The check {{ $labels.name }} behind /readyz of {{ $labels.instance }} has failed for
-            two minutes; the proxy sends it nothing. /readyz?verbose says why.
-          runbook: docs/operations.md#is-it-well
+            The readiness check {{ $labels.name }} has failed on {{ $labels.instance }} for two
+            minutes, so the proxy sends the node no requests. See /readyz?verbose for the reason.
+          runbook: docs/operations/monitoring.md#health-checks
 
       - alert: RdbRequestsFail
         expr: |
@@ -66,9 +65,9 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of all requests fail"
           description: >-
-            More than one request in a hundred has failed for five minutes by no fault of its
-            client. rdb_requests_total by code says how, the nodes' logs say why.
-          runbook: docs/operations.md#requests-fail
+            More than 1% of requests have failed with server errors for five minutes. Break
+            rdb_requests_total down by code, and check the logs of the nodes.
+          runbook: docs/operations/troubleshooting.md#requests-fail
 
       - alert: RdbPanics
         expr: increase(rdb_request_panics_total[15m]) > 0
@@ -77,8 +76,9 @@ groups:
         annotations:
           summary: "A request panicked on {{ $labels.instance }}"
           description: >-
-            A defect of rdb: the log of {{ $labels.instance }} has a line that begins with "panic".
-          runbook: docs/operations.md#requests-fail
+            This is a bug in rdb. The log of {{ $labels.instance }} has a line that begins with
+            "panic".
+          runbook: docs/operations/troubleshooting.md#requests-fail
 
   - name: rdb-replication
     rules:
@@ -90,9 +90,10 @@ groups:
         annotations:
           summary: "{{ $labels.peer }} is behind in group {{ $labels.group }}"
           description: >-
-            {{ $labels.peer }} has lacked {{ $value | printf "%.0f" }} committed entries of group
-            {{ $labels.group }} for five minutes. While it does, the group has one replica less.
-          runbook: docs/operations.md#a-replica-is-behind
+            {{ $labels.peer }} has lagged in group {{ $labels.group }} for five minutes, and lacks
+            {{ $value | printf "%.0f" }} committed entries. Until it catches up, the group has one
+            replica fewer.
+          runbook: docs/operations/troubleshooting.md#a-replica-is-behind
 
       - alert: RdbApplyStalls
         expr: rdb_raft_committed_index - rdb_raft_applied_index > 10000
@@ -100,11 +101,11 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} applies group {{ $labels.group }} too slowly"
+          summary: "{{ $labels.instance }} applies entries of group {{ $labels.group }} too slowly"
           description: >-
-            {{ $value | printf "%.0f" }} committed entries of group {{ $labels.group }} wait to be
-            applied on {{ $labels.instance }}. Reads through this node wait for them.
-          runbook: docs/operations.md#a-replica-is-behind
+            {{ $value | printf "%.0f" }} committed entries of group {{ $labels.group }} are waiting
+            to be applied on {{ $labels.instance }}. Reads through this node wait for them.
+          runbook: docs/operations/troubleshooting.md#a-replica-is-behind
 
       - alert: RdbSnapshotsDoNotArrive
         expr: increase(rdb_snapshot_arrivals_failed_total[30m]) > 2
@@ -112,17 +113,17 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} gets no snapshot of group {{ $labels.group }}"
+          summary: "{{ $labels.instance }} cannot receive a snapshot of group {{ $labels.group }}"
           description: >-
             {{ $labels.instance }} needs a snapshot to catch up with group {{ $labels.group }}, and
-            it broke off or was refused several times within half an hour.
-          runbook: docs/operations.md#snapshots-fail
+            the transfer was interrupted or rejected several times within 30 minutes.
+          runbook: docs/operations/troubleshooting.md#snapshots-fail
 
-  # Only nodes with the newest view count: one that is cut off keeps reporting what it knew.
+  # These rules use only nodes with the newest topology, because an isolated node reports stale data.
   - name: rdb-membership
     rules:
       - alert: RdbNoSpareNode
-        # A node that is cut off takes all others for dead.
+        # Ignore isolated nodes, which consider all other nodes dead.
         expr: |
           max(rdb_cluster_warnings{code="no_spare"}
             unless on (instance) rdb_cluster_warnings{code="no_majority"} > 0
@@ -133,9 +134,9 @@ groups:
         annotations:
           summary: "No spare node can replace a dead one"
           description: >-
-            A node is dead or leaving, and no other has room for its replicas. Start it again,
-            or add a node. rdbctl status names it.
-          runbook: docs/operations.md#a-node-is-lost
+            A node is dead or leaving, and no other node can take its replicas. Restart it, or add a
+            node. Run rdbctl status to see which node it is.
+          runbook: docs/operations/troubleshooting.md#a-node-is-lost
 
       - alert: RdbUpgradePending
         expr: |
@@ -147,9 +148,10 @@ groups:
         annotations:
           summary: "An upgrade is not finished"
           description: >-
-            Some nodes may still run an older release; until they are upgraded or removed, no
-            group changes, and beside 0.1.0 no node does. rdbctl status names them.
-          runbook: docs/operations.md#upgrade
+            Some nodes may still run an older release. Until they are upgraded or removed, groups
+            cannot be changed, and with release 0.1.0 neither can nodes. Run rdbctl status to list
+            them.
+          runbook: docs/operations/upgrade.md#upgrade-a-cluster
 
       - alert: RdbChangeStalls
         expr: |
@@ -161,9 +163,9 @@ groups:
         annotations:
           summary: "Replicas have been moving for an hour"
           description: >-
-            A join, drain or replacement is not done. rdbctl status shows the steps that are
-            left, and what they wait for.
-          runbook: docs/operations.md#a-replica-is-behind
+            A node join, drain or replacement has not finished. Run rdbctl status to see the
+            remaining steps and what they are waiting for.
+          runbook: docs/operations/troubleshooting.md#a-replica-is-behind
 
       - alert: RdbNoGroups
         expr: |
@@ -174,8 +176,9 @@ groups:
           severity: page
         annotations:
           summary: "The cluster has no data group"
-          description: The last one was removed, so every write is refused. Run rdbctl group add.
-          runbook: docs/operations.md#the-last-group
+          description: >-
+            The last data group was removed, so all writes are rejected. Run rdbctl group add.
+          runbook: docs/operations/sharding.md#remove-the-last-group
 
       - alert: RdbMovesFail
         expr: |
@@ -187,8 +190,9 @@ groups:
           severity: ticket
         annotations:
           summary: "Shards cannot move"
-          description: Moves between two groups are aborted again and again. rdbctl moves says why.
-          runbook: docs/operations.md#shards-do-not-move
+          description: >-
+            Moves between two groups keep being aborted. Run rdbctl moves to see why.
+          runbook: docs/operations/sharding.md#shards-do-not-move
 
   - name: rdb-storage
     rules:
@@ -200,9 +204,10 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is nearly full"
           description: >-
-            {{ $value | humanize1024 }}B are free on {{ $labels.instance }}, less than twice its
-            reserve. Writes are refused unless most voters of their group are above theirs.
-          runbook: docs/operations.md#the-disk-fills-up
+            {{ $labels.instance }} has {{ $value | humanize1024 }}B free, which is less than twice
+            its reserve. A group rejects writes unless a majority of its voters is above the
+            reserve.
+          runbook: docs/operations/troubleshooting.md#the-disk-fills-up
 
       - alert: RdbFsyncSlow
         expr: |
@@ -213,10 +218,10 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is slow"
           description: >-
-            One commit of the log in a hundred takes {{ $value | humanizeDuration }} or more on
-            {{ $labels.instance }}. Every write waits for such commits; elections begin after 0.4
-            seconds without a sign of the leader.
-          runbook: docs/operations.md#the-disk-is-slow
+            The 99th percentile of log sync time on {{ $labels.instance }} is
+            {{ $value | humanizeDuration }}. Every write waits for log syncs, and by default an
+            election starts after 0.4 seconds without a message from the leader.
+          runbook: docs/operations/troubleshooting.md#the-disk-is-slow
 
       - alert: RdbSnapshotsDeferred
         expr: increase(rdb_snapshot_builds_deferred_total[1h]) > 0
@@ -225,9 +230,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot take snapshots of group {{ $labels.group }}"
           description: >-
-            A snapshot of group {{ $labels.group }} was due and the disk of {{ $labels.instance }}
-            has no room for it. Until there is one, the log grows.
-          runbook: docs/operations.md#snapshots-fail
+            A snapshot of group {{ $labels.group }} is due, but {{ $labels.instance }} has too
+            little free disk space for it. The log keeps growing until a snapshot is taken.
+          runbook: docs/operations/troubleshooting.md#snapshots-fail
 
   - name: rdb-certificates
     rules:
@@ -238,6 +243,6 @@ groups:
         annotations:
           summary: "The {{ $labels.role }} certificate of {{ $labels.instance }} expires soon"
           description: >-
-            It is valid for {{ $value | humanizeDuration }} more. After that no connection that
-            depends on it is made.
-          runbook: docs/operations.md#certificates
+            The certificate expires in {{ $value | humanizeDuration }}. After that, new connections
+            that depend on it will fail.
+          runbook: docs/operations/tls.md#renew-certificates

@@ -1,5 +1,5 @@
-# `promtool test rules alerts_test.yml`: each rule stays silent on a healthy
-# cluster, and fires on what it is for.
+# `promtool test rules alerts_test.yml`: checks that each rule is silent on a healthy
+# cluster, and fires on the problem that it detects.
 
 rule_files:
   - alerts.yml
@@ -31,7 +31,7 @@ tests:
         values: '0+1500x120'
       - series: 'rdb_requests_total{op="put", code="no_leader", instance="n0"}'
         values: '0+1x120'
-      # A client's own mistakes are nobody's alert.
+      # Client errors raise no alert.
       - series: 'rdb_requests_total{op="none", code="bad_request", instance="n0"}'
         values: '0+1500x120'
       - series: 'rdb_request_panics_total{instance="n0"}'
@@ -89,11 +89,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, group: "1" }
             exp_annotations:
-              summary: Group 1 has no leader
+              summary: "Group 1 has no leader"
               description: >-
-                No node has known a leader of group 1 for 15 seconds. Its writes and linearizable
-                reads fail. Usually a majority of its replicas is down or apart.
-              runbook: docs/operations.md#no-leader
+                No node has seen a leader of group 1 for 15 seconds, so its writes and linearizable
+                reads fail. Usually a majority of its replicas is down or partitioned.
+              runbook: docs/operations/troubleshooting.md#no-leader
 
   - name: leaders come and go
     interval: 1m
@@ -106,11 +106,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, group: "1" }
             exp_annotations:
-              summary: Group 1 changes its leader again and again
+              summary: "Group 1 changes its leader frequently"
               description: >-
-                A node saw 10 leaders of group 1 take office within ten minutes. Each change stops
-                its writes for about a second.
-              runbook: docs/operations.md#leaders-change-often
+                A node saw 10 leader changes in group 1 within ten minutes. Each change pauses
+                writes to the group for about a second.
+              runbook: docs/operations/troubleshooting.md#frequent-leader-changes
 
   - name: a node is gone
     interval: 15s
@@ -123,13 +123,13 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: rdb, instance: n0 }
             exp_annotations:
-              summary: n0 does not answer
+              summary: "n0 is not responding"
               description: >-
-                n0 has not answered a scrape for a minute. Its groups need a majority of their
-                voters; rdbctl status says how many more nodes may fail.
-              runbook: docs/operations.md#lose-a-node
+                n0 has not responded to scrapes for a minute. Its groups need a majority of their
+                voters. Run rdbctl status to see how many more nodes may fail.
+              runbook: docs/operations/troubleshooting.md#a-node-is-lost
 
-  - name: a node answers and is not ready
+  - name: a node responds but is not ready
     interval: 15s
     input_series:
       - series: 'rdb_healthcheck{type="readyz", name="caught-up", instance="n0"}'
@@ -145,9 +145,9 @@ tests:
             exp_annotations:
               summary: "n0 is not ready: caught-up"
               description: >-
-                The check caught-up behind /readyz of n0 has failed for two minutes; the proxy sends
-                it nothing. /readyz?verbose says why.
-              runbook: docs/operations.md#is-it-well
+                The readiness check caught-up has failed on n0 for two minutes, so the proxy sends
+                the node no requests. See /readyz?verbose for the reason.
+              runbook: docs/operations/monitoring.md#health-checks
 
   - name: requests fail
     interval: 15s
@@ -162,11 +162,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page }
             exp_annotations:
-              summary: 10% of all requests fail
+              summary: "10% of all requests fail"
               description: >-
-                More than one request in a hundred has failed for five minutes by no fault of its
-                client. rdb_requests_total by code says how, the nodes' logs say why.
-              runbook: docs/operations.md#requests-fail
+                More than 1% of requests have failed with server errors for five minutes. Break
+                rdb_requests_total down by code, and check the logs of the nodes.
+              runbook: docs/operations/troubleshooting.md#requests-fail
 
   - name: a request panics
     interval: 1m
@@ -179,10 +179,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, instance: n0 }
             exp_annotations:
-              summary: A request panicked on n0
+              summary: "A request panicked on n0"
               description: >-
-                A defect of rdb: the log of n0 has a line that begins with "panic".
-              runbook: docs/operations.md#requests-fail
+                This is a bug in rdb. The log of n0 has a line that begins with "panic".
+              runbook: docs/operations/troubleshooting.md#requests-fail
 
   - name: a replica does not keep up
     interval: 15s
@@ -195,11 +195,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, group: "1", peer: n1 }
             exp_annotations:
-              summary: n1 is behind in group 1
+              summary: "n1 is behind in group 1"
               description: >-
-                n1 has lacked 2000 committed entries of group 1 for five minutes. While it does, the
-                group has one replica less.
-              runbook: docs/operations.md#a-replica-is-behind
+                n1 has lagged in group 1 for five minutes, and lacks 2000 committed entries. Until
+                it catches up, the group has one replica fewer.
+              runbook: docs/operations/troubleshooting.md#a-replica-is-behind
 
   - name: a state does not follow its log
     interval: 15s
@@ -214,13 +214,13 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, group: "1", instance: n0 }
             exp_annotations:
-              summary: n0 applies group 1 too slowly
+              summary: "n0 applies entries of group 1 too slowly"
               description: >-
-                20000 committed entries of group 1 wait to be applied on n0. Reads through this node
-                wait for them.
-              runbook: docs/operations.md#a-replica-is-behind
+                20000 committed entries of group 1 are waiting to be applied on n0. Reads through
+                this node wait for them.
+              runbook: docs/operations/troubleshooting.md#a-replica-is-behind
 
-  - name: snapshots break off
+  - name: snapshot transfers fail
     interval: 1m
     input_series:
       - series: 'rdb_snapshot_arrivals_failed_total{group="1", instance="n0"}'
@@ -231,11 +231,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, group: "1", instance: n0 }
             exp_annotations:
-              summary: n0 gets no snapshot of group 1
+              summary: "n0 cannot receive a snapshot of group 1"
               description: >-
-                n0 needs a snapshot to catch up with group 1, and it broke off or was refused
-                several times within half an hour.
-              runbook: docs/operations.md#snapshots-fail
+                n0 needs a snapshot to catch up with group 1, and the transfer was interrupted or
+                rejected several times within 30 minutes.
+              runbook: docs/operations/troubleshooting.md#snapshots-fail
 
   - name: the disk fills up
     interval: 15s
@@ -250,11 +250,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, instance: n0 }
             exp_annotations:
-              summary: The disk of n0 is nearly full
+              summary: "The disk of n0 is nearly full"
               description: >-
-                900B are free on n0, less than twice its reserve. Writes are refused unless most
-                voters of their group are above theirs.
-              runbook: docs/operations.md#the-disk-fills-up
+                n0 has 900B free, which is less than twice its reserve. A group rejects writes
+                unless a majority of its voters is above the reserve.
+              runbook: docs/operations/troubleshooting.md#the-disk-fills-up
 
   - name: the disk is slow
     interval: 15s
@@ -271,13 +271,14 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, instance: n0 }
             exp_annotations:
-              summary: The disk of n0 is slow
+              summary: "The disk of n0 is slow"
               description: >-
-                One commit of the log in a hundred takes 190ms or more on n0. Every write waits for
-                such commits; elections begin after 0.4 seconds without a sign of the leader.
-              runbook: docs/operations.md#the-disk-is-slow
+                The 99th percentile of log sync time on n0 is 190ms. Every write waits for log
+                syncs, and by default an election starts after 0.4 seconds without a message from
+                the leader.
+              runbook: docs/operations/troubleshooting.md#the-disk-is-slow
 
-  - name: no room for a snapshot
+  - name: no disk space for a snapshot
     interval: 1m
     input_series:
       - series: 'rdb_snapshot_builds_deferred_total{group="1", instance="n0"}'
@@ -288,11 +289,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, group: "1", instance: n0 }
             exp_annotations:
-              summary: n0 cannot take snapshots of group 1
+              summary: "n0 cannot take snapshots of group 1"
               description: >-
-                A snapshot of group 1 was due and the disk of n0 has no room for it. Until there is
-                one, the log grows.
-              runbook: docs/operations.md#snapshots-fail
+                A snapshot of group 1 is due, but n0 has too little free disk space for it. The log
+                keeps growing until a snapshot is taken.
+              runbook: docs/operations/troubleshooting.md#snapshots-fail
 
   - name: a certificate expires in ten days
     interval: 1m
@@ -307,11 +308,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, role: peer, instance: n0 }
             exp_annotations:
-              summary: The peer certificate of n0 expires soon
+              summary: "The peer certificate of n0 expires soon"
               description: >-
-                It is valid for 10d 0h 0m 0s more. After that no connection that depends on it is
-                made.
-              runbook: docs/operations.md#certificates
+                The certificate expires in 10d 0h 0m 0s. After that, new connections that depend on
+                it will fail.
+              runbook: docs/operations/tls.md#renew-certificates
 
   - name: a dead node has no spare
     interval: 1m
@@ -320,7 +321,7 @@ tests:
         values: '1x80'
       - series: 'rdb_cluster_version{instance="n0"}'
         values: '7x80'
-      # It ends, and n0 does not learn of that.
+      # The problem ends, but n0 is isolated and keeps reporting it.
       - series: 'rdb_cluster_version{instance="n1"}'
         values: '7x70 8x9'
       - series: 'rdb_cluster_warnings{code="no_spare", instance="n1"}'
@@ -332,11 +333,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page }
             exp_annotations:
-              summary: No spare node can replace a dead one
+              summary: "No spare node can replace a dead one"
               description: >-
-                A node is dead or leaving, and no other has room for its replicas. Start it again,
-                or add a node. rdbctl status names it.
-              runbook: docs/operations.md#a-node-is-lost
+                A node is dead or leaving, and no other node can take its replicas. Restart it, or
+                add a node. Run rdbctl status to see which node it is.
+              runbook: docs/operations/troubleshooting.md#a-node-is-lost
 
   - name: an old node is left
     interval: 1m
@@ -345,7 +346,7 @@ tests:
         values: '1x80'
       - series: 'rdb_cluster_version{instance="n0"}'
         values: '7x80'
-      # It ends, and n0 does not learn of that.
+      # The problem ends, but n0 is isolated and keeps reporting it.
       - series: 'rdb_cluster_version{instance="n1"}'
         values: '7x70 8x9'
       - series: 'rdb_cluster_warnings{code="upgrade_pending", instance="n1"}'
@@ -357,11 +358,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket }
             exp_annotations:
-              summary: An upgrade is not finished
+              summary: "An upgrade is not finished"
               description: >-
-                Some nodes may still run an older release; until they are upgraded or removed, no
-                group changes, and beside 0.1.0 no node does. rdbctl status names them.
-              runbook: docs/operations.md#upgrade
+                Some nodes may still run an older release. Until they are upgraded or removed,
+                groups cannot be changed, and with release 0.1.0 neither can nodes. Run rdbctl
+                status to list them.
+              runbook: docs/operations/upgrade.md#upgrade-a-cluster
 
   - name: a change does not end
     interval: 1m
@@ -370,7 +372,7 @@ tests:
         values: '1x80'
       - series: 'rdb_cluster_version{instance="n0"}'
         values: '7x80'
-      # It ends, and n0 does not learn of that.
+      # The problem ends, but n0 is isolated and keeps reporting it.
       - series: 'rdb_cluster_version{instance="n1"}'
         values: '7x70 8x9'
       - series: 'rdb_cluster_steps_pending{instance="n1"}'
@@ -382,11 +384,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket }
             exp_annotations:
-              summary: Replicas have been moving for an hour
+              summary: "Replicas have been moving for an hour"
               description: >-
-                A join, drain or replacement is not done. rdbctl status shows the steps that are
-                left, and what they wait for.
-              runbook: docs/operations.md#a-replica-is-behind
+                A node join, drain or replacement has not finished. Run rdbctl status to see the
+                remaining steps and what they are waiting for.
+              runbook: docs/operations/troubleshooting.md#a-replica-is-behind
 
   - name: the last group is removed
     interval: 1m
@@ -402,10 +404,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page }
             exp_annotations:
-              summary: The cluster has no data group
+              summary: "The cluster has no data group"
               description: >-
-                The last one was removed, so every write is refused. Run rdbctl group add.
-              runbook: docs/operations.md#the-last-group
+                The last data group was removed, so all writes are rejected. Run rdbctl group add.
+              runbook: docs/operations/sharding.md#remove-the-last-group
 
   - name: moves keep failing
     interval: 1m
@@ -421,7 +423,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket }
             exp_annotations:
-              summary: Shards cannot move
+              summary: "Shards cannot move"
               description: >-
-                Moves between two groups are aborted again and again. rdbctl moves says why.
-              runbook: docs/operations.md#shards-do-not-move
+                Moves between two groups keep being aborted. Run rdbctl moves to see why.
+              runbook: docs/operations/sharding.md#shards-do-not-move

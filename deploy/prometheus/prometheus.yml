@@ -1,8 +1,8 @@
-# Scrapes the nodes of a cluster and watches them with alerts.yml.
+# Scrapes the nodes of a cluster and evaluates the rules in alerts.yml.
 #
-# ca_file is the authority that signs the nodes' certificates for clients.
-# Each node is asked by itself, not through the proxy: a scrape of "some node"
-# says nothing. Where alerts are to arrive is the site's own: add `alerting`.
+# ca_file is the CA that signs the certificates that the nodes present to clients.
+# Each node is scraped directly, because the proxy would pick an arbitrary one.
+# To deliver alerts, add an `alerting` section for your site.
 
 global:
   scrape_interval: 15s
@@ -17,7 +17,7 @@ scrape_configs:
     scheme: https
     tls_config:
       ca_file: /etc/prometheus/rdb/ca.crt
-    # Read again when it changes. startupDev.sh writes it, with a line for each node:
+    # Prometheus reloads this file when it changes. startupDev.sh writes one line per node:
     # - targets: ["rdb_replica_0:8080"]
     file_sd_configs:
       - files: [/etc/prometheus/nodes/targets.yml]

@@ -1,12 +1,12 @@
-//! Readme: the commands that a reader pastes, and what the page says they answer.
+//! Runs the shell examples in the documentation, and checks what their comments claim.
 //!
-//! The page is the test: a line in a block is run as it stands, and the comment
-//! beside or below it must be true. What a comment may claim:
+//! Each command in a fenced block runs as written and must succeed. The comment beside or below
+//! it may make these claims about its output:
 //!
-//! * `# {"key":...}` or `# some words: {...}`: the answer, with `...` for what differs;
-//! * `# the same answer`: as the command before;
-//! * `# 409, ...`: this HTTP status; without braces, the words are the body's;
-//! * a header, or other words of the output, in backticks.
+//! * `# {"key":...}` or `# some words: {...}`: the response, with `...` for the parts that vary;
+//! * `# the same response` or `# the same answer`: the response that was claimed last;
+//! * `# 409, ...`: this HTTP status; without braces, the words after it are part of the body;
+//! * a header, or any other part of the output, in backticks.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -14,48 +14,70 @@ use std::process::{Command, Stdio};
 
 use crate::compose::root;
 
-/// What stands before a command's number in the output of all.
+/// The operations pages that have executable blocks, in the order in which the blocks run.
+///
+/// The blocks of all pages run in one shell against one cluster, so a page depends on the
+/// variables, functions and cluster state that the pages before it leave behind.
+pub const MANUAL: [&str; 8] = [
+    "docs/operations/install.md",
+    "docs/operations/monitoring.md",
+    "docs/operations/upgrade.md",
+    "docs/operations/cluster.md",
+    "docs/operations/sharding.md",
+    "docs/operations/troubleshooting.md",
+    "docs/operations/backup.md",
+    "docs/operations/tls.md",
+];
+
+/// Delimits each command's output within the output of the whole script.
 const MARK: &str = "@@ readme";
 
-/// A command, and what the page says of its output.
+/// The two spellings of the claim that a command repeats the previous response.
+const SAME_RESPONSE: [&str; 2] = ["the same response", "the same answer"];
+
+/// A command, and the page's claims about its output.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Line {
     command: String,
     claims: Vec<String>,
 }
 
-/// The commands in the blocks of the README between two headings.
+/// Returns the commands in the `sh` blocks of a page, between the texts `from` and `to`.
+///
+/// `page` is a path relative to the root of the repository.
 ///
 /// # Panics
 ///
-/// If the headings are not there.
+/// If the page does not exist, or does not contain `from` followed by `to`.
 #[must_use]
-pub fn lines(from: &str, to: &str) -> Vec<Line> {
-    let page = page("README.md");
-    let (_, after) = page.split_once(from).unwrap_or_else(|| panic!("no '{from}' in the page"));
-    let (section, _) = after.split_once(to).unwrap_or_else(|| panic!("no '{to}' behind '{from}'"));
+pub fn lines(page: &str, from: &str, to: &str) -> Vec<Line> {
+    let text = self::page(page);
+    let (_, after) = text.split_once(from).unwrap_or_else(|| panic!("no '{from}' in {page}"));
+    let (section, _) =
+        after.split_once(to).unwrap_or_else(|| panic!("no '{to}' after '{from}' in {page}"));
     parse(section, "```sh")
 }
 
-/// The commands in all blocks of docs/operations.md that open with `fence`, after `places`
-/// were replaced in them: ports and paths, which a test has its own of.
+/// Returns the commands in all blocks of the [`MANUAL`] pages that open with `fence`.
+///
+/// `replacements` are applied to the pages first, so that a test can use its own ports and paths.
 #[must_use]
-pub fn manual(fence: &str, places: &[(String, String)]) -> Vec<Line> {
-    let page = page("docs/operations.md");
-    parse(&places.iter().fold(page, |page, (theirs, ours)| page.replace(theirs, ours)), fence)
+pub fn manual(fence: &str, replacements: &[(String, String)]) -> Vec<Line> {
+    let text = MANUAL.map(page).concat();
+    parse(&replacements.iter().fold(text, |text, (old, new)| text.replace(old, new)), fence)
 }
 
-/// A page of the repository.
+/// Reads a page, given its path relative to the root of the repository.
 ///
 /// # Panics
 ///
-/// If it is not there.
+/// If the page cannot be read.
 #[must_use]
 pub fn page(path: &str) -> String {
-    fs::read_to_string(root().join(path)).expect("the page is in the repository")
+    fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("read {path}: {error}"))
 }
 
-/// Runs the commands in one shell, one after the other, and checks every claim.
+/// Runs `prelude` and then the commands in one shell, in order, and checks every claim.
 ///
 /// # Panics
 ///
@@ -64,10 +86,13 @@ pub fn check(lines: &[Line], shell: &mut Command, directory: &Path, prelude: &st
     let mut script = format!("{prelude}\n");
     for (n, line) in lines.iter().enumerate() {
         let Line { command, .. } = line;
-        script.push_str(&format!("echo '{MARK} {n}'\n{}\necho \"{MARK} exit $?\"\n", asked(line)));
+        script.push_str(&format!(
+            "echo '{MARK} {n}'\n{}\necho \"{MARK} exit $?\"\n",
+            command_line(line)
+        ));
         assert!(!command.contains(MARK));
     }
-    // A file, not a pipe: what a command leaves running may hold it open.
+    // Write to a file: a background process would hold a pipe open after the shell exits.
     let path = directory.join("readme.out");
     let output = File::create(&path).expect("create the output");
     let errors = output.try_clone().expect("share the output");
@@ -75,52 +100,52 @@ pub fn check(lines: &[Line], shell: &mut Command, directory: &Path, prelude: &st
     let status = shell.status().expect("start the shell");
     let output = fs::read_to_string(&path).expect("read the output");
     assert!(status.success(), "{status}: {output}");
-    let mut answer_before = String::new();
+    let mut previous = String::new();
     for (n, line) in lines.iter().enumerate() {
-        let (said, exit) = result(&output, n);
-        assert_eq!(exit, "0", "{}: {said}", line.command);
+        let (printed, exit) = result(&output, n);
+        assert_eq!(exit, "0", "{}: {printed}", line.command);
         for claim in &line.claims {
-            judge(line, claim, said, &mut answer_before);
+            check_claim(line, claim, printed, &mut previous);
         }
     }
 }
 
-/// The command, which must show headers if a status is claimed.
-fn asked(line: &Line) -> String {
+/// Returns the command to run, with curl's `--include` added if a claim needs the HTTP status.
+fn command_line(line: &Line) -> String {
     let claims_status = line.claims.iter().any(|claim| status(claim).is_some());
     let shows = line.command.contains("--include");
     let include = if claims_status && !shows { " --include" } else { "" };
     format!("{}{include}", line.command)
 }
 
-fn judge(line: &Line, claim: &str, said: &str, answer_before: &mut String) {
-    let wrong = || format!("{}\nis said to give: {claim}\nand gives: {said}", line.command);
+fn check_claim(line: &Line, claim: &str, output: &str, previous: &mut String) {
+    let wrong = || format!("{}\nclaimed: {claim}\nactual: {output}", line.command);
     if let Some((status, _)) = status(claim) {
-        let first = said.lines().next().unwrap_or_default();
+        let first = output.lines().next().unwrap_or_default();
         assert!(first.starts_with("HTTP/") && first.contains(status), "{}", wrong());
     }
-    if claim.starts_with("the same answer") {
-        assert!(!answer_before.is_empty() && contains(said, answer_before), "{}", wrong());
+    if SAME_RESPONSE.iter().any(|words| claim.starts_with(words)) {
+        assert!(!previous.is_empty() && contains(output, previous), "{}", wrong());
     }
     for header in claim.split('`').skip(1).step_by(2) {
-        assert!(said.contains(header), "{}", wrong());
+        assert!(output.contains(header), "{}", wrong());
     }
-    let answer = match (claim.find('{'), status(claim)) {
+    let response = match (claim.find('{'), status(claim)) {
         (Some(start), _) => &claim[start..],
         (None, Some((_, words))) => words,
         (None, None) => return,
     };
-    assert!(contains(said, answer), "{}", wrong());
-    answer.clone_into(answer_before);
+    assert!(contains(output, response), "{}", wrong());
+    response.clone_into(previous);
 }
 
-/// A claimed status, and the words behind it.
+/// Splits a claim such as `409, words` into the HTTP status and the words.
 fn status(claim: &str) -> Option<(&str, &str)> {
     let (status, words) = claim.split_once(", ")?;
     (status.len() == 3 && status.bytes().all(|b| b.is_ascii_digit())).then_some((status, words))
 }
 
-/// Whether the parts of `pattern` between its `...` stand in `text`, in their order.
+/// Whether `text` contains the parts of `pattern` in order, where `...` separates the parts.
 fn contains(text: &str, pattern: &str) -> bool {
     let mut rest = text;
     pattern.split("...").all(|part| match rest.split_once(part) {
@@ -132,37 +157,37 @@ fn contains(text: &str, pattern: &str) -> bool {
     })
 }
 
-/// What the `n`th command wrote, and its exit code.
+/// Returns the output and the exit code of the `n`th command.
 fn result(output: &str, n: usize) -> (&str, &str) {
     let start = format!("{MARK} {n}\n");
     let (_, after) = output.split_once(&start).unwrap_or_else(|| panic!("no {n} in {output}"));
     let end = format!("{MARK} exit ");
-    let (said, rest) =
+    let (output, rest) =
         after.split_once(&end).unwrap_or_else(|| panic!("{n} does not end: {after}"));
-    (said, rest.lines().next().unwrap_or_default())
+    (output, rest.lines().next().unwrap_or_default())
 }
 
 fn parse(section: &str, fence: &str) -> Vec<Line> {
     let mut lines: Vec<Line> = Vec::new();
     let mut in_block = false;
-    let mut goes_on = false;
+    let mut continues = false;
     for line in section.lines().map(str::trim) {
         if line.starts_with("```") {
             in_block = line == fence;
         } else if !in_block || line.is_empty() {
         } else if let Some(claim) = line.strip_prefix("# ") {
-            let last = lines.last_mut().expect("a claim stands below a command");
+            let last = lines.last_mut().expect("a claim must follow a command");
             last.claims.push(claim.to_owned());
-        } else if goes_on {
-            let last = lines.last_mut().expect("it goes on from a line");
+        } else if continues {
+            let last = lines.last_mut().expect("a continuation must follow a command");
             last.command = format!("{}\n{line}", last.command);
-            goes_on = line.ends_with('\\');
+            continues = line.ends_with('\\');
         } else {
             let (command, claim) = line.split_once(" # ").unwrap_or((line, ""));
             let claims = Some(claim.to_owned()).filter(|claim| !claim.is_empty());
             let command = command.trim_end().to_owned();
             lines.push(Line { command, claims: claims.into_iter().collect() });
-            goes_on = line.ends_with('\\');
+            continues = line.ends_with('\\');
         }
     }
     lines
@@ -178,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_and_claims_are_told_apart() {
+    fn commands_and_claims_are_parsed() {
         let section =
             "words\n```sh\na \\\n  b\n# {1}\nc  # 400, no\n```\n1. x\n\n   ```sh\n   d\n   ```\n";
         let expected = [line("a \\\nb", &["{1}"]), line("c", &["400, no"]), line("d", &[])];
@@ -188,16 +213,18 @@ mod tests {
     #[test]
     fn a_claim_that_is_false_is_found() {
         let folder = tempfile::tempdir().unwrap();
-        let judged = |command: &str, claims: &[&str]| {
+        let passes = |command: &str, claims: &[&str]| {
             let lines = [line("echo '{\"a\":1}'", &["{...1}"]), line(command, claims)];
             std::panic::catch_unwind(|| check(&lines, &mut Command::new("bash"), folder.path(), ""))
                 .is_ok()
         };
-        assert!(judged("echo '{\"a\":1}'", &["the same answer"]));
-        assert!(!judged("echo '{\"a\":2}'", &["the same answer"]));
-        assert!(judged("echo 'HTTP/2 409'; echo x: 1 #", &["409, x", "with `x: 1`"]));
-        assert!(!judged("echo 'HTTP/2 409'; echo x: 1 #", &["408, x"]));
-        assert!(!judged("echo 'HTTP/2 409'; echo x: 1 #", &["with `x: 2`"]));
-        assert!(!judged("false", &[]));
+        for claim in ["the same response", "the same answer"] {
+            assert!(passes("echo '{\"a\":1}'", &[claim]));
+            assert!(!passes("echo '{\"a\":2}'", &[claim]));
+        }
+        assert!(passes("echo 'HTTP/2 409'; echo x: 1 #", &["409, x", "with `x: 1`"]));
+        assert!(!passes("echo 'HTTP/2 409'; echo x: 1 #", &["408, x"]));
+        assert!(!passes("echo 'HTTP/2 409'; echo x: 1 #", &["with `x: 2`"]));
+        assert!(!passes("false", &[]));
     }
 }

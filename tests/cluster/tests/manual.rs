@@ -1,6 +1,6 @@
-//! Manual: does every block of docs/operations.md do what the page says?
+//! Runs the shell blocks of the pages in docs/operations, and checks their claims.
 //!
-//! Those for containers run in `tests/cluster/compose`.
+//! The blocks for containers run in `tests/cluster/compose`.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -9,10 +9,28 @@ use tests::compose::root;
 use tests::{Cluster, Options, binary, readme, shell};
 
 #[test]
+fn every_page_with_an_executable_block_is_run() {
+    let mut executable = Vec::new();
+    for entry in fs::read_dir(root().join("docs/operations")).unwrap() {
+        let path = format!("docs/operations/{}", entry.unwrap().file_name().to_str().unwrap());
+        if readme::page(&path).contains("```sh") {
+            executable.push(path);
+        }
+    }
+    executable.sort();
+    let mut listed = readme::MANUAL.to_vec();
+    listed.sort_unstable();
+    assert_eq!(executable, listed, "update readme::MANUAL");
+}
+
+#[test]
 fn every_procedure_is_there_for_machines_and_for_containers() {
-    for section in readme::page("docs/operations.md").split("\n## ") {
-        let both = ["```sh\n", "```sh containers\n"].map(|fence| section.contains(fence));
-        assert_eq!(both[0], both[1], "{section}");
+    for page in readme::MANUAL.map(readme::page) {
+        // Containers need no bootstrap procedure: `startupDev.sh` in install.md does it.
+        for section in page.split("\n## ").filter(|it| !it.starts_with("Bootstrap a cluster\n")) {
+            let both = ["```sh\n", "```sh containers\n"].map(|fence| section.contains(fence));
+            assert_eq!(both[0], both[1], "{section}");
+        }
     }
 }
 
@@ -24,33 +42,37 @@ async fn every_block_for_machines_works() {
     symlink(cluster.directory(), place.join("rdb-dev")).unwrap();
     symlink(root().join("deploy"), place.join("deploy")).unwrap();
     let [https, peer] = cluster.spare_addresses();
-    let mut places =
+    let mut replacements =
         vec![("127.0.0.1:8080".to_owned(), https), ("127.0.0.1:7402".to_owned(), peer)];
     for node in &cluster.nodes {
         let ours = node.client.base().replace("https://", "");
-        places.push((format!("localhost:{}", 8443 + node.index), ours));
+        replacements.push((format!("localhost:{}", 8443 + node.index), ours));
     }
-    let lines = readme::manual("```sh", &places);
+    let lines = readme::manual("```sh", &replacements);
     assert!(lines.len() > 40, "{lines:?}");
     let mut shell = shell::program(&place, "bash");
     tokio::task::block_in_place(|| readme::check(&lines, &mut shell, cluster.root(), ""));
 
-    // What the start refuses, the check refuses in the same words.
-    for verb in [&["config", "check"][..], &["node"]] {
+    // `config check` rejects an invalid configuration with the same message as a real start.
+    for subcommand in [&["config", "check"][..], &["node"]] {
         let mut rdb = binary::command();
-        rdb.current_dir(&place).args(verb).args(["--config", "db1.toml"]);
-        let refused = rdb.args(["--peer-cert", "ca.crt", "--peer-key", "ca.key"]).output().unwrap();
-        let said = String::from_utf8_lossy(&refused.stderr);
-        assert!(said.contains("ca.crt is not the certificate of db1"), "{verb:?}: {said}");
-        assert_eq!(refused.status.code(), Some(2));
+        rdb.current_dir(&place).args(subcommand).args(["--config", "db1.toml"]);
+        let rejected =
+            rdb.args(["--peer-cert", "ca.crt", "--peer-key", "ca.key"]).output().unwrap();
+        let stderr = String::from_utf8_lossy(&rejected.stderr);
+        assert!(
+            stderr.contains("ca.crt is not the certificate of db1"),
+            "{subcommand:?}: {stderr}"
+        );
+        assert_eq!(rejected.status.code(), Some(2));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_blocks_that_found_a_new_cluster_work() {
+async fn the_blocks_that_bootstrap_a_new_cluster_work() {
     let cluster = Cluster::start_with(Options::default().replicas(5)).await;
     symlink(cluster.directory(), cluster.root().join("rdb-dev")).unwrap();
-    let page = readme::page("docs/operations.md");
+    let page = readme::page("docs/operations/install.md");
     let functions = Vec::from_iter(page.lines().filter(|line| line.contains("() { "))).join("\n");
     let lines = readme::manual("```sh new-cluster", &[]);
     assert!(lines.len() > 10, "{lines:?}");

@@ -1,49 +1,43 @@
-//! Metrics: does a monitoring system see what happens, under the documented names?
+//! Checks the metrics, alerts and dashboard against a real cluster and the documentation.
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::Value;
 use tests::deadline::until;
 use tests::prometheus::{Prometheus, deployed, promtool};
 use tests::scrape::{Page, scrape};
-use tests::{Cluster, Command, NODES};
+use tests::{Cluster, Command, NODES, readme};
 
 const SETTLE_MAX: Duration = Duration::from_secs(15);
 const SCRAPED_MAX: Duration = Duration::from_secs(30);
 const PUTS: usize = 20;
 const DAY: f64 = 86_400.0;
 
-fn document(name: &str) -> String {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
-    fs::read_to_string(folder.join(name)).unwrap()
-}
-
-/// The names in docs/metrics.md, in their order.
+/// Returns the metric names in docs/reference/metrics.md, in order.
 fn documented() -> Vec<String> {
-    let text = document("metrics.md");
+    let text = readme::page("docs/reference/metrics.md");
     let cells = text.lines().filter_map(|line| line.strip_prefix("| `")?.split_once("` | "));
     cells.map(|(name, _)| name.to_owned()).collect()
 }
 
-/// The failures in docs/api.md that are no fault of the client.
-fn failures_of_ours() -> BTreeSet<String> {
-    let text = document("api.md");
+/// Returns the error codes in docs/reference/errors.md that are not the client's fault.
+fn server_errors() -> BTreeSet<String> {
+    let text = readme::page("docs/reference/errors.md");
     let rows = text.lines().filter_map(|line| {
         let mut cells = line.strip_prefix("| ")?.split(" | ");
         let status: u16 = cells.next()?.parse().ok()?;
         let codes = cells.next()?;
-        // The other codes of 429 are limits of the client's own.
+        // The other codes with status 429 mean that the client exceeded its own limits.
         (codes == "`busy`" || status >= 500).then_some(codes)
     });
     rows.flat_map(|codes| codes.split(", ")).map(|code| code.replace('`', "")).collect()
 }
 
 #[test]
-fn alerts_and_dashboard_count_every_failure_of_ours() {
-    let expected = failures_of_ours();
+fn alerts_and_dashboard_count_every_server_error() {
+    let expected = server_errors();
     assert!(expected.contains("map_full"), "{expected:?}");
     for path in ["prometheus/alerts.yml", "grafana/rdb.json"] {
         let text = fs::read_to_string(deployed(path)).unwrap();
@@ -85,7 +79,7 @@ async fn what_five_nodes_show_adds_up_to_what_was_done() {
     assert_eq!(sum(&pages, took), (NODES * PUTS) as f64);
     let forwarded: f64 =
         pages.iter().flat_map(|page| page.all("rdb_requests_forwarded_total")).sum();
-    assert!(forwarded > 0.0, "somebody asked a node that does not lead");
+    assert!(forwarded > 0.0, "no request was forwarded to a leader");
 
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
     for (node, page) in cluster.nodes.iter().zip(&pages) {
@@ -139,8 +133,8 @@ async fn each_group_has_one_leader_and_a_new_one_after_its_death() {
     .await;
 }
 
-/// What an operator gets: our scrape configuration, rules and dashboard, in a
-/// real Prometheus that watches a real cluster.
+/// Runs the shipped scrape configuration, rules and dashboard queries in a real Prometheus that
+/// monitors a real cluster.
 #[tokio::test(flavor = "multi_thread")]
 async fn prometheus_scrapes_five_nodes_and_understands_every_query() {
     let cluster = Cluster::start().await;
@@ -161,7 +155,7 @@ async fn prometheus_scrapes_five_nodes_and_understands_every_query() {
     .await;
     for (panel, expression) in dashboard_queries() {
         let concrete = expression.replace("$__rate_interval", "10s").replace("$instance", ".+");
-        // A new cluster has no snapshots, and nothing was refused on it.
+        // A new cluster has taken no snapshots and rejected no requests.
         let may_be_empty = ["snapshot", "code!="].iter().any(|word| concrete.contains(word));
         until(&format!("something to see in {panel}: {concrete}"), SCRAPED_MAX, async || {
             let shown = prometheus.query(&concrete).await?;
@@ -183,7 +177,7 @@ async fn prometheus_scrapes_five_nodes_and_understands_every_query() {
         .unwrap()
         .into_iter()
         .filter(|rule| rule["state"] == "firing")
-        // That is the machine's.
+        // This alert depends on the free space of the test machine.
         .filter(|rule| rule["name"] != "RdbDiskNearlyFull")
         .collect();
     assert_eq!(firing, [Value::Null; 0], "a new cluster raises alerts");
@@ -200,12 +194,6 @@ fn promtool_accepts_the_rules_and_their_tests_pass() {
 fn every_rule_has_a_test_and_a_section_to_follow() {
     let rules = fs::read_to_string(deployed("prometheus/alerts.yml")).unwrap();
     let tests = fs::read_to_string(deployed("prometheus/alerts_test.yml")).unwrap();
-    let manual = document("operations.md");
-    let sections: BTreeSet<String> = manual
-        .lines()
-        .filter_map(|line| line.strip_prefix("##")?.trim_start_matches('#').strip_prefix(' '))
-        .map(|title| title.to_lowercase().replace(' ', "-").replace(['?', '`', ','], ""))
-        .collect();
     let after = |line: &str, label: &str| line.trim().strip_prefix(label).map(str::to_owned);
     let names: Vec<_> = rules.lines().filter_map(|line| after(line, "- alert: ")).collect();
     assert!(names.len() > 10, "{names:?}");
@@ -214,8 +202,13 @@ fn every_rule_has_a_test_and_a_section_to_follow() {
         assert!(tests.contains(&fires), "no test sees {name} fire");
     }
     for link in rules.lines().filter_map(|line| after(line, "runbook: ")) {
-        let section = link.strip_prefix("docs/operations.md#").unwrap();
-        assert!(sections.contains(section), "{link}: {sections:?}");
+        let (path, anchor) = link.split_once('#').unwrap();
+        let sections: BTreeSet<String> = readme::page(path)
+            .lines()
+            .filter_map(|line| line.strip_prefix("##")?.trim_start_matches('#').strip_prefix(' '))
+            .map(|title| title.to_lowercase().replace(' ', "-").replace(['?', '`', ','], ""))
+            .collect();
+        assert!(sections.contains(anchor), "{link}: {sections:?}");
     }
 }
 
@@ -243,7 +236,7 @@ fn dashboard_and_rules_name_existing_metrics_only() {
     assert!(seen.len() > 30, "{seen:?}");
 }
 
-/// Each panel's title with each of its queries.
+/// Returns every query in the dashboard, with the title of its panel.
 fn dashboard_queries() -> Vec<(String, String)> {
     let text = fs::read_to_string(deployed("grafana/rdb.json")).unwrap();
     let dashboard: Value = serde_json::from_str(&text).unwrap();

@@ -1,9 +1,8 @@
-//! Mirrors: where a document repeats the code, do the two still agree?
+//! Checks that documents which repeat facts from the code still agree with it.
 //!
-//! * Settings and their defaults: `cmd/rdb/src/config/setting.rs` and
-//!   docs/operations.md.
-//! * Exit codes: `cmd/rdb/src/exit.rs` and docs/operations.md.
-//! * The test command: README.md marks the block that .ci/run executes.
+//! * docs/reference/configuration.md lists every setting with its default.
+//! * docs/reference/exit-codes.md lists the exit codes of each program, in a section per program.
+//! * README.md marks the test command that .ci/run executes.
 
 use std::collections::BTreeSet;
 
@@ -11,41 +10,56 @@ use crate::finding::Finding;
 use crate::tree::Text;
 
 const SETTINGS: &str = "cmd/rdb/src/config/setting.rs";
-const EXITS: &str = "cmd/rdb/src/exit.rs";
+/// Each program's name, and the file that lists its exit codes.
+const EXITS: [(&str, &str); 2] =
+    [("rdb", "cmd/rdb/src/exit.rs"), ("rdbctl", "cmd/rdbctl/src/exit.rs")];
 const EXIT_NUMBERS: &str = "api/src/runtime/exit.rs";
-const OPERATIONS: &str = "docs/operations.md";
+const SETTINGS_PAGE: &str = "docs/reference/configuration.md";
+const EXITS_PAGE: &str = "docs/reference/exit-codes.md";
 const README: &str = "README.md";
 const TEST_MARK: &str = "<!-- test command -->";
 
-/// Checks every mirror whose code is there.
+/// Compares each document with its source file, if that file is in `texts`.
 pub(crate) fn check(texts: &[Text], findings: &mut Vec<Finding>) {
     let text =
         |path: &str| texts.iter().find(|text| text.path == path).map(|text| text.text.as_str());
-    let operations = text(OPERATIONS).unwrap_or_default();
     if let Some(code) = text(SETTINGS) {
-        compare(&settings(code), &documented_settings(operations), findings);
+        let documented = documented_settings(text(SETTINGS_PAGE).unwrap_or_default());
+        compare(SETTINGS_PAGE, &settings(code), &documented, findings);
     }
-    if let Some(code) = text(EXITS) {
+    for (program, path) in EXITS {
+        let Some(code) = text(path) else { continue };
         let numbers = text(EXIT_NUMBERS).unwrap_or_default();
-        compare(&exits(numbers, code), &documented_exits(operations), findings);
+        let documented = documented_exits(section(text(EXITS_PAGE).unwrap_or_default(), program));
+        compare(EXITS_PAGE, &exits(numbers, code), &documented, findings);
     }
     if test_command(text(README).unwrap_or_default()).is_none() {
-        let message = format!("`{TEST_MARK}` must stand before a block with one command");
+        let message = format!("`{TEST_MARK}` must precede a block with one command");
         findings.push(Finding::in_file(README, message));
     }
 }
 
-fn compare(code: &BTreeSet<String>, documented: &BTreeSet<String>, findings: &mut Vec<Finding>) {
+fn compare(
+    page: &str,
+    code: &BTreeSet<String>,
+    documented: &BTreeSet<String>,
+    findings: &mut Vec<Finding>,
+) {
     for missing in code.difference(documented) {
-        findings.push(Finding::in_file(OPERATIONS, format!("it lacks {missing}")));
+        findings.push(Finding::in_file(page, format!("the page lacks {missing}")));
     }
     for extra in documented.difference(code) {
-        findings.push(Finding::in_file(OPERATIONS, format!("there is no {extra}")));
+        findings.push(Finding::in_file(page, format!("the code has no {extra}")));
     }
 }
 
-/// `setting a.b with default c`, from the table of settings:
-/// `NAME: "a" "b", Kind::..., Some("c"), ...`.
+/// Returns the text under the heading `## title`, which is empty if there is no such heading.
+fn section<'a>(page: &'a str, title: &str) -> &'a str {
+    page.split("\n## ").find(|it| it.lines().next() == Some(title)).unwrap_or_default()
+}
+
+/// Returns `setting a.b with default c` for each entry of the `settings!` macro, which has the
+/// form `NAME: "a" "b", Kind::..., Some("c"), ...`.
 fn settings(code: &str) -> BTreeSet<String> {
     let table = code.split("settings! {").nth(1).and_then(|rest| rest.split("\n}").next());
     let entries = table.unwrap_or_default().split(";\n").filter_map(|entry| {
@@ -57,12 +71,12 @@ fn settings(code: &str) -> BTreeSet<String> {
     entries.collect()
 }
 
-/// Rows `| `a.b` | `c` | ...`; a default of `-` is none.
+/// Returns the settings in table rows that start with a name and a default, or `-` for none.
 fn documented_settings(text: &str) -> BTreeSet<String> {
     let rows = text.lines().filter_map(|line| {
         let mut cells = line.strip_prefix("| `")?.split('|').map(str::trim);
         let name = cells.next()?.strip_suffix('`')?;
-        // A sentence of some other table may name a setting.
+        // Skip the rows of other tables, where a phrase may contain a setting's name.
         let (group, key) = name.split_once('.').filter(|_| !name.contains(' '))?;
         let default = cells.next()?.trim_matches('`');
         Some(setting(group, key, (default != "-").then_some(default)))
@@ -77,7 +91,7 @@ fn setting(group: &str, key: &str, default: Option<&str>) -> String {
     }
 }
 
-/// `exit code n`, for the variants `Name = n,` that a program lists as `(Exit::Name, "...")`.
+/// Returns `exit code n` for each variant `Name = n,` that `program` lists as `(Exit::Name, "`.
 fn exits(variants: &str, program: &str) -> BTreeSet<String> {
     let numbers = variants.lines().filter_map(|line| {
         let (name, number) = line.trim().strip_suffix(',')?.split_once(" = ")?;
@@ -86,7 +100,7 @@ fn exits(variants: &str, program: &str) -> BTreeSet<String> {
     numbers.collect()
 }
 
-/// Rows `| n | ...`.
+/// Returns `exit code n` for each table row that starts with `| n |`.
 fn documented_exits(text: &str) -> BTreeSet<String> {
     let numbers = text.lines().filter_map(|line| {
         let number = line.strip_prefix("| ")?.split(" |").next()?;
@@ -102,7 +116,7 @@ fn test_command(readme: &str) -> Option<&str> {
     (!command.trim().is_empty() && !command.contains('\n')).then_some(command)
 }
 
-/// The contents of `"..."` in a text without escapes.
+/// Returns the contents of each `"..."` in a text that has no escaped quotes.
 fn quoted(text: &str) -> Vec<&str> {
     text.split('"').skip(1).step_by(2).collect()
 }
@@ -121,12 +135,12 @@ mod tests {
 
         let mut findings = Vec::new();
         let drifted = documented_settings("| `raft.beat` | `2ms` | a |\n");
-        compare(&settings(CODE), &drifted, &mut findings);
+        compare(SETTINGS_PAGE, &settings(CODE), &drifted, &mut findings);
         let messages: Vec<_> = findings.into_iter().map(|finding| finding.message).collect();
         let expected = [
-            "it lacks setting node.name without a default",
-            "it lacks setting raft.beat with default 1ms",
-            "there is no setting raft.beat with default 2ms",
+            "the page lacks setting node.name without a default",
+            "the page lacks setting raft.beat with default 1ms",
+            "the code has no setting raft.beat with default 2ms",
         ];
         assert_eq!(messages, expected);
     }
@@ -135,7 +149,8 @@ mod tests {
     fn exit_codes_agree() {
         let all = "enum Exit {\n    Success = 0,\n    Limit = 9,\n    Fault = 20,\n}\n";
         let code = "(Exit::Success, \"success\"),\n(Exit::Fault, \"fault\"),\n";
-        assert_eq!(exits(all, code), documented_exits("| code |\n| 0 | ok |\n| 20 | disk |\n"));
+        let page = "# Codes\n## rdbctl\n| 9 | x |\n## rdb\n| code |\n| 0 | ok |\n| 20 | disk |\n";
+        assert_eq!(exits(all, code), documented_exits(section(page, "rdb")));
     }
 
     #[test]
