@@ -1,4 +1,4 @@
-//! Containers: what do they show, run as and leave behind?
+//! Checks what the containers expose, which user they run as, and which files they leave.
 
 use std::process::Command;
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub fn nothing_is_exposed(compose: &Compose) {
         assert!(ports.lines().all(|line| line.contains("-> 127.0.0.1:")), "{name}: {ports}");
         let read_only = "{{.HostConfig.ReadonlyRootfs}}";
         assert_eq!(compose.docker(&["inspect", "--format", read_only, &name]).trim(), "true");
-        // Three processes of HAProxy and the gateway, on 256 processors.
+        // The limit must allow for three HAProxy processes and the gateway on 256 CPUs.
         let threads = compose.docker(&["inspect", "--format", "{{.HostConfig.PidsLimit}}", &name]);
         assert!(threads.trim().parse::<u32>().unwrap() > 3 * 64 + 128, "{name}: {threads}");
         let log = compose.docker_logs(&name);
@@ -28,7 +28,7 @@ pub fn nothing_is_exposed(compose: &Compose) {
     assert!(bytes < 80_000_000, "the image has {bytes} bytes");
 }
 
-/// As docs/operations.md says.
+/// Runs `rdb inspect` on a running node, as docs/operations/troubleshooting.md describes.
 pub fn running_files_can_be_inspected(compose: &Compose) {
     let shown = compose.docker(&["exec", &compose.node(0), "rdb", "inspect", "/var/lib/rdb"]);
     for heading in ["identity", "log", "state"] {
@@ -38,28 +38,31 @@ pub fn running_files_can_be_inspected(compose: &Compose) {
 
 pub fn another_home_replaces_nothing(compose: &Compose) {
     let mut script = compose.script("startupDev.sh");
-    let refused = script.env("RDB_HOME", compose.home().join("other")).output().unwrap();
-    let said = String::from_utf8_lossy(&refused.stderr);
-    assert!(!refused.status.success() && said.contains("there is a cluster already"), "{said}");
+    let rejected = script.env("RDB_HOME", compose.home().join("other")).output().unwrap();
+    let output = String::from_utf8_lossy(&rejected.stderr);
+    assert!(
+        !rejected.status.success() && output.contains("there is a cluster already"),
+        "{output}"
+    );
 }
 
-/// It finishes a request that is on its way, and is not killed because of an idle client.
+/// Checks that a stopping proxy finishes a request in progress, and does not wait for idle clients.
 pub async fn the_proxy_stops_for_requests_only(compose: &Compose) {
     let base = format!("https://localhost:{}", compose.port());
-    let (asked, patience) = (request(br#"{"action":"list collections"}"#), Duration::from_secs(15));
+    let (bytes, timeout) = (request(br#"{"action":"list collections"}"#), Duration::from_secs(15));
     let connect = async || {
         let mut raw = Raw::connect(&base, &compose.certificate("ca.own.crt")).await.unwrap();
-        raw.send(&asked).await.unwrap();
-        assert_eq!(raw.answer(patience).await.unwrap().status, 200);
+        raw.send(&bytes).await.unwrap();
+        assert_eq!(raw.answer(timeout).await.unwrap().status, 200);
         raw
     };
     let (_idle, mut slow) = (connect().await, connect().await);
-    let (most, rest) = asked.split_at(asked.len() - 1);
+    let (most, rest) = bytes.split_at(bytes.len() - 1);
     slow.send(most).await.unwrap();
     let mut stop = Command::new("docker").args(["stop", &compose.proxy()]).spawn().unwrap();
     tokio::time::sleep(Duration::from_secs(2)).await;
     slow.send(rest).await.unwrap();
-    assert_eq!(slow.answer(patience).await.unwrap().status, 200);
+    assert_eq!(slow.answer(timeout).await.unwrap().status, 200);
     assert!(stop.wait().unwrap().success());
     let exit = compose.docker(&["inspect", "--format", "{{.State.ExitCode}}", &compose.proxy()]);
     assert_ne!(exit.trim(), "137", "the engine killed it");
@@ -76,8 +79,8 @@ pub fn stopped_files_can_be_inspected(compose: Compose) {
         }
     }
     let mut remove = compose.script("stopDev.sh");
-    let refused = remove.arg("--volumes").output().expect("start stopDev.sh");
-    assert!(!refused.status.success(), "data is not removed without being asked");
+    let rejected = remove.arg("--volumes").output().expect("start stopDev.sh");
+    assert!(!rejected.status.success(), "data must not be removed without confirmation");
     assert!(home.join("rdb_replica_0/identity").exists());
     printed(compose.script("stopDev.sh").args(["--volumes", "--yes"]));
     assert!(!home.join("rdb_replica_0").exists() && !home.join("rdb/admin.token").exists());

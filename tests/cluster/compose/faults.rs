@@ -1,4 +1,4 @@
-//! Faults: what do clients of the proxy see when containers fail?
+//! Checks what clients of the proxy see when containers stop, die, freeze or lose the network.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -13,17 +13,17 @@ use tests::workload::{Size, Workload};
 use tests::{Client, Command, NODES, Protocol, binary};
 
 const PROGRESS_MAX: Duration = Duration::from_secs(30);
-/// With what is around it, a value of so many bytes is longer than what the gateway keeps.
+/// A request with a value of this size is too large for the gateway to buffer for a retry.
 const LONG_BYTES: usize = 1 << 20;
 
-/// 32 clients that send each request once, and a few that retry under a key.
+/// 32 clients that send each request once, and a few that retry with an idempotency key.
 const LOAD: Size = Size { writers: 6, soloists: 32, readers: 4, keys: 24 };
 
-/// Who is killed together, by place in [`leaders_first`]. Nodes differ only in what they lead:
-/// a leader or a follower alone, then each kind of pair.
+/// The sets of nodes to kill, as indexes into [`leaders_first`]. Nodes differ only in what they
+/// lead, so this covers a single leader, a single follower, and each kind of pair.
 const KILLED: [&[usize]; 6] = [&[0], &[2], &[4], &[0, 1], &[0, 4], &[3, 4]];
 
-/// All nodes: the leaders of the data groups, that of the meta group, then the others.
+/// Returns all nodes: the data groups' leaders, the meta group's leader, then the others.
 async fn leaders_first(compose: &Compose) -> Vec<usize> {
     let leaders = [compose.leader(1).await, compose.leader(2).await, compose.leader(0).await];
     let mut nodes: Vec<_> = (0..NODES).collect();
@@ -38,9 +38,9 @@ fn load(compose: &Compose, collection: &str) -> Workload {
     Workload::start(clients.collect(), collection, LOAD)
 }
 
-/// Waits for the end of `load` and judges it. At most `failures_max` requests that were
-/// sent once may have failed, whatever was known of their outcome.
-pub async fn judged(compose: &Compose, load: Workload, failures_max: usize) {
+/// Stops `load` and verifies its results. At most `failures_max` of the requests that are not
+/// retried may have failed, whether or not their outcome is known.
+pub async fn verify_load(compose: &Compose, load: Workload, failures_max: usize) {
     let ledger = load.finish().await;
     let (sent, failed) = ledger.solos();
     let share = format!("{} of {sent} requests failed: {:?}", failed.len(), failed.first());
@@ -51,7 +51,7 @@ pub async fn judged(compose: &Compose, load: Workload, failures_max: usize) {
     ledger.judge(&[compose.client(Protocol::Http2)]).await;
 }
 
-/// Zero failed requests, whoever dies or is stopped, leaders included.
+/// Checks that no request fails when nodes, including leaders, are killed or stopped.
 pub async fn stops_and_kills_fail_no_request(compose: &Compose, round: u32) {
     let watch = Arc::new(HaltWatch::start());
     let load = load(compose, &format!("kills-{round}"));
@@ -73,40 +73,40 @@ pub async fn stops_and_kills_fail_no_request(compose: &Compose, round: u32) {
         compose.docker(&["stop", &compose.node(n)]);
         assert!(start.elapsed() < Duration::from_secs(10), "stopped in {:?}", start.elapsed());
         let exit = ["inspect", "--format", "{{.State.ExitCode}}", &compose.node(n)];
-        assert_eq!(compose.docker(&exit).trim(), "0", "a told stop is a clean one");
+        assert_eq!(compose.docker(&exit).trim(), "0", "a graceful stop must exit with 0");
         load.wait_acknowledged(100, PROGRESS_MAX).await;
         compose.docker(&["start", &compose.node(n)]);
         compose.wait_whole().await;
     }
     eprintln!("       rolling restart: {:?}", load.ledger().solos().1.len());
     restarted.store(true, Ordering::Relaxed);
-    let long = long.await.expect("a told stop fails no request that cannot be repeated");
+    let long = long.await.expect("a graceful stop must not fail requests that cannot be retried");
     assert!(long > 20, "too little happened: {long} long values");
-    judged(compose, load, (watch.halts() * LOAD.soloists) as usize).await;
+    verify_load(compose, load, (watch.halts() * LOAD.soloists) as usize).await;
 }
 
-/// Puts values that are too long for the gateway to repeat, one after the other.
-/// Returns how many; each must be acknowledged, unless the machine stood still.
+/// Repeatedly puts values that are too large for the gateway to retry, and returns their number.
+/// Each put must succeed, unless the test machine itself stalled.
 async fn put_long_values(client: Client, enough: Arc<AtomicBool>, watch: Arc<HaltWatch>) -> usize {
     let value = "x".repeat(LONG_BYTES);
     let mut done = 0;
     while !enough.load(Ordering::Relaxed) {
         let halts = watch.halts();
-        let answer = client.ask(&Command::put_key("long", "k", &value)).await;
-        if answer.status != 200 {
-            // The watch wakes up together with this request.
+        let response = client.ask(&Command::put_key("long", "k", &value)).await;
+        if response.status != 200 {
+            // Give the halt watch time to record a stall that ended just now.
             tokio::time::sleep(Duration::from_secs(1)).await;
-            let excused = watch.halts() > halts && answer.status == 504;
-            assert!(excused, "{}: {}", answer.status, answer.text());
+            let excused = watch.halts() > halts && response.status == 504;
+            assert!(excused, "{}: {}", response.status, response.text());
         }
         done += 1;
     }
     done
 }
 
-/// What a frozen node had is asked of another one. That takes seconds, and a request
-/// may run out of time; but none that came later does. A node that was cut off comes back
-/// under the address of another one, if another was cut off with it.
+/// Checks that requests held by a frozen or disconnected node are retried on another node. That
+/// takes seconds, so those requests may time out, but later ones must not. Two nodes that are
+/// disconnected together come back with their addresses swapped.
 pub async fn frozen_and_cut_off_nodes_are_left_behind(compose: &Compose) {
     let load = load(compose, "freezes");
     let network = "rdbtest_cluster";
@@ -139,10 +139,10 @@ pub async fn frozen_and_cut_off_nodes_are_left_behind(compose: &Compose) {
         compose.wait_whole().await;
     }
     let frozen_and_cut_off = 2 * frozen.len();
-    judged(compose, load, frozen_and_cut_off * LOAD.soloists as usize).await;
+    verify_load(compose, load, frozen_and_cut_off * LOAD.soloists as usize).await;
 }
 
-/// Nothing acknowledged is lost, and the proxy may go as well.
+/// Checks that no acknowledged write is lost when all nodes are killed and the proxy restarts.
 pub async fn all_die_and_come_back(compose: &Compose) {
     let load = load(compose, "all");
     load.wait_acknowledged(200, PROGRESS_MAX).await;
@@ -155,16 +155,17 @@ pub async fn all_die_and_come_back(compose: &Compose) {
     let log = compose.docker_logs(&compose.proxy());
     let ended = |line: &&str| line.contains("Current worker") && line.contains("exited with code");
     let ends: Vec<_> = log.lines().filter(ended).collect();
-    // One restart, one end: another would be a crash while it served. HAProxy 2.6 may crash
-    // when all is done (docs/operations.md), and gets SIGTERM if only idle clients are left.
+    // The restart ends exactly one worker; a second exit would be a crash while serving. HAProxy
+    // 2.6 may crash during cleanup (docs/operations/containers.md), and gets SIGTERM if only idle
+    // clients are left.
     let known = |end: &str| ["code 0", "code 139", "code 143"].iter().any(|c| end.contains(c));
     assert!(matches!(ends[..], [end] if known(end)), "{ends:?}");
     load.wait_acknowledged(200, PROGRESS_MAX).await;
-    judged(compose, load, usize::MAX).await;
+    verify_load(compose, load, usize::MAX).await;
 }
 
-/// A node that a person has to look at stays down, where the engine would start it again for
-/// ever. Meanwhile the others get a new image, and no client notices.
+/// Checks that a node which needs an operator stays down instead of restarting in a loop.
+/// Meanwhile the other nodes get a new image, and no request fails.
 pub async fn nodes_change_one_by_one_beside_one_that_stays_down(compose: &Compose) {
     let node = compose.node(4);
     let log = compose.home().join("rdb_replica_4/replication/data.mdb");
@@ -181,9 +182,9 @@ pub async fn nodes_change_one_by_one_beside_one_that_stays_down(compose: &Compos
                  cp \"$0\"ctl ~/other && ./startupDev.sh --binaries ~/other 2>&1";
     fs::create_dir_all(compose.home().join("other")).expect("the home is ours");
     let start = || printed(compose.shell().args(["-c", start]).arg(binary::path()));
-    let said = tokio::task::block_in_place(start);
-    assert!(said.contains("warning: rdb_replica_4 does not serve"), "{said}");
-    assert!(said.contains("the proxy still runs the rdb that it started with"), "{said}");
+    let output = tokio::task::block_in_place(start);
+    assert!(output.contains("warning: rdb_replica_4 does not serve"), "{output}");
+    assert!(output.contains("the proxy still runs the rdb that it started with"), "{output}");
     assert!((0..NODES).map(started).zip(&before).all(|(now, before)| now != *before));
     load.wait_acknowledged(200, PROGRESS_MAX).await;
     until("a node that is down, and says so", PROGRESS_MAX, async || {
@@ -195,31 +196,33 @@ pub async fn nodes_change_one_by_one_beside_one_that_stays_down(compose: &Compos
     .await;
     compose.docker(&["stop", &node]);
     let exit = compose.docker(&["inspect", "--format", "{{.State.ExitCode}}", &node]);
-    assert_eq!(exit.trim(), "22", "as if it had ended by itself");
+    assert_eq!(exit.trim(), "22", "the node must report the exit code of its failure");
     fs::rename(&kept, &log).expect("the volume is ours");
     compose.docker(&["start", &node]);
-    judged(compose, load, 0).await;
+    verify_load(compose, load, 0).await;
 }
 
-/// No node is ready then, and the proxy finds one all the same.
+/// Checks that reads and deletes work through the proxy when full disks leave no node ready.
 pub async fn full_disks_leave_reads_and_deletes(compose: &Compose) {
     let client = compose.client(Protocol::Http2);
     client.ok(&Command::put_key("full", "k", "v")).await;
     let up = ["up", "--detach", "--no-build"];
     compose.compose_with("RDB_DISK_RESERVE", "1000000GiB", &up);
-    let asked = async |what: &str, command: Command, status: u16, applied: &str| {
+    let wait_for = async |what: &str, command: Command, status: u16, applied: &str| {
         until(what, PROGRESS_MAX, async || match client.send(&command).await {
-            Ok(answer) if answer.status == status && answer.header("rdb-applied") == applied => {
-                Ok(answer)
+            Ok(response)
+                if response.status == status && response.header("rdb-applied") == applied =>
+            {
+                Ok(response)
             }
             other => Err(format!("{other:?}")),
         })
         .await
     };
-    asked("a refused write", Command::put_key("full", "other", "v"), 507, "no").await;
-    let row = asked("a read", Command::get_key("full", "k"), 200, "").await.triple();
+    wait_for("a rejected write", Command::put_key("full", "other", "v"), 507, "no").await;
+    let row = wait_for("a read", Command::get_key("full", "k"), 200, "").await.triple();
     assert_eq!(row.value, "v");
-    asked("a delete", Command::delete_key("full", "k"), 200, "").await;
+    wait_for("a delete", Command::delete_key("full", "k"), 200, "").await;
     compose.compose_with("RDB_DISK_RESERVE", "512MiB", &up);
     compose.wait_whole().await;
     client.ok(&Command::put_key("full", "k", "again")).await;

@@ -1,7 +1,7 @@
-//! Compose: does the deployment keep its promises, containers, proxy and all?
+//! Tests the container deployment end to end, including the proxy and the start scripts.
 //!
-//! One cluster for all of it, because starting one takes longer than most checks:
-//! [`the_deployment_keeps_its_promises`] names the checks in their order.
+//! All checks share one cluster, because starting one takes longer than most checks.
+//! [`the_deployment_keeps_its_promises`] runs them in order.
 
 #![allow(
     clippy::indexing_slicing,
@@ -31,7 +31,7 @@ mod tests {
 
     use crate::{containers, faults, proxy, renewal, resizing};
 
-    /// How often the check that chance decides most is repeated.
+    /// The environment variable that sets how often the most timing-dependent check is repeated.
     const ROUNDS: &str = "RDB_TEST_ROUNDS";
 
     fn rounds() -> u32 {
@@ -42,46 +42,46 @@ mod tests {
     async fn the_deployment_keeps_its_promises() {
         assert!(has_engine(), "`docker version` fails: this test needs a container engine");
         let start = Instant::now();
-        let said = |what: &str| eprintln!("{:6.1?} {what}", start.elapsed());
+        let progress = |what: &str| eprintln!("{:6.1?} {what}", start.elapsed());
         let (compose, printed) = Compose::start();
-        said("serves");
+        progress("serves");
         proxy::the_printed_line_works(&printed);
         proxy::the_manual_is_true(&compose).await;
-        said("manual");
+        progress("manual");
         proxy::the_page_is_true(&compose);
-        said("readme");
+        progress("readme");
         proxy::the_dialect_is_the_nodes(&compose).await;
-        proxy::wrong_trust_is_refused_with_a_reason(&compose);
-        said("doors");
+        proxy::wrong_trust_is_rejected_with_a_reason(&compose);
+        progress("proxy");
         containers::nothing_is_exposed(&compose);
         containers::running_files_can_be_inspected(&compose);
         containers::another_home_replaces_nothing(&compose);
-        said("containers");
+        progress("containers");
         let base = format!("https://localhost:{}", compose.port());
         let ca = compose.certificate("ca.crt");
         let idle = tokio::spawn(proxy::idle_connections_still_serve(base, ca));
         resizing::five_become_seven_and_five(&compose).await;
-        said("resizing");
+        progress("resizing");
         for round in 0..rounds() {
             faults::stops_and_kills_fail_no_request(&compose, round).await;
-            said("stops and kills");
+            progress("stops and kills");
         }
         idle.await.unwrap();
-        said("idle");
+        progress("idle");
         faults::frozen_and_cut_off_nodes_are_left_behind(&compose).await;
-        said("freezes and cuts");
+        progress("freezes and cuts");
         renewal::certificates_change_under_load(&compose).await;
-        said("renewal");
+        progress("renewal");
         faults::all_die_and_come_back(&compose).await;
-        said("all killed");
+        progress("all killed");
         faults::nodes_change_one_by_one_beside_one_that_stays_down(&compose).await;
-        said("changes");
+        progress("changes");
         faults::full_disks_leave_reads_and_deletes(&compose).await;
-        said("full disks");
+        progress("full disks");
         containers::the_proxy_stops_for_requests_only(&compose).await;
-        proxy::rights_are_switched_on(&compose).await;
-        said("rights");
+        proxy::auth_can_be_enabled(&compose).await;
+        progress("auth");
         containers::stopped_files_can_be_inspected(compose);
-        said("stopped");
+        progress("stopped");
     }
 }

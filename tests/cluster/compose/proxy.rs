@@ -1,4 +1,4 @@
-//! Doors: what does the proxy answer, and to whom?
+//! Checks requests through the proxy, and runs the documentation's examples for containers.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -11,45 +11,45 @@ use tests::dialect::{
 use tests::raw::{Raw, request};
 use tests::{Command as Request, Protocol, binary, readme};
 
-/// Well-known libraries of HTTP keep a connection for so long and then send on it.
+/// Longer than the 90 s for which common HTTP libraries keep an idle connection for reuse.
 const KEPT_IDLE: Duration = Duration::from_secs(91);
-const ANSWERS_MAX: Duration = Duration::from_secs(15);
-/// Marks the manual's block that runs apart from the others, under load.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The fence given to the manual's resizing block, which runs separately and under load.
 pub const RESIZING: &str = "```resizing";
 
-/// The `curl` line that the start script ends with, as pasted, after its token's if it has one.
+/// Runs the `curl` command that the start script prints, after the token's `export` line if any.
 pub fn the_printed_line_works(text: &str) {
     let line = text.lines().find(|line| line.trim().starts_with("curl ")).expect("a curl line");
     let token = text.lines().find(|line| line.trim().starts_with("export ")).unwrap_or_default();
     let script = format!("{token}\n{line} --silent --show-error");
-    let answer = printed(Command::new("sh").args(["-c", &script]));
-    assert!(answer.starts_with(r#"{"collection":"test","key":"9bf47d37f697d4ef4723c36977c36"#));
+    let response = printed(Command::new("sh").args(["-c", &script]));
+    assert!(response.starts_with(r#"{"collection":"test","key":"9bf47d37f697d4ef4723c36977c36"#));
 }
 
-pub async fn rights_are_switched_on(compose: &Compose) {
+pub async fn auth_can_be_enabled(compose: &Compose) {
     the_printed_line_works(&compose.start_with(&["--auth"]));
-    let refused = compose.client(Protocol::Http1).page("/v1/kv/test").await.unwrap();
-    assert_eq!(refused.status, 401, "{refused:?}");
+    let rejected = compose.client(Protocol::Http1).page("/v1/kv/test").await.unwrap();
+    assert_eq!(rejected.status, 401, "{rejected:?}");
 }
 
-/// The README's block, line by line. Its last line stops the cluster.
+/// Runs the README's container example. Its last command stops the cluster.
 pub fn the_page_is_true(compose: &Compose) {
-    let lines = readme::lines("./startupDev.sh\n```", "Run the tests:");
+    let lines = readme::lines("README.md", "./startupDev.sh\n```", "\n## Guarantees");
     assert!(lines.len() >= 6, "{lines:?}");
     readme::check(&lines, &mut compose.shell(), compose.home(), &names());
     let _printed = compose.start_again();
 }
 
-/// Every other block that the manual has for containers, line by line.
+/// Runs the manual's blocks for containers, except the resizing block.
 pub async fn the_manual_is_true(compose: &Compose) {
-    // The machine's own Prometheus, since there may be no registry.
+    // Build an image from the locally installed Prometheus, since there may be no registry.
     let image = "deploy/rootfs.sh ~/image $(command -v prometheus) && tar -C ~/image -c . | docker \
                  import -c 'ENTRYPOINT [\"prometheus\"]' - rdb-prometheus:test";
     printed(compose.shell().args(["-c", image]));
     let port = (compose.port() + 100).to_string();
-    let mut places = places();
-    places.push(("localhost:9090".to_owned(), format!("localhost:{port}")));
-    let lines = readme::manual("```sh containers", &places);
+    let mut replacements = replacements();
+    replacements.push(("localhost:9090".to_owned(), format!("localhost:{port}")));
+    let lines = readme::manual("```sh containers", &replacements);
     assert!(lines.len() >= 30, "{lines:?}");
     let mut shell = compose.shell();
     shell.env("RDB_PROMETHEUS_IMAGE", "rdb-prometheus:test").env("RDB_PROMETHEUS_PORT", port);
@@ -58,8 +58,8 @@ pub async fn the_manual_is_true(compose: &Compose) {
     compose.wait_whole().await;
 }
 
-/// What is replaced in the manual.
-pub fn places() -> Vec<(String, String)> {
+/// Returns the replacements that adapt the manual to this test.
+pub fn replacements() -> Vec<(String, String)> {
     let binaries = binary::path().with_file_name("");
     vec![
         ("./startupDev.sh".to_owned(), format!("./startupDev.sh --binaries {binaries:?}")),
@@ -67,7 +67,7 @@ pub fn places() -> Vec<(String, String)> {
     ]
 }
 
-/// Has a shell call the containers as the pages do.
+/// Returns a shell function that maps the manual's container names to those of the test.
 pub fn names() -> String {
     format!("docker() {{ command docker \"${{@/#rdb_replica_/{PREFIX}rdb_replica_}}\"; }}")
 }
@@ -84,11 +84,11 @@ pub async fn the_dialect_is_the_nodes(compose: &Compose) {
         searches(client, other, collection).await;
     }
     let metrics = http1.page("/metrics").await.unwrap();
-    assert_eq!(metrics.status, 404, "metrics are for the inside");
+    assert_eq!(metrics.status, 404, "the proxy must not expose metrics");
 }
 
-/// One understandable line on each side.
-pub fn wrong_trust_is_refused_with_a_reason(compose: &Compose) {
+/// Checks that TLS failures produce a clear message for the client or in the node's log.
+pub fn wrong_trust_is_rejected_with_a_reason(compose: &Compose) {
     let url = format!("https://localhost:{}/livez", compose.port());
     let (ca, other) = (compose.certificate("ca.crt"), compose.certificate("clients/client.crt"));
     let curl = |args: &[&str]| {
@@ -99,7 +99,7 @@ pub fn wrong_trust_is_refused_with_a_reason(compose: &Compose) {
     let (ca, other) = (ca.to_str().unwrap(), other.to_str().unwrap());
     assert_eq!(curl(&["--cacert", ca, &url]).0, Some(0));
     let (code, why) = curl(&["--cacert", other, &url]);
-    assert!(code == Some(60) && why.contains("certificate"), "wrong authority: {code:?} {why}");
+    assert!(code == Some(60) && why.contains("certificate"), "wrong CA: {code:?} {why}");
     let by_address = format!("rdb.example:{}:127.0.0.1", compose.port());
     let url = format!("https://rdb.example:{}/livez", compose.port());
     let (code, why) = curl(&["--cacert", ca, "--resolve", &by_address, &url]);
@@ -108,7 +108,7 @@ pub fn wrong_trust_is_refused_with_a_reason(compose: &Compose) {
     let (code, _) = curl(&[&plain]);
     assert_ne!(code, Some(0), "plain HTTP on a TLS port");
 
-    // The peer port takes nodes only. A client's certificate is good, and not enough.
+    // The peer port accepts only nodes, so it rejects even a valid client certificate.
     let mount = format!("{}:/certs:ro", compose.home().join("rdb/certs").display());
     let mut run = Command::new("docker");
     run.args(["run", "--rm", "--user", "0", "--network", "rdbtest_cluster", "-v", &mount]);
@@ -118,21 +118,24 @@ pub fn wrong_trust_is_refused_with_a_reason(compose: &Compose) {
     assert!(!run.output().expect("start docker").status.success());
     let log = compose.docker_logs(&compose.node(1));
     let line = log.lines().find(|line| line.contains("has role client, not node"));
-    assert!(line.is_some(), "no line says who was refused on the peer port:\n{log}");
+    assert!(line.is_some(), "the log does not say who was rejected on the peer port:\n{log}");
 }
 
-/// The proxy is not the first to hang up, whether there was a request before or not.
+/// Checks that the proxy keeps idle connections open, whether or not they have served a request.
 pub async fn idle_connections_still_serve(base: String, ca: PathBuf) {
     let get = Request::get_key("idle", "k").body.to_string();
-    let ask = async |raw: &mut Raw, which: &str| {
+    let send_get = async |raw: &mut Raw, which: &str| {
         raw.send(&request(get.as_bytes())).await.unwrap();
-        let answer = raw.answer(ANSWERS_MAX).await;
-        assert!(matches!(&answer, Ok(answer) if answer.status == 200), "{which}: {answer:?}");
+        let response = raw.answer(RESPONSE_TIMEOUT).await;
+        assert!(
+            matches!(&response, Ok(response) if response.status == 200),
+            "{which}: {response:?}"
+        );
     };
     let mut fresh = Raw::connect(&base, &ca).await.unwrap();
     let mut used = Raw::connect(&base, &ca).await.unwrap();
-    ask(&mut used, "at once").await;
+    send_get(&mut used, "at once").await;
     tokio::time::sleep(KEPT_IDLE).await;
-    ask(&mut fresh, "first request").await;
-    ask(&mut used, "second request").await;
+    send_get(&mut fresh, "first request").await;
+    send_get(&mut used, "second request").await;
 }

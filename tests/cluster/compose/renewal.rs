@@ -1,4 +1,4 @@
-//! Renewal: do new certificates reach nodes and proxy while they serve?
+//! Checks that the nodes and the proxy load new certificates while they serve requests.
 
 use std::process::Command;
 use std::time::Duration;
@@ -12,8 +12,8 @@ const TAKEN_MAX: Duration = Duration::from_secs(30);
 const PROGRESS_MAX: Duration = Duration::from_secs(30);
 const LOAD: Size = Size { writers: 4, soloists: 8, readers: 2, keys: 8 };
 
-/// New leaves, then a new authority that is first trusted and then used: no client
-/// notices, whether it knows both authorities by then or, at the end, the new one only.
+/// Renews the leaf certificates, then introduces a new CA and switches to it. No request may
+/// fail, and at the end a client that trusts only the new CA can connect.
 pub async fn certificates_change_under_load(compose: &Compose) {
     let before = Workload::start(vec![compose.client(Protocol::Http1)], "renewal", LOAD);
     renew(compose, &before, "--renew", 2).await;
@@ -29,19 +29,19 @@ pub async fn certificates_change_under_load(compose: &Compose) {
         &compose.certificate("ca.own.crt"),
         Protocol::Http1,
     );
-    assert!(only.is_ready().await, "the new authority alone is enough");
+    assert!(only.is_ready().await, "trusting only the new CA must be enough");
 }
 
-/// From here on everybody trusts the present authority and the next one.
+/// Makes the nodes and the proxy trust both the current CA and the next one.
 fn trust_both(compose: &Compose) {
     let shown = serial(compose);
     printed(compose.script("generateCerts.sh").arg("--renew-ca"));
     let trusted = std::fs::read_to_string(compose.certificate("ca.crt")).unwrap();
     assert_eq!(trusted.matches("BEGIN CERTIFICATE").count(), 2);
-    assert_eq!(serial(compose), shown, "nobody shows anything new yet");
+    assert_eq!(serial(compose), shown, "the proxy must keep its certificate for now");
 }
 
-/// Renews under load; connections are then made anew under the new certificates.
+/// Renews the certificates under load, then restarts a node to force new connections.
 async fn renew(compose: &Compose, load: &Workload, how: &str, taken_so_far: usize) {
     load.wait_acknowledged(100, PROGRESS_MAX).await;
     let before = serial(compose);
@@ -57,7 +57,7 @@ async fn renew(compose: &Compose, load: &Workload, how: &str, taken_so_far: usiz
     load.wait_acknowledged(100, PROGRESS_MAX).await;
 }
 
-/// Waits until the nodes that were not restarted said so often that they took new ones.
+/// Waits until each node that is never restarted has logged `times` certificate reloads.
 async fn taken(compose: &Compose, times: usize) {
     for n in [0, 2, 3, 4] {
         until("a node to take the new certificates", TAKEN_MAX, async || {
@@ -77,7 +77,7 @@ async fn finish(compose: &Compose, load: Workload) {
     ledger.judge(&[compose.client(Protocol::Http2)]).await;
 }
 
-/// The serial number of the certificate that the proxy shows.
+/// Returns the serial number of the certificate that the proxy presents.
 fn serial(compose: &Compose) -> String {
     let show = format!(
         "openssl s_client -connect localhost:{} -servername localhost </dev/null 2>/dev/null \

@@ -1,4 +1,4 @@
-//! Resizing: does the cluster grow and shrink without its clients noticing?
+//! Checks that the container cluster grows and shrinks without failing a request.
 
 use std::fs;
 use std::process::Command;
@@ -13,13 +13,13 @@ use tests::{Client, NODES, Protocol, readme};
 use crate::{faults, proxy};
 
 const CHANGE_MAX: Duration = Duration::from_secs(120);
-/// Light, so that the script has a processor too.
+/// A light load, which leaves CPU time for the start script.
 const LOAD: Size = Size { writers: 1, soloists: 2, readers: 1, keys: 8 };
 
-/// The manual's block, under load. The new nodes take replicas by themselves. In between, one is
-/// removed by hand and made anew.
+/// Runs the manual's resizing block under load. Between growing and shrinking, one node is
+/// removed through the API and created again.
 pub async fn five_become_seven_and_five(compose: &Compose) {
-    let lines = readme::manual(proxy::RESIZING, &proxy::places());
+    let lines = readme::manual(proxy::RESIZING, &proxy::replacements());
     let (grow, shrink) = lines.split_at(2);
     let run = |lines| {
         let check = || readme::check(lines, &mut compose.shell(), compose.home(), &proxy::names());
@@ -40,13 +40,13 @@ pub async fn five_become_seven_and_five(compose: &Compose) {
     run(shrink);
     has_nodes(compose, &client, NODES).await;
 
-    faults::judged(compose, load, 0).await;
+    faults::verify_load(compose, load, 0).await;
     assert_eq!(processes(compose), before);
     let kept = fs::read_dir(compose.home().join("rdb/removed")).unwrap().flatten();
     assert_eq!(kept.filter(|kept| kept.path().join("identity").is_file()).count(), 3);
 }
 
-/// The id and the start of each container that stays, and how many workers HAProxy has started.
+/// Returns the id and start time of each original container, and HAProxy's count of worker starts.
 fn processes(compose: &Compose) -> (Vec<String>, usize) {
     let names = (0..NODES).map(|n| compose.node(n)).chain([compose.proxy()]);
     let show =
@@ -54,11 +54,11 @@ fn processes(compose: &Compose) -> (Vec<String>, usize) {
     (names.map(show).collect(), compose.docker_logs(&compose.proxy()).matches("New worker").count())
 }
 
-/// The cluster, the engine, HAProxy, the gateway and Prometheus's list agree on the number,
-/// and every node votes in some data group.
+/// Checks that the cluster, the engine, HAProxy, the gateway and Prometheus's targets all have
+/// `count` nodes, and that every node votes in some data group.
 async fn has_nodes(compose: &Compose, client: &Client, count: usize) -> Overview {
     let works = |node: &Node| node.replicas.iter().any(|it| it.gid != 0 && it.role == Role::Voter);
-    let overview = at_rest(client, |overview| overview.nodes.iter().all(works)).await;
+    let overview = settled(client, |overview| overview.nodes.iter().all(works)).await;
     assert_eq!(overview.nodes.len(), count, "{overview:?}");
     assert_eq!(overview.warnings, []);
     let all = compose.docker(&["ps", "--all", "--quiet", "--filter", "name=rdbtest_rdb_replica_"]);
@@ -74,14 +74,14 @@ async fn has_nodes(compose: &Compose, client: &Client, count: usize) -> Overview
 
 /// Removes node 6 through the proxy. Returns the id that it had.
 async fn a_removed_node_stays_up(compose: &Compose, client: &Client) -> u64 {
-    let drained = order(client, "POST", "/v1/nodes/rdb_replica_6/drain").await;
-    order(client, "DELETE", "/v1/nodes/rdb_replica_6").await;
+    let drained = admin_op(client, "POST", "/v1/nodes/rdb_replica_6/drain").await;
+    admin_op(client, "DELETE", "/v1/nodes/rdb_replica_6").await;
     let node = compose.node(6);
     until("the node to say that it is removed", CHANGE_MAX, async || {
-        let asked = Command::new("docker").args(["exec", &node, "rdbctl", "health"]).output();
-        let asked = asked.unwrap();
-        let says = String::from_utf8_lossy(&asked.stdout).contains("removed");
-        if says && !asked.status.success() { Ok(()) } else { Err(format!("{asked:?}")) }
+        let output = Command::new("docker").args(["exec", &node, "rdbctl", "health"]).output();
+        let output = output.unwrap();
+        let says = String::from_utf8_lossy(&output.stdout).contains("removed");
+        if says && !output.status.success() { Ok(()) } else { Err(format!("{output:?}")) }
     })
     .await;
     let state = compose.docker(&["inspect", "-f", "{{.State.Running}} {{.RestartCount}}", &node]);
@@ -89,20 +89,20 @@ async fn a_removed_node_stays_up(compose: &Compose, client: &Client) -> u64 {
     drained.node("rdb_replica_6").unwrap().node_id
 }
 
-/// Gives an order through the proxy, and waits until no step is left.
-async fn order(client: &Client, method: &str, path: &str) -> Overview {
-    let answer = client.request(method, path, "").await.unwrap();
-    assert!(matches!(answer.status, 200 | 202), "{method} {path}: {}", answer.text());
-    let plan: api::cluster::Plan = serde_json::from_str(&answer.text()).unwrap();
-    at_rest(client, |overview| overview.knows(&plan)).await
+/// Sends an admin operation through the proxy, and waits until it is complete.
+async fn admin_op(client: &Client, method: &str, path: &str) -> Overview {
+    let response = client.request(method, path, "").await.unwrap();
+    assert!(matches!(response.status, 200 | 202), "{method} {path}: {}", response.text());
+    let plan: api::cluster::Plan = serde_json::from_str(&response.text()).unwrap();
+    settled(client, |overview| overview.knows(&plan)).await
 }
 
-async fn at_rest(client: &Client, is_wanted: impl Fn(&Overview) -> bool) -> Overview {
-    until("the cluster to be at rest", CHANGE_MAX, async || {
+async fn settled(client: &Client, is_wanted: impl Fn(&Overview) -> bool) -> Overview {
+    until("all cluster changes to finish", CHANGE_MAX, async || {
         let text = client.page("/v1/cluster").await.unwrap().text();
         let overview: Overview = serde_json::from_str(&text).unwrap();
-        let rests = is_wanted(&overview) && overview.steps.is_empty();
-        if rests { Ok(overview) } else { Err(text) }
+        let is_settled = is_wanted(&overview) && overview.steps.is_empty();
+        if is_settled { Ok(overview) } else { Err(text) }
     })
     .await
 }
