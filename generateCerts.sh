@@ -12,7 +12,7 @@ esac
 set -euo pipefail
 umask 077
 
-readonly authority_days=3650
+readonly ca_days=3650
 # Some TLS clients reject server certificates with a longer lifetime.
 readonly leaf_days=820
 # A certificate that expires within this many days is renewed.
@@ -77,13 +77,13 @@ main() {
     mkdir -p "$certs/haproxy" "$certs/nodes" "$certs/clients"
     cd "$certs"
     exec 9>.lock
-    wait_turn
+    acquire_lock
     work=$(mktemp -d .work.XXXXXX)
     trap 'rm -rf "$work"' EXIT
     : >"$work/issued"
 
     remember_hosts "${hosts[@]+"${hosts[@]}"}"
-    ensure_authority "$renew"
+    ensure_ca "$renew"
     ensure_leaf "$renew" haproxy/haproxy rdb_proxy proxy "$(proxy_names)"
     bundle_for_haproxy
     local n
@@ -98,7 +98,7 @@ main() {
 }
 
 # Serializes runs of this script by locking file descriptor 9. macOS has perl, but no flock.
-wait_turn() {
+acquire_lock() {
     if command -v flock >/dev/null; then
         flock 9
     else
@@ -145,15 +145,15 @@ proxy_names() {
     printf '%s' "$names"
 }
 
-ensure_authority() {
+ensure_ca() {
     local renew=$1
     if ! good ca ca.own.crt; then
-        new_authority ca
+        new_ca ca
         mv -f ca.crt ca.own.crt
         trust ca.own.crt
-        authority_is_new=yes
+        ca_is_new=yes
     elif [ "$renew" = ca ]; then
-        new_authority ca.next
+        new_ca ca.next
         trust ca.own.crt ca.next.crt
     elif [ "$renew" = leaves ] && [ -s ca.next.crt ]; then
         mv -f ca.next.key ca.key
@@ -214,10 +214,10 @@ sign() {
 }
 
 # Installs the key first, so that a certificate never exists without its key.
-new_authority() {
+new_ca() {
     new_key "$work/ca.key"
     settings >"$work/openssl.cnf"
-    sign "/O=rdb/CN=rdb authority $(openssl rand -hex 4)" "$work/ca.key" "$authority_days" \
+    sign "/O=rdb/CN=rdb authority $(openssl rand -hex 4)" "$work/ca.key" "$ca_days" \
         -extensions authority -selfsign -keyfile "$work/ca.key"
     place "$work/ca.key" "$1.key" 600
     place "$work/crt" "$1.crt" 644
@@ -226,7 +226,7 @@ new_authority() {
 # ensure_leaf RENEW PATH NAME ROLE ALTERNATIVE-NAMES
 ensure_leaf() {
     local renew=$1 path=$2 name=$3 role=$4 names=$5 usage=clientAuth
-    if [ "$renew" != leaves ] && [ -z "${authority_is_new:-}" ] && good "$path" "$path.crt" &&
+    if [ "$renew" != leaves ] && [ -z "${ca_is_new:-}" ] && good "$path" "$path.crt" &&
         [ "$(cat "$path.names" 2>/dev/null)" = "$names" ]; then
         return
     fi
@@ -275,14 +275,14 @@ put_into() {
     mkdir -p "$directory"
     if [ "$(cat "$file")" != "$(cat "$directory/$name" 2>/dev/null)" ]; then
         cp "$file" "$work/copy"
-        give_away "$work/copy"
+        set_owner "$work/copy"
         place "$work/copy" "$directory/$name" "$4"
     fi
-    give_away "$directory"
+    set_owner "$directory"
 }
 
 # Containers do not run as root. If root starts them, they run as RDB_UID.
-give_away() {
+set_owner() {
     if [ "$(id -u)" -eq 0 ]; then
         chown "${RDB_UID:-10001}:${RDB_GID:-10001}" "$1"
     fi

@@ -82,7 +82,7 @@ main() {
     build "$binaries"
     start
     wait_for_cluster
-    [ -z "$auth" ] || enable_rights
+    [ -z "$auth" ] || enable_auth
     resize
     wait_for_members
     report
@@ -107,13 +107,13 @@ keep_settings() {
 choose_nodes() {
     local n size
     read_nodes
-    if is_founded; then return; fi
+    if is_bootstrapped; then return; fi
     size=${RDB_NODES:-$(count joining member)}
     states=()
     for ((n = 0; n < size; n++)); do states[n]=member; done
 }
 
-is_founded() {
+is_bootstrapped() {
     if [ "${RDB_VOLUMES:-}" = named ]; then
         grep -q "^${COMPOSE_PROJECT_NAME:-rdb}_rdb_replica_" <<<"$(docker volume ls --quiet)"
     else
@@ -271,7 +271,7 @@ serves() {
 
 # Succeeds if the node is ready, or if a pending removal has removed it in the meantime.
 is_back() {
-    serves "$1" || { overview=$(ask /v1/cluster) && was_removed "$1"; }
+    serves "$1" || { overview=$(request /v1/cluster) && was_removed "$1"; }
 }
 
 # first_serving STATE...
@@ -283,8 +283,8 @@ first_serving() {
     return 1
 }
 
-# ask PATH [OPTION]...: sends a request through the proxy, with the admin certificate.
-ask() {
+# request PATH [OPTION]...: sends a request through the proxy, with the admin certificate.
+request() {
     curl --silent --fail --max-time 5 --cacert "$ca" --cert "$admin.crt" --key "$admin.key" \
         "${@:2}" "https://localhost:$port$1"
 }
@@ -296,14 +296,14 @@ as_operator() {
         docker exec -i "${RDB_PREFIX:-}$1" rdbctl --cert /dev/stdin --key /dev/null "${@:2}"
 }
 
-has_rights() {
-    [[ $(ask /v1/status --retry 3) == *'"auth":{"enabled":true'* ]]
+auth_enabled() {
+    [[ $(request /v1/status --retry 3) == *'"auth":{"enabled":true'* ]]
 }
 
 # If auth is already enabled, its configuration is left unchanged.
-enable_rights() {
+enable_auth() {
     local closed=--closed made
-    if has_rights; then
+    if auth_enabled; then
         [ ! -s "$token" ] || return 0
         closed=
     fi
@@ -335,7 +335,7 @@ cluster_serves() {
     name=$(first_serving member) || return 1
     reason=$(as_operator "$name" wait --nodes 1 --for 5s 2>&1) || return 1
     reason="the proxy does not respond"
-    ask /readyz >/dev/null
+    request /readyz >/dev/null
 }
 
 # Waits long enough for a wiped node to rejoin under its name, then warns about the nodes that are
@@ -355,7 +355,7 @@ report() {
     members=$(nodes member) size="$(count member) nodes"
     [ "$size" != "1 nodes" ] || size="1 node"
     [ "$port" = 443 ] || base+=:$port
-    if has_rights; then
+    if auth_enabled; then
         # shellcheck disable=SC2016
         bearer=' --oauth2-bearer "$RDBCTL_TOKEN"' pass='-e RDBCTL_TOKEN '
     fi

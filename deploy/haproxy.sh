@@ -14,7 +14,7 @@ readonly config=/dev/shm/haproxy.cfg
 # One NAME=HOST:PORT line per node.
 readonly nodes=/etc/rdb/nodes/servers
 readonly certs=/etc/rdb/certs
-readonly look_every=1
+readonly poll_interval=1
 # Longer than a request takes, and shorter than the engine's grace period.
 readonly finish_max=15
 export RDB_STATS_PORT=8405
@@ -26,7 +26,7 @@ check() {
     [ "${status:-}" = 200 ]
 }
 
-looks() {
+certificate_stamps() {
     stat -c '%i %s %y' "$certs/haproxy.pem" "$certs/ca.crt" 2>/dev/null
 }
 
@@ -60,14 +60,14 @@ stop() {
     exec 3<>/dev/tcp/127.0.0.1/$RDB_STATS_PORT && echo prompt >&3 && read -r -t 2 -d '>' _ <&3
     kill -USR1 "$1"
     trap '' PIPE
-    while sleep 0.2 && [ $SECONDS -lt $end ] && [ "$(requests_at_hand)" != 0 ]; do :; done
+    while sleep 0.2 && [ $SECONDS -lt $end ] && [ "$(requests_in_flight)" != 0 ]; do :; done
     exec 3>&-
     # Let the last responses go out. If no client is idle, HAProxy exits by itself meanwhile.
     sleep 0.5
     kill -TERM "$1"
 }
 
-requests_at_hand() {
+requests_in_flight() {
     local backends
     echo 'show stat -1 2 -1' >&3 && read -r -t 2 -d '>' backends <&3 &&
         awk -F, '$1 == "gateway" || $1 == "calls" { n += $5 } END { print n }' <<<"$backends"
@@ -82,9 +82,9 @@ run() {
     haproxy -W -db -f "$config" &
     master=$!
     trap 'stop $master &' TERM INT
-    seen=$(looks)
+    seen=$(certificate_stamps)
     while kill -0 $master 2>/dev/null; do
-        sleep $look_every &
+        sleep $poll_interval &
         wait -n $! $master $gateway
         if ! kill -0 $gateway 2>/dev/null; then
             echo "the gateway exited; restarting the container" >&2
@@ -97,7 +97,7 @@ run() {
             echo "nodes changed: ${now//$'\n'/,}"
             listed=$now
         fi
-        now=$(looks)
+        now=$(certificate_stamps)
         if [ "$now" != "$seen" ]; then
             if haproxy -c -q -f "$config"; then
                 echo "certificates changed: reloading HAProxy"

@@ -4,19 +4,19 @@
 
 resize() {
     local name
-    look
+    fetch_overview
     for name in $(nodes member leaving); do
         if was_removed "$name"; then remove "$name"; fi
     done
-    put_away
+    clean_up_removed
     [ -z "${RDB_NODES:-}" ] || plan
     [ -z "$(nodes joining)" ] || grow
     [ -z "$(nodes leaving)" ] || shrink
 }
 
 # Fetches the cluster overview, which the functions below search.
-look() {
-    overview=$(ask /v1/cluster --retry 3) ||
+fetch_overview() {
+    overview=$(request /v1/cluster --retry 3) ||
         fail "cannot get the node list through the proxy" "deploy/compose.sh logs --tail 20"
 }
 
@@ -85,14 +85,14 @@ grow() {
 
 # Succeeds if the node is ready and no placement step is pending for it.
 has_joined() {
-    serves "$1" && look && has "$1" && [[ $overview != *"\"node\":\"$1\""* ]]
+    serves "$1" && fetch_overview && has "$1" && [[ $overview != *"\"node\":\"$1\""* ]]
 }
 
 shrink() {
     local name living=''
     say "draining $(nodes leaving | commas)"
     wait_for_proxy
-    look
+    fetch_overview
     for name in $(nodes leaving); do
         if has "$name" '"reachable":true' || serves "$name"; then
             living+=" $name"
@@ -106,7 +106,7 @@ shrink() {
         rdbctl node drain "$name" || stuck "$name"
         remove "$name"
     done
-    put_away
+    clean_up_removed
 }
 
 # The cluster rejects the removal of a node that it still needs.
@@ -123,7 +123,7 @@ stuck() {
         "fix that and retry, or keep the node: RDB_NODES=$(count member leaving) ./startupDev.sh"
 }
 
-put_away() {
+clean_up_removed() {
     local name
     [ -n "$(nodes removed)" ] || return 0
     wait_for_proxy

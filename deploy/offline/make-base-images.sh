@@ -42,14 +42,14 @@ make_rust() {
     mkdir "$context/rust"
     tar -C "$toolchain" -c --exclude=./share --exclude=./lib/rustlib/src . | tar -C "$context/rust" -x
     # If package registries are behind a proxy with its own CA, the host already trusts that CA.
-    cp -L "${SSL_CERT_FILE:-/etc/ssl/certs/ca-certificates.crt}" "$context/authorities.crt"
+    cp -L "${SSL_CERT_FILE:-/etc/ssl/certs/ca-certificates.crt}" "$context/ca-bundle.crt"
     cat >"$context/Dockerfile" <<DOCKERFILE
 FROM $debian
 RUN apt-get update \\
     && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends \\
        ca-certificates gcc libc6-dev \\
     && rm -rf /var/lib/apt/lists/*
-COPY authorities.crt /etc/ssl/certs/ca-certificates.crt
+COPY ca-bundle.crt /etc/ssl/certs/ca-certificates.crt
 COPY rust /usr/local
 DOCKERFILE
     docker build -q -t "$rust" "$context" >/dev/null
