@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unit_tests_are_told_from_other_tests_and_from_binaries() {
+    fn unit_tests_are_distinguished_from_other_tests_and_binaries() {
         let mut built = Built::default();
         for (executable, kind, test) in
             [("units-1", "lib", true), ("wal-1", "test", true), ("sim", "bin", false)]

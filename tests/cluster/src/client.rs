@@ -120,7 +120,7 @@ impl Client {
         if let Some(waits) = command.timeout {
             request = request.header("rdb-timeout-ms", waits.as_millis().to_string());
         }
-        answered(request.timeout(timeout)).await
+        execute(request.timeout(timeout)).await
     }
 
     /// Sends a command to which the node must respond.
@@ -148,13 +148,13 @@ impl Client {
     /// Sends any request.
     pub async fn request(&self, method: &str, path: &str, body: impl Into<reqwest::Body>) -> Reply {
         let method = Method::from_bytes(method.as_bytes()).expect("a method of the test");
-        answered(self.http.request(method, self.url(path)).body(body)).await
+        execute(self.http.request(method, self.url(path)).body(body)).await
     }
 
     /// Sends a request with `Connection: close`.
     pub async fn request_once(&self, method: &str, path: &str) -> Reply {
         let method = Method::from_bytes(method.as_bytes()).expect("a method of the test");
-        answered(self.http.request(method, self.url(path)).header("connection", "close")).await
+        execute(self.http.request(method, self.url(path)).header("connection", "close")).await
     }
 
     /// Calls a method of gRPC, such as `rdb.v1.Kv/Get`, with one message.
@@ -162,12 +162,12 @@ impl Client {
         let length = u32::try_from(message.len()).expect("a short message").to_be_bytes();
         let request = self.http.post(self.url(&format!("/{method}")));
         let request = request.header("content-type", "application/grpc").header("te", "trailers");
-        answered(request.body([&[0], &length[..], message].concat())).await
+        execute(request.body([&[0], &length[..], message].concat())).await
     }
 
     /// Sends a GET request.
     pub async fn page(&self, path: &str) -> Reply {
-        answered(self.http.get(self.url(path)).timeout(CONNECT_TIMEOUT)).await
+        execute(self.http.get(self.url(path)).timeout(CONNECT_TIMEOUT)).await
     }
 
     /// Fetches the node's status.
@@ -184,15 +184,15 @@ impl Client {
 
     /// Submits an admin operation, without retries.
     pub async fn order(&self, order: &AdminOp) -> Reply {
-        answered(self.ordering(order)).await
+        execute(self.admin_request(order)).await
     }
 
     /// Submits an admin operation with an idempotency key, without retries.
     pub(crate) async fn order_as(&self, order: &AdminOp, key: &str) -> Reply {
-        answered(self.ordering(order).header("idempotency-key", key)).await
+        execute(self.admin_request(order).header("idempotency-key", key)).await
     }
 
-    fn ordering(&self, order: &AdminOp) -> reqwest::RequestBuilder {
+    fn admin_request(&self, order: &AdminOp) -> reqwest::RequestBuilder {
         let field = |setting: &Setting| match setting {
             Setting::Replicas(replicas) => ("replicas", json!(replicas)),
             Setting::ReplaceAfterMs(ms) => ("replace_after_ms", json!(ms)),
@@ -245,7 +245,7 @@ impl Client {
     }
 }
 
-async fn answered(request: reqwest::RequestBuilder) -> Reply {
+async fn execute(request: reqwest::RequestBuilder) -> Reply {
     let start = Instant::now();
     let no_answer = |error: reqwest::Error| NoAnswer {
         connected: !error.is_connect(),

@@ -101,8 +101,8 @@ impl Cluster {
         let is_elastic = binary::has_setting(&cluster.binary(), "replace_after");
         let replicas = cluster.options.replicas.filter(|_| is_elastic);
         cluster.options.settings.extend(replicas.map(|n| format!("cluster.replicas={n}")));
-        let founding = cluster.options.founding.clone();
-        cluster.resume(&Vec::from_iter(founding.iter().map(String::as_str))).await;
+        let bootstrap_flags = cluster.options.bootstrap_flags.clone();
+        cluster.resume(&Vec::from_iter(bootstrap_flags.iter().map(String::as_str))).await;
         if is_elastic {
             cluster.wait_at_rest().await;
         }

@@ -34,7 +34,7 @@ pub const INNER: &str = "inner";
 /// How long to wait for a response that needs no further bytes from the client.
 const PROMPT: Duration = Duration::from_secs(2);
 /// How long to wait for a required response, on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(15);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long to wait for a further response after the previous one.
 const QUIET: Duration = Duration::from_millis(300);
 
@@ -120,7 +120,7 @@ fn outcome(word: &str) -> Outcome {
 
 impl Outcome {
     /// The number of responses to wait for.
-    fn answers(self) -> usize {
+    fn responses(self) -> usize {
         match self {
             Self::Refused => 0,
             Self::One | Self::Either => 1,
@@ -132,8 +132,8 @@ impl Outcome {
 impl Case {
     /// The key that the case, or the request embedded in it, writes through the named endpoint.
     #[must_use]
-    pub fn row(&self, door: &str) -> String {
-        format!("{door} {}", self.name)
+    pub fn row(&self, endpoint: &str) -> String {
+        format!("{endpoint} {}", self.name)
     }
 
     /// Sends it on a connection of its own.
@@ -141,16 +141,16 @@ impl Case {
     /// # Panics
     ///
     /// If the connection fails, or the server neither responds nor closes it.
-    pub async fn send(&self, door: &str, expected: Outcome, base: &str, ca: &Path) -> Came {
-        let came = match self.fields(door) {
+    pub async fn send(&self, endpoint: &str, expected: Outcome, base: &str, ca: &Path) -> Came {
+        let came = match self.fields(endpoint) {
             Some((fields, body)) => {
                 let request = frames::request(&fields, &body);
-                let statuses = frames::answered(base, ca, &request, PATIENCE).await;
+                let statuses = frames::answered(base, ca, &request, RESPONSE_TIMEOUT).await;
                 statuses.map(|statuses| Came { statuses, unread: String::new() })
             }
-            None => http1(&self.bytes(door), base, ca, expected.answers()).await,
+            None => http1(&self.bytes(endpoint), base, ca, expected.responses()).await,
         };
-        came.unwrap_or_else(|silence| panic!("{door} {}: {silence:?}", self.name))
+        came.unwrap_or_else(|silence| panic!("{endpoint} {}: {silence:?}", self.name))
     }
 
     /// Describes how the result differs from the expected outcome, if it does. `outer` and `inner`
@@ -163,23 +163,23 @@ impl Case {
         outer: bool,
         inner: bool,
     ) -> Option<String> {
-        let is_refusal = |status: &u16| (400..500).contains(status);
-        let refused = came.statuses.iter().all(is_refusal);
-        let refused = refused && !outer && !inner;
+        let is_client_error = |status: &u16| (400..500).contains(status);
+        let rejected = came.statuses.iter().all(is_client_error);
+        let rejected = rejected && !outer && !inner;
         let one = match &*came.statuses {
             [200] => outer && !inner,
-            [200, after] => is_refusal(after) && outer && !inner,
+            [200, after] => is_client_error(after) && outer && !inner,
             _ => false,
         };
         let two = came.statuses == [200, 200] && outer && inner;
         let second = match &*came.statuses {
-            [before, 200] => is_refusal(before) && !outer && inner,
+            [before, 200] => is_client_error(before) && !outer && inner,
             _ => false,
         };
         let fits = match expected {
-            Outcome::Refused => refused,
+            Outcome::Refused => rejected,
             Outcome::One => one,
-            Outcome::Either => refused || one,
+            Outcome::Either => rejected || one,
             Outcome::Two => two,
             Outcome::Second => second,
         };
@@ -196,7 +196,7 @@ impl Case {
     }
 
     /// Its bytes in HTTP/1.1.
-    fn bytes(&self, door: &str) -> Vec<u8> {
+    fn bytes(&self, endpoint: &str) -> Vec<u8> {
         let mut text = String::new();
         for line in &self.lines {
             match line.split_at_checked(2) {
@@ -207,14 +207,14 @@ impl Case {
             }
         }
         let (head, rest) = text.split_once("\\r\\n\\r\\n").unwrap_or((&text, ""));
-        let rest = self.expand(rest, door, b"");
+        let rest = self.expand(rest, endpoint, b"");
         let ends = if text.contains("\\r\\n\\r\\n") { &b"\r\n\r\n"[..] } else { b"" };
-        [&self.expand(head, door, &rest), ends, &rest].concat()
+        [&self.expand(head, endpoint, &rest), ends, &rest].concat()
     }
 
     /// Its header fields and body, if it is of HTTP/2.
-    fn fields(&self, door: &str) -> Option<(Vec<Field>, Vec<u8>)> {
-        let expand = |text: &str| self.expand(text, door, b"");
+    fn fields(&self, endpoint: &str) -> Option<(Vec<Field>, Vec<u8>)> {
+        let expand = |text: &str| self.expand(text, endpoint, b"");
         let fields = self.lines.iter().filter_map(|line| line.strip_prefix(": "));
         let fields: Vec<_> = fields
             .map(|field| field.split_once(" = ").unwrap_or_else(|| panic!("{field} has no value")))
@@ -225,14 +225,14 @@ impl Case {
     }
 
     /// The bytes that a text stands for.
-    fn expand(&self, text: &str, door: &str, rest: &[u8]) -> Vec<u8> {
+    fn expand(&self, text: &str, endpoint: &str, rest: &[u8]) -> Vec<u8> {
         let mut bytes = Vec::new();
         let mut left = text;
         while let Some(next) = left.chars().next() {
             let used = match next {
                 '{' => {
                     let end = left.find('}').unwrap_or_else(|| panic!("{text} has no end"));
-                    bytes.extend(self.thing(left.get(1..end).unwrap_or_default(), door, rest));
+                    bytes.extend(self.thing(left.get(1..end).unwrap_or_default(), endpoint, rest));
                     end + 1
                 }
                 '\\' => escape(left, &mut bytes),
@@ -246,20 +246,20 @@ impl Case {
         bytes
     }
 
-    fn thing(&self, what: &str, door: &str, rest: &[u8]) -> Vec<u8> {
+    fn thing(&self, what: &str, endpoint: &str, rest: &[u8]) -> Vec<u8> {
         if let Some((text, times)) = what.split_once('*') {
             let times = times.parse().expect("a number of times");
-            return self.expand(text, door, rest).repeat(times);
+            return self.expand(text, endpoint, rest).repeat(times);
         }
-        let (name, form) = what.split_once('.').unwrap_or((what, ""));
-        let row = self.row(door);
+        let (name, suffix) = what.split_once('.').unwrap_or((what, ""));
+        let row = self.row(endpoint);
         let thing = match name {
             "body" => Command::put_key(OUTER, &row, "v").body.to_string().into_bytes(),
             "smuggled" => request(Command::put_key(INNER, &row, "v").body.to_string().as_bytes()),
             "rest" => rest.to_vec(),
             _ => panic!("{}: unknown placeholder {{{what}}}", self.name),
         };
-        match form {
+        match suffix {
             "" => thing,
             "len" => thing.len().to_string().into_bytes(),
             "hex" => format!("{:x}", thing.len()).into_bytes(),
@@ -296,8 +296,8 @@ async fn http1(bytes: &[u8], base: &str, ca: &Path, must_come: usize) -> Result<
     let mut finished = false;
     loop {
         let limit = match statuses.len() {
-            _ if finished => PATIENCE,
-            count if count < must_come => PATIENCE,
+            _ if finished => RESPONSE_TIMEOUT,
+            count if count < must_come => RESPONSE_TIMEOUT,
             0 => PROMPT,
             _ => QUIET,
         };
@@ -330,18 +330,18 @@ mod tests {
             (&*case.name, case.proxy, case.node),
             ("a case", Outcome::Refused, Outcome::One)
         );
-        assert_eq!(case.bytes("door"), b"A: 5\r\n\r\nA\0aaa");
+        assert_eq!(case.bytes("node"), b"A: 5\r\n\r\nA\0aaa");
     }
 
     #[test]
     fn every_case_of_the_corpus_can_be_spelled_out() {
         for case in corpus() {
-            assert!(case.fields("door").is_some() || !case.bytes("door").is_empty());
+            assert!(case.fields("node").is_some() || !case.bytes("node").is_empty());
         }
     }
 
     #[test]
-    fn what_is_carried_out_inside_another_is_never_fine() {
+    fn an_executed_smuggled_request_is_always_a_failure() {
         let file = "== a\nboth: either\n| x\n";
         let case = parse(file).remove(0);
         let came = |statuses: &[u16]| Came { statuses: statuses.to_vec(), unread: String::new() };

@@ -13,7 +13,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 /// How often the disk is probed.
-const TRY_EVERY: Duration = Duration::from_millis(20);
+const PROBE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A sync that takes longer is a stall: nodes' timers allow for less.
 const STALL_MIN: Duration = Duration::from_millis(100);
@@ -36,7 +36,7 @@ impl DiskProbe {
     pub fn start(directory: &Path) -> Self {
         let mut file = File::create(directory.join("disk-probe")).expect("the directory is ours");
         let (stalls, stop) = (Arc::default(), Arc::new(AtomicBool::new(false)));
-        let (noted, stopped) = (Arc::clone(&stalls), Arc::clone(&stop));
+        let (recorded, stopped) = (Arc::clone(&stalls), Arc::clone(&stop));
         let thread = thread::spawn(move || {
             while !stopped.load(Ordering::Relaxed) {
                 let start = Instant::now();
@@ -47,10 +47,10 @@ impl DiskProbe {
                 synced.expect("the disk works");
                 let took = start.elapsed();
                 if took >= STALL_MIN {
-                    let noted: &Mutex<Vec<(Instant, Duration)>> = &noted;
-                    noted.lock().unwrap_or_else(PoisonError::into_inner).push((start, took));
+                    let recorded: &Mutex<Vec<(Instant, Duration)>> = &recorded;
+                    recorded.lock().unwrap_or_else(PoisonError::into_inner).push((start, took));
                 }
-                thread::sleep(TRY_EVERY);
+                thread::sleep(PROBE_INTERVAL);
             }
         });
         Self { stalls, stop, thread: Some(thread) }

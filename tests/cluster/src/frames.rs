@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn statuses_are_read_in_either_form() {
+    fn statuses_are_read_in_every_encoding() {
         assert_eq!(status(&[0x88]), 200);
         assert_eq!(status(&[0x8c, 0x20]), 400);
         assert_eq!(status(b"\x48\x03413"), 413);

@@ -10,7 +10,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime};
 
 /// How often the clocks are read.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Longer than a busy machine keeps a thread waiting, shorter than any request may take.
 const HALT_MIN: Duration = Duration::from_secs(3);
@@ -32,7 +32,7 @@ impl HaltWatch {
         let thread = thread::spawn(move || {
             while !stopped.load(Ordering::Relaxed) {
                 let (turn, wall) = (Instant::now(), SystemTime::now());
-                thread::sleep(LOOK_EVERY);
+                thread::sleep(POLL_INTERVAL);
                 // Only one of the two clocks may have advanced during the halt.
                 if turn.elapsed().max(wall.elapsed().unwrap_or_default()) >= HALT_MIN {
                     eprintln!("the machine was halted for {:?}", wall.elapsed());

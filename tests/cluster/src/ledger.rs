@@ -213,18 +213,18 @@ impl Ledger {
         for (key, sent) in &appends {
             let client = turn.next().expect("there is a client");
             let value = self.value(client, key).await;
-            self.judge_appends(key, &value, sent);
+            self.check_appends(key, &value, sent);
         }
         stream::iter(solos.iter().zip(turn))
             .for_each_concurrent(READS_AT_ONCE, |((key, effect), client)| async move {
                 let value = self.value(client, key).await;
-                self.judge_solo(key, &value, *effect);
+                self.check_solo(key, &value, *effect);
             })
             .await;
         self.verdict()
     }
 
-    fn judge_appends(&self, key: &str, value: &str, sent: &BTreeMap<Token, bool>) {
+    fn check_appends(&self, key: &str, value: &str, sent: &BTreeMap<Token, bool>) {
         let mut seen = BTreeSet::new();
         let mut last: BTreeMap<u32, u32> = BTreeMap::new();
         let mut broken = Vec::new();
@@ -247,7 +247,7 @@ impl Ledger {
         self.book().broken.extend(broken);
     }
 
-    fn judge_solo(&self, key: &str, value: &str, effect: Effect) {
+    fn check_solo(&self, key: &str, value: &str, effect: Effect) {
         match effect {
             Effect::Done if value.is_empty() => {
                 self.broken(format!("{key} was acknowledged and is not there"));
@@ -310,7 +310,7 @@ mod tests {
         ledger.acknowledged("k", FIRST, 1, 1);
         ledger.attempt("k", SECOND);
         let sent = ledger.book().appends["k"].clone();
-        ledger.judge_appends("k", value, &sent);
+        ledger.check_appends("k", value, &sent);
         ledger.book().broken.clone()
     }
 
@@ -345,12 +345,12 @@ mod tests {
     #[test]
     fn solos_are_there_or_not_as_promised() {
         let ledger = Ledger::new("c");
-        ledger.judge_solo("done", "v", Effect::Done);
-        ledger.judge_solo("none", "", Effect::None);
-        ledger.judge_solo("unknown", "v", Effect::Unknown);
+        ledger.check_solo("done", "v", Effect::Done);
+        ledger.check_solo("none", "", Effect::None);
+        ledger.check_solo("unknown", "v", Effect::Unknown);
         assert!(ledger.book().broken.is_empty());
-        ledger.judge_solo("done", "", Effect::Done);
-        ledger.judge_solo("none", "v", Effect::None);
+        ledger.check_solo("done", "", Effect::Done);
+        ledger.check_solo("none", "v", Effect::None);
         assert_eq!(ledger.book().broken.len(), 2);
     }
 

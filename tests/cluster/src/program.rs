@@ -22,7 +22,7 @@ pub fn run_on(
                 eprintln!("{name}: {why}");
                 ExitCode::FAILURE
             }),
-            () = told_to_stop() => {
+            () = stop_signal() => {
                 eprintln!("{name}: told to stop");
                 ExitCode::from(130)
             }
@@ -30,10 +30,10 @@ pub fn run_on(
     })
 }
 
-async fn told_to_stop() {
+async fn stop_signal() {
     let listen = |kind| signal(kind).expect("the system takes a handler");
-    let mut asked =
+    let mut signals =
         [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()].map(listen);
-    let asked = asked.iter_mut().map(|signal| Box::pin(signal.recv()));
-    futures::future::select_all(asked).await;
+    let signals = signals.iter_mut().map(|signal| Box::pin(signal.recv()));
+    futures::future::select_all(signals).await;
 }

@@ -142,9 +142,10 @@ impl Proxy {
     /// If it takes none.
     pub async fn channel(&self) -> Channel {
         let ca = Certificate::from_pem(fs::read(&self.ca).expect("read the CA"));
-        let door = Endpoint::from_shared(self.base.clone()).expect("an address of ours");
-        let door = door.tls_config(ClientTlsConfig::new().ca_certificate(ca)).expect("a CA");
-        door.connect().await.expect("connect to the proxy")
+        let endpoint = Endpoint::from_shared(self.base.clone()).expect("an address of ours");
+        let endpoint =
+            endpoint.tls_config(ClientTlsConfig::new().ca_certificate(ca)).expect("a CA");
+        endpoint.connect().await.expect("connect to the proxy")
     }
 
     /// What it has logged.
@@ -166,7 +167,7 @@ impl Proxy {
     ///
     /// If it does not say.
     pub async fn answered_by_nodes(&self) -> f64 {
-        let page = self.figures().await.expect("the proxy's metrics");
+        let page = self.metrics().await.expect("the proxy's metrics");
         let of = |backend| format!("haproxy_server_http_responses_total{{proxy=\"{backend}\",");
         let prefixes = TO_NODES.map(of);
         let counts = |series: &str| prefixes.iter().any(|prefix| series.starts_with(prefix));
@@ -174,7 +175,7 @@ impl Proxy {
         counted.map(|(_, count)| *count).sum()
     }
 
-    async fn figures(&self) -> Result<Page, String> {
+    async fn metrics(&self) -> Result<Page, String> {
         let answer = self.inside.page("/metrics").await.map_err(|none| none.why)?;
         if answer.status == 200 { Ok(Page::parse(&answer.text())) } else { Err(answer.text()) }
     }
@@ -184,7 +185,7 @@ impl Proxy {
             let labels = format!("proxy=\"nodes\",server=\"rdb_replica_{node}\",state=\"UP\"");
             let series = format!("haproxy_server_status{{{labels}}}");
             until("the proxy to use every node", STARTS_MAX, async || {
-                let up = self.figures().await.map_err(|why| format!("{why}\n{}", self.log()))?;
+                let up = self.metrics().await.map_err(|why| format!("{why}\n{}", self.log()))?;
                 if up.value(&series) == 1.0 { Ok(()) } else { Err(self.log()) }
             })
             .await;

@@ -20,7 +20,7 @@ use crate::connections;
 use crate::hello::Hello;
 
 const CONNECT_MAX: Duration = Duration::from_secs(5);
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// A TLS connection that speaks HTTP/1.1 byte by byte.
 #[derive(Debug)]
@@ -161,7 +161,7 @@ impl Raw {
             }
             let mut buffer = [0; 4096];
             let read = self.stream.read(&mut buffer).await.map_err(|_| Silence::Closed)?;
-            if read == 0 || self.rest.len() > ANSWER_BYTES_MAX {
+            if read == 0 || self.rest.len() > RESPONSE_BYTES_MAX {
                 return Err(Silence::Closed);
             }
             self.rest.extend(buffer.iter().take(read));
@@ -310,7 +310,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_is_read_when_it_is_whole() {
+    fn a_response_is_parsed_once_it_is_complete() {
         let whole = b"HTTP/1.1 400 Bad Request\r\nContent-Length: 3\r\n\r\nbad";
         assert_eq!(parse(&whole[..whole.len() - 1]), None);
         let (answer, used) = parse(whole).unwrap();

@@ -72,8 +72,8 @@ pub async fn compare(cluster: &Cluster) {
 }
 
 /// The values of one column of a table, by group.
-fn column(inspected: &Value, sheet: &str, name: &str) -> BTreeMap<u64, Value> {
-    let rows = inspected.get(sheet).and_then(Value::as_array);
+fn column(inspected: &Value, table: &str, name: &str) -> BTreeMap<u64, Value> {
+    let rows = inspected.get(table).and_then(Value::as_array);
     let cell = |row: &Value| Some((row.get("group")?.as_u64()?, row.get(name)?.clone()));
     rows.into_iter().flatten().filter_map(cell).collect()
 }

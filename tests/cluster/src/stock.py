@@ -20,8 +20,8 @@ PAUSE_SECONDS = 0.05
 # retry such a call automatically, as RFC 9113, section 8.7, allows.
 REFUSED_STREAM = "RST_STREAM with error code 7"
 
-address, authority, collection, callers = sys.argv[1:]
-with open(authority, "rb") as file:
+address, ca_file, collection, callers = sys.argv[1:]
+with open(ca_file, "rb") as file:
     credentials = grpc.ssl_channel_credentials(file.read())
 stopped = threading.Event()
 

@@ -105,30 +105,34 @@ async fn listen(listener: TcpListener, tls: TlsAcceptor, heads: Heads, knows_cal
 async fn serve(stream: TlsStream<TcpStream>, heads: &Heads, knows_calls: bool) {
     let died = Arc::new(Notify::new());
     let (heads, dies) = (Arc::clone(heads), Arc::clone(&died));
-    let answer = move |request| answer(request, Arc::clone(&heads), Arc::clone(&dies));
+    let handler = move |request| respond(request, Arc::clone(&heads), Arc::clone(&dies));
     tokio::select! {
-        () = stand_in::serve_as(knows_calls, stream, answer) => {}
+        () = stand_in::serve_as(knows_calls, stream, handler) => {}
         () = died.notified() => {}
     }
 }
 
-async fn answer(request: Request<Bytes>, heads: Heads, died: Arc<Notify>) -> Response<Full<Bytes>> {
+async fn respond(
+    request: Request<Bytes>,
+    heads: Heads,
+    died: Arc<Notify>,
+) -> Response<Full<Bytes>> {
     let head = written(&request);
-    let is_first = note(&heads, &head);
+    let is_first = record(&heads, &head);
     if head.contains(KILLS) || is_first && head.contains(DIES) {
         died.notify_one();
         pending::<()>().await;
     }
-    let answer = if is_first && head.contains(WAKES) {
+    let response = if is_first && head.contains(WAKES) {
         Response::builder().status(503).header("rdb-error", "not_ready").body(Full::default())
     } else {
         Response::builder().body(Full::from("{}"))
     };
-    answer.expect("constants make a response")
+    response.expect("constants make a response")
 }
 
 /// Records the head, and returns whether this is the request's first attempt.
-fn note(heads: &Heads, head: &str) -> bool {
+fn record(heads: &Heads, head: &str) -> bool {
     let mut heads = heads.lock().expect("no listener panics");
     let name = head.lines().find(|line| line.starts_with("rdb-proxy-request: "));
     let is_first = !heads.iter().any(|before| before.lines().any(|line| Some(line) == name));

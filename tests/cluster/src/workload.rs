@@ -45,9 +45,9 @@ pub struct Workload {
 #[derive(Clone, Debug)]
 struct Shared {
     // The clients that writers use.
-    writers_ask: Arc<[Client]>,
+    writer_clients: Arc<[Client]>,
     // The clients that soloists and readers use.
-    others_ask: Arc<[Client]>,
+    other_clients: Arc<[Client]>,
     ledger: Arc<Ledger>,
     stop: Arc<AtomicBool>,
     keys: u32,
@@ -65,16 +65,16 @@ impl Workload {
     /// Like [`Self::start`], but soloists and readers use different clients than writers.
     #[must_use]
     pub fn start_apart(
-        writers_ask: Vec<Client>,
-        others_ask: Vec<Client>,
+        writer_clients: Vec<Client>,
+        other_clients: Vec<Client>,
         collection: &str,
         size: Size,
     ) -> Self {
         let ledger = Arc::new(Ledger::new(collection));
         let stop = Arc::new(AtomicBool::new(false));
         let shared = Shared {
-            writers_ask: writers_ask.into(),
-            others_ask: others_ask.into(),
+            writer_clients: writer_clients.into(),
+            other_clients: other_clients.into(),
             ledger: Arc::clone(&ledger),
             stop: Arc::clone(&stop),
             keys: size.keys,
@@ -143,7 +143,7 @@ impl Shared {
     }
 
     fn other(&self, turn: usize) -> &Client {
-        client(&self.others_ask, turn)
+        client(&self.other_clients, turn)
     }
 
     fn key(&self, of: u32, number: u32) -> String {
@@ -185,7 +185,7 @@ async fn append_until_acknowledged(
 ) -> bool {
     let mut give_up = None;
     for sent in 1.. {
-        let reply = client(&shared.writers_ask, *turn).send(command).await;
+        let reply = client(&shared.writer_clients, *turn).send(command).await;
         match &reply {
             Ok(answer) if answer.status == 200 => {
                 let group = answer.group().unwrap_or_default();

@@ -16,7 +16,7 @@ const VARIABLE: &str = "RDB_INJECTED_BUG";
 const RUN_MAX: Duration = Duration::from_secs(600);
 
 /// How often a running process is polled.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The number of characters of a finding that are printed.
 const SHOWN_CHARS: usize = 110;
@@ -191,7 +191,7 @@ impl Run {
                 self.child.kill().map_err(failed)?;
                 break self.child.wait().map_err(failed)?;
             }
-            sleep(LOOK_EVERY);
+            sleep(POLL_INTERVAL);
         };
         let text = fs::read(&self.output).map_err(failed)?;
         let text = String::from_utf8_lossy(&text).into_owned();
@@ -209,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_found_is_told_from_what_was_said() {
+    fn findings_are_extracted_from_other_output() {
         let text = "INFO finding nothing\nfinding: wgl: row k\nviolation: group 1 stopped\n\
                     thread 'main' (7) panicked at wal/src/failing.rs:49:9:\nW6: asked again\n\
                     sim: seed=1 violations=3\n";

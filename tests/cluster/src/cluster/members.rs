@@ -60,10 +60,10 @@ impl Cluster {
             format!("peer.seeds={}", seeds.join(",")),
             format!("cluster.groups={}", self.options.groups),
         ];
-        for (door, port) in [("https", self.slot.https_port), ("peer", self.slot.peer_port)] {
-            settings.push(format!("{door}.listen=127.0.0.1:{}", usize::from(port) + index));
-            settings.push(format!("{door}.cert={}", pair.cert.display()));
-            settings.push(format!("{door}.key={}", pair.key.display()));
+        for (listener, port) in [("https", self.slot.https_port), ("peer", self.slot.peer_port)] {
+            settings.push(format!("{listener}.listen=127.0.0.1:{}", usize::from(port) + index));
+            settings.push(format!("{listener}.cert={}", pair.cert.display()));
+            settings.push(format!("{listener}.key={}", pair.key.display()));
         }
         let mut command = vec![binary::path().display().to_string(), "node".to_owned()];
         for setting in settings.iter().chain(&self.options.settings) {
@@ -172,14 +172,14 @@ impl Cluster {
             let newest = statuses.iter().filter_map(|s| s.cluster.as_ref().map(changes)).max();
             let rests = |status: &Status| {
                 status.cluster.as_ref().is_some_and(|it| {
-                    let is_right = |gid| holds(status, gid) == status.group(gid).is_some();
+                    let is_expected = |gid| holds(status, gid) == status.group(gid).is_some();
                     Some(changes(it)) == newest
                         && it.level > 0
                         && it.steps.is_empty()
                         && it.transfers.is_empty()
                         && it.groups.iter().all(|group| group.state == GroupState::Active)
-                        && it.groups.iter().all(|group| is_right(group.gid))
-                        && status.groups.iter().all(|group| is_right(group.gid))
+                        && it.groups.iter().all(|group| is_expected(group.gid))
+                        && status.groups.iter().all(|group| is_expected(group.gid))
                 })
             };
             match statuses.iter().find(|status| !rests(status)) {

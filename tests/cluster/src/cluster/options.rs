@@ -14,7 +14,7 @@ pub struct Options {
     pub(super) replicas: Option<usize>,
     pub(super) groups: u32,
     pub(super) settings: Vec<String>,
-    pub(super) founding: Vec<String>,
+    pub(super) bootstrap_flags: Vec<String>,
     pub(super) alone: bool,
     pub(super) binary: Option<PathBuf>,
     pub(super) archive: Option<PathBuf>,
@@ -25,13 +25,13 @@ impl Default for Options {
         let replicas = std::env::var(REPLICAS_VARIABLE).ok().map(|text| {
             text.parse().unwrap_or_else(|error| panic!("{REPLICAS_VARIABLE}={text}: {error}"))
         });
-        let (settings, founding, binary, archive) = Default::default();
+        let (settings, bootstrap_flags, binary, archive) = Default::default();
         Self {
             nodes: NODES,
             replicas,
             groups: 2,
             settings,
-            founding,
+            bootstrap_flags,
             alone: false,
             binary,
             archive,
@@ -78,8 +78,8 @@ impl Options {
     /// Bootstraps the cluster from a backup, with these additional flags.
     #[must_use]
     pub fn restored(mut self, file: &Path, flags: &[&str]) -> Self {
-        self.founding = vec![format!("--restore={}", file.display())];
-        self.founding.extend(flags.iter().map(|flag| (*flag).to_owned()));
+        self.bootstrap_flags = vec![format!("--restore={}", file.display())];
+        self.bootstrap_flags.extend(flags.iter().map(|flag| (*flag).to_owned()));
         self
     }
 
