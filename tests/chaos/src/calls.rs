@@ -1,7 +1,7 @@
-//! Calls: how does a client ask that has a gRPC library, and nothing that knows rdb?
+//! A client that uses a plain gRPC library, with no knowledge of rdb.
 //!
-//! It repeats nothing by rules of its own. But a stream that was refused before anybody
-//! looked at it is opened again at once, as libraries for Go and Java do.
+//! The client has no retry policy. Like the Go and Java libraries, it only reopens a stream that
+//! the server rejected before processing it.
 
 use std::fs;
 use std::path::Path;
@@ -20,29 +20,29 @@ use crate::stage::COLLECTION;
 
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 
-/// What the library calls a stream that nobody has looked at.
+/// The HTTP/2 error code of a stream that the server did not process.
 const REFUSED_STREAM: &str = "REFUSED_STREAM";
 
-/// Calls through one door.
+/// A gRPC client of one endpoint.
 #[derive(Clone, Debug)]
 pub struct Calls(KvClient<Channel>);
 
 impl Calls {
-    /// Through the door at `base`, which shows a certificate of the authority in `ca`.
+    /// Creates a client of the endpoint at `base`, whose certificate is signed by the CA in `ca`.
     ///
     /// # Panics
     ///
-    /// If address or certificate cannot be read.
+    /// If the address or the certificate is invalid.
     #[must_use]
     pub fn new(base: &str, ca: &Path) -> Self {
-        let ca = fs::read(ca).expect("the authority's certificate is ours");
+        let ca = fs::read(ca).expect("the test created the CA certificate");
         let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca));
         let endpoint = Endpoint::from_shared(base.to_owned()).and_then(|line| line.tls_config(tls));
-        let endpoint = endpoint.expect("doors have addresses").connect_timeout(CONNECT_MAX);
+        let endpoint = endpoint.expect("endpoint addresses are valid").connect_timeout(CONNECT_MAX);
         Self(KvClient::new(endpoint.connect_lazy()))
     }
 
-    /// Does it to a row, and says what the library was told within `patience`.
+    /// Performs `action` on a row, and waits at most `patience` for the response.
     pub async fn send(
         &self,
         key: &str,
@@ -52,7 +52,7 @@ impl Calls {
     ) -> Reply {
         loop {
             let called = timeout(patience, self.call(key, action, id)).await;
-            let status = match called.unwrap_or_else(|_| Err(Status::cancelled("no answer"))) {
+            let status = match called.unwrap_or_else(|_| Err(Status::cancelled("no response"))) {
                 Ok(reply) => return reply,
                 Err(status) => status,
             };
@@ -63,7 +63,7 @@ impl Calls {
             let why = status.to_string();
             return match applied {
                 Some(b"no") => Reply::NotApplied(why),
-                // A read that has no answer was not done.
+                // A failed read has no effect.
                 _ if action.reads() => Reply::NotApplied(why),
                 _ => Reply::Unknown(why),
             };
@@ -108,7 +108,7 @@ fn named<M>(message: M, id: Option<&str>) -> Request<M> {
     request
 }
 
-/// What a write came to. An answer does not repeat what was `put`.
+/// Converts a write's response. The response omits the written value, so `put` supplies it.
 fn written(answer: WriteResponse, put: Option<&String>) -> Reply {
     let mismatch = answer.result() == Done::Mismatch;
     let value = answer.value.as_deref();

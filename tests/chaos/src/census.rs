@@ -1,7 +1,7 @@
-//! Census: is every row there exactly once, however its shard moves?
+//! Checks that every row exists exactly once while shards move.
 //!
-//! One collection has a row in every shard, which never changes: each `range` and `find` must
-//! show them all. At the end, every replica must store as many rows as its group's shards have.
+//! One collection has a constant row in every shard, and each `range` and `find` must return all of
+//! them. At the end of a run, every replica must store as many rows as its group's shards hold.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -24,26 +24,26 @@ const VALUE: &str = "here";
 const AT_ONCE: usize = 64;
 const SCAN_EVERY: Duration = Duration::from_millis(500);
 const ANSWER_MAX: Duration = Duration::from_secs(6);
-/// How long a request is repeated: longer than a few faults in a row.
+/// How long a request is retried. This outlasts several consecutive faults.
 const INSIST_MAX: Duration = Duration::from_secs(120);
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// The rows that are counted.
+/// Scans a fixed set of rows and reports missing or extra ones.
 #[derive(Debug)]
 pub struct Census<'a> {
     stand: &'a Stand,
     dice: SmallRng,
     keys: Vec<String>,
-    /// How many scans came to their end.
+    /// The number of scans that returned the expected rows.
     pub scans: u64,
 }
 
 impl<'a> Census<'a> {
-    /// Writes them.
+    /// Writes one row to every shard.
     ///
     /// # Errors
     ///
-    /// If the cluster does not take them.
+    /// If a write fails.
     pub async fn write(stand: &'a Stand, dice: SmallRng) -> Result<Self, String> {
         let mut by_shard = BTreeMap::new();
         for key in (0..u32::MAX).map(|n| n.to_string()) {
@@ -62,7 +62,7 @@ impl<'a> Census<'a> {
         Ok(Self { stand, dice, keys, scans: 0 })
     }
 
-    /// Scans them until it is dropped.
+    /// Scans the rows until the future is dropped.
     pub async fn run(&mut self) -> Infallible {
         loop {
             sleep(SCAN_EVERY).await;
@@ -77,7 +77,7 @@ impl<'a> Census<'a> {
                 Ok(keys) => {
                     let first = keys.iter().zip(&self.keys).find(|(shown, key)| shown != key);
                     let what = format!("{} rows of {SHARDS}, first wrong: {first:?}", keys.len());
-                    self.stand.stage.violated(format!("{scan:?} shows {what}"));
+                    self.stand.stage.violated(format!("{scan:?} returned {what}"));
                 }
                 Err(why) => self.stand.stage.violated(why),
             }
@@ -86,7 +86,7 @@ impl<'a> Census<'a> {
 }
 
 impl Stand {
-    /// Checks the map, and the rows that each replica stores. Nobody may write meanwhile.
+    /// Checks the shard map and each replica's row count. Clients must have stopped writing.
     pub(crate) async fn check_shards(&self) -> Result<(), String> {
         let map = self.member(0).map().await.ok_or("the map cannot be read")?;
         topology::is_balanced(&map)?;
@@ -115,7 +115,7 @@ impl Stand {
         Ok(())
     }
 
-    /// The keys on all pages of a `range` or `find`.
+    /// Returns the keys on all pages of a `range` or `find`.
     pub(crate) async fn scan(&self, mut scan: Command) -> Result<Vec<String>, String> {
         let mut keys = Vec::new();
         loop {
@@ -129,7 +129,7 @@ impl Stand {
         }
     }
 
-    /// Sends a command that may be repeated to any node, until one has done it.
+    /// Sends an idempotent command to random nodes until one succeeds.
     pub(crate) async fn insist(&self, command: &Command) -> Result<Answer, String> {
         let start = Instant::now();
         loop {
@@ -140,7 +140,9 @@ impl Stand {
             match answer {
                 Ok(answer) if answer.status == 200 => return Ok(answer),
                 _ if may_pass && start.elapsed() < INSIST_MAX => sleep(AGAIN).await,
-                other => return Err(format!("{} answers {command:?} with {other:?}", node.name)),
+                other => {
+                    return Err(format!("{} responded to {command:?} with {other:?}", node.name));
+                }
             }
         }
     }

@@ -1,7 +1,8 @@
-//! Change: nodes, groups and shards change as an operator would have it.
+//! Admin operations on nodes, groups and shards.
 //!
-//! An order is repeated until a node has taken it. From then on the cluster is only watched:
-//! the work must end by itself, whoever dies meanwhile. Every error here says that it did not.
+//! An operation is retried until a node accepts it. After that the test only watches: the cluster
+//! must finish the work on its own, whichever nodes crash. An error from this module means that it
+//! did not.
 
 use std::time::{Duration, Instant};
 
@@ -12,9 +13,9 @@ use crate::member::{Member, REMOVED};
 use crate::plan::GUEST;
 use crate::stand::Stand;
 
-/// How long a change may take, with a leader lost on the way.
+/// How long a change may take, including one leader failure.
 const CHANGE_MAX: Duration = Duration::from_secs(60);
-/// How long a node may take to answer an order, before another is asked.
+/// How long to wait for a node's response to an admin operation before trying the next node.
 const ANSWER_MAX: Duration = Duration::from_secs(6);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
@@ -49,7 +50,7 @@ impl Stand {
         self.until_at_rest().await
     }
 
-    /// Removes a node that is drained, and waits until it has ended for that reason.
+    /// Removes a drained node, and waits until it exits because of the removal.
     pub(crate) async fn remove_drained(&self, n: usize) -> Result<(), String> {
         self.member(n).expect(&[REMOVED]);
         self.remove(n).await?;
@@ -60,7 +61,7 @@ impl Stand {
         Ok(())
     }
 
-    /// Removes a node, and waits until its id has ended.
+    /// Removes a node, and waits until the cluster has retired its id.
     pub(crate) async fn remove(&self, n: usize) -> Result<(), String> {
         self.carry_out(&AdminOp::Remove(self.member(n).node.name.clone())).await
     }
@@ -70,26 +71,26 @@ impl Stand {
         self.give(&AdminOp::Set(vec![Setting::ReplaceAfterMs(ms)])).await.map(drop)
     }
 
-    /// Waits until a node has ended with the exit code of a removed one.
+    /// Waits until a node exits with the code of a removed node.
     pub(crate) async fn until_ended_removed(&self, n: usize) -> Result<(), String> {
         let member = self.member(n);
-        let what = format!("the end of {} with {REMOVED:?}", member.node.name);
+        let what = format!("{} to exit with {REMOVED:?}", member.node.name);
         self.until(&what, |_| member.has_ended(REMOVED)).await
     }
 
-    /// Waits until all nodes serve, and hold what they should.
+    /// Waits until all nodes serve and hold the replicas assigned to them.
     pub(crate) async fn until_at_rest(&self) -> Result<(), String> {
         let rests = self.wait_serving(CHANGE_MAX).await;
-        rests.map(drop).map_err(|why| format!("not at rest after {CHANGE_MAX:?}: {why}"))
+        rests.map(drop).map_err(|why| format!("not stable after {CHANGE_MAX:?}: {why}"))
     }
 
-    /// The same, and until shards and groups rest.
+    /// Waits until the cluster is stable and no shard or group is changing.
     pub(crate) async fn until_settled(&self) -> Result<(), String> {
         let rests = self.wait_settled(CHANGE_MAX).await;
         rests.map(drop).map_err(|why| format!("not settled after {CHANGE_MAX:?}: {why}"))
     }
 
-    /// Waits until the newest overview shows `what`.
+    /// Waits until the newest overview satisfies `shows`. `what` describes the condition in errors.
     pub(crate) async fn until(
         &self,
         what: &str,
@@ -109,16 +110,16 @@ impl Stand {
         }
     }
 
-    /// Gives an order, and waits until it is done.
+    /// Submits an admin operation and waits until it is complete.
     pub(crate) async fn carry_out(&self, order: &AdminOp) -> Result<(), String> {
         let plan = self.give(order).await?;
         self.until(&format!("{order:?}"), |overview| overview.has_done(order, &plan)).await
     }
 
-    /// Asks one node after the other, the guest first. A refusal may pass: a node that has
-    /// just come back is not heard by all at once.
+    /// Submits an admin operation to each node in turn, the guest first, until one accepts it. A
+    /// rejection can be temporary, because not all nodes notice a restarted node at once.
     pub(crate) async fn give(&self, order: &AdminOp) -> Result<Plan, String> {
-        let (start, mut last) = (Instant::now(), "no answer".to_owned());
+        let (start, mut last) = (Instant::now(), "no response".to_owned());
         while start.elapsed() < CHANGE_MAX {
             for member in self.members().rev() {
                 match timeout(ANSWER_MAX, member.order(order)).await {
@@ -129,12 +130,12 @@ impl Stand {
                 sleep(LOOK_EVERY).await;
             }
         }
-        Err(format!("no node takes {order:?}: {last}"))
+        Err(format!("no node accepted {order:?}: {last}"))
     }
 }
 
 impl Member {
-    /// Gives it an order once. Returns its plan or whatever else it answers, if it does.
+    /// Sends an admin operation once. Returns the plan or the error, or `None` without a response.
     pub(crate) async fn order(&self, order: &AdminOp) -> Option<Result<Plan, String>> {
         let answer = self.node.client.order(order).await.ok()?;
         let plan = serde_json::from_slice(&answer.body).ok();
@@ -142,7 +143,7 @@ impl Member {
         Some(plan.ok_or_else(|| format!("{} {}", answer.status, answer.text())))
     }
 
-    /// The latest map, if it can tell.
+    /// Fetches the latest shard map from this node.
     pub(crate) async fn map(&self) -> Option<Map> {
         serde_json::from_slice(&self.node.client.page("/v1/map").await.ok()?.body).ok()
     }

@@ -1,10 +1,9 @@
-//! Client: who keeps the cluster busy, and what they saw.
+//! The workload: clients that send requests and record the results.
 //!
-//! Each client has one request in flight and connections of its own. It asks the proxy
-//! half of the time and any node otherwise, goes on with that one for a while, and
-//! repeats a request whose outcome it does not know only if the request has an id,
-//! through another door. A client whose request ended unknown goes on under a new
-//! number, as somebody else would.
+//! Each client has its own connections and one request in flight. It picks the proxy half of the
+//! time and a random node otherwise, and keeps that endpoint for a while. A request with an unknown
+//! outcome is retried, on another endpoint, only if it has an idempotency key. If the outcome stays
+//! unknown, the client continues under a new process number.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,13 +20,13 @@ use crate::plan::HOSTS;
 use crate::rota::Turn;
 use crate::stage::{COLLECTION, Stage};
 
-/// How long a client waits after the node should have answered.
+/// How long a client waits beyond the request's timeout.
 const GRACE: Duration = Duration::from_millis(500);
-/// How often a request with an id is sent at most.
+/// The maximum number of attempts for a request with an idempotency key.
 const SENT_MAX: usize = 6;
-/// The longest pause, milliseconds, after which somebody else is asked.
+/// The maximum backoff in milliseconds before trying another endpoint.
 const BACK_OFF_MS: u64 = 100;
-/// How often reading a row at the end is tried.
+/// The maximum number of attempts for a final read.
 const INSIST_MAX: usize = 100;
 
 /// One client.
@@ -41,7 +40,7 @@ pub struct Client {
     connections: Vec<Connection>,
 }
 
-/// How a client asks one door.
+/// A connection to one endpoint.
 #[derive(Debug)]
 enum Connection {
     Http(tests::Client),
@@ -49,7 +48,7 @@ enum Connection {
 }
 
 impl Client {
-    /// A client whose choices follow from `seed`.
+    /// Creates a client whose random choices derive from `seed`.
     #[must_use]
     pub fn new(stage: Arc<Stage>, seed: u64) -> Self {
         let mut dice = SmallRng::seed_from_u64(seed);
@@ -69,7 +68,7 @@ impl Client {
         client
     }
 
-    /// Asks until the run ends.
+    /// Sends requests until the run ends.
     pub async fn run(mut self) {
         while self.stage.recorder.runs() {
             let pause = self.stage.load.pause;
@@ -96,7 +95,7 @@ impl Client {
         }
     }
 
-    /// Reads rows through one node, each until it is answered.
+    /// Reads rows through one node, retrying each until it succeeds.
     pub async fn read_all(mut self, node: usize, keys: Arc<[String]>) {
         self.door = node;
         for key in keys.iter() {
@@ -104,7 +103,7 @@ impl Client {
         }
     }
 
-    /// Reads one node's own copy of rows, or another's where it has no replica.
+    /// Reads rows from a node's local replica, or from another node's if it has none.
     pub async fn read_replica(mut self, node: usize, keys: Arc<[String]>) {
         self.door = node;
         for key in keys.iter() {
@@ -139,7 +138,7 @@ impl Client {
         self.door = if through_it { HOSTS } else { self.dice.random_range(0..self.stage.nodes()) };
     }
 
-    /// Asks, again if it may, and takes down what came of it.
+    /// Sends a request, retries it if that is safe, and records the operation.
     async fn ask(&mut self, key: &str, action: Action, phase: Phase) -> Operation {
         let id = self.stage.recorder.new_id();
         let has_id = !action.reads() && self.dice.random_range(0..2) == 0;
@@ -176,7 +175,7 @@ impl Client {
         operation
     }
 
-    /// Sends once. A read that has no answer was not done.
+    /// Sends a request once. A read without a response counts as not applied.
     async fn send(
         &mut self,
         key: &str,
@@ -190,7 +189,7 @@ impl Client {
                 let id = command.idempotency_key.as_deref();
                 return calls.send(key, action, id, patience + GRACE).await;
             }
-            None => return Reply::NotApplied("no such door".to_owned()),
+            None => return Reply::NotApplied("no such endpoint".to_owned()),
         };
         let lost = |connected: bool, why: String| match action.reads() || !connected {
             true => Reply::NotApplied(why),
@@ -199,10 +198,10 @@ impl Client {
         match http.send_within(command, patience + GRACE).await {
             Ok(answer) => read(&answer, action).unwrap_or_else(|why| {
                 let (name, _) = self.stage.doors.get(self.door).cloned().unwrap_or_default();
-                self.stage.violated(format!("{name} answers {command:?} with {why}"));
+                self.stage.violated(format!("{name} responded to {command:?} with {why}"));
                 lost(true, why)
             }),
-            Err(none) => lost(none.connected, "no answer".to_owned()),
+            Err(none) => lost(none.connected, "no response".to_owned()),
         }
     }
 }
@@ -220,7 +219,7 @@ fn command(key: &str, action: &Action) -> Command {
     }
 }
 
-/// What an answer means; an error if it is none that a node may give.
+/// Interprets a response. Returns an error for one that a node must never send.
 fn read(answer: &Answer, action: &Action) -> Result<Reply, String> {
     let strange = || format!("{} {:?}: {}", answer.status, answer.headers, answer.text());
     match (answer.status, answer.version()) {
@@ -232,7 +231,7 @@ fn read(answer: &Answer, action: &Action) -> Result<Reply, String> {
             let row = (version > 0).then(|| row(answer, version)).transpose()?;
             Ok(Reply::Done { row, mismatch: true })
         }
-        // Too old to tell, busy, lost by the proxy, no leader, moving or late, unknown, no room.
+        // Request too old, overload, proxy error, no leader or moving shard, timeout, no space.
         (409 | 429 | 502 | 503 | 504 | 507, None) => match answer.header("rdb-applied") {
             "no" => Ok(Reply::NotApplied(answer.text())),
             "unknown" => Ok(Reply::Unknown(answer.text())),

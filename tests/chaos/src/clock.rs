@@ -1,7 +1,7 @@
-//! Clock: what time does a node take it for?
+//! Skews a node's wall clock.
 //!
-//! libfaketime tells a process another time, by a file that may change meanwhile. Timers
-//! go on as they are.
+//! libfaketime reads the offset from a file, which can change while the process runs. Monotonic
+//! timers are not affected.
 
 use std::fs;
 use std::path::PathBuf;
@@ -17,17 +17,17 @@ pub struct WallClock {
 }
 
 impl WallClock {
-    /// The clock that a node has from a start with [`Self::environment`] on.
+    /// Creates the clock for a node. It applies once the node starts with [`Self::environment`].
     ///
     /// # Errors
     ///
     /// If the machine has no libfaketime.
     pub fn of(member: &Member) -> Result<Self, String> {
-        let library = ground::faketime().ok_or("no libfaketime")?;
+        let library = ground::faketime().ok_or("libfaketime is not installed")?;
         Ok(Self { file: member.disk.with_extension("time"), library })
     }
 
-    /// Sets it so many seconds ahead of the right time.
+    /// Sets the clock `seconds` ahead of the real time.
     ///
     /// # Errors
     ///
@@ -36,7 +36,7 @@ impl WallClock {
         fs::write(&self.file, format!("{seconds:+}s\n")).map_err(|error| error.to_string())
     }
 
-    /// What a process has in its environment that goes by it.
+    /// The environment variables that make a process use this clock.
     #[must_use]
     pub fn environment(&self) -> Vec<String> {
         vec![

@@ -1,4 +1,4 @@
-//! Crowd: clients who take room at a door and ask for nothing.
+//! Clients that occupy a node's connections without completing a request.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,16 +12,16 @@ use tokio::time::{sleep, timeout};
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 const DRIP_EVERY: Duration = Duration::from_millis(400);
 
-/// What a crowd came to.
+/// The result of a connection flood.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Crowd {
-    /// How many got in.
+    /// The number of connections that were established.
     pub entered: usize,
-    /// How many of them were shown out.
+    /// The number of those that the server closed.
     pub shown_out: usize,
 }
 
-/// Opens so many connections at once, holds them, and says nothing.
+/// Opens `size` connections at once and keeps them idle for `hold`.
 pub async fn flood(base: &str, size: usize, hold: Duration) -> Crowd {
     let connected = join_all((0..size).map(|_| timeout(CONNECT_MAX, raw::tcp(base)))).await;
     let mut streams: Vec<_> = connected.into_iter().flatten().flatten().collect();
@@ -31,8 +31,7 @@ pub async fn flood(base: &str, size: usize, hold: Duration) -> Crowd {
     Crowd { entered, shown_out: closed.into_iter().filter(|closed| *closed).count() }
 }
 
-/// So many clients that send their request byte by byte: half of them do not get
-/// beyond the handshake.
+/// Runs `size` clients that send one byte at a time. Half of them never finish the TLS handshake.
 pub async fn drip(base: &str, ca: &Path, size: usize, hold: Duration) -> Crowd {
     let at_handshake = join_all((0..size / 2).map(|_| drip_handshake(base, hold)));
     let at_request = join_all((0..size / 2).map(|_| drip_request(base, ca, hold)));
@@ -42,10 +41,10 @@ pub async fn drip(base: &str, ca: &Path, size: usize, hold: Duration) -> Crowd {
     Crowd { entered, shown_out: all.into_iter().flatten().filter(|out| *out).count() }
 }
 
-/// Whether it was shown out, if it got in.
+/// Returns whether the server closed the connection, or `None` if connecting failed.
 async fn drip_handshake(base: &str, hold: Duration) -> Option<bool> {
     let mut stream = timeout(CONNECT_MAX, raw::tcp(base)).await.ok()?.ok()?;
-    // The beginning of a record of a handshake, and then its bytes.
+    // The start of a TLS handshake record. Zeros follow as its content.
     let bytes = [0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc, 0x03, 0x03];
     let dripping = async {
         for byte in bytes.iter().chain(std::iter::repeat(&0)) {

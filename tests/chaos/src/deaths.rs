@@ -1,10 +1,10 @@
-//! Deaths: one cluster, and every moment at which its nodes can die.
+//! Crashes the nodes of one cluster at every crash point.
 //!
-//! First empty nodes become a cluster, dying on the way. Then clients write, and scene
-//! after scene one or two nodes die, each at its moment; some are killed again and
-//! again while they recover. Then they die while nodes join and leave, and while shards
-//! move. All is healed, read back and compared, as after any run of chaos. The last groups
-//! are removed after that, because the rows go with them.
+//! First, empty nodes bootstrap a cluster and crash while doing so. Then clients write, and one or
+//! two nodes crash in each scenario; some are also killed repeatedly during recovery. Next, nodes
+//! crash during membership changes and shard moves. The cluster is then healed, read back and
+//! compared, as after a chaos run. Removing the last groups comes last, because it deletes the
+//! rows.
 
 mod changes;
 mod shards;
@@ -30,39 +30,39 @@ use crate::run::{self, Ran};
 use crate::scene::{LOG_KEEP_ENTRIES, Role};
 use crate::stand::Stand;
 
-/// Data groups of every cluster, until shards move.
+/// The initial number of data groups.
 const GROUPS: u32 = 2;
 /// Markers that a node writes when it starts: one per group, the meta group too.
 const MARKERS: u64 = GROUPS as u64 + 1;
 const CLIENTS: usize = 8;
-/// How long founding may take, with all its deaths.
+/// How long the bootstrap may take, including its crashes.
 const FOUNDING: Duration = Duration::from_secs(90);
-/// How long the cluster may take until it serves after a scene.
+/// How long the cluster may take to serve again after a scenario.
 const HEALING: Duration = Duration::from_secs(60);
-/// A run with fewer operations says too little.
+/// A run with fewer operations is inconclusive.
 const OPS_MIN: u64 = 200;
-/// One death in so many is followed by others while the node recovers.
+/// After one in this many crashes, the node is also killed during recovery.
 const RELAPSE_ONE_IN: u32 = 3;
 const RELAPSES_MAX: u32 = 4;
-/// So many moments of a founding are aimed at one after the other.
+/// With at most this many bootstrap cases left, all nodes are armed with the same one.
 const FEW: usize = 2;
 const RELAPSE_MS_MAX: u64 = 500;
-/// How often a scene is played again for a moment that did not come.
+/// How many times a scenario runs for a case that is not hit.
 const TRIES: u32 = 3;
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// What came of a cluster's deaths.
+/// The result of a crash run on one cluster.
 #[derive(Debug)]
 pub struct Died {
-    /// What clients saw.
+    /// The history and the violations.
     pub ran: Ran,
-    /// How often each moment came.
+    /// How many times each case was hit.
     pub hits: BTreeMap<Moment, u64>,
-    /// Processes that were killed while they recovered.
+    /// The number of processes killed during recovery.
     pub relapses: u64,
 }
 
-/// What is told to a cluster in which nodes are to die.
+/// Returns the plan of a crash run, which has no other faults.
 #[must_use]
 pub fn plan(seed: u64) -> Plan {
     let settings = Settings {
@@ -81,11 +81,11 @@ pub fn plan(seed: u64) -> Plan {
     Plan { seed, run, settings, load, clients: CLIENTS, faults: Vec::new(), slow: None }
 }
 
-/// Lets every one of the moments come. `say` is told what happens.
+/// Tries to crash a node in each of the cases. Reports progress through `say`.
 ///
 /// # Errors
 ///
-/// If there is nothing to judge: the cluster was never founded.
+/// If the cluster never bootstrapped, so that there is no history to check.
 pub async fn run(
     plan: &Plan,
     stand: &Stand,
@@ -127,7 +127,7 @@ pub async fn run(
     Ok(Died { ran: run::into_ran(plan.seed, goal, stand), hits, relapses })
 }
 
-/// Whoever sees to it that nodes die, and counts them.
+/// Arms nodes with crash points and counts their crashes.
 struct Reaper<'a, S> {
     stand: &'a Stand,
     dice: SmallRng,
@@ -136,7 +136,7 @@ struct Reaper<'a, S> {
     say: &'a S,
 }
 
-/// A node that was set to die, and how often it had died there before.
+/// An armed node, with the number of its earlier crashes at the same point.
 struct Doomed {
     role: Role,
     before: usize,
@@ -144,8 +144,8 @@ struct Doomed {
 }
 
 impl<S: Fn(&str)> Reaper<'_, S> {
-    /// Empty nodes become a cluster. Each is set to die in its first life, and in
-    /// every one after that, as long as there are moments that did not come.
+    /// Bootstraps the cluster. Each node is armed for its first start, and again for every restart
+    /// while cases remain.
     async fn found(&mut self, mut moments: Vec<Moment>) -> Result<(), String> {
         moments.shuffle(&mut self.dice);
         let (firsts, mut others): (Vec<_>, Vec<_>) =
@@ -156,7 +156,7 @@ impl<S: Fn(&str)> Reaper<'_, S> {
         let mut doomed: Vec<Option<Doomed>> = (0..NODES).map(|_| None).collect();
         for n in order {
             let moment = firsts.next().or_else(|| self.choose(n, &others));
-            *doomed.get_mut(n).expect("a node of five") = self.launch(n, moment);
+            *doomed.get_mut(n).expect("the index is below NODES") = self.launch(n, moment);
         }
         let start = Instant::now();
         while let Err(why) = self.stand.wait_serving(Duration::ZERO).await {
@@ -185,13 +185,13 @@ impl<S: Fn(&str)> Reaper<'_, S> {
         }
         self.revive(&spared).await;
         let took = self.stand.wait_serving(HEALING).await?;
-        (self.say)(&format!("founded in {:.1?} and {took:.1?}", start.elapsed()));
+        (self.say)(&format!("bootstrapped in {:.1?} and {took:.1?}", start.elapsed()));
         Ok(())
     }
 
-    /// A moment for a node of a founding. The first node writes the memberships, and the
-    /// others only if it does not. What only one node does, whoever it will be, comes for
-    /// certain if all are set to die there: so when few moments are left, all have the same.
+    /// Chooses a bootstrap case for node `n`. The first node writes the memberships, and the others
+    /// do so only if it does not. A point that only one unknown node reaches is certain to be hit
+    /// only if all nodes are armed with it, so all get the same case when few are left.
     fn choose(&mut self, n: usize, moments: &[Moment]) -> Option<Moment> {
         let writes = |moment: &&Moment| {
             matches!(moment.point, CrashPoint::MembershipWriting | CrashPoint::MembershipWritten)
@@ -202,7 +202,7 @@ impl<S: Fn(&str)> Reaper<'_, S> {
         first.or(other).copied()
     }
 
-    /// Starts a node that does not run, to die if there is a moment for it.
+    /// Starts a stopped node, armed if there is a case for it.
     fn launch(&mut self, n: usize, moment: Option<Moment>) -> Option<Doomed> {
         let Some(moment) = moment else {
             self.stand.member(n).set_environment(Vec::new());
@@ -220,7 +220,7 @@ impl<S: Fn(&str)> Reaper<'_, S> {
         Doomed { role, before: self.stand.deaths_at(role.n, role.moment), begin_ns }
     }
 
-    /// Scene after scene, in an order of chance, until every moment has come.
+    /// Runs scenarios in random order until every case is hit or out of attempts.
     async fn all(&mut self, moments: Vec<Moment>) {
         let mut left: Vec<_> = moments.into_iter().map(|moment| (moment, TRIES)).collect();
         left.shuffle(&mut self.dice);
@@ -241,7 +241,7 @@ impl<S: Fn(&str)> Reaper<'_, S> {
         }
     }
 
-    /// Plays one scene for one or two moments; which of them came.
+    /// Runs one scenario for one or two cases. Returns which of them were hit.
     async fn scene(&mut self, moments: &[Moment]) -> Vec<bool> {
         let start = Instant::now();
         let roles = self.cast(moments).await;
@@ -260,7 +260,7 @@ impl<S: Fn(&str)> Reaper<'_, S> {
         }
         self.revive(&victims).await;
         let name = |Role { n, moment, visit }: &Role| {
-            let came = if dead.contains(moment) { "" } else { " DID NOT COME" };
+            let came = if dead.contains(moment) { "" } else { " NOT HIT" };
             format!("{moment}:{visit} of {n}{came}")
         };
         let names: Vec<_> = roles.iter().map(name).collect();
@@ -277,7 +277,8 @@ impl<S: Fn(&str)> Reaper<'_, S> {
         came
     }
 
-    /// Who dies in a scene: where one has to lead, all or whoever does; else anybody.
+    /// Chooses the victims of a scenario: all nodes or the current leader if the crash point needs
+    /// a leader, otherwise random nodes.
     async fn cast(&mut self, moments: &[Moment]) -> Vec<Role> {
         let Some(first) = moments.first() else { return Vec::new() };
         let visit = first.visit(&mut self.dice, MARKERS);
@@ -298,7 +299,7 @@ impl<S: Fn(&str)> Reaper<'_, S> {
         }
     }
 
-    /// Notes whether a node died at its moment.
+    /// Records and returns whether a node crashed at its crash point.
     fn bury(&mut self, doomed: &Doomed) -> bool {
         let Role { n, moment, .. } = doomed.role;
         let spoke = self.stand.deaths_at(n, moment) > doomed.before;
@@ -316,7 +317,7 @@ impl<S: Fn(&str)> Reaper<'_, S> {
         came
     }
 
-    /// Now and then, a node that recovers from its death is killed before it has.
+    /// Sometimes kills a crashed node again, repeatedly, while it recovers.
     async fn relapse(&mut self, n: usize) {
         let member = self.stand.member(n);
         member.set_environment(Vec::new());
@@ -339,7 +340,7 @@ impl<S: Fn(&str)> Reaper<'_, S> {
         }
     }
 
-    /// Whoever was set to die lives on as any other node; so do all that do not run.
+    /// Restarts the victims without a crash point, and starts all other stopped nodes.
     async fn revive(&self, victims: &[usize]) {
         for &n in victims {
             let _ran = self.stand.member(n).kill().await;
@@ -350,8 +351,8 @@ impl<S: Fn(&str)> Reaper<'_, S> {
     }
 }
 
-/// Whether a founding node comes there in its first life or never: later it is a
-/// member, and writes other files before.
+/// Whether a node reaches `point` of the bootstrap only on its first start. On later starts it is
+/// already a member and writes other files first.
 fn is_of_a_first_life(point: CrashPoint) -> bool {
     use CrashPoint as P;
     let firsts =

@@ -1,4 +1,4 @@
-//! Evidence: what is kept of a run that was not clean.
+//! Saves the artifacts of a failed run.
 
 use std::fs;
 use std::io;
@@ -11,12 +11,11 @@ use crate::plan::Plan;
 use crate::shell;
 use crate::stand::Stand;
 
-/// Keeps history, plan, logs, data and what names the binary, in a folder of its own
-/// in `folder`.
+/// Saves the history, plan, logs, data and the binary's hash in a new directory below `folder`.
 ///
 /// # Errors
 ///
-/// If something cannot be written.
+/// If a file cannot be written.
 pub fn keep(
     folder: &Path,
     plan: &Plan,
@@ -32,7 +31,7 @@ pub fn keep(
     fs::write(kept.join("report.txt"), format!("{report}\n\n{hash}\n{plan:#?}\n")).map_err(told)?;
     let target = kept.display().to_string();
     for member in stand.hosts.iter().filter(|member| !member.node.log().is_empty()) {
-        // The file system goes with the run.
+        // The node's file system is unmounted when the run ends.
         let disk = member.disk.display().to_string();
         shell::run(&["cp", "-a", "--sparse=always", &disk, &target])?;
         let logs = member.disk.with_file_name(format!("{}.log", member.node.name));

@@ -1,114 +1,114 @@
-//! Faults: what can be broken, and what that takes?
+//! The kinds of faults, and what each requires of the machine.
 
-/// What is broken.
+/// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// A leader dies.
+    /// Kills a leader.
     KillLeader,
-    /// A follower dies.
+    /// Kills a follower.
     KillFollower,
-    /// Two nodes die, or one where a group would lose its majority.
+    /// Kills two nodes, or one if a group would otherwise lose its majority.
     KillTwo,
-    /// All nodes die.
+    /// Kills all nodes.
     KillAll,
-    /// A node dies again and again while it starts.
+    /// Kills a node repeatedly during startup.
     KillStarting,
-    /// A node is asked to stop, and starts again.
+    /// Restarts a node gracefully.
     Restart,
-    /// All are, one after the other.
+    /// Restarts all nodes gracefully, one at a time.
     RollingRestart,
-    /// A leader stands still and goes on.
+    /// Pauses a leader.
     PauseLeader,
-    /// A follower does.
+    /// Pauses a follower.
     PauseFollower,
-    /// Two nodes do, or one where a group would lose its majority.
+    /// Pauses two nodes, or one if a group would otherwise lose its majority.
     PauseTwo,
-    /// A node stands still half of the time.
+    /// Pauses and resumes a node in rapid alternation.
     Strobe,
-    /// A leader hears nobody and is heard by nobody, but by clients.
+    /// Partitions a leader from the other nodes, but not from clients.
     IsolateLeader,
-    /// A node is heard by nobody at all, clients included.
+    /// Partitions a node from the other nodes and from clients.
     CutOff,
-    /// Two nodes and three do not hear each other.
+    /// Partitions the nodes into sets of two and three.
     Halves,
-    /// Two nodes, two nodes and one do not.
+    /// Partitions the nodes into sets of two, two and one.
     Splinters,
-    /// Two sides of which one node hears both.
+    /// Partitions the nodes into two sides, with one node that reaches both.
     Bridge,
-    /// Each node hears two neighbours only.
+    /// Lets each node reach only its two neighbours.
     Ring,
-    /// A leader hears all and is heard by nobody.
+    /// Drops a leader's packets to other nodes.
     Mute,
-    /// A leader is heard by all and hears nobody.
+    /// Drops other nodes' packets to a leader.
     Deaf,
-    /// Connections of a node to others are reset.
+    /// Resets a node's connections to other nodes.
     Reset,
-    /// A partition comes and goes.
+    /// Creates and heals a partition repeatedly.
     Flap,
-    /// A node loses packets.
+    /// Drops a share of a node's packets.
     Loss,
-    /// A node has a thin line.
+    /// Limits a node's bandwidth.
     ThinLine,
-    /// Packets to a node come later.
+    /// Delays packets to a node.
     Delay,
-    /// All nodes are far apart, for long enough to measure it.
+    /// Delays packets to all nodes, for long enough that they measure the latency.
     Distance,
-    /// Packets to a node come in another order.
+    /// Reorders packets to a node.
     Reorder,
-    /// A leader's disk takes long to sync.
+    /// Delays a leader's disk syncs.
     SlowDisk,
-    /// A sync of a node's disk fails.
+    /// Fails one of a node's disk syncs.
     BrokenDisk,
-    /// A node's disk has no room for writes.
+    /// Fills a node's disk beyond its reserve.
     FullDisk,
-    /// A node's disk is full before the node knows.
+    /// Fills a node's disk completely before the node notices.
     DiskEnd,
-    /// A node has a smaller map than the others, who fill it.
+    /// Gives a node a smaller LMDB map than the others, and fills it.
     FullMap,
-    /// A node gets little of the processor.
+    /// Throttles a node's CPU.
     Starve,
-    /// All nodes share the processor with others.
+    /// Runs busy loops that compete with all nodes for CPU.
     Hogs,
-    /// A node gets no more memory.
+    /// Limits a node's memory to its current usage.
     Memory,
-    /// A node's door is full of connections.
+    /// Floods a node with idle connections.
     Flood,
-    /// A node's door is full of clients that never finish asking.
+    /// Floods a node with clients that never finish their requests.
     Slowloris,
-    /// A node's wall clock jumps.
+    /// Makes a node's wall clock jump.
     Clock,
-    /// A node finds an old copy in the place of its data.
+    /// Replaces a node's data directory with an old copy.
     OldCopy,
-    /// Most voters of the meta group find nothing in the place of their data.
+    /// Temporarily empties the data directories of a majority of the meta group's voters.
     LostDisk,
-    /// A node dies while nothing passes to or from it: nobody hears of its end.
+    /// Kills a node during a partition, so that no peer or client sees its connections close.
     Vanish,
-    /// A node may open few files, and many connect to it.
+    /// Lowers a node's open file limit and floods it with connections.
     FewFiles,
-    /// The proxy dies.
+    /// Kills the proxy.
     KillProxy,
-    /// The proxy stands still and goes on.
+    /// Pauses the proxy.
     PauseProxy,
-    /// A sixth node joins, and stays while a dead one is replaced.
+    /// Adds a sixth node, which replaces a dead one for a while.
     Join,
-    /// A node is drained and undrained.
+    /// Drains and undrains a node.
     Drain,
-    /// A node is drained and removed, comes back from a copy, and joins again.
+    /// Drains and removes a node, restarts it from an old copy, and lets it join again.
     RemoveDrained,
-    /// A node dies and is removed, comes back, and joins again.
+    /// Kills and removes a node, restarts it, and lets it join again.
     RemoveDead,
-    /// A node loses its data for good.
+    /// Deletes a node's data permanently.
     Wipe,
 }
 
-/// What a machine must offer for a fault.
+/// What a fault requires of the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
     /// Nothing.
     Nothing,
-    /// Namespaces of the network.
+    /// Network namespaces.
     Namespaces,
-    /// Those, and a queue for packets.
+    /// Network namespaces and a netfilter queue.
     Queue,
     /// A file system for each node.
     Disks,
@@ -125,7 +125,7 @@ pub enum Need {
 use Need::{Cgroups, Disks, Faketime, Namespaces, Nothing, Proxy, Queue, Tracer};
 
 impl Kind {
-    /// All, with what they are called in histories and what they need.
+    /// All kinds, with their names in histories and their requirements.
     pub const ALL: [(Self, &'static str, Need); 48] = [
         (Self::KillLeader, "kill-leader", Nothing),
         (Self::KillFollower, "kill-follower", Nothing),
@@ -177,20 +177,20 @@ impl Kind {
         (Self::Wipe, "wipe", Nothing),
     ];
 
-    /// What it is called in histories.
+    /// The name of this kind in histories.
     #[must_use]
     pub fn name(self) -> &'static str {
         Self::ALL.iter().find(|(kind, ..)| *kind == self).map_or("", |(_, name, _)| name)
     }
 
-    /// Whether it may be at work beside any other: it ends no process, and sets no
-    /// rules for packets.
+    /// Whether this fault can run alongside any other: it kills no process and sets no packet
+    /// rules.
     #[must_use]
     pub fn is_companion(self) -> bool {
         matches!(self, Self::Hogs | Self::Starve | Self::Flood | Self::Slowloris | Self::ThinLine)
     }
 
-    /// Whether it changes the cluster's nodes.
+    /// Whether this fault changes the cluster's membership.
     #[must_use]
     pub fn is_change(self) -> bool {
         matches!(
@@ -199,7 +199,7 @@ impl Kind {
         )
     }
 
-    /// The kind of that name.
+    /// Looks up a kind by name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.iter().find(|(_, of, _)| *of == name).map(|(kind, ..)| *kind)

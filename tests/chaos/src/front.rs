@@ -1,7 +1,7 @@
-//! Front: the shipped proxy before the nodes, as most users meet them.
+//! Runs the shipped proxy in front of the nodes, as most deployments do.
 //!
-//! It runs where the clients do. It dies and stands still by the plan only; an end of
-//! its own is a violation.
+//! The proxy runs in the clients' network. Only planned faults kill or pause it; any other exit is
+//! a violation.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::linux::net::SocketAddrExt;
@@ -16,37 +16,37 @@ use tests::proxy::{INSTALLED, Place, Proxy, proxy_leaf};
 use crate::plan::NODES;
 use crate::shell;
 
-/// Ports that nobody is given by chance, from this one on.
+/// The first candidate port, below the ephemeral range.
 const PORTS_FROM: u16 = 27_000;
-/// The proxy takes two.
+/// The proxy needs two consecutive ports.
 const PAIRS_OF_PORTS: u16 = 1_000;
 
-/// The proxy of a run. Dropped, it is gone.
+/// The proxy of a run. Dropping it kills the process.
 #[derive(Debug)]
 pub struct Front {
     folder: PathBuf,
     port: u16,
-    /// Keeps other runs from the port, also while the proxy is dead.
+    /// Reserves the port against other runs, even while the proxy is down.
     _claim: UnixListener,
     ca: PathBuf,
     shows: Pair,
     nodes: [String; NODES],
-    // Held to start it and to end it.
+    // Locked to start and kill the proxy.
     proxy: Mutex<Option<Proxy>>,
 }
 
 impl Front {
-    /// Whether this machine has a proxy.
+    /// Whether HAProxy is installed.
     #[must_use]
     pub fn is_offered() -> bool {
         Path::new(INSTALLED).is_file() || shell::has("haproxy")
     }
 
-    /// A proxy for nodes that listen there; it does not run yet.
+    /// Prepares a proxy for the nodes at these addresses, without starting it.
     ///
     /// # Errors
     ///
-    /// If it finds no place to listen.
+    /// If no port is free.
     pub fn make(
         root: &Path,
         authority: &Authority,
@@ -71,13 +71,13 @@ impl Front {
         })
     }
 
-    /// Where clients reach it.
+    /// The URL for clients.
     #[must_use]
     pub fn base(&self) -> String {
         format!("https://localhost:{}", self.port)
     }
 
-    /// Starts it, if it does not run.
+    /// Starts the proxy unless it is running.
     pub fn open(&self) {
         let place = Place {
             folder: &self.folder,
@@ -90,19 +90,19 @@ impl Front {
         self.proxy.lock().get_or_insert_with(|| Proxy::begin(&place));
     }
 
-    /// Ends it without warning; whether it ran.
+    /// Kills the proxy. Returns whether it was running.
     pub fn kill(&self) -> bool {
         let Some(mut proxy) = self.proxy.lock().take() else { return false };
         proxy.ended().is_none()
     }
 
-    /// Its process, while it runs.
+    /// The proxy's process id, while it runs.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
         self.proxy.lock().as_ref().map(Proxy::pid)
     }
 
-    /// How it ended by itself, if it did, and its last words.
+    /// The proxy's exit status and log, if it exited on its own.
     #[must_use]
     pub fn ended(&self) -> Option<String> {
         let mut proxy = self.proxy.lock();

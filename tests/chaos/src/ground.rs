@@ -1,12 +1,12 @@
-//! Ground: what do the nodes stand on, and can it be taken away?
+//! The network, file systems and cgroups in which nodes run.
 //!
-//! With privileges, each node has a network namespace, joined to the others and to
-//! the clients by a bridge in a namespace of its own (the machine's own filters must
-//! not see what passes between nodes), and a file system in memory. Without, nodes
-//! listen on loopback addresses that nobody else uses.
+//! With root privileges, each node gets an in-memory file system and a network namespace. A bridge
+//! joins the nodes and the clients. It has its own namespace, so that the host's packet filters do
+//! not see traffic between nodes. Without privileges, nodes listen on otherwise unused loopback
+//! addresses.
 //!
-//! Everything has the run's name, and is removed when the ground is dropped. A run
-//! that was killed leaves it behind; the next one clears it away.
+//! All resources are named after the run and removed on drop. A killed run leaves them behind, and
+//! the next run removes its namespaces.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -22,7 +22,7 @@ use crate::plan::HOSTS;
 use crate::rules::{self, Rule};
 use crate::shell;
 
-/// How names of ours begin; then follows the id of the process.
+/// The prefix of all resource names. The process id follows it.
 const MARK: &str = "rdbchaos";
 /// Bytes of each node's file system.
 pub const DISK_BYTES: u64 = 768 << 20;
@@ -32,25 +32,25 @@ const FAKETIME: [&str; 2] = [
     "/usr/lib/aarch64-linux-gnu/faketime/libfaketime.so.1",
 ];
 
-/// Where nodes run.
+/// The resources of one run.
 #[derive(Debug)]
 pub struct Ground {
     name: String,
     net: Net,
-    /// File systems that were mounted.
+    /// The mounted file systems.
     mounts: Vec<PathBuf>,
-    /// Control groups that were made.
+    /// The created cgroups.
     cgroups: Vec<PathBuf>,
 }
 
 #[derive(Debug)]
 enum Net {
-    /// Prefix of three bytes.
+    /// Holds the first three bytes of the addresses.
     Namespaces([u8; 3]),
     Loopback([u8; 3]),
 }
 
-/// What this machine offers.
+/// Returns the kinds of faults that this machine supports.
 #[must_use]
 pub fn kinds() -> Vec<Kind> {
     let root = is_root();
@@ -68,18 +68,18 @@ pub fn kinds() -> Vec<Kind> {
     Kind::ALL.iter().filter(|(.., need)| offered(*need)).map(|(kind, ..)| *kind).collect()
 }
 
-/// The library that shows a process another time.
+/// Returns the path of libfaketime, if it is installed.
 #[must_use]
 pub fn faketime() -> Option<&'static str> {
     FAKETIME.into_iter().find(|path| Path::new(path).is_file())
 }
 
 impl Ground {
-    /// Makes everything, below `root`.
+    /// Creates all resources, with the file systems below `root`.
     ///
     /// # Errors
     ///
-    /// If the system refuses.
+    /// If a system command fails.
     pub fn make(root: &Path) -> Result<Self, String> {
         let id = std::process::id();
         let mut ground = Self {
@@ -113,14 +113,14 @@ impl Ground {
         Ipv4Addr::new(a, b, c, u8::try_from(n + 1).unwrap_or(u8::MAX))
     }
 
-    /// The clients' address; on loopback they have many.
+    /// The clients' address. On loopback, clients also use others.
     #[must_use]
     pub fn clients(&self) -> Ipv4Addr {
         let (Net::Namespaces([a, b, c]) | Net::Loopback([a, b, c])) = self.net;
         Ipv4Addr::new(a, b, c, 254)
     }
 
-    /// What stands in front of a command to run it in the node's network.
+    /// The command prefix that runs a program in the node's network namespace.
     #[must_use]
     pub fn front(&self, n: usize) -> Vec<String> {
         match self.net {
@@ -131,27 +131,27 @@ impl Ground {
         }
     }
 
-    /// Puts rules in the place of those that a node had.
+    /// Replaces a node's packet rules.
     ///
     /// # Errors
     ///
-    /// If the system refuses.
+    /// If `nft` fails.
     pub fn set_rules(&self, n: usize, rules: &[Rule]) -> Result<(), String> {
         self.inside(n, &["nft", "-f", "-"], &rules::script(rules)).map(drop)
     }
 
-    /// How many packets met the node's rules.
+    /// The number of packets that matched the node's rules.
     #[must_use]
     pub fn hits(&self, n: usize) -> u64 {
         let listed = self.inside(n, &["nft", "list", "table", "ip", rules::TABLE], "");
         rules::hits(&listed.unwrap_or_default())
     }
 
-    /// Lets so many bits per second leave a node; `None`: all.
+    /// Limits a node's outgoing bandwidth to `rate`. `None` removes the limit.
     ///
     /// # Errors
     ///
-    /// If the system refuses.
+    /// If `tc` fails.
     pub fn set_rate(&self, n: usize, rate: Option<&str>) -> Result<(), String> {
         let words = match rate {
             Some(rate) => {
@@ -162,7 +162,7 @@ impl Ground {
         self.inside(n, &words.split(' ').collect::<Vec<_>>(), "").map(drop)
     }
 
-    /// How often a packet of the node had to wait for the rate, or was lost to it.
+    /// The number of the node's packets that the bandwidth limit delayed or dropped.
     #[must_use]
     pub fn waited(&self, n: usize) -> u64 {
         let words: Vec<_> = "tc -s qdisc show dev eth0".split(' ').collect();
@@ -178,20 +178,20 @@ impl Ground {
         sum
     }
 
-    /// Sends what comes to the node through the queue of [`holding`](crate::holding),
-    /// or not any more.
+    /// Starts or stops routing the node's incoming packets through the queue of
+    /// [`holding`](crate::holding).
     ///
     /// # Errors
     ///
-    /// If the system refuses.
+    /// If `iptables` fails.
     pub fn set_queue(&self, n: usize, on: bool) -> Result<(), String> {
-        // nft's own queue is not in every kernel.
+        // Not every kernel supports nft's queue statement.
         let how = if on { "-A" } else { "-D" };
         let words = format!("iptables {how} INPUT -i eth0 -j NFQUEUE --queue-num 0");
         self.inside(n, &words.split(' ').collect::<Vec<_>>(), "").map(drop)
     }
 
-    /// Runs a command in the node's network; gives what it printed.
+    /// Runs a command in the node's network namespace and returns its output.
     fn inside(&self, n: usize, command: &[&str], input: &str) -> Result<String, String> {
         let front = self.front(n);
         let words: Vec<_> =
@@ -199,17 +199,17 @@ impl Ground {
         shell::feed(&words, input)
     }
 
-    /// The node's control group of that controller.
+    /// The path of the node's cgroup for `controller`.
     #[must_use]
     pub fn cgroup(&self, controller: &str, n: usize) -> PathBuf {
         Path::new(CGROUPS).join(controller).join(format!("{}-{n}", self.name))
     }
 
-    /// Puts a process of a node where its resources can be taken away.
+    /// Moves a process into the node's cgroups, so that faults can limit its resources.
     pub fn adopt(&self, n: usize, pid: u32) {
         for controller in ["cpu", "memory"] {
             let procs = self.cgroup(controller, n).join("cgroup.procs");
-            // It may have ended; without privileges there is no such file.
+            // The process may have exited, and without privileges the file does not exist.
             let _gone = fs::write(procs, pid.to_string());
         }
     }
@@ -280,8 +280,8 @@ impl Ground {
 
 impl Drop for Ground {
     fn drop(&mut self) {
-        // Processes are gone by now. Links go with their namespaces, but not at once: this
-        // one's name is needed by the next ground of this process.
+        // The processes have exited by now. Deleting a namespace removes its links only
+        // asynchronously, and this process's next sandbox needs the uplink's name.
         if matches!(self.net, Net::Namespaces(_)) {
             let _gone = shell::run(&["ip", "link", "del", &uplink()]);
         }
@@ -295,7 +295,7 @@ impl Drop for Ground {
     }
 }
 
-/// The machine's end of the link to the nodes.
+/// The name of the host's end of the link to the nodes.
 fn uplink() -> String {
     format!("rdbc{}", std::process::id())
 }
@@ -304,7 +304,7 @@ fn is_root() -> bool {
     fs::metadata("/proc/self").is_ok_and(|own| own.uid() == 0)
 }
 
-/// Where a node's file system is.
+/// The mount point of a node's file system.
 #[must_use]
 pub fn disk(root: &Path, n: usize) -> PathBuf {
     root.join(format!("disk-{n}"))
@@ -312,11 +312,11 @@ pub fn disk(root: &Path, n: usize) -> PathBuf {
 
 fn prefix(first: u8, id: u32) -> [u8; 3] {
     let [.., high, low] = id.to_be_bytes();
-    // Neither 127.0, which others use, nor any byte that is special.
+    // Avoids 127.0, which other programs use, and special values of the second byte.
     [first, 64 + high % 128, low]
 }
 
-/// One that no interface of this machine has.
+/// Finds an address prefix that no interface of this machine uses.
 fn free_prefix(id: u32) -> Result<[u8; 3], String> {
     let taken = shell::run(&["ip", "-o", "-4", "addr"])?;
     let is_free = |prefix: &[u8; 3]| {
@@ -336,7 +336,7 @@ fn remove_namespaces(of: &str) {
     }
 }
 
-/// Clears away what runs left that were killed, processes included.
+/// Removes the namespaces and processes that killed runs left behind.
 fn sweep() {
     let listed = shell::run(&["ip", "netns", "list"]).unwrap_or_default();
     for name in listed.lines().filter_map(|line| line.split_whitespace().next()) {

@@ -1,8 +1,8 @@
-//! Holding: packets to a node come later than they were sent, or in another order.
+//! Delays or reorders the packets to a node.
 //!
-//! The kernel hands every packet that comes to a node's network to a queue; a process
-//! of ours in that network, this program again, keeps each for a while. It ends with
-//! the fault.
+//! The kernel puts every packet that enters the node's network namespace into a netfilter queue. A
+//! second instance of this program runs in that namespace for the duration of the fault, and
+//! releases each packet after a delay.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -14,25 +14,25 @@ use nfq::{Queue, Verdict};
 
 use crate::ground::Ground;
 
-/// The flag with which this program holds packets.
+/// The flag that makes this program delay packets.
 pub const FLAG: &str = "--hold-packets";
 const QUEUE: u16 = 0;
-/// Held at once; whoever comes beyond waits in the kernel, and is lost if that is full.
+/// The maximum number of packets held at once. Further packets are lost.
 const HELD_MAX: usize = 8_192;
 const LOOK_EVERY: Duration = Duration::from_millis(1);
 
-/// Holds the packets of this process's network, each for a time between these, until
-/// it is ended.
+/// Delays each packet of this process's network namespace by a random time between `least` and
+/// `most`. Runs until the process is killed.
 ///
 /// # Errors
 ///
-/// If the system refuses, or the queue breaks.
+/// If the queue cannot be opened, or fails.
 pub fn hold(least: Duration, most: Duration) -> io::Result<()> {
     let mut queue = Queue::open()?;
     queue.bind(QUEUE)?;
     queue.set_recv_enobufs(false)?;
     queue.set_nonblocking(true);
-    // In the order in which they may go; the number keeps those of one time apart.
+    // Ordered by release time. The sequence number distinguishes packets with the same time.
     let mut held = BTreeMap::new();
     for number in 0_u64.. {
         let now = Instant::now();
@@ -42,7 +42,7 @@ pub fn hold(least: Duration, most: Duration) -> io::Result<()> {
                 held.insert((due, number), message);
                 continue;
             }
-            // It is lost, as by a line that is full.
+            // Drop the packet, as a congested link would.
             Ok(_) => continue,
             Err(error) if error.kind() == ErrorKind::WouldBlock => thread::sleep(LOOK_EVERY),
             Err(error) => return Err(error),
@@ -56,7 +56,7 @@ pub fn hold(least: Duration, most: Duration) -> io::Result<()> {
     Ok(())
 }
 
-/// A process that holds a node's packets. Dropped, it ends, and packets pass again.
+/// A process that delays a node's packets. Dropping it restores normal delivery.
 #[derive(Debug)]
 pub struct Holder<'g> {
     child: Child,
@@ -65,11 +65,11 @@ pub struct Holder<'g> {
 }
 
 impl<'g> Holder<'g> {
-    /// Begins, for a time between these.
+    /// Starts delaying node `n`'s packets by between `least` and `most`.
     ///
     /// # Errors
     ///
-    /// If the system refuses.
+    /// If the process cannot be started or the queue cannot be set up.
     pub fn begin(
         ground: &'g Ground,
         n: usize,
@@ -91,7 +91,7 @@ impl<'g> Holder<'g> {
         Ok(holder)
     }
 
-    /// Whether it holds packets still.
+    /// Whether the process is still running.
     pub fn holds(&mut self) -> bool {
         self.child.try_wait().is_ok_and(|ended| ended.is_none())
     }
@@ -99,7 +99,7 @@ impl<'g> Holder<'g> {
 
 impl Drop for Holder<'_> {
     fn drop(&mut self) {
-        // In this order: packets for a queue that nobody reads are lost.
+        // Remove the queue first: packets in a queue without a reader are lost.
         let _gone = self.ground.set_queue(self.n, false);
         let _gone = self.child.kill();
         let _ended = self.child.wait();

@@ -1,39 +1,38 @@
-//! Chaos: does a cluster of real processes keep its promises while it is broken?
+//! Fault injection and crash tests on a cluster of real processes.
 //!
-//! Five `rdb node` processes, each in a network namespace and on a file system of
-//! its own, are killed, paused, cut off, starved, flooded, drained, removed and wiped by a plan
-//! that a seed decides. Clients write down what they ask and are answered; at the end all is
-//! healed, every row is read through every node and from every replica, and
-//! [`oracle`] judges the history.
+//! Five `rdb node` processes run, each in its own network namespace and on its own file system. A
+//! seeded plan kills, pauses, partitions, starves, floods, drains, removes and wipes them, while
+//! clients record their requests and responses. At the end, the cluster is healed, every row is
+//! read through every node and from every replica, and [`oracle`] checks the history.
 //!
-//! * [`plan`] is what a seed decides, of [`faults`] that this machine can bear.
-//! * [`ground`] is what the nodes stand on: addresses, [`rules`] for packets, disks;
-//!   [`holding`] keeps packets back, [`tracer`] syncs.
-//! * [`member`] is one node: its process, and why it may end; [`clock`] is its wall clock.
-//! * [`front`] is the shipped proxy before them.
-//! * [`client`] keeps the cluster busy with rows from the [`rota`], and notes on the
-//!   [`stage`] what came of it; a third of them make [`calls`] over gRPC.
-//! * [`stand`] is all of them; [`strike`] does one fault; [`run`] does a whole plan.
-//! * [`change`] adds, drains and removes nodes; [`topology`] checks where replicas are then.
-//! * [`reshard`] moves shards and changes groups all the while; [`census`] counts their rows.
-//! * [`moment`] is a point at which a process of another build dies, and the [`scene`]
-//!   that brings it there; [`deaths`] is a run of them.
+//! * [`plan`] derives a schedule from the seed and the [`faults`] that this machine supports.
+//! * [`ground`] provides addresses, disks and packet [`rules`]. [`holding`] delays packets, and
+//!   [`tracer`] delays or fails syncs.
+//! * [`member`] manages one node's process, and [`clock`] skews its wall clock.
+//! * [`front`] runs the shipped proxy in front of the nodes.
+//! * [`client`] is the workload. It takes keys from the [`rota`] and records results in the
+//!   [`stage`]. A third of the clients use [`calls`].
+//! * [`stand`] combines these into a cluster, [`strike`] injects one fault, and [`run`] executes a
+//!   whole plan.
+//! * [`change`] adds, drains and removes nodes, and [`topology`] checks the resulting placement.
+//! * [`reshard`] moves shards and changes groups throughout the run, while [`census`] checks that
+//!   no row is lost or duplicated.
+//! * [`moment`] pairs each crash point with a [`scene`] that reaches it, and [`deaths`] runs all
+//!   pairs against a build with failpoints.
 //!
-//! The binaries beside the main one: `crashes` does such runs, `soak` does everything
-//! for hours.
+//! Besides `chaos`, the crate has two binaries: `crashes` runs the crash tests, and `soak` runs all
+//! randomized tests for hours.
 //!
 //! # Limits
 //!
-//! Namespaces, packets, disks and cgroups are for root; without, processes listen on
-//! loopback addresses and the plan has the faults that need none of that. A fault
-//! that was not seen to take effect does not count, and a plan that was not fulfilled
-//! fails the run. Nodes' file systems are in memory: what a power loss leaves behind
-//! is the simulation's to show.
+//! Namespaces, packet rules, disks and cgroups need root. Without it, nodes listen on loopback
+//! addresses and the plan omits those faults. A fault counts only if it was observed to take
+//! effect, and a run that does not fulfil its plan fails. The nodes' file systems are in memory, so
+//! the effects of a power loss are left to the simulation.
 //!
 //! # Not here
 //!
-//! Nothing of the code under test but its binary and the client's side of its
-//! vocabulary.
+//! This crate uses only the binary under test and the client-facing types of its API.
 
 pub mod calls;
 pub mod census;

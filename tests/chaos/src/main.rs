@@ -1,6 +1,6 @@
-//! Runs a cluster of real processes, breaks it by a plan, and judges what clients saw.
+//! Injects faults into a cluster of real processes and checks the clients' history.
 
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "its output is what it is for")]
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "this program prints a report")]
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -15,31 +15,31 @@ use clap::Parser;
 use oracle::{Limits, Tally, judge};
 use tests::program;
 
-/// Breaks five real nodes for a while, and judges what clients saw.
+/// Inject faults into five real nodes and check the clients' history.
 #[derive(Debug, Parser)]
 struct Args {
-    /// How long clients write; the plan is made for it.
+    /// How long clients write. The fault schedule is sized to fit.
     #[arg(long, default_value_t = 300)]
     seconds: u64,
-    /// Decides the plan.
+    /// Seed for the fault schedule, the settings and the workload.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Replicas of each group, from 3 to 5.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(3..=5))]
     replicas: u8,
-    /// Keeps the history in this file.
+    /// Save the history to this file.
     #[arg(long)]
     history: Option<PathBuf>,
-    /// Keeps what a run that was not clean leaves behind in this folder.
+    /// Directory for the history, logs and data of failed runs.
     #[arg(long, default_value = "target/chaos")]
     evidence: PathBuf,
-    /// Plans only faults of these kinds.
+    /// Inject only these kinds of faults.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Does nothing but hold packets, for a time between these, milliseconds.
+    /// Only delay packets, by a time between these two values in milliseconds.
     #[arg(long, hide = true, value_delimiter = ',', num_args = 1)]
     hold_packets: Vec<u64>,
-    /// Names the kinds that this machine can bear, and ends.
+    /// List the kinds of faults that this machine supports, and exit.
     #[arg(long)]
     list: bool,
 }
@@ -48,7 +48,7 @@ fn main() -> ExitCode {
     let args = Args::parse();
     if let [least, most] = *args.hold_packets {
         let ended = holding::hold(Duration::from_millis(least), Duration::from_millis(most));
-        eprintln!("chaos: holding packets: {ended:?}");
+        eprintln!("chaos: stopped delaying packets: {ended:?}");
         return ExitCode::FAILURE;
     }
     let kinds = match kinds(&args.only) {
@@ -71,8 +71,9 @@ fn kinds(only: &[String]) -> Result<Vec<Kind>, String> {
         return Ok(offered);
     }
     let known = |name: &String| {
-        let kind = Kind::named(name).ok_or_else(|| format!("no fault is called `{name}`"))?;
-        let why = || format!("this machine cannot bear `{name}`");
+        let kind =
+            Kind::named(name).ok_or_else(|| format!("unknown fault `{name}`; see --list"))?;
+        let why = || format!("this machine does not support `{name}`");
         offered.contains(&kind).then_some(kind).ok_or_else(why)
     };
     only.iter().map(known).collect()
@@ -81,7 +82,7 @@ fn kinds(only: &[String]) -> Result<Vec<Kind>, String> {
 async fn whole(args: &Args, kinds: &[Kind]) -> Result<ExitCode, String> {
     let plan = Plan::new(args.seed, Duration::from_secs(args.seconds), kinds, args.replicas.into());
     let root = tempfile::Builder::new().prefix("rdb-chaos-").tempdir();
-    let root = root.map_err(|error| format!("make a directory: {error}"))?;
+    let root = root.map_err(|error| format!("create a directory: {error}"))?;
     let start = Instant::now();
     let stand = Stand::start(&plan, root.path())?;
     let say = |text: &str| eprintln!("chaos: {:>6.1}s {text}", start.elapsed().as_secs_f64());
@@ -90,10 +91,10 @@ async fn whole(args: &Args, kinds: &[Kind]) -> Result<ExitCode, String> {
         Ok(ran) => ran,
         Err(why) => {
             let kept = root.keep();
-            return Err(format!("not founded: {why}; see the logs in {}", kept.display()));
+            return Err(format!("bootstrap failed: {why}; see the logs in {}", kept.display()));
         }
     };
-    say(&format!("judging {} operations", history.operations.len()));
+    say(&format!("checking {} operations", history.operations.len()));
     let mut verdict = judge(&history, &Limits::default());
     verdict.violations += violations.len();
     let mut report = String::new();
@@ -110,11 +111,11 @@ async fn whole(args: &Args, kinds: &[Kind]) -> Result<ExitCode, String> {
     if let Some(path) = &args.history {
         history.save(path).map_err(|error| error.to_string())?;
     }
-    say("judged");
+    say("checked the history");
     if !verdict.is_clean() {
         match evidence::keep(&args.evidence, &plan, &stand, (&history, &report)) {
-            Ok(kept) => eprintln!("chaos: evidence is in {}", kept.display()),
-            Err(why) => eprintln!("chaos: evidence is lost: {why}"),
+            Ok(kept) => eprintln!("chaos: saved the evidence in {}", kept.display()),
+            Err(why) => eprintln!("chaos: cannot save the evidence: {why}"),
         }
     }
     drop(stand);

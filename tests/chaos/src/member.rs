@@ -1,4 +1,4 @@
-//! Member: one node's process, and why it may end.
+//! Starts and stops one node's process, and tracks which exits are expected.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -20,7 +20,7 @@ use crate::stage::Stage;
 
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
-/// A way in which a process may end.
+/// How a process exited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
     /// By a signal.
@@ -29,39 +29,39 @@ pub enum Ending {
     Code(i32),
 }
 
-/// It came to its crash point.
+/// The process hit its crash point.
 pub const ABORTED: Ending = Ending::Signal(Signal::SIGABRT);
 /// The disk failed.
 pub const STORAGE_FAULT: Ending = Ending::Code(20);
-/// The disk has no room.
+/// The disk is full.
 pub const DISK_FULL: Ending = Ending::Code(21);
-/// The directory must not be used.
+/// The node rejected its data directory.
 pub const REFUSED: Ending = Ending::Code(22);
 /// The node was removed from its cluster.
 pub const REMOVED: Ending = Ending::Code(23);
 
-/// One node's process. Dropped, it ends.
+/// One node's process. Dropping it kills the process.
 #[derive(Debug)]
 pub struct Member {
-    /// Its number.
+    /// The node's index.
     pub n: usize,
     /// The node.
     pub node: Node,
-    /// Where its file system is.
+    /// The mount point of the node's file system.
     pub disk: PathBuf,
     stage: Arc<Stage>,
-    /// How it may end now. Held for one look.
+    /// The exits that are currently expected.
     explained: Mutex<Vec<Ending>>,
-    /// Further environment of its next start.
+    /// Extra environment variables for the next start.
     environment: Mutex<Vec<String>>,
-    /// How its last life ended. Held for one look.
+    /// How the process last exited.
     ended: Mutex<Option<Ending>>,
-    /// Until then, an empty directory means that the cluster is new.
+    /// Until the first wipe, an empty directory means that the cluster is new.
     was_wiped: AtomicBool,
 }
 
 impl Member {
-    /// A node that does not run.
+    /// Creates a member without starting it.
     #[must_use]
     pub fn new(n: usize, node: Node, root: &Path, stage: Arc<Stage>) -> Self {
         let (explained, environment, ended, was_wiped) = Default::default();
@@ -77,12 +77,12 @@ impl Member {
         }
     }
 
-    /// Starts it, if it does not run.
+    /// Starts the node unless it is running.
     pub fn start(&self, ground: &Ground) {
         self.start_through(ground, &[]);
     }
 
-    /// Starts it by the command `before`, if it does not run.
+    /// Starts the node through the wrapper command `before`, unless it is running.
     pub fn start_through(&self, ground: &Ground, before: &[String]) {
         if self.runs() {
             return;
@@ -103,12 +103,12 @@ impl Member {
         }
     }
 
-    /// From the next start on, it has these variables besides.
+    /// Sets the extra environment variables for subsequent starts.
     pub fn set_environment(&self, variables: Vec<String>) {
         *self.environment.lock() = variables;
     }
 
-    /// Whether it runs. If it ended meanwhile, that is noted.
+    /// Whether the node is running. Records its exit if it has exited since the last call.
     #[must_use]
     pub fn runs(&self) -> bool {
         let mut explained = self.explained.lock();
@@ -127,17 +127,17 @@ impl Member {
         self.pid().is_some()
     }
 
-    /// Whether it does not run, and ended so.
+    /// Whether the node is down and last exited as `how`.
     #[must_use]
     pub fn has_ended(&self, how: Ending) -> bool {
         !self.runs() && *self.ended.lock() == Some(how)
     }
 
-    /// Gives it an empty directory. It must not run.
+    /// Empties the node's data directory. The node must be stopped.
     ///
     /// # Errors
     ///
-    /// If the system refuses.
+    /// If the directory cannot be deleted or created.
     pub fn wipe(&self) -> Result<(), String> {
         self.was_wiped.store(true, Ordering::Relaxed);
         let data = &self.node.data;
@@ -146,39 +146,40 @@ impl Member {
         made.map_err(|error| format!("{}: {error}", data.display()))
     }
 
-    /// The groups that have a folder on its disk.
+    /// The groups that have a state directory on the node's disk.
     #[must_use]
     pub fn stored_groups(&self) -> BTreeSet<u32> {
         let folders = fs::read_dir(self.node.data.join("state")).into_iter().flatten().flatten();
         folders.filter_map(|folder| folder.file_name().to_str()?.parse().ok()).collect()
     }
 
-    /// Its process.
+    /// The node's process id.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
         self.node.started()
     }
 
-    /// Until its end, or until [`expect_nothing`](Self::expect_nothing), it may end so.
+    /// Allows these exits until the node exits or [`expect_nothing`](Self::expect_nothing) is
+    /// called.
     pub fn expect(&self, endings: &[Ending]) {
         self.explained.lock().extend(endings);
     }
 
-    /// It has no reason any more to end by itself.
+    /// Treats any further exit as unexpected.
     pub fn expect_nothing(&self) {
-        // An end that was not looked at belongs to what was expected.
+        // Record a pending exit first, while it is still expected.
         let _noted = self.runs();
         self.explained.lock().clear();
     }
 
-    /// Sends it a signal, if it runs.
+    /// Sends a signal to the node if it is running.
     pub fn signal(&self, signal: Signal) {
         if let Some(pid) = self.pid() {
             process::signal(pid, signal);
         }
     }
 
-    /// Ends it without warning; whether it ran.
+    /// Kills the node with `SIGKILL`. Returns whether it was running and has exited.
     pub async fn kill(&self) -> bool {
         if !self.runs() {
             return false;
@@ -188,7 +189,7 @@ impl Member {
         self.is_gone_within(Duration::from_secs(10)).await
     }
 
-    /// Asks it to end; whether it did in time.
+    /// Stops the node with `SIGTERM`. Returns whether it exited within `limit`.
     pub async fn terminate(&self, limit: Duration) -> bool {
         if !self.runs() {
             return false;
@@ -198,13 +199,13 @@ impl Member {
         self.is_gone_within(limit).await
     }
 
-    /// Whether it stands still.
+    /// Whether the process is paused.
     #[must_use]
     pub fn is_paused(&self) -> bool {
         self.pid().is_some_and(process::is_paused)
     }
 
-    /// Waits for its end; whether it came in time.
+    /// Waits for the process to exit. Returns whether it did within `limit`.
     pub async fn is_gone_within(&self, limit: Duration) -> bool {
         let start = Instant::now();
         while self.runs() {

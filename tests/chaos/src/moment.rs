@@ -1,7 +1,7 @@
-//! Moment: a crash point, and the scene in which a process comes to it.
+//! Crash cases: pairs of a crash point and a scenario that reaches it.
 //!
-//! The same point may be reached in several scenes, and what a death leaves behind
-//! differs: a file that is renamed is an identity here and a snapshot there.
+//! Several scenarios can reach the same point, and the crash leaves different state in each. For
+//! example, the renamed file is the identity in one scenario and a snapshot in another.
 
 use std::fmt;
 
@@ -9,40 +9,40 @@ use failpoints::CrashPoint;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
-/// What a cluster does when a process is to die.
+/// What the cluster is doing when a process crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scene {
-    /// Empty nodes become a cluster.
+    /// Empty nodes bootstrap a cluster.
     Founding,
-    /// A node starts from what it has.
+    /// A node restarts with its existing data.
     Start,
-    /// A node starts after its machine went down.
+    /// A node starts after a power loss.
     PowerLoss,
     /// Clients write.
     Writes,
-    /// All nodes come back, and some of them lead.
+    /// All nodes restart, and some become leaders.
     Leading,
-    /// A leader is gone.
+    /// A group elects a new leader.
     Election,
-    /// A leader comes back with entries that nobody else has.
+    /// A former leader returns with entries that no other node has.
     Truncation,
     /// A node takes snapshots, and purges its log behind them.
     Snapshot,
-    /// A node was away for longer than the others keep their log.
+    /// A node installs a snapshot, because the others have purged the entries it lacks.
     Install,
-    /// A node is told to stop.
+    /// A node shuts down gracefully.
     Stop,
     /// An empty node joins.
     Join,
     /// A drained node is removed.
     Remove,
-    /// A node gives its replicas up.
+    /// A node is drained.
     Drain,
-    /// It takes them again.
+    /// A drained node is undrained.
     Undrain,
-    /// The target of a move is gone while its shards are frozen.
+    /// The target of a move is down while its shards are frozen.
     Abort,
-    /// Busy shards move there and back.
+    /// Busy shards move between groups.
     Move,
     /// A group is added.
     Grow,
@@ -52,12 +52,12 @@ pub enum Scene {
     Close,
 }
 
-/// A point in a scene.
+/// A crash point in a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Moment {
-    /// What happens meanwhile.
+    /// What the cluster is doing.
     pub scene: Scene,
-    /// Where the process dies.
+    /// Where the process crashes.
     pub point: CrashPoint,
 }
 
@@ -84,7 +84,7 @@ impl Scene {
         Self::Close,
     ];
 
-    /// What histories call it.
+    /// The scenario's name in histories.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -110,19 +110,19 @@ impl Scene {
         }
     }
 
-    /// Whether the cluster's nodes change in it.
+    /// Whether the scenario changes the cluster's membership.
     #[must_use]
     pub fn is_change(self) -> bool {
         matches!(self, Self::Join | Self::Remove | Self::Drain | Self::Undrain)
     }
 
-    /// Whether its groups change or its shards move in it.
+    /// Whether the scenario changes groups or moves shards.
     #[must_use]
     pub fn is_resharding(self) -> bool {
         matches!(self, Self::Abort | Self::Move | Self::Grow | Self::Shrink | Self::Close)
     }
 
-    /// How many nodes may be set to die in it at once, each at a moment of its own.
+    /// How many nodes can be armed at once in this scenario, each with its own case.
     #[must_use]
     pub fn victims_max(self) -> usize {
         match self {
@@ -134,7 +134,7 @@ impl Scene {
 }
 
 impl Moment {
-    /// Every moment: each point in each scene that it belongs to.
+    /// Returns all cases: each crash point in each of its scenarios.
     #[must_use]
     pub fn all() -> Vec<Self> {
         let of = |scene| {
@@ -145,7 +145,7 @@ impl Moment {
         Scene::ALL.into_iter().flat_map(of).collect()
     }
 
-    /// Whether the node that a change is about comes there, and not any of the others.
+    /// Whether the subject of a membership change reaches this point, and the other nodes do not.
     #[must_use]
     pub fn is_of_the_subject(self) -> bool {
         use CrashPoint as P;
@@ -160,13 +160,13 @@ impl Moment {
         )
     }
 
-    /// At which of its visits the process dies. `markers` is how many of them a
-    /// node writes when it starts: one per group.
+    /// Chooses the visit to the crash point at which the process crashes. `markers` is the number
+    /// of marker files that a node writes at startup: one per group.
     pub fn visit(self, dice: &mut SmallRng, markers: u64) -> u64 {
         use CrashPoint as P;
         match (self.scene, self.point) {
-            // The identity is written as one that belongs nowhere, then as a member,
-            // then as one that has a log. Markers come later.
+            // The identity is written three times: without a cluster, as a member, and once the log
+            // exists. Markers come later.
             (Scene::Founding, P::FileWritten | P::FileSynced | P::FileRenamed) => {
                 dice.random_range(1..=3)
             }
@@ -192,7 +192,7 @@ impl fmt::Display for Moment {
     }
 }
 
-/// Where a point is looked for. A point that is new must be given a place here.
+/// The scenarios that reach a crash point. Every new crash point needs an entry here.
 fn scenes(point: CrashPoint) -> &'static [Scene] {
     use CrashPoint as P;
     match point {

@@ -1,4 +1,4 @@
-//! Plan: everything a seed decides before the first process starts.
+//! Derives the settings, workload and fault schedule of a run from its seed.
 
 use std::time::Duration;
 
@@ -9,68 +9,68 @@ use rand::{RngExt, SeedableRng};
 
 use crate::faults::Kind;
 
-/// Nodes of every cluster, between two faults.
+/// The number of nodes between faults.
 pub const NODES: usize = 5;
-/// The number of one more node, which joins for a while.
+/// The index of the guest: an extra node that joins temporarily.
 pub const GUEST: usize = NODES;
-/// Places for nodes.
+/// The number of nodes including the guest.
 pub const HOSTS: usize = NODES + 1;
 
-/// By how many seconds a slow clock is behind: longer than requests are remembered that
-/// have no `Idempotency-Key`.
+/// How many seconds a slow clock lags. This exceeds the deduplication window of requests without an
+/// `Idempotency-Key`.
 const SLOW: std::ops::Range<i64> = 120..86_400;
 
-/// Operations per second below which a run says too little.
+/// A run with fewer operations per second is inconclusive.
 const OPS_PER_SECOND: u64 = 334;
 
-/// What a fault costs besides its own duration: processes that start, leaders that
-/// are found. On the careful side, so that a plan fits into its time.
+/// The time that a fault needs beyond its duration, for restarts and elections. The estimate is
+/// generous, so that a plan fits into its run.
 const OVERHEAD: Duration = Duration::from_secs(3);
 
-/// The same for a change of nodes, which moves replicas there and back.
+/// The overhead of a membership change, which moves replicas away and back.
 const CHANGE_OVERHEAD: Duration = Duration::from_secs(5);
-/// Added to the time of [`Kind::Distance`]: nodes take so long to measure a longer round trip.
+/// Added to the duration of [`Kind::Distance`], so that nodes can measure the longer round trip.
 const MEASURING: Duration = Duration::from_secs(5);
-/// Every change of nodes and [`Kind::Distance`] are among the first so many faults, which always
-/// fit into 300 s.
+/// All membership changes and [`Kind::Distance`] are scheduled within this many faults, which
+/// always fit into 300 s.
 const CHANGES_WITHIN: usize = 22;
 
-/// A run that is shorter need not show outcomes besides the ordinary one.
+/// Shorter runs need not produce failed or unknown outcomes.
 const OUTCOMES_FROM: Duration = Duration::from_secs(60);
 
-/// What a seed decides.
+/// The configuration and fault schedule of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The seed.
     pub seed: u64,
     /// How long clients write, at least.
     pub run: Duration,
-    /// What nodes are told.
+    /// The nodes' settings.
     pub settings: Settings,
-    /// What clients do.
+    /// The workload's parameters.
     pub load: Load,
-    /// How many clients.
+    /// The number of clients.
     pub clients: usize,
-    /// What breaks, one after the other.
+    /// The faults, in order.
     pub faults: Vec<Planned>,
-    /// Whose clock is slow all the time; nobody's where nodes have no clocks of their own.
+    /// The node with a permanently slow clock, if any. Requires libfaketime.
     pub slow: Option<Slow>,
 }
 
-/// A node whose clock is slow from the founding on: the time of the groups that it leads is
-/// its time, until it dies.
+/// A node whose clock lags from the bootstrap on. The groups that it leads use its time until it
+/// crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Slow {
-    /// Its number.
+    /// The node's index.
     pub node: usize,
-    /// By how much.
+    /// How far the clock lags.
     pub seconds: i64,
 }
 
-/// What nodes are told.
+/// The settings of all nodes.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Data groups at the founding.
+    /// The initial number of data groups.
     pub groups: u32,
     /// Replicas of each group.
     pub replicas: usize,
@@ -80,38 +80,38 @@ pub struct Settings {
     pub log_keep_entries: u64,
 }
 
-/// What is asked of clients.
+/// The parameters of the workload.
 #[derive(Clone, Debug)]
 pub struct Load {
-    /// Rows that are written at one time.
+    /// The number of rows in use at a time.
     pub keys: usize,
-    /// A row is left for a new one after this many requests.
+    /// A row is replaced by a new one after this many requests.
     pub key_requests: u64,
     /// The longest a client waits between requests.
     pub pause: Duration,
-    /// The longest a client gives a node.
+    /// The longest request timeout.
     pub timeout: Duration,
 }
 
-/// A fault in its place.
+/// A scheduled fault.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Planned {
-    /// What breaks.
+    /// The kind of fault.
     pub kind: Kind,
-    /// What makes it harder: for a change of nodes, what happens to a leader in its middle.
+    /// A concurrent fault. For a membership change, it hits a leader midway.
     pub beside: Option<Kind>,
-    /// When the fault before it should be over.
+    /// When the previous fault should be over.
     pub due: Duration,
-    /// How long nothing breaks before.
+    /// The fault-free time before this fault.
     pub calm: Duration,
-    /// How long it is at work.
+    /// How long the fault lasts.
     pub hold: Duration,
-    /// Decides whom it hits, and how.
+    /// The seed for the fault's victims and parameters.
     pub seed: u64,
 }
 
 impl Plan {
-    /// What `seed` decides for a run of some length, of the faults in `kinds`.
+    /// Creates the plan for a run of length `run`, with faults from `kinds`.
     #[must_use]
     pub fn new(seed: u64, run: Duration, kinds: &[Kind], replicas: usize) -> Self {
         let mut dice = SmallRng::seed_from_u64(seed);
@@ -135,7 +135,7 @@ impl Plan {
         Self { seed, run, settings, load, clients, faults, slow }
     }
 
-    /// What a run must reach to count: every fault, and operations meanwhile.
+    /// What a valid run must achieve: every planned fault, and enough operations.
     #[must_use]
     pub fn goal(&self) -> Goal {
         let outcomes = match self.run >= OUTCOMES_FROM {
@@ -147,7 +147,7 @@ impl Plan {
     }
 }
 
-/// Every kind once in an order of its own, then again, as long as there is time.
+/// Schedules every kind once in random order, and repeats while time remains.
 fn faults(dice: &mut SmallRng, run: Duration, kinds: &[Kind]) -> Vec<Planned> {
     let mut planned = Vec::new();
     let mut left = run;
@@ -178,7 +178,7 @@ fn faults(dice: &mut SmallRng, run: Duration, kinds: &[Kind]) -> Vec<Planned> {
     }
 }
 
-/// The kinds in an order of chance, with the changes of nodes and the distance early.
+/// Shuffles the kinds, keeping membership changes and [`Kind::Distance`] near the start.
 fn deck(dice: &mut SmallRng, kinds: &[Kind]) -> Vec<Kind> {
     let mut deck = kinds.to_vec();
     deck.shuffle(dice);

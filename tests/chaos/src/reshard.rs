@@ -1,7 +1,7 @@
-//! Reshard: an operator who moves busy shards and changes groups while the faults strike.
+//! Moves busy shards and changes groups while faults are injected.
 //!
-//! It asks any node for the map, gives that node one order, and does not care what comes of it.
-//! Only what later maps show is counted.
+//! The resharder fetches the shard map from a random node, sends that node one admin operation, and
+//! ignores the result. It counts only the changes that later maps show.
 
 use std::convert::Infallible;
 use std::ops::Range;
@@ -18,13 +18,13 @@ use tokio::time::{sleep, timeout};
 
 use crate::stand::Stand;
 
-/// Between two orders.
+/// The pause between admin operations.
 const PAUSE_MS: Range<u64> = 100..1_200;
-/// How long one node may take for its map and the order.
+/// How long one node may take to return its map and accept the operation.
 const TURN_MAX: Duration = Duration::from_millis(1_500);
-/// Between two changes of groups, so that replicas come to rest for the faults that wait for it.
+/// The minimum time between group changes. Some faults wait for stable replica placement.
 const REGROUP_AFTER: Duration = Duration::from_secs(10);
-/// More groups leave the clients too little of two processors.
+/// On two CPUs, more groups would starve the clients.
 const GROUPS_MAX: usize = 4;
 const PINNED_AT_ONCE: usize = 3;
 
@@ -33,24 +33,24 @@ const REMOVED: &str = "groups-removed";
 const MOVED: &str = "shards-moved";
 const BUSY_MOVED: &str = "busy-shards-moved";
 
-/// What a run must show, once in so many seconds.
+/// The events that a run must show, each once per this many seconds.
 pub const REQUIRED: [(&str, u64); 3] = [(ADDED, 120), (REMOVED, 120), (BUSY_MOVED, 15)];
 
-/// The operator.
+/// Submits random resharding operations.
 #[derive(Debug)]
 pub struct Resharder<'a> {
     stand: &'a Stand,
     dice: SmallRng,
-    /// The cluster has so many groups, then one more, and so on.
+    /// The number of groups alternates between this and one more.
     groups_min: usize,
     regrouped: Instant,
     map: Option<Map>,
-    /// What was seen to happen.
+    /// The observed changes.
     pub seen: Tally,
 }
 
 impl<'a> Resharder<'a> {
-    /// For a cluster that is founded.
+    /// Creates a resharder for a bootstrapped cluster.
     #[must_use]
     pub fn new(stand: &'a Stand, dice: SmallRng) -> Self {
         let groups_min = stand.owners().len().min(GROUPS_MAX - 1);
@@ -64,7 +64,7 @@ impl<'a> Resharder<'a> {
         }
     }
 
-    /// Gives orders until it is dropped.
+    /// Submits operations until the future is dropped.
     pub async fn run(&mut self) -> Infallible {
         loop {
             sleep(Duration::from_millis(self.dice.random_range(PAUSE_MS))).await;
@@ -121,7 +121,7 @@ impl<'a> Resharder<'a> {
 }
 
 impl Stand {
-    /// Lets shards and replicas come to rest. They stay there while the guard lives.
+    /// Waits until no shard or replica moves, and blocks resharding while the guard lives.
     pub(crate) async fn hold_still(&self) -> Result<MutexGuard<'_, ()>, String> {
         let guard = self.resharding.lock().await;
         self.until_settled().await.inspect_err(|why| self.stage.violated(why.clone()))?;

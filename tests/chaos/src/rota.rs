@@ -1,8 +1,8 @@
-//! Rota: which row is next?
+//! Chooses the row for each request.
 //!
-//! Rows that many clients hammer for long cannot be judged: so each is left for a
-//! new one after some requests, or when too many of them ended unknown, and has only
-//! so many clients at a time.
+//! A long history of many concurrent clients on one row is too expensive to check. The pool
+//! therefore limits the clients per row, and replaces a row after a number of requests or after too
+//! many unknown outcomes.
 
 use api::{ShardSet, shard};
 use oracle::workload;
@@ -13,23 +13,23 @@ use rand::rngs::SmallRng;
 use crate::plan::Load;
 use crate::stage::COLLECTION;
 
-/// More at once, and a search for a linearization does not end.
+/// With more concurrent requests per row, the search for a linearization does not finish.
 const AT_ONCE_MAX: u64 = 10;
-/// As with these, above all if what is wrong is to be found.
+/// Unknown outcomes slow the search too, especially if the history has a violation.
 const UNKNOWN_MAX: u64 = 10;
 
 /// The rows in use.
 #[derive(Debug)]
 pub struct Rota {
     key_requests: u64,
-    // Held for a few instructions; tasks of all threads take turns.
+    // Locked briefly by tasks on all threads.
     shared: Mutex<Shared>,
 }
 
 #[derive(Debug)]
 struct Shared {
     rows: Vec<InUse>,
-    /// How many rows there were so far.
+    /// The number of rows created so far.
     made: u64,
 }
 
@@ -39,22 +39,22 @@ struct InUse {
     requests: u64,
     in_flight: u64,
     unknown: u64,
-    /// What somebody was shown last.
+    /// The value that a client saw most recently.
     seen: Option<String>,
 }
 
-/// Leave for one request about a row. It is given back.
+/// Permission to send one request for a row. The client returns it afterwards.
 #[derive(Debug)]
 pub struct Turn {
-    /// The row.
+    /// The row's key.
     pub key: String,
-    /// What it may hold; `None`: nothing.
+    /// The row's probable value, or `None` if it is probably absent.
     pub guess: Option<String>,
     place: usize,
 }
 
 impl Rota {
-    /// As many rows at a time as `load` says.
+    /// Creates a pool of `load.keys` rows.
     #[must_use]
     pub fn new(load: &Load) -> Self {
         let mut shared = Shared { rows: Vec::new(), made: 0 };
@@ -65,7 +65,7 @@ impl Rota {
         Self { key_requests: load.key_requests, shared: Mutex::new(shared) }
     }
 
-    /// A turn at some row, unless that one has enough clients.
+    /// Leases a random row. Returns `None` if that row has too many requests in flight.
     pub fn take(&self, dice: &mut SmallRng) -> Option<Turn> {
         let mut shared = self.shared.lock();
         let place = dice.random_range(0..shared.rows.len());
@@ -78,11 +78,11 @@ impl Rota {
         Some(Turn { key: row.key.clone(), guess: row.seen.clone(), place })
     }
 
-    /// The request ended; `seen` is what its answer showed, if it did.
+    /// Returns a lease. `seen` is the value that the response showed, if it showed one.
     pub fn give_back(&self, turn: &Turn, unknown: bool, seen: Option<Option<String>>) {
         let mut shared = self.shared.lock();
         let key_requests = self.key_requests;
-        // Another row may have taken the place meanwhile.
+        // The row may have been replaced in the meantime.
         let here = shared.rows.get_mut(turn.place).filter(|row| row.key == turn.key);
         let Some(row) = here else { return };
         row.in_flight -= 1;
@@ -105,7 +105,7 @@ impl Rota {
         shared.rows.iter().map(|row| shard::of_key(COLLECTION, row.key.as_bytes())).collect()
     }
 
-    /// Every row there was.
+    /// The keys of all rows ever used.
     #[must_use]
     pub fn all(&self) -> Vec<String> {
         (0..self.shared.lock().made).map(key).collect()

@@ -1,23 +1,23 @@
-//! Rules: which packets does a node's network let through?
+//! Packet filter rules for a node's network namespace.
 
 use std::fmt::Write;
 use std::net::Ipv4Addr;
 
-/// The table that is ours in a namespace.
+/// The name of the nftables table that holds the rules.
 pub const TABLE: &str = "chaos";
 
-/// What happens to some packets at one node.
+/// A packet filter rule of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
-    /// Of those that come, or those that go.
+    /// Whether the rule matches incoming or outgoing packets.
     pub way: Way,
-    /// Of those from or to these.
+    /// The remote addresses that the rule matches.
     pub peers: Vec<Ipv4Addr>,
-    /// What.
+    /// What happens to matching packets.
     pub fate: Fate,
 }
 
-/// Which way packets travel.
+/// The direction of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
     /// To the node.
@@ -29,22 +29,22 @@ pub enum Way {
 /// What happens to packets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// They vanish.
+    /// All packets are dropped.
     Drop,
-    /// So many of a hundred do.
+    /// This percentage of packets is dropped.
     Lose(u8),
-    /// Their connection is reset.
+    /// The connection is reset.
     Reset,
 }
 
-/// Both ways between a node and these others: nothing passes.
+/// Returns rules that drop all packets to and from `peers`.
 #[must_use]
 pub fn cut(peers: &[Ipv4Addr]) -> Vec<Rule> {
     let rule = |way| Rule { way, peers: peers.to_vec(), fate: Fate::Drop };
     vec![rule(Way::In), rule(Way::Out)]
 }
 
-/// What nft reads to put these rules in the place of all earlier ones.
+/// Returns an nft script that replaces all existing rules with `rules`.
 #[must_use]
 pub fn script(rules: &[Rule]) -> String {
     let mut text = format!("add table ip {TABLE}\ndelete table ip {TABLE}\n");
@@ -73,7 +73,7 @@ pub fn script(rules: &[Rule]) -> String {
     text
 }
 
-/// How many packets met a rule, as nft lists the table.
+/// Sums the packet counters in nft's listing of the table.
 #[must_use]
 pub fn hits(listed: &str) -> u64 {
     let words: Vec<_> = listed.split_whitespace().collect();

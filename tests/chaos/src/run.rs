@@ -1,9 +1,8 @@
-//! Run: one cluster, one plan, from founding to the last read.
+//! Executes one plan on one cluster, from the bootstrap to the final reads.
 //!
-//! First things break while clients write and shards move. Then everything is healed, and the
-//! cluster has a bounded time to serve again and to make its replicas equal. Then
-//! every row is read, through every node and from every replica, and replicas are
-//! compared by their digests.
+//! Faults are injected while clients write and shards move. The cluster is then healed, and must
+//! serve again and converge within a time limit. Finally, every row is read through every node and
+//! from every replica, and the replicas' digests are compared.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,14 +23,14 @@ use crate::reshard::{self, Resharder};
 use crate::stand::Stand;
 use crate::{search, topology};
 
-/// How long founding may take.
+/// How long the bootstrap may take.
 const FOUNDING: Duration = Duration::from_secs(60);
-/// How often a fault is tried that was not seen to take effect: whether a sync comes in
-/// time to be late, or a node wants memory while there is none, is not for us to say.
+/// How many times to try a fault that has no observed effect. The test cannot control whether a
+/// node syncs or allocates memory while the fault is active.
 const ATTEMPTS: u64 = 3;
-/// The calm between faults while the run is behind its plan.
+/// The pause between faults while the run is behind schedule.
 const HURRIED: Duration = Duration::from_millis(500);
-/// How many times longer than planned clients may take to ask what the plan asks for.
+/// A run may take this many times its planned length to reach the planned number of operations.
 const RUN_MAX: u32 = 2;
 /// How long a healed cluster may take until it serves, and until its replicas are equal.
 const HEALING: Duration = Duration::from_secs(30);
@@ -39,33 +38,33 @@ const HEALING: Duration = Duration::from_secs(30);
 const SCANS: (&str, u64) = ("scans", 15);
 /// Writes that the healed cluster must acknowledge.
 const HEALED_WRITES: usize = 100;
-/// How long clients may take to end, with every repetition.
+/// How long clients may take to finish, including retries.
 const ENDING: Duration = Duration::from_secs(60);
 /// How long the last reads may take.
 const READING: Duration = Duration::from_secs(120);
 /// How long a node may take to stop.
 const STOPPING: Duration = Duration::from_secs(20);
-/// How often replicas are looked at until all have one index.
+/// How many times digests are read until the replicas of each group are at the same index.
 const COMPARED_MAX: usize = 10;
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Debug)]
 pub struct Ran {
-    /// What happened.
+    /// The recorded history.
     pub history: History,
-    /// What must not be and has no place in a history.
+    /// Violations that the history cannot express.
     pub violations: Vec<String>,
 }
 
-/// Does the plan, and counts what happened to shards and groups. `say` is told what happens.
+/// Executes the plan and counts the changes to shards and groups. Reports progress through `say`.
 ///
 /// # Errors
 ///
-/// If there is nothing to judge: the cluster was never founded.
+/// If the cluster never bootstrapped, so that there is no history to check.
 pub async fn run(plan: &Plan, stand: &Stand, say: impl Fn(&str)) -> Result<(Ran, Tally), String> {
     let founded = stand.wait_whole(FOUNDING).await?;
-    say(&format!("founded in {founded:.1?}"));
+    say(&format!("bootstrapped in {founded:.1?}"));
     stand.front.iter().for_each(Front::open);
     let mut clients = JoinSet::new();
     let mut dice = SmallRng::seed_from_u64(plan.seed ^ 0x5eed);
@@ -94,7 +93,7 @@ pub async fn run(plan: &Plan, stand: &Stand, say: impl Fn(&str)) -> Result<(Ran,
     Ok((into_ran(plan.seed, plan.goal(), stand), seen))
 }
 
-/// Does the faults, and waits until clients have asked enough.
+/// Injects the planned faults, and waits until clients have done enough operations.
 async fn strike_all(plan: &Plan, stand: &Stand, say: &impl Fn(&str)) {
     let start = Instant::now();
     for planned in &plan.faults {
@@ -113,14 +112,14 @@ async fn strike_all(plan: &Plan, stand: &Stand, say: &impl Fn(&str)) {
         }
     }
     sleep(plan.run.saturating_sub(start.elapsed())).await;
-    // A machine that is slow or busy asks as much as a fast one, later.
+    // A slow or busy machine needs longer for the same number of operations.
     let goal = plan.goal();
     while stand.stage.recorder.operations() < goal.ops && start.elapsed() < plan.run * RUN_MAX {
         sleep(LOOK_EVERY).await;
     }
 }
 
-/// Nothing breaks any more: the cluster must serve, and its replicas become equal.
+/// Heals the cluster, and checks that it serves and that its replicas converge.
 pub(crate) async fn heal(stand: &Stand, clients: &mut JoinSet<()>, say: &impl Fn(&str)) {
     stand.mend();
     stand.front.iter().for_each(Front::open);
@@ -142,7 +141,7 @@ pub(crate) async fn heal(stand: &Stand, clients: &mut JoinSet<()>, say: &impl Fn
     stand.stage.recorder.end_run();
     join(stand, clients, ENDING, "the clients").await;
     if let Err(why) = stand.wait_whole(HEALING).await {
-        stand.stage.violated(format!("replicas do not become equal: {why}"));
+        stand.stage.violated(format!("the replicas did not converge: {why}"));
     }
 }
 
@@ -175,7 +174,9 @@ pub(crate) async fn finish(stand: &Stand, say: &impl Fn(&str)) {
     }
     for member in stand.members() {
         if !member.terminate(STOPPING).await {
-            stand.stage.violated(format!("{} does not stop at the end", member.node.name));
+            stand
+                .stage
+                .violated(format!("{} did not stop at the end of the run", member.node.name));
         }
     }
 }
@@ -189,12 +190,12 @@ async fn join(stand: &Stand, tasks: &mut JoinSet<()>, limit: Duration, whose: &s
         }
     });
     if ended.await.is_err() {
-        stand.stage.violated(format!("{whose} do not end in {limit:?}"));
+        stand.stage.violated(format!("{whose} did not finish within {limit:?}"));
         tasks.shutdown().await;
     }
 }
 
-/// Notes the digest of every replica. Whether those of each group were at the same index.
+/// Records every replica's digest. Returns whether each group's replicas were at the same index.
 fn compare(stand: &Stand) -> bool {
     let (overview, mut indexes, mut same) = (stand.overview(), BTreeMap::new(), true);
     for member in stand.members() {
@@ -221,7 +222,7 @@ fn compare(stand: &Stand) -> bool {
     same
 }
 
-/// All that was noted, for whoever judges it.
+/// Collects the history and the violations for the checker.
 pub(crate) fn into_ran(seed: u64, goal: Goal, stand: &Stand) -> Ran {
     let header = Header {
         format: oracle::history::FORMAT,

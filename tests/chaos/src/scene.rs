@@ -1,8 +1,8 @@
-//! Scene: how is a process brought to the moment at which it dies?
+//! Drives a process to its crash point.
 //!
-//! The nodes of a cluster that serves are killed and started again with the moment in
-//! their environment; then whatever leads there is done, until they are dead or too
-//! much time has passed. Nobody is healed here.
+//! The victims in a serving cluster are killed and restarted with the crash point in their
+//! environment. The scenario then does whatever leads to that point, until the victims have crashed
+//! or a timeout expires. The caller heals the cluster.
 
 use std::time::{Duration, Instant};
 
@@ -16,41 +16,41 @@ use crate::moment::{Moment, Scene};
 use crate::plan::NODES;
 use crate::stand::Stand;
 
-/// How long a process may take to come to its moment.
+/// How long a process may take to reach its crash point.
 const DEATH_MAX: Duration = Duration::from_secs(25);
-/// How long a stop may take that somebody asked for, before it is one without warning.
+/// How long a graceful shutdown may take before the node is killed.
 const STOP_MAX: Duration = Duration::from_secs(15);
-/// How long a group without its leader is left alone.
+/// How long a killed leader stays down.
 const ELECTION: Duration = Duration::from_millis(1_500);
-/// How long a leader that nobody follows takes writes.
+/// How long a leader accepts writes without followers.
 const ALONE: Duration = Duration::from_millis(600);
-/// How many writes the others acknowledge before it comes back.
+/// How many writes the other nodes acknowledge before the old leader returns.
 const ALONE_WRITES: usize = 10;
-/// Between two wishes for a snapshot.
+/// The pause between snapshot requests.
 const WISH_EVERY: Duration = Duration::from_millis(400);
 const WISH_MAX: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// Entries that nodes of these runs keep behind a snapshot.
+/// The number of entries that nodes keep behind a snapshot in crash runs.
 pub const LOG_KEEP_ENTRIES: u64 = 5;
 
-/// Who is to die, and when.
+/// Specifies which node crashes, and when.
 #[derive(Clone, Copy, Debug)]
 pub struct Role {
     /// The node.
     pub n: usize,
-    /// Its moment.
+    /// The crash point and its scenario.
     pub moment: Moment,
-    /// The visit to the moment's point at which it dies.
+    /// The visit to the crash point at which the node crashes.
     pub visit: u64,
 }
 
 impl Stand {
-    /// Plays the scene that all roles have, until everybody in it is dead.
+    /// Runs the triggers' common scenario until all victims have crashed.
     ///
     /// # Errors
     ///
-    /// If the cluster does not come to where the scene begins.
+    /// If the scenario's preconditions cannot be established.
     pub async fn play(&self, roles: &[Role], dice: &mut SmallRng) -> Result<(), String> {
         let victims: Vec<_> = roles.iter().map(|role| role.n).collect();
         let Some(first) = roles.first() else { return Ok(()) };
@@ -65,7 +65,7 @@ impl Stand {
             | Scene::Grow
             | Scene::Shrink
             | Scene::Close => {
-                unreachable!("these go on after a death, and `deaths` plays them")
+                unreachable!("these scenarios continue after a crash, so `crashes` runs them")
             }
             Scene::Start => self.restart_armed(roles).await,
             Scene::PowerLoss => {
@@ -112,13 +112,13 @@ impl Stand {
         Ok(())
     }
 
-    /// Sets a node that does not run to die, and starts it.
+    /// Arms a stopped node and starts it.
     pub fn start_to_die(&self, role: Role) {
         self.set_to_die(role);
         self.member(role.n).start(&self.ground);
     }
 
-    /// Sets a node that does not run to die in its next life.
+    /// Arms a stopped node, so that it crashes after its next start.
     pub fn set_to_die(&self, role: Role) {
         let member = self.member(role.n);
         let (point, visit) = (role.moment.point.name(), role.visit);
@@ -126,7 +126,7 @@ impl Stand {
         member.expect(&[ABORTED]);
     }
 
-    /// How often a node died at this point, as its log says.
+    /// Counts a node's crashes at this point in its log.
     #[must_use]
     pub fn deaths_at(&self, n: usize, moment: Moment) -> usize {
         self.member(n).node.log().matches(&moment.point.crash_message()).count()
@@ -156,7 +156,7 @@ impl Stand {
         }
     }
 
-    /// Waits until those of them that live take requests.
+    /// Waits until those of `nodes` that are running are ready.
     async fn until_ready(&self, nodes: &[usize]) {
         let start = Instant::now();
         for &n in nodes {
@@ -177,7 +177,7 @@ impl Stand {
         }
     }
 
-    /// Takes the leaders away from groups, one after the other, and gives them back.
+    /// Forces elections by killing and restarting each group's leader in turn.
     async fn depose(&self, victims: &[usize]) {
         self.until_ready(victims).await;
         let start = Instant::now();
@@ -196,8 +196,8 @@ impl Stand {
         }
     }
 
-    /// A leader takes writes while nobody follows, dies, and comes back when the
-    /// others have gone on without it.
+    /// Lets a leader accept writes without followers, kills it, and restarts it armed after the
+    /// other nodes have committed new entries.
     async fn leave_alone(&self, role: Role) -> Result<(), String> {
         let others: Vec<_> = (0..NODES).filter(|n| *n != role.n).collect();
         self.stop_all(&others).await;
@@ -215,7 +215,7 @@ impl Stand {
         Ok(())
     }
 
-    /// Keeps nodes away until the others have purged what they lack.
+    /// Keeps the victims down until the other nodes have purged the entries that they lack.
     async fn leave_behind(&self, victims: &[usize]) -> Result<(), String> {
         let others: Vec<_> = (0..NODES).filter(|n| !victims.contains(n)).collect();
         self.stop_all(victims).await;
@@ -223,7 +223,7 @@ impl Stand {
         let statuses = self.statuses().await;
         let groups = statuses.iter().flatten().filter_map(|status| status.group(gid));
         let committed = groups.map(|group| group.committed).max();
-        let goal = committed.ok_or("nobody knows group 1")? + 2 * LOG_KEEP_ENTRIES;
+        let goal = committed.ok_or("no node reports group 1")? + 2 * LOG_KEEP_ENTRIES;
         let start = Instant::now();
         loop {
             self.wish_snapshots(&others).await;
@@ -236,7 +236,7 @@ impl Stand {
                 return Ok(());
             }
             if start.elapsed() > DEATH_MAX {
-                return Err("the others take no snapshots".to_owned());
+                return Err("the other nodes took no snapshots".to_owned());
             }
         }
     }
@@ -245,13 +245,13 @@ impl Stand {
         for &n in nodes {
             let client = &self.member(n).node.client;
             let wish = client.request("POST", "/v1/snapshots", "");
-            // Who does not answer is asked again.
+            // The caller repeats the request, so a timeout is harmless.
             let _noted = timeout(WISH_MAX, wish).await;
         }
         sleep(WISH_EVERY).await;
     }
 
-    /// Makes a node's markers say that it was open on another boot of the machine.
+    /// Rewrites a node's markers to look as if its state was open during an earlier boot.
     fn forge_boot(&self, n: usize) -> Result<(), String> {
         let data = &self.member(n).node.data;
         for gid in self.member(n).stored_groups() {

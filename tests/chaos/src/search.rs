@@ -1,7 +1,7 @@
-//! Search: somebody searches the rows by value, and nobody did before.
+//! Sends the first search by value during a run.
 //!
-//! From then on every replica keeps an index of the values. It is made while things
-//! break; at the end `rdb inspect verify` compares it with the rows.
+//! That search makes every replica build and maintain a value index, while faults are injected. At
+//! the end, `rdb inspect verify` compares the index with the rows.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::stage::{COLLECTION, Stage};
 const ANSWER_MAX: Duration = Duration::from_secs(6);
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// Searches through any door, until it is answered.
+/// Waits for `begin`, then searches through random endpoints until one succeeds.
 pub async fn search(stage: Arc<Stage>, begin: Duration, mut dice: SmallRng) {
     sleep(begin).await;
     loop {
@@ -30,7 +30,7 @@ pub async fn search(stage: Arc<Stage>, begin: Duration, mut dice: SmallRng) {
                 let json = answer.json();
                 let found = json.get("entries").and_then(serde_json::Value::as_array);
                 if found.is_none_or(|found| !found.is_empty()) {
-                    stage.violated(format!("{name} finds what nobody wrote: {json}"));
+                    stage.violated(format!("{name} found a value that no client wrote: {json}"));
                 }
                 return;
             }

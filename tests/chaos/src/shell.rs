@@ -1,22 +1,22 @@
-//! Shell: what do the system's own tools say?
+//! Runs system commands.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-/// Runs a command; gives what it printed.
+/// Runs a command and returns its standard output.
 ///
 /// # Errors
 ///
-/// If it cannot be started or fails; with what it complained about.
+/// If the command cannot be started or fails. The error includes its standard error.
 pub fn run(words: &[&str]) -> Result<String, String> {
     feed(words, "")
 }
 
-/// The same, with `input` for it to read.
+/// Runs a command with `input` on its standard input, and returns its standard output.
 ///
 /// # Errors
 ///
-/// If it cannot be started or fails; with what it complained about.
+/// If the command cannot be started or fails. The error includes its standard error.
 pub fn feed(words: &[&str], input: &str) -> Result<String, String> {
     let told = || words.join(" ");
     let (program, args) = words.split_first().ok_or("no command")?;
@@ -24,7 +24,7 @@ pub fn feed(words: &[&str], input: &str) -> Result<String, String> {
     command.args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().map_err(|error| format!("{}: {error}", told()))?;
     if let Some(mut stdin) = child.stdin.take() {
-        // Whoever does not read it says why by failing.
+        // A command that fails before reading its input reports that through its exit status.
         let _closed = stdin.write_all(input.as_bytes());
     }
     let output = child.wait_with_output().map_err(|error| format!("{}: {error}", told()))?;
@@ -35,7 +35,7 @@ pub fn feed(words: &[&str], input: &str) -> Result<String, String> {
     Err(format!("{}: {}: {}", told(), output.status, errors.trim()))
 }
 
-/// Whether there is such a program.
+/// Whether `program` is in `PATH`.
 #[must_use]
 pub fn has(program: &str) -> bool {
     let found = Command::new("sh")

@@ -1,4 +1,4 @@
-//! Stage: what all clients of a run share, and what everyone notes.
+//! The state that the clients and faults of a run share.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,31 +10,30 @@ use parking_lot::Mutex;
 use crate::plan::{HOSTS, Load, NODES};
 use crate::rota::Rota;
 
-/// The collection that everything happens in.
+/// The collection that the workload uses.
 pub const COLLECTION: &str = "chaos";
 
-/// What all clients of a run share.
+/// The shared state of a run.
 #[derive(Debug)]
 pub struct Stage {
-    /// Whom clients ask, and where: the nodes in their order, then the proxy if there
-    /// is one.
+    /// The name and URL of each endpoint: the nodes in order, then the proxy if there is one.
     pub doors: Vec<(String, String)>,
-    /// The authority of the nodes' certificates.
+    /// The certificate of the CA that signed the nodes' certificates.
     pub ca: PathBuf,
-    /// What is asked of the clients.
+    /// The workload's parameters.
     pub load: Load,
     /// The rows in use.
     pub rota: Rota,
-    /// What happened.
+    /// Records the history.
     pub recorder: Recorder,
     start: Instant,
     has_guest: AtomicBool,
-    // Held to add one; tasks of all threads do.
+    // Tasks on all threads append to this.
     violations: Mutex<Vec<String>>,
 }
 
 impl Stage {
-    /// Nothing has happened yet.
+    /// Creates a context with an empty history.
     #[must_use]
     pub fn new(doors: Vec<(String, String)>, ca: PathBuf, load: Load) -> Self {
         Self {
@@ -49,34 +48,34 @@ impl Stage {
         }
     }
 
-    /// How many nodes take part.
+    /// The number of nodes that currently take part.
     #[must_use]
     pub fn nodes(&self) -> usize {
         if self.has_guest.load(Ordering::Relaxed) { HOSTS } else { NODES }
     }
 
-    /// The sixth node takes part, or not any more.
+    /// Sets whether the guest node takes part.
     pub fn set_guest(&self, takes_part: bool) {
         self.has_guest.store(takes_part, Ordering::Relaxed);
     }
 
-    /// Takes down what must not be and has no place in a history.
+    /// Records a violation that the history cannot express.
     pub fn violated(&self, what: String) {
         self.violations.lock().push(what);
     }
 
-    /// What must not be.
+    /// Removes and returns the recorded violations.
     pub fn take_violations(&self) -> Vec<String> {
         std::mem::take(&mut self.violations.lock())
     }
 
-    /// Since the start.
+    /// The time since the run started.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.start.elapsed()
     }
 
-    /// Since the start, as histories count.
+    /// The time since the run started, as a history timestamp.
     #[must_use]
     pub fn now_ns(&self) -> u64 {
         u64::try_from(self.elapsed().as_nanos()).unwrap_or(u64::MAX)

@@ -1,4 +1,4 @@
-//! Stand: five nodes and a guest on their ground, and what they say of themselves.
+//! The cluster under test: five nodes, a guest node and the proxy, with checks of their status.
 
 use std::fs;
 use std::path::Path;
@@ -30,33 +30,33 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// How long finding a leader may take, under load and after a fault.
 const LEADER_MAX: Duration = Duration::from_secs(20);
 
-/// The cluster of a run. Dropped, it leaves no process behind, nor its ground.
+/// The cluster of a run. Dropping it kills all processes and removes the sandbox.
 #[derive(Debug)]
 pub struct Stand {
-    /// What clients share and everybody notes.
+    /// The state shared with the clients.
     pub stage: Arc<Stage>,
-    /// The nodes and the guest. Before the ground, which goes last.
+    /// The nodes and the guest. Declared before the sandbox, so that they are dropped first.
     pub hosts: Vec<Member>,
-    /// What they stand on.
+    /// The nodes' network, file systems and cgroups.
     pub ground: Ground,
-    /// The proxy before them, if the machine has one.
+    /// The proxy, if HAProxy is installed.
     pub front: Option<Front>,
-    /// The node whose clock is slow all the time, if one's is.
+    /// The node with a permanently slow clock, if any.
     pub slow: Option<usize>,
-    /// Whoever holds it is the only one to give orders about groups and shards.
+    /// Only the holder of this lock submits operations on groups and shards.
     pub(crate) resharding: tokio::sync::Mutex<()>,
     /// `cluster.replicas`.
     pub(crate) replicas: usize,
-    /// The newest that a node has shown. Held for one look.
+    /// The newest overview that any node has reported.
     overview: Mutex<Overview>,
 }
 
 impl Stand {
-    /// Makes the ground and the certificates below `root`, and starts every node.
+    /// Creates the sandbox and the certificates below `root`, and starts every node.
     ///
     /// # Errors
     ///
-    /// If the system refuses.
+    /// If the sandbox, the proxy or the slow clock cannot be set up.
     pub fn start(plan: &Plan, root: &Path) -> Result<Self, String> {
         let stand = Self::make(plan, root)?;
         if let Some(Slow { node, seconds }) = plan.slow {
@@ -69,11 +69,11 @@ impl Stand {
         Ok(stand)
     }
 
-    /// The same, but no node runs yet.
+    /// Creates the sandbox and the certificates below `root`, without starting any node.
     ///
     /// # Errors
     ///
-    /// If the system refuses.
+    /// If the sandbox or the proxy cannot be set up.
     pub fn make(plan: &Plan, root: &Path) -> Result<Self, String> {
         let ground = Ground::make(root)?;
         let authority = Authority::found(root, "ca");
@@ -91,7 +91,7 @@ impl Stand {
         let seed = |n| format!("rdb_replica_{n}={}:{PEER_PORT}", ground.address(n));
         let mut hosts = Vec::new();
         for (n, name) in names.iter().enumerate() {
-            // The guest knows one founder, and none knows it.
+            // The guest has one initial member as a seed, and is not a seed of any other node.
             let seeds = if n == GUEST { NODES - 1..HOSTS } else { 0..NODES };
             let seeds = seeds.map(seed).collect::<Vec<_>>().join(",");
             let address = ground.address(n).to_string();
@@ -125,17 +125,17 @@ impl Stand {
         self.members().for_each(|member| member.start(&self.ground));
     }
 
-    /// A node.
+    /// Returns node `n`.
     ///
     /// # Panics
     ///
-    /// If there is none of that number.
+    /// If `n` is out of range.
     #[must_use]
     pub fn member(&self, n: usize) -> &Member {
-        self.hosts.get(n).expect("a node of six")
+        self.hosts.get(n).expect("the index is below HOSTS")
     }
 
-    /// What each node says of the cluster, if it says anything.
+    /// Fetches each node's status. A node that does not respond yields `None`.
     pub async fn statuses(&self) -> Vec<Option<Status>> {
         let asked = self.members().map(|member| member.node.status());
         let statuses: Vec<_> = join_all(asked).await.into_iter().map(Result::ok).collect();
@@ -154,7 +154,7 @@ impl Stand {
         self.overview.lock().clone()
     }
 
-    /// The nodes that vote in a group, by that overview.
+    /// The voters of a group, according to the newest overview.
     #[must_use]
     pub fn voters(&self, gid: u32) -> Vec<usize> {
         let overview = self.overview.lock();
@@ -170,24 +170,24 @@ impl Stand {
         groups.all(|voters| 2 * voters.iter().filter(|n| nodes.contains(n)).count() < voters.len())
     }
 
-    /// All groups by that overview, oldest first: the meta group, then the data groups.
+    /// All groups in the newest overview, oldest first: the meta group, then the data groups.
     #[must_use]
     pub fn groups(&self) -> Vec<u32> {
         self.overview.lock().groups.iter().map(|group| group.gid).collect()
     }
 
-    /// Those of them that own shards.
+    /// The groups that own shards.
     #[must_use]
     pub fn owners(&self) -> Vec<u32> {
         let overview = self.overview.lock();
         overview.groups.iter().filter(|group| group.shards > 0).map(|group| group.gid).collect()
     }
 
-    /// The node that leads a group, as most of its replicas say.
+    /// Waits until a majority of a group's replicas name the same leader, and returns it.
     ///
     /// # Errors
     ///
-    /// If they do not come to agree, or the group ends.
+    /// If the replicas do not agree in time, or the group is removed.
     pub async fn leader(&self, gid: u32) -> Result<usize, String> {
         let start = Instant::now();
         loop {
@@ -207,7 +207,7 @@ impl Stand {
         }
     }
 
-    /// All nodes but these, in an order of chance.
+    /// Returns all nodes except those in `than`, in random order.
     #[must_use]
     pub fn others(&self, dice: &mut SmallRng, than: &[usize]) -> Vec<usize> {
         let mut order: Vec<usize> = (0..NODES).filter(|n| !than.contains(n)).collect();
@@ -220,25 +220,27 @@ impl Stand {
     ///
     /// # Errors
     ///
-    /// If that takes longer than `limit`; with what is missing.
+    /// If `limit` expires. The error names the unmet condition.
     pub async fn wait_serving(&self, limit: Duration) -> Result<Duration, String> {
         self.wait(limit, Self::is_serving).await
     }
 
-    /// The same, and until shards and groups rest, and disks hold only the groups that they should.
+    /// Waits until the cluster serves, no shard or group is changing, and each disk holds only its
+    /// assigned groups.
     ///
     /// # Errors
     ///
-    /// If that takes longer than `limit`; with what is missing.
+    /// If `limit` expires. The error names the unmet condition.
     pub async fn wait_settled(&self, limit: Duration) -> Result<Duration, String> {
         self.wait(limit, Self::is_settled).await
     }
 
-    /// The same, and until every replica has applied everything: clients must not write.
+    /// Waits until the cluster is settled and every replica has applied all entries. Clients must
+    /// have stopped writing.
     ///
     /// # Errors
     ///
-    /// If that takes longer than `limit`; with what is missing.
+    /// If `limit` expires. The error names the unmet condition.
     pub async fn wait_whole(&self, limit: Duration) -> Result<Duration, String> {
         self.wait(limit, Self::is_whole).await
     }
@@ -263,7 +265,7 @@ impl Stand {
         topology::is_at_rest(&overview, self.replicas)?;
         for (member, status) in self.members().zip(statuses) {
             let name = &member.node.name;
-            let Some(status) = status else { return Err(format!("{name} does not answer")) };
+            let Some(status) = status else { return Err(format!("{name} does not respond")) };
             if !status.ready {
                 return Err(format!("{name} is not ready: {:?}", status.reason));
             }
@@ -324,7 +326,7 @@ fn command(
     settings: &Settings,
 ) -> Vec<String> {
     let data = ground::disk(root, n).join("data");
-    // The directory must be there: its file system is ours to make.
+    // The node needs an existing directory, and its file system starts empty.
     fs::create_dir_all(&data).expect("the node's file system is writable");
     let file = |ending| root.join(format!("{name}.{ending}")).display().to_string();
     let ca = root.join("ca.crt").display().to_string();

@@ -1,7 +1,7 @@
-//! Strike: one fault, from its beginning until nothing of it is left.
+//! The nemesis: injects one fault, and then heals it.
 //!
-//! Whoever does one also sees to it that it took effect, and says so; what was
-//! broken is made whole again, and nodes that ended are started.
+//! Each fault verifies that it took effect, and returns an error otherwise. Afterwards it undoes
+//! its changes, and stopped nodes are restarted.
 
 mod directories;
 mod disks;
@@ -29,18 +29,18 @@ use crate::stand::Stand;
 const READY_MAX: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// Whom it hit; an error if it was not seen to take effect, and why.
+/// The fault's target, or the reason why the fault had no observed effect.
 type Struck = Result<String, String>;
 
 impl Stand {
-    /// Does a fault, and the one beside it, and notes them.
+    /// Injects a fault and its concurrent fault, and records both.
     ///
     /// # Errors
     ///
-    /// If the first was not seen to take effect. The plan does not count on the other,
-    /// whose node the first may have ended.
+    /// If the main fault had no observed effect. The plan does not require the concurrent fault,
+    /// because the main fault may have killed its node.
     pub async fn strike(&self, planned: &Planned) -> Struck {
-        // Victims are chosen by where groups and replicas are at this moment.
+        // Refresh the overview, because victims are chosen by the current placement.
         self.statuses().await;
         let companion = async {
             let kind = planned.beside.filter(|beside| beside.is_companion())?;
@@ -130,7 +130,7 @@ impl Stand {
         pairs.find(|pair| self.is_minority(pair)).unwrap_or_else(|| vec![first])
     }
 
-    /// A node that clients' writes reach: much would go unnoticed on another.
+    /// Picks a node that receives client writes. Many faults would have no effect on other nodes.
     fn one(&self, dice: &mut SmallRng) -> usize {
         self.some_voter(self.some_group(dice), dice)
     }
@@ -153,8 +153,7 @@ impl Stand {
         Ok(self.voters(gid).into_iter().filter(|n| *n != leader).choose(dice).unwrap_or(leader))
     }
 
-    /// Waits until a node takes requests. One that was healed and does not is a fault of
-    /// its own.
+    /// Waits until a healed node is ready, and records a violation if it is not in time.
     async fn until_ready_again(&self, n: usize) -> Result<(), String> {
         let node = &self.member(n).node;
         let start = Instant::now();

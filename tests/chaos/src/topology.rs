@@ -1,6 +1,6 @@
-//! Topology: are replicas and shards where they belong?
+//! Checks the placement of replicas and shards.
 //!
-//! The rules are the manual's, and share no code with the product.
+//! The rules come from the manual and share no code with the product.
 
 use std::collections::BTreeSet;
 
@@ -21,11 +21,11 @@ pub fn groups(node: &Node) -> BTreeSet<u32> {
     node.replicas.iter().map(|replica| replica.gid).collect()
 }
 
-/// Whether no replica is left to move, and every group has what `cluster.replicas` asks for.
+/// Checks that no replica has to move, and that every group satisfies `cluster.replicas`.
 ///
 /// # Errors
 ///
-/// If not; with what is wrong.
+/// Describes the first unmet condition.
 pub fn is_at_rest(overview: &Overview, replicas: usize) -> Result<(), String> {
     if !overview.steps.is_empty() {
         return Err(format!("steps are left: {:?}", overview.steps));
@@ -45,20 +45,22 @@ pub fn is_at_rest(overview: &Overview, replicas: usize) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether a node knows this overview, and runs exactly the replicas that it has there.
+/// Checks that a node has this overview and runs exactly the replicas assigned to it.
 ///
 /// # Errors
 ///
-/// If not; with what is wrong.
+/// Describes the first unmet condition.
 pub fn is_followed(overview: &Overview, status: &Status) -> Result<(), String> {
     let name = &status.node;
-    let Overview { version, steps, .. } = status.cluster.as_ref().ok_or("a node is no member")?;
-    // Others show no steps for a node that they have not heard yet.
+    let Overview { version, steps, .. } =
+        status.cluster.as_ref().ok_or("a node is not a member")?;
+    // Other nodes report no steps for a node that has not contacted them yet.
     if *version != overview.version || !steps.is_empty() {
         return Err(format!("{name} is at topology {version} of {}: {steps:?}", overview.version));
     }
     let node = overview.node(name).filter(|node| node.node_id == status.node_id);
-    let placed = groups(node.ok_or_else(|| format!("{name} is no member as {}", status.node_id))?);
+    let placed =
+        groups(node.ok_or_else(|| format!("{name} is not a member as {}", status.node_id))?);
     let open: BTreeSet<_> = status.groups.iter().map(|group| group.gid).collect();
     match open == placed {
         true => Ok(()),
@@ -66,11 +68,11 @@ pub fn is_followed(overview: &Overview, status: &Status) -> Result<(), String> {
     }
 }
 
-/// Whether no shard is left to move, no group comes or goes, and the nodes hold equal shares.
+/// Checks that no shard has to move, all groups are active, and replicas are spread evenly.
 ///
 /// # Errors
 ///
-/// If not; with what is wrong.
+/// Describes the first unmet condition.
 pub fn is_settled(overview: &Overview) -> Result<(), String> {
     let Overview { nodes, groups, transfers, .. } = overview;
     if !transfers.is_empty() || groups.iter().any(|group| group.state != GroupState::Active) {
@@ -79,11 +81,11 @@ pub fn is_settled(overview: &Overview) -> Result<(), String> {
     are_even("replicas of the nodes", nodes.iter().map(|node| node.replicas.len()))
 }
 
-/// Whether every shard has one group: pinned ones theirs, and the others in equal shares.
+/// Checks that every shard has one owner, pins are honoured, and unpinned shards are spread evenly.
 ///
 /// # Errors
 ///
-/// If not; with what is wrong.
+/// Describes the first unmet condition.
 pub fn is_balanced(map: &Map) -> Result<(), String> {
     let mut left = ShardSet::ALL;
     for group in &map.groups {

@@ -1,4 +1,4 @@
-//! Tracer: strace on a running node, which makes its system calls late or fail.
+//! Attaches strace to a running node to delay or fail its syncs.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,16 +13,16 @@ const ATTACH_MAX: Duration = Duration::from_secs(5);
 const DETACH_MAX: Duration = Duration::from_secs(5);
 const SYNCS: &str = "fsync,fdatasync,msync";
 
-/// What becomes of syncs.
+/// The fault to inject into syncs.
 #[derive(Clone, Copy, Debug)]
 pub enum Syncs {
-    /// They begin so much later.
+    /// Delays every sync by this duration.
     Late(Duration),
-    /// Each thread's next one fails, with EIO.
+    /// Fails each thread's next sync with `EIO`.
     FailOnce,
 }
 
-/// A tracer at work. Dropped, it lets go of the process.
+/// A running strace. Dropping it detaches from the process.
 #[derive(Debug)]
 pub struct Tracer {
     child: Child,
@@ -30,11 +30,11 @@ pub struct Tracer {
 }
 
 impl Tracer {
-    /// Takes hold of every thread of a process.
+    /// Attaches to every thread of a process.
     ///
     /// # Errors
     ///
-    /// If it does not come to that.
+    /// If strace cannot be started or does not attach in time.
     pub async fn attach(pid: u32, syncs: Syncs, output: &Path) -> Result<Self, String> {
         let inject = match syncs {
             Syncs::Late(by) => format!("inject={SYNCS}:delay_enter={}", by.as_micros()),
@@ -51,17 +51,17 @@ impl Tracer {
             .map_err(|error| format!("strace: {error}"))?;
         let tracer = Self { child, output: output.to_owned() };
         let start = Instant::now();
-        // Who ends by what the tracer does is not held any more.
+        // The injected fault may make the process exit before the check succeeds.
         while !tracer.holds(pid) && process::runs(pid) {
             if start.elapsed() > ATTACH_MAX {
-                return Err(format!("strace does not get hold of process {pid}"));
+                return Err(format!("strace did not attach to process {pid}"));
             }
             sleep(Duration::from_millis(10)).await;
         }
         Ok(tracer)
     }
 
-    /// How many calls it has changed.
+    /// The number of system calls that were delayed or failed.
     #[must_use]
     pub fn injected(&self) -> usize {
         let text = fs::read_to_string(&self.output).unwrap_or_default();
@@ -74,7 +74,7 @@ impl Tracer {
         let mut threads = threads.into_iter().flatten().flatten();
         threads.all(|thread| {
             let status = fs::read_to_string(thread.path().join("status"));
-            // A thread that is gone needs no hold.
+            // Ignore threads that have exited.
             status.map_or(true, |status| status.lines().any(|line| line == tracer))
         })
     }
@@ -82,7 +82,7 @@ impl Tracer {
 
 impl Drop for Tracer {
     fn drop(&mut self) {
-        // It detaches on this one, and not on a harder one.
+        // strace detaches cleanly on `SIGINT`, but not on `SIGKILL`.
         process::signal(self.child.id(), Signal::SIGINT);
         let start = Instant::now();
         while self.child.try_wait().is_ok_and(|status| status.is_none()) {

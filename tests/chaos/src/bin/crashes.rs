@@ -1,8 +1,8 @@
-//! Kills nodes at every crash point, and judges what clients saw.
+//! Crashes nodes at every crash point and checks the clients' history.
 //!
 //! Needs an `rdb` with failpoints; `cargo xtask crashes` builds it.
 
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "its output is what it is for")]
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "this program prints a report")]
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -17,28 +17,30 @@ use clap::Parser;
 use oracle::{Limits, Tally as Counts, judge};
 use tests::program;
 
-/// Clusters for a moment that does not come, for each round. Who founds and who leads is
-/// not for the plan to say; the later clusters are only for what is left, some 10 s each.
+/// How many clusters each round may start to hit the remaining crash cases. The plan cannot control
+/// which node bootstraps or leads. Later clusters run only the missing cases, and take about 10 s
+/// each.
 const CLUSTERS_PER_ROUND: u64 = 8;
 
-/// Kills nodes at every crash point, and judges what clients saw.
+/// Crash nodes at every crash point and check the clients' history.
 #[derive(Debug, Parser)]
 struct Args {
-    /// How often every point must come, in each of its scenes.
+    /// How many times each crash point must be hit in each of its scenarios.
     #[arg(long, default_value_t = 1)]
     rounds: u64,
-    /// Decides order, victims and visits.
+    /// Seed for the order of crash points, the victims, and the visit at which each crashes.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Only these points, or these in one scene: `tail-cut`, `file-renamed/snapshot`.
+    /// Run only these crash points, each with an optional scenario: `tail-cut`,
+    /// `file-renamed/snapshot`.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Keeps what a cluster that was not clean leaves behind in this folder.
+    /// Directory for the history, logs and data of failed runs.
     #[arg(long, default_value = "target/crashes")]
     evidence: PathBuf,
 }
 
-/// What all clusters came to.
+/// Totals over all clusters.
 #[derive(Debug, Default)]
 struct Tally {
     hits: BTreeMap<Moment, u64>,
@@ -52,7 +54,7 @@ fn main() -> ExitCode {
     let args = Args::parse();
     let moments = chosen(&args.only);
     if moments.is_empty() {
-        eprintln!("crashes: no point is called {:?}", args.only);
+        eprintln!("crashes: unknown crash point: {:?}", args.only);
         return ExitCode::from(2);
     }
     program::run("crashes", whole(&args, &moments))
@@ -88,7 +90,7 @@ async fn whole(args: &Args, moments: &[Moment]) -> Result<ExitCode, String> {
     }
     let left = missing(&tally, args.rounds);
     if !left.is_empty() {
-        println!("violation: not seen often enough: {}", named(&left));
+        println!("violation: crash cases not hit often enough: {}", named(&left));
     }
     let violations = tally.violations + left.len();
     let came = |moment: &&Moment| tally.hits.contains_key(moment);
@@ -106,16 +108,16 @@ async fn whole(args: &Args, moments: &[Moment]) -> Result<ExitCode, String> {
     Ok(if violations == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// A few moments by name, many by number.
+/// Lists the cases by name, or only counts them if there are more than five.
 fn named(moments: &[Moment]) -> String {
     if moments.len() > 5 {
-        return format!("{} moments", moments.len());
+        return format!("{} crash cases", moments.len());
     }
     let names: Vec<_> = moments.iter().map(ToString::to_string).collect();
     names.join(", ")
 }
 
-/// One cluster, from its founding to its verdict.
+/// Bootstraps one cluster, crashes its nodes, and checks its history.
 async fn one(
     args: &Args,
     seed: u64,
@@ -125,7 +127,7 @@ async fn one(
 ) -> Result<(), String> {
     let plan = deaths::plan(seed);
     let root = tempfile::Builder::new().prefix("rdb-crashes-").tempdir();
-    let root = root.map_err(|error| format!("make a directory: {error}"))?;
+    let root = root.map_err(|error| format!("create a directory: {error}"))?;
     let stand = Stand::make(&plan, root.path())?;
     let say = |text: &str| eprintln!("crashes: {:>6.1}s {text}", start.elapsed().as_secs_f64());
     say(&format!("seed {seed}: {}", named(moments)));
@@ -133,7 +135,7 @@ async fn one(
         Ok(died) => died,
         Err(why) => {
             let kept = root.keep();
-            return Err(format!("not founded: {why}; see the logs in {}", kept.display()));
+            return Err(format!("bootstrap failed: {why}; see the logs in {}", kept.display()));
         }
     };
     let verdict = judge(&ran.history, &Limits::default());
@@ -147,8 +149,8 @@ async fn one(
     report.push_str(&format!("seed={seed} {verdict}\n"));
     if !verdict.is_clean() || !ran.violations.is_empty() {
         match evidence::keep(&args.evidence, &plan, &stand, (&ran.history, &report)) {
-            Ok(kept) => eprintln!("crashes: evidence is in {}", kept.display()),
-            Err(why) => eprintln!("crashes: evidence is lost: {why}"),
+            Ok(kept) => eprintln!("crashes: saved the evidence in {}", kept.display()),
+            Err(why) => eprintln!("crashes: cannot save the evidence: {why}"),
         }
     }
     print!("{report}");

@@ -1,10 +1,10 @@
-//! Runs everything that is left to chance, again and again, and adds up what came of it.
+//! Runs the randomized tests repeatedly and sums up their results.
 //!
-//! One after the other: five real nodes and their clients need all processors that a
-//! small machine has. Each run is a process of its own with a new seed; what it says is
-//! kept. Sums are told after every round, so that one that is cut short has some, too.
+//! The programs run one at a time, because five real nodes and their clients need all CPUs of a
+//! small machine. Each run is a separate process with a new seed, and its output is saved. Totals
+//! are printed after every round, so an interrupted soak test still has results.
 
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "its output is what it is for")]
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "this program prints a report")]
 
 use std::fs::{self, File};
 use std::io;
@@ -15,31 +15,31 @@ use std::time::Instant;
 use clap::Parser;
 use oracle::Tally;
 
-/// What the last lines of all runs count alike.
+/// The counters that the summary lines of all programs share.
 const COUNTED: [&str; 7] =
     ["ops", "violations", "lost", "double", "undecided", "unexplained", "broken"];
 
-/// What a round runs.
+/// The programs that each round runs.
 const PROGRAMS: [&str; 3] = ["sim", "chaos", "crashes"];
 
-/// Runs simulations, chaos and crashes, each many times with new seeds.
+/// Run the simulation, chaos and crash tests repeatedly with new seeds.
 #[derive(Debug, Parser)]
 struct Args {
-    /// How often each is run.
+    /// How many times to run each program.
     #[arg(long, default_value_t = 20)]
     rounds: u32,
-    /// Simulated clusters in a round.
+    /// Simulated clusters per round.
     #[arg(long, default_value_t = 100)]
     seeds: u32,
-    /// Seconds of chaos in a round.
+    /// Seconds of chaos testing per round.
     #[arg(long, default_value_t = 300)]
     seconds: u64,
-    /// Where outputs and evidence are kept.
+    /// Directory for output and evidence.
     #[arg(long, default_value = "target/soak")]
     keep: PathBuf,
 }
 
-/// What came of all rounds of one program.
+/// Totals over all rounds of one program.
 #[derive(Debug, Default)]
 struct Came {
     failed: u32,
@@ -51,7 +51,7 @@ struct Came {
 fn main() -> ExitCode {
     let args = Args::parse();
     if let Err(error) = fs::create_dir_all(&args.keep) {
-        eprintln!("soak: make {}: {error}", args.keep.display());
+        eprintln!("soak: create {}: {error}", args.keep.display());
         return ExitCode::FAILURE;
     }
     let start = Instant::now();
@@ -66,7 +66,7 @@ fn main() -> ExitCode {
     if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }
 
-/// What all rounds so far came to.
+/// Prints the totals of the rounds so far.
 fn tell(sums: &[(&str, Came)], rounds: u32, start: Instant) {
     for (name, Came { failed, seconds, counted, kinds }) in sums {
         println!("{name}: faults: {kinds}");
@@ -79,7 +79,7 @@ fn tell(sums: &[(&str, Came)], rounds: u32, start: Instant) {
 }
 
 impl Args {
-    /// A run of a program that lies beside this one.
+    /// Builds the command for a program that is in the same directory as this one.
     fn program(&self, name: &str, round: u32) -> Command {
         let own = std::env::current_exe().unwrap_or_default();
         let mut run = Command::new(own.parent().unwrap_or(Path::new("")).join(name));
@@ -88,7 +88,7 @@ impl Args {
         match name {
             "sim" => run.args(["--seeds", &self.seeds.to_string(), "--keep"]).arg(kept),
             "chaos" => {
-                // The binary that this names has crash points in it, and is for crashes.
+                // The variable names a binary with crash points, which only `crashes` needs.
                 run.env_remove(tests::binary::VARIABLE);
                 run.args(["--replicas", if round.is_multiple_of(2) { "3" } else { "5" }]);
                 run.args(["--seconds", &seconds, "--seed", &new_seed(), "--evidence"]).arg(kept)
@@ -100,7 +100,7 @@ impl Args {
 }
 
 impl Came {
-    /// Runs it to its end, and takes in what it says of itself.
+    /// Runs the program once and adds its summary to the totals.
     fn note(&mut self, args: &Args, name: &str, round: u32) {
         eprintln!("soak: round {round} of {}: {name}", args.rounds);
         let output = args.keep.join(format!("{name}-{round}.out"));
@@ -128,14 +128,14 @@ impl Came {
     }
 }
 
-/// Whether it ended well, and all that it said.
+/// Runs a command to completion. Returns whether it succeeded, and its output.
 fn run_to_end(mut run: Command, output: &Path) -> io::Result<(bool, String)> {
     let file = File::create(output)?;
     let status = run.stdout(file.try_clone()?).stderr(file).status()?;
     Ok((status.success(), fs::read_to_string(output)?))
 }
 
-/// What stands behind `start` in the last line that begins so.
+/// Returns the rest of the last line that begins with `start`.
 fn last_line<'t>(text: &'t str, start: &str) -> &'t str {
     text.lines().rev().find_map(|line| line.strip_prefix(start)).unwrap_or_default()
 }

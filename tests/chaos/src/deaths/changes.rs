@@ -1,7 +1,8 @@
-//! Changes: nodes die while one of them joins, is drained, undrained or removed.
+//! Crashes nodes while one node joins, or is drained, undrained or removed.
 //!
-//! The node that the change is about has one moment, and all others share another: who leads
-//! is not for the plan to say. Whoever dies is started again, and the change must end by itself.
+//! The subject of the change is armed with one case. All other nodes share another, because the
+//! plan cannot control which of them leads. Crashed nodes are restarted, and the cluster must
+//! finish the change on its own.
 
 use std::convert::Infallible;
 use std::time::Instant;
@@ -17,7 +18,7 @@ use crate::plan::{GUEST, NODES};
 use crate::scene::Role;
 
 impl<S: Fn(&str)> Reaper<'_, S> {
-    /// Plays each scene and the one that undoes it, until every moment has come.
+    /// Runs each scenario and its inverse until every case is hit or out of attempts.
     pub(super) async fn changes(&mut self, mut left: Vec<Moment>) -> Result<(), String> {
         left.shuffle(&mut self.dice);
         for _ in 0..TRIES {
@@ -78,7 +79,7 @@ impl<S: Fn(&str)> Reaper<'_, S> {
         };
         let name = |moment: &Moment| match self.hits.get(moment) {
             Some(hits) => format!(", {moment} on {hits}"),
-            None => format!(", {moment} DID NOT COME"),
+            None => format!(", {moment} NOT HIT"),
         };
         let names: String = own.iter().chain(&others).map(name).collect();
         let what = format!("{} of {subject}{names}", scene.name());

@@ -1,7 +1,7 @@
-//! Shards: leaders die while shards move and groups come and go.
+//! Crashes leaders while shards move and groups are added or removed.
 //!
-//! Who leads is not for the plan to say, so every node is set to die. One that has died is
-//! started again with a moment that is still missing, and the work must end by itself.
+//! The plan cannot control which node leads, so every node is armed. A crashed node restarts with a
+//! case that is still missing, and the cluster must finish the work on its own.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -24,10 +24,10 @@ use crate::plan::NODES;
 use crate::scene::Role;
 use crate::stage::COLLECTION;
 
-/// Idle shards that go with the busy ones, so that there are several moves in each direction.
+/// Idle shards that move with the busy ones, so that each direction takes several moves.
 const IDLE_SHARDS: u16 = 96;
 
-/// Plays the scenes of resharding.
+/// Runs the resharding scenarios.
 pub(super) struct Relay<'r, 'a, S> {
     reaper: &'r mut Reaper<'a, S>,
     missing: Vec<Moment>,
@@ -39,7 +39,7 @@ impl<'r, 'a, S: Fn(&str)> Relay<'r, 'a, S> {
         Self { reaper, missing: moments.to_vec(), doomed: Vec::new() }
     }
 
-    /// Plays the scenes that keep the rows. Nobody is set to die afterwards.
+    /// Runs the scenarios that keep the rows, and then disarms all nodes.
     pub(super) async fn reshard(&mut self) -> Result<(), String> {
         if !self.lacks(&[Scene::Abort, Scene::Move, Scene::Grow, Scene::Shrink]) {
             return Ok(());
@@ -89,8 +89,8 @@ impl<'r, 'a, S: Fn(&str)> Relay<'r, 'a, S> {
         self.watch(scene, work).await
     }
 
-    /// The only node of a target dies with the last part, and stays away until the source has
-    /// given up. Then it has the abort to take note of.
+    /// Crashes the target's only node at the last part of a move, and keeps it down until the
+    /// source gives up. After its restart, the node must process the abort.
     async fn abort(&mut self) -> Result<(), String> {
         let (stand, scene) = (self.reaper.stand, Scene::Abort);
         stand.carry_out(&AdminOp::AddGroup { replicas: Some(1) }).await?;
@@ -106,7 +106,7 @@ impl<'r, 'a, S: Fn(&str)> Relay<'r, 'a, S> {
         };
         let fail = async {
             stand.give(&pin).await?;
-            stand.until("the target's death", |_| stand.member(n).has_ended(ABORTED)).await?;
+            stand.until("the target to crash", |_| stand.member(n).has_ended(ABORTED)).await?;
             stand.until("an abort", is_given_up).await
         };
         let failed = self.watch(scene, fail).await;
@@ -120,8 +120,8 @@ impl<'r, 'a, S: Fn(&str)> Relay<'r, 'a, S> {
         self.watch(scene, go_on).await
     }
 
-    /// Removes all groups and adds one while a row is written: its versions must go on, and the
-    /// clients' rows must be gone.
+    /// Removes all groups and adds a new one while a row is being written. That row's versions must
+    /// keep increasing, and the clients' rows must be gone.
     pub(super) async fn close(&mut self) -> Result<(), String> {
         if !self.lacks(&[Scene::Close]) {
             return Ok(());
@@ -149,7 +149,7 @@ impl<'r, 'a, S: Fn(&str)> Relay<'r, 'a, S> {
             for gid in stand.owners() {
                 stand.give(&AdminOp::RemoveGroup { gid, last: Some(cluster.clone()) }).await?;
             }
-            stand.until("the end of all data groups", |now| now.groups.len() == 1).await?;
+            stand.until("the removal of all data groups", |now| now.groups.len() == 1).await?;
             stand.carry_out(&AdminOp::AddGroup { replicas: None }).await?;
             is_over.set(true);
             stand.until_settled().await
@@ -165,8 +165,8 @@ impl<'r, 'a, S: Fn(&str)> Relay<'r, 'a, S> {
         self.missing.iter().any(|moment| scenes.contains(&moment.scene))
     }
 
-    /// A missing moment. Every leader of a data group comes to all steps of a move, so nodes may
-    /// have different ones. Any other moment is certain only if all nodes have it.
+    /// Chooses a missing case. Every data group leader reaches all steps of a move, so nodes can
+    /// get different steps. Any other case is certain to be hit only if all nodes have it.
     fn choose(&mut self, scene: Scene) -> Option<Moment> {
         let mut missing = self.missing.iter().copied().filter(|moment| moment.scene == scene);
         let is_step = |it: &Moment| scene == Scene::Move && it.point != CrashPoint::MoveBegun;
@@ -186,7 +186,7 @@ impl<'r, 'a, S: Fn(&str)> Relay<'r, 'a, S> {
         }
     }
 
-    /// Does the work, and starts again whoever dies meanwhile.
+    /// Runs `work`, and restarts nodes that crash in the meantime.
     async fn watch(
         &mut self,
         scene: Scene,

@@ -1,4 +1,4 @@
-//! Directories: what a node finds is not what it left.
+//! Faults that replace or empty a node's data directory.
 
 use std::fs;
 use std::io;
@@ -14,13 +14,13 @@ use super::Struck;
 use crate::member::REFUSED;
 use crate::stand::Stand;
 
-/// How long a node may take to see that what it found is not what it left.
+/// How long a node may take to detect that its directory is an old copy.
 const SEEN_MAX: Duration = Duration::from_secs(20);
-/// Longer than an empty node waits before it founds a cluster.
+/// Longer than an empty node waits before it bootstraps a cluster.
 const EMPTY: Duration = Duration::from_secs(4);
 
 impl Stand {
-    /// A copy from before the node's last life is in the place of its data for a while.
+    /// Starts a node on a copy of its data from before its last start. The node must exit.
     pub(super) async fn put_back_an_old_copy(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
         let n = self.one(dice);
         let member = self.member(n);
@@ -44,12 +44,12 @@ impl Stand {
         put_back(data, &newest).map_err(told)?;
         match killed {
             true => Ok(self.names(&[n])),
-            false => Err("a life had ended by itself".to_owned()),
+            false => Err("the node had already exited".to_owned()),
         }
     }
 
-    /// The data of most voters of the meta group is gone for a while. Nobody can let them in,
-    /// and they must not found a cluster of their own.
+    /// Temporarily empties the directories of a majority of the meta group's voters. No quorum can
+    /// admit these nodes, and they must not bootstrap a new cluster.
     pub(super) async fn lose_disks(&self, dice: &mut SmallRng) -> Struck {
         let mut nodes = self.voters(0);
         nodes.shuffle(dice);
@@ -67,7 +67,9 @@ impl Stand {
         for member in members() {
             match member.node.status().await {
                 Ok(status) if !status.ready && status.node_id == 0 && status.reason.is_some() => {}
-                Ok(status) => self.stage.violated(format!("an empty node goes on: {status:?}")),
+                Ok(status) => {
+                    self.stage.violated(format!("an empty node is not waiting to join: {status:?}"))
+                }
                 Err(why) => answered = Err(why),
             }
         }
@@ -79,13 +81,13 @@ impl Stand {
     }
 }
 
-/// Puts `other` in the place of `data`, which is kept.
+/// Moves `data` to `kept`, and `other` to `data`.
 fn swap(data: &Path, kept: &Path, other: &Path) -> io::Result<()> {
     fs::rename(data, kept)?;
     fs::rename(other, data)
 }
 
-/// Puts what was kept where it belongs, in the place of what is there.
+/// Replaces `data` with `kept`.
 pub(super) fn put_back(data: &Path, kept: &Path) -> io::Result<()> {
     fs::remove_dir_all(data)?;
     fs::rename(kept, data)

@@ -1,4 +1,4 @@
-//! Disks: they get slow, fail, and fill up.
+//! Faults that make a disk slow, failing or full.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -17,18 +17,17 @@ use crate::member::{DISK_FULL, STORAGE_FAULT};
 use crate::stand::Stand;
 use crate::tracer::{Syncs, Tracer};
 
-/// A node that breaks says so soon: every write syncs.
+/// How long a node may take to exit after a disk failure. Every write syncs, so it notices soon.
 const BREAK_MAX: Duration = Duration::from_secs(20);
-/// What is left on a full disk: less than a node keeps for itself, more than it needs
-/// to live.
+/// The free space on a full disk: below the node's reserve, but enough to keep running.
 const LEFT_BYTES: u64 = 40 << 20;
-/// How often what is left over is taken as well.
+/// The maximum number of attempts to allocate the remaining space.
 const FILLED_MAX: usize = 20;
 const NOTICED_MAX: Duration = Duration::from_secs(5);
-/// How long a node with a full disk may refuse writes, though all others have room.
+/// How long a node with a full disk may reject writes while all others have free space.
 const WRITES_MAX: Duration = Duration::from_secs(10);
 
-/// A file that takes room. Dropped, it gives it back.
+/// A file that occupies disk space until it is dropped.
 struct Filler(PathBuf);
 
 impl Stand {
@@ -40,7 +39,7 @@ impl Stand {
         let injected = tracer.injected();
         drop(tracer);
         match injected {
-            0 => Err("no sync was late".to_owned()),
+            0 => Err("no sync was delayed".to_owned()),
             _ => Ok(format!("{} by {late:?}", self.names(&[n]))),
         }
     }
@@ -58,17 +57,17 @@ impl Stand {
             (_, 0) => Err("no sync failed".to_owned()),
             (false, _) => {
                 let name = &member.node.name;
-                self.stage.violated(format!("{name} goes on after a sync that failed"));
+                self.stage.violated(format!("{name} kept running after a failed sync"));
                 Ok(self.names(&[n]))
             }
         }
     }
 
-    /// So that a leader has no room. Writes must go on, through that node as well.
+    /// Fills a leader's disk. Writes must continue, also through that node.
     pub(super) async fn fill_disk(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
         let n = self.some_leader(dice).await?;
         let member = self.member(n);
-        // What is left may be used up meanwhile.
+        // The remaining space may run out during the fault.
         member.expect(&[DISK_FULL]);
         let filler = Filler::fill(&member.disk, LEFT_BYTES)?;
         let start = Instant::now();
@@ -88,15 +87,15 @@ impl Stand {
         drop(filler);
         if let Some(answer) = refused {
             let name = &member.node.name;
-            self.stage.violated(format!("{name} has a full disk and refuses writes: {answer}"));
+            self.stage.violated(format!("{name} has a full disk and rejects writes: {answer}"));
         }
         match noticed {
             true => Ok(self.names(&[n])),
-            false => Err("the node did not see its disk full".to_owned()),
+            false => Err("the node did not notice that its disk is full".to_owned()),
         }
     }
 
-    /// What the node says to writes, if it runs and takes none for long.
+    /// Returns the last response if the node keeps running but rejects writes for too long.
     async fn refuses_writes(&self, n: usize) -> Option<String> {
         let member = self.member(n);
         let start = Instant::now();
@@ -113,7 +112,7 @@ impl Stand {
         None
     }
 
-    /// At once, so that the next write meets the end.
+    /// Fills a disk completely, so that the next write fails.
     pub(super) async fn end_disk(&self, dice: &mut SmallRng) -> Struck {
         let n = self.one(dice);
         let member = self.member(n);
@@ -123,20 +122,20 @@ impl Stand {
         drop(filler);
         match gone {
             true => Ok(self.names(&[n])),
-            false => Err("no write met the end of the disk".to_owned()),
+            false => Err("no write failed on the full disk".to_owned()),
         }
     }
 
     async fn trace(&self, n: usize, syncs: Syncs) -> Result<Tracer, String> {
         let member = self.member(n);
-        let pid = member.pid().ok_or("the node does not run")?;
+        let pid = member.pid().ok_or("the node is not running")?;
         let output = member.disk.with_extension("strace");
         Tracer::attach(pid, syncs, &output).await
     }
 }
 
 impl Filler {
-    /// Takes all room but what is to be `left`. The node may take some meanwhile.
+    /// Allocates all free space except `left` bytes. The node may allocate some concurrently.
     fn fill(disk: &Path, left: u64) -> Result<Self, String> {
         let filler = Self(disk.join("filler"));
         let told = |error: &dyn std::fmt::Display| format!("{}: {error}", disk.display());

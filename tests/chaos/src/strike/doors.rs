@@ -1,4 +1,4 @@
-//! Doors: too many come, and some never finish asking.
+//! Faults that exhaust a node's connections or file descriptors.
 
 use std::time::Duration;
 
@@ -13,17 +13,17 @@ use crate::stand::Stand;
 const FEW_FILES: usize = 320;
 
 impl Stand {
-    /// More than the node takes.
+    /// Opens more connections than the node accepts.
     pub(super) async fn flood(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
         let (n, size) = (self.one(dice), dice.random_range(600..900));
         let crowd = crowd::flood(self.member(n).node.client.base(), size, hold).await;
         match crowd.entered * 2 > size {
             true => Ok(format!("{} {crowd:?}", self.names(&[n]))),
-            false => Err(format!("of {size}, {} got in", crowd.entered)),
+            false => Err(format!("only {} of {size} clients connected", crowd.entered)),
         }
     }
 
-    /// More than the node may open, its own files included.
+    /// Lowers the node's open file limit, and opens more connections than it leaves space for.
     pub(super) async fn leave_few_files(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
         let n = self.one(dice);
         let member = self.member(n);
@@ -32,12 +32,12 @@ impl Stand {
         member.start_through(&self.ground, &["prlimit".to_owned(), limit]);
         self.until_ready_again(n).await?;
         let crowd = crowd::flood(member.node.client.base(), FEW_FILES, hold).await;
-        // It may take a moment until it has seen all of them leave.
+        // The node may need a moment to notice that all connections have closed.
         self.until_ready_again(n).await?;
         ran &= member.kill().await;
         match ran && crowd.shown_out > 0 {
             true => Ok(format!("{} {crowd:?}", self.names(&[n]))),
-            false => Err(format!("nobody was shown out: {crowd:?}")),
+            false => Err(format!("the node exited or closed no connection: {crowd:?}")),
         }
     }
 
@@ -47,7 +47,7 @@ impl Stand {
         let crowd = crowd::drip(self.member(n).node.client.base(), &ca, size, hold * 2).await;
         match crowd.entered * 2 > size {
             true => Ok(format!("{} {crowd:?}", self.names(&[n]))),
-            false => Err(format!("of {size}, {} got in", crowd.entered)),
+            false => Err(format!("only {} of {size} clients connected", crowd.entered)),
         }
     }
 }

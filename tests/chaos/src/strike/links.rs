@@ -1,4 +1,4 @@
-//! Links: what passes between nodes, and between nodes and clients.
+//! Network faults between nodes, and between nodes and clients.
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
@@ -15,9 +15,9 @@ use crate::plan::NODES;
 use crate::rules::{Fate, Rule, Way, cut};
 use crate::stand::Stand;
 
-/// Bits per second that heartbeats of some groups fit in, and not much more.
+/// Bandwidth limits that fit the heartbeats of a few groups and little else.
 const THIN: [&str; 3] = ["256kbit", "1mbit", "4mbit"];
-/// How long a connection through held packets may take.
+/// How long connecting may take while packets are delayed.
 const REACHED_MAX: Duration = Duration::from_secs(3);
 const LOSSES: [u8; 4] = [5, 10, 20, 30];
 
@@ -38,7 +38,7 @@ impl Stand {
         Ok(self.names(&[n]))
     }
 
-    /// What it was connected to goes on waiting for it.
+    /// Kills a node during a partition, so that its peers and clients keep waiting for it.
     pub(super) async fn vanish(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
         let n = self.one(dice);
         let mut everybody = self.addresses_but(&[n]);
@@ -51,11 +51,11 @@ impl Stand {
         cut?;
         match killed {
             true => Ok(self.names(&[n])),
-            false => Err("it did not run".to_owned()),
+            false => Err("the node was not running".to_owned()),
         }
     }
 
-    /// Into parts of these sizes, which hear nothing of each other.
+    /// Partitions the nodes into sets of the given sizes.
     pub(super) async fn split(
         &self,
         sizes: &[usize],
@@ -124,7 +124,7 @@ impl Stand {
         while start.elapsed() < hold {
             let table = part.iter().map(|&n| (n, rules.clone())).collect();
             let once = self.under(table, Duration::from_millis(dice.random_range(200..1_500)));
-            // Nodes that share no group may have nothing to say in a short round.
+            // Nodes that share no group may exchange no packets in a short round.
             held = held.or(once.await);
             sleep(Duration::from_millis(dice.random_range(200..1_000))).await;
         }
@@ -132,7 +132,7 @@ impl Stand {
         Ok(self.names(&part))
     }
 
-    /// Of what goes to others and of what comes from them, clients included.
+    /// Drops a share of a node's packets in both directions, including those of clients.
     pub(super) async fn lose(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
         let n = self.one(dice);
         let percent = LOSSES.choose(dice).copied().unwrap_or(10);
@@ -151,24 +151,24 @@ impl Stand {
         let waited = self.ground.waited(n);
         self.ground.set_rate(n, None)?;
         match waited {
-            0 => Err("nothing had to wait for the line".to_owned()),
+            0 => Err("the bandwidth limit delayed no packet".to_owned()),
             _ => Ok(format!("{} {rate}", self.names(&[n]))),
         }
     }
 
-    /// All by the same time, about: their order stays.
+    /// Delays a node's packets by a constant time, which preserves their order.
     pub(super) async fn delay(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
         let by = Duration::from_millis(dice.random_range(20..150));
         self.keep_back(&[self.one(dice)], (by, by), hold).await
     }
 
-    /// The same at every node, for round trips of 50 to 150 ms between all of them.
+    /// Delays the packets of all nodes, for round trips of 50 to 150 ms between them.
     pub(super) async fn distance(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
         let by = Duration::from_millis(dice.random_range(25..=75));
         self.keep_back(&Vec::from_iter(0..NODES), (by, by), hold).await
     }
 
-    /// Each by a time of its own.
+    /// Delays each of a node's packets by a random time.
     pub(super) async fn reorder(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
         let most = Duration::from_millis(dice.random_range(10..100));
         self.keep_back(&[self.one(dice)], (Duration::ZERO, most), hold).await
@@ -179,7 +179,7 @@ impl Stand {
         let holders = nodes.iter().map(|&n| Holder::begin(&self.ground, n, by));
         let mut holders = holders.collect::<Result<Vec<_>, _>>()?;
         sleep(hold / 2).await;
-        // The first packet of a connection comes that much later.
+        // Connecting must take at least as long as the delay.
         let start = Instant::now();
         let reached = timeout(REACHED_MAX, raw::tcp(door)).await;
         let took = start.elapsed();
@@ -188,11 +188,11 @@ impl Stand {
         let all_hold = holders.iter_mut().all(Holder::holds);
         match all_hold && reached.is_ok_and(|met| met.is_ok()) && took >= least {
             true => Ok(format!("{} {least:?} to {most:?}", self.names(nodes))),
-            false => Err(format!("packets come in {took:?}, or nothing holds them")),
+            false => Err(format!("no delay was confirmed; connecting took {took:?}")),
         }
     }
 
-    /// Holds rules for a while; each node's must have met packets.
+    /// Applies the rules for `hold`. Fails if no packet matched some node's rules.
     async fn under(&self, table: Table, hold: Duration) -> Result<(), String> {
         let mut set = Ok(());
         for (n, rules) in &table {
@@ -207,7 +207,7 @@ impl Stand {
         set?;
         match missed.is_empty() {
             true => Ok(()),
-            false => Err(format!("no packet met the rules of {}", self.names(&missed))),
+            false => Err(format!("no packet matched the rules of {}", self.names(&missed))),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Load: processor, memory and time are taken from nodes.
+//! Faults that limit a node's CPU or memory, or skew its clock.
 
 use std::fs;
 use std::path::Path;
@@ -18,15 +18,15 @@ use crate::shell;
 use crate::stand::Stand;
 
 const HOGS: usize = 8;
-/// Of each 100 ms of one processor, so many.
+/// The CPU quota, in milliseconds per 100 ms.
 const STARVED_MS: std::ops::Range<u64> = 3..15;
 const LIMIT: &str = "memory.limit_in_bytes";
 const SQUEEZE_EVERY: Duration = Duration::from_millis(50);
-/// How exact a clock is looked at.
+/// The tolerance when comparing log timestamps with the configured skew.
 const NEAR_SECONDS: u64 = 60;
 const HOUR: i64 = 3_600;
 
-/// Processes that do nothing, as fast as they can. Dropped, they end.
+/// Processes that run busy loops. Dropping this kills them.
 struct Hogs(Vec<Child>);
 
 impl Stand {
@@ -40,7 +40,7 @@ impl Stand {
         write(&group, "cpu.cfs_quota_us", "-1")?;
         match throttled(&group) > before {
             true => Ok(format!("{} {quota}us", self.names(&[n]))),
-            false => Err("the node did not have to wait for the processor".to_owned()),
+            false => Err("the node was not throttled".to_owned()),
         }
     }
 
@@ -55,7 +55,7 @@ impl Stand {
         }
     }
 
-    /// The node may not have more than it has now; the system may end it for wanting more.
+    /// Limits a node's memory to its current usage. The kernel may kill it if it needs more.
     pub(super) async fn take_memory(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
         let n = self.one(dice);
         let group = self.ground.cgroup("memory", n);
@@ -63,8 +63,8 @@ impl Stand {
         let failures = number(&group, "memory.failcnt");
         let (start, mut refused) = (Instant::now(), false);
         while start.elapsed() < hold && !refused {
-            // Refused as well if the system cannot take back what is used: then it
-            // is tried again with what is used by then.
+            // The write fails if usage has grown and the kernel cannot reclaim it. The next
+            // iteration retries with the new usage.
             let _again = write(&group, LIMIT, &number(&group, "memory.usage_in_bytes").to_string());
             sleep(SQUEEZE_EVERY).await;
             refused = number(&group, "memory.failcnt") > failures;
@@ -73,15 +73,15 @@ impl Stand {
         write(&group, LIMIT, "-1")?;
         match refused {
             true => Ok(self.names(&[n])),
-            false => Err("the node did not want more memory".to_owned()),
+            false => Err("the node did not hit its memory limit".to_owned()),
         }
     }
 
-    /// It starts with another time, which jumps while it runs, and later again
-    /// with the right one.
+    /// Restarts a node with a skewed clock, makes the clock jump, and restarts the node with the
+    /// real time.
     pub(super) async fn skew(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
-        // Most clocks of each group's voters must be right. Two wrong ones could meet in a new
-        // group of three.
+        // A majority of each group's voters must have correct clocks. Two skewed nodes could end up
+        // in a new group of three.
         let could_meet = self.slow.is_some() && self.replicas < NODES;
         let _still = if could_meet { Some(self.hold_still().await?) } else { None };
         let is_borne = |n: &usize| self.slow.is_none_or(|slow| self.is_minority(&[slow, *n]));
@@ -104,12 +104,14 @@ impl Stand {
         let seen = |set: i64| shown.iter().any(|skew| skew.abs_diff(set) < NEAR_SECONDS);
         match seen(first) && seen(second) {
             true => Ok(format!("{} {first}s {second}s", self.names(&[n]))),
-            false => Err(format!("of {first} and {second} its log shows {shown:?}")),
+            false => {
+                Err(format!("expected skews {first} and {second}, but the log shows {shown:?}"))
+            }
         }
     }
 }
 
-/// By how many seconds the times of some lines of a log are ahead, nearly.
+/// Returns how many seconds each timestamp in a log is ahead of the current time.
 fn skews(log: &str) -> Result<Vec<i64>, String> {
     let first_words = log.lines().filter_map(|line| line.split_whitespace().next());
     let times: Vec<_> = first_words.filter(|w| w.ends_with('Z') && w.contains('T')).collect();

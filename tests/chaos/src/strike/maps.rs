@@ -1,6 +1,6 @@
-//! Maps: a node may hold less than the others write.
+//! A fault that gives one node a smaller LMDB map than the others.
 //!
-//! It says so when its map is nearly full, and takes all the same what a majority has.
+//! The node reports that its map is nearly full, but still applies what a majority has committed.
 
 use std::time::{Duration, Instant};
 
@@ -14,18 +14,18 @@ use super::{LOOK_EVERY, Struck};
 use crate::plan::NODES;
 use crate::stand::Stand;
 
-/// The smallest map that goes with any plan's groups and snapshots.
+/// The smallest map size that is valid with any plan's groups and snapshot settings.
 const SMALL_MAP: &str = "RDB_STORAGE_MAP_SIZE=20MiB";
-/// Keys of which about one in four at least is of each group.
+/// The number of candidate keys. Each group owns about a quarter of them or more.
 const KEYS: u32 = 200;
 const VALUE_BYTES: usize = 1_000_000;
 const AT_ONCE: usize = 8;
 const EMPTIED_MAX: Duration = Duration::from_secs(60);
 
 impl Stand {
-    /// Fills the map of a node, goes on writing, and deletes everything again.
+    /// Fills a node's map, continues writing, and then deletes the rows.
     pub(super) async fn fill_map(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
-        // One group's state fills up: with all of them, the nodes' disks would.
+        // Fill only one group's state. Filling all groups would exhaust the nodes' disks.
         let _still = self.hold_still().await?;
         let gid = self.some_group(dice);
         let n = self.some_voter(gid, dice);
@@ -53,7 +53,7 @@ impl Stand {
         while !rows.are_deleted(other).await || small.is_map_full().await {
             if start.elapsed() > EMPTIED_MAX {
                 let name = &member.node.name;
-                self.stage.violated(format!("{name} has no room, and all rows were deleted"));
+                self.stage.violated(format!("{name} has a full map after the rows were deleted"));
                 break;
             }
             sleep(LOOK_EVERY).await;
@@ -66,7 +66,7 @@ impl Stand {
     }
 }
 
-/// Long rows of one group.
+/// Large rows that belong to one group.
 struct Rows {
     collection: String,
     keys: Vec<String>,
@@ -88,13 +88,13 @@ impl Rows {
         Self { collection, keys: own, value: "v".repeat(VALUE_BYTES) }
     }
 
-    /// Writes some of them, if there is room.
+    /// Writes the rows with these keys, ignoring failures.
     async fn put(&self, client: &Client, keys: &[String]) {
         let put = |key: &String| Command::put_key(&self.collection, key, &self.value);
         join_all(keys.iter().map(async |key| client.send(&put(key)).await.is_ok())).await;
     }
 
-    /// Deletes all of them; whether every node that was asked said so.
+    /// Deletes all rows. Returns whether every delete succeeded.
     async fn are_deleted(&self, client: &Client) -> bool {
         let mut deleted = true;
         for keys in self.keys.chunks(AT_ONCE) {

@@ -1,6 +1,6 @@
-//! Nodes: they join, are drained, removed and wiped, and a leader is lost in the middle.
+//! Membership faults: nodes join, or are drained, removed or wiped, and a leader fails midway.
 //!
-//! Each fault ends with five members at rest, under the founders' names.
+//! Each fault ends with a stable cluster of five members that have the initial names.
 
 use std::cell::Cell;
 use std::io;
@@ -24,17 +24,17 @@ use crate::stand::Stand;
 
 /// `cluster.replace_after` while a dead node is to be replaced.
 const REPLACE_AFTER_MS: u64 = 3_000;
-/// How long a leader is away at most: long enough for another to go on with its work.
+/// The longest that a leader stays down: long enough for a successor to continue its work.
 const AWAY_MAX: Duration = Duration::from_secs(3);
-/// Often, because some changes have one short step.
+/// Short, because some changes consist of one brief step.
 const LOOK_EVERY: Duration = Duration::from_millis(15);
 
-/// The loss of a leader, which waits for the middle of a change.
+/// A leader failure that is injected in the middle of a membership change.
 struct Upset<'a> {
     stand: &'a Stand,
     planned: &'a Planned,
     dice: &'a mut SmallRng,
-    /// A change went by without it, so it takes the first chance in the next.
+    /// A change finished without the failure, so the next change gets it at the first opportunity.
     is_late: bool,
     struck: Option<Struck>,
 }
@@ -57,10 +57,10 @@ impl Stand {
         let name = self.names(&[n]);
         if let Err(why) = changed.await {
             self.stage.violated(format!("{} of {name}: {why}", planned.kind.name()));
-            // It took effect, and another attempt would only wait as long again.
-            return Ok(format!("{name} NOT ENDED: {why}"));
+            // Count the fault as injected: another attempt would only time out again.
+            return Ok(format!("{name} NOT FINISHED: {why}"));
         }
-        let leader = upset.struck.ok_or("it was over before a leader was hit")??;
+        let leader = upset.struck.ok_or("the change finished before a leader failed")??;
         Ok(format!("{name}; {leader}"))
     }
 
@@ -74,7 +74,7 @@ impl Stand {
             let dead = overview.node(&member.node.name);
             dead.is_some_and(|dead| dead.replicas.iter().all(|held| held.role != Role::Voter))
         };
-        upset.during(self.until("its replacement", is_replaced)).await?;
+        upset.during(self.until("the dead node's replacement", is_replaced)).await?;
         self.replace_after(usual).await?;
         member.start(&self.ground);
         self.until_at_rest().await?;
@@ -88,7 +88,7 @@ impl Stand {
         upset.during(self.undrain(n)).await
     }
 
-    /// It comes back from a copy in which it still votes.
+    /// Drains and removes a node, and restarts it from a copy in which it is still a voter.
     async fn drain_and_remove(&self, n: usize, upset: &mut Upset<'_>) -> Result<(), String> {
         let member = self.member(n);
         let (data, copy) = (&member.node.data, member.disk.join("copy"));
@@ -116,8 +116,8 @@ impl Stand {
         upset.during(self.join(n)).await
     }
 
-    /// Starts a node that does not know of its removal. It must end, and delete no replica
-    /// of a group that lives.
+    /// Starts a node that does not know that it was removed. It must exit without deleting the
+    /// replica of any existing group.
     async fn bring_back_removed(&self, n: usize) -> Result<(), String> {
         let member = self.member(n);
         let before = member.stored_groups();
@@ -127,13 +127,13 @@ impl Stand {
         let deleted = &before - &member.stored_groups();
         match self.groups().into_iter().find(|gid| deleted.contains(gid)) {
             None => Ok(()),
-            Some(gid) => Err(format!("it was removed, and deleted its replica of group {gid}")),
+            Some(gid) => Err(format!("the removed node deleted its replica of group {gid}")),
         }
     }
 }
 
 impl Upset<'_> {
-    /// Does a change. If no leader was hit yet, one is while steps are left, and comes back.
+    /// Runs a change. Unless a leader has already failed, fails one temporarily while steps remain.
     async fn during<T>(&mut self, change: impl Future<Output = T>) -> T {
         let is_over = Cell::new(false);
         let change = async {
@@ -151,8 +151,8 @@ impl Upset<'_> {
         tokio::join!(Box::pin(change), upset).0
     }
 
-    /// Hits the leader of the meta group or of a group with a step left: the fewer steps, the
-    /// likelier.
+    /// Possibly fails the leader of the meta group or of a group with a pending step. The fewer
+    /// steps remain, the higher the probability.
     async fn try_now(&mut self) -> Option<Struck> {
         let Self { stand, planned, .. } = *self;
         let statuses = stand.statuses().await;

@@ -1,4 +1,4 @@
-//! Processes: they die, stop, stand still.
+//! Faults that kill, restart or pause nodes.
 
 use std::time::{Duration, Instant};
 
@@ -21,11 +21,11 @@ impl Stand {
         sleep(hold).await;
         match killed.iter().all(|killed| *killed) {
             true => Ok(self.names(nodes)),
-            false => Err("a node did not run, or outlived its end".to_owned()),
+            false => Err("a node was not running, or survived the kill".to_owned()),
         }
     }
 
-    /// Some lives of a few milliseconds: recovery must bear to be cut short.
+    /// Kills a node repeatedly just after it starts. Recovery must tolerate interruption.
     pub(super) async fn kill_starting(&self, dice: &mut SmallRng) -> Struck {
         let n = self.one(dice);
         let member = self.member(n);
@@ -37,16 +37,16 @@ impl Stand {
         }
         match killed {
             true => Ok(self.names(&[n])),
-            false => Err("a life had ended by itself".to_owned()),
+            false => Err("the node had already exited".to_owned()),
         }
     }
 
-    /// One after the other, each only when the one before is back.
+    /// Restarts the nodes one at a time, waiting until each is ready again.
     pub(super) async fn restart(&self, nodes: &[usize], down: Duration) -> Struck {
         for &n in nodes {
             let member = self.member(n);
             if !member.terminate(STOP_MAX).await {
-                let what = format!("{} does not stop", member.node.name);
+                let what = format!("{} did not stop", member.node.name);
                 self.stage.violated(what.clone());
                 return Err(what);
             }
@@ -69,7 +69,7 @@ impl Stand {
         nodes.iter().for_each(|&n| self.member(n).signal(Signal::SIGCONT));
         match paused {
             true => Ok(self.names(nodes)),
-            false => Err("a node does not stand still".to_owned()),
+            false => Err("a node did not pause".to_owned()),
         }
     }
 
@@ -86,7 +86,7 @@ impl Stand {
         }
         match seen {
             true => Ok(self.names(&[n])),
-            false => Err("the node was never seen to stand still".to_owned()),
+            false => Err("the node was never seen paused".to_owned()),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Proxy: it dies, and it stands still.
+//! Faults that kill or pause the proxy.
 
 use std::time::{Duration, Instant};
 
@@ -20,12 +20,12 @@ impl Stand {
         self.front()?.open();
         match killed {
             true => Ok(NAME.to_owned()),
-            false => Err("the proxy did not run".to_owned()),
+            false => Err("the proxy was not running".to_owned()),
         }
     }
 
     pub(super) async fn pause_proxy(&self, hold: Duration) -> Struck {
-        let pid = self.front()?.pid().ok_or("the proxy does not run")?;
+        let pid = self.front()?.pid().ok_or("the proxy is not running")?;
         process::signal(pid, Signal::SIGSTOP);
         let start = Instant::now();
         while !process::is_paused(pid) && start.elapsed() < PAUSED_MAX {
@@ -36,7 +36,7 @@ impl Stand {
         process::signal(pid, Signal::SIGCONT);
         match paused {
             true => Ok(NAME.to_owned()),
-            false => Err("the proxy does not stand still".to_owned()),
+            false => Err("the proxy did not pause".to_owned()),
         }
     }
 
