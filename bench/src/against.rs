@@ -1,9 +1,9 @@
-//! Against: this rdb and another, asked in turn.
+//! Compares two rdb clusters by alternating the load between them.
 //!
-//! The other is of another build, or differs in groups, rows, age or rights. What that makes is
-//! less than what the machine's speed does within a minute. Here the two are a second
-//! apart, round after round, and each round has its own ratio. Beside it stands what a
-//! call costs the nodes in processor time, with what they put off until the other's turn.
+//! The clusters differ in build, groups, rows, age or auth. Such differences are smaller than the
+//! drift of the machine's speed within a minute. The two measurements of a round are therefore a
+//! second apart, and each round yields its own ratio. The report also compares the nodes' CPU time
+//! per call, including work that they defer until the other cluster's turn.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -17,35 +17,35 @@ use crate::cell::{Cell, Scope};
 use crate::doors::Doors;
 use crate::row::{Figures, median, share};
 
-/// Longer than a node puts anything off.
+/// Longer than a node defers any work.
 const PUT_OFF_MAX: Duration = Duration::from_secs(5);
 
-/// With whom, and how.
+/// The arguments of `bench against`.
 #[derive(Debug, Args)]
 pub(crate) struct Against {
-    /// The other `rdb`, if it is of another build.
+    /// The other cluster's `rdb` binary, if it is a different build.
     other: Option<PathBuf>,
     #[command(flatten)]
     scope: Scope,
-    /// This one has rights on, and is asked with a token.
+    /// Enable auth on this cluster, and send a token with each request.
     #[arg(long)]
     rights: bool,
-    /// Data groups of the other, if not as many.
+    /// Data groups of the other cluster, if different.
     #[arg(long)]
     other_groups: Option<u32>,
-    /// Rows of the other, if not as many.
+    /// Rows of the other cluster, if different.
     #[arg(long)]
     other_keys: Option<u32>,
-    /// Seconds for which the other has had the first cell's load before it is compared.
-    /// With several, it is compared after each: `60,420` is its second minute and, with a
-    /// minute of turns, its last of ten.
+    /// Seconds to run the first cell's load on the other cluster before comparing. With several
+    /// values, a comparison follows each: if one takes a minute, `60,420` measures the second and
+    /// the tenth minute.
     #[arg(long, value_delimiter = ',', default_values_t = [0])]
     other_age: Vec<u64>,
-    /// Requests that are due each second, whatever became of those before. Without it, a
-    /// client asks when it has its answer.
+    /// Requests per second, sent regardless of outstanding responses (open loop). By default, each
+    /// client waits for a response before its next request.
     #[arg(long)]
     rate: Option<f64>,
-    /// Rounds, whose medians count.
+    /// Number of rounds. The report shows their medians.
     #[arg(long, default_value_t = 9)]
     rounds: u32,
     /// Seconds for each cell, cluster and round.
@@ -53,10 +53,10 @@ pub(crate) struct Against {
     seconds: u64,
 }
 
-/// One of the two.
+/// One of the two clusters.
 struct Side {
     doors: Doors,
-    /// Rows that it has.
+    /// The number of rows.
     keys: u32,
 }
 
@@ -68,7 +68,7 @@ impl Against {
         println!("PATH   OP   CLIENTS   OTHER/S    THIS/S  RATIO  FROM    TO  P99 R  CPU R");
         for &age in &self.other_age {
             if let (1.., Some(first)) = (age, cells.first()) {
-                eprintln!("bench: the other ages for {age} s");
+                eprintln!("bench: aging the other cluster for {age} s");
                 errors += self.ask(&other, first, age).await?.errors;
             }
             for cell in &cells {
@@ -81,7 +81,7 @@ impl Against {
         }
     }
 
-    /// Both, with their rows.
+    /// Starts and fills both clusters.
     async fn start(&self) -> Result<[Side; 2], String> {
         let Scope { groups, keys, value_bytes, .. } = self.scope;
         let other_keys = self.other_keys.unwrap_or(keys);
@@ -100,7 +100,8 @@ impl Against {
         Ok([Side { doors: this, keys }, Side { doors: other, keys: other_keys }])
     }
 
-    /// Asks both in turn, prints what came of it, and says how many calls failed.
+    /// Measures both clusters alternately and prints the result. Returns the number of failed
+    /// calls.
     async fn compare(&self, this: &Side, other: &Side, cell: &Cell) -> Result<u64, String> {
         let [mut before, mut after, mut ratios, mut p99s] = <[Vec<f64>; 4]>::default();
         let [other_begun, this_begun] = [other, this].map(|side| side.doors.processor_time());
@@ -133,7 +134,7 @@ impl Against {
         Ok(errors)
     }
 
-    /// The load of a cell, for so long.
+    /// Runs a cell's load on one cluster for `seconds`.
     async fn ask(&self, side: &Side, cell: &Cell, seconds: u64) -> Result<Figures, String> {
         let plan = cell.plan(side.keys, self.scope.value_bytes, Duration::from_secs(seconds));
         let pace = self.rate.map_or(Pace::at_once(), |rate| Pace::Open { rate });
@@ -141,7 +142,7 @@ impl Against {
     }
 }
 
-/// Processor time that the nodes have taken since `begun`, for as many calls as they did.
+/// The nodes' CPU time since `begun`, relative to the number of calls.
 fn cost(side: &Side, begun: Duration, per_second: &[f64]) -> f64 {
     (side.doors.processor_time() - begun).as_secs_f64() / per_second.iter().sum::<f64>()
 }

@@ -1,7 +1,7 @@
-//! Alone: how rdb's speed changes with its rows, their size, its groups, and time.
+//! Measures how rdb's performance changes with row count, value size, group count and time.
 //!
-//! One cluster takes every size of value in turn, and for each more and more rows. What a
-//! line says of disks and memory is the largest of the five nodes.
+//! One cluster runs each value size in turn, with a growing number of rows. Disk and memory usage
+//! are the maximum over the five nodes.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -19,30 +19,30 @@ use crate::doors::Doors;
 use crate::row::Figures;
 use crate::speed;
 
-/// How long clients ask before anything is counted. Those who think have then asked more
-/// than once, and the proxy has made its connections, whose handshakes come all at once.
+/// The time before measuring starts. By then, clients with think time have sent several requests,
+/// and the proxy has finished its burst of handshakes.
 const WARMUP: Duration = Duration::from_secs(2);
 
-/// How long a node that was killed may take to be back.
+/// How long a killed node may take to become ready again.
 const START_MAX: Duration = Duration::from_secs(60);
 
-/// What is asked of rdb alone, and of how much of it.
+/// The arguments of `bench alone`.
 #[derive(Debug, Args)]
 pub(crate) struct Alone {
-    /// How clients come to it.
+    /// The protocol that clients use.
     #[arg(long, value_enum, default_value_t = Way::Grpc)]
     way: Way,
-    /// What they ask for.
+    /// The workload.
     #[arg(long, value_enum, default_value_t = Asks::Put)]
     ask: Asks,
-    /// How many they are.
+    /// Number of clients.
     #[arg(long, default_value_t = 64)]
     clients: u32,
-    /// Requests that are due each second, whatever became of those before. Without it, a
-    /// client asks when it has its answer.
+    /// Requests per second, sent regardless of outstanding responses (open loop). By default, each
+    /// client waits for a response before its next request.
     #[arg(long)]
     rate: Option<f64>,
-    /// Rows, from few to many.
+    /// Row counts, in ascending order.
     #[arg(long, value_delimiter = ',', default_values_t = [1_000, 100_000])]
     keys: Vec<u32>,
     /// Bytes of each value.
@@ -54,33 +54,33 @@ pub(crate) struct Alone {
     /// Seconds of each measurement.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
-    /// Measurements of each kind, one after the other.
+    /// How many times to repeat each measurement.
     #[arg(long, default_value_t = 1)]
     times: u32,
-    /// Kills this node in the middle of each measurement, and starts it again after it.
+    /// Kill this node in the middle of each measurement, and restart it afterwards.
     #[arg(long, value_enum)]
     kill: Option<Victim>,
-    /// Writes the lines into this file, as JSON.
+    /// Write the results to this file as JSON.
     #[arg(long)]
     json: Option<PathBuf>,
 }
 
-/// What is asked for.
+/// A workload of `bench alone`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Asks {
     /// Writes.
     Put,
     /// Linearizable reads.
     Get,
-    /// The load under which rdbv2 was published: after 100 to 500 ms of thought each,
-    /// clients read one row four times in five, and write any row otherwise.
+    /// The workload of rdbv2's published results: 80% reads of one row and 20% writes to random
+    /// rows, with 100 to 500 ms of think time.
     Rdbv2,
 }
 
-/// Who dies.
+/// The node to kill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Victim {
-    /// Whoever leads the first data group: writes wait until another one does.
+    /// The leader of the first data group. Writes wait for a new leader.
     Leader,
     /// A node that leads no data group.
     Follower,
@@ -97,11 +97,11 @@ impl Victim {
             leaders.push(&cluster.leader(group).await.name);
         }
         let follower = cluster.nodes.iter().find(|node| !leaders.contains(&&node.name));
-        follower.ok_or("every node leads a group: ask for fewer --groups".to_owned())
+        follower.ok_or("every node leads a group: lower --groups".to_owned())
     }
 }
 
-/// What came of one measurement.
+/// The result of one measurement.
 #[derive(Debug, Serialize)]
 struct Sample {
     keys: u32,
@@ -112,10 +112,10 @@ struct Sample {
     errors: u64,
     /// Data on the disk of one node, snapshots included.
     disk_mib: f64,
-    /// What one process has of its own; mapped files are the system's to keep or drop.
+    /// The anonymous memory of one process. Mapped files are excluded, because the kernel can evict
+    /// them.
     memory_mib: u64,
-    /// Processor time of a piece of work that is always the same: the more, the slower was
-    /// the machine meanwhile.
+    /// The CPU time of a fixed reference task. A higher value means that the machine was slower.
     work_us: u128,
 }
 

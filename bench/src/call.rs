@@ -1,8 +1,7 @@
-//! Call: a gRPC call, with as little around it as there can be.
+//! A minimal gRPC client for unary calls.
 //!
-//! Clients share the processors with whom they ask. The layers of a client library, with a
-//! queue and a task for each call, take as much of them as rdb does for a read; here is
-//! only what the protocol asks for.
+//! The clients share CPUs with the servers. A client library, with a queue and a task per call,
+//! uses as much CPU as rdb needs for a read, so this client does only what the protocol requires.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use h2::client::{Builder, SendRequest};
@@ -14,19 +13,19 @@ use tokio::sync::Mutex;
 
 use crate::server::Server;
 
-/// Bytes of answers that may be under way: one call's, and those of a connection.
+/// The HTTP/2 flow control windows for responses: per stream, and per connection.
 const WINDOW: (u32, u32) = (2 << 20, 8 << 20);
 
-/// Before each message: whether it is packed, and its length.
+/// The prefix of each message: a compression flag and the length.
 const PREFIX_BYTES: usize = 5;
 
-/// A connection that calls share. One that broke is made anew by the next call.
+/// A connection that calls share. After a failure, the next call reconnects.
 pub(crate) struct GrpcConnection {
     server: Server,
     sender: Mutex<Option<SendRequest<Bytes>>>,
 }
 
-/// What came back.
+/// A successful response.
 pub(crate) struct Answer<A> {
     pub(crate) headers: HeaderMap,
     pub(crate) message: A,
@@ -46,12 +45,12 @@ impl GrpcConnection {
         let sender = self.sender().await?;
         exchange(sender, path, self.server.bearer.as_deref(), message)
             .await
-            .map_err(|error| format!("broken: {error}"))?
+            .map_err(|error| format!("connection failed: {error}"))?
     }
 
     async fn sender(&self) -> Result<SendRequest<Bytes>, String> {
         let mut shared = self.sender.lock().await;
-        // A new clone is ready at once, or never.
+        // A new clone is ready immediately, unless the connection has failed.
         if let Some(sender) = &*shared
             && let Ok(ready) = sender.clone().ready().await
         {
@@ -67,7 +66,7 @@ impl GrpcConnection {
             .handshake(stream)
             .await
             .map_err(|error| told(&error))?;
-        // It ends with the last sender; those tell what went wrong.
+        // The task ends when the last sender is dropped. The senders report its errors.
         tokio::spawn(connection);
         Ok(shared.insert(sender).clone())
     }
@@ -85,14 +84,14 @@ async fn exchange<A: Message + Default>(
         .authority(Authority::from_static("localhost"))
         .path_and_query(PathAndQuery::from_static(path))
         .build();
-    let request = Request::post(uri.expect("it has all parts"));
+    let request = Request::post(uri.expect("the URI has all parts"));
     let request = bearer
         .iter()
         .fold(request, |request, it| request.header(AUTHORIZATION, *it))
         .header(TE, "trailers")
         .header(CONTENT_TYPE, "application/grpc")
         .body(())
-        .expect("constants make a request");
+        .expect("the request is valid");
     let (answer, mut body) = sender.send_request(request, false)?;
     body.send_data(framed(message), true)?;
     let (head, mut body) = answer.await?.into_parts();
@@ -110,12 +109,12 @@ fn framed(message: &impl Message) -> Bytes {
     let mut bytes = BytesMut::with_capacity(PREFIX_BYTES + length);
     bytes.put_u8(0);
     bytes.put_u32(length.try_into().expect("a message is smaller than 4 GiB"));
-    message.encode(&mut bytes).expect("there is room for it");
+    message.encode(&mut bytes).expect("the buffer has enough capacity");
     bytes.freeze()
 }
 
-/// The answer, if the call was a success. One that failed may have no message, and then no
-/// trailers either: what they would say is in the headers.
+/// Decodes the response of a successful call. A failed call may have neither message nor trailers,
+/// and then its status is in the headers.
 fn understood<A: Message + Default>(
     headers: HeaderMap,
     mut bytes: Bytes,

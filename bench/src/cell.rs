@@ -1,4 +1,4 @@
-//! Cell: one thing that is measured, on every system in turn.
+//! A cell is one combination of protocol, operation and client count, measured on every system.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,26 +18,26 @@ use crate::row::{Figures, Row};
 
 /// Clients that fill etcd.
 const FILLERS: u32 = 256;
-/// Before anything is counted: connections are warm, and the round before has ended.
+/// The time before measuring starts, in which connections warm up and the previous round drains.
 pub(crate) const WARMUP: Duration = Duration::from_millis(500);
 const CLIENTS: [u32; 4] = [1, 64, 256, 1_000];
 const QUICK_CLIENTS: u32 = 64;
-/// On eight connections.
+/// These clients share eight connections.
 const STREAM_CLIENTS: u32 = 1_024;
 
-/// How clients come to the systems.
+/// The protocol that clients use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Way {
     /// HTTPS and JSON, through a proxy.
     Https,
-    /// One call at a time, straight to nodes.
+    /// Unary gRPC calls, directly to the nodes.
     Grpc,
-    /// rdb's streams. etcd has none: it is asked as over gRPC.
+    /// rdb's request streams. etcd has none, and gets unary gRPC calls.
     Stream,
 }
 
 impl Way {
-    /// What reports call it.
+    /// The protocol's name in reports.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Https => "https",
@@ -55,16 +55,16 @@ impl Way {
     }
 }
 
-/// What is measured, and on how much of rdb.
+/// The cells to measure and the size of the data set.
 #[derive(Debug, Args)]
 pub(crate) struct Scope {
-    /// Only these cells: `https`, `grpc/put`, `stream/put/1024`.
+    /// Run only these cells, such as `https`, `grpc/put` or `stream/put/1024`.
     #[arg(long, value_delimiter = ',')]
     pub(crate) only: Vec<String>,
     /// Data groups of rdb.
     #[arg(long, default_value_t = 2)]
     pub(crate) groups: u32,
-    /// Rows that are there before anything is measured.
+    /// Rows to write before measuring.
     #[arg(long, default_value_t = 100_000)]
     pub(crate) keys: u32,
     /// Bytes of each value.
@@ -72,7 +72,7 @@ pub(crate) struct Scope {
     pub(crate) value_bytes: usize,
 }
 
-/// What is asked, by how many.
+/// A protocol, an operation and a number of clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Cell {
     pub(crate) way: Way,
@@ -81,7 +81,7 @@ pub(crate) struct Cell {
 }
 
 impl Cell {
-    /// The cells of these names, or all.
+    /// Returns the cells that match `only`, or all cells if it is empty.
     pub(crate) fn chosen(only: &[String], quick: bool) -> Result<Vec<Self>, String> {
         let ways = [Way::Https, Way::Grpc, Way::Stream];
         let kinds = ways.into_iter().flat_map(|way| [(way, Action::Put), (way, Action::Get)]);
@@ -93,12 +93,12 @@ impl Cell {
             .filter(|cell| only.is_empty() || only.iter().any(|name| cell.is_of(name)))
             .collect();
         if cells.is_empty() {
-            return Err(format!("no cell is called {only:?}; try https/put/64"));
+            return Err(format!("no cell matches {only:?}; try https/put/64"));
         }
         Ok(cells)
     }
 
-    /// As fast as answers come, for so long.
+    /// A closed-loop load without think time, which lasts for `time`.
     pub(crate) fn plan(&self, keys: u32, value_bytes: usize, time: Duration) -> Plan {
         let (mix, spread) = (Mix::only(self.action), Spread::Uniform);
         let workload = Workload { mix, keys, spread, collections: 1, value_bytes };
@@ -114,21 +114,21 @@ impl Cell {
     }
 }
 
-/// All systems, up and idle. Dropped, they are gone.
+/// All systems under test. Dropping the rig stops them.
 pub(crate) struct Rig {
     doors: Doors,
     etcd: Etcd,
     echo: Echo,
     members: Members,
-    // Last, for the others have their files in it.
+    // Dropped last, because the other fields keep their files in it.
     _folder: TempDir,
 }
 
 impl Rig {
-    /// `etcd_leader`: over gRPC, only the member that leads is asked.
+    /// Starts all systems. With `etcd_leader`, gRPC calls go only to etcd's leader.
     pub(crate) async fn start(groups: u32, etcd_leader: bool) -> Result<Self, String> {
         let folder = tempfile::Builder::new().prefix("rdb-bench-").tempdir();
-        let folder = folder.map_err(|error| format!("make a folder: {error}"))?;
+        let folder = folder.map_err(|error| format!("create a directory: {error}"))?;
         let doors = Doors::start(Options::default().groups(groups).alone()).await?;
         let etcd = Etcd::start(folder.path()).await?;
         let echo = Echo::start(folder.path()).await?;
@@ -142,7 +142,7 @@ impl Rig {
         fill(&self.members, 0..keys, value_bytes, FILLERS).await
     }
 
-    /// Asks all of them in turn, round after round.
+    /// Measures each system in turn, for `rounds` rounds.
     pub(crate) async fn measure(
         &self,
         cell: &Cell,

@@ -1,4 +1,4 @@
-//! Chart: requests per second of rdb beside etcd, as an SVG of horizontal bars.
+//! Draws the requests per second of rdb and etcd as an SVG bar chart.
 //!
 //! All bars share one linear scale from zero. There is no background, and the colours are
 //! mid-tones, so one file serves light and dark pages.
@@ -9,7 +9,7 @@ const WIDTH: usize = 640;
 const HEADER_HEIGHT: usize = 58;
 const ROW_HEIGHT: usize = 42;
 const BAR_HEIGHT: usize = 14;
-/// Labels stand to the left of the bars, and figures to their right.
+/// Labels are to the left of the bars, and values to their right.
 const BAR_LEFT: f64 = 180.0;
 const BAR_WIDTH_MAX: f64 = 390.0;
 

@@ -1,4 +1,4 @@
-//! Doors: one cluster of rdb, and every way into it.
+//! An rdb cluster with clients for every protocol.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use crate::grpc::{Nodes, Streams};
 use crate::ours::Ours;
 use crate::row::Figures;
 
-/// Clients that fill it.
+/// The number of clients that write the initial rows.
 pub(crate) const FILLERS: u32 = 2_048;
 
-/// The cluster. Dropped, it is gone.
+/// A running cluster and its clients. Dropping it stops the cluster.
 pub(crate) struct Doors {
     ours: Ours,
     nodes: Nodes,
@@ -27,7 +27,7 @@ impl Doors {
         Self::of(Ours::start(options).await?, None)
     }
 
-    /// The same cluster with rights on.
+    /// Enables auth, and makes the clients send a token.
     pub(crate) async fn with_rights(mut self) -> Result<Self, String> {
         let token = self.ours.enable_rights().await.map_err(|error| error.to_string())?;
         Self::of(self.ours, Some(&token))
@@ -48,13 +48,13 @@ impl Doors {
         self.ours.cluster()
     }
 
-    /// Processor time that its nodes have taken since they began.
+    /// The total CPU time of the nodes since they started.
     pub(crate) fn processor_time(&self) -> Duration {
         let nodes = self.cluster().nodes.iter();
         nodes.filter_map(|node| node.pid().and_then(process::processor_time)).sum()
     }
 
-    /// What clients get who come this way.
+    /// Runs the load of `plan` over the given protocol.
     pub(crate) async fn ask(&self, way: Way, plan: &Plan) -> Result<Figures, String> {
         match way {
             Way::Https => once(&self.ours, plan).await,

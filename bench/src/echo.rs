@@ -1,8 +1,8 @@
-//! Echo: what the proxy, TLS and HTTP cost, without a database behind them.
+//! An echo server that measures the cost of the proxy, TLS and HTTP without a database.
 //!
-//! Five listeners in one process, each with a node's certificate, behind the shipped
-//! proxy. They read a request whole and answer with as many bytes as a node does. One more
-//! has no proxy before it and speaks [`grpc`].
+//! One process runs five listeners behind the shipped proxy, each with a node's certificate. They
+//! read the whole request and respond with as many bytes as a node would. A sixth listener serves
+//! [`grpc`] without a proxy.
 
 mod grpc;
 
@@ -34,9 +34,9 @@ use crate::process::Process;
 use crate::server::Server;
 
 const NODES: u16 = 5;
-/// The port for gRPC comes after those of the listeners, the proxy, and its inside.
+/// The offset of the gRPC port, after the listeners' ports and the proxy's two.
 const GRPC: u16 = NODES + 2;
-/// What a node answers to a put of 100 bytes.
+/// A node's response to a put of 100 bytes.
 const ANSWER: &[u8] = concat!(
     r#"{"collection":"bench","key":"key-00000000","value":""#,
     "00000000000000000000000000000000000000000000000000",
@@ -45,19 +45,19 @@ const ANSWER: &[u8] = concat!(
 )
 .as_bytes();
 
-/// The listeners' process and the proxy. Dropped, they are gone.
+/// The echo process and its proxy. Dropping this stops both.
 pub(crate) struct Echo {
     server: Server,
-    /// The one that is asked over gRPC.
+    /// The gRPC listener.
     pub(crate) node: Nodes,
     _proxy: Proxy,
     _child: Process,
 }
 
-/// What the process is told.
+/// The arguments of the echo process.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Where certificates are.
+    /// Directory with the certificates.
     #[arg(long)]
     folder: PathBuf,
     /// The first listener's port.
@@ -113,7 +113,7 @@ impl Connection for ToEcho {
     }
 }
 
-/// Listens until it is killed.
+/// Serves until the process is killed.
 pub(crate) async fn serve(args: &Args) -> Result<(), String> {
     let mut listening = JoinSet::new();
     for n in 0..NODES {
@@ -141,7 +141,7 @@ async fn listen(listener: TcpListener, tls: TlsAcceptor) {
 async fn answer(_: Request<Bytes>) -> Response<Full<Bytes>> {
     let body = Bytes::from_static(ANSWER);
     let answer = Response::builder().header(CONTENT_TYPE, "application/json").body(Full::new(body));
-    answer.expect("constants make an answer")
+    answer.expect("the response is valid")
 }
 
 fn acceptor(folder: &Path, name: &str) -> Result<TlsAcceptor, String> {

@@ -1,4 +1,4 @@
-//! Etcd: five members with their default flags, and their JSON gateway.
+//! Runs five etcd members with default flags, and calls their JSON gateway.
 
 use std::fs::File;
 use std::path::Path;
@@ -21,10 +21,10 @@ const MEMBERS: u16 = 5;
 const START_MAX: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// The cluster and its proxy. Dropped, they are gone.
+/// The etcd cluster and its proxy. Dropping this stops both.
 pub(crate) struct Etcd {
     server: Server,
-    /// Where members take gRPC.
+    /// The members' gRPC URLs.
     pub(crate) members: Vec<String>,
     _front: Front,
     _members: Vec<Process>,
@@ -33,7 +33,7 @@ pub(crate) struct Etcd {
 /// One client's connection to the proxy.
 pub(crate) struct ToEtcd(HttpsConnection);
 
-/// What both of its requests are made of.
+/// The body of a put or range request.
 #[derive(Serialize)]
 struct Asked {
     key: String,
@@ -45,7 +45,7 @@ struct Asked {
     limit: Option<u32>,
 }
 
-/// What is looked at of an answer.
+/// The part of a range response that is checked.
 #[derive(Deserialize)]
 struct Answer<'a> {
     #[serde(borrow, default)]
@@ -64,11 +64,11 @@ pub(crate) fn version() -> Result<String, String> {
         output.map_err(|error| format!("start etcd (Debian's package etcd-server): {error}"))?;
     let text = String::from_utf8_lossy(&output.stdout);
     let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: "));
-    version.map(str::to_owned).ok_or_else(|| "`etcd --version` names no version".to_owned())
+    version.map(str::to_owned).ok_or_else(|| "`etcd --version` printed no version".to_owned())
 }
 
 impl Etcd {
-    /// Starts it in a folder of its own, and waits until it writes.
+    /// Starts the cluster with its files in `folder`, and waits until it accepts a write.
     pub(crate) async fn start(folder: &Path) -> Result<Self, String> {
         let first = ports::free(2 * MEMBERS)?;
         let client = |n: u16| format!("http://127.0.0.1:{}", first + n);
@@ -77,7 +77,7 @@ impl Etcd {
         let mut members = Vec::new();
         for n in 0..MEMBERS {
             let log = File::create(folder.join(format!("etcd-{n}.log")));
-            let log = log.map_err(|error| format!("make a log: {error}"))?;
+            let log = log.map_err(|error| format!("create a log file: {error}"))?;
             let mut command = Command::new("etcd");
             command.arg("--name").arg(format!("m{n}"));
             command.arg("--data-dir").arg(folder.join(format!("etcd-{n}")));
@@ -109,7 +109,7 @@ impl Etcd {
             match tried.await {
                 Ok(_) => return Ok(()),
                 Err(why) if start.elapsed() > START_MAX => {
-                    return Err(format!("etcd does not write: {why}"));
+                    return Err(format!("etcd accepts no writes: {why}"));
                 }
                 Err(_) => sleep(LOOK_EVERY).await,
             }
@@ -137,12 +137,12 @@ impl Connection for ToEtcd {
             Action::Append => return Err("etcd has no append".to_owned()),
         };
         let asked = Asked { key: coded(operation.key()), value, range_end, limit };
-        let body = serde_json::to_vec(&asked).expect("it is plain data");
+        let body = serde_json::to_vec(&asked).expect("the request is serializable");
         let answer = self.0.post(path, &body).await?;
         if operation.action != Action::Get {
             return Ok(());
         }
-        let wrong = || "wrong answer".to_owned();
+        let wrong = || "wrong value".to_owned();
         let answer: Answer<'_> = serde_json::from_slice(&answer).map_err(|_| wrong())?;
         let value = answer.kvs.first().ok_or_else(wrong)?.value;
         let value = String::from_utf8(BASE64.decode(value).map_err(|_| wrong())?);

@@ -1,9 +1,9 @@
-//! Fill: the rows that are there before anything is measured.
+//! Writes the initial rows before a measurement.
 
 use load::{Action, Connection, Operation, Target};
 use tokio::task::JoinSet;
 
-/// Writes these rows, so many at a time.
+/// Writes `rows` with `fillers` concurrent clients.
 pub(crate) async fn fill<T>(
     target: &T,
     rows: impl Iterator<Item = u32> + Clone + Send + 'static,

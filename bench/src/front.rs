@@ -1,4 +1,4 @@
-//! Front: HAProxy with TLS before etcd, as plain as such a configuration can be.
+//! Runs HAProxy in front of etcd, with a minimal configuration that terminates TLS.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -10,16 +10,16 @@ use tests::proxy::{program, proxy_leaf};
 use crate::ports;
 use crate::process::Process;
 
-/// The proxy. Dropped, it is gone.
+/// A running proxy. Dropping it kills the process.
 pub(crate) struct Front {
     pub(crate) port: u16,
-    /// The authority of its certificate.
+    /// The certificate of the CA that signed the proxy's certificate.
     pub(crate) ca: PathBuf,
     _process: Process,
 }
 
 impl Front {
-    /// Before whoever listens there without TLS.
+    /// Starts a proxy for the plain HTTP servers at `addresses`.
     pub(crate) fn start(folder: &Path, addresses: &[String]) -> Result<Self, String> {
         let told = |error: std::io::Error| format!("{}: {error}", folder.display());
         let authority = Authority::found(folder, "front");
@@ -40,8 +40,8 @@ impl Front {
     }
 }
 
-/// Threads, ciphers and connections as in deploy/haproxy.cfg; no checks of requests or of
-/// members, which stay up, no second proxy for repeats, no TLS to members.
+/// Returns the configuration. Threads, ciphers and connection limits match deploy/haproxy.cfg. It
+/// has no request checks, health checks, second proxy for retries, or TLS to the members.
 fn written(port: u16, pem: &Path, addresses: &[String]) -> String {
     let servers = addresses.iter().enumerate();
     let servers = servers.map(|(n, address)| format!("    server m{n} {address}\n"));

@@ -1,7 +1,7 @@
-//! Grow: how fast do shards move to a new group, and what do clients get meanwhile?
+//! Measures how fast shards move to a new group, and how that affects clients.
 //!
-//! A round lasts from an order until the sources have deleted their rows. [`waits`] tells what
-//! a row of a moving shard notices, [`footprint`] what the nodes take.
+//! A round lasts from the admin operation until the sources have deleted their rows. [`waits`]
+//! measures the delays on moving shards, and [`footprint`] the nodes' memory and disk usage.
 
 mod footprint;
 mod waits;
@@ -24,32 +24,32 @@ use crate::grpc::{Nodes, Streams};
 use crate::ours::COLLECTION;
 use crate::phases::{Setup, carry_out, overview, report, until};
 
-/// The shard that `--shard-bytes` fills, so many rows at a time.
+/// The shard that `--shard-bytes` fills.
 const HUGE: ShardId = ShardId(0);
 const HUGE_FILLERS: u32 = 128;
 
-/// Load before and after each round, in which every shard is seen in its group.
+/// The duration of the load before and after each round, which observes every shard's group.
 const MARGIN: Duration = Duration::from_secs(1);
 
-/// How long a node that was killed may take to be back.
+/// How long a killed node may take to become ready again.
 const START_MAX: Duration = Duration::from_secs(120);
 
-/// What moves, and how often.
+/// The arguments of `bench grow`.
 #[derive(Debug, Args)]
 pub(crate) struct Grow {
     #[command(flatten)]
     setup: Setup,
-    /// Changes: the first adds a group, the next removes it, and so on.
+    /// Number of changes: the first adds a group, the second removes it, and so on.
     #[arg(long, default_value_t = 1)]
     rounds: u64,
-    /// Fills one shard with so many bytes more, and moves only that one, to another group.
+    /// Add this many bytes to one shard, and move only that shard to another group.
     #[arg(long)]
     shard_bytes: Option<usize>,
-    /// Bytes of each of those values. Finding a key for one takes about 1,024 hashes.
+    /// Bytes per value in that shard. Finding a key for each takes about 1,024 hashes.
     #[arg(long, default_value = "4096")]
     shard_value_bytes: NonZeroUsize,
-    /// In each round, kills the leader of a group that is sending shards. Clients try a failed
-    /// call again at other nodes.
+    /// In each round, kill the leader of a group that is sending shards. Clients retry failed calls
+    /// on other nodes.
     #[arg(long)]
     kill: bool,
 }
@@ -92,7 +92,7 @@ impl Grow {
         report(&phases)
     }
 
-    /// Writes what `--shard-bytes` asks for. Returns the shard of every row in the cluster.
+    /// Writes the rows for `--shard-bytes`. Returns the shard of every row in the cluster.
     async fn fill_huge(&self, cluster: &Cluster, bases: &[String]) -> Result<Vec<ShardId>, String> {
         let (keys, value_bytes) = (self.setup.keys, self.shard_value_bytes.get());
         let shard = |row| {
@@ -106,7 +106,7 @@ impl Grow {
         Ok((0..keys).chain(rows).map(shard).collect())
     }
 
-    /// The name of a round, and its order.
+    /// Returns the name and the admin operation of a round.
     fn order(&self, round: u64, map: &Map) -> Result<(&'static str, AdminOp), String> {
         if self.shard_bytes.is_some() {
             let other = map.groups.iter().find(|group| !group.shards.contains(HUGE));
@@ -119,7 +119,7 @@ impl Grow {
         })
     }
 
-    /// Carries the order out, and returns how long that took.
+    /// Executes the admin operation, and returns how long it took.
     async fn change(
         &self,
         cluster: &Cluster,
@@ -134,13 +134,13 @@ impl Grow {
             never = peak.follow(cluster) => match never {},
         }
         if self.kill && cluster.running().count() == NODES {
-            return Err("the shards had moved before the kill: ask for more --keys".to_owned());
+            return Err("the shards had moved before the kill: raise --keys".to_owned());
         }
         Ok(start.elapsed())
     }
 }
 
-/// Kills the leader of a group that sends shards, at another moment of a move in each round.
+/// Kills the leader of a group that is sending shards, at a different time in each round.
 async fn kill_source(cluster: &Cluster, round: u64) -> Result<(), String> {
     let source = async || {
         let seen = overview(cluster).await?;
@@ -162,7 +162,7 @@ async fn map(cluster: &Cluster) -> Result<Map, String> {
     cluster.library().map(None).await.map_err(|error| error.to_string())
 }
 
-/// What moved between two maps, in words. `rows` has the shard of each row.
+/// Describes what moved between two maps. `rows` has the shard of each row.
 fn moved(old: &Map, new: &Map, rows: &[ShardId], took: Duration) -> String {
     let owners = ShardSet::ALL.iter().zip(old.shards.iter().zip(&new.shards));
     let shards: ShardSet = owners.filter(|(_, (old, new))| old != new).map(|it| it.0).collect();

@@ -1,8 +1,8 @@
-//! Grpc: calls straight to nodes and members, by one client for both.
+//! Sends gRPC calls directly to rdb nodes and etcd members, with the same client for both.
 //!
-//! Clients share some connections to each, and choose whom to ask as the systems' own
-//! client libraries do: of rdb the leader that answers named, of etcd the members in turn.
-//! rdb's connections have TLS, those to etcd with its default flags do not.
+//! Clients share a few connections per server, and route calls as each system's client library
+//! does: to the leader that rdb's responses name, and round-robin for etcd. Connections to rdb use
+//! TLS. Those to etcd do not, as is its default.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -23,13 +23,13 @@ use crate::server::Server;
 /// Connections to each node.
 const CONNECTIONS_PER_NODE: usize = 8;
 
-/// Streams of the client library, all together.
+/// The total number of client library streams.
 const STREAMS: usize = 8;
 
 /// The failure of a read that found no value, or that of another row.
-pub(crate) const WRONG_ANSWER: &str = "wrong answer";
+pub(crate) const WRONG_ANSWER: &str = "wrong value";
 
-/// Connections that clients take in turn.
+/// Connections that are handed out round-robin.
 #[derive(Debug)]
 struct Turns<L> {
     connections: Vec<L>,
@@ -47,16 +47,16 @@ impl<L: Clone> Turns<L> {
     }
 }
 
-/// Nodes of rdb, asked one call at a time.
+/// rdb nodes as a target of unary calls.
 pub(crate) struct Nodes {
     nodes: Vec<Turns<Arc<GrpcConnection>>>,
     leaders: Arc<Leaders>,
 }
 
-/// Members of etcd, asked one call at a time.
+/// etcd members as a target of unary calls.
 pub(crate) struct Members(Turns<Arc<GrpcConnection>>);
 
-/// Nodes of rdb, asked through streams.
+/// rdb nodes as a target of request streams.
 pub(crate) struct Streams(Turns<Stream>);
 
 pub(crate) struct ToNode {
@@ -77,7 +77,7 @@ impl Nodes {
 }
 
 impl Members {
-    /// All of them in turn, or the one that leads now.
+    /// Uses all members round-robin, or only the current leader.
     pub(crate) async fn at(bases: &[String], leader_only: bool) -> Result<Self, String> {
         let mut all = Vec::new();
         for base in bases {
@@ -92,9 +92,9 @@ impl Members {
             all.push(connections.connections);
         }
         if leader_only {
-            return Err("no member of etcd says that it leads".to_owned());
+            return Err("no etcd member reports being the leader".to_owned());
         }
-        // Neighbours in the list are of different members.
+        // Interleave the connections, so that consecutive ones go to different members.
         let turns =
             (0..CONNECTIONS_PER_NODE).flat_map(|n| all.iter().filter_map(move |own| own.get(n)));
         Ok(Self(Turns::of(turns.cloned().collect())))
@@ -102,7 +102,7 @@ impl Members {
 }
 
 impl Streams {
-    /// As an application would open them. Needs a runtime.
+    /// Opens the streams as an application would. Must run inside a Tokio runtime.
     pub(crate) fn at(bases: &[String], ca: &Path, token: Option<&str>) -> Result<Self, String> {
         let pem = std::fs::read(ca).map_err(|error| error.to_string())?;
         let one = |_| {
@@ -154,7 +154,7 @@ impl Target for Streams {
 }
 
 impl ToNode {
-    /// Remembers whom the answer of `node` names.
+    /// Remembers the leader that a response from `node` names.
     fn told(&self, node: usize, headers: &HeaderMap) {
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
         let shard = text("rdb-shard").and_then(|shard| shard.parse().ok());
@@ -165,8 +165,8 @@ impl ToNode {
         }
     }
 
-    /// Asks the row's leader, or the node that comes `further` places after it. Returns the
-    /// answer's headers.
+    /// Sends the operation to the row's leader, or to the node `further` positions after it.
+    /// Returns the response headers.
     pub(crate) async fn ask(
         &self,
         operation: &Operation,
@@ -222,7 +222,7 @@ impl Connection for ToStream {
     }
 }
 
-/// What is used of `etcdserverpb`: names and numbers of fields are etcd's.
+/// A subset of `etcdserverpb`, with etcd's field names and numbers.
 #[derive(Clone, PartialEq, prost::Message)]
 struct PutRequest {
     #[prost(bytes = "bytes", tag = "1")]

@@ -1,8 +1,8 @@
-//! Heal: how soon is a wiped node a voter again, and what do clients get meanwhile?
+//! Measures how soon a wiped node is a voter again, and how that affects clients.
 //!
-//! Clients ask the other nodes over gRPC, puts and gets in equal parts. The wiped node first
-//! waits for its name to be given again, and then copies. The two phases are counted apart:
-//! the first has one node less at work, and would flatter the second.
+//! Clients send puts and gets in equal parts to the other nodes over gRPC. The wiped node first
+//! waits for a new id under its name, and then copies the data. The two phases are reported
+//! separately: one node fewer is working in the first, which would flatter the second.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -27,10 +27,10 @@ pub(crate) async fn run(setup: &Setup) -> Result<(), String> {
     let start = Instant::now();
     let has_id = async || wiped.status().await.is_ok_and(|status| status.node_id != 0);
     let (waiting, ()) = setup.ask_during(&others, until(has_id)).await?;
-    println!("it has its id after {:.1?}", start.elapsed());
+    println!("the node has a new id after {:.1?}", start.elapsed());
     let votes = async || votes_everywhere(wiped).await;
     let (copying, ()) = setup.ask_during(&others, until(votes)).await?;
-    println!("it is a voter of every group after {:.1?}", start.elapsed());
+    println!("the node is a voter of every group after {:.1?}", start.elapsed());
     report(&[("before", before), ("waiting", waiting), ("copying", copying)])
 }
 

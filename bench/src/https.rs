@@ -1,10 +1,10 @@
-//! Https: the one client that asks all systems, so that none has a better one.
+//! The HTTPS client for all systems, so that none benefits from a better client.
 //!
-//! HTTP/1.1 over TLS, a connection for each client, kept alive. One that breaks is made
-//! anew for the next request; the one that it had counts as failed.
+//! Each client keeps one HTTP/1.1 connection over TLS alive. If the connection fails, the current
+//! request counts as failed and the next one reconnects.
 //!
-//! Clients share the processors with whom they ask. So each writes and reads in its own
-//! task, without the layers of a client library, as those of [`crate::call`] do.
+//! The clients share CPUs with the servers. Like those of [`crate::call`], they therefore read and
+//! write in their own task, without a client library.
 
 use std::io;
 use std::path::Path;
@@ -17,13 +17,13 @@ use tokio::time::timeout;
 
 use crate::server::{Server, Stream};
 
-/// Longer than any of them works on a request.
+/// Longer than any of the systems works on a request.
 const ANSWER_MAX: Duration = Duration::from_secs(15);
 
-/// What there is room for before each read: most answers.
+/// The buffer capacity reserved before each read. Most responses fit.
 const READ_BYTES: usize = 4 << 10;
 
-/// More headers than any of them sends.
+/// More headers than any of the systems sends.
 const HEADERS_MAX: usize = 32;
 
 const LINE_END: &str = "\r\n";
@@ -31,21 +31,21 @@ const LINE_END: &str = "\r\n";
 /// A client's connection.
 pub(crate) struct HttpsConnection {
     server: Server,
-    /// `None`: it is over.
+    /// `None` after the connection has closed or failed.
     stream: Option<Stream>,
-    /// What came and is no whole answer yet.
+    /// The bytes received of the current response.
     received: BytesMut,
 }
 
-/// What came back.
+/// A parsed response.
 struct Answer {
     status: u16,
     body: Bytes,
-    /// Nothing more is answered on this connection.
+    /// The server closes the connection after this response.
     is_last: bool,
 }
 
-/// Whoever speaks HTTPS on this port, with a certificate of the authority in `ca`.
+/// Describes the HTTPS server on `port`, whose certificate is signed by the CA in `ca`.
 pub(crate) fn server(port: u16, ca: &Path) -> Result<Server, String> {
     Server::secure(port, ca, "http/1.1")
 }
@@ -56,7 +56,7 @@ impl HttpsConnection {
         Ok(Self { server: server.clone(), stream, received: BytesMut::new() })
     }
 
-    /// Posts JSON; the body of the answer, if its status is 200.
+    /// Posts JSON. Returns the response body if the status is 200.
     pub(crate) async fn post(&mut self, path: &str, body: &[u8]) -> Result<Bytes, String> {
         let mut stream = match self.stream.take() {
             Some(stream) => stream,
@@ -66,7 +66,7 @@ impl HttpsConnection {
         let answered = exchange(&mut stream, &mut self.received, path, bearer, body);
         let answered = timeout(ANSWER_MAX, answered).await.unwrap_or_else(|late| Err(late.into()));
         let Answer { status, body, is_last } =
-            answered.map_err(|error| format!("broken: {error}"))?;
+            answered.map_err(|error| format!("connection failed: {error}"))?;
         if !is_last {
             self.stream = Some(stream);
         }
@@ -88,7 +88,7 @@ async fn exchange(
     bearer: Option<&str>,
     body: &[u8],
 ) -> io::Result<Answer> {
-    // What is left of one that broke.
+    // Discard the bytes of the previous response.
     received.clear();
     let length = body.len();
     let bearer = bearer.map(|bearer| format!("authorization: {bearer}\r\n")).unwrap_or_default();
@@ -109,7 +109,7 @@ async fn exchange(
     }
 }
 
-/// The answer, if all of it is there.
+/// Parses a response, or returns `None` if it is incomplete.
 fn whole(received: &[u8]) -> Result<Option<Answer>, httparse::Error> {
     let mut headers = [EMPTY_HEADER; HEADERS_MAX];
     let mut head = Response::new(&mut headers);
@@ -128,7 +128,7 @@ fn whole(received: &[u8]) -> Result<Option<Answer>, httparse::Error> {
     Ok(body.map(|body| Answer { status, body, is_last }))
 }
 
-/// A body that comes in chunks (RFC 9112, 7.1), if its end is there.
+/// Decodes a chunked body (RFC 9112, 7.1), or returns `None` if it is incomplete.
 fn joined(mut rest: &[u8]) -> Result<Option<Bytes>, httparse::InvalidChunkSize> {
     let mut body = BytesMut::new();
     while let Status::Complete((start, length)) = parse_chunk_size(rest)? {

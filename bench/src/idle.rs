@@ -1,6 +1,6 @@
-//! Idle: what does a group cost that nobody asks?
+//! Measures the cost of an idle group.
 //!
-//! One cluster is measured with two groups, and again when it has been given many.
+//! One cluster is measured with two groups, and again after many have been added.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -13,33 +13,33 @@ use tokio::time::sleep;
 
 use crate::phases::carry_out;
 
-/// The groups of the first measurement, and its longest time.
+/// The number of groups in the first measurement.
 const FEW: u32 = 2;
 const FEW_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Before a measurement: longer than the runtime keeps a thread that has no work.
+/// The pause before a measurement. It is longer than the runtime keeps an idle thread.
 const REST: Duration = Duration::from_secs(15);
 
-/// How many groups do nothing, for how long.
+/// The arguments of `bench idle`.
 #[derive(Debug, Args)]
 pub(crate) struct Idle {
     /// Data groups of the second measurement.
     #[arg(long, default_value_t = GROUPS_MAX)]
     #[arg(value_parser = value_parser!(u32).range(i64::from(FEW + 1)..=i64::from(GROUPS_MAX)))]
     groups: u32,
-    /// Its seconds.
+    /// Seconds of the second measurement.
     #[arg(long, default_value_t = 600, value_parser = value_parser!(u64).range(1..))]
     seconds: u64,
 }
 
-/// One node at one moment.
+/// The resource usage of one node at one time.
 struct Sample {
     at: Instant,
     processor: Duration,
     threads: u32,
     resident_mib: u64,
     leads: usize,
-    /// By group.
+    /// The term of each group.
     terms: BTreeMap<u32, u64>,
 }
 
@@ -55,7 +55,7 @@ impl Idle {
             client.order(&add, false).await.map_err(|error| error.to_string())?;
         }
         carry_out(&cluster, &add).await?;
-        eprintln!("bench: {} groups are at rest after {:.1?}", self.groups, start.elapsed());
+        eprintln!("bench: {} groups are stable after {:.1?}", self.groups, start.elapsed());
         let many = measure(&cluster, time).await?;
 
         println!("{:21}{:>23}{:>17}{:>14}", "", "% OF A CORE", "THREADS", "RSS MIB");
@@ -80,13 +80,13 @@ impl Idle {
     }
 }
 
-/// Each node at the start and at the end of `time`.
+/// Samples each node at the start and at the end of `time`.
 async fn measure(cluster: &Cluster, time: Duration) -> Result<Vec<(Sample, Sample)>, String> {
     let all_after = async |pause| {
         sleep(pause).await;
         let mut samples = Vec::new();
         for node in &cluster.nodes {
-            samples.push(Sample::of(node).await.ok_or(format!("{} does not answer", node.name))?);
+            samples.push(Sample::of(node).await.ok_or(format!("{} does not respond", node.name))?);
         }
         Ok::<_, String>(samples)
     };
@@ -106,7 +106,7 @@ impl Sample {
         })
     }
 
-    /// How much of a core the node took.
+    /// The node's CPU usage since `start`, as a percentage of one core.
     fn percent_since(&self, start: &Self) -> f64 {
         self.processor.saturating_sub(start.processor).div_duration_f64(self.at - start.at) * 100.0
     }

@@ -1,4 +1,4 @@
-//! Limits: how many synced writes does the disk give?
+//! Measures how many synced writes per second the disk sustains.
 
 use std::fs::File;
 use std::io::Write;
@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 
 use disk::{Environment, Options, Sync};
 
-/// About what a small entry takes in a log.
+/// The approximate size of a small log entry.
 const RECORD_BYTES: usize = 512;
 const MAP_BYTES: usize = 64 << 20;
 
-/// Synced writes per second, one after the other, told in a line.
+/// Measures sequential synced writes per second, and returns a summary line.
 pub(crate) fn measure(time: Duration) -> Result<String, String> {
     let folder = tempfile::Builder::new().prefix("rdb-limits-").tempdir();
-    let folder = folder.map_err(|error| format!("make a folder: {error}"))?;
+    let folder = folder.map_err(|error| format!("create a directory: {error}"))?;
     let file = synced_writes(folder.path(), time)?;
     let lmdb = commits(folder.path(), time)?;
     Ok(format!("one writer: {file:.0} fdatasync/s, {lmdb:.0} LMDB commits/s"))
@@ -32,7 +32,7 @@ fn synced_writes(folder: &Path, time: Duration) -> Result<f64, String> {
 fn commits(folder: &Path, time: Duration) -> Result<f64, String> {
     let told = |error: heed::Error| format!("commit: {error}");
     let path = folder.join("lmdb");
-    std::fs::create_dir(&path).map_err(|error| format!("make a folder: {error}"))?;
+    std::fs::create_dir(&path).map_err(|error| format!("create a directory: {error}"))?;
     let (databases, readers, sync) = (1, 8, Sync::EveryCommit);
     let options = Options { map_bytes: MAP_BYTES, databases, readers, sync };
     let environment = Environment::open(&path, &options).map_err(|fault| fault.to_string())?;
@@ -47,7 +47,7 @@ fn commits(folder: &Path, time: Duration) -> Result<f64, String> {
         let mut transaction = heed.write_txn().map_err(told)?;
         key += 1;
         table.put(&mut transaction, &key.to_be_bytes(), &[7; RECORD_BYTES]).map_err(told)?;
-        // As a log does: what is old goes.
+        // Delete old records, as a log does.
         let old = key.saturating_sub(1_000);
         table.delete(&mut transaction, &old.to_be_bytes()).map_err(told)?;
         transaction.commit().map_err(told)

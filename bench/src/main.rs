@@ -1,23 +1,23 @@
-//! Bench: rdb beside etcd and beside the machine's limits, in one run.
+//! Benchmarks that compare rdb with etcd and with the machine's limits.
 //!
-//! A machine's speed drifts within minutes. So rdb, etcd and an echo server all stay up and
-//! take the load in turn, for seconds each, over several rounds; a figure is their median.
+//! A machine's speed drifts within minutes. rdb, etcd and an echo server therefore all stay up and
+//! take the load in turn, for seconds each, over several rounds. Results are medians.
 //!
 //! * Clients, the same for every system: [`https`] through a proxy, [`grpc`] and [`call`] direct.
-//! * Systems: [`ours`] (by every protocol: [`doors`]), [`etcd`] behind [`front`], and [`echo`].
+//! * Systems: [`doors`] (over HTTPS: [`ours`]), [`etcd`] behind [`front`], and [`echo`].
 //! * [`cell`] is one workload, [`row`] its result, and [`chart`] draws the results.
 //! * [`limits`] measures the disk.
 //! * [`against`] compares two clusters of rdb that differ in build, size or age.
 //! * [`alone`] measures one cluster as it grows; [`speed`] tracks the machine meanwhile.
-//! * [`heal`] measures how soon a wiped node is back and [`grow`] how fast shards move;
-//!   [`phases`] tells what clients notice of either.
-//! * [`idle`] measures what a group costs that nobody asks.
+//! * [`heal`] measures how soon a wiped node is back and [`grow`] how fast shards move; [`phases`]
+//!   reports the effect of either on clients.
+//! * [`idle`] measures the cost of an idle group.
 //!
 //! `cargo xtask bench compare` builds this with `rdb`, in the profile `dist`, and runs it.
 
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "its output is what it is for")]
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "this program prints a report")]
 
-/// The client shares the processors with whom it asks, and takes as little as it can.
+/// The clients share CPUs with the servers, so they use a fast allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -60,7 +60,7 @@ use crate::against::Against;
 use crate::cell::{Cell, Rig, Scope};
 use crate::row::Row;
 
-/// Compares rdb with etcd and with the machine's limits.
+/// Compare rdb with etcd and with the machine's limits.
 #[derive(Debug, Parser)]
 struct Cli {
     #[command(subcommand)]
@@ -69,50 +69,48 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Sets everything up, asks all in turn, prints ratios and cleans up.
+    /// Start rdb, etcd and an echo server, measure them in turn, and print the ratios.
     Compare(Compare),
-    /// Asks this rdb and another in turn: what does a change gain, what do rows, groups or
-    /// age cost?
+    /// Compare two rdb clusters that differ in build, rows, groups, age or auth.
     Against(Against),
-    /// Asks rdb alone, with more and more rows, other sizes of values, for long, or while a
-    /// node dies.
+    /// Measure one rdb cluster with more rows, other value sizes, a long run or a node failure.
     Alone(alone::Alone),
-    /// Wipes a node under load: how soon does it vote again, and what do clients notice?
+    /// Wipe a node under load, and measure its recovery and the effect on clients.
     #[command(after_help = "Examples:\n  bench heal\n  bench heal --keys 10000 --seconds 2")]
     Heal(phases::Setup),
-    /// Adds a group under load: how fast do shards move, and how long do their rows wait?
+    /// Add a group under load, and measure how fast shards move and how long calls wait.
     #[command(after_help = "Examples:\n  bench grow --rounds 3\n  bench grow --kill\n  \
                             bench grow --keys 10000 --shard-bytes 200000000")]
     Grow(grow::Grow),
-    /// Adds groups and asks nothing: what does each cost a node?
+    /// Add groups without load, and measure what each costs a node.
     #[command(after_help = "Examples:\n  bench idle\n  bench idle --groups 16 --seconds 30")]
     Idle(idle::Idle),
-    /// Answers whatever it is asked: what the comparison runs as a process of its own.
+    /// Run the echo server, which `compare` starts as a separate process.
     #[command(hide = true)]
     Echo(echo::Args),
 }
 
-/// How the comparison goes.
+/// The arguments of `bench compare`.
 #[derive(Debug, Args)]
 struct Compare {
-    /// One short round with 64 clients: shows that it runs, not how fast anything is.
+    /// Run one short round with 64 clients, as a smoke test. The results are not meaningful.
     #[arg(long)]
     quick: bool,
     #[command(flatten)]
     scope: Scope,
-    /// Rounds, whose medians count.
+    /// Number of rounds. The report shows their medians.
     #[arg(long, default_value_t = 3)]
     rounds: u32,
     /// Seconds for each cell, system and round.
     #[arg(long, default_value_t = 3)]
     seconds: u64,
-    /// Over gRPC, ask only the member of etcd that leads; its own clients ask all in turn.
+    /// Send gRPC calls only to etcd's leader, instead of round-robin as etcd's clients do.
     #[arg(long)]
     etcd_leader: bool,
-    /// Writes the rows into this file, as JSON.
+    /// Write the results to this file as JSON.
     #[arg(long)]
     json: Option<PathBuf>,
-    /// Draws the requests per second of rdb and etcd into this file, unless a call failed.
+    /// Draw the requests per second of rdb and etcd into this file, unless a call failed.
     #[arg(long, value_name = "FILE.svg")]
     chart: Option<PathBuf>,
 }
@@ -121,15 +119,15 @@ fn main() -> ExitCode {
     let verb = Cli::parse().verb;
     let mut threads = runtime::Builder::new_multi_thread();
     if !matches!(verb, Verb::Echo(_)) {
-        // Clients share the processors with whom they ask, and on two threads they take a
-        // fifth more of them for the same calls.
+        // The clients share CPUs with the servers. On two threads, they need a fifth more CPU time
+        // for the same calls.
         threads.worker_threads(1);
     }
-    // As in a node: a connection writes what all who ran before it have for it, or it would
-    // make a system call for each request.
+    // As in a node, a connection's task should run after the other ready tasks and batch their
+    // writes. Otherwise it makes a system call per request.
     #[cfg(tokio_unstable)]
     threads.disable_lifo_slot();
-    let runtime = threads.enable_all().build().expect("the system gives threads");
+    let runtime = threads.enable_all().build().expect("cannot start the Tokio runtime");
     program::run_on(&runtime, "bench", async {
         match verb {
             Verb::Compare(compare) => compare.run().await,
@@ -178,8 +176,7 @@ fn write(path: &Path, text: &str) -> Result<(), String> {
     fs::write(path, text).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-/// Keeps what was measured as JSON, if a file is named for it. A run in which calls failed
-/// has failed.
+/// Writes the results to the `json` file, if given. Returns an error if any call failed.
 fn conclude<R: Serialize>(rows: &[R], json: Option<&Path>, errors: u64) -> Result<(), String> {
     if let Some(path) = json {
         let text = serde_json::to_string_pretty(rows).map_err(|error| error.to_string())?;

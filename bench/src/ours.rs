@@ -1,4 +1,4 @@
-//! Ours: a cluster of rdb behind the shipped proxy, in its own dialect.
+//! An rdb cluster behind the shipped proxy, called through the command API.
 
 use std::path::Path;
 
@@ -11,10 +11,10 @@ use tests::{Cluster, Options};
 use crate::https::{self, HttpsConnection};
 use crate::server::Server;
 
-/// Where all rows are.
+/// The collection that holds all rows.
 pub(crate) const COLLECTION: &str = "bench";
 
-/// The cluster. Dropped, it is gone.
+/// A running cluster and its proxy. Dropping this stops both.
 pub(crate) struct Ours {
     server: Server,
     _proxy: Proxy,
@@ -40,7 +40,7 @@ struct Payload {
     limit: Option<u32>,
 }
 
-/// What is looked at of an answer.
+/// The part of a response that is checked.
 #[derive(Deserialize)]
 struct Answer<'a> {
     #[serde(borrow)]
@@ -55,8 +55,8 @@ impl Ours {
         Ok(Self { server, _proxy: proxy, cluster })
     }
 
-    /// Switches rights on, and gives the token that it is asked with from here on. That may read
-    /// and write the rows, and nothing else.
+    /// Enables auth, and returns the token that later requests use. The token can only read and
+    /// write the benchmark's rows.
     pub(crate) async fn enable_rights(&mut self) -> Result<String, client::Error> {
         let (operator, allow) =
             (self.cluster.operator(), [Permission::Read, Permission::Write].into());
@@ -72,7 +72,7 @@ impl Ours {
         &self.cluster
     }
 
-    /// Where its nodes are, and the certificate of their authority.
+    /// Returns the nodes' URLs and the path of their CA certificate.
     pub(crate) fn nodes(&self) -> (Vec<String>, &Path) {
         let bases = self.cluster.nodes.iter().map(|node| node.client.base().to_owned());
         (bases.collect(), &self.cluster.ca)
@@ -98,14 +98,14 @@ impl Connection for ToOurs {
         };
         let payload = Payload { collection: COLLECTION, key: operation.key(), value, limit };
         let command = Command { action: operation.action.name(), payload };
-        let body = serde_json::to_vec(&command).expect("it is plain data");
+        let body = serde_json::to_vec(&command).expect("the request is serializable");
         let answer = self.0.post("/command", &body).await?;
         if operation.action != Action::Get {
             return Ok(());
         }
         match serde_json::from_slice(&answer) {
             Ok(Answer { value }) if operation.is_value(value) && !value.is_empty() => Ok(()),
-            _ => Err("wrong answer".to_owned()),
+            _ => Err("wrong value".to_owned()),
         }
     }
 }

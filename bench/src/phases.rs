@@ -1,6 +1,6 @@
-//! Phases: what clients get before, during and after a change of the cluster.
+//! Measures throughput and latency before, during and after a cluster change.
 //!
-//! They ask over gRPC, puts and gets in equal parts.
+//! Clients send puts and gets in equal parts over gRPC.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,14 +16,14 @@ use crate::fill::fill;
 use crate::grpc::Streams;
 use crate::row::share;
 
-/// After so long a phase counts as stuck.
+/// A phase that takes longer than this counts as stuck.
 const PHASE_MAX: Duration = Duration::from_secs(1800);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// How much the cluster holds, under what load.
+/// The size of the data set and the load.
 #[derive(Debug, Args)]
 pub(crate) struct Setup {
-    /// Rows that are there before the change.
+    /// Rows to write before the change.
     #[arg(long, visible_alias = "rows", default_value_t = 1_000_000)]
     pub(crate) keys: u32,
     /// Bytes of each value.
@@ -35,13 +35,13 @@ pub(crate) struct Setup {
     /// Clients, each with one call at a time.
     #[arg(long, default_value_t = 64)]
     clients: u32,
-    /// Seconds that are measured before the change, after as many to warm up.
+    /// Seconds to measure before the change, after a warmup of the same length.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
 }
 
 impl Setup {
-    /// A cluster with its rows, and the addresses of its nodes.
+    /// Starts and fills a cluster. Returns it with the URLs of its nodes.
     pub(crate) async fn start(&self) -> Result<(Cluster, Vec<String>), String> {
         let options = Options::default().groups(self.groups).replicas(NODES).alone();
         let cluster = Cluster::start_with(options).await;
@@ -85,15 +85,15 @@ pub(crate) async fn until(mut is_over: impl AsyncFnMut() -> bool) -> Result<(), 
             sleep(LOOK_EVERY).await;
         }
     });
-    over.await.map_err(|_late| format!("the change has not ended within {PHASE_MAX:?}"))
+    over.await.map_err(|_late| format!("the change did not finish within {PHASE_MAX:?}"))
 }
 
-/// What one running node knows. Asking all would take processor time from them.
+/// Fetches the overview from one running node. Querying all would cost them CPU time.
 pub(crate) async fn overview(cluster: &Cluster) -> Option<Overview> {
     cluster.running().next()?.client.overview().await.ok()
 }
 
-/// Gives an order, and waits until it is carried out and no shard moves.
+/// Submits an admin operation, and waits until it is complete and no shard moves.
 pub(crate) async fn carry_out(cluster: &Cluster, order: &AdminOp) -> Result<cluster::Plan, String> {
     let plan = cluster.library().order(order, false).await.map_err(|error| error.to_string())?;
     let rests = |it: Overview| it.has_done(order, &plan) && it.transfers.is_empty();
@@ -101,7 +101,7 @@ pub(crate) async fn carry_out(cluster: &Cluster, order: &AdminOp) -> Result<clus
     Ok(plan)
 }
 
-/// Prints the phases, with their ratios to the first. A run in which calls failed has failed.
+/// Prints the phases with their ratios to the first. Returns an error if any call failed.
 pub(crate) fn report(phases: &[(&str, RunResult<String>)]) -> Result<(), String> {
     let Some((_, before)) = phases.first() else { return Ok(()) };
     println!("PHASE    OP     PER S  RATIO  P99 MS  P99 R  FAILED");
@@ -123,7 +123,7 @@ pub(crate) fn report(phases: &[(&str, RunResult<String>)]) -> Result<(), String>
 }
 
 /// Calls per second, and their 99th percentile in milliseconds.
-#[expect(clippy::cast_precision_loss, reason = "calls of minutes are far from 2^52")]
+#[expect(clippy::cast_precision_loss, reason = "call counts are far below 2^52")]
 fn figures(ran: &RunResult<String>, action: Action) -> (f64, f64) {
     let Some(calls) = ran.tally.calls.get(&action) else { return (0.0, 0.0) };
     let p99 = calls.ok.percentile(99.0).unwrap_or_default();

@@ -1,18 +1,18 @@
-//! Ports: which ones are free?
+//! Finds free ports.
 
 use std::net::{Ipv4Addr, TcpListener};
 
-/// Below those that the system gives to clients, and no cluster's of the tests.
+/// Below the ephemeral range, and outside the ports of test clusters.
 const PORTS: std::ops::Range<u16> = 29_000..32_000;
 
-/// So many ports in a row that nobody listens on.
+/// Finds `count` consecutive free ports and returns the first.
 ///
 /// # Errors
 ///
-/// If there are none.
+/// If no such range is free.
 pub(crate) fn free(count: u16) -> Result<u16, String> {
     let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-    // A run after another one must not meet the last packets that were meant for it.
+    // Vary the start, so that a run does not receive late packets meant for the previous run.
     let starts = PORTS.step_by(usize::from(count)).filter(|start| start + count <= PORTS.end);
     let mut starts: Vec<_> = starts.collect();
     let turn = std::process::id() as usize % starts.len().max(1);

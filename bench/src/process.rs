@@ -1,12 +1,12 @@
-//! Process: a program that the comparison starts, and that ends with it.
+//! A child process that is killed on drop.
 
 use std::process::{Child, Command};
 
-/// A program that runs. Dropped, it is gone.
+/// A running program. Dropping it kills the process.
 pub(crate) struct Process(Child);
 
 impl Process {
-    /// Starts it; `from` says where whoever lacks it finds it.
+    /// Starts the program. `from` names where to get it, for the error message.
     pub(crate) fn start(command: &mut Command, from: &str) -> Result<Self, String> {
         let child = command.spawn();
         let program = command.get_program().display();

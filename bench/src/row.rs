@@ -1,4 +1,4 @@
-//! Row: what came of a cell, as ratios of medians. Pure.
+//! Summarizes the rounds of a cell as medians and their ratios. Does no I/O.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::cell::Cell;
 
-/// What came of one system in one round.
+/// The result of one system in one round.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Figures {
     pub(crate) per_second: f64,
@@ -30,7 +30,7 @@ impl Figures {
         }
     }
 
-    /// Each figure's own median; all errors.
+    /// Takes the median of each measurement separately, and the sum of the errors.
     fn median(rounds: &[Self]) -> Self {
         let of = |figure: fn(&Self) -> f64| median(rounds.iter().map(figure).collect());
         Self {
@@ -42,7 +42,7 @@ impl Figures {
     }
 }
 
-/// What came of a cell.
+/// The result of a cell.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct Row {
     pub(crate) path: &'static str,
@@ -51,13 +51,13 @@ pub(crate) struct Row {
     pub(crate) ours_per_s: f64,
     pub(crate) etcd_per_s: f64,
     pub(crate) echo_per_s: f64,
-    /// Ours to etcd's: above 1 is better.
+    /// rdb's throughput divided by etcd's. Higher is better.
     pub(crate) ratio: f64,
-    /// Ours to the echo's.
+    /// rdb's throughput divided by the echo server's.
     pub(crate) echo_share: f64,
     pub(crate) ours_p50_us: f64,
     pub(crate) ours_p99_us: f64,
-    /// Ours to etcd's: below 1 is better.
+    /// rdb's median latency divided by etcd's. Lower is better.
     pub(crate) p50_ratio: f64,
     pub(crate) p99_ratio: f64,
     /// Calls that failed, on all systems, in all rounds.
@@ -87,7 +87,7 @@ impl Row {
         }
     }
 
-    /// All rows, for people.
+    /// Formats the rows as a text table.
     pub(crate) fn table(rows: &[Self]) -> String {
         let mut table = format!(
             "{:<6} {:<4} {:>7} {:>9} {:>9} {:>9} {:>6} {:>5} {:>9} {:>9} {:>5} {:>5} {:>6}\n",
@@ -146,7 +146,7 @@ pub(crate) fn median(mut figures: Vec<f64>) -> f64 {
     if figures.is_empty() { 0.0 } else { f64::midpoint(middle(1), middle(0)) }
 }
 
-/// 0 if there is nothing to compare with.
+/// Returns `ours / theirs`, or 0 if `theirs` is not positive.
 pub(crate) fn share(ours: f64, theirs: f64) -> f64 {
     if theirs > 0.0 { ours / theirs } else { 0.0 }
 }

@@ -1,4 +1,4 @@
-//! Server: somebody who takes connections on this machine, with TLS or without.
+//! Connects to a local server, with or without TLS.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -13,26 +13,26 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
 
-/// Where it is, and how it is spoken to.
+/// A server's address and connection settings.
 #[derive(Clone)]
 pub(crate) struct Server {
     address: SocketAddr,
     tls: Option<TlsConnector>,
-    /// What each request has as `Authorization`.
+    /// The `Authorization` header of each request.
     pub(crate) bearer: Option<String>,
 }
 
-/// What both ends write to.
+/// A connection, with or without TLS.
 pub(crate) type Stream = Either<TlsStream<TcpStream>, TcpStream>;
 
 impl Server {
-    /// On this port, without TLS.
+    /// Describes a server on `port` without TLS.
     pub(crate) fn plain(port: u16) -> Self {
         Self { address: (Ipv4Addr::LOCALHOST, port).into(), tls: None, bearer: None }
     }
 
-    /// On this port, with a certificate of the authority in `ca`, to speak `protocol` as
-    /// ALPN calls it.
+    /// Describes a TLS server on `port`, whose certificate is signed by the CA in `ca`. `protocol`
+    /// is the ALPN name.
     pub(crate) fn secure(port: u16, ca: &Path, protocol: &str) -> Result<Self, String> {
         let told = |error: &dyn std::fmt::Display| format!("{}: {error}", ca.display());
         let mut roots = RootCertStore::empty();
@@ -48,7 +48,7 @@ impl Server {
         Ok(Self { tls: Some(Arc::new(config).into()), ..Self::plain(port) })
     }
 
-    /// The same, asked with this token.
+    /// Sets the bearer token for requests to this server.
     pub(crate) fn with(self, token: Option<&str>) -> Self {
         Self { bearer: token.map(|token| format!("Bearer {token}")), ..self }
     }
@@ -57,7 +57,7 @@ impl Server {
         let tcp = TcpStream::connect(self.address).await?;
         tcp.set_nodelay(true)?;
         let Some(tls) = &self.tls else { return Ok(Either::Right(tcp)) };
-        let name = ServerName::try_from("localhost").expect("it is a name");
+        let name = ServerName::try_from("localhost").expect("localhost is a valid server name");
         tls.connect(name, tcp).await.map(Either::Left)
     }
 }

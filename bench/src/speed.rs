@@ -1,8 +1,7 @@
-//! Speed: how fast are the processors while something is measured?
+//! Tracks the machine's CPU speed during a measurement.
 //!
-//! Machines that share hardware lose a third of their speed for a minute, and get it back.
-//! A piece of work that is always the same, done beside a load now and then, tells that
-//! from what the load itself has become.
+//! A machine on shared hardware can lose a third of its speed for a minute. Timing a fixed
+//! reference task periodically distinguishes that from a change in the system under test.
 
 use std::collections::BTreeMap;
 use std::hint::black_box;
@@ -11,13 +10,13 @@ use std::time::Duration;
 use nix::time::{ClockId, clock_gettime};
 use tokio::time::sleep;
 
-/// Between two pieces of work, which then take less than a hundredth of a processor.
+/// The pause between runs of the task, which keeps its cost below 1% of a CPU.
 const PAUSE: Duration = Duration::from_millis(500);
-/// In a map of strings, they take about half a millisecond. To make it uses memory, caches and
-/// guesses of branches as a database does; plain arithmetic hardly notices a neighbour.
+/// Building a map of this many strings takes about half a millisecond. It exercises memory, caches
+/// and branch prediction as a database does; plain arithmetic hardly notices a noisy neighbour.
 const ENTRIES: u32 = 5_000;
 
-/// What came of `load`, and the mean processor time of the work while it lasted.
+/// Runs `load`. Returns its result and the mean CPU time of the reference task meanwhile.
 pub(crate) async fn beside<T>(load: impl Future<Output = T>) -> Result<(T, Duration), String> {
     tokio::pin!(load);
     let (mut total, mut times) = (Duration::ZERO, 0);
@@ -32,10 +31,10 @@ pub(crate) async fn beside<T>(load: impl Future<Output = T>) -> Result<(T, Durat
     }
 }
 
-/// Processor time of one piece: waiting for a processor does not count.
+/// Runs the reference task and returns its CPU time, which excludes time spent waiting for a CPU.
 fn work() -> Result<Duration, String> {
     let now = || clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).map(Duration::from);
-    let told = |error| format!("ask for the thread's processor time: {error}");
+    let told = |error| format!("read the thread's CPU time: {error}");
     let begun = now().map_err(told)?;
     let entries = (0..ENTRIES).map(|entry| (entry.to_string(), entry));
     drop(black_box(entries.collect::<BTreeMap<_, _>>()));

@@ -1,4 +1,4 @@
-//! Grpc: answers like a node's to single calls, from nowhere.
+//! A gRPC service that responds to puts and gets like a node, without storing anything.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -11,13 +11,13 @@ use load::{Action, Operation};
 use tonic::transport::{Identity, Server, ServerTlsConfig};
 use tonic::{Request, Response, Status, Streaming};
 
-/// As long as the values that are compared by default.
+/// The benchmark's default value size.
 const VALUE_BYTES: usize = 100;
 
-/// Answers what a bench expects.
+/// Returns the responses that the benchmark expects.
 struct Echo;
 
-/// Listens until it is killed, as the node of this name.
+/// Serves with the certificate of node `name` until the process is killed.
 pub(super) async fn listen(folder: &Path, name: &str, port: u16) -> Result<(), String> {
     let file = |ending: &str| {
         let path = folder.join(format!("{name}.{ending}"));
@@ -30,7 +30,7 @@ pub(super) async fn listen(folder: &Path, name: &str, port: u16) -> Result<(), S
     served.map_err(|error| format!("listen on {address}: {error}"))
 }
 
-/// The value of a row that nobody wrote.
+/// Computes the value that the benchmark expects for `key`.
 fn value(key: &[u8]) -> String {
     let digits = key.strip_prefix(b"key-").and_then(|digits| str::from_utf8(digits).ok());
     let row = digits.and_then(|digits| digits.parse().ok()).unwrap_or_default();
@@ -93,5 +93,5 @@ impl Kv for Echo {
 }
 
 fn not_echoed() -> Status {
-    Status::unimplemented("the echo knows puts and gets")
+    Status::unimplemented("the echo server supports only put and get")
 }

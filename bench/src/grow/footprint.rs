@@ -1,4 +1,4 @@
-//! Footprint: the most memory and disk that any one node was seen to take.
+//! Tracks the highest memory and disk usage observed on any node.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// Bytes, by what takes them.
+/// The peak bytes per category.
 #[derive(Default)]
 pub(super) struct Footprint(BTreeMap<String, u64>);
 
@@ -30,7 +30,7 @@ impl Footprint {
         }
     }
 
-    /// Looks again and again.
+    /// Samples the cluster until the future is dropped.
     pub(super) async fn follow(&mut self, cluster: &Cluster) -> Infallible {
         loop {
             self.look(cluster).await;
@@ -53,7 +53,7 @@ impl Footprint {
     }
 }
 
-/// Bytes of the blocks of everything in a directory. Files may go while it is read.
+/// The bytes allocated to all files below `path`. Files may be deleted during the walk.
 fn allocated(path: &Path) -> u64 {
     match fs::read_dir(path) {
         Ok(entries) => entries.flatten().map(|entry| allocated(&entry.path())).sum(),

@@ -1,9 +1,9 @@
-//! Waits: how long does a row wait while its shard changes groups?
+//! Measures how long calls wait while their shard moves to another group.
 //!
-//! A shard's hand-over lies between the last answer of its old group and the first of its new
-//! one. Its wait is the longest of its calls that overlap that time. The control is the same
-//! figure, over the same time, of one shard that stays. Few calls meet the whole freeze, so
-//! its length is also taken from the logs of the targets.
+//! A shard's handover lasts from the last response of its old group to the first response of its
+//! new group. Its wait is the longest of its calls that overlap the handover. The control is the
+//! same measurement, over the same time, on a shard that does not move. Few calls span the whole
+//! freeze, so its length is also read from the targets' logs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 use crate::grpc::{Nodes, ToNode, WRONG_ANSWER};
 
-/// A call that was answered, with all its attempts.
+/// A successful call, including its retries.
 #[derive(Clone, Copy)]
 pub(super) struct Call {
     shard: u32,
@@ -23,11 +23,11 @@ pub(super) struct Call {
     ended: Instant,
 }
 
-/// Nodes, or a connection to them, that note each call.
+/// Wraps a target or a connection, and records each call.
 pub(super) struct Recorded<T> {
     pub(super) inner: T,
     pub(super) calls: Arc<Mutex<Vec<Call>>>,
-    /// At how many other nodes a failed call is tried again.
+    /// The number of other nodes on which a failed call is retried.
     pub(super) retries: usize,
 }
 
@@ -52,19 +52,20 @@ impl Connection for Recorded<ToNode> {
             }
         };
         let number = |name| headers.get(name)?.to_str().ok()?.parse().ok();
-        let (shard, group) =
-            number("rdb-shard").zip(number("rdb-group")).ok_or("no route named")?;
+        let (shard, group) = number("rdb-shard")
+            .zip(number("rdb-group"))
+            .ok_or("the response names no shard or group")?;
         self.calls.lock().push(Call { shard, group, begun, ended: Instant::now() });
         Ok(())
     }
 }
 
-/// One sample of each figure per shard and round.
+/// One sample of each measurement per shard and round.
 #[derive(Default)]
 pub(super) struct Waits {
     moving: Figures,
     staying: Figures,
-    /// One per move: from asking for the freeze until the activation is visible.
+    /// One sample per move: from the freeze request until the activation is visible.
     pauses: Latencies,
 }
 
@@ -73,12 +74,12 @@ struct Figures {
     hand_over: Latencies,
     /// The longest call of the whole round.
     round: Latencies,
-    /// The longest time between two answers: clients that wait for one shard ask for no other.
+    /// The longest gap between responses. Clients that wait for one shard send nothing to others.
     silence: Latencies,
 }
 
 impl Waits {
-    /// Takes in the calls of one round, in the order in which they ended.
+    /// Adds the calls of one round, which must be ordered by their end.
     pub(super) fn add(&mut self, calls: impl Iterator<Item = Call>) {
         let mut shards = BTreeMap::<_, Vec<_>>::new();
         calls.for_each(|call| shards.entry(call.shard).or_default().push(call));
@@ -94,7 +95,7 @@ impl Waits {
         }
     }
 
-    /// Takes in the moves of one node's log, be that text or JSON.
+    /// Adds the freeze durations from one node's log, in text or JSON format.
     pub(super) fn add_pauses(&mut self, log: &str) {
         let number =
             |rest: &str| rest.split(|c: char| !c.is_ascii_digit()).find_map(|it| it.parse().ok());
@@ -113,9 +114,9 @@ impl Waits {
         };
         line("moving", "freeze of a move", &self.pauses);
         for (shard, it) in [("moving", &self.moving), ("staying", &self.staying)] {
-            line(shard, "call at hand-over", &it.hand_over);
+            line(shard, "call at handover", &it.hand_over);
             line(shard, "call of the round", &it.round);
-            line(shard, "time unanswered", &it.silence);
+            line(shard, "response gap", &it.silence);
         }
     }
 }
@@ -128,12 +129,12 @@ impl Figures {
     }
 }
 
-/// From when to when the shard of these calls changed groups. `None`: it stayed.
+/// Returns the start and end of a shard's handover, or `None` if the shard did not move.
 fn hand_over(calls: &[Call]) -> Option<(Instant, Instant)> {
     let old = calls.first()?.group;
     let first = calls.iter().find(|call| call.group != old)?.ended;
     let last = calls.iter().rfind(|call| call.group == old)?.ended;
-    // An answer of the old group may arrive late.
+    // A response from the old group may arrive late.
     Some((last.min(first), last.max(first)))
 }
 
