@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::member::{Member, REMOVED};
 use crate::plan::GUEST;
-use crate::stand::Stand;
+use crate::testbed::Stand;
 
 /// How long a change may take, including one leader failure.
 const CHANGE_MAX: Duration = Duration::from_secs(60);

@@ -15,10 +15,10 @@ use rand::{RngExt, SeedableRng};
 use tests::{Answer, Command, Protocol};
 use tokio::time::sleep;
 
-use crate::calls::Calls;
+use crate::context::{COLLECTION, Stage};
+use crate::grpc::Calls;
+use crate::key_pool::Turn;
 use crate::plan::HOSTS;
-use crate::rota::Turn;
-use crate::stage::{COLLECTION, Stage};
 
 /// How long a client waits beyond the request's timeout.
 const GRACE: Duration = Duration::from_millis(500);

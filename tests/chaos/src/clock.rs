@@ -6,8 +6,8 @@
 use std::fs;
 use std::path::PathBuf;
 
-use crate::ground;
 use crate::member::Member;
+use crate::sandbox;
 
 /// A node's own wall clock.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ impl WallClock {
     ///
     /// If the machine has no libfaketime.
     pub fn of(member: &Member) -> Result<Self, String> {
-        let library = ground::faketime().ok_or("libfaketime is not installed")?;
+        let library = sandbox::faketime().ok_or("libfaketime is not installed")?;
         Ok(Self { file: member.disk.with_extension("time"), library })
     }
 

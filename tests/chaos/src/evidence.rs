@@ -9,7 +9,7 @@ use tests::binary;
 
 use crate::plan::Plan;
 use crate::shell;
-use crate::stand::Stand;
+use crate::testbed::Stand;
 
 /// Saves the history, plan, logs, data and the binary's hash in a new directory below `folder`.
 ///

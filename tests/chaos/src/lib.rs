@@ -6,18 +6,18 @@
 //! read through every node and from every replica, and [`oracle`] checks the history.
 //!
 //! * [`plan`] derives a schedule from the seed and the [`faults`] that this machine supports.
-//! * [`ground`] provides addresses, disks and packet [`rules`]. [`holding`] delays packets, and
+//! * [`sandbox`] provides addresses, disks and packet [`rules`]. [`packet_delay`] delays packets, and
 //!   [`tracer`] delays or fails syncs.
 //! * [`member`] manages one node's process, and [`clock`] skews its wall clock.
-//! * [`front`] runs the shipped proxy in front of the nodes.
-//! * [`client`] is the workload. It takes keys from the [`rota`] and records results in the
-//!   [`stage`]. A third of the clients use [`calls`].
-//! * [`stand`] combines these into a cluster, [`strike`] injects one fault, and [`run`] executes a
+//! * [`proxy`] runs the shipped proxy in front of the nodes.
+//! * [`client`] is the workload. It takes keys from the [`key_pool`] and records results in the
+//!   [`context`]. A third of the clients use [`grpc`].
+//! * [`testbed`] combines these into a cluster, [`nemesis`] injects one fault, and [`run`] executes a
 //!   whole plan.
 //! * [`change`] adds, drains and removes nodes, and [`topology`] checks the resulting placement.
-//! * [`reshard`] moves shards and changes groups throughout the run, while [`census`] checks that
+//! * [`reshard`] moves shards and changes groups throughout the run, while [`scan_checker`] checks that
 //!   no row is lost or duplicated.
-//! * [`moment`] pairs each crash point with a [`scene`] that reaches it, and [`deaths`] runs all
+//! * [`crash_case`] pairs each crash point with a [`scenario`] that reaches it, and [`crashes`] runs all
 //!   pairs against a build with failpoints.
 //!
 //! Besides `chaos`, the crate has two binaries: `crashes` runs the crash tests, and `soak` runs all
@@ -34,30 +34,30 @@
 //!
 //! This crate uses only the binary under test and the client-facing types of its API.
 
-pub mod calls;
-pub mod census;
 pub mod change;
 pub mod client;
 pub mod clock;
-pub mod crowd;
-pub mod deaths;
+pub mod context;
+pub mod crash_case;
+pub mod crashes;
 pub mod evidence;
 pub mod faults;
-pub mod front;
-pub mod ground;
-pub mod holding;
+pub mod flood;
+pub mod grpc;
+pub mod key_pool;
 pub mod member;
-pub mod moment;
+pub mod nemesis;
+pub mod packet_delay;
 pub mod plan;
+pub mod proxy;
 pub mod reshard;
-pub mod rota;
 pub mod rules;
 pub mod run;
-pub mod scene;
+pub mod sandbox;
+pub mod scan_checker;
+pub mod scenario;
 pub mod search;
 pub mod shell;
-pub mod stage;
-pub mod stand;
-pub mod strike;
+pub mod testbed;
 pub mod topology;
 pub mod tracer;

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use chaos::faults::Kind;
 use chaos::plan::Plan;
 use chaos::run::{self, Ran};
-use chaos::stand::Stand;
-use chaos::{evidence, ground, holding};
+use chaos::testbed::Stand;
+use chaos::{evidence, packet_delay, sandbox};
 use clap::Parser;
 use oracle::{Limits, Tally, judge};
 use tests::program;
@@ -47,7 +47,7 @@ struct Args {
 fn main() -> ExitCode {
     let args = Args::parse();
     if let [least, most] = *args.hold_packets {
-        let ended = holding::hold(Duration::from_millis(least), Duration::from_millis(most));
+        let ended = packet_delay::hold(Duration::from_millis(least), Duration::from_millis(most));
         eprintln!("chaos: stopped delaying packets: {ended:?}");
         return ExitCode::FAILURE;
     }
@@ -66,7 +66,7 @@ fn main() -> ExitCode {
 }
 
 fn kinds(only: &[String]) -> Result<Vec<Kind>, String> {
-    let offered = ground::kinds();
+    let offered = sandbox::kinds();
     if only.is_empty() {
         return Ok(offered);
     }

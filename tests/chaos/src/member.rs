@@ -15,8 +15,8 @@ use parking_lot::Mutex;
 use tests::{Node, process};
 use tokio::time::sleep;
 
-use crate::ground::{self, Ground};
-use crate::stage::Stage;
+use crate::context::Stage;
+use crate::sandbox::{self, Ground};
 
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
@@ -68,7 +68,7 @@ impl Member {
         Self {
             n,
             node,
-            disk: ground::disk(root, n),
+            disk: sandbox::disk(root, n),
             stage,
             explained,
             environment,

@@ -16,7 +16,7 @@ use rand::seq::{IndexedRandom, IteratorRandom};
 use tokio::sync::MutexGuard;
 use tokio::time::{sleep, timeout};
 
-use crate::stand::Stand;
+use crate::testbed::Stand;
 
 /// The pause between admin operations.
 const PAUSE_MS: Range<u64> = 100..1_200;

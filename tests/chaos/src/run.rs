@@ -15,12 +15,12 @@ use tests::replicas::{self, Replica};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::census::Census;
 use crate::client::Client;
-use crate::front::Front;
 use crate::plan::{NODES, Plan, Planned};
+use crate::proxy::Front;
 use crate::reshard::{self, Resharder};
-use crate::stand::Stand;
+use crate::scan_checker::Census;
+use crate::testbed::Stand;
 use crate::{search, topology};
 
 /// How long the bootstrap may take.

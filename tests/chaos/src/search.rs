@@ -11,7 +11,7 @@ use rand::rngs::SmallRng;
 use tests::{Client, Command, Protocol};
 use tokio::time::sleep;
 
-use crate::stage::{COLLECTION, Stage};
+use crate::context::{COLLECTION, Stage};
 
 /// How long one search may take.
 const ANSWER_MAX: Duration = Duration::from_secs(6);

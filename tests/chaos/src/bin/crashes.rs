@@ -9,10 +9,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use chaos::deaths::{self, Died};
+use chaos::crash_case::Moment;
+use chaos::crashes::{self, Died};
 use chaos::evidence;
-use chaos::moment::Moment;
-use chaos::stand::Stand;
+use chaos::testbed::Stand;
 use clap::Parser;
 use oracle::{Limits, Tally as Counts, judge};
 use tests::program;
@@ -125,13 +125,13 @@ async fn one(
     start: Instant,
     tally: &mut Tally,
 ) -> Result<(), String> {
-    let plan = deaths::plan(seed);
+    let plan = crashes::plan(seed);
     let root = tempfile::Builder::new().prefix("rdb-crashes-").tempdir();
     let root = root.map_err(|error| format!("create a directory: {error}"))?;
     let stand = Stand::make(&plan, root.path())?;
     let say = |text: &str| eprintln!("crashes: {:>6.1}s {text}", start.elapsed().as_secs_f64());
     say(&format!("seed {seed}: {}", named(moments)));
-    let Died { ran, hits, relapses } = match deaths::run(&plan, &stand, moments, say).await {
+    let Died { ran, hits, relapses } = match crashes::run(&plan, &stand, moments, say).await {
         Ok(died) => died,
         Err(why) => {
             let kept = root.keep();

@@ -6,8 +6,8 @@ use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use super::Struck;
-use crate::crowd;
-use crate::stand::Stand;
+use crate::flood;
+use crate::testbed::Stand;
 
 /// Enough for a node and some clients.
 const FEW_FILES: usize = 320;
@@ -16,7 +16,7 @@ impl Stand {
     /// Opens more connections than the node accepts.
     pub(super) async fn flood(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
         let (n, size) = (self.one(dice), dice.random_range(600..900));
-        let crowd = crowd::flood(self.member(n).node.client.base(), size, hold).await;
+        let crowd = flood::flood(self.member(n).node.client.base(), size, hold).await;
         match crowd.entered * 2 > size {
             true => Ok(format!("{} {crowd:?}", self.names(&[n]))),
             false => Err(format!("only {} of {size} clients connected", crowd.entered)),
@@ -31,7 +31,7 @@ impl Stand {
         let limit = format!("--nofile={FEW_FILES}:{FEW_FILES}");
         member.start_through(&self.ground, &["prlimit".to_owned(), limit]);
         self.until_ready_again(n).await?;
-        let crowd = crowd::flood(member.node.client.base(), FEW_FILES, hold).await;
+        let crowd = flood::flood(member.node.client.base(), FEW_FILES, hold).await;
         // The node may need a moment to notice that all connections have closed.
         self.until_ready_again(n).await?;
         ran &= member.kill().await;
@@ -44,7 +44,7 @@ impl Stand {
     pub(super) async fn drip(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
         let (n, size) = (self.one(dice), dice.random_range(100..250));
         let ca = self.stage.ca.clone();
-        let crowd = crowd::drip(self.member(n).node.client.base(), &ca, size, hold * 2).await;
+        let crowd = flood::drip(self.member(n).node.client.base(), &ca, size, hold * 2).await;
         match crowd.entered * 2 > size {
             true => Ok(format!("{} {crowd:?}", self.names(&[n]))),
             false => Err(format!("only {} of {size} clients connected", crowd.entered)),

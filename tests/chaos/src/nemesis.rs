@@ -3,9 +3,9 @@
 //! Each fault verifies that it took effect, and returns an error otherwise. Afterwards it undoes
 //! its changes, and stopped nodes are restarted.
 
+mod connections;
 mod directories;
 mod disks;
-mod doors;
 mod links;
 mod load;
 mod maps;
@@ -23,7 +23,7 @@ use tokio::time::sleep;
 
 use crate::faults::Kind;
 use crate::plan::{NODES, Planned};
-use crate::stand::Stand;
+use crate::testbed::Stand;
 
 /// How long a node may take until it serves again.
 const READY_MAX: Duration = Duration::from_secs(30);

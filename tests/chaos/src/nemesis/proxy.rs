@@ -8,8 +8,8 @@ use tokio::time::sleep;
 
 use super::Struck;
 use super::processes::PAUSED_MAX;
-use crate::front::Front;
-use crate::stand::Stand;
+use crate::proxy::Front;
+use crate::testbed::Stand;
 
 const NAME: &str = "proxy";
 

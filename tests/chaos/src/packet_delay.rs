@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use nfq::{Queue, Verdict};
 
-use crate::ground::Ground;
+use crate::sandbox::Ground;
 
 /// The flag that makes this program delay packets.
 pub const FLAG: &str = "--hold-packets";

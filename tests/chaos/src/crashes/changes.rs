@@ -12,10 +12,10 @@ use rand::seq::SliceRandom;
 use tokio::time::sleep;
 
 use super::{Doomed, LOOK_EVERY, MARKERS, Reaper, TRIES};
+use crate::crash_case::{Moment, Scene};
 use crate::member::{ABORTED, REMOVED};
-use crate::moment::{Moment, Scene};
 use crate::plan::{GUEST, NODES};
-use crate::scene::Role;
+use crate::scenario::Role;
 
 impl<S: Fn(&str)> Reaper<'_, S> {
     /// Runs each scenario and its inverse until every case is hit or out of attempts.

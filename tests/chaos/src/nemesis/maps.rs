@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::{LOOK_EVERY, Struck};
 use crate::plan::NODES;
-use crate::stand::Stand;
+use crate::testbed::Stand;
 
 /// The smallest map size that is valid with any plan's groups and snapshot settings.
 const SMALL_MAP: &str = "RDB_STORAGE_MAP_SIZE=20MiB";

@@ -20,7 +20,7 @@ use super::directories::put_back;
 use crate::faults::Kind;
 use crate::member::REMOVED;
 use crate::plan::{GUEST, Planned};
-use crate::stand::Stand;
+use crate::testbed::Stand;
 
 /// `cluster.replace_after` while a dead node is to be replaced.
 const REPLACE_AFTER_MS: u64 = 3_000;

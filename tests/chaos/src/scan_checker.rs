@@ -16,7 +16,7 @@ use serde_json::Value;
 use tests::{Answer, Command, binary};
 use tokio::time::sleep;
 
-use crate::stand::Stand;
+use crate::testbed::Stand;
 use crate::topology;
 
 const COLLECTION: &str = "census";

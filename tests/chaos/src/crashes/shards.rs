@@ -17,12 +17,12 @@ use tests::Command;
 use tokio::time::sleep;
 
 use super::{Doomed, LOOK_EVERY, Reaper, TRIES};
-use crate::census::{Census, by_keys};
+use crate::context::COLLECTION;
+use crate::crash_case::{Moment, Scene};
 use crate::member::ABORTED;
-use crate::moment::{Moment, Scene};
 use crate::plan::NODES;
-use crate::scene::Role;
-use crate::stage::COLLECTION;
+use crate::scan_checker::{Census, by_keys};
+use crate::scenario::Role;
 
 /// Idle shards that move with the busy ones, so that each direction takes several moves.
 const IDLE_SHARDS: u16 = 96;

@@ -15,7 +15,7 @@ use crate::clock::WallClock;
 use crate::member::Ending;
 use crate::plan::NODES;
 use crate::shell;
-use crate::stand::Stand;
+use crate::testbed::Stand;
 
 const HOGS: usize = 8;
 /// The CPU quota, in milliseconds per 100 ms.

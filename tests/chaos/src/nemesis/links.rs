@@ -10,10 +10,10 @@ use tests::raw;
 use tokio::time::{sleep, timeout};
 
 use super::Struck;
-use crate::holding::Holder;
+use crate::packet_delay::Holder;
 use crate::plan::NODES;
 use crate::rules::{Fate, Rule, Way, cut};
-use crate::stand::Stand;
+use crate::testbed::Stand;
 
 /// Bandwidth limits that fit the heartbeats of a few groups and little else.
 const THIN: [&str; 3] = ["256kbit", "1mbit", "4mbit"];

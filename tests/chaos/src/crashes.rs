@@ -23,12 +23,12 @@ use tokio::time::sleep;
 
 use self::shards::Relay;
 use crate::client::Client;
-use crate::front::Front;
-use crate::moment::{Moment, Scene};
+use crate::crash_case::{Moment, Scene};
 use crate::plan::{HOSTS, Load, NODES, Plan, Settings};
+use crate::proxy::Front;
 use crate::run::{self, Ran};
-use crate::scene::{LOG_KEEP_ENTRIES, Role};
-use crate::stand::Stand;
+use crate::scenario::{LOG_KEEP_ENTRIES, Role};
+use crate::testbed::Stand;
 
 /// The initial number of data groups.
 const GROUPS: u32 = 2;

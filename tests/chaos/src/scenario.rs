@@ -11,10 +11,10 @@ use rand::RngExt;
 use rand::rngs::SmallRng;
 use tokio::time::{sleep, timeout};
 
+use crate::crash_case::{Moment, Scene};
 use crate::member::{ABORTED, Ending};
-use crate::moment::{Moment, Scene};
 use crate::plan::NODES;
-use crate::stand::Stand;
+use crate::testbed::Stand;
 
 /// How long a process may take to reach its crash point.
 const DEATH_MAX: Duration = Duration::from_secs(25);

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use super::Struck;
 use crate::member::{DISK_FULL, STORAGE_FAULT};
-use crate::stand::Stand;
+use crate::testbed::Stand;
 use crate::tracer::{Syncs, Tracer};
 
 /// How long a node may take to exit after a disk failure. Every write syncs, so it notices soon.

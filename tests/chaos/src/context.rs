@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use oracle::Recorder;
 use parking_lot::Mutex;
 
+use crate::key_pool::Rota;
 use crate::plan::{HOSTS, Load, NODES};
-use crate::rota::Rota;
 
 /// The collection that the workload uses.
 pub const COLLECTION: &str = "chaos";

@@ -17,11 +17,11 @@ use tests::{Node, binary};
 use tokio::time::sleep;
 
 use crate::clock::WallClock;
-use crate::front::Front;
-use crate::ground::{self, Ground};
+use crate::context::Stage;
 use crate::member::Member;
 use crate::plan::{GUEST, HOSTS, NODES, Plan, Settings, Slow};
-use crate::stage::Stage;
+use crate::proxy::Front;
+use crate::sandbox::{self, Ground};
 use crate::topology;
 
 const HTTPS_PORT: u16 = 8443;
@@ -103,7 +103,7 @@ impl Stand {
                 pid: 0,
                 https: base(n),
                 peer: format!("{address}:{PEER_PORT}"),
-                data: ground::disk(root, n).join("data"),
+                data: sandbox::disk(root, n).join("data"),
                 command: command(root, (n, name), &address, &seeds, &plan.settings),
             };
             let log = root.join(format!("{name}.log"));
@@ -325,7 +325,7 @@ fn command(
     seeds: &str,
     settings: &Settings,
 ) -> Vec<String> {
-    let data = ground::disk(root, n).join("data");
+    let data = sandbox::disk(root, n).join("data");
     // The node needs an existing directory, and its file system starts empty.
     fs::create_dir_all(&data).expect("the node's file system is writable");
     let file = |ending| root.join(format!("{name}.{ending}")).display().to_string();

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::Struck;
 use crate::member::REFUSED;
-use crate::stand::Stand;
+use crate::testbed::Stand;
 
 /// How long a node may take to detect that its directory is an old copy.
 const SEEN_MAX: Duration = Duration::from_secs(20);

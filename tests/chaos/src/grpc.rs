@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 use tonic::{Request, Status};
 
-use crate::stage::COLLECTION;
+use crate::context::COLLECTION;
 
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 

@@ -17,8 +17,8 @@ use nix::sys::signal::Signal;
 use tests::process;
 
 use crate::faults::{Kind, Need};
-use crate::front::Front;
 use crate::plan::HOSTS;
+use crate::proxy::Front;
 use crate::rules::{self, Rule};
 use crate::shell;
 
@@ -179,7 +179,7 @@ impl Ground {
     }
 
     /// Starts or stops routing the node's incoming packets through the queue of
-    /// [`holding`](crate::holding).
+    /// [`packet_delay`](crate::packet_delay).
     ///
     /// # Errors
     ///

@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
+use crate::context::COLLECTION;
 use crate::plan::Load;
-use crate::stage::COLLECTION;
 
 /// With more concurrent requests per row, the search for a linearization does not finish.
 const AT_ONCE_MAX: u64 = 10;

@@ -8,7 +8,7 @@ use rand::rngs::SmallRng;
 use tokio::time::sleep;
 
 use super::Struck;
-use crate::stand::Stand;
+use crate::testbed::Stand;
 
 const STOP_MAX: Duration = Duration::from_secs(20);
 const STROBE: Duration = Duration::from_millis(50);
