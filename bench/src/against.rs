@@ -14,7 +14,7 @@ use tests::Options;
 use tokio::time::sleep;
 
 use crate::cell::{Cell, Scope};
-use crate::doors::Doors;
+use crate::rdb::Doors;
 use crate::row::{Figures, median, share};
 
 /// Longer than a node defers any work.

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use crate::cell::Way;
 use crate::conclude;
-use crate::doors::Doors;
+use crate::rdb::Doors;
 use crate::row::Figures;
 use crate::speed;
 

@@ -9,11 +9,11 @@ use load::{Action, Connection, Mix, Pace, Plan, RunResult, Spread, Target, Watch
 use tempfile::TempDir;
 use tests::Options;
 
-use crate::doors::Doors;
 use crate::echo::Echo;
 use crate::etcd::Etcd;
 use crate::fill::fill;
 use crate::grpc::Members;
+use crate::rdb::Doors;
 use crate::row::{Figures, Row};
 
 /// Clients that fill etcd.

@@ -11,7 +11,7 @@ use load::{Action, Connection, Operation, Target};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use crate::front::Front;
+use crate::etcd_proxy::Front;
 use crate::https::{self, HttpsConnection};
 use crate::ports;
 use crate::process::Process;

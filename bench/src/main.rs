@@ -4,7 +4,7 @@
 //! take the load in turn, for seconds each, over several rounds. Results are medians.
 //!
 //! * Clients, the same for every system: [`https`] through a proxy, [`grpc`] and [`call`] direct.
-//! * Systems: [`doors`] (over HTTPS: [`ours`]), [`etcd`] behind [`front`], and [`echo`].
+//! * Systems: [`rdb`] (over HTTPS: [`ours`]), [`etcd`] behind [`etcd_proxy`], and [`echo`].
 //! * [`cell`] is one workload, [`row`] its result, and [`chart`] draws the results.
 //! * [`limits`] measures the disk.
 //! * [`against`] compares two clusters of rdb that differ in build, size or age.
@@ -26,11 +26,10 @@ mod alone;
 mod call;
 mod cell;
 mod chart;
-mod doors;
 mod echo;
 mod etcd;
+mod etcd_proxy;
 mod fill;
-mod front;
 mod grow;
 mod grpc;
 mod heal;
@@ -41,6 +40,7 @@ mod ours;
 mod phases;
 mod ports;
 mod process;
+mod rdb;
 mod row;
 mod server;
 mod speed;

@@ -11,9 +11,9 @@ use load::{Action, Connection, Mix, Pace, Plan, RunResult, Spread, Target, Watch
 use tests::{Cluster, NODES, Options};
 use tokio::time::{sleep, timeout};
 
-use crate::doors::FILLERS;
 use crate::fill::fill;
 use crate::grpc::Streams;
+use crate::rdb::FILLERS;
 use crate::row::share;
 
 /// A phase that takes longer than this counts as stuck.
