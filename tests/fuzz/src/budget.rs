@@ -1,40 +1,40 @@
-//! Budget: for how long is a target tried, and from which random seed?
+//! The duration and random seed of a fuzz run.
 //!
-//! `RDB_FUZZ_SECONDS` makes a run long, `RDB_FUZZ_SEED` repeats one.
+//! `RDB_FUZZ_SECONDS` sets the duration of a long run, and `RDB_FUZZ_SEED` reproduces a run.
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 
-/// Random inputs of a plain run: a few milliseconds for most targets.
+/// The number of random inputs in a default run, which takes milliseconds for most targets.
 pub const INPUTS_PLAIN: u64 = 3_000;
 
-/// The seed of a plain run, so that the gate does the same every time.
+/// The fixed seed of a default run, so that CI tests the same inputs every time.
 const SEED_PLAIN: u64 = 1;
 
-/// How many inputs between two looks at the clock.
+/// The number of inputs between two clock reads.
 const STRIDE: u64 = 256;
 
-/// How much of a run is left.
+/// Tracks how much of a run is left.
 #[derive(Clone, Debug)]
 pub struct Budget {
     seconds: Option<u64>,
     start: Instant,
     done: u64,
-    /// What all of the run's inputs follow from.
+    /// The seed that determines all inputs of the run.
     pub seed: u64,
 }
 
 impl Budget {
-    /// What the environment asks for.
+    /// Reads the budget from the environment.
     ///
     /// # Panics
     ///
-    /// If a variable holds no number.
+    /// If a variable is not a number.
     #[must_use]
     pub fn from_environment() -> Self {
         let number = |name: &str| {
             let text = std::env::var(name).ok()?;
-            Some(text.parse().unwrap_or_else(|_| panic!("{name} is no number: {text}")))
+            Some(text.parse().unwrap_or_else(|_| panic!("{name} is not a number: {text}")))
         };
         let seconds = number("RDB_FUZZ_SECONDS");
         let fresh = || if seconds.is_some() { RandomState::new().hash_one(0) } else { SEED_PLAIN };
@@ -42,7 +42,7 @@ impl Budget {
         Self { seconds, start: Instant::now(), done: 0, seed }
     }
 
-    /// Whether one more input is to be tried; counts it.
+    /// Returns whether to try another input, and counts it if so.
     pub fn take(&mut self) -> bool {
         let more = match self.seconds {
             None => self.done < INPUTS_PLAIN,
@@ -66,7 +66,7 @@ impl Budget {
         self.start.elapsed()
     }
 
-    /// Whether somebody waits for a report.
+    /// Whether this is a timed run, which prints a report at the end.
     #[must_use]
     pub fn is_long(&self) -> bool {
         self.seconds.is_some()

@@ -1,7 +1,7 @@
-//! Damage: every single way in which a short record can go bad.
+//! Enumerates every single-fault corruption of a short record.
 
-/// Hands `whole` to `damaged` with each bit flipped, cut at each length, and
-/// with one byte more: everything that one fault of a disk may do to it.
+/// Calls `damaged` with a description and a copy of `whole` for each flipped bit, each truncation,
+/// and one extra byte.
 pub fn every_damage(whole: &[u8], mut damaged: impl FnMut(&str, &[u8])) {
     let mut bytes = whole.to_vec();
     for at in 0..bytes.len() {
@@ -12,10 +12,10 @@ pub fn every_damage(whole: &[u8], mut damaged: impl FnMut(&str, &[u8])) {
         }
     }
     for length in 0..whole.len() {
-        damaged(&format!("cut to {length}"), whole.get(..length).unwrap_or_default());
+        damaged(&format!("truncated to {length}"), whole.get(..length).unwrap_or_default());
     }
     for more in [0, u8::MAX] {
-        damaged("one byte more", &[whole, &[more]].concat());
+        damaged("one extra byte", &[whole, &[more]].concat());
     }
 }
 

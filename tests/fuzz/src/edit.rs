@@ -1,19 +1,19 @@
-//! Edit: how is a good input made a bad one?
+//! Mutates valid inputs into malformed ones.
 //!
-//! Random bytes rarely get past a decoder's first field. A seed with a few
-//! edits keeps most of its form, so it reaches the fields behind.
+//! Random bytes rarely get past a decoder's first field. A seed with a few edits keeps most of its
+//! structure, so it reaches the later fields.
 
 use std::ops::Range;
 
 use proptest::prelude::*;
 
-/// The longest input. Limits on length are tested with inputs made for them.
+/// The maximum input length. Length limits are tested separately, with dedicated inputs.
 pub const INPUT_BYTES_MAX: usize = 64 << 10;
 
-/// Edits of one input.
+/// The number of edits per input.
 const EDITS: Range<usize> = 0..6;
 
-/// Numbers at which lengths, counts and times go wrong.
+/// Boundary values that tend to break lengths, counts and timestamps.
 const EDGES: [u64; 12] = [
     0,
     1,
@@ -29,15 +29,15 @@ const EDGES: [u64; 12] = [
     u64::MAX,
 ];
 
-/// Where something happens, modulo the length that is there then.
+/// A position, taken modulo the current length.
 type Place = u32;
 
-/// One input in the making.
+/// Describes how to build one input.
 #[derive(Clone, Debug)]
 pub struct Recipe {
-    /// What it is made from.
+    /// The starting point.
     pub base: Base,
-    /// What is done to it, in order.
+    /// The edits to apply, in order.
     pub edits: Vec<Edit>,
 }
 
@@ -55,32 +55,32 @@ pub enum Base {
 pub enum Edit {
     /// Flips a bit.
     Flip(Place, u8),
-    /// Writes a number, big-endian, over what is there: its place, its bytes.
+    /// Overwrites bytes at a position with a big-endian number.
     Number(Place, Vec<u8>),
-    /// Puts bytes between what is there.
+    /// Inserts bytes.
     Insert(Place, Vec<u8>),
-    /// Puts one of the target's words between what is there.
+    /// Inserts one of the target's dictionary words.
     Word(Place, Place),
-    /// Takes bytes away.
+    /// Removes bytes.
     Remove(Place, u16),
     /// Repeats bytes: place, length, how often.
     Repeat(Place, u16, u8),
-    /// Puts a piece of a seed between what is there: place, seed, from, length.
+    /// Inserts a piece of a seed: position, seed, offset in the seed, length.
     Graft(Place, Place, Place, u16),
-    /// Cuts the end off.
+    /// Truncates the input.
     Cut(Place),
 }
 
-/// What inputs are made of.
+/// The corpus that inputs are built from.
 #[derive(Clone, Debug, Default)]
 pub struct Stock {
-    /// Good inputs.
+    /// Valid inputs.
     pub seeds: Vec<Vec<u8>>,
-    /// Pieces of text that mean something to the decoder.
+    /// Dictionary words that are meaningful to the decoder.
     pub words: Vec<Vec<u8>>,
 }
 
-/// All recipes.
+/// Returns a strategy that generates recipes.
 pub fn recipes() -> impl Strategy<Value = Recipe> {
     let base = prop_oneof![
         15 => any::<Place>().prop_map(Base::Seed),
@@ -114,7 +114,7 @@ fn edge_bytes(edge: usize, size: usize) -> Vec<u8> {
 }
 
 impl Recipe {
-    /// The input.
+    /// Builds the input.
     #[must_use]
     pub fn made_of(&self, stock: &Stock) -> Vec<u8> {
         let mut bytes = match &self.base {
@@ -175,7 +175,7 @@ fn piece(bytes: usize, at: Place, length: u16) -> Range<usize> {
     at..bytes.min(at + usize::from(length))
 }
 
-/// A place below `length`; 0 if there is none.
+/// Maps `place` to an index below `length`, or to 0 if `length` is 0.
 fn within(place: Place, length: usize) -> usize {
     (place as usize).checked_rem(length).unwrap_or(0)
 }

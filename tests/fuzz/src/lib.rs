@@ -1,19 +1,17 @@
-//! Fuzz: what do decoders make of bytes that nobody should have written?
+//! A mutation fuzzer for decoders.
 //!
-//! A [`Target`] is one decoder with some good inputs, its seeds. It is fed the
-//! seeds, each with every single damage done to it, and then seeds that were
-//! edited at random ([`edit`]), for as long as there is time. Its check says of
-//! each input whether it was [`Taken`], and panics where a promise is broken:
+//! A [`Target`] is one decoder with some valid inputs, called seeds. The fuzzer feeds it the seeds,
+//! every single-fault corruption of them, and then randomly edited seeds ([`edit`]) until the
+//! budget runs out. The target's check reports how each input was [`Taken`], and panics if one of
+//! these properties is violated:
 //!
-//! * Nothing panics.
-//! * Decoding takes no more memory than the target says ([`Input::decode`]).
-//! * A refusal says why, in few words ([`Taken::refused`]).
-//! * What is read means the same when it is written and read again.
-//! * A record with a checksum is refused with any bit flipped or any byte cut
-//!   off ([`damage`]).
+//! * The decoder does not panic.
+//! * Decoding stays within the target's memory limit ([`Input::decode`]).
+//! * An error has a short, non-empty message ([`Taken::refused`]).
+//! * An accepted input survives a round trip.
+//! * A checksummed record is rejected if any bit is flipped or it is truncated ([`damage`]).
 //!
-//! Targets stand beside the decoders that they try, as tests whose names begin
-//! with `fuzz_`, because most decoders are private.
+//! Most decoders are private, so targets live next to them, as tests named `fuzz_*`.
 //!
 //! # Limits
 //!
@@ -22,9 +20,9 @@
 //!
 //! # Not here
 //!
-//! Inputs are made blindly: nothing watches which branches they reach.
+//! The fuzzer is not coverage-guided.
 
-#![allow(clippy::print_stderr, reason = "what a long run did belongs beside its result")]
+#![allow(clippy::print_stderr, reason = "long runs print their stats next to the test result")]
 
 pub mod budget;
 pub mod damage;

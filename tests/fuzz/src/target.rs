@@ -1,4 +1,4 @@
-//! Target: one decoder, its good inputs and what is promised of it.
+//! Runs one decoder on seeds and mutated inputs, and checks its memory use and errors.
 
 use std::cell::Cell;
 use std::fmt::Display;
@@ -14,16 +14,17 @@ use crate::edit::{Recipe, Stock, recipes};
 
 pub use crate::budget::INPUTS_PLAIN;
 
-/// Seeds up to this length are tried with every damage. Beyond, it takes too long.
+/// Seeds up to this length are tried with every corruption. Longer ones would take too long.
 const DAMAGED_BYTES_MAX: usize = 512;
 
-/// The longest refusal: it goes into logs and answers, however long the input is.
+/// The maximum length of an error message. Errors end up in logs and responses, so they must not
+/// grow with the input.
 const REFUSAL_BYTES_MAX: usize = 1_000;
 
-/// Steps towards a shorter input that fails as well.
+/// The maximum number of steps for shrinking a failing input.
 const SHRINKS_MAX: u32 = 10_000;
 
-/// One decoder with its good inputs.
+/// One decoder with its valid inputs.
 #[derive(Debug)]
 pub struct Target {
     name: &'static str,
@@ -31,7 +32,7 @@ pub struct Target {
     memory: fn(usize) -> usize,
 }
 
-/// One input, and what its decoding took.
+/// One input, and the memory used to decode it.
 #[derive(Debug)]
 pub struct Input<'i> {
     /// The bytes.
@@ -40,17 +41,17 @@ pub struct Input<'i> {
     memory: Cell<u64>,
 }
 
-/// What a decoder made of an input.
+/// Whether a decoder accepted an input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Taken {
-    /// It is one of its forms.
+    /// The decoder accepted the input.
     Read,
-    /// It is not, and the decoder said why.
+    /// The decoder rejected the input with an error message.
     Refused,
 }
 
-/// What a run came to.
+/// The stats of a run.
 #[derive(Debug, Default)]
 struct Tally {
     read: Cell<u64>,
@@ -58,15 +59,15 @@ struct Tally {
 }
 
 impl Taken {
-    /// The input was refused for this reason.
+    /// Reports that the decoder rejected the input with the error `why`.
     ///
     /// # Panics
     ///
     /// If the reason is empty or too long to be logged.
     pub fn refused(why: impl Display) -> Self {
         let why = why.to_string();
-        assert!(!why.is_empty(), "a refusal says why");
-        assert!(why.len() <= REFUSAL_BYTES_MAX, "a refusal of {} bytes: {why}", why.len());
+        assert!(!why.is_empty(), "the error message is empty");
+        assert!(why.len() <= REFUSAL_BYTES_MAX, "the error message has {} bytes: {why}", why.len());
         Self::Refused
     }
 }
@@ -76,50 +77,50 @@ impl Input<'_> {
     ///
     /// # Panics
     ///
-    /// If it holds more memory at once than the target allows, or panics.
+    /// If the decoder panics, or its peak memory use exceeds the target's limit.
     pub fn decode<T>(&self, decoder: impl FnOnce(&[u8]) -> T) -> T {
         let mut decoded = None;
         // Unwinding through the measurement would spoil the next one.
         let taken = measure(|| {
             decoded = Some(catch_unwind(AssertUnwindSafe(|| decoder(self.bytes))));
         });
-        let decoded = decoded.expect("it ran");
+        let decoded = decoded.expect("the decoder ran");
         let decoded = decoded.unwrap_or_else(|panic| resume_unwind(panic));
         let (most, limit) = (taken.bytes_max, self.memory_max);
         self.memory.set(self.memory.get().max(most));
-        assert!(most <= limit as u64, "{most} bytes of memory, {limit} are allowed");
+        assert!(most <= limit as u64, "used {most} bytes of memory, the limit is {limit}");
         decoded
     }
 }
 
 impl Target {
-    /// A target that may take as much memory as its input, and a page.
+    /// Creates a target that may use as much memory as its input, plus one page.
     pub fn new<S: Into<Vec<u8>>>(name: &'static str, seeds: impl IntoIterator<Item = S>) -> Self {
         let seeds: Vec<Vec<u8>> = seeds.into_iter().map(Into::into).collect();
-        assert!(!seeds.is_empty(), "{name} has no good input");
+        assert!(!seeds.is_empty(), "{name} has no seeds");
         let stock = Stock { seeds, words: Vec::new() };
         Self { name, stock, memory: |bytes| bytes + 4096 }
     }
 
-    /// The target with words of a text form.
+    /// Sets the dictionary words of a text format.
     #[must_use]
     pub fn words<'w>(mut self, words: impl IntoIterator<Item = &'w str>) -> Self {
         self.stock.words = words.into_iter().map(|word| word.as_bytes().to_vec()).collect();
         self
     }
 
-    /// The target with another limit: bytes of memory, from bytes of input.
+    /// Sets the memory limit, as a function of the input length in bytes.
     #[must_use]
     pub fn memory(mut self, memory: fn(usize) -> usize) -> Self {
         self.memory = memory;
         self
     }
 
-    /// Tries the seeds, all their damages and random inputs.
+    /// Tries the seeds, all their corruptions, and random inputs.
     ///
     /// # Panics
     ///
-    /// If a seed is not read, or `check` panics; then the input is shown.
+    /// If a seed is rejected or `check` panics. The failing input is printed.
     pub fn run(self, check: impl Fn(&Input<'_>) -> Taken) {
         let tally = Tally::default();
         for seed in &self.stock.seeds {
@@ -181,7 +182,7 @@ impl Target {
     fn report(&self, budget: &Budget, tally: &Tally) {
         let (memory, of_bytes) = tally.memory.get();
         eprintln!(
-            "fuzz {}: {} inputs, {} read, {:.0} s, most memory {memory} for {of_bytes}, seed {}",
+            "fuzz {}: {} inputs, {} read, {:.0} s, peak memory {memory} for {of_bytes}, seed {}",
             self.name,
             budget.done(),
             tally.read.get(),
@@ -217,7 +218,7 @@ mod tests {
     }
 
     fn panics(run: impl FnOnce()) -> String {
-        let panic = catch_unwind(AssertUnwindSafe(run)).expect_err("a promise is broken");
+        let panic = catch_unwind(AssertUnwindSafe(run)).expect_err("the run should panic");
         panic.downcast_ref::<String>().cloned().unwrap_or_default()
     }
 
