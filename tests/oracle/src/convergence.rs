@@ -1,15 +1,15 @@
-//! Convergence: do all replicas hold the same?
+//! Checks that all replicas hold the same data.
 //!
 //! # What it proves
 //!
 //! * Replicas of a group that applied up to the same index had the same digest.
-//! * Whoever was asked at the end, of whichever node or replica, showed the same row.
+//! * All final reads of a row returned the same result, from every node and replica.
 //!
 //! # Limits
 //!
-//! A group without an index at which all its replicas were compared is undecided. Where
-//! a write's outcome is unknown, it may take effect between two reads at the end, so
-//! these may differ, if not by the value of one version.
+//! A group is undecided if there is no index at which all its replicas were compared. A write with
+//! an unknown outcome may take effect between two final reads, so these may then differ, but never
+//! in the value of one version.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ use crate::row::{Entry, Row};
 
 const CHECKER: &str = "convergence";
 
-/// Checks what the replicas held.
+/// Compares the digests of each group's replicas.
 pub fn check_digests(digests: &[Digest], findings: &mut Vec<Finding>) {
     let mut groups: BTreeMap<u64, BTreeMap<u64, Vec<&Digest>>> = BTreeMap::new();
     for digest in digests {
@@ -48,7 +48,7 @@ pub fn check_digests(digests: &[Digest], findings: &mut Vec<Finding>) {
     }
 }
 
-/// Checks the reads of one row at the end.
+/// Compares the final reads of one row.
 pub fn check(row: &Row<'_>, findings: &mut Vec<Finding>) {
     let last = row.entries.iter().filter(|entry| entry.operation.phase == Phase::Final);
     let last = last.chain(&row.replica_reads);

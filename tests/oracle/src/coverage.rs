@@ -1,13 +1,13 @@
-//! Coverage: was the run hard enough to say anything?
+//! Checks that a run did enough to be meaningful.
 //!
 //! # What it proves
 //!
-//! That what the plan in the header asks for happened: operations, faults that were
-//! seen to take effect, in all and by kind, and outcomes.
+//! The run met the plan in its header: the number of operations, the number of faults that took
+//! effect (in total and by kind), and the required outcomes.
 //!
 //! # Limits
 //!
-//! As good as the plan. Without operations a history proves nothing, whatever its plan.
+//! The check is only as strong as the plan. A history without operations always fails.
 
 use crate::finding::{Finding, Kind};
 use crate::history::{History, Plan};

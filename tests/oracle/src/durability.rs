@@ -1,7 +1,6 @@
-//! Durability: is every acknowledged change there at the end?
+//! Checks that every acknowledged change is still there at the end of the run.
 //!
-//! Compared with every read of the last phases, through every node and of every
-//! replica that was read.
+//! Changes are compared with every read of the phases `final` and `replica`.
 //!
 //! # What it proves
 //!
@@ -12,9 +11,9 @@
 //!
 //! # Limits
 //!
-//! A row that was changed and not read at the end is undecided. An overwritten value
-//! that was lost before it was overwritten is not missed here; where anyone looked
-//! meanwhile, linearizability misses it.
+//! A row that was changed but not read at the end is undecided. This checker does not detect a
+//! value that was lost and later overwritten. The linearizability checkers do, if a client read the
+//! row in between.
 
 use std::collections::HashSet;
 
@@ -31,7 +30,7 @@ pub fn check(row: &Row<'_>, findings: &mut Vec<Finding>) {
     let last: Vec<_> = last.filter(|read| read.operation.outcome == Outcome::Ok).collect();
     let changes = || row.entries.iter().filter(|entry| entry.acknowledged());
     if last.is_empty() && changes().next().is_some() {
-        let what = format!("row {:?} was changed, and nobody read it at the end", row.key);
+        let what = format!("row {:?} was changed, but not read at the end", row.key);
         findings.push(Finding::new(Kind::Undecided, CHECKER, what));
     }
     let mut lost = HashSet::new();
@@ -50,7 +49,7 @@ pub fn check(row: &Row<'_>, findings: &mut Vec<Finding>) {
     }
     for read in last {
         let before = changes().filter(|change| change.ret < read.call);
-        // All between are gone as well, but the last one stands for them.
+        // The changes in between are lost too, but only the newest is reported.
         if let Some(newest) = before.max_by_key(|change| oldest_after(change))
             && read.before.version().is_some_and(|version| version < oldest_after(newest))
         {
@@ -65,7 +64,7 @@ fn oldest_after(change: &Entry<'_>) -> u64 {
     change.after.version().or(removed.map(|version| version.saturating_add(1))).unwrap_or(0)
 }
 
-/// Whether a row does not hold what was written.
+/// Whether the observed row lacks what `change` wrote.
 fn lacks(seen: &Observed, change: &Entry<'_>) -> bool {
     let Some(wrote) = change.wrote else { return false };
     match seen {
@@ -75,8 +74,8 @@ fn lacks(seen: &Observed, change: &Entry<'_>) -> bool {
     }
 }
 
-/// The two operations that replaced or removed the row last, if they did: of two, one
-/// is not the one that is asked about.
+/// The last two operations that may have replaced or removed the row. Two are kept because one may
+/// be the change that is being checked.
 struct Overwritten(Vec<(u64, usize)>);
 
 impl Overwritten {

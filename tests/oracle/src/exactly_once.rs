@@ -1,20 +1,20 @@
-//! Exactly once: did each write take effect once, and in order?
+//! Checks that each write took effect at most once, and in order.
 //!
 //! # What it proves
 //!
-//! Of everything that anyone saw, including reads of replicas:
+//! For every observed value, including reads of replicas:
 //!
 //! * No value holds a token twice, and no write made two versions.
-//! * No value holds a token that nobody wrote to this row.
-//! * The tokens of a value stand in an order in which they can have been written: none
-//!   before one whose write had returned before its own was called. So those of one
-//!   client stand in the order in which it sent them.
+//! * No value holds a token that was never written to this row.
+//! * The order of a value's tokens respects real time: if one write returned before another was
+//!   called, its token comes first. In particular, the tokens of one client are in the order in
+//!   which it sent them.
 //!
-//! That an acknowledged token is there at all is [`durability`](crate::durability)'s.
+//! [`durability`](crate::durability) checks that acknowledged tokens are present.
 //!
 //! # Limits
 //!
-//! A repetition is missed if nobody read the row before it was overwritten.
+//! A duplicate goes undetected if the row was overwritten before any client read it.
 
 use std::collections::{HashMap, HashSet};
 
@@ -36,7 +36,7 @@ pub fn check(row: &Row<'_>, findings: &mut Vec<Finding>) {
     versions(row, findings);
 }
 
-/// What is wrong with one value that was seen.
+/// Returns the anomalies in one observed value.
 fn wrong(row: &Row<'_>, entry: &Entry<'_>, value: &[Token]) -> Vec<(Kind, Token, String)> {
     let mut wrong = Vec::new();
     let mut here = HashSet::new();
@@ -48,7 +48,7 @@ fn wrong(row: &Row<'_>, entry: &Entry<'_>, value: &[Token]) -> Vec<(Kind, Token,
         }
         let Some(writer) = row.writer(*token) else {
             let text = row.tokens.text(*token);
-            let what = format!("{entry} holds {text:?}, which nobody wrote to this row");
+            let what = format!("{entry} holds {text:?}, never written to this row");
             wrong.push((Kind::Violation, *token, what));
             continue;
         };

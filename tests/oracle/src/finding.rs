@@ -1,31 +1,30 @@
-//! Finding: one promise that was not kept, in words a person can act on.
+//! A violated guarantee, with a description that a developer can act on.
 
 use std::fmt;
 
-/// What a finding counts as.
+/// The category of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
-    /// Something was seen that no correct cluster shows, or the run was not what it
-    /// had to be.
+    /// The history shows behavior that a correct cluster cannot have, or the run missed its plan.
     Violation,
     /// An acknowledged write is gone.
     Lost,
     /// A write took effect more than once.
     Double,
-    /// A checker could not tell. It counts as failed, never as passed.
+    /// A checker could not decide. This counts as a failure.
     Undecided,
-    /// A process ended and nobody knows why.
+    /// A process exited for no known reason.
     Unexplained,
 }
 
-/// One promise that was not kept.
+/// One violated guarantee.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// What it counts as.
+    /// The category.
     pub kind: Kind,
-    /// Which checker says so.
+    /// The checker that reported the finding.
     pub checker: &'static str,
-    /// What was seen: which operations, on which lines.
+    /// A description that names the operations and their lines.
     pub what: String,
 }
 

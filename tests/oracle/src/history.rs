@@ -1,4 +1,4 @@
-//! History: what happened in a run, as its recorder saw it.
+//! The recorded operations, faults, digests and exits of a run.
 
 mod format;
 mod line;
@@ -15,11 +15,11 @@ pub use self::line::{
 /// A whole run in memory.
 #[derive(Clone, Debug)]
 pub struct History {
-    /// What made it and what it had to reach.
+    /// The producer and the plan of the run.
     pub header: Header,
-    /// What clients asked and were answered.
+    /// Client requests and their responses.
     pub operations: Vec<Recorded>,
-    /// What was broken.
+    /// The injected faults.
     pub faults: Vec<Fault>,
     /// What the replicas held at the end.
     pub digests: Vec<Digest>,
@@ -28,7 +28,7 @@ pub struct History {
     lines: usize,
 }
 
-/// An operation and where it stands.
+/// An operation and its position in the history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recorded {
     /// The line of the file, from 1; without a file, the line it would have.
@@ -38,7 +38,7 @@ pub struct Recorded {
 }
 
 impl History {
-    /// A history in which nothing happened yet.
+    /// Creates an empty history.
     #[must_use]
     pub fn new(header: Header) -> Self {
         let (operations, faults, digests, exits) = Default::default();
@@ -49,7 +49,7 @@ impl History {
     ///
     /// # Errors
     ///
-    /// If it contradicts itself, or is a second header.
+    /// If the line is inconsistent, or is a second header.
     pub fn push(&mut self, line: Line) -> Result<(), Wrong> {
         line.validate()?;
         self.lines += 1;
@@ -69,7 +69,7 @@ impl History {
     ///
     /// # Errors
     ///
-    /// If the input fails, or any line is not what it should be.
+    /// If reading fails or any line is invalid.
     pub fn read(input: impl BufRead) -> Result<Self, Broken> {
         let mut reader = Reader::new(input)?;
         let mut history = Self::new(reader.header().clone());
@@ -80,7 +80,7 @@ impl History {
         Ok(history)
     }
 
-    /// Writes the whole of it, lines of a kind together.
+    /// Writes the history, with lines grouped by kind.
     ///
     /// # Errors
     ///
@@ -103,7 +103,7 @@ impl History {
         Ok(())
     }
 
-    /// Writes the whole of it to a file, in the place of any that is there.
+    /// Writes the history to a file, replacing any existing one.
     ///
     /// # Errors
     ///

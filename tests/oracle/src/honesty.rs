@@ -1,14 +1,14 @@
-//! Honesty: did what was refused stay undone?
+//! Checks that a write that was reported as failed never took effect.
 //!
 //! # What it proves
 //!
-//! No token of a write that failed, which is a promise that it was not and never will
-//! be applied, was seen by anyone, including reads of replicas.
+//! The outcome `fail` promises that a write was not and never will be applied. No read, including
+//! reads of replicas, saw the token of such a write.
 //!
 //! # Limits
 //!
-//! A write that was applied all the same is missed if nobody read the row before it was
-//! overwritten. A failed delete leaves no token; it is missed by linearizability.
+//! A failed write that was applied goes undetected if the row was overwritten before any client
+//! read it. A failed delete has no token; the linearizability checkers detect it.
 
 use std::collections::HashSet;
 
@@ -25,7 +25,7 @@ pub fn check(row: &Row<'_>, findings: &mut Vec<Finding>) {
         let writers = value.iter().filter_map(|token| row.writer(*token));
         for writer in writers.filter(|writer| writer.operation.outcome == Outcome::Fail) {
             if reported.insert(writer.line) {
-                let what = format!("{writer} was refused as not applied and is in {entry}");
+                let what = format!("{writer} was reported as not applied, but is in {entry}");
                 findings.push(Finding::new(Kind::Violation, CHECKER, what));
             }
         }

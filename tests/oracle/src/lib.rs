@@ -1,33 +1,30 @@
-//! Oracle: did a cluster keep its promises?
+//! Checks recorded histories against the guarantees of rdb.
 //!
-//! A driver (a simulation, or a run of real processes under faults) records what
-//! clients asked, what they were answered, and what was broken meanwhile. This
-//! crate reads that [`history`] and judges it:
+//! A driver (the simulator, or a chaos run on real processes) records client requests, responses
+//! and injected faults. This crate reads that [`history`] and runs these checkers:
 //!
-//! * [`version_order`] and [`wgl`] ask whether the operations of each row are
-//!   linearizable: the one fast, by the versions in the answers; the other by search,
-//!   without them.
-//! * [`durability`], [`exactly_once`] and [`honesty`] ask for what users count on: what
-//!   was acknowledged stays, happens once, and what was refused did not happen.
-//! * [`convergence`] asks whether replicas hold the same, [`coverage`] whether the run
-//!   was hard enough to say anything.
+//! * [`version_order`] and [`wgl`] check that each row is linearizable. The first is fast and uses
+//!   the versions in the responses. The second searches, and ignores versions.
+//! * [`durability`], [`exactly_once`] and [`honesty`] check that acknowledged writes persist, that
+//!   writes apply only once, and that failed writes never apply.
+//! * [`convergence`] checks that replicas are equal, and [`coverage`] that the run did enough to be
+//!   meaningful.
 //!
-//! [`judge`] asks all of them and gives a [`Verdict`].
+//! [`judge`] runs all of them and returns a [`Verdict`].
 //!
-//! For drivers, [`workload`] says what clients ask and what answers mean, and a
-//! [`recorder`] keeps what happens until it is a history. A [`tally`] adds up what
-//! several runs did.
+//! For drivers, [`workload`] defines requests and responses, a [`recorder`] collects events during
+//! a run, and a [`tally`] adds up counts across runs.
 //!
 //! # Limits
 //!
-//! Rows are judged one by one: linearizability is local. Scans, lists and whatever
-//! else reads several rows at once are not covered. A history is held in memory.
+//! Rows are checked one by one, because linearizability is a local property. Scans, lists and other
+//! multi-row reads are not covered. The whole history is held in memory.
 //!
 //! # Not here
 //!
-//! No network, no randomness, no clock but to give a search up. Nothing of rdb either:
-//! the oracle knows what is promised from `docs/api.md`, not from the code that must
-//! keep it.
+//! The crate uses no network and no randomness, and reads the clock only to time out a search. It
+//! depends on no rdb code: the guarantees come from `docs/reference/api.md`, not from the
+//! implementation under test.
 
 pub mod convergence;
 pub mod coverage;

@@ -1,4 +1,4 @@
-//! Recorder: what clients and driver write down while a run goes on.
+//! Collects the events that clients and the driver report during a run.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use crate::history::{History, Line};
 
-/// What happened so far, and what names the next of it.
+/// The events so far, and the counters for operation and client ids.
 #[derive(Debug, Default)]
 pub struct Recorder {
     over: AtomicBool,
@@ -15,12 +15,12 @@ pub struct Recorder {
     procs: AtomicU64,
     operations: AtomicU64,
     acknowledged: AtomicUsize,
-    // Held to add a line or to look at one; tasks of all threads do.
+    // Locked briefly, from any thread, to add or read a line.
     lines: Mutex<Vec<Line>>,
 }
 
 impl Recorder {
-    /// Takes down what happened.
+    /// Records an event.
     pub fn note(&self, line: Line) {
         if let Line::Op(operation) = &line {
             self.operations.fetch_add(1, Ordering::Relaxed);
@@ -30,15 +30,15 @@ impl Recorder {
         self.lines.lock().push(line);
     }
 
-    /// The line that was taken down `back` lines ago, 1 being the last; the first of
-    /// all, if there are fewer.
+    /// Returns the line recorded `back` lines ago, where 1 is the latest, or the first line if
+    /// there are fewer.
     #[must_use]
     pub fn lately(&self, back: usize) -> Option<Line> {
         let lines = self.lines.lock();
         lines.get(lines.len() - back.min(lines.len())).cloned()
     }
 
-    /// Every row that somebody asked about.
+    /// Returns the keys of all recorded operations.
     #[must_use]
     pub fn keys(&self) -> BTreeSet<String> {
         let lines = self.lines.lock();
@@ -61,12 +61,12 @@ impl Recorder {
         self.acknowledged.load(Ordering::Relaxed)
     }
 
-    /// From now on, clients stop after the request they have in hand.
+    /// Makes clients stop after their current request.
     pub fn end_run(&self) {
         self.over.store(true, Ordering::Relaxed);
     }
 
-    /// Whether clients go on.
+    /// Whether clients should keep sending requests.
     #[must_use]
     pub fn runs(&self) -> bool {
         !self.over.load(Ordering::Relaxed)
@@ -82,7 +82,7 @@ impl Recorder {
         self.procs.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// Adds all that was taken down to `history`. Returns what has no place in one.
+    /// Moves all recorded lines into `history`, and returns an error for each invalid one.
     pub fn move_into(&self, history: &mut History) -> Vec<String> {
         let mut wrongs = Vec::new();
         for line in std::mem::take(&mut *self.lines.lock()) {

@@ -1,4 +1,4 @@
-//! Row: all operations on one key, with what each tells about the row.
+//! Groups a history by key, and derives what each operation observed of its row.
 //!
 //! A value is a list of *tokens*: what a `put` or `cas` wrote, then what was appended
 //! to it, cut after each `;`. Tokens are written once, so the last token of a value
@@ -15,7 +15,7 @@ pub use self::tokens::{Token, Tokens};
 use crate::finding::{Finding, Kind};
 use crate::history::{History, Op, Phase};
 
-/// The end of what never ended.
+/// The return time of an operation that never returned.
 pub const FOREVER: u64 = u64::MAX;
 
 const CHECKER: &str = "row";
@@ -34,7 +34,7 @@ pub struct Row<'h> {
 }
 
 impl<'h> Row<'h> {
-    /// Takes a history apart, by key. What makes a row impossible to judge is found.
+    /// Splits a history by key. Adds a finding for each write that makes a row uncheckable.
     pub fn all(history: &'h History, findings: &mut Vec<Finding>) -> Vec<Self> {
         let mut by_key: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         for recorded in &history.operations {
@@ -67,8 +67,7 @@ impl<'h> Row<'h> {
         self.entries.get(self.tokens.writer(token)?)
     }
 
-    /// What was seen of the row by anyone: by linearizable operations and by reads of
-    /// replicas.
+    /// Returns every observed value of the row, from linearizable operations and replica reads.
     pub fn seen(&self) -> impl Iterator<Item = (&Entry<'h>, &[Token])> {
         self.entries.iter().chain(&self.replica_reads).flat_map(|entry| {
             let values = [entry.before.value(), entry.after.value()];
@@ -90,7 +89,7 @@ impl<'h> Row<'h> {
                 None => None,
             };
             findings.extend(unjudged.map(|what| {
-                let what = format!("{what}: this history cannot be judged");
+                let what = format!("{what}: this history cannot be checked");
                 Finding::new(Kind::Violation, CHECKER, what)
             }));
         }

@@ -1,4 +1,4 @@
-//! Tally: how often was what seen?
+//! Named counters.
 //!
 //! Written as `kill=3 hold=1`, so that one process can add up what others counted.
 
@@ -12,7 +12,7 @@ use crate::history::History;
 pub struct Tally(BTreeMap<String, u64>);
 
 impl Tally {
-    /// What is counted in a text; words that are no counts are left out.
+    /// Parses `name=count` pairs from `text`, and ignores other words.
     #[must_use]
     pub fn read(text: &str) -> Self {
         let mut tally = Self::default();
@@ -34,19 +34,19 @@ impl Tally {
         tally
     }
 
-    /// Seen so many times more.
+    /// Adds `count` to the counter `name`.
     pub fn add(&mut self, name: &str, count: u64) {
         *self.0.entry(name.to_owned()).or_default() += count;
     }
 
-    /// Adds what another counted.
+    /// Adds all counters of `other`.
     pub fn add_all(&mut self, other: &Self) {
         for (name, count) in &other.0 {
             self.add(name, *count);
         }
     }
 
-    /// How often it was seen.
+    /// Returns the counter `name`, or 0.
     #[must_use]
     pub fn get(&self, name: &str) -> u64 {
         self.0.get(name).copied().unwrap_or_default()

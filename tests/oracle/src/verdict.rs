@@ -1,4 +1,4 @@
-//! Verdict: what do all checkers say of a history?
+//! Runs all checkers on a history and summarizes their findings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,33 +10,33 @@ use crate::{convergence, coverage, durability, exactly_once, honesty, version_or
 
 pub use crate::wgl::Limits;
 
-/// How many findings of a kind and checker are kept in words; the rest are counted.
+/// How many findings per kind and checker are kept in full. The others are only counted.
 const SHOWN_MAX: usize = 5;
 
-/// What all checkers say.
+/// The combined result of all checkers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verdict {
     /// Operations in the history.
     pub ops: usize,
     /// Faults that took effect.
     pub faults: usize,
-    /// Kinds of them.
+    /// Distinct kinds among those faults.
     pub kinds: usize,
-    /// Things seen that no correct cluster shows, and what the run lacks of its plan.
+    /// Behavior that a correct cluster cannot have, and unmet parts of the plan.
     pub violations: usize,
     /// Acknowledged changes that are gone.
     pub lost: usize,
     /// Writes that took effect more than once.
     pub double: usize,
-    /// Checks that could not tell.
+    /// Checks that could not decide.
     pub undecided: usize,
-    /// Ends of processes that nobody can explain.
+    /// Unexplained process exits.
     pub unexplained: usize,
     /// The first findings of each kind and checker.
     pub shown: Vec<Finding>,
 }
 
-/// Judges a history.
+/// Runs all checkers on a history.
 #[must_use]
 pub fn judge(history: &History, limits: &Limits) -> Verdict {
     let mut findings = Vec::new();
@@ -56,7 +56,7 @@ pub fn judge(history: &History, limits: &Limits) -> Verdict {
 }
 
 impl Verdict {
-    /// Whether nothing at all is wrong.
+    /// Whether there are no findings.
     #[must_use]
     pub fn is_clean(&self) -> bool {
         let Self { violations, lost, double, undecided, unexplained, .. } = self;
@@ -94,7 +94,7 @@ impl Verdict {
     }
 }
 
-/// One line, in a form that other programs may look for.
+/// One line, in a format that other programs parse.
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { ops, faults, kinds, violations, lost, double, undecided, unexplained, .. } =
@@ -104,7 +104,7 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// Operations must have names of their own, or findings could not name them.
+/// Checks that operation ids are unique, because findings refer to them.
 fn ids(history: &History, findings: &mut Vec<Finding>) {
     let mut ids: Vec<u64> =
         history.operations.iter().map(|recorded| recorded.operation.id).collect();

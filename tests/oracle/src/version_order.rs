@@ -1,25 +1,25 @@
-//! Version order: do the versions in the answers give a legal order?
+//! Checks linearizability in the order that the versions in the responses give.
 //!
-//! Every change of a row has a version, and versions grow; so the order of changes is
-//! known, and nothing needs to be searched. For each row, changes are taken by version
-//! and put at the earliest time that is possible: not before their call, nor before
-//! anything that comes before them. What saw a version is put after the change that
-//! made it and before the next one. What cannot be put before its return is wrong.
+//! Every change of a row has a version and versions increase, so the order of changes is known and
+//! no search is needed. The checker takes the changes by version and places each at the earliest
+//! possible time: not before its call, and not before its predecessors. A read of a version goes
+//! between the change that created it and the next change. An operation that cannot be placed
+//! before its return is a violation.
 //!
 //! # What it proves
 //!
-//! Given the versions, the row is linearizable exactly if it is accepted, but for what
-//! stands under Limits. Also found: two changes with one version, one version with two
-//! values, a change that acted on another row than its answer says, a condition that
-//! missed what was there, a version nobody wrote.
+//! Given the versions, a row is accepted exactly if it is linearizable, except as described under
+//! Limits. The checker also finds two changes with one version, one version with two values, a
+//! change that acted on a different row than its response reports, a condition that failed although
+//! it held, and a version that was never written.
 //!
 //! # Limits
 //!
-//! A delete has no version of its own, but its answer shows the row it removed: it
-//! comes after all that saw that row and before the next change. A delete whose outcome
-//! is unknown has no place; what found no row after its call is left to
-//! [`wgl`](crate::wgl). So is the place of a write whose outcome is unknown and whose
-//! own version nobody saw: here it is only before the values that hold what it wrote.
+//! A delete has no version of its own, but its response shows the removed row, so it goes after all
+//! reads of that row and before the next change. A delete with an unknown outcome cannot be placed:
+//! operations that found no row after its call are left to [`wgl`](crate::wgl). So is the exact
+//! position of a write with an unknown outcome whose version was never observed. This checker only
+//! places it before the values that contain its token.
 //!
 //! A row takes O(n log n) time.
 
@@ -38,8 +38,8 @@ pub fn check(row: &Row<'_>, findings: &mut Vec<Finding>) {
     order(row, findings);
 }
 
-/// Checks one row, and gives the order that it found, as lines of the history. It may
-/// lack operations whose outcome is unknown, and what these make undetermined.
+/// Checks one row, and returns the order that it found, as line numbers. The order may omit
+/// operations with an unknown outcome, and those whose position depends on them.
 pub fn order(row: &Row<'_>, findings: &mut Vec<Finding>) -> Option<Vec<usize>> {
     let slots = Slots::new(row, findings);
     acted_on(row, &slots, findings);
@@ -78,13 +78,13 @@ fn acted_on_none(slots: &Slots<'_>, entry: &Entry<'_>, at: u64) -> Option<String
     let (version, slot) = slots.before(at)?;
     let maker = slot.shown_by;
     slot.deletes.is_empty().then(|| {
-        format!("{entry} found no row, but nobody had removed version {version} of {maker}")
+        format!("{entry} found no row, but no delete had removed version {version} of {maker}")
     })
 }
 
 fn acted_on_row(slots: &Slots<'_>, entry: &Entry<'_>, seen: &Observed, at: u64) -> Option<String> {
     let value = seen.value()?;
-    // The version may be unknown: a write whose outcome is, and that nobody read.
+    // The version is unknown if the write has an unknown outcome and was never read.
     let (version, slot) = slots.of_value(value)?;
     if slot.value.is_some_and(|there| there != value) {
         return Some(format!("{entry} acted on another value than {} shows", slot.shown_by));
@@ -100,20 +100,20 @@ fn acted_on_row(slots: &Slots<'_>, entry: &Entry<'_>, seen: &Observed, at: u64) 
     Some(format!("{entry} acted on version {version}, but {other} had made it {between}"))
 }
 
-/// Checks that what a condition missed was not there.
+/// Checks that each failed condition really did not hold.
 fn missed(row: &Row<'_>, slots: &Slots<'_>, findings: &mut Vec<Finding>) {
     for entry in row.entries.iter().filter(|entry| entry.operation.mismatch) {
         let by_version = entry.before.version().and_then(|version| slots.value(version));
         let shown = entry.before.value().or(by_version);
         let absent = entry.before == Observed::Absent && entry.expected == Observed::Absent;
         if absent || (shown.is_some() && shown == entry.expected.value()) {
-            findings.push(violation(format!("{entry} missed what was there")));
+            findings.push(violation(format!("{entry} failed although its condition held")));
         }
     }
 }
 
-/// The earliest time at which the next operation can have happened, and what forbids
-/// an earlier one.
+/// The earliest time at which the next operation can have happened, and the operation that sets
+/// this bound.
 #[derive(Clone, Copy)]
 struct Now<'r> {
     at: u64,
@@ -129,7 +129,7 @@ impl<'r> Now<'r> {
         })
     }
 
-    /// Goes on to when an operation was called.
+    /// Advances to the call time of `entry`, if that is later.
     fn after(self, entry: &'r Entry<'r>) -> Self {
         match entry.call > self.at {
             true => Self { at: entry.call, because: Some(entry) },
@@ -137,7 +137,7 @@ impl<'r> Now<'r> {
         }
     }
 
-    /// Puts an operation at the earliest time, which must not be over.
+    /// Places an operation at the earliest time, which must not be after `ret`.
     fn place(self, entry: &'r Entry<'r>, ret: u64) -> Result<Self, String> {
         let placed = self.after(entry);
         match (placed.at > ret, placed.because) {
@@ -149,9 +149,9 @@ impl<'r> Now<'r> {
     }
 }
 
-/// Puts everything in order, each at the earliest time. What found no row is put into
-/// the first gap between rows that can have been open when it was called: in a later
-/// one it would only be later. What found none from `deleting` on is left out.
+/// Places all operations in order, each at the earliest time. An operation that found no row goes
+/// into the first gap between rows that can have been open at its call, because a later gap would
+/// only delay it. Those that returned at or after `deleting` are omitted.
 fn place<'r>(
     row: &'r Row<'_>,
     slots: &Slots<'r>,
@@ -197,7 +197,7 @@ fn place<'r>(
 }
 
 fn there_was_one(entry: &Entry<'_>) -> String {
-    format!("{entry} found no row, but there was one all the time")
+    format!("{entry} found no row, but the row existed throughout")
 }
 
 /// By slot: the latest time at which its change can have happened.
@@ -211,8 +211,8 @@ fn latest(slots: &Slots<'_>) -> Vec<u64> {
     latest
 }
 
-/// What found no row and has no version, by call, without what a delete whose place is
-/// unknown may explain.
+/// Returns the operations that found no row and have no version, sorted by call time. Omits those
+/// that a delete with an unknown position may explain.
 fn absences<'r>(row: &'r Row<'_>, deleting: u64) -> Vec<&'r Entry<'r>> {
     let absent = row.entries.iter().filter(|entry| entry.before == Observed::Absent);
     let absent = absent.filter(|entry| entry.after.version().is_none());

@@ -1,25 +1,25 @@
-//! WGL: is there any order of a row's operations that explains all answers?
+//! Searches for an order of a row's operations that explains all responses.
 //!
-//! A search for one, by the algorithm of Wing, Gong and Lowe, over each row by
-//! itself, as a register that holds a value or nothing. It uses no versions, so it is
-//! a second opinion on [`version_order`](crate::version_order), and it judges what
-//! that one leaves open: absence, and deletes whose outcome is unknown.
+//! The search uses the algorithm of Wing, Gong and Lowe, and models each row as a register that
+//! holds a value or nothing. It ignores versions, so it is independent of
+//! [`version_order`](crate::version_order), and it decides what that checker leaves open: absence,
+//! and deletes with an unknown outcome.
 //!
 //! # What it proves
 //!
-//! That values and absence are linearizable, or that they are not. What failed had no
-//! effect; what is unknown may take effect at any later time, or never.
+//! Whether values and absence are linearizable. A failed operation has no effect. One with an
+//! unknown outcome may take effect at any later time, or never.
 //!
-//! An order that is guessed, such as the one by versions, is tried first: if it explains
-//! everything, nothing needs to be searched, whoever guessed it.
+//! A candidate order, such as the version order, is verified first. If it explains all responses,
+//! no search is needed.
 //!
 //! # Limits
 //!
-//! The search explodes with the operations in flight on a row, and with its unknown
-//! outcomes. [`undetermined`] removes most of the latter. What is beyond [`Limits`] is
-//! undecided, and undecided is failed: a workload must be cut so that it is judged.
-//! Each memorised state is a bit for every operation of the row; `ops_max` times
-//! `steps_max` bounds the memory, at about 600 MB with the defaults.
+//! The search is exponential in the number of concurrent operations and unknown outcomes on a row.
+//! [`undetermined`] removes most of the latter. A row beyond the [`Limits`] is undecided, which
+//! counts as a failure, so workloads must keep rows within them. Each cached state takes one bit
+//! per operation, so `ops_max` times `steps_max` bounds the memory, at about 600 MB with the
+//! defaults.
 
 pub mod register;
 pub mod undetermined;
@@ -37,7 +37,7 @@ use crate::row::{Entry, FOREVER, Row};
 
 const CHECKER: &str = "wgl";
 
-/// How hard a row is searched.
+/// Limits on the search of one row.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// The most operations of a row. The memory for one state grows with them.
@@ -47,7 +47,7 @@ pub struct Limits {
     pub in_flight_max: usize,
     /// The most steps of the model, which bound time and memory alike on any machine.
     pub steps_max: u64,
-    /// The longest that a search may take, should a step be slow.
+    /// The timeout of a search, in case steps are slow.
     pub time_max: Duration,
 }
 
@@ -62,14 +62,14 @@ impl Default for Limits {
     }
 }
 
-/// What a search came to.
+/// The result of a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// There is an order.
+    /// A legal order exists.
     Legal,
-    /// There is none.
+    /// No legal order exists.
     Illegal,
-    /// The search was given up.
+    /// The search reached a limit.
     Undecided,
 }
 
@@ -78,7 +78,7 @@ pub enum Answer {
 pub struct Searched<'r, 'h> {
     /// The operation.
     pub entry: &'r Entry<'h>,
-    /// Until when it took effect.
+    /// The latest time at which the operation can have taken effect.
     pub ret: u64,
     /// What it did.
     pub step: Step,
@@ -105,7 +105,7 @@ pub fn check(row: &Row<'_>, guess: Option<&[usize]>, limits: &Limits, findings: 
         Answer::Undecided => {
             let Limits { steps_max, time_max, .. } = limits;
             let what = format!(
-                "row {:?}: no answer after {steps_max} steps or {time_max:?}, of {ops} \
+                "row {:?}: no result after {steps_max} steps or {time_max:?}, of {ops} \
                  operations, {in_flight} in flight at once",
                 row.key
             );
@@ -115,22 +115,22 @@ pub fn check(row: &Row<'_>, guess: Option<&[usize]>, limits: &Limits, findings: 
             searched.sort_by_key(|searched| searched.ret);
             let what = match first_impossible(&searched, limits) {
                 Some(entry) => format!("no order explains {entry} and what ended before it"),
-                None => format!("row {:?}: no order explains its answers", row.key),
+                None => format!("row {:?}: no order explains its responses", row.key),
             };
             findings.push(Finding::new(Kind::Violation, CHECKER, what));
         }
     }
 }
 
-/// Whether an order explains all answers: it has what is to be explained, none before one
-/// that had returned when it was called, and each finds what it says.
+/// Whether `order` explains all responses: it contains every required operation, respects real
+/// time, and gives each operation the state that it observed.
 #[must_use]
 pub fn explains(order: &[usize], searched: &[Searched<'_, '_>]) -> bool {
     let mut left: HashMap<usize, _> = searched.iter().map(|s| (s.entry.line, s)).collect();
     let mut state = State::ABSENT;
     let mut last_call = 0;
     for line in order {
-        // What is not searched had no effect that anyone saw.
+        // Operations that are omitted from the search had no observed effect.
         let Some(searched) = left.remove(line) else { continue };
         last_call = searched.entry.call.max(last_call);
         match searched.step.from(state) {
@@ -138,7 +138,7 @@ pub fn explains(order: &[usize], searched: &[Searched<'_, '_>]) -> bool {
             _ => return false,
         }
     }
-    // What nobody saw and has not returned may be last, or never.
+    // A write that was never observed and never returned may come last, or never apply.
     left.values().all(|searched| searched.ret == FOREVER)
 }
 
@@ -159,7 +159,7 @@ pub fn search(searched: &[Searched<'_, '_>], limits: &Limits) -> Answer {
     let result = porcupine_rs::check_operations_timeout(&operations, limits.time_max);
     match result {
         CheckResult::Ok => Answer::Legal,
-        // Without budget the model refuses every step, which looks like illegal.
+        // Without budget the model rejects every step, which looks like an illegal history.
         CheckResult::Illegal if budget.load(Ordering::Relaxed) > 0 => Answer::Illegal,
         CheckResult::Illegal | CheckResult::Unknown => Answer::Undecided,
     }

@@ -1,8 +1,7 @@
-//! Workload: what clients may ask of a row, what they are told, and the line of a
-//! history that it makes.
+//! The requests and responses of test clients, and their conversion to history lines.
 //!
-//! Drivers differ in how they reach a node. What they ask, and what an answer means,
-//! they share, so that their histories mean the same.
+//! Drivers differ in how they reach a node, but share these types, so that their histories have the
+//! same meaning.
 
 use serde::{Deserialize, Serialize};
 
@@ -13,22 +12,22 @@ use crate::history::{Op, Operation, Outcome, Phase};
 pub enum Action {
     /// Read it.
     Get,
-    /// Read what this node has, however old.
+    /// Read the node's local copy, which may be stale.
     GetStale,
     /// Write it.
     Put(String),
     /// Remove it.
     Delete,
-    /// Write the second if it holds the first; `None`: if it is not there.
+    /// Write the second value if the row holds the first. `None` expects no row.
     Cas(Option<String>, String),
     /// Add to its end.
     Append(String),
 }
 
 impl Action {
-    /// What a client asks by a `roll` of 0 to 99: half of the requests read; of the
-    /// others, lists get `value` appended, registers are put (30 %), deleted (5 %) or
-    /// written if they hold what `guess` says (15 %).
+    /// Chooses an action from a `roll` of 0 to 99. Half of the requests are reads. Otherwise a list
+    /// gets `value` appended, and a register gets a put (30 %), a delete (5 %) or a `cas` that
+    /// expects `guess` (15 %).
     #[must_use]
     pub fn rolled(
         roll: u32,
@@ -51,49 +50,49 @@ impl Action {
         matches!(self, Self::Get | Self::GetStale)
     }
 
-    /// Whether it uses its value up, which is written once.
+    /// Whether the action consumes its value. Each value may be written only once.
     #[must_use]
     pub fn brings_a_value(&self) -> bool {
         matches!(self, Self::Put(_) | Self::Cas(..) | Self::Append(_))
     }
 }
 
-/// How the keys of lists begin.
+/// The key prefix of lists.
 const LIST: &str = "list";
 
-/// The `n`-th row's key: half of the rows are lists that are appended to, half are
-/// registers. `name` tells it from rows of the same number.
+/// Returns the key of row `n`. Half of the rows are lists that are appended to, and half are
+/// registers. `name` makes the key unique.
 #[must_use]
 pub fn key(n: u64, name: &str) -> String {
     let kind = if n.is_multiple_of(2) { LIST } else { "row" };
     format!("{kind}-{name}")
 }
 
-/// What a node answers.
+/// A node's response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    /// It was done, or read.
+    /// The request succeeded.
     Done {
         /// The row as it is afterwards, or the one that was removed.
         row: Option<Shown>,
-        /// A condition did not hold: nothing was done.
+        /// The condition did not hold, so nothing changed.
         mismatch: bool,
     },
-    /// It certainly was not done, for this reason.
+    /// The request was definitely not applied, for this reason.
     NotApplied(String),
-    /// Nobody knows whether it was done, for this reason.
+    /// The outcome is unknown, for this reason.
     Unknown(String),
 }
 
 impl Reply {
-    /// Whether nobody knows.
+    /// Whether the outcome is unknown.
     #[must_use]
     pub fn is_unknown(&self) -> bool {
         matches!(self, Self::Unknown(_))
     }
 
-    /// What two sendings of one request come to: what the first may have done, a
-    /// refusal of the second does not undo.
+    /// Combines the responses of two attempts. If the first is unknown, a rejection of the second
+    /// leaves the outcome unknown.
     #[must_use]
     pub fn then(self, second: Self) -> Self {
         match (self, second) {
@@ -103,38 +102,38 @@ impl Reply {
     }
 }
 
-/// A row as an answer shows it.
+/// A row as a response shows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shown {
-    /// What it holds; a replay does not show long values.
+    /// The value. A replayed response omits long values.
     pub value: Option<String>,
     /// Its version.
     pub version: u64,
 }
 
-/// A request with all its sendings, before what came of it.
+/// A request, including its retries, whose outcome is not yet recorded.
 #[derive(Clone, Debug)]
 pub struct Asked {
     /// Names the operation.
     pub id: u64,
-    /// Whose it was.
+    /// The client.
     pub proc: u64,
     /// The idempotency key, if the client chose one.
     pub req: Option<String>,
-    /// The node that was asked last.
+    /// The node that received the last attempt.
     pub node: String,
     /// The part of the run.
     pub phase: Phase,
     /// The row.
     pub key: String,
-    /// What was asked.
+    /// The requested action.
     pub action: Action,
     /// Before the first byte was sent.
     pub call_ns: u64,
 }
 
 impl Asked {
-    /// The line of the history, if `reply` was there at `ret_ns`.
+    /// Returns the history line for `reply`, which arrived at `ret_ns`.
     #[must_use]
     pub fn answered(self, reply: Reply, ret_ns: u64) -> Operation {
         let (op, arg, expected) = match self.action {

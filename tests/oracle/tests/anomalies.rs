@@ -1,17 +1,17 @@
-//! Anomalies: each planted one is found, and what only looks like one is not.
+//! Tests that the checkers find planted anomalies, and accept similar legal histories.
 
 use oracle::{Kind, Operation, durability, exactly_once, honesty, version_order};
 
 use crate::script::*;
 
-/// Both checkers of linearizability accept it.
+/// Asserts that both linearizability checkers accept the history.
 #[track_caller]
 fn legal(operations: &[Operation]) {
     assert_eq!(found(operations, version_order::check), [], "version order");
     assert_eq!(wgl(operations), [], "search");
 }
 
-/// Both checkers of linearizability refuse it.
+/// Asserts that both linearizability checkers reject the history.
 #[track_caller]
 fn illegal(operations: &[Operation]) {
     let by_version = found(operations, version_order::check);
@@ -19,7 +19,7 @@ fn illegal(operations: &[Operation]) {
     assert_eq!(kinds(&wgl(operations)), [Kind::Violation], "search");
 }
 
-/// Refused by the version order; values alone do not show it.
+/// Asserts that only the version order rejects the history: the values alone are legal.
 #[track_caller]
 fn illegal_by_version(operations: &[Operation]) {
     let by_version = found(operations, version_order::check);
@@ -161,7 +161,7 @@ fn a_deleted_row_that_reappears_is_found() {
     legal(&[deleted.as_slice(), &[get_none(40..50)]].concat());
     legal(&[deleted.as_slice(), &[get_none(40..50), put("b", 3, 60..70)]].concat());
     illegal(&[deleted.as_slice(), &[get("a", 1, 40..50)]].concat());
-    // A delete that does not tell the version tells the value.
+    // A delete that omits the version still shows the value.
     illegal(&[put("a", 1, 0..10), delete("a", 0, 20..30), get("a", 1, 40..50)]);
 }
 
@@ -204,10 +204,10 @@ fn an_acknowledged_write_that_is_lost_is_found() {
     // One replica without it is enough.
     let replicas = [replica("n1", get("a;b;", 2, 40..50)), replica("n2", get("a;", 1, 40..50))];
     assert_eq!(lost(&[two.as_slice(), &replicas].concat()), [Kind::Lost]);
-    // What was overwritten or may have been is not missed.
+    // A write that was or may have been overwritten does not count as lost.
     let overwritten = [unknown(put("c;", 0, 5..6)), last(get("c;", 9, 40..50))];
     assert_eq!(lost(&[two.as_slice(), &overwritten].concat()), []);
-    // Nor is it if nobody looked, but then nothing is known.
+    // Without a final read, the result is undecided.
     assert_eq!(lost(&two), [Kind::Undecided]);
 }
 

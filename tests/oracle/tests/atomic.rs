@@ -1,4 +1,4 @@
-//! Atomic: legal histories, made by letting each operation happen at one moment.
+//! Generates legal histories by executing each operation atomically at one instant.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ pub(crate) struct Shape {
     pub(crate) deletes: u64,
     pub(crate) unknown: u64,
     pub(crate) failed: u64,
-    /// Answers that do not show the value.
+    /// The chance that a response omits the value.
     pub(crate) hidden: u64,
     /// Reads of each row at the end.
     pub(crate) nodes: u64,
@@ -34,7 +34,7 @@ impl Dice {
         (x ^ (x >> 31)) % end
     }
 
-    /// One of these, of which there is one.
+    /// Picks one item of a non-empty iterator.
     pub(crate) fn pick<T, I: ExactSizeIterator<Item = T>>(&mut self, mut of: I) -> T {
         let place = self.below(of.len() as u64);
         let place = usize::try_from(place).expect("a place in memory");
@@ -110,7 +110,7 @@ fn plan(dice: &mut Dice, shape: &Shape, number: u64) -> Operation {
 }
 
 impl Shard {
-    /// Runs an operation at this moment, and answers it.
+    /// Executes an operation and fills in its response.
     fn run(&mut self, dice: &mut Dice, shape: &Shape, happens: bool, operation: &mut Operation) {
         let row = self.rows.entry(operation.key.clone()).or_default();
         let before = row.clone();
@@ -154,8 +154,8 @@ impl Shard {
     }
 }
 
-/// Has one answer show what another one showed, or nothing. `None` if no answer shows
-/// anything.
+/// Makes one response show the row of another response, or no row. Returns `None` if there is no
+/// response to change.
 pub(crate) fn mutate(dice: &mut Dice, operations: &mut [Operation]) -> Option<()> {
     let shown = |o: &Operation| (o.out.clone(), o.ver.unwrap_or(0));
     let answers = operations.iter().filter(|o| o.outcome == Outcome::Ok && o.op != Op::Append);

@@ -1,6 +1,6 @@
-//! Exhaustive: whether a small history of one row is legal, by trying all orders.
+//! Decides whether a small history of one row is legal by trying all orders.
 //!
-//! Slow and plain on purpose: what the checkers are compared with.
+//! This is the reference for the real checkers, so it is deliberately simple and slow.
 
 use oracle::{Op, Operation, Outcome};
 
@@ -8,13 +8,13 @@ use oracle::{Op, Operation, Outcome};
 #[derive(Clone)]
 struct State {
     row: Option<String>,
-    /// Not known after a write whose outcome is not.
+    /// `None` after a write with an unknown outcome.
     version: Option<u64>,
     /// All later versions are above it.
     floor: u64,
 }
 
-/// Whether some order explains all values; and, if asked, all versions.
+/// Whether some order explains all values and, if `versions` is set, all versions.
 pub(crate) fn is_legal(operations: &[Operation], versions: bool) -> bool {
     let operations: Vec<_> = operations
         .iter()
@@ -37,7 +37,7 @@ fn explore(left: &[&Operation], versions: bool, state: State) -> bool {
     })
 }
 
-/// What an operation leaves, if its answer is right.
+/// Returns the state after an operation, or `None` if its response contradicts `state`.
 fn run(operation: &Operation, versions: bool, state: &State) -> Option<State> {
     let Operation { op, arg, expected, out, .. } = operation;
     let known = operation.outcome == Outcome::Ok;
@@ -73,7 +73,7 @@ fn run(operation: &Operation, versions: bool, state: &State) -> Option<State> {
     Some(state)
 }
 
-/// Compares what an answer shows with what is there.
+/// Compares the row in a response with `state`.
 fn see(operation: &Operation, versions: bool, state: &mut State) -> Option<()> {
     let version = operation.ver?;
     match (&state.row, &operation.out) {

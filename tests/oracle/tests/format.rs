@@ -1,11 +1,11 @@
-//! Format: the bytes of each kind of line, and what is refused.
+//! Tests the encoding of each kind of line, and the rejection of invalid lines.
 
 use oracle::history::{Broken, Reader, Writer};
 use oracle::{Digest, Exit, Fault, Header, History, Line, Operation, Outcome, Plan};
 
 use crate::script::{cas, get, header, put, unknown};
 
-/// A line of each kind. Whoever must change it makes a new format.
+/// One line of each kind. Changing this file requires a new format version.
 const GOLDEN: &str = include_str!("golden/history.jsonl");
 
 fn lines() -> Vec<Line> {
@@ -78,7 +78,7 @@ fn a_whole_history_is_written_as_it_was_read() {
     assert_eq!(String::from_utf8(written).unwrap(), GOLDEN);
 }
 
-/// What is said of the golden history with one text replaced.
+/// Returns the error for the golden history with `from` replaced by `to`.
 fn broken(from: &str, to: &str) -> String {
     assert!(GOLDEN.contains(from), "{from}");
     let read = History::read(GOLDEN.replacen(from, to, 1).as_bytes());
@@ -99,7 +99,7 @@ fn a_broken_line_is_named_and_never_skipped() {
 #[test]
 fn a_line_that_contradicts_itself_is_named() {
     let wrong = [
-        (r#""out":"b","ver":9"#, r#""out":"b","ver":0"#, "line 3: an answer has `ver`"),
+        (r#""out":"b","ver":9"#, r#""out":"b","ver":0"#, "line 3: outcome ok needs `ver`"),
         (r#""ret_ns":301"#, r#""ret_ns":299"#, "line 3: `ret_ns`"),
         (r#""ret_ns":301"#, r#""ret_ns":null"#, "line 3: `ret_ns`"),
         (r#""arg":"b""#, r#""arg":"b;c""#, "line 2: `arg` must not be empty"),
@@ -124,7 +124,7 @@ fn a_cut_off_history_is_no_history() {
     let cut = GOLDEN.trim_end();
     assert_eq!(
         History::read(cut.as_bytes()).unwrap_err().to_string(),
-        "line 7: cut off: no newline at its end"
+        "line 7: truncated: missing final newline"
     );
     assert!(matches!(History::read(&b""[..]), Err(Broken::NoHeader)));
     let headless = GOLDEN.split_once('\n').unwrap().1;

@@ -1,4 +1,4 @@
-//! Judging: do the checkers find what is wrong, and only that?
+//! Tests that the checkers find real anomalies and report no false ones.
 
 mod anomalies;
 mod atomic;

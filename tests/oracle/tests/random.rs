@@ -1,4 +1,4 @@
-//! Random: legal histories pass, broken ones are found exactly if they are illegal.
+//! Property tests: legal histories pass, and mutated ones fail exactly if they are illegal.
 
 use oracle::{Kind, Limits, Operation, judge, version_order, wgl};
 use proptest::prelude::*;
@@ -32,10 +32,10 @@ const SMALL: Shape = Shape {
     nodes: 1,
 };
 
-/// The same, where most is open: what is removed from a search must not change it.
+/// A small history with mostly unknown outcomes. Pruning them must not change the result.
 const UNSURE: Shape = Shape { deletes: 25, unknown: 50, failed: 0, ..SMALL };
 
-/// A small history with one answer changed.
+/// A small history with one response changed.
 fn broken(seed: u64, shape: &Shape) -> Option<Vec<Operation>> {
     let mut operations = atomic::history(seed, shape);
     atomic::mutate(&mut Dice(!seed), &mut operations)?;
@@ -72,7 +72,7 @@ proptest! {
         }
     }
 
-    /// Also where the order by versions is tried first.
+    /// Trying the version order first does not change the result.
     #[test]
     fn a_guess_changes_no_verdict(seed: u64) {
         if let Some(broken) = broken(seed, &UNSURE) {

@@ -1,4 +1,4 @@
-//! Script: small histories, written by hand.
+//! Helpers for writing small histories in tests.
 
 use std::ops::Range;
 
@@ -12,7 +12,7 @@ pub(crate) fn header() -> Header {
     Header { format: 1, seed: 7, made_by: "test".to_owned(), plan: Plan::default() }
 }
 
-/// A history of these operations, which get their names from their places.
+/// Builds a history of these operations, with ids assigned by position.
 pub(crate) fn history(operations: &[Operation]) -> History {
     let mut history = History::new(header());
     for (id, operation) in (1..).zip(operations) {
@@ -102,22 +102,22 @@ pub(crate) fn append(arg: &str, out: &str, ver: u64, time: Range<u64>) -> Operat
     Operation { arg: text(arg), out: text(out), ver: Some(ver), ..operation(Op::Append, time) }
 }
 
-/// The same, but nobody knows what came of it.
+/// Gives `operation` an unknown outcome.
 pub(crate) fn unknown(operation: Operation) -> Operation {
     Operation { outcome: Outcome::Unknown, out: None, ver: None, ret_ns: None, ..operation }
 }
 
-/// The same, but it was refused.
+/// Marks `operation` as failed.
 pub(crate) fn failed(operation: Operation) -> Operation {
     Operation { outcome: Outcome::Fail, out: None, ver: None, ..operation }
 }
 
-/// The same, at the end of the run.
+/// Moves `operation` to the final phase.
 pub(crate) fn last(operation: Operation) -> Operation {
     Operation { phase: Phase::Final, ..operation }
 }
 
-/// The same, of one replica.
+/// Turns `operation` into a read of the replica on `node`.
 pub(crate) fn replica(node: &str, operation: Operation) -> Operation {
     Operation { phase: Phase::Replica, node: node.to_owned(), ..operation }
 }

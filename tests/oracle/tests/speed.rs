@@ -1,4 +1,4 @@
-//! Speed: a long run is judged in seconds.
+//! Tests that a long history is checked in seconds.
 
 use std::time::{Duration, Instant};
 
@@ -29,7 +29,7 @@ const LONG: Shape = Shape {
 
 const HOT: Shape = Shape { ops: 2_000, keys: 1, procs: 10, unknown: 3, ..LONG };
 
-#[expect(clippy::print_stdout, reason = "figures, for who runs it with --nocapture")]
+#[expect(clippy::print_stdout, reason = "prints timings for --nocapture")]
 fn time<T>(what: &str, work: impl FnOnce() -> T) -> T {
     let begin = Instant::now();
     let done = work();
@@ -67,7 +67,7 @@ fn a_hot_row_is_judged_in_seconds() {
     check_rows("a hot row", &history(&atomic::history(2, &HOT)));
 }
 
-/// More clients at once than any search gets through: the versions tell the order.
+/// Too many concurrent clients for any search: only the versions give the order.
 #[test]
 fn a_row_beyond_any_search_is_judged_by_its_versions() {
     let shape = Shape { ops: OPS / 20, procs: 100, deletes: 0, ..HOT };

@@ -1,4 +1,4 @@
-//! Whole: what is said of a history in all.
+//! Tests the verdict on whole histories.
 
 use oracle::{Digest, Exit, Fault, Limits, Line, Operation, Outcome, Plan, judge};
 
@@ -32,7 +32,7 @@ fn exit(explained: bool) -> Line {
     Line::Exit(Exit { node: "n1".to_owned(), at_ns: 7, how: "signal 6".to_owned(), explained })
 }
 
-/// What is said of the operations above with these lines.
+/// Returns the verdict on the operations above plus `lines`.
 fn said(lines: Vec<Line>, plan: Plan) -> String {
     let mut history = history(&operations());
     history.header.plan = plan;
@@ -119,7 +119,7 @@ fn a_row_beyond_the_limits_is_undecided() {
         Limits { in_flight_max: 0, ..Limits::default() },
         Limits { steps_max: 1, ..Limits::default() },
     ];
-    // No version tells when the row was deleted, so that it must be searched.
+    // No version shows when the row was deleted, so a search is needed.
     let deleted = [put("a", 1, 0..10), unknown(delete_none(20..30)), get_none(40..50)];
     let operations = [deleted.as_slice(), &[last(get_none(60..70))]].concat();
     assert!(judge(&history(&operations), &Limits::default()).is_clean());

@@ -1,9 +1,9 @@
-//! Recheck: what does today's oracle say of old histories?
+//! Runs the current checkers on saved histories.
 //!
-//! `cargo run --release -p oracle --bin recheck -- FILE...` judges each file again
-//! and ends with 0 only if all are clean.
+//! `cargo run --release -p oracle --bin recheck -- FILE...` checks each file and exits with 0 only
+//! if all are clean.
 
-#![allow(clippy::print_stdout, reason = "its output is what it is for")]
+#![allow(clippy::print_stdout, reason = "this tool reports on stdout")]
 
 use std::fs::File;
 use std::io::BufReader;
@@ -15,13 +15,13 @@ use clap::Parser;
 use oracle::history::Broken;
 use oracle::{History, Limits, judge};
 
-/// Judges recorded histories again.
+/// Checks recorded histories again.
 #[derive(Debug, Parser)]
 struct Args {
-    /// Histories, as described in docs/history-format.md.
+    /// History files, as described in docs/internals/history-format.md.
     #[arg(required = true)]
     files: Vec<PathBuf>,
-    /// The most steps of a search for a linearization of one row.
+    /// The maximum number of steps in the linearizability search of one row.
     #[arg(long, default_value_t = Limits::default().steps_max)]
     steps_max: u64,
 }
@@ -34,7 +34,7 @@ fn main() -> ExitCode {
     if clean == args.files.len() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Prints what is to be said of a file; whether it is clean.
+/// Prints the verdict on a file, and returns whether it is clean.
 fn report(file: &Path, limits: &Limits) -> bool {
     let begin = Instant::now();
     let history = match read(file) {

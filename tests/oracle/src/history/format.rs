@@ -1,8 +1,7 @@
-//! Format: a history as lines of JSON.
+//! Reads and writes histories as JSON lines.
 //!
-//! Both ends stream: a line is written when it is known, and read when it is asked
-//! for. A line that is not what it should be ends the reading with an error that
-//! names it; nothing is skipped, since what was skipped could be what was wrong.
+//! Both directions stream. An invalid line stops the reader with an error that has the line number.
+//! No line is skipped, because a skipped line could hide a violation.
 
 use std::io::{self, BufRead, Write};
 
@@ -14,34 +13,34 @@ pub enum Broken {
     /// The input failed.
     #[error("line {line}: read: {source}")]
     Input {
-        /// Where.
+        /// The line number.
         line: usize,
-        /// How.
+        /// The cause.
         source: io::Error,
     },
-    /// The line is no record of this format.
+    /// The line is not a record of this format.
     #[error("line {line}: {source}")]
     Malformed {
-        /// Where.
+        /// The line number.
         line: usize,
-        /// How.
+        /// The cause.
         source: serde_json::Error,
     },
     /// The line contradicts itself.
     #[error("line {line}: {wrong}")]
     Wrong {
-        /// Where.
+        /// The line number.
         line: usize,
-        /// How.
+        /// The inconsistency.
         wrong: Wrong,
     },
-    /// The first line is no header, or there is none.
-    #[error("line 1: a history begins with its header")]
+    /// The first line is missing or is not a header.
+    #[error("line 1: expected a header")]
     NoHeader,
-    /// The last line has no end, so its writer may have been cut off.
-    #[error("line {line}: cut off: no newline at its end")]
+    /// The last line has no newline, so the writer may have been interrupted.
+    #[error("line {line}: truncated: missing final newline")]
     CutOff {
-        /// Where.
+        /// The line number.
         line: usize,
     },
 }
@@ -60,7 +59,7 @@ impl<R: BufRead> Reader<R> {
     ///
     /// # Errors
     ///
-    /// If there is none, or it is of another format.
+    /// If the header is missing or has another format version.
     pub fn new(mut input: R) -> Result<Self, Broken> {
         let mut text = String::new();
         match next_line(&mut input, &mut text, 1)? {
@@ -131,7 +130,7 @@ impl<W: Write> Writer<W> {
     ///
     /// # Errors
     ///
-    /// If the output fails, or the line contradicts itself: nobody could read it.
+    /// If the output fails, or the line is inconsistent and so could not be read back.
     pub fn write(&mut self, line: &Line) -> io::Result<()> {
         line.validate().map_err(|wrong| io::Error::new(io::ErrorKind::InvalidData, wrong))?;
         let mut text = serde_json::to_string(line)?;
@@ -139,7 +138,7 @@ impl<W: Write> Writer<W> {
         self.output.write_all(text.as_bytes())
     }
 
-    /// Gives the output back.
+    /// Flushes and returns the output.
     ///
     /// # Errors
     ///

@@ -1,7 +1,7 @@
-//! Line: one record of a history, field by field.
+//! The records of a history, and their validation.
 //!
-//! The format is described for readers outside this crate in `docs/history-format.md`;
-//! a change here is a new [`FORMAT`].
+//! `docs/internals/history-format.md` documents the format. Any change to it needs a new
+//! [`FORMAT`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,11 +14,11 @@ pub const FORMAT: u32 = 1;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "line", rename_all = "snake_case")]
 pub enum Line {
-    /// The first line, and only that.
+    /// The first line.
     Header(Header),
-    /// What a client asked and was answered.
+    /// A client request and its response.
     Op(Operation),
-    /// What was broken on purpose.
+    /// An injected fault.
     Fault(Fault),
     /// What a replica held at the end.
     Digest(Digest),
@@ -26,7 +26,7 @@ pub enum Line {
     Exit(Exit),
 }
 
-/// What made the history and what it had to reach.
+/// The producer and the plan of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Header {
@@ -36,27 +36,26 @@ pub struct Header {
     pub seed: u64,
     /// The program that recorded it, with whatever names its version.
     pub made_by: String,
-    /// What the run had to reach to count.
+    /// The minimum coverage that the run must reach.
     pub plan: Plan,
 }
 
-/// What a run had to reach to count. Empty: nothing is asked.
+/// The minimum coverage that a run must reach. The default requires nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
-    /// The fewest operations.
+    /// The minimum number of operations.
     pub ops: u64,
-    /// The fewest faults installed, of all kinds together.
+    /// The minimum total number of faults that took effect.
     pub faults: u64,
-    /// The fewest faults installed, by kind.
+    /// The minimum number of faults that took effect, by kind.
     pub kinds: BTreeMap<String, u64>,
     /// Outcomes that must have occurred.
     pub outcomes: BTreeSet<Outcome>,
 }
 
 impl Plan {
-    /// Asks for operations, outcomes, and a fault of each of `kinds`, as often as it
-    /// is among them.
+    /// Requires `ops` operations, each of `outcomes`, and one fault for each item of `kinds`.
     #[must_use]
     pub fn asking<'a>(
         ops: u64,
@@ -72,7 +71,7 @@ impl Plan {
     }
 }
 
-/// What a client asked and was answered.
+/// A client request and its response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Operation {
@@ -82,11 +81,11 @@ pub struct Operation {
     pub proc: u64,
     /// The request id or idempotency key, if the client chose one.
     pub req: Option<String>,
-    /// The node that was asked; the last one, if several were.
+    /// The node that received the request, or the last one if it was retried.
     pub node: String,
     /// The part of the run.
     pub phase: Phase,
-    /// What was asked.
+    /// The type of the operation.
     pub op: Op,
     /// The row, with its collection if there are several.
     pub key: String,
@@ -94,14 +93,14 @@ pub struct Operation {
     pub arg: Option<String>,
     /// What `cas` expects in the row; none: no row.
     pub expected: Option<String>,
-    /// What came of it.
+    /// The outcome that the client saw.
     pub outcome: Outcome,
     /// Whether the condition of a `cas` did not hold.
     pub mismatch: bool,
-    /// The value in the answer: of the row after the operation, or of the row that a
+    /// The value in the response: that of the row after the operation, or of the row that a
     /// `delete` removed.
     pub out: Option<String>,
-    /// The version in the answer; 0: there was no row.
+    /// The version in the response, or 0 if there was no row.
     pub ver: Option<u64>,
     /// Before the first byte was sent.
     pub call_ns: u64,
@@ -113,15 +112,15 @@ pub struct Operation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
-    /// While things broke.
+    /// While faults were injected.
     Run,
-    /// A linearizable read after all was healed and no client wrote any more.
+    /// A linearizable read after all faults were healed and all writes had stopped.
     Final,
-    /// A read of one replica's own copy, after all replicas had applied the same.
+    /// A read of one replica's local copy, after all replicas had applied the same entries.
     Replica,
 }
 
-/// What was asked.
+/// The type of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Op {
@@ -137,11 +136,11 @@ pub enum Op {
     Append,
 }
 
-/// What came of an operation.
+/// The outcome of an operation, as its client saw it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// It was answered.
+    /// The client received a result.
     Ok,
     /// It was certainly not applied and never will be.
     Fail,
@@ -149,17 +148,17 @@ pub enum Outcome {
     Unknown,
 }
 
-/// What was broken on purpose.
+/// An injected fault.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Fault {
-    /// Such as `kill`.
+    /// The kind of fault, such as `kill`.
     pub kind: String,
-    /// What it was done to.
+    /// What the fault was applied to.
     pub target: String,
     /// When it began.
     pub begin_ns: u64,
-    /// When it ended; none: it did not, or has no duration.
+    /// When the fault ended, or `None` if it did not end or has no duration.
     pub end_ns: Option<u64>,
     /// Whether it was seen to take effect. One that was not does not count.
     pub installed: bool,
@@ -169,11 +168,11 @@ pub struct Fault {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Digest {
-    /// Whose replica.
+    /// The node that holds the replica.
     pub node: String,
-    /// Of which group.
+    /// The replica's group.
     pub group: u64,
-    /// The last log index in it.
+    /// The last applied log index.
     pub applied: u64,
     /// A digest of its rows, the same for the same rows.
     pub digest: String,
@@ -183,13 +182,13 @@ pub struct Digest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Exit {
-    /// Which node.
+    /// The node's name.
     pub node: String,
-    /// When.
+    /// The time of the exit.
     pub at_ns: u64,
-    /// How: signal, status, panic.
+    /// The cause: a signal, an exit status or a panic.
     pub how: String,
-    /// Whether the driver meant it to, or the fault at work allows it.
+    /// Whether the driver intended the exit, or an active fault explains it.
     pub explained: bool,
 }
 
@@ -199,31 +198,31 @@ pub enum Wrong {
     /// The format is not the one this program knows.
     #[error("format {found}, but this program knows format {FORMAT}")]
     Format {
-        /// The one of the file.
+        /// The format version of the file.
         found: u32,
     },
     /// A header that is not the first line.
     #[error("a second header")]
     SecondHeader,
-    /// A write without what it writes, or a read or delete with it.
+    /// A write without `arg`, or a read or delete with one.
     #[error("`arg` must be there for put, cas and append, and only for them")]
     Arg,
-    /// A text to write that is not one token.
+    /// The `arg` is not a single token.
     #[error("`arg` must not be empty, and have `;` at most as its last character")]
     Token,
-    /// Something that only a `cas` may have.
-    #[error("`expected` and `mismatch` are for cas; only an answered one can mismatch")]
+    /// A field that only a `cas` may have is set.
+    #[error("`expected` and `mismatch` are for cas; `mismatch` also needs outcome ok")]
     Condition,
-    /// An answer without a version, or a version that its kind cannot have.
-    #[error("an answer has `ver`, above 0 if the row was written or `out` is not null")]
+    /// A successful operation has no version, or an impossible one.
+    #[error("outcome ok needs `ver`, above 0 if the row was written or `out` is not null")]
     Version,
-    /// Something other than an answer with a value or version.
+    /// A failed or unknown operation has a value or a version.
     #[error("`out` and `ver` are for outcome ok only")]
     Unanswered,
-    /// An end before the beginning, or none.
+    /// The return time is missing or precedes the call.
     #[error("`ret_ns` must be there unless the outcome is unknown, and not before `call_ns`")]
     Time,
-    /// Something other than a read in the last phases.
+    /// An operation in the phase `final` or `replica` is not a read.
     #[error("phases final and replica are for get only")]
     Phase,
     /// A fault that ended before it began.
@@ -232,11 +231,11 @@ pub enum Wrong {
 }
 
 impl Line {
-    /// Checks what must hold of one line by itself.
+    /// Checks that the line is consistent in itself.
     ///
     /// # Errors
     ///
-    /// If something does not.
+    /// If it is not.
     pub fn validate(&self) -> Result<(), Wrong> {
         match self {
             Self::Header(header) => match header.format {
@@ -254,7 +253,7 @@ impl Line {
 }
 
 impl Operation {
-    /// Whether it took effect on the row, as its client was told.
+    /// Whether the client was told that the operation changed the row.
     #[must_use]
     pub fn acknowledged(&self) -> bool {
         self.outcome == Outcome::Ok && !self.mismatch && self.op != Op::Get
@@ -276,7 +275,7 @@ impl Operation {
         if !ok && (self.out.is_some() || self.ver.is_some()) {
             return Err(Wrong::Unanswered);
         }
-        // A delete may leave open which version it removed.
+        // A delete need not report which version it removed.
         let has_row = (writes && !self.mismatch) || (self.out.is_some() && self.op != Op::Delete);
         if ok && (self.ver.is_none() || (has_row && self.ver == Some(0))) {
             return Err(Wrong::Version);

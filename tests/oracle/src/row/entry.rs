@@ -1,4 +1,4 @@
-//! Entry: one operation and what it tells about its row.
+//! One operation and what its response reveals about the row.
 
 use std::fmt;
 
@@ -8,21 +8,21 @@ use crate::history::{Op, Operation, Outcome};
 /// One operation on a row.
 #[derive(Clone, Debug)]
 pub struct Entry<'h> {
-    /// Where it stands in the history.
+    /// The line number in the history.
     pub line: usize,
     /// The operation.
     pub operation: &'h Operation,
     /// When it was called.
     pub call: u64,
-    /// Until when it took effect, if it did; [`FOREVER`] if its outcome is unknown.
+    /// The latest time at which it can have taken effect; [`FOREVER`] if the outcome is unknown.
     pub ret: u64,
     /// What it writes, if it takes effect.
     pub wrote: Option<Token>,
     /// What a `cas` expects of the row.
     pub expected: Observed,
-    /// What its answer tells about the row just before it.
+    /// What the response reveals about the row just before the operation.
     pub before: Observed,
-    /// What its answer tells about the row just after it; for reads, that is `before`.
+    /// What the response reveals about the row just after a change. Reads set only `before`.
     pub after: Observed,
 }
 
@@ -67,7 +67,7 @@ impl Observed {
 }
 
 impl<'h> Entry<'h> {
-    /// An entry that tells nothing yet.
+    /// Creates an entry without observations.
     pub(super) fn new(line: usize, operation: &'h Operation) -> Self {
         let ret = match (operation.outcome, operation.ret_ns) {
             (Outcome::Ok | Outcome::Fail, Some(ret)) => ret,
@@ -77,7 +77,7 @@ impl<'h> Entry<'h> {
         Self { line, operation, call: operation.call_ns, ret, wrote: None, expected, before, after }
     }
 
-    /// Reads the answer.
+    /// Derives the observations from the response.
     pub(super) fn observe(&mut self, tokens: &mut Tokens<'h>) {
         let operation = self.operation;
         if operation.op == Op::Cas {
@@ -113,7 +113,7 @@ impl<'h> Entry<'h> {
         }
     }
 
-    /// Whether it changed the row, as far as its client was told.
+    /// Whether the client was told that the operation changed the row.
     #[must_use]
     pub fn acknowledged(&self) -> bool {
         self.operation.acknowledged()
@@ -126,7 +126,7 @@ impl<'h> Entry<'h> {
         self.acknowledged() || (unknown && self.operation.op != Op::Get)
     }
 
-    // Answers of put and cas need not repeat what was written.
+    // Responses to put and cas need not repeat the written value.
     fn written(&self, shown: Observed) -> Observed {
         match shown {
             Observed::Present { version, value: None } => {
@@ -141,7 +141,7 @@ fn answered<'h>(operation: &'h Operation, tokens: &mut Tokens<'h>) -> Observed {
     let value = operation.out.as_deref().map(|value| tokens.cut(value));
     match (operation.ver, value) {
         (None | Some(0), None) => Observed::Absent,
-        // A delete that does not tell which version it removed.
+        // A delete that does not report which version it removed.
         (None | Some(0), value) => Observed::Present { version: None, value },
         (version, value) => Observed::Present { version, value },
     }
@@ -167,7 +167,7 @@ impl fmt::Display for Entry<'_> {
     }
 }
 
-/// A value, of which a person needs the end only.
+/// Displays only the end of a long value.
 struct Brief<'a>(&'a str);
 
 impl fmt::Display for Brief<'_> {

@@ -1,4 +1,4 @@
-//! Tokens: the texts of one row as small numbers.
+//! Interns the tokens of one row as small numbers.
 
 use std::collections::HashMap;
 
@@ -14,7 +14,7 @@ impl Token {
     }
 }
 
-/// The tokens of a row and who writes them.
+/// The tokens of a row and the operations that write them.
 #[derive(Clone, Debug, Default)]
 pub struct Tokens<'h> {
     numbers: HashMap<&'h str, Token>,
@@ -40,7 +40,8 @@ impl<'h> Tokens<'h> {
         self.texts.get(token.0 as usize).map_or("", |(text, _)| text)
     }
 
-    /// Enters that the operation at `place` writes `text`; tells who did before.
+    /// Records that the operation at `place` writes `text`. Returns the token and any earlier
+    /// writer.
     pub(super) fn written(&mut self, text: &'h str, place: usize) -> (Token, Option<usize>) {
         let token = self.number(text);
         let first = self.writer(token);

@@ -1,4 +1,4 @@
-//! Slots: the versions of a row, each with all that is known of it.
+//! Groups the operations of a row by the version that they created, read or removed.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -11,20 +11,20 @@ use crate::row::{Entry, FOREVER, Observed, Row, Token};
 pub(super) struct Slot<'r> {
     /// The write that made it, if known.
     pub(super) maker: Option<&'r Entry<'r>>,
-    /// Who showed it first.
+    /// The first operation that observed this version.
     pub(super) shown_by: &'r Entry<'r>,
-    /// Its value, if anyone showed it.
+    /// The value, if any response showed it.
     pub(super) value: Option<&'r [Token]>,
-    /// What saw it and left it alone.
+    /// The operations that observed this version without changing it.
     pub(super) reads: Vec<&'r Entry<'r>>,
-    /// What removed it: one at most, if all is well.
+    /// The deletes that removed this version. More than one is a violation.
     pub(super) deletes: Vec<&'r Entry<'r>>,
     acknowledged: bool,
 }
 
 /// All versions of a row.
 pub(super) struct Slots<'r> {
-    /// From when on a delete without a place here may have removed the row.
+    /// The earliest call of a delete that cannot be assigned to a version.
     pub(super) deleting: u64,
     slots: BTreeMap<u64, Slot<'r>>,
     // By the last token of the value.
@@ -32,13 +32,13 @@ pub(super) struct Slots<'r> {
 }
 
 impl<'r> Slot<'r> {
-    /// When its change had happened at the latest, by its own answer.
+    /// The latest possible time of the change, according to its own response.
     pub(super) fn ret(&self) -> u64 {
-        // Nothing but its own answer ends a write.
+        // Only its own response bounds the time of a write.
         self.maker.filter(|_| self.acknowledged).map_or(FOREVER, |maker| maker.ret)
     }
 
-    /// When its change had happened at the latest, by all answers.
+    /// The latest possible time of the change, according to all responses.
     pub(super) fn first_ret(&self) -> u64 {
         let seen = self.reads.iter().chain(&self.deletes).map(|entry| entry.ret);
         seen.fold(self.ret(), u64::min)
@@ -71,17 +71,17 @@ impl<'r> Slots<'r> {
         self.slots.values()
     }
 
-    /// The last one before a version.
+    /// Returns the last slot before `version`.
     pub(super) fn before(&self, version: u64) -> Option<(u64, &Slot<'r>)> {
         self.slots.range(..version).next_back().map(|(version, slot)| (*version, slot))
     }
 
-    /// The value of a version, if anyone showed it.
+    /// Returns the value of a version, if any response showed it.
     pub(super) fn value(&self, version: u64) -> Option<&'r [Token]> {
         self.slots.get(&version)?.value
     }
 
-    /// Writes without a version here that a version builds on.
+    /// Returns the writes that `slot` builds on and whose own versions are unknown.
     pub(super) fn unseen(
         &self,
         row: &'r Row<'_>,
@@ -93,13 +93,13 @@ impl<'r> Slots<'r> {
         tokens.filter_map(|token| row.writer(*token))
     }
 
-    /// The one with a value.
+    /// Returns the version and the slot that have `value`.
     pub(super) fn of_value(&self, value: &[Token]) -> Option<(u64, &Slot<'r>)> {
         let version = *self.versions.get(value.last()?)?;
         Some((version, self.slots.get(&version)?))
     }
 
-    /// Enters an acknowledged change.
+    /// Records an acknowledged change.
     fn change(&mut self, entry: &'r Entry<'r>, findings: &mut Vec<Finding>) {
         let Some(version) = entry.after.version() else { return };
         if let Some(value) = entry.after.value() {
@@ -116,7 +116,7 @@ impl<'r> Slots<'r> {
         slot.acknowledged = true;
     }
 
-    /// Enters what saw a version.
+    /// Records an operation that observed a version.
     fn sight(&mut self, entry: &'r Entry<'r>, findings: &mut Vec<Finding>) {
         let Some(version) = entry.before.version() else { return };
         let slot = self.show(version, entry, &entry.before, findings);
@@ -162,7 +162,7 @@ impl<'r> Slots<'r> {
             }
             let hidden = slot.value.is_none() && could_explain.is_some();
             if slot.maker.is_none() && !hidden {
-                let what = format!("{} shows version {version}, nobody's write", slot.shown_by);
+                let what = format!("{} shows version {version}, never written", slot.shown_by);
                 findings.push(violation(what));
             }
             if let Some(token) = slot.value.and_then(<[Token]>::last) {
@@ -171,7 +171,7 @@ impl<'r> Slots<'r> {
         }
     }
 
-    /// Enters a delete at the version that it removed.
+    /// Records a delete at the version that it removed.
     fn remove(&mut self, entry: &'r Entry<'r>, findings: &mut Vec<Finding>) {
         if !entry.may_change() || entry.before == Observed::Absent {
             return;

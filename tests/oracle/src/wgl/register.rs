@@ -1,4 +1,4 @@
-//! Register: what one row does, as a model to search with.
+//! The sequential model of one row, used by the search.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -66,7 +66,7 @@ impl State {
         value.iter().fold(Self::ABSENT, |state, token| state.with(*token))
     }
 
-    /// What an answer shows, if it shows all.
+    /// Returns the state that a response shows, unless the response omits the value.
     #[must_use]
     pub fn seen(observed: &Observed) -> Option<Self> {
         match observed {
@@ -87,7 +87,7 @@ impl State {
 }
 
 impl Found {
-    /// What an answer says.
+    /// Returns what a response reveals about the state.
     #[must_use]
     pub fn of(observed: &Observed) -> Self {
         match observed {

@@ -1,18 +1,18 @@
-//! Undetermined: what is known of writes whose outcome is not?
+//! Resolves writes with an unknown outcome before the search.
 //!
-//! Each of them doubles the search, above all where there is no order to be found.
-//! Evidence in other answers removes most, without changing whether there is an order:
+//! Each such write doubles the search space, which matters most when no legal order exists.
+//! Evidence from other responses removes most of them without changing the result:
 //!
-//! * U1: a write whose token somebody saw took effect before that answer returned. So
-//!   did the write whose value such a `cas` expected.
-//! * U2: a write whose token nobody saw is dropped. If an order has it take effect,
-//!   nobody looked before the row was overwritten, and the order is as good without
-//!   it; if an order has it not, it stands last.
-//! * U3: a delete is dropped if nobody found the row absent later, nor a value that
+//! * U1: a write whose token was observed took effect before that response returned. So did the
+//!   write whose value such a `cas` expected.
+//! * U2: a write whose token was never observed is dropped. If it takes effect in some order, the
+//!   row was overwritten before any read, so the order is also legal without it. Otherwise it can
+//!   go last.
+//! * U3: a delete is dropped if no later operation found the row absent, or found a value that
 //!   begins with an append, which is what an append to an absent row leaves.
 //!
-//! U2 and U3 need answers that show what they saw. A row with one that does not (the
-//! value of a replayed answer may be omitted) keeps all its writes, as optional.
+//! U2 and U3 need responses that show their values. If one does not (a replayed response may omit
+//! its value), the row keeps all its unknown writes, as optional steps.
 
 use std::collections::HashMap;
 
@@ -28,13 +28,13 @@ pub fn searched<'r, 'h>(row: &'r Row<'h>) -> Vec<Searched<'r, 'h>> {
     row.entries.iter().filter_map(|entry| evidence.searched(entry)).collect()
 }
 
-/// What the answers of a row prove about its other writes.
+/// What the responses of a row prove about its unknown writes.
 struct Evidence {
-    /// By token: until when its write took effect.
+    /// For each token, the latest time at which its write can have taken effect.
     seen: HashMap<Token, u64>,
-    /// The last return of an answer that shows that there was no row before.
+    /// The latest return of a response that shows that the row was absent.
     absent: Option<u64>,
-    /// Whether some answer does not show what it saw.
+    /// Whether some response omits the value.
     hidden: bool,
 }
 
@@ -56,8 +56,8 @@ impl Evidence {
         }
     }
 
-    /// Adds what unknown conditional writes expected that did take effect; whether
-    /// anything was new.
+    /// Adds the expected values of unknown `cas` operations that did take effect. Returns whether
+    /// the evidence changed.
     fn conditions(&mut self, row: &Row<'_>) -> bool {
         let mut news = false;
         let unknown = row.entries.iter().filter(|entry| is_unknown(entry));
@@ -73,7 +73,7 @@ impl Evidence {
         news
     }
 
-    /// Adds what was seen of the row; whether any of it is news.
+    /// Adds an observation of the row. Returns whether the evidence changed.
     fn sight(&mut self, row: &Row<'_>, seen: &Observed, ret: u64) -> bool {
         self.hidden |= matches!(seen, Observed::Present { value: None, .. });
         let value = seen.value().unwrap_or_default();
