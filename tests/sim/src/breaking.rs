@@ -1,4 +1,4 @@
-//! Breaking: carries a plan's faults out, while clients write.
+//! Injects the faults of a plan while clients write.
 
 use oracle::{Fault as FaultLine, Line};
 
@@ -6,7 +6,7 @@ use crate::changes::Operator;
 use crate::faults::{Fault, Planned};
 use crate::stand::{DOWN, Stand, nanos};
 
-/// Breaks what the plan says until the run is over.
+/// Starts and ends the planned faults until the run is over.
 pub fn break_things(stand: &mut Stand<'_>, operator: &mut Operator) {
     let mut at_work: Vec<Planned> = Vec::new();
     let mut waiting = stand.plan.faults.clone().into_iter().peekable();
@@ -80,7 +80,7 @@ fn end_all(stand: &mut Stand<'_>, over: Vec<Planned>) {
 /// Returns whether the fault took effect.
 fn end(stand: &mut Stand<'_>, fault: &Fault) -> bool {
     match fault {
-        // Whoever is down comes back at its time.
+        // Crashed nodes restart at their scheduled time.
         Fault::Kill(_) | Fault::PowerLoss(_) => {}
         Fault::Stop(n) => {
             let now = stand.sim.elapsed();
@@ -106,7 +106,7 @@ fn end(stand: &mut Stand<'_>, fault: &Fault) -> bool {
     true
 }
 
-/// Returns whether the disk broke. One that did not yet does not break any more.
+/// Cancels a pending disk failure. Returns whether the failure had already happened.
 fn mend(stand: &mut Stand<'_>, n: usize) -> bool {
     let broke = stand.nodes.get(n).is_some_and(|node| node.disk.mend());
     if !broke {

@@ -1,7 +1,7 @@
-//! Changes: which nodes and groups come and go in a run, and the operator who sees to it.
+//! Plans the node and group changes of a run, and executes them as an operator would.
 //!
-//! Changes overlap with each other and with all faults. Only one node of a run loses its data
-//! unprepared: a group of three that loses two is gone.
+//! Changes overlap with each other and with all faults. Only one node per run loses its data
+//! without a drain, because a group of three does not survive the loss of two replicas.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -17,14 +17,14 @@ use crate::faults::{self, Planned};
 use crate::order::Asking;
 use crate::stand::{Stand, nanos};
 
-/// What happens to one node, or to groups.
+/// A change to one node, or to the groups.
 #[derive(Clone, Debug)]
 pub struct Change {
-    /// What it is called in histories.
+    /// The name of the change in histories.
     pub kind: &'static str,
     node: Option<usize>,
     begin: Duration,
-    /// Each begins when the one before is done.
+    /// The remaining steps. Each starts when the previous one is done.
     acts: &'static [Act],
 }
 
@@ -43,7 +43,7 @@ enum Act {
 }
 
 impl Change {
-    /// Whether node `n` may be absent during the fault because of this.
+    /// Whether this change may keep node `n` out of the cluster during `fault`.
     #[must_use]
     pub fn keeps_away(&self, n: usize, fault: &Planned) -> bool {
         let is_early = self.acts.contains(&Act::Add) && fault.begin < self.begin + faults::REST;
@@ -52,7 +52,7 @@ impl Change {
     }
 }
 
-/// One node joins, one is drained and one is lost, each from some time in the first half of `span`.
+/// Plans one join, one drain and one node loss, each starting in the first half of `span`.
 #[must_use]
 pub fn plan(dice: &mut SmallRng, founders: usize, span: Range<Duration>) -> Vec<Change> {
     let drained: (_, &[Act]) = match dice.random() {
@@ -70,7 +70,7 @@ pub fn plan(dice: &mut SmallRng, founders: usize, span: Range<Duration>) -> Vec<
     changes.map(change).collect()
 }
 
-/// A group is added and one removed; beside that, shards are pinned and unpinned.
+/// Plans to add and remove a group and, concurrently, to pin and unpin shards.
 #[must_use]
 pub fn plan_groups(dice: &mut SmallRng, span: Range<Duration>) -> [Change; 2] {
     [("groups", &[Act::AddGroup, Act::RemoveGroup]), ("pins", &[Act::Pin, Act::Unpin])]
@@ -81,17 +81,17 @@ fn early(dice: &mut SmallRng, span: &Range<Duration>) -> Duration {
     dice.random_range(span.start..=(span.start + span.end) / 2)
 }
 
-/// Carries changes out. Holds what is left of each, and the order that it waits for.
+/// Executes changes. Holds the remaining steps of each, and its pending admin operation.
 pub struct Operator(Vec<(Change, Option<Asking>)>);
 
 impl Operator {
-    /// Nothing is done yet.
+    /// Creates an operator that has not started any of `changes`.
     #[must_use]
     pub fn new(changes: &[Change]) -> Self {
         Self(changes.iter().map(|change| (change.clone(), None)).collect())
     }
 
-    /// Takes the next step of every change that is due, and notes those that are over.
+    /// Takes the next step of every change that is due, and records those that are complete.
     pub fn work(&mut self, stand: &mut Stand<'_>) {
         let now = stand.sim.elapsed();
         self.0.retain_mut(|(change, asking)| {
@@ -115,17 +115,17 @@ impl Operator {
         });
     }
 
-    /// Says what is not done yet, if anything.
+    /// Returns an error that describes the first incomplete change, if there is one.
     pub fn check_done(&self) -> Result<(), String> {
         match self.0.first() {
             Some((_, Some(asking))) => Err(asking.to_string()),
-            Some((change, None)) => Err(format!("{change:?} is left")),
+            Some((change, None)) => Err(format!("{change:?} is incomplete")),
             None => Ok(()),
         }
     }
 }
 
-/// Does it, or returns the order that does.
+/// Performs a step directly, or returns the admin operation that performs it.
 fn begin(stand: &mut Stand<'_>, act: Act, n: usize) -> Option<AdminOp> {
     let name = stand.node(n).name.clone();
     let shards = (0..SHARDS).step_by(8).map(ShardId).collect();

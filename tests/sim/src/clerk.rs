@@ -1,7 +1,7 @@
-//! Clerk: a client that does what a scenario tells it.
+//! A client that a scenario controls.
 //!
-//! A host of its own, with a queue of jobs. Whoever gave one looks for its answer
-//! between two ticks.
+//! Each clerk is a simulated host with a job queue. The scenario polls for a job's response between
+//! ticks.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -22,24 +22,24 @@ use tokio::time::sleep;
 use crate::client::{Client, Reach, Stage};
 use crate::node::{EPOCH_MS, millis};
 
-/// Jobs that wait. Scenarios give a few dozen at once.
+/// The capacity of the job queue. Scenarios queue a few dozen jobs at once.
 const JOBS_MAX: usize = 1024;
 
-/// The longest that a clerk at work rests between two requests.
+/// The longest pause between two requests of a background workload.
 const REST_MAX: Duration = Duration::from_millis(40);
 
-/// What comes of a job, once it is done.
+/// The result of a job, set when the job ends.
 #[derive(Clone, Debug, Default)]
 pub struct Answer(Arc<OnceLock<Reply>>);
 
 impl Answer {
-    /// The answer, if it is there.
+    /// Returns the reply, if the job has ended.
     #[must_use]
     pub fn get(&self) -> Option<&Reply> {
         self.0.get()
     }
 
-    /// Whether it was done.
+    /// Whether the job succeeded.
     #[must_use]
     pub fn is_done(&self) -> bool {
         matches!(self.get(), Some(Reply::Done { .. }))
@@ -52,27 +52,27 @@ impl Answer {
 
 /// What a clerk does.
 enum Job {
-    /// Asks until it is answered.
+    /// Retries a request until it succeeds.
     Settle(String, Action, Answer),
-    /// Asks one node once, and goes on meanwhile.
+    /// Sends a request to one node once, in the background.
     Submit(usize, (String, Action), Duration, Answer),
-    /// Hands a node an entry for its log, beside the node's own write path.
+    /// Proposes a log entry directly, bypassing the node's write path.
     Enter(Handle, Answer),
     /// Makes a node believe that the leader it follows is gone.
     Mislead(Handle, Leadership),
-    /// Asks one thing after the other about these rows.
+    /// Runs a background workload on these rows.
     Work(Vec<String>, Arc<AtomicBool>, Arc<AtomicBool>),
 }
 
-/// Who gives a clerk its jobs. The clerk goes when this goes.
+/// The handle that queues jobs for a clerk. Dropping it ends the clerk.
 pub struct Clerk {
     jobs: mpsc::Sender<Job>,
     works: Arc<AtomicBool>,
-    /// Between the beginning and the end of work.
+    /// Set from the start of a workload until its last request has ended.
     busy: Arc<AtomicBool>,
 }
 
-/// The clerk behind it.
+/// The task that executes a clerk's jobs.
 pub struct Desk {
     stage: Arc<Stage>,
     client: Client,
@@ -80,7 +80,7 @@ pub struct Desk {
     dice: SmallRng,
 }
 
-/// A clerk who asks the nodes in `reach` in turn; its desk is still to be manned.
+/// Creates a clerk that tries the nodes in `reach` in turn. The caller must run the [`Desk`].
 #[must_use]
 pub fn hire(stage: &Arc<Stage>, seed: u64, reach: Reach) -> (Clerk, Desk) {
     let (sender, jobs) = mpsc::channel(JOBS_MAX);
@@ -96,48 +96,48 @@ pub fn hire(stage: &Arc<Stage>, seed: u64, reach: Reach) -> (Clerk, Desk) {
 impl Clerk {
     fn give(&self, job: Job) {
         let given = self.jobs.try_send(job);
-        assert!(given.is_ok(), "a clerk has room for what scenarios ask");
+        assert!(given.is_ok(), "the clerk's job queue is full or closed");
     }
 
-    /// Asks until it is answered, after all that was asked before.
+    /// Queues a request that is retried until it succeeds. Such requests run in order.
     pub fn settle(&self, key: &str, action: Action) -> Answer {
         let answer = Answer::default();
         self.give(Job::Settle(key.to_owned(), action, answer.clone()));
         answer
     }
 
-    /// Asks `node` once, at once.
+    /// Sends a request to `node` once, in the background.
     pub fn submit(&self, node: usize, key: &str, action: Action, patience: Duration) -> Answer {
         let answer = Answer::default();
         self.give(Job::Submit(node, (key.to_owned(), action), patience, answer.clone()));
         answer
     }
 
-    /// Hands a node's group an entry without commands, at once.
+    /// Proposes an empty entry to a node's group, in the background.
     pub fn enter(&self, handle: Handle) -> Answer {
         let answer = Answer::default();
         self.give(Job::Enter(handle, answer.clone()));
         answer
     }
 
-    /// Has a node stand for election, because its leader is gone, as it believes.
+    /// Makes a node campaign as if its leader had crashed.
     pub fn mislead(&self, handle: Handle, follows: Leadership) {
         self.give(Job::Mislead(handle, follows));
     }
 
-    /// Reads and writes these rows until [`Clerk::rest`].
+    /// Reads and writes these rows until [`Clerk::stop`] is called.
     pub fn work(&self, rows: Vec<String>) {
         self.works.store(true, Ordering::Relaxed);
         self.busy.store(true, Ordering::Relaxed);
         self.give(Job::Work(rows, Arc::clone(&self.works), Arc::clone(&self.busy)));
     }
 
-    /// Ends its work after the request it has in hand.
+    /// Stops the workload after its current request.
     pub fn rest(&self) {
         self.works.store(false, Ordering::Relaxed);
     }
 
-    /// Whether its work is over.
+    /// Whether the workload has ended.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         !self.busy.load(Ordering::Relaxed)
@@ -145,7 +145,7 @@ impl Clerk {
 }
 
 impl Desk {
-    /// Does what it is told until nobody can tell it anything.
+    /// Executes jobs until the [`Clerk`] is dropped.
     pub async fn man(mut self) -> turmoil::Result {
         let mut errands = JoinSet::new();
         while let Some(job) = self.jobs.recv().await {
@@ -174,7 +174,7 @@ impl Desk {
                 }
             }
         }
-        // What was asked and not noted yet would come from nowhere in the history.
+        // Wait until all requests are recorded, or the history would have values without a writer.
         while errands.join_next().await.is_some() {}
         Ok(())
     }

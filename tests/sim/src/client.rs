@@ -1,12 +1,10 @@
-//! Client: who keeps the cluster busy, and what they saw.
+//! Simulated clients that generate load and record what they observe.
 //!
-//! Each client has one request in flight. It asks any node, goes on with that one
-//! for a while, and repeats a request whose outcome it does not know only if the
-//! request has an id, through another node. A client whose request ended unknown
-//! goes on under a new number, as somebody else would.
+//! Each client has one request in flight. It picks a random node and keeps using it for a while.
+//! After an unknown outcome it retries through another node, but only if the request has an id. If
+//! the outcome stays unknown, the client continues under a new client number.
 //!
-//! A client that asks [in turn](Client::in_turn) is more patient: it repeats a request
-//! until it is answered.
+//! A client that tries nodes [in turn](Client::in_turn) retries each request until it succeeds.
 
 use std::io;
 use std::sync::Arc;
@@ -27,25 +25,25 @@ use crate::node::CLIENT_PORT;
 use crate::trace::Trace;
 use crate::wire::Wire;
 
-/// How long a client waits after the node should have answered.
+/// How long a client keeps waiting after the request timeout.
 const GRACE: Duration = Duration::from_millis(500);
-/// How often a request with an id is sent at most.
+/// The maximum number of attempts for a request with an id.
 const SENT_MAX: usize = 6;
-/// Before a request that must be answered is sent again.
+/// The delay before retrying a request that must succeed.
 const AGAIN: Duration = Duration::from_millis(20);
-/// How soon it shows at the latest that a request was lost.
+/// The longest time until a client notices a lost request.
 const LOST_SHOWS: Duration = Duration::from_millis(26);
 
-/// What a run asks of its clients.
+/// The workload parameters of a run.
 #[derive(Clone, Debug)]
 pub struct Load {
-    /// Rows that are written at one time.
+    /// The number of rows in use at one time.
     pub keys: u64,
-    /// A row is left for a new one after this many requests.
+    /// A row is replaced with a new one after this many requests.
     pub key_requests: u64,
     /// The longest a client waits between requests.
     pub pause: Duration,
-    /// The longest a client gives a node.
+    /// The longest request timeout.
     pub timeout: Duration,
 }
 
@@ -54,19 +52,19 @@ pub struct Stage {
     /// The nodes' names.
     pub nodes: Vec<String>,
     up: Up,
-    /// What passes between the nodes.
+    /// The traffic between the nodes.
     pub wire: Wire,
-    /// What is asked of the clients.
+    /// The workload parameters.
     pub load: Load,
-    /// What happened, to the letter.
+    /// The exact event trace, for comparing runs.
     pub trace: Trace,
-    /// What happened.
+    /// The events for the history.
     pub recorder: Recorder,
     requests: AtomicU64,
 }
 
 impl Stage {
-    /// Nothing has happened yet.
+    /// Creates the shared state with an empty trace and history.
     #[must_use]
     pub fn new(nodes: Vec<String>, (up, wire): (Up, Wire), load: Load) -> Self {
         Self {
@@ -80,7 +78,7 @@ impl Stage {
         }
     }
 
-    /// Takes down what happened.
+    /// Records an event in the trace and the history.
     pub fn note(&self, line: Line) {
         self.trace.add(serde_json::to_string(&line).expect("a line is plain data"));
         self.recorder.note(line);
@@ -106,7 +104,7 @@ fn key(era: u64, n: u64) -> String {
     workload::key(n, &format!("{era}-{n}"))
 }
 
-/// The nodes that a client asks in turn; others may change them meanwhile.
+/// The nodes that a client tries in turn. The scenario may change the list at any time.
 pub type Reach = Arc<Mutex<Vec<usize>>>;
 
 /// One client.
@@ -116,7 +114,7 @@ pub struct Client {
     proc: u64,
     writes: u64,
     node: usize,
-    /// Whom it asks, one after the other; `None`: anybody.
+    /// The nodes to try in turn, or `None` to pick any node at random.
     reach: Option<Reach>,
     connection: Option<TcpStream>,
 }
@@ -131,14 +129,14 @@ impl Client {
         Self { stage, dice, proc, writes: 0, node, reach: None, connection: None }
     }
 
-    /// A client that stays with the node that answered, and asks the next one if it
-    /// did not: a random one may be the wrong one many times in a row.
+    /// Creates a client that keeps using a node while it responds, and otherwise tries the next
+    /// one. Random choice could pick an unavailable node many times in a row.
     #[must_use]
     pub fn in_turn(stage: Arc<Stage>, seed: u64, reach: Reach) -> Self {
         Self { reach: Some(reach), ..Self::new(stage, seed) }
     }
 
-    /// Asks until the run ends.
+    /// Sends requests until the run ends.
     pub async fn run(mut self) -> turmoil::Result {
         while self.stage.recorder.runs() {
             let pause = self.stage.load.pause;
@@ -157,7 +155,7 @@ impl Client {
         Ok(())
     }
 
-    /// Reads every one of these rows through `node`, until it is answered.
+    /// Reads each of these rows through `node`, retrying until the read succeeds.
     pub async fn read_all(mut self, node: usize, keys: Vec<String>) -> turmoil::Result {
         self.connect_to(node);
         for key in keys {
@@ -193,7 +191,7 @@ impl Client {
         action
     }
 
-    /// What a row may hold: what some client wrote not long ago, or nothing.
+    /// Guesses a row's value for a `cas`: a recently observed value, or none.
     fn guess(&mut self) -> Option<String> {
         match self.stage.recorder.lately(self.dice.random_range(1..=16))? {
             Line::Op(operation) => operation.out,
@@ -217,14 +215,14 @@ impl Client {
         self.reach.as_ref().is_some_and(|reach| !reach.lock().contains(&self.node))
     }
 
-    /// A value that nobody else writes.
+    /// Returns a unique value to write.
     pub fn token(&mut self) -> String {
         self.writes += 1;
         format!("p{}.{};", self.proc, self.writes)
     }
 
-    /// Asks until it is answered, through one node after the other. It is one request
-    /// with all its sendings.
+    /// Retries a request on one node after the other until it succeeds. The history records all
+    /// attempts as one operation.
     pub async fn settle(&mut self, key: String, action: Action, phase: Phase) -> Reply {
         let patience = self.stage.load.timeout;
         let (mut request, mut asked) = self.begin(key, action, phase, patience);
@@ -252,7 +250,7 @@ impl Client {
         }
     }
 
-    /// Asks a node, once, and so without an id.
+    /// Sends a request to `node` once, without a request id.
     pub async fn submit(
         &mut self,
         node: usize,
@@ -294,7 +292,7 @@ impl Client {
         self.stage.note(Line::Op(asked.answered(reply, now_ns())));
     }
 
-    /// Sends once, where requests and answers may be lost.
+    /// Makes one attempt, in which the request or the response may be lost.
     async fn send_through_loss(&mut self, request: &Request, patience: Duration) -> Reply {
         let lost = || match request.action.reads() {
             true => Reply::NotApplied("lost".to_owned()),
@@ -319,7 +317,7 @@ impl Client {
         }
     }
 
-    /// Asks, again if it may, and takes down what came of it.
+    /// Sends a request, retries it if that is safe, and records the outcome.
     async fn ask(&mut self, key: String, action: Action, phase: Phase) -> Outcome {
         let id = self.stage.recorder.new_id();
         let has_id = !action.reads() && self.dice.random_range(0..2) == 0;
@@ -357,13 +355,13 @@ impl Client {
         outcome
     }
 
-    /// Sends once. A read that has no answer was not done.
+    /// Makes one attempt. A read without a response counts as not applied.
     async fn send(&mut self, request: &Request, patience: Duration) -> Reply {
         let sent = timeout(patience + GRACE, self.exchange(request)).await;
         let why = match sent {
             Ok(Ok(reply)) => return reply,
             Ok(Err(error)) => error.to_string(),
-            Err(_) => "no answer".to_owned(),
+            Err(_) => "no response".to_owned(),
         };
         self.connection = None;
         self.move_on();

@@ -1,11 +1,11 @@
-//! Disk: what a simulated node's data lies on.
+//! The simulated disk of a node.
 //!
-//! The log is in memory and survives its node: what was synced, whatever happens;
-//! what was not is lost when the node dies. The states are real LMDB environments
-//! in a directory of the machine; when the power fails they count as torn, as they
-//! would be (the boot id changes), and are built again from snapshot and log.
+//! The log is in memory and outlives the node: synced writes always survive a crash, and unsynced
+//! writes are lost. The states are real LMDB environments in a temporary directory. After a power
+//! loss the boot id changes, so the node treats them as torn and rebuilds them from the snapshot
+//! and the log.
 //!
-//! A disk can be slow, break at a chosen write, run full, and be wiped or put back from a copy.
+//! A disk can be slow, fail at a chosen write, fill up, and be wiped or restored from a copy.
 
 use std::fs;
 use std::io;
@@ -27,17 +27,17 @@ use wal::store::{FailingStore, Failure, MemoryStore};
 /// The file of a real log.
 const LOG_FILE: &str = "data.mdb";
 
-/// How often the log's queue is looked at. A real writer is woken; this adds at
-/// most as much to each sync.
+/// How often the log's queue is polled. A real writer thread is woken instead, so this adds up to
+/// one interval to each sync.
 const TURN_EVERY: Duration = Duration::from_millis(1);
 
-/// What is free on a disk that is not full.
+/// The size of a disk, and its free space unless it is full.
 const ROOM_BYTES: u64 = 1 << 40;
 
 /// What LMDB reads and writes at a time.
 const PAGE_BYTES: usize = 4096;
 
-/// One node's disk. Outlives the node's lives.
+/// One node's disk. It survives restarts of the node.
 #[derive(Clone, Default)]
 pub struct SimDisk {
     inner: Arc<Mutex<Inner>>,
@@ -53,7 +53,7 @@ pub struct Backup {
 
 struct Inner {
     log: MemoryStore,
-    /// The states' writes in the node's present life.
+    /// Performs the state writes of the node's current run.
     flush: Arc<dyn state::Flush>,
     machine: usize,
     boot: u64,
@@ -62,7 +62,7 @@ struct Inner {
     free_bytes: u64,
 }
 
-/// What a disk does to a node's life.
+/// The write failure that is injected into the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Breaks {
     Nothing,
@@ -70,7 +70,7 @@ enum Breaks {
     Log(u64, Failure),
     /// From the next start on, this write of the states fails.
     State(u64, Failure),
-    /// It failed.
+    /// The injected failure has happened.
     Broke,
 }
 
@@ -89,28 +89,28 @@ impl Default for Inner {
 }
 
 impl SimDisk {
-    /// Which machine it is in.
+    /// Sets the machine that the disk is in.
     pub fn set_machine(&self, machine: usize) {
         self.inner.lock().machine = machine;
     }
 
-    /// How long a sync of the log takes from now on.
+    /// Sets how long a sync of the log takes.
     pub fn set_sync(&self, took: Duration) {
         self.inner.lock().sync = took;
     }
 
-    /// In the node's next lives the log's `batch`-th batch fails, counted from 1.
+    /// Makes log batch number `batch`, counted from 1, fail after the node's next start.
     pub fn break_log_at(&self, batch: u64, failure: Failure) {
         self.inner.lock().breaks = Breaks::Log(batch, failure);
     }
 
-    /// In the node's next lives the states' `write`-th write fails, counted from 1.
+    /// Makes state write number `write`, counted from 1, fail after the node's next start.
     pub fn break_state_at(&self, write: u64, failure: Failure) {
         self.inner.lock().breaks = Breaks::State(write, failure);
     }
 
-    /// A node ended because of `why`. Returns whether that is the break that was
-    /// asked for; it happens once.
+    /// Reports that the node exited with the error `why`. Returns whether the injected failure
+    /// caused the exit. The failure happens only once.
     pub fn broke(&self, why: &str) -> bool {
         let mut inner = self.inner.lock();
         let meant = matches!(inner.breaks, Breaks::Log(..) | Breaks::State(..));
@@ -121,13 +121,13 @@ impl SimDisk {
         broke
     }
 
-    /// Nothing breaks any more. Returns whether anything did.
+    /// Cancels the injected failure. Returns whether it had already happened.
     pub fn mend(&self) -> bool {
         let mut inner = self.inner.lock();
         std::mem::replace(&mut inner.breaks, Breaks::Nothing) == Breaks::Broke
     }
 
-    /// What is free from now on; `None`: plenty.
+    /// Sets the free space. `None` restores the default.
     pub fn set_free_bytes(&self, bytes: Option<u64>) {
         self.inner.lock().free_bytes = bytes.unwrap_or(ROOM_BYTES);
     }
@@ -148,7 +148,7 @@ impl SimDisk {
         Ok(backup)
     }
 
-    /// Puts a copy in its place.
+    /// Replaces the directory `data` and the log with a copy.
     pub fn restore(&self, data: &Path, backup: &Backup) -> io::Result<()> {
         self.inner.lock().log = backup.log.copy();
         fs::remove_dir_all(data)?;
@@ -156,9 +156,9 @@ impl SimDisk {
         backup.files.iter().try_for_each(|(path, bytes)| fs::write(path, bytes))
     }
 
-    /// The power fails under the node in `data`, which is down: what was not synced is
-    /// lost. The log loses nothing more than it did with the node. Of the files of
-    /// states that were in use, any page may be the old one or garbage.
+    /// Simulates a power loss for the node in `data`, which must be down. The log has already lost
+    /// its unsynced writes in the crash. In the files of states that were in use, any page may
+    /// become garbage.
     pub fn lose_power(&self, data: &Path, seed: u64) -> io::Result<()> {
         self.inner.lock().boot += 1;
         let mut dice = SmallRng::seed_from_u64(seed);
@@ -178,7 +178,7 @@ impl SimDisk {
     }
 }
 
-/// The paths in a directory, in their order.
+/// Returns the sorted paths in a directory.
 fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
     if !directory.is_dir() {
         return Ok(Vec::new());
@@ -191,8 +191,8 @@ fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// Whether a state was closed, and everything of it synced, before the power failed: the
-/// node may have started since without opening it.
+/// Whether a state was closed and fully synced before the power loss. The node may have started
+/// since then without opening it.
 fn is_clean(group: &Path) -> bool {
     let marker = disk::sealed::read(&group.join("marker")).ok().flatten();
     let marker = marker.and_then(|text| serde_json::from_slice::<serde_json::Value>(&text).ok());
@@ -215,7 +215,7 @@ fn tear(path: &Path, dice: &mut SmallRng) -> io::Result<()> {
 
 impl Storage for SimDisk {
     fn open_log(&self, directory: &Path, _: usize) -> Result<LogStore, wal::OpenError> {
-        // An identity that has no log's file beside it is that of a wiped node.
+        // A node that finds its identity but no log file concludes that it was wiped.
         std::fs::create_dir_all(directory).or_fault("make log directory", directory)?;
         let file = directory.join(LOG_FILE);
         std::fs::write(&file, "in memory").or_fault("write log file", &file)?;

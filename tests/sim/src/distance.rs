@@ -1,4 +1,4 @@
-//! Distance: constant latency between some or all nodes, for a whole run.
+//! Constant latency between some or all nodes, for a whole run.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ impl Distance {
     /// All nodes are near each other.
     pub const NONE: Self = Self { nodes: 0, round_trip: Duration::ZERO };
 
-    /// The settings that the manual gives for it.
+    /// Returns the timers that the manual recommends for this distance.
     #[must_use]
     pub fn timers(self) -> Timers {
         let ms = Duration::from_millis;

@@ -1,8 +1,7 @@
-//! Door: how simulated clients talk to a node.
+//! The client protocol of simulated nodes.
 //!
-//! Frames of JSON, one request and its answer after the other. The node behind is
-//! asked by [`Service`], as every door of a real one does; HTTP and TLS are tested
-//! on real processes.
+//! Client and node exchange JSON frames, one request and response at a time. The node is called
+//! through [`Service`], as in every real front end. HTTP and TLS are tested on real processes.
 
 use std::io;
 use std::sync::Arc;
@@ -22,10 +21,10 @@ use crate::node::CLIENT_PORT;
 
 const FRAME_BYTES_MAX: usize = 4 << 20;
 
-/// The collection that everything happens in.
+/// The collection that all clients use.
 pub const COLLECTION: &str = "sim";
 
-/// What a client asks.
+/// A client request.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Request {
     /// Makes retries safe, if there is one.
@@ -38,14 +37,14 @@ pub struct Request {
     pub action: Action,
 }
 
-/// Answers clients until the host dies.
+/// Serves clients until the host crashes.
 pub async fn serve(control: Arc<Control>) -> io::Result<()> {
     let listener = TcpListener::bind(("0.0.0.0", CLIENT_PORT)).await?;
     loop {
         let (stream, _) = listener.accept().await?;
         let control = Arc::clone(&control);
         tokio::spawn(async move {
-            // A client that goes away is none of ours.
+            // A client may disconnect at any time, which is not an error.
             let _ended = converse(stream, &control).await;
         });
     }
@@ -54,7 +53,7 @@ pub async fn serve(control: Arc<Control>) -> io::Result<()> {
 async fn converse(mut stream: TcpStream, control: &Arc<Control>) -> io::Result<()> {
     loop {
         let request: Request = read(&mut stream).await?;
-        // Whoever hangs up does not stop a write midway.
+        // Run the request in its own task, so that a disconnect does not cancel a write.
         let control = Arc::clone(control);
         let reply = tokio::spawn(async move { perform(&*control, request).await });
         write(&mut stream, &reply.await.map_err(io::Error::other)?).await?;

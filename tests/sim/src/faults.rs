@@ -1,8 +1,8 @@
-//! Faults: what breaks, when, and for how long.
+//! Plans which faults happen, when, and for how long.
 //!
-//! Three lanes, each with one fault after the other: one for the links and two for
-//! the nodes. A node has one fault at a time, so that each ends as it was planned and
-//! what a plan promises is what a run must reach.
+//! Faults run one after the other in each of three lanes: one for links and two for nodes. A node
+//! has at most one fault at a time, so every fault ends as planned and the run can be required to
+//! meet its plan.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -12,33 +12,33 @@ use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use wal::store::Failure;
 
-/// How often a fault is thrown again whose nodes have another one.
+/// How often a fault is redrawn if its nodes already have another fault.
 const THROWS_MAX: usize = 20;
 
-/// How long a node is left alone after a fault: it starts again meanwhile.
+/// How long a node gets no new fault after one has ended, so that it can restart.
 pub const REST: Duration = Duration::from_secs(1);
 
 /// How far a wall clock is off at most, milliseconds: two hours.
 const SKEW_MS_MAX: i64 = 7_200_000;
 
-/// A fault, at work for a while.
+/// A temporary fault.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Fault {
     /// These nodes die and come back at its end.
     Kill(Vec<usize>),
     /// These nodes lose their power and come back at its end.
     PowerLoss(Vec<usize>),
-    /// This node stops as if told to, and comes back at the end.
+    /// This node shuts down gracefully, and restarts when the fault ends.
     Stop(usize),
-    /// Nothing passes between the two sides. Whoever is in neither hears both.
+    /// Nothing passes between the two sides. A node on neither side reaches both.
     Partition(Vec<usize>, Vec<usize>),
     /// Nothing passes from the first to the others; the other way it does.
     OneWay(usize, Vec<usize>),
-    /// What is sent between the first and the others waits until its end.
+    /// Messages between the first node and the others are held until the fault ends.
     Hold(usize, Vec<usize>),
     /// Nothing passes between the node and any client.
     CutOff(usize),
-    /// Connections break this often, by message.
+    /// Each message breaks its connection with this probability.
     Loss(f64),
     /// Messages take up to this long.
     Delay(Duration),
@@ -48,20 +48,20 @@ pub enum Fault {
     BrokenLog(usize, u64, Failure),
     /// The node starts again, and this write of its states fails.
     BrokenState(usize, u64, Failure),
-    /// The node's disk has no room for writes.
+    /// The node's free disk space falls below the reserve.
     FullDisk(usize),
     /// The node's wall clock jumps, by milliseconds.
     Clock(usize, i64),
 }
 
-/// A fault and when it is at work, from the start of the run.
+/// A fault and when it is active, measured from the start of the run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Planned {
-    /// What breaks.
+    /// The fault.
     pub fault: Fault,
-    /// From when.
+    /// The start time.
     pub begin: Duration,
-    /// Until when.
+    /// The end time.
     pub end: Duration,
 }
 
@@ -116,14 +116,14 @@ impl Fault {
         }
     }
 
-    /// Whether it takes effect whatever the node does: a write that is to fail may
-    /// not come.
+    /// Whether the fault always takes effect. A disk failure does not, because the node may never
+    /// reach the chosen write.
     #[must_use]
     pub fn is_certain(&self) -> bool {
         !matches!(self, Self::BrokenLog(..) | Self::BrokenState(..))
     }
 
-    /// The nodes that have no other fault meanwhile.
+    /// The nodes that must have no other fault at the same time.
     #[must_use]
     pub fn nodes(&self) -> &[usize] {
         match self {
@@ -144,7 +144,7 @@ impl Fault {
     }
 }
 
-/// Faults within `span`, chosen by `dice`, in the order of their beginnings.
+/// Plans random faults within `span`, sorted by start time.
 #[must_use]
 pub fn plan(dice: &mut SmallRng, nodes: usize, span: Range<Duration>) -> Vec<Planned> {
     let third = (span.end.saturating_sub(span.start)) / 3;
@@ -157,8 +157,8 @@ pub fn plan(dice: &mut SmallRng, nodes: usize, span: Range<Duration>) -> Vec<Pla
     planned
 }
 
-/// By how much each node's wall clock is off all the time: up to `most` are slow. So their
-/// groups' time is wrong from the founding on, if they lead, until they die.
+/// Returns each node's constant wall clock skew. Up to `most` clocks are slow. A group that such a
+/// node leads has a wrong time from the bootstrap until the node crashes.
 #[must_use]
 pub fn skews(dice: &mut SmallRng, nodes: usize, most: usize) -> Vec<i64> {
     let mut slow = shuffled(dice, nodes);
@@ -198,7 +198,7 @@ fn between(dice: &mut SmallRng, from_ms: u64, to_ms: u64) -> Duration {
     Duration::from_millis(dice.random_range(from_ms..to_ms))
 }
 
-/// The nodes in any order.
+/// Returns the node numbers in random order.
 pub fn shuffled(dice: &mut SmallRng, nodes: usize) -> Vec<usize> {
     let mut order: Vec<usize> = (0..nodes).collect();
     order.shuffle(dice);
@@ -263,7 +263,7 @@ mod tests {
             assert!(planned.len() > 20, "{} faults", planned.len());
             while let Some(last) = planned.pop() {
                 let free = are_free(last.fault.nodes(), last.begin..last.end, &planned);
-                assert!(free, "{last:?} meets another");
+                assert!(free, "{last:?} overlaps another fault");
             }
         }
     }

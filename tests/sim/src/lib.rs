@@ -1,21 +1,21 @@
-//! Sim: a whole cluster in one thread, every choice from one seed.
+//! Deterministic simulation of a whole cluster in one thread, driven by one seed.
 //!
-//! Nodes as they run in production, from the router down to log and state, on
-//! simulated links, clocks and disks ([`turmoil`]). What is replaced is at five
-//! seams: connections ([`net`]), the wall clock and randomness ([`node`]), the log's
-//! disk and its thread, and the state's thread ([`mod@disk`]). In the place of HTTP and
-//! TLS there is a small door ([`door`]).
+//! The simulator runs production nodes, from the router down to log and state, on simulated links,
+//! clocks and disks ([`turmoil`]). It replaces connections ([`net`]), the wall clock and randomness
+//! ([`node`]), and the log's storage and the log and state threads ([`mod@disk`]). A small
+//! [`frontend`] replaces HTTP and TLS.
 //!
-//! * [`plan`] turns a seed into everything that is chosen; [`faults`] into what breaks.
-//!   [`distance`] puts nodes far apart.
-//! * [`run`] carries a plan out on a [`stand`]; [`breaking`] breaks it; [`client`] keeps
-//!   it busy; [`watch`] looks at every tick, [`replicas`] at what is left in the end.
-//! * [`changes`] of nodes, groups and pins happen meanwhile, by [`order`]s; in the end the
-//!   cluster must come to [`rest`].
-//! * [`one`] runs a seed and says what came of it; [`trace`] tells two runs apart;
-//!   [`many`] runs new seeds and those of [`seeds`], with a tally of what they did.
-//! * A [`scenario`] is a run that is written down: its [`scene`] breaks things where the
-//!   scenario says, and [`clerk`]s ask what it says. [`wire`] counts what nodes send.
+//! * [`plan`] derives the setup from a seed, and [`faults`] the faults. [`distance`] adds latency
+//!   between nodes.
+//! * [`run`] executes a plan on a [`testbed`]. [`injection`] injects the faults, and [`client`]
+//!   generates load. [`watch`] checks invariants at every tick, and [`replicas`] checks the final
+//!   state.
+//! * [`changes`] adds and removes nodes, groups and pins through [`admin`] operations. In the end
+//!   the cluster must reach [`quiescence`].
+//! * [`one`] runs a seed and prints the result, and [`trace`] compares two runs. [`many`] runs new
+//!   seeds and the regression [`seeds`], and prints a summary.
+//! * A [`scenario`] is a scripted run: its [`scene`] injects faults and its [`clerk`]s send
+//!   requests as the script says. [`wire`] counts the traffic between nodes.
 
 pub mod breaking;
 pub mod changes;

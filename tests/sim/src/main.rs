@@ -1,6 +1,6 @@
 //! Runs simulated clusters: one seed, or many, each in a process of its own.
 
-#![allow(clippy::print_stderr, reason = "a build that cannot keep its word says so")]
+#![allow(clippy::print_stderr, reason = "usage and build errors go to stderr")]
 #![allow(clippy::print_stdout, reason = "--list-scenarios prints to stdout")]
 
 use std::path::PathBuf;
@@ -14,43 +14,43 @@ use sim::one::One;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Runs a simulated cluster, breaks it, and judges what clients saw.
+/// Runs a simulated cluster under faults, and checks what its clients observed.
 #[derive(Debug, Parser)]
 struct Args {
-    /// Plays one of the named scenarios.
+    /// Runs the scenario with this name.
     #[arg(long, conflicts_with_all = ["seeds", "ticks"])]
     scenario: Option<String>,
     /// Lists the scenarios, each with a description.
     #[arg(long, exclusive = true)]
     list_scenarios: bool,
-    /// Decides everything.
+    /// The seed that determines the whole run.
     #[arg(long, default_value_t = 1, conflicts_with = "seeds")]
     seed: u64,
-    /// Milliseconds of simulated time in which things break.
+    /// Milliseconds of simulated time during which faults are injected.
     #[arg(long, default_value_t = 30_000)]
     ticks: u32,
-    /// Keeps the history in this file.
+    /// Writes the history to this file.
     #[arg(long, conflicts_with = "seeds")]
     history: Option<PathBuf>,
-    /// Keeps the trace, which is the same in every run of the seed, in this file.
+    /// Writes the trace, which is identical in every run of a seed, to this file.
     #[arg(long, conflicts_with = "seeds")]
     trace: Option<PathBuf>,
-    /// Shows the nodes' logs, by a filter such as `info` or `raft=debug`.
+    /// Prints the nodes' logs, with a filter such as `info` or `raft=debug`.
     #[arg(long, conflicts_with = "seeds")]
     log: Option<String>,
-    /// Runs every kept seed, then this many new ones.
+    /// Runs all regression seeds, then this many new ones.
     #[arg(long)]
     seeds: Option<u32>,
-    /// The first of the new seeds; chosen and printed if not given.
+    /// The first new seed. By default it is chosen at random and printed.
     #[arg(long, requires = "seeds")]
     base: Option<u64>,
-    /// Processes at once; as many as there are processors if not given.
+    /// The number of parallel processes. Defaults to the number of CPUs.
     #[arg(long, requires = "seeds")]
     jobs: Option<usize>,
-    /// Goes on after a failure.
+    /// Continues after a failure.
     #[arg(long, requires = "seeds")]
     keep_going: bool,
-    /// Where histories and outputs of failures are kept.
+    /// The directory for the histories and output of failed runs.
     #[arg(long, requires = "seeds", default_value = "target/sim")]
     keep: PathBuf,
 }
@@ -58,7 +58,7 @@ struct Args {
 fn main() -> ExitCode {
     let args = Args::parse();
     if !cfg!(tokio_unstable) {
-        eprintln!("sim: built without --cfg tokio_unstable: is RUSTFLAGS set?");
+        eprintln!("sim: built without --cfg tokio_unstable; unset RUSTFLAGS and rebuild");
         return ExitCode::FAILURE;
     }
     if args.list_scenarios {
@@ -69,7 +69,7 @@ fn main() -> ExitCode {
     }
     let scenario = match args.scenario.as_deref().map(|name| (name, sim::scenario::find(name))) {
         Some((name, None)) => {
-            eprintln!("sim: no scenario is called {name}; --list-scenarios names them");
+            eprintln!("sim: unknown scenario {name}; see --list-scenarios");
             return ExitCode::FAILURE;
         }
         found => found.and_then(|(_, scenario)| scenario),

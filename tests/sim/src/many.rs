@@ -1,9 +1,9 @@
-//! Many: runs kept seeds and new ones, each in a process of its own.
+//! Runs the regression seeds and new seeds, each in its own process.
 //!
-//! A process of its own, because what libraries keep per process (counters, seeds of
-//! hash maps) would make a run depend on those before it.
+//! Libraries keep per-process state, such as counters and hash map seeds, so runs in one process
+//! would depend on each other.
 
-#![allow(clippy::print_stdout, reason = "its output is what it is for")]
+#![allow(clippy::print_stdout, reason = "the simulator reports on stdout")]
 
 use std::fs::{self, File};
 use std::io;
@@ -22,20 +22,20 @@ use crate::seeds::{self, Kept};
 /// time while real clusters are busy.
 const RUN_MAX: Duration = Duration::from_secs(3600);
 
-/// Between two looks at a process.
+/// How often a child process is polled.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// Runs after which every kind of fault must have occurred.
 const KINDS_AFTER: usize = 100;
 
-/// What is to be run.
+/// A batch of runs.
 #[derive(Debug)]
 pub struct Many {
     /// How many new seeds.
     pub seeds: u32,
-    /// The first of them; the others follow.
+    /// The first new seed. The others are consecutive.
     pub base: u64,
-    /// Milliseconds in which things break, for new seeds.
+    /// Milliseconds of fault injection for each new seed.
     pub ticks: u32,
     /// Processes at once.
     pub jobs: usize,
@@ -45,23 +45,23 @@ pub struct Many {
     pub keep: PathBuf,
 }
 
-/// How far the runs are.
+/// The progress of a batch.
 #[derive(Default)]
 struct Progress {
     begun: usize,
     done: usize,
     failed: usize,
-    /// What the last lines of all runs counted.
+    /// The summed counts from the last line of each run.
     counted: Tally,
     /// Faults that took effect, by kind.
     kinds: Tally,
 }
 
 impl Many {
-    /// Runs them and prints what came of it. Returns whether nothing was found.
+    /// Runs the batch and prints the results. Returns whether all runs were clean.
     #[must_use]
     pub fn run(&self) -> bool {
-        fs::create_dir_all(&self.keep).expect("make the directory for what is kept");
+        fs::create_dir_all(&self.keep).expect("create the directory for failed runs");
         let new = (0..u64::from(self.seeds)).map(|n| Kept {
             seed: self.base.wrapping_add(n),
             ticks: self.ticks,
@@ -79,7 +79,7 @@ impl Many {
         let progress = progress.into_inner();
         let left = runs.len() - progress.done;
         if left > 0 {
-            println!("{left} runs were not begun");
+            println!("{left} runs were not started");
         }
         let missing = progress.missing_kinds();
         if !missing.is_empty() {
@@ -153,7 +153,7 @@ struct Ended {
 }
 
 impl Ended {
-    /// What stands behind `start` in the output.
+    /// Returns the remainder of the last output line that begins with `start`.
     fn after(&self, start: &str) -> &str {
         let mut lines = self.text.lines().rev();
         lines.find_map(|line| line.strip_prefix(start)).unwrap_or_default()
@@ -175,10 +175,10 @@ impl Progress {
         self.failed += 1;
         println!("[{done}/{runs}] FAILED: {reason}\n{}", ended.text);
         println!("history: {}", ended.history.display());
-        println!("again: cargo xtask sim --seed {seed} --ticks {ticks} --log info");
+        println!("to reproduce: cargo xtask sim --seed {seed} --ticks {ticks} --log info");
     }
 
-    /// The kinds of faults that many runs should have had and did not.
+    /// Returns the fault kinds that never occurred, once there were enough runs to expect all.
     fn missing_kinds(&self) -> Vec<&'static str> {
         let expected = if self.done < KINDS_AFTER { &[][..] } else { &KINDS };
         expected.iter().copied().filter(|kind| self.kinds.get(kind) == 0).collect()

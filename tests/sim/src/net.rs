@@ -1,7 +1,7 @@
-//! Net: connections between simulated nodes.
+//! Connections between simulated nodes.
 //!
-//! In the place of mutual TLS the dialer says its name in the first bytes. Nobody
-//! lies about it here: who can lie about it is what `raft`'s own tests of TLS ask.
+//! Instead of mutual TLS, the dialer sends its name in the first bytes, and is trusted. The TLS
+//! tests of `raft` cover impersonation.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -17,17 +17,17 @@ use turmoil::net::{TcpListener, TcpStream};
 use crate::node::PEER_PORT;
 use crate::wire::Wire;
 
-/// How long a connection may take to be made, as between real nodes.
+/// The connect timeout, as between real nodes.
 const CONNECT_MAX: Duration = Duration::from_secs(1);
 const NAME_BYTES_MAX: usize = 64;
 
-/// Which hosts are up. Whoever is not is never dialled: turmoil keeps a port for
-/// every connection that was refused, and has no more of them one day.
+/// The hosts that are up. Other hosts are never dialled, because turmoil leaks a port for every
+/// refused connection and would run out of ports.
 #[derive(Clone, Default)]
 pub struct Up(Arc<Mutex<BTreeSet<String>>>);
 
 impl Up {
-    /// The host starts or ends.
+    /// Marks a host as up or down.
     pub fn set(&self, name: &str, up: bool) {
         let mut names = self.0.lock();
         if up {

@@ -1,4 +1,4 @@
-//! Node: one simulated node, from a start to a crash.
+//! One simulated node, across its starts and crashes.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -25,9 +25,9 @@ use crate::net::{SimTransport, Up};
 use crate::wire::Wire;
 use control::Control;
 
-/// Where other nodes and clients find a node.
+/// The port for other nodes.
 pub const PEER_PORT: u16 = 7402;
-/// Where clients find it.
+/// The port for clients.
 pub const CLIENT_PORT: u16 = 8080;
 
 /// How large a log file or a state file of a node may grow.
@@ -38,44 +38,44 @@ pub const EPOCH_MS: u64 = 1_800_000_000_000;
 /// Long against a run, so that runs with and without the scrubber are the same.
 const SCRUB_WINDOW: Duration = Duration::from_secs(86_400);
 
-/// How long an empty node listens for members before it founds a cluster, as in production.
+/// How long an empty node waits for existing members before it bootstraps, as in production.
 const FOUNDING_DELAY: Duration = Duration::from_secs(3);
 
-/// How long a node is given for an order.
+/// The timeout of an admin operation.
 const ORDER_MAX: Duration = Duration::from_secs(3);
 
-/// What a node answers to an order.
+/// A node's response to an admin operation.
 pub type Ordered = Result<cluster::Plan, RequestError>;
 
-/// Something that is asked of a router.
+/// An async function to run against a node's router.
 pub trait Ask<T>: AsyncFnOnce(Arc<Control>) -> T + Send + 'static {}
 
 impl<T, F: AsyncFnOnce(Arc<Control>) -> T + Send + 'static> Ask<T> for F {}
 
 type Errand = Box<dyn FnOnce(Arc<Control>) + Send>;
 
-/// What all nodes of a cluster are told.
+/// The settings that all nodes of a cluster share.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// Data groups.
     pub groups: u32,
-    /// What the cluster is founded with.
+    /// The initial cluster settings.
     pub cluster: cluster::Settings,
     /// Elections and heartbeats.
     pub timers: Timers,
     /// A snapshot is taken after this much log, or at least as much as the last one has.
     pub snapshot_log_bytes: u64,
-    /// And at the latest after its share of this much, which is for all logs of a node.
+    /// The limit for all logs of a node. A group takes a snapshot when it reaches its share.
     pub snapshot_log_bytes_max: u64,
     /// Entries kept behind a snapshot.
     pub log_keep_entries: u64,
-    /// Free disk below which writes are refused.
+    /// The free disk space below which writes are rejected.
     pub disk_reserve_bytes: u64,
     /// Free disk below which a node stops.
     pub disk_floor_bytes: u64,
 }
 
-/// One node: what is left of it when it is down, and what is looked at while it runs.
+/// One node: the state that survives a crash, and a handle to the running instance.
 pub struct SimNode {
     /// Its name, which is its host's.
     pub name: String,
@@ -86,9 +86,9 @@ pub struct SimNode {
     /// Calls that wait to be made on the node's own host.
     errands: Mutex<Vec<Errand>>,
     has_errands: Notify,
-    /// In this life it has learned that it is removed, and has stopped.
+    /// Whether the node has stopped in its current run because it was removed.
     removed: AtomicBool,
-    /// Tells the node to stop.
+    /// Triggers a graceful shutdown.
     pub stop: Notify,
     up: Up,
     wire: Wire,
@@ -146,7 +146,7 @@ impl SimNode {
             entropy,
             disk: Arc::new(self.disk.clone()),
             on_fatal: Arc::new(move |why| {
-                tracing::warn!(?why, "a node stops");
+                tracing::warn!(?why, "node reported a fatal error");
                 fatal.lock().get_or_insert(why);
             }),
         };
@@ -164,17 +164,18 @@ impl SimNode {
         self.up.set(&self.name, false);
         node.stop().await;
         self.removed.store(removed, Ordering::Relaxed);
-        // The host lives on, as a machine does.
+        // The host keeps running after the node stops, as a machine does.
         std::future::pending().await
     }
 
-    /// Gives the node an order.
+    /// Sends an admin operation to the node.
     pub fn order(&self, order: AdminOp) -> oneshot::Receiver<Ordered> {
         let call = Call::within(ORDER_MAX);
         self.call(async move |control| control.administer(call, order, false).await)
     }
 
-    /// Asks something of the node's router, past door and history. No answer comes if it dies.
+    /// Runs a task against the node's router, bypassing the front end and the history. The receiver
+    /// is closed without a result if the node crashes.
     pub fn call<T: Send + 'static>(&self, ask: impl Ask<T>) -> oneshot::Receiver<T> {
         let (answer, answered) = oneshot::channel();
         self.errands.lock().push(Box::new(move |control| {
@@ -191,7 +192,7 @@ impl SimNode {
         }
     }
 
-    /// Whom it knows at its next start, beside itself.
+    /// Sets the seed nodes, other than this node, for the next start.
     pub fn set_seeds(&self, names: Vec<String>) {
         *self.seeds.lock() = names;
     }
@@ -202,12 +203,12 @@ impl SimNode {
         self.disk.back_up(&self.data).expect("the simulated disks' files can be read")
     }
 
-    /// Puts a copy in its place.
+    /// Replaces the node's directory with a copy.
     pub fn restore(&self, backup: &Backup) {
         self.disk.restore(&self.data, backup).expect("the simulated disks' files can be written");
     }
 
-    /// Whether a state of the group lies in its directory.
+    /// Whether the node's directory has a state for the group.
     #[must_use]
     pub fn stores(&self, gid: GroupId) -> bool {
         self.data.join(STATE_FOLDER).join(gid.to_string()).exists()
@@ -232,7 +233,7 @@ impl SimNode {
         control.map(|control| control.status())
     }
 
-    /// What it knows of nodes and replicas, while it serves.
+    /// The node's view of nodes and replicas, while it serves.
     #[must_use]
     pub fn overview(&self) -> Option<Overview> {
         self.running()?.cluster().ok()?;
@@ -245,7 +246,7 @@ impl SimNode {
         self.removed.load(Ordering::Relaxed)
     }
 
-    /// The machine under the node, which is down, loses its power.
+    /// Simulates a power loss. The node must be down.
     pub fn lose_power(&self, seed: u64) {
         self.disk.lose_power(&self.data, seed).expect("the simulated disks' files can be torn");
     }
@@ -261,7 +262,7 @@ impl SimNode {
         self.skew_ms.store(skew_ms.cast_unsigned(), Ordering::Relaxed);
     }
 
-    /// Lets go of the node, whose host dies.
+    /// Drops the running instance, because its host is about to crash.
     pub fn dies(&self) {
         self.up.set(&self.name, false);
         *self.running.lock() = None;
@@ -269,12 +270,12 @@ impl SimNode {
         self.removed.store(false, Ordering::Relaxed);
     }
 
-    /// Why the node wants to end its process, if it does.
+    /// Takes the fatal error that the node reported, if any.
     pub fn take_fatal(&self) -> Option<Fatal> {
         self.fatal.lock().take()
     }
 
-    /// Whether the node said that its process must end.
+    /// Whether the node has reported a fatal error.
     #[must_use]
     pub fn is_ending(&self) -> bool {
         self.fatal.lock().is_some()
@@ -323,7 +324,7 @@ impl Clock for SimClock {
 pub struct SeededEntropy(Mutex<SmallRng>);
 
 impl SeededEntropy {
-    /// Those of `seed`.
+    /// Creates a generator from `seed`.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(Mutex::new(SmallRng::seed_from_u64(seed)))

@@ -1,6 +1,6 @@
-//! One: runs a seed in this process and says what came of it.
+//! Runs one seed in this process and prints the result.
 
-#![allow(clippy::print_stdout, reason = "its output is what it is for")]
+#![allow(clippy::print_stdout, reason = "the simulator reports on stdout")]
 
 use std::fmt;
 use std::fs;
@@ -17,28 +17,28 @@ use crate::run;
 use crate::scenario::Scenario;
 use crate::trace;
 
-/// Never reached: steps bound a search, so that a busy machine judges like an idle one.
+/// Never reached. The step limit bounds a search instead, so verdicts do not depend on CPU load.
 const SEARCH_MAX: Duration = Duration::from_secs(3_600);
 
-/// A seed and what is kept of its run. A thread can run one, once.
+/// The options of one run. A thread can execute only one run.
 #[derive(Debug)]
 pub struct One {
-    /// What is played; `None`: what the seed says.
+    /// The scenario to run, or `None` for a random run.
     pub scenario: Option<&'static Scenario>,
-    /// Decides everything.
+    /// The seed that determines the whole run.
     pub seed: u64,
-    /// Milliseconds in which things break.
+    /// Milliseconds of fault injection.
     pub ticks: u32,
     /// Where the history is kept.
     pub history: Option<PathBuf>,
     /// Where the trace is kept.
     pub trace: Option<PathBuf>,
-    /// What is shown of the nodes' logs.
+    /// The filter for the nodes' logs.
     pub log: Option<String>,
 }
 
 impl One {
-    /// Runs it and prints what came of it. Returns whether nothing was found.
+    /// Executes the run and prints the result. Returns whether it was clean.
     #[must_use]
     pub fn run(&self) -> bool {
         if let Some(filter) = &self.log {
@@ -78,7 +78,7 @@ impl One {
             && !is_clean
         {
             let seed = self.seed;
-            println!("again: cargo xtask sim --scenario {name} --seed {seed} --log info");
+            println!("to reproduce: cargo xtask sim --scenario {name} --seed {seed} --log info");
         }
         let what = self.scenario.map_or("sim:".to_owned(), |it| format!("scenario: {}", it.name));
         println!(
@@ -90,7 +90,7 @@ impl One {
     }
 }
 
-/// Time in the nodes' logs: what passed in the simulation.
+/// Timestamps the nodes' logs with simulated time.
 struct SimTime;
 
 impl FormatTime for SimTime {

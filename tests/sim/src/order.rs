@@ -1,4 +1,4 @@
-//! Order: what an operator asks for, repeated at one node after the other until it is taken.
+//! Retries an admin operation on random nodes until the cluster accepts it.
 
 use std::fmt;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use tokio::sync::oneshot::error::TryRecvError;
 use crate::node::Ordered;
 use crate::stand::Stand;
 
-/// So long after a failure the order is given again.
+/// The delay before a retry.
 const AGAIN: Duration = Duration::from_millis(300);
 
-/// An order on its way.
+/// An admin operation in progress.
 pub struct Asking {
     order: AdminOp,
     again: Duration,
@@ -25,13 +25,14 @@ pub struct Asking {
 }
 
 impl Asking {
-    /// Nobody was asked yet.
+    /// Creates an operation that has not been sent yet.
     #[must_use]
     pub fn new(order: AdminOp) -> Self {
         Self { order, again: Duration::ZERO, answer: None, plan: None, failure: None }
     }
 
-    /// Asks one of `nodes`, if it is time. Returns whether the cluster has taken the order.
+    /// Sends the operation to one of `nodes` if an attempt is due. Returns whether the cluster has
+    /// accepted it.
     pub fn ask(&mut self, stand: &mut Stand<'_>, nodes: &[usize]) -> bool {
         let now = stand.sim.elapsed();
         if let Some(answer) = self.answer.as_mut().map(Receiver::try_recv) {
@@ -54,7 +55,7 @@ impl Asking {
         self.plan.is_some()
     }
 
-    /// Whether any node says that it is carried out.
+    /// Whether any node reports the operation as complete.
     #[must_use]
     pub fn is_done(&self, stand: &Stand<'_>) -> bool {
         let mut overviews = stand.nodes.iter().filter_map(|node| node.overview());

@@ -1,4 +1,4 @@
-//! Plan: everything a seed decides before the first tick.
+//! Derives the setup of a run from its seed, before the first tick.
 
 use std::time::Duration;
 
@@ -13,23 +13,23 @@ use crate::distance::{DEFAULTS_UP_TO, Distance};
 use crate::faults::{self, Planned};
 use crate::node::{MAP_BYTES, Settings};
 
-/// Founders of a cluster that a seed decides.
+/// The number of initial members in a random run.
 pub const NODES: usize = 5;
 /// The nodes change in the runs of seeds that are multiples of this.
 const CHANGING_EVERY: u64 = 4;
 /// The groups change in those that are multiples of this.
 const RESHARDING_EVERY: u64 = 3;
-/// Nodes are distant in those that are one more than a multiple of this,
+/// Nodes are distant if the seed is one more than a multiple of this.
 const DISTANT_EVERY: u64 = 5;
-/// but not in the first seeds, which must catch the injected bugs and need many requests for that.
+/// Seeds up to this have no distant nodes: they need many requests to catch the injected bugs.
 const NEAR_UP_TO: u64 = 16;
 /// One tick of simulated time.
 pub const TICK: Duration = Duration::from_millis(1);
 
-/// How long the cluster has to found itself before anything breaks.
+/// The time for the cluster to bootstrap before the first fault.
 const FOUNDING: Duration = Duration::from_secs(4);
 
-/// The same of a run that a seed decides.
+/// The minimum number of operations in a random run.
 const OPS_MIN: u64 = 100;
 
 /// What a seed decides.
@@ -39,29 +39,29 @@ pub struct Plan {
     pub seed: u64,
     /// How long clients write.
     pub run: Duration,
-    /// What nodes are told.
+    /// The node settings.
     pub settings: Settings,
     /// What clients do.
     pub load: Load,
     /// How many clients.
     pub clients: usize,
-    /// How long messages take, least and most.
+    /// The minimum and maximum message latency.
     pub latency: (Duration, Duration),
     /// Which nodes are far from the others instead.
     pub distance: Distance,
-    /// How long each node's log takes to sync; there are as many nodes.
+    /// The log sync time of each node. The length is the number of nodes.
     pub syncs: Vec<Duration>,
-    /// How many of them found the cluster; the others start when they are added.
+    /// How many nodes bootstrap the cluster. The others start when they are added.
     pub founders: usize,
-    /// Nodes are dealt out to so many machines.
+    /// The number of machines, to which nodes are assigned round-robin.
     pub machines: usize,
     /// Which nodes and groups come and go.
     pub changes: Vec<Change>,
-    /// What breaks.
+    /// The faults to inject.
     pub faults: Vec<Planned>,
     /// By how many milliseconds each node's wall clock is off all the time.
     pub skews_ms: Vec<i64>,
-    /// The fewest operations of a run that says anything.
+    /// The minimum number of operations for the run to count.
     pub ops_min: u64,
 }
 
@@ -137,7 +137,7 @@ impl Plan {
         self.ops_min = OPS_MIN / 5;
     }
 
-    /// Three replicas, a sixth node, and nodes that go.
+    /// Switches to three replicas per group, adds a sixth node, and plans node changes.
     fn add_changes(&mut self, dice: &mut SmallRng) {
         // So short that many faults outlast it.
         let replace_after_ms = dice.random_bool(0.5).then(|| dice.random_range(1_000..=3_000));

@@ -1,4 +1,4 @@
-//! Replicas: is every replica's state sound, and do they all hold the same?
+//! Verifies the state of every replica, and records digests for comparison.
 
 use std::fmt::Debug;
 
@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::stand::Stand;
 
-/// Scrubs every replica and takes down what it holds. Nobody writes any more.
+/// Scrubs every replica and records its digest. All writes must have stopped.
 pub fn compare(stand: &mut Stand<'_>) {
     let mut violations = Vec::new();
     for node in &stand.nodes {

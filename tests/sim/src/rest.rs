@@ -1,4 +1,4 @@
-//! Rest: has the cluster nothing left to do, and is it what its status says?
+//! Checks that the cluster has no work left, and that its status matches its actual state.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -14,12 +14,12 @@ use state::MetaState;
 use crate::node::SimNode;
 use crate::stand::Stand;
 
-/// Says what keeps these nodes from being at rest, if anything.
+/// Returns an error that says why these nodes are not quiescent yet, if they are not.
 pub fn check(stand: &Stand<'_>, nodes: &[usize]) -> Result<(), String> {
     let mut version = None;
     for node in nodes.iter().map(|n| stand.node(*n)) {
         check_node(stand, node, &mut version)
-            .map_err(|what| format!("{} is not at rest: {what}", node.name))?;
+            .map_err(|what| format!("{} is not quiescent: {what}", node.name))?;
     }
     Ok(())
 }
@@ -34,14 +34,14 @@ fn check_node(
     let overview = status.cluster.ok_or("it has no cluster")?;
     same("steps", overview.steps.as_slice(), &[])?;
     same("transfers", overview.transfers.as_slice(), &[])?;
-    same("level", overview.level, version::LATEST)?;
+    same("cluster version", overview.level, version::LATEST)?;
     let own = [overview.version, overview.config];
     same("version and map", own, *version.get_or_insert(own))?;
     let mut names: Vec<_> = overview.nodes.iter().map(|node| &node.name).collect();
     names.sort();
     same("nodes", names, stand.present().iter().map(|n| &stand.node(*n).name).collect())?;
     let is_dead = overview.node(&node.name).is_some_and(|it| it.state == NodeState::Dead);
-    same("taken for dead", is_dead, false)?;
+    same("marked as dead", is_dead, false)?;
     let meta = node.meta().ok_or("it has no map")?;
     let owned = meta.groups.iter().map(|gid| meta.owned_by(*gid).len()).sum();
     same(
@@ -72,7 +72,7 @@ fn check_shards(node: &SimNode, meta: &MetaState, gid: GroupId) -> Result<(), Bo
     Ok(same("rows of other shards", state.size(ShardSet::ALL - owned)?.rows, 0)?)
 }
 
-/// The overview has the replicas that the settings ask for; disk and membership agree with it.
+/// Checks that the overview has the configured replicas, and that disk and membership agree.
 fn check_group(
     node: &SimNode,
     me: NodeId,
@@ -80,7 +80,7 @@ fn check_group(
     gid: GroupId,
     placement: &Placement,
 ) -> Result<(), String> {
-    same("life", placement.state, GroupState::Active)?;
+    same("group state", placement.state, GroupState::Active)?;
     let [voters, learners] = [Role::Voter, Role::Learner].map(|role| {
         let replica = api::cluster::Replica { gid: gid.0, role };
         let nodes = overview.nodes.iter().filter(|node| node.replicas.contains(&replica));
@@ -101,5 +101,9 @@ fn check_group(
 }
 
 pub(crate) fn same<T: Debug + PartialEq>(what: &str, found: T, expected: T) -> Result<(), String> {
-    if found == expected { Ok(()) } else { Err(format!("{what}: {found:?}, not {expected:?}")) }
+    if found == expected {
+        Ok(())
+    } else {
+        Err(format!("{what}: got {found:?}, expected {expected:?}"))
+    }
 }

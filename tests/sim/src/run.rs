@@ -1,9 +1,9 @@
-//! Run: one cluster, one seed, from founding to the last read.
+//! Runs one cluster from its bootstrap to the final reads.
 //!
-//! First things break while clients write. Then everything is healed, and the
-//! cluster has a bounded time to serve again, to come to rest and to make its replicas equal. Then
-//! every row is read, through the cluster and from every replica, and every replica's
-//! whole state is checked and compared.
+//! First, faults are injected while clients write. Then all faults are healed, and the cluster has
+//! a bounded time to serve again, become quiescent and converge. Finally every row is read, through
+//! the cluster and from every replica, and the full states of all replicas are verified and
+//! compared.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -29,13 +29,13 @@ const HEALED_WRITES: usize = 20;
 /// How long the last reads may take.
 const READING: Duration = Duration::from_secs(120);
 
-/// What came of a run.
+/// The result of a run.
 pub struct Ran {
-    /// What happened.
+    /// The recorded history.
     pub history: History,
-    /// What did not hold, tick by tick and at the end.
+    /// The invariant violations, found during the run and at its end.
     pub violations: Vec<String>,
-    /// What happened, to the letter.
+    /// The exact event trace.
     pub trace: Vec<String>,
     /// Simulated time in all.
     pub simulated: Duration,
@@ -55,7 +55,7 @@ pub fn run(plan: &Plan, data: &Path) -> Ran {
     into_ran(stand)
 }
 
-/// Nothing breaks any more: the cluster must serve and its replicas become equal.
+/// Ends all faults, and waits for the cluster to serve and its replicas to converge.
 fn heal(stand: &mut Stand<'_>, operator: &mut Operator) {
     stand.start_all();
     poll(stand, |stand| {
@@ -63,9 +63,7 @@ fn heal(stand: &mut Stand<'_>, operator: &mut Operator) {
         operator.check_done()
     });
     come_to_rest(stand);
-    wait(stand, HEALING, "every group has one leader for everyone", |stand| {
-        are_equal(stand).is_some()
-    });
+    wait(stand, HEALING, "every group agrees on a leader", |stand| are_equal(stand).is_some());
     let before = stand.stage.recorder.acknowledged();
     wait(stand, HEALING, "the healed cluster acknowledges writes", |stand| {
         stand.stage.recorder.acknowledged() > before + HEALED_WRITES
@@ -75,8 +73,7 @@ fn heal(stand: &mut Stand<'_>, operator: &mut Operator) {
     wait(stand, HEALING, "the replicas become equal", |stand| are_equal(stand) == Some(true));
 }
 
-/// Nothing breaks any more and nobody has anything left to ask: the replicas must
-/// become equal.
+/// Restarts all nodes, and waits for the clients to end and the replicas to converge.
 pub fn settle(stand: &mut Stand<'_>) {
     stand.start_all();
     wait_clients(stand, HEALING, "the clients end");
@@ -103,7 +100,7 @@ fn come_to_rest(stand: &mut Stand<'_>) {
     poll(stand, |stand| rest::check(stand, &stand.present()));
 }
 
-/// Steps until `check` misses nothing; too late is a violation.
+/// Steps until `check` succeeds. A timeout is a violation.
 pub fn poll(stand: &mut Stand<'_>, mut check: impl FnMut(&mut Stand<'_>) -> Result<(), String>) {
     let deadline = stand.sim.elapsed() + HEALING + CHANGING_TRIPS * stand.plan.distance.round_trip;
     while check(stand).is_err_and(|missing| !is_over(stand, deadline, &missing)) {
@@ -114,7 +111,7 @@ pub fn poll(stand: &mut Stand<'_>, mut check: impl FnMut(&mut Stand<'_>) -> Resu
     }
 }
 
-/// Steps until `reached`; too late is a violation.
+/// Steps until `reached` returns true. A timeout is a violation.
 fn wait(stand: &mut Stand<'_>, most: Duration, what: &str, reached: impl Fn(&Stand<'_>) -> bool) {
     let deadline = stand.sim.elapsed() + most;
     while !reached(stand) && !is_over(stand, deadline, what) {
@@ -122,7 +119,7 @@ fn wait(stand: &mut Stand<'_>, most: Duration, what: &str, reached: impl Fn(&Sta
     }
 }
 
-/// Steps until every client is done; too late is a violation.
+/// Steps until every client is done. A timeout is a violation.
 fn wait_clients(stand: &mut Stand<'_>, most: Duration, what: &str) {
     let deadline = stand.sim.elapsed() + most;
     while !stand.step() && !is_over(stand, deadline, what) {}
@@ -131,15 +128,15 @@ fn wait_clients(stand: &mut Stand<'_>, most: Duration, what: &str) {
 fn is_over(stand: &mut Stand<'_>, deadline: Duration, what: &str) -> bool {
     let at = stand.sim.elapsed();
     if at >= deadline && !stand.ended {
-        stand.violations.push(format!("not in time, at {at:?}: {what}"));
-        // What comes next would be late for the same reason.
+        stand.violations.push(format!("timed out at {at:?}, waiting for: {what}"));
+        // Later waits would time out for the same reason.
         stand.ended = true;
     }
     stand.ended
 }
 
-/// Whether every group's replicas have applied the same, if every group has one
-/// leader on whom all agree.
+/// Returns whether the replicas of every group have applied the same entries, or `None` unless they
+/// all agree on a leader.
 #[must_use]
 pub fn are_equal(stand: &Stand<'_>) -> Option<bool> {
     let mut equal = true;
@@ -159,7 +156,7 @@ pub fn are_equal(stand: &Stand<'_>) -> Option<bool> {
     Some(equal)
 }
 
-/// What came of what was carried out on the stand.
+/// Collects the result of a finished run.
 #[must_use]
 pub fn into_ran(mut stand: Stand<'_>) -> Ran {
     let header = Header {

@@ -1,8 +1,7 @@
-//! Scenario: a run that is written down, with a name and its own asserts.
+//! A named, scripted run with its own assertions.
 //!
-//! What a seed leaves open here is small: how long links and syncs take, who is chosen
-//! where a scenario chooses, and how nodes' timers fall. Whatever a scenario asserts,
-//! every tick is watched and every history judged as in any other run.
+//! The seed only varies link and sync latencies, the script's random choices, and the nodes'
+//! timers. The per-tick invariants and the history are checked as in any other run.
 
 use std::path::Path;
 use std::time::Duration;
@@ -21,22 +20,22 @@ use crate::scenarios;
 use crate::scene::{Held, Scene};
 use crate::stand::Stand;
 
-/// After so much log a snapshot is taken where a scenario is about snapshots.
+/// The log size that triggers a snapshot, in scenarios with snapshots.
 pub const SNAPSHOT_LOG_BYTES: u64 = 1_000;
 
-/// How long a client gives a node that it asks in turn.
+/// The timeout of a client's attempt at one node.
 const TURN: Duration = Duration::from_secs(1);
 
-/// A run that is written down.
+/// A scripted run.
 #[derive(Debug)]
 pub struct Scenario {
     /// The name that `--scenario` takes.
     pub name: &'static str,
     /// The one-line summary that `--list-scenarios` prints.
     pub description: &'static str,
-    /// How many nodes found its cluster.
+    /// The number of initial members.
     pub nodes: usize,
-    /// How many more it may add.
+    /// The number of nodes that may join later.
     pub joiners: usize,
     /// How many replicas a group has.
     pub replicas: usize,
@@ -48,25 +47,25 @@ pub struct Scenario {
     pub machines: usize,
     /// Which of them are far from the others.
     pub distance: Distance,
-    /// Whether it begins with empty nodes.
+    /// Whether the script starts before the cluster is bootstrapped.
     pub unfounded: bool,
-    /// What happens, and what must hold.
+    /// The script.
     pub play: fn(&mut Scene<'_, '_>) -> Held,
 }
 
-/// All of them.
+/// Returns all scenarios.
 pub fn all() -> impl Iterator<Item = &'static Scenario> {
     scenarios::ALL.iter().flat_map(|some| some.iter())
 }
 
-/// The one of this name.
+/// Finds a scenario by name.
 #[must_use]
 pub fn find(name: &str) -> Option<&'static Scenario> {
     all().find(|scenario| scenario.name == name)
 }
 
 impl Scenario {
-    /// One without snapshots, whose one data group is on every node.
+    /// Creates a scenario without snapshots, with one data group that is on every node.
     #[must_use]
     pub const fn new(
         name: &'static str,
@@ -106,49 +105,49 @@ impl Scenario {
         Self { description, ..self }
     }
 
-    /// One in which nodes take a snapshot after little log.
+    /// Makes nodes take a snapshot after every [`SNAPSHOT_LOG_BYTES`] of log.
     #[must_use]
     pub const fn with_snapshots(self) -> Self {
         Self { snapshots: true, ..self }
     }
 
-    /// One with nodes that start later.
+    /// Adds nodes that start later.
     #[must_use]
     pub const fn with_joiners(self, joiners: usize) -> Self {
         Self { joiners, ..self }
     }
 
-    /// One with another number of replicas.
+    /// Sets the number of replicas per group.
     #[must_use]
     pub const fn with_replicas(self, replicas: usize) -> Self {
         Self { replicas, ..self }
     }
 
-    /// One with more data groups.
+    /// Sets the number of data groups.
     #[must_use]
     pub const fn with_groups(self, groups: u32) -> Self {
         Self { groups, ..self }
     }
 
-    /// One on several machines.
+    /// Sets the number of machines.
     #[must_use]
     pub const fn with_machines(self, machines: usize) -> Self {
         Self { machines, ..self }
     }
 
-    /// One whose first `nodes` are a round trip away from all others.
+    /// Puts the first `nodes` nodes `round_trip` away from all others.
     #[must_use]
     pub const fn with_distance(self, nodes: usize, round_trip: Duration) -> Self {
         Self { distance: Distance { nodes, round_trip }, ..self }
     }
 
-    /// One that begins before the cluster is founded and has served a write.
+    /// Starts the script before the cluster has bootstrapped and served a write.
     #[must_use]
     pub const fn unfounded(self) -> Self {
         Self { unfounded: true, ..self }
     }
 
-    /// Plays it in `data`, which is empty.
+    /// Runs the scenario in the empty directory `data`.
     #[must_use]
     pub fn run(&self, seed: u64, data: &Path) -> Ran {
         disk::blocking::inline_on_this_thread();
@@ -188,7 +187,7 @@ impl Scenario {
             disk_reserve_bytes: 1 << 20,
             disk_floor_bytes: 0,
         };
-        // What clerks ask, scenarios say.
+        // Scripts choose the requests, so only the timeout matters.
         let timeout = TURN + 4 * self.distance.round_trip;
         let load = Load { keys: 1, key_requests: 1, pause: Duration::ZERO, timeout };
         let least = Duration::from_micros(dice.random_range(50..=500));

@@ -1,7 +1,7 @@
-//! Scenarios: the situations that a replicated store must master, one function each.
+//! The scripted scenarios, grouped by topic.
 //!
-//! Most are those of the tests of a well-known course on distributed systems (MIT 6.5840),
-//! told on this cluster and by their names; `docs/testing.md` lists them.
+//! Most adapt tests of the course MIT 6.5840 to this cluster, under the same names. `cargo xtask
+//! sim --list-scenarios` describes each one.
 
 pub mod agreement;
 pub mod backlog;
@@ -28,7 +28,7 @@ pub mod swaps;
 
 use crate::scenario::Scenario;
 
-/// All of them, by what they are about.
+/// All scenarios, by topic.
 pub static ALL: [&[Scenario]; 22] = [
     &elections::ALL,
     &agreement::ALL,

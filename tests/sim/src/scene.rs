@@ -1,7 +1,7 @@
-//! Scene: one scenario's cluster, what a scenario does to it, and what it asks of it.
+//! The API that scenarios use to control and inspect their cluster.
 //!
-//! A scenario speaks of nodes by number and, unless it names another, of data group 1.
-//! Time passes only while it waits.
+//! Scenarios refer to nodes by number, and to data group 1 unless they name another group.
+//! Simulated time passes only while a scenario waits.
 
 pub mod calls;
 pub mod group;
@@ -25,10 +25,10 @@ use crate::scenario::SNAPSHOT_LOG_BYTES;
 use crate::stand::Stand;
 use crate::{rest, run};
 
-/// How long an empty cluster may take until it is founded.
+/// The timeout for bootstrapping an empty cluster.
 const FOUNDING: Duration = Duration::from_secs(15);
 
-/// Never reached: who is down stays down until it is started.
+/// Never reached, so a crashed node stays down until the scenario starts it.
 const FOR_EVER: Duration = Duration::from_secs(1 << 40);
 
 /// Why a scenario failed.
@@ -53,41 +53,41 @@ impl From<&str> for Broken {
     }
 }
 
-/// Whether a scenario's asserts held.
+/// The result of a scenario or of one of its steps.
 pub type Held<T = ()> = Result<T, Broken>;
 
-/// What holds a scenario up if it does not hold.
+/// Fails the scenario with the message from `otherwise` unless `holds` is true.
 pub fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Held {
     if holds { Ok(()) } else { Err(Broken(otherwise())) }
 }
 
-/// The same, unless two things are equal.
+/// Fails the scenario unless `found` equals `expected`.
 pub fn same<T: fmt::Debug + PartialEq>(what: &str, found: T, expected: T) -> Held {
     rest::same(what, found, expected).map_err(Broken)
 }
 
-/// What a scenario plays in.
+/// The cluster and clients of a running scenario.
 pub struct Scene<'s, 'p> {
     /// Nodes, links and clients.
     pub stand: &'s mut Stand<'p>,
-    /// What a scenario leaves to chance.
+    /// The source of the scenario's random choices.
     pub dice: SmallRng,
-    /// Nodes that hear no other node.
+    /// Nodes that are isolated from all other nodes.
     cut: BTreeSet<usize>,
     /// Nodes that are down.
     down: BTreeSet<usize>,
     /// The nodes that are up and connected.
     connected: Reach,
-    /// Who asks for the scenario itself.
+    /// The clerk for the scenario's sequential requests.
     own: Clerk,
-    /// Who asks for it what must not wait for an answer to something else.
+    /// The clerk for requests that must not wait for earlier ones.
     runner: Clerk,
     clerks: usize,
     tokens: usize,
 }
 
 impl<'s, 'p> Scene<'s, 'p> {
-    /// Nothing has happened yet.
+    /// Creates the scene and its two built-in clerks.
     pub fn new(stand: &'s mut Stand<'p>) -> Self {
         let connected = Reach::default();
         *connected.lock() = stand.present();
@@ -107,21 +107,21 @@ impl<'s, 'p> Scene<'s, 'p> {
         }
     }
 
-    /// Waits until the cluster is founded and at rest.
+    /// Waits until the cluster is bootstrapped and quiescent.
     pub fn found(&mut self) -> Held {
-        self.until(FOUNDING, "the cluster is founded", |scene| {
+        self.until(FOUNDING, "the cluster is bootstrapped", |scene| {
             run::are_equal(scene.stand) == Some(true)
         })?;
         self.rest()
     }
 
-    /// Heals everything, and looks at what is left when nobody asks any more.
+    /// Heals all faults, waits for the clients to end, and checks the final state.
     pub fn end(mut self) {
         self.reliable();
         self.mend();
         (0..self.size()).for_each(|n| self.stand.empty_disk(n));
         self.start_all();
-        // Clerks go when nobody can tell them anything any more.
+        // A clerk ends when its handle is dropped.
         let Self { stand, own, runner, .. } = self;
         drop((own, runner));
         run::settle(stand);
@@ -129,7 +129,7 @@ impl<'s, 'p> Scene<'s, 'p> {
         run::read_back(stand, &keys);
     }
 
-    /// Who asks what must not wait for an answer to something else.
+    /// Returns the clerk for requests that must not wait for earlier ones.
     #[must_use]
     pub fn runner(&self) -> &Clerk {
         &self.runner
@@ -156,13 +156,13 @@ impl<'s, 'p> Scene<'s, 'p> {
         Ok(())
     }
 
-    /// The same in milliseconds, as many as chance says.
+    /// Lets a random number of milliseconds pass.
     pub fn pass_some(&mut self, ms: std::ops::Range<u64>) -> Held {
         let ms = self.dice.random_range(ms);
         self.pass(Duration::from_millis(ms))
     }
 
-    /// Lets time pass until something is so. Returns how long it took.
+    /// Waits up to `most` for a condition, and returns how long it took.
     pub fn until(
         &mut self,
         most: Duration,
@@ -172,7 +172,7 @@ impl<'s, 'p> Scene<'s, 'p> {
         let start = self.stand.sim.elapsed();
         while !is_so(self) {
             let waited = self.stand.sim.elapsed() - start;
-            ensure(waited < most, || format!("not within {most:?}: {what}"))?;
+            ensure(waited < most, || format!("timed out after {most:?}, waiting for: {what}"))?;
             self.tick()?;
         }
         Ok(self.stand.sim.elapsed() - start)
@@ -183,7 +183,7 @@ impl<'s, 'p> Scene<'s, 'p> {
         ensure(!self.stand.ended, || "the simulation ended".to_owned())
     }
 
-    /// Another client, who asks the nodes in `reach` in turn.
+    /// Adds a client that tries the nodes in `reach` in turn.
     pub fn clerk(&mut self, reach: impl IntoIterator<Item = usize>) -> Clerk {
         let asked = Reach::default();
         asked.lock().extend(reach);
@@ -191,7 +191,7 @@ impl<'s, 'p> Scene<'s, 'p> {
         hire(self.stand, self.clerks, self.dice.random(), asked)
     }
 
-    /// Some clients, who ask all nodes.
+    /// Adds `count` clients that use all nodes.
     pub fn clerks(&mut self, count: usize) -> Vec<Clerk> {
         (0..count).map(|_| self.clerk(0..self.size())).collect()
     }

@@ -1,23 +1,23 @@
-//! Seeds: which runs are repeated every time?
+//! The regression seeds, which every batch of runs includes.
 
-/// What is kept.
+/// The contents of the seeds file.
 const KEPT: &str = include_str!("../seeds");
 
 /// A run and why it is repeated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kept {
-    /// Decides everything.
+    /// The seed.
     pub seed: u64,
-    /// Milliseconds in which things break.
+    /// Milliseconds of fault injection.
     pub ticks: u32,
-    /// What it found once.
+    /// The bug that the seed once found.
     pub reason: String,
 }
 
-/// All of them, in their order.
+/// Returns all regression seeds, in file order.
 #[must_use]
 pub fn kept() -> Vec<Kept> {
-    parse(KEPT).expect("the tests read the file")
+    parse(KEPT).expect("the seeds file is valid")
 }
 
 fn parse(text: &str) -> Option<Vec<Kept>> {

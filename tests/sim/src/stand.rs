@@ -1,4 +1,4 @@
-//! Stand: the nodes, the clients and the links of one run, tick by tick.
+//! The nodes, clients and links of one run, advanced tick by tick.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -21,17 +21,17 @@ use crate::wire::Wire;
 /// How long a node that stopped by itself stays down.
 pub const DOWN: Duration = Duration::from_millis(500);
 
-/// How often nodes are asked for their status.
+/// How often node status is polled.
 const POLL_EVERY: Duration = Duration::from_millis(50);
 
-/// Longer than any run: whatever takes too long is found to by the run itself.
+/// Longer than any run. Runs detect stalls with their own timeouts.
 const SIMULATION_MAX: Duration = Duration::from_secs(86_400);
 
-/// What a run is carried out on.
+/// The simulated cluster that a run executes on.
 pub struct Stand<'a> {
-    /// What is to happen.
+    /// The plan of the run.
     pub plan: &'a Plan,
-    /// Where the nodes' data lies, another place in each process.
+    /// The nodes' data directory, which differs between processes.
     data: String,
     /// The hosts and the links between them.
     pub sim: Sim<'a>,
@@ -39,11 +39,11 @@ pub struct Stand<'a> {
     pub nodes: Vec<Arc<SimNode>>,
     /// What the clients share.
     pub stage: Arc<Stage>,
-    /// What did not hold.
+    /// The violations found so far.
     pub violations: Vec<String>,
-    /// A host's software ended, and the simulation with it.
+    /// Whether the simulation ended early, because a host failed or a wait timed out.
     pub ended: bool,
-    /// What is chosen while things break.
+    /// The source of random choices during the run.
     pub dice: SmallRng,
     watch: Watch,
     /// The nodes that are down, and when they come back.
@@ -53,7 +53,7 @@ pub struct Stand<'a> {
 }
 
 impl<'a> Stand<'a> {
-    /// Nodes in `data`, which is empty, and clients; nothing has happened yet.
+    /// Creates the nodes, in the empty directory `data`, and the clients.
     #[must_use]
     pub fn new(plan: &'a Plan, data: &Path) -> Self {
         let names: Vec<String> =
@@ -112,7 +112,7 @@ impl<'a> Stand<'a> {
         stand
     }
 
-    /// Messages take up to this much longer than the distance asks for; `None`: as planned.
+    /// Sets the maximum latency on top of the distance. `None` restores the planned latency.
     pub fn set_delay(&self, most: Option<Duration>) {
         self.sim.set_max_message_latency(most.unwrap_or(self.plan.latency.1));
         let far = self.plan.distance.round_trip / 2 + most.unwrap_or_default();
@@ -148,7 +148,7 @@ impl<'a> Stand<'a> {
         done
     }
 
-    /// A node that wants to end its process is taken down, and comes back later.
+    /// Crashes a node that reported a fatal error, and schedules its restart.
     fn bury(&mut self, n: usize) {
         let Some(node) = self.nodes.get(n) else { return };
         let Some(why) = node.take_fatal() else { return };
@@ -168,7 +168,7 @@ impl<'a> Stand<'a> {
     pub fn crash(&mut self, n: usize, back: Duration) {
         let Some(node) = self.nodes.get(n) else { return };
         self.stage.trace.add_event(self.sim.elapsed(), &node.name, "goes down");
-        // What is let go of here is dropped with the host's tasks.
+        // What the node releases here is dropped together with the host's tasks.
         node.dies();
         self.sim.crash(node.name.as_str());
         self.watch.forget(&node.name);
@@ -216,7 +216,7 @@ impl<'a> Stand<'a> {
         self.nodes.get(n).expect("plans and scenarios name only their own nodes")
     }
 
-    /// Whether this is one of the ticks at which to look at what is costly to find out.
+    /// Whether expensive checks should run in this tick.
     #[must_use]
     pub fn is_time_to_poll(&self) -> bool {
         self.sim.elapsed().as_millis().is_multiple_of(POLL_EVERY.as_millis())
@@ -229,7 +229,7 @@ impl<'a> Stand<'a> {
         }
     }
 
-    /// What the watch found, and the rest.
+    /// Takes all violations, including those of the per-tick checks.
     pub fn take_violations(&mut self) -> Vec<String> {
         let mut violations = self.watch.violations().to_vec();
         violations.append(&mut self.violations);
@@ -253,13 +253,13 @@ impl<'a> Stand<'a> {
         }
     }
 
-    /// The node's disk has no room for writes from now on.
+    /// Reduces the node's free disk space to half of the reserve.
     pub fn fill_disk(&self, n: usize) {
         let room = self.plan.settings.disk_reserve_bytes / 2;
         self.with(n, |node| node.disk.set_free_bytes(Some(room)));
     }
 
-    /// It has plenty again.
+    /// Restores the node's free disk space.
     pub fn empty_disk(&self, n: usize) {
         self.with(n, |node| node.disk.set_free_bytes(None));
     }

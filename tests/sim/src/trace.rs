@@ -1,7 +1,7 @@
-//! Trace: did two runs of one seed do the same?
+//! The event trace that shows whether two runs of a seed were identical.
 //!
-//! All that happened, in its order and with its times: what clients saw, what broke,
-//! and what became of each node. Two runs of a seed have the same trace, to the letter.
+//! The trace lists all client operations, faults and node state changes, in order and with their
+//! times. Two runs of one seed must produce the same bytes.
 
 use std::fmt;
 use std::time::Duration;
@@ -14,24 +14,24 @@ use xxhash_rust::xxh3::Xxh3Default;
 pub struct Trace(Mutex<Vec<String>>);
 
 impl Trace {
-    /// Takes down what happened.
+    /// Records an event.
     pub fn add(&self, what: impl fmt::Display) {
         self.0.lock().push(what.to_string());
     }
 
-    /// Takes down what became of a node.
+    /// Records an event of a node.
     pub fn add_event(&self, at: Duration, node: &str, what: impl fmt::Display) {
         self.add(format_args!("{at:?} {node} {what}"));
     }
 
-    /// All of it, in its order.
+    /// Takes all events, in order.
     #[must_use]
     pub fn take(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock())
     }
 }
 
-/// What tells a trace from any other.
+/// Returns a hash of the trace.
 #[must_use]
 pub fn digest(trace: &[String]) -> u64 {
     let mut hash = Xxh3Default::new();

@@ -1,13 +1,13 @@
-//! Watch: what must hold at every tick, whatever breaks.
+//! Checks the invariants that must hold at every tick, under any fault.
 //!
-//! * A node follows one leader after the other in the order of term and node id: openraft
-//!   allows several leaders in a term, the one with the greatest id last.
-//! * What is committed at an index, and what is applied there, is the same entry on
-//!   every node and in every life.
-//! * Within a node's life, neither its committed index nor its applied one goes back.
+//! * The leaders that a node follows increase by term and node id. openraft allows several leaders
+//!   in a term, the one with the greatest id last.
+//! * The entry that is committed or applied at an index is the same on every node, and across
+//!   restarts.
+//! * The committed and applied indexes of a running node never decrease.
 //! * Nothing is applied that is not committed.
-//! * No group stops but with its node.
-//! * Whom a node names as a term's leader has led in that term.
+//! * A group stops only when its node does.
+//! * A node that is reported as the leader of a term did lead in that term.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,26 +23,26 @@ use crate::trace::Trace;
 #[derive(Default)]
 pub struct Watch {
     entries: BTreeMap<(GroupId, u64), String>,
-    /// Of the nodes that are up, by name.
+    /// The replicas of the running nodes, by node name and group.
     replicas: BTreeMap<(String, GroupId), Replica>,
     /// Who has led, and in which term.
     reigns: BTreeSet<(GroupId, u64, NodeId)>,
     violations: Vec<String>,
 }
 
-/// Where one replica was when it was last looked at.
+/// The state of one replica at the last check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Replica {
     term: u64,
     leader: Option<NodeId>,
-    /// The last leader, lost from sight or not, and its term.
+    /// The last known leader and its term, even if the replica currently has no leader.
     reign: (u64, NodeId),
     committed: u64,
     applied: u64,
 }
 
 impl Watch {
-    /// Looks at every node that runs.
+    /// Checks every running node.
     pub fn look(&mut self, at: Duration, nodes: &[Arc<SimNode>], trace: &Trace) {
         for node in nodes {
             let Some(cluster) = node.running().and_then(|node| node.cluster().ok()) else {
@@ -68,12 +68,12 @@ impl Watch {
         }
     }
 
-    /// The node is down: its next life may begin behind where this one was.
+    /// Forgets a crashed node, because it may restart at earlier positions.
     pub fn forget(&mut self, node: &str) {
         self.replicas.retain(|(name, _), _| name != node);
     }
 
-    /// What did not hold.
+    /// The violations found so far.
     #[must_use]
     pub fn violations(&self) -> &[String] {
         &self.violations
@@ -81,7 +81,7 @@ impl Watch {
 
     fn replica(&mut self, node: &SimNode, group: &Group, before: &Replica) -> Replica {
         let (name, gid) = (&node.name, group.gid);
-        // First what is applied: it may only grow until the other is read.
+        // Read the applied position first, so that the committed one cannot appear to be behind it.
         let applied = group.applied.borrow().last;
         let metrics = group.handle.metrics();
         let (term, leader) = (metrics.current_term, metrics.current_leader);
@@ -118,7 +118,8 @@ impl Watch {
         now
     }
 
-    /// A leader has led for a tick at least before others hear of it.
+    /// Checks the leader that a node reports. A leader leads for at least a tick before others
+    /// know.
     fn names_a_leader(&mut self, node: &SimNode, group: &Group) {
         let Leadership { term, leader } = *group.leadership.borrow();
         if let Some(leader) = leader
@@ -137,7 +138,7 @@ impl Watch {
         }
     }
 
-    /// What is broken stays broken: the first word of it is enough.
+    /// Records a violation. Most repeat at every tick, so only the first few are kept.
     fn found(&mut self, what: String) {
         if self.violations.len() < VIOLATIONS_MAX {
             self.violations.push(what);

@@ -1,9 +1,8 @@
-//! Wire: what passes between nodes, counted, and sometimes lost.
+//! Counts the traffic between nodes, and injects message loss.
 //!
-//! A connection that loses something is gone at both ends, as one that was reset.
-//! (turmoil's own loss lets it stand still instead, until pings give it up.) Between
-//! nodes HTTP/2 is spoken, so requests can be counted: a request, be it a call of its own
-//! or one of a stream, is a frame of data from whoever dialled.
+//! A loss resets the connection at both ends. (With turmoil's own loss, the connection would stall
+//! until pings time out.) Nodes speak HTTP/2, so requests can be counted: each request, whether
+//! unary or part of a stream, is one data frame from the dialer.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -22,10 +21,10 @@ use turmoil::net::TcpStream;
 /// writes make a call, and several calls share a connection and fail with it.
 const WRITE_LOSS: f64 = 0.02;
 
-/// How often a request of a client is lost then, and how often an answer.
+/// The probability that a client's request is lost while unreliable, and likewise its response.
 const CALL_LOSS: f64 = 0.1;
 
-/// What HTTP/2 says first on a connection.
+/// The length of the HTTP/2 connection preface.
 const PREFACE_BYTES: usize = 24;
 /// The head of a frame.
 const HEAD_BYTES: usize = 9;
@@ -40,7 +39,7 @@ struct Inner {
     bytes: AtomicU64,
     requests: AtomicU64,
     loss: Mutex<Loss>,
-    /// Who says it, and who does not get it.
+    /// The blocked pairs of sender and receiver.
     held: Mutex<BTreeSet<(String, String)>>,
 }
 
@@ -73,13 +72,12 @@ impl Wire {
         self.0.loss.lock().unreliable = unreliable;
     }
 
-    /// From now on, node `from` does not get rid of what it has for node `to`. If it dies,
-    /// that is lost.
+    /// Blocks the writes of node `from` to node `to`. They are lost if the sender crashes.
     pub fn hold(&self, from: &str, to: &str) {
         self.0.held.lock().insert((from.to_owned(), to.to_owned()));
     }
 
-    /// Connections that node `from` makes from now on hold nothing.
+    /// Unblocks the connections that node `from` makes from now on.
     pub fn free(&self, from: &str) {
         self.0.held.lock().retain(|(other, _)| other != from);
     }
@@ -92,7 +90,7 @@ impl Wire {
         Traffic { bytes, requests }
     }
 
-    /// Whether a client's request, or the answer to it, is lost.
+    /// Decides whether a client's request, or its response, is lost.
     #[must_use]
     pub fn loses_a_call(&self) -> bool {
         self.loses(CALL_LOSS)
@@ -106,13 +104,13 @@ impl Wire {
         Carried { wire: self.clone(), stream: Some(stream), dialled }
     }
 
-    /// A connection that came in; answers go out on it.
+    /// Wraps an accepted connection, which carries responses out.
     #[must_use]
     pub fn accepted(&self, stream: TcpStream) -> Carried {
         Carried { wire: self.clone(), stream: Some(stream), dialled: None }
     }
 
-    /// Draws nothing while nothing is lost: runs without loss do not know of it.
+    /// Draws no random number while the network is reliable, so runs without loss are unaffected.
     fn loses(&self, rate: f64) -> bool {
         let mut loss = self.0.loss.lock();
         loss.unreliable && loss.dice.random_bool(rate)
@@ -134,7 +132,7 @@ pub struct Carried {
 }
 
 struct Dialled {
-    /// From whom and to whom.
+    /// The names of the dialer and its peer.
     ends: (String, String),
     frames: Frames,
 }

@@ -1,4 +1,4 @@
-//! Agreement: what is committed, by how many, at what cost?
+//! Scenarios on log replication: what commits, with how many nodes, and at what cost.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ pub const ALL: [Scenario; 8] = [
         .about("Elections, commands and idle time stay within their RPC budgets"),
 ];
 
-/// In which whatever is not asked for would show.
+/// An idle period, long enough for any unrequested entry or RPC to appear.
 const IDLE: Duration = Duration::from_secs(1);
 
 /// Each command is one entry, and there is no entry without one.
@@ -37,7 +37,7 @@ fn basic_agree(scene: &mut Scene<'_, '_>) -> Held {
     for _ in 0..3 {
         scene.pass(IDLE)?;
         let idle = scene.applied_anywhere();
-        ensure(idle == before, || format!("{before} became {idle}, and nobody asked"))?;
+        ensure(idle == before, || format!("{before} became {idle}, without a request"))?;
         let index = scene.agree_all()?;
         ensure(index == before + 1, || format!("after {before} came {index}"))?;
         before = index;
@@ -117,7 +117,7 @@ fn fail_no_agree(scene: &mut Scene<'_, '_>) -> Held {
     scene.join_all(&away);
     // The one command was committed or not, and an election may have added an entry.
     scene.leader()?;
-    scene.until(COMMIT_MAX, "it has an answer", |_| asked.get().is_some())?;
+    scene.until(COMMIT_MAX, "the command has a response", |_| asked.get().is_some())?;
     let index = scene.agree_all()?;
     ensure((before + 1..=before + 4).contains(&index), || format!("{before}, then {index}"))?;
     scene.agree_all().map(drop)
@@ -130,11 +130,11 @@ fn concurrent_starts(scene: &mut Scene<'_, '_>) -> Held {
         let leader = scene.leader()?;
         let term = scene.term(leader);
         let asked: Vec<_> = (0..AT_ONCE).map(|_| scene.submit(leader)).collect();
-        scene.until(COMMIT_MAX, "all are answered", |_| {
+        scene.until(COMMIT_MAX, "all commands have responses", |_| {
             asked.iter().all(|asked| asked.get().is_some())
         })?;
         if scene.term(leader) != term || scene.leads(leader).is_none() {
-            // Another leader came between: try again, as often as is believable.
+            // The leader changed. Try again, a bounded number of times.
             continue;
         }
         return scene.all_done(&asked, Duration::ZERO);
@@ -142,7 +142,7 @@ fn concurrent_starts(scene: &mut Scene<'_, '_>) -> Held {
     ensure(false, || format!("in {TRIES} tries no term lasted"))
 }
 
-/// Nodes send no more requests than it takes.
+/// Nodes send no more RPCs than necessary.
 fn count(scene: &mut Scene<'_, '_>) -> Held {
     let requests = |scene: &Scene<'_, '_>| scene.stand.stage.wire.traffic().requests;
     let leader = scene.leader()?;

@@ -1,4 +1,4 @@
-//! Backlog: what becomes of entries that a leader without a majority has?
+//! Scenarios on the uncommitted entries of a leader that has lost its majority.
 
 use std::time::Duration;
 
@@ -6,26 +6,25 @@ use crate::clerk::Answer;
 use crate::scenario::Scenario;
 use crate::scene::{Held, Scene, ensure};
 
-/// Logs that go apart.
+/// Scenarios with diverging logs.
 pub const ALL: [Scenario; 2] = [
     Scenario::new("rejoin", 3, rejoin)
         .about("The uncommitted entries of an isolated leader are discarded"),
     Scenario::new("backup", 5, backup).about("Logs that diverge by 50 entries converge quickly"),
 ];
 
-/// Entries that go apart at a time.
+/// The number of entries by which logs diverge.
 const ENTRIES: usize = 50;
 
-/// In which entries get to whoever can get them.
+/// The time for entries to reach every connected node.
 const SPREAD: Duration = Duration::from_millis(500);
 
-/// What a deposed leader alone had in its log goes, and its clients are not told that it
-/// was done.
+/// Entries that only a deposed leader had are discarded, and never acknowledged to clients.
 fn rejoin(scene: &mut Scene<'_, '_>) -> Held {
     scene.agree_all()?;
     let first = scene.leader()?;
     scene.cut(first);
-    // Those who ask give up before anybody could do it for them.
+    // These requests time out before a new leader could execute them.
     let alone: Vec<Answer> =
         (0..3).map(|_| scene.submit_for(first, Duration::from_millis(500))).collect();
     scene.agree_all()?;
@@ -42,7 +41,7 @@ fn rejoin(scene: &mut Scene<'_, '_>) -> Held {
     })
 }
 
-/// Logs that are fifty entries apart in both directions become one soon.
+/// Logs that diverge by fifty entries on both sides converge quickly.
 fn backup(scene: &mut Scene<'_, '_>) -> Held {
     scene.agree_all()?;
     let first = scene.leader()?;

@@ -1,4 +1,4 @@
-//! Churn: do commands get through where messages are lost and nodes come and go?
+//! Scenarios with message loss, and nodes that crash, disconnect and return.
 
 use std::time::Duration;
 
@@ -44,8 +44,8 @@ fn unreliable_agree(scene: &mut Scene<'_, '_>) -> Held {
     scene.agree_all().map(drop)
 }
 
-/// Leaders that are cut off right after they were asked, a thousand times; from the
-/// two hundredth on, messages come late by seconds.
+/// Isolates leaders right after a request, for 1,000 rounds. From round 200 on, messages are
+/// delayed by up to seconds.
 fn figure_8_unreliable(scene: &mut Scene<'_, '_>) -> Held {
     const ROUNDS: usize = 1_000;
     const LATE_FROM: usize = 200;

@@ -1,7 +1,7 @@
-//! Clocks: does a write run once, whatever time the nodes take it for?
+//! Scenarios that check that a write applies only once, even with wrong clocks.
 //!
-//! A leader carries a write out, its answer is lost, and it dies. The node that was asked
-//! tries again at the next leader, by whose time the first attempt may be forgotten.
+//! A leader executes a write, its response is lost, and it crashes. The entry node retries at the
+//! next leader, by whose clock the first attempt's dedup record may have expired.
 
 use std::time::Duration;
 
@@ -19,16 +19,16 @@ pub const ALL: [Scenario; 2] = [
         .about("A retry after all clocks jump an hour ahead reports an unknown outcome"),
 ];
 
-/// How wrong they are.
+/// The clock skew.
 const HOUR_MS: i64 = 3_600_000;
 
 /// Longer than nodes remember a request that has no `Idempotency-Key`.
 const FORGOTTEN: Duration = Duration::from_secs(110);
 
-/// In which every node has told every other its time.
+/// The time for every node to report its clock to all others.
 const TOLD: Duration = Duration::from_millis(2_500);
 
-/// How long the client waits: less than a node may be told to.
+/// The client's request timeout, which is below the maximum that nodes allow.
 const PATIENCE: Duration = Duration::from_secs(9);
 
 /// What the write appends.
@@ -45,8 +45,8 @@ fn slow_leader(scene: &mut Scene<'_, '_>) -> Held {
     ensure(matches!(reply, Reply::Done { .. }), || format!("it ended as {reply:?}"))
 }
 
-/// All clocks are put forward at once, and the group's time with them: nobody knows the
-/// write any more, and the client must be told so.
+/// All clocks jump ahead at once, and the group's time with them. The dedup record expires, so the
+/// client must get an unknown outcome.
 fn clocks_put_forward(scene: &mut Scene<'_, '_>) -> Held {
     let leader = scene.leader()?;
     let reply = lose_the_answer(scene, leader, |scene| {
@@ -56,14 +56,14 @@ fn clocks_put_forward(scene: &mut Scene<'_, '_>) -> Held {
     ensure(reply.is_unknown(), || format!("it ended as {reply:?}"))
 }
 
-/// Has a write carried out by `leader`, who dies before the node that was asked hears of it;
-/// `meanwhile` comes before that. Returns what the client is told, if it ran once.
+/// Lets `leader` execute a write and crash before the entry node gets the response. `meanwhile`
+/// runs just before the crash. Checks that the write applied once, and returns the client's reply.
 fn lose_the_answer(
     scene: &mut Scene<'_, '_>,
     leader: usize,
     meanwhile: impl FnOnce(&mut Scene<'_, '_>) -> Held,
 ) -> Held<Reply> {
-    // One that has just started has the group's time from this leader.
+    // A restarted node learns the group's time from this leader.
     let entry = scene.after(leader, 1);
     scene.restart(entry);
     scene.agree_all()?;
@@ -80,9 +80,9 @@ fn lose_the_answer(
         others.iter().all(|n| scene.last_index(*n) > before)
     })?;
     meanwhile(scene)?;
-    ensure(asked.get().is_none(), || format!("it is answered already: {:?}", asked.get()))?;
+    ensure(asked.get().is_none(), || format!("the write ended early: {:?}", asked.get()))?;
     scene.crash(leader);
-    scene.until(2 * PATIENCE, "the client has its answer", |_| asked.get().is_some())?;
+    scene.until(2 * PATIENCE, "the client has a response", |_| asked.get().is_some())?;
 
     let times = scene.value()?.matches(VALUE).count();
     ensure(times == 1, || format!("a write that was sent once ran {times} times"))?;

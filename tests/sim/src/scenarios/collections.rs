@@ -1,4 +1,4 @@
-//! Collections: are they made, searched and dropped as one, over groups and while shards move?
+//! Scenarios that create, scan and drop collections across groups and during shard moves.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::scene::moves::{At, moving_rows, shard};
 use crate::scene::writing::COMMIT_MAX;
 use crate::scene::{Held, Scene, ensure, same};
 
-/// A collection that the history knows nothing of.
+/// A collection that is not recorded in the history.
 const OTHER: &str = "other";
 
 /// What concerns a whole collection.
@@ -100,21 +100,21 @@ fn drop_in_a_move(scene: &mut Scene<'_, '_>) -> Held {
     Ok(())
 }
 
-/// A drop waits for a group that is down. Until it has ended by itself, no row is said to be gone.
+/// A drop waits for a group that is down. Until it completes, no read reports a row as absent.
 fn drop_without_a_group(scene: &mut Scene<'_, '_>) -> Held {
     let ((_, [meta, down, _]), rows) = (scene.lone_trip()?, load_rows());
     scene.fill(OTHER, &rows, 10)?;
     scene.crash(down);
     same("dropped", scene.drop_collection(meta, BRIEF, OTHER)?.is_ok(), false)?;
     for row in &rows {
-        same("an answer", scene.read(meta, BRIEF, get(OTHER, row))?.ok(), None)?;
+        same("a read result", scene.read(meta, BRIEF, get(OTHER, row))?.ok(), None)?;
     }
     same("dropping", scene.meta().is_dropping(OTHER), true)?;
     scene.start(down);
     rows.iter().try_for_each(|row| same(row, scene.read(meta, PATIENT, get(OTHER, row))??, None))
 }
 
-/// A node that has not heard of a new collection does not say that there is none.
+/// A node that has not yet learned of a new collection does not report it as missing.
 fn create_then_get(scene: &mut Scene<'_, '_>) -> Held {
     scene.seat(&[(GroupId::META, 0), (GROUP, 0)])?;
     scene.freeze(2);

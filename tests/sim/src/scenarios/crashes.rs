@@ -1,4 +1,4 @@
-//! Crashes: does what was committed survive its nodes, in every order of deaths?
+//! Scenarios that check that committed entries survive crashes in any order.
 
 use rand::RngExt;
 
@@ -77,7 +77,7 @@ fn persist_3(scene: &mut Scene<'_, '_>) -> Held {
     scene.agree_all().map(drop)
 }
 
-/// Leaders that die right after they were asked, a thousand times (Raft, figure 8).
+/// Crashes leaders right after a request, for 1,000 rounds (Raft paper, figure 8).
 fn figure_8(scene: &mut Scene<'_, '_>) -> Held {
     const ROUNDS: usize = 1_000;
     scene.agree_all()?;

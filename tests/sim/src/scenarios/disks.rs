@@ -1,4 +1,4 @@
-//! Disks: do writes go on while most nodes have room for them?
+//! Scenarios that check that writes continue while a majority has free disk space.
 
 use std::time::Duration;
 
@@ -16,19 +16,19 @@ pub const ALL: [Scenario; 2] = [
         .about("A node with a full disk leads only until another node has caught up"),
 ];
 
-/// How long every node is asked again and again: longer than it takes until all know whose
-/// disk is full and another one leads.
+/// How many rounds of writes every node gets. They outlast the time until all nodes know which disk
+/// is full and another node leads.
 const ROUNDS: usize = 20;
 const ROUND: Duration = Duration::from_millis(250);
 
-/// How long the others may take to elect the one that can be elected.
+/// The timeout for electing the only eligible node.
 const ELECTED_MAX: Duration = Duration::from_secs(5);
 
-/// How long that one leads at most, with a full disk, once another one can.
+/// How long a node with a full disk may keep leading once another node is eligible.
 const HANDED_OVER_MAX: Duration = Duration::from_secs(15);
 
-/// The leader's disk fills up, then the next one's: no node refuses a write before a
-/// majority has no room.
+/// The leader's disk fills up, then the next leader's. No node rejects a write until the disks of a
+/// majority are full.
 fn full_disks(scene: &mut Scene<'_, '_>) -> Held {
     let mut full = Vec::new();
     for _ in 0..scene.size() / 2 {
@@ -37,7 +37,7 @@ fn full_disks(scene: &mut Scene<'_, '_>) -> Held {
         full.push(leader);
         write_everywhere(scene)?;
         let next = scene.leader()?;
-        ensure(!full.contains(&next), || format!("{next} leads, and {full:?} have no room"))?;
+        ensure(!full.contains(&next), || format!("{next} leads, and {full:?} are full"))?;
     }
     let leader = scene.leader()?;
     scene.stand.fill_disk(leader);
@@ -45,7 +45,7 @@ fn full_disks(scene: &mut Scene<'_, '_>) -> Held {
     for n in scene.all_but(&[]) {
         let (write, delete) = (scene.submit(n), scene.submit_delete(n));
         scene.all_done(&[delete], COMMIT_MAX)?;
-        scene.until(COMMIT_MAX, "the write is answered", |_| write.get().is_some())?;
+        scene.until(COMMIT_MAX, "the write ends", |_| write.get().is_some())?;
         let refused = matches!(write.get(), Some(Reply::NotApplied(why)) if why.contains("disk"));
         ensure(refused, || format!("with {full:?} and {leader} full, {n} says {write:?}"))?;
     }
@@ -54,7 +54,7 @@ fn full_disks(scene: &mut Scene<'_, '_>) -> Held {
     write_everywhere(scene)
 }
 
-/// Has every node take writes for some seconds, and none of them refuse any.
+/// Writes through every node for some seconds, and checks that all writes succeed.
 fn write_everywhere(scene: &mut Scene<'_, '_>) -> Held {
     let mut answers = Vec::new();
     for _ in 0..ROUNDS {
@@ -66,7 +66,7 @@ fn write_everywhere(scene: &mut Scene<'_, '_>) -> Held {
     scene.all_done(&answers, COMMIT_MAX)
 }
 
-/// The only one that has all entries has a full disk: it leads until another one can.
+/// The only node that has all entries has a full disk. It leads until another node can.
 fn full_heir(scene: &mut Scene<'_, '_>) -> Held {
     let old = scene.leader()?;
     let [heir, behind] = [1, 2].map(|by| scene.after(old, by));
@@ -78,7 +78,7 @@ fn full_heir(scene: &mut Scene<'_, '_>) -> Held {
     scene.join(behind);
     scene.until(ELECTED_MAX, "the full one leads", |scene| scene.leads(heir).is_some())?;
     scene.start(old);
-    scene.until(HANDED_OVER_MAX, "one with room leads", |scene| {
+    scene.until(HANDED_OVER_MAX, "a node with free space leads", |scene| {
         scene.reign(&[old, behind, heir]).is_some_and(|reign| reign.leader != heir)
     })?;
     scene.agree_all().map(drop)

@@ -1,5 +1,5 @@
-//! Distances: a cluster with long round trips keeps its leaders, serves, and pauses no longer than
-//! the manual says.
+//! Scenarios with long round trips: the cluster keeps its leaders, serves, and pauses no longer
+//! than the manual says.
 
 use std::time::Duration;
 
@@ -57,7 +57,7 @@ const REQUEST_TRIPS: u32 = 4;
 /// The round trips that a move or a backup may add: about six, and the retry that finds it over.
 const PAUSE_TRIPS: u32 = 8;
 
-/// What a pause that is short on a local network may take with so many round trips.
+/// The longest allowed wait: the limit on a local network, plus `trips` round trips.
 fn limit(scene: &Scene<'_, '_>, trips: u32) -> Duration {
     WAIT_MAX + trips * scene.stand.plan.distance.round_trip
 }

@@ -1,4 +1,4 @@
-//! Elections: is there always one leader, and none without a majority?
+//! Scenarios that check that a majority elects one leader, and a minority none.
 
 use std::time::Duration;
 
@@ -24,22 +24,22 @@ pub const ALL: [Scenario; 6] = [
         .about("A leader keeps its term when a minority wrongly believes that it crashed"),
 ];
 
-/// Without failures, nothing changes.
+/// A period without faults, in which the leader must not change.
 const CALM: Duration = Duration::from_secs(2);
 
-/// In which nobody can be elected who cannot.
+/// Long enough for several election attempts.
 const ELECTIONS: Duration = Duration::from_secs(2);
 
 const ROUNDS: usize = 9;
 
-/// Leaders that die one after the other.
+/// The number of consecutive leader crashes.
 const DEATHS: usize = 20;
 
-/// How long their groups have no leader at most: less than the second in turn waits for the
-/// first.
+/// The longest allowed time without a leader. It is shorter than the time that the second candidate
+/// waits for the first.
 const VACANT_MAX: Duration = Duration::from_millis(100);
 
-/// Those of four. With the leader, a majority has it.
+/// How many of the four followers lack the last entry. A majority still has it.
 const BEHIND: usize = 2;
 
 fn initial_election(scene: &mut Scene<'_, '_>) -> Held {
@@ -57,12 +57,12 @@ fn re_election(scene: &mut Scene<'_, '_>) -> Held {
     scene.cut(old);
     let next = scene.one_leader(&scene.all_but(&[old]))?;
 
-    // The old leader's return disturbs nobody.
+    // The old leader's return causes no election.
     scene.join(old);
     let still = scene.one_leader(&all)?;
     ensure(still == next, || format!("{next:?} became {still:?}, for the old one's return"))?;
 
-    // Three nodes of which none hears another.
+    // All three nodes are isolated from each other.
     let other = scene.after(next.leader, 1);
     let last = scene.after(next.leader, 2);
     scene.cut(next.leader);
@@ -92,7 +92,7 @@ fn many_elections(scene: &mut Scene<'_, '_>) -> Held {
     scene.leader().map(drop)
 }
 
-/// Who follows a leader whose process ends does not wait for its silence.
+/// The followers of a crashed leader do not wait for the election timeout.
 fn succession(scene: &mut Scene<'_, '_>) -> Held {
     for _ in 0..DEATHS {
         let old = scene.leader()?;
@@ -110,8 +110,8 @@ fn succeed(scene: &mut Scene<'_, '_>, old: usize) -> Held {
     scene.agree_all().map(drop)
 }
 
-/// The same where some lack the last entry, which its leader could not send them any more:
-/// they are not elected, and hold up nobody.
+/// Failover stays fast when some followers lack the last entry. They are not elected, and do not
+/// delay the others.
 fn heirs_behind(scene: &mut Scene<'_, '_>) -> Held {
     for _ in 0..DEATHS {
         let old = scene.leader()?;
@@ -126,7 +126,7 @@ fn heirs_behind(scene: &mut Scene<'_, '_>) -> Held {
     Ok(())
 }
 
-/// A leader that a minority takes for gone goes on leading.
+/// A leader keeps leading when a minority believes that it has crashed.
 fn rumour(scene: &mut Scene<'_, '_>) -> Held {
     let all = scene.all_but(&[]);
     let first = scene.one_leader(&all)?;

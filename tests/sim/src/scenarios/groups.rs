@@ -1,4 +1,4 @@
-//! Groups: do they come and go whoever is away, and does the map remember it?
+//! Scenarios that add and remove groups while nodes are down, and check the shard map.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -47,8 +47,8 @@ pub const fn remove(gid: u32) -> AdminOp {
     AdminOp::RemoveGroup { gid, last: None }
 }
 
-/// Four of five nodes found nothing. With the fifth the first does, and dies as soon as it has
-/// made up an id. That id stays, also when all start a second time.
+/// Four of five nodes do not bootstrap. Once the fifth starts, the first node does, and crashes as
+/// soon as it has generated a cluster id. That id persists, even when all nodes restart.
 fn founded_once(scene: &mut Scene<'_, '_>) -> Held {
     let id = |scene: &Scene<'_, '_>, n| {
         Some(scene.stand.node(n).running()?.status().cluster_id).filter(|id| !id.is_empty())
@@ -57,7 +57,7 @@ fn founded_once(scene: &mut Scene<'_, '_>) -> Held {
     scene.pass(Duration::from_secs(60))?;
     (0..4).try_for_each(|n| same("the cluster", id(scene, n), None))?;
     scene.start(4);
-    scene.until(COMMIT_MAX, "an id is made up", |scene| id(scene, 0).is_some())?;
+    scene.until(COMMIT_MAX, "a cluster id is generated", |scene| id(scene, 0).is_some())?;
     let first = id(scene, 0);
     scene.restart(0);
     scene.found()?;
@@ -67,8 +67,8 @@ fn founded_once(scene: &mut Scene<'_, '_>) -> Held {
     (0..5).try_for_each(|n| same("the cluster", &id(scene, n), &first))
 }
 
-/// The last group goes only with consent, and takes all rows along. In the next one versions go
-/// on, and a request from before is refused.
+/// Removing the last group needs confirmation, and deletes all rows. Versions continue in the next
+/// group, and a request from before the removal is rejected.
 fn last_group(scene: &mut Scene<'_, '_>) -> Held {
     scene.found()?;
     let id = scene.stand.node(0).running().ok_or("it is down")?.status().cluster_id;
@@ -132,8 +132,8 @@ fn group_down(scene: &mut Scene<'_, '_>) -> Held {
     same("scanned, and added", (scan.ok(), add.is_done(scene.stand)), (None, false))
 }
 
-/// One founder of a new group dies, then all do and come back. A group whose only founder stays
-/// dead is given up for the next id.
+/// One initial member of a new group crashes, then all of them restart. A group whose only member
+/// stays down is abandoned, and the next id is used.
 fn founders_die(scene: &mut Scene<'_, '_>) -> Held {
     let state = |scene: &Scene<'_, '_>, gid| scene.meta().topology.group_state(GroupId(gid));
     scene.pin_unused()?;
@@ -166,14 +166,14 @@ fn concurrent_join_leave(scene: &mut Scene<'_, '_>) -> Held {
         let mut named = BTreeSet::new();
         for asked in Vec::from_iter(asked.map(|(order, node)| node.order(order))) {
             let group = scene.answer(asked)??.group;
-            ensure(named.insert(group), || format!("two orders got {group:?}"))?;
+            ensure(named.insert(group), || format!("two operations got {group:?}"))?;
         }
     }
     scene.rest()?;
     same("groups", &*scene.meta().groups, &[1, 7, 8, 9].map(GroupId).into())
 }
 
-/// Every map stays what it was as the latest, while each node in turn dies as the leader.
+/// Old and current maps stay the same while each node in turn crashes as the meta leader.
 fn historical_maps(scene: &mut Scene<'_, '_>) -> Held {
     let map = |scene: &mut Scene<'_, '_>, n, number| -> Held<Map> {
         Ok(scene.call(n, async move |it| Admin::map(&*it, PATIENT, number).await)??)

@@ -1,4 +1,4 @@
-//! Joins: does an empty node get an id and its replicas, whatever happens meanwhile?
+//! Scenarios in which an empty node gets an id and its replicas despite failures.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ pub const ALL: [Scenario; 4] = [
         .about("Of two nodes, only the voter serves alone, and the status warns about it"),
 ];
 
-/// While each founder in turn is dead, a node joins: a learner, a fifth voter, a spare.
+/// While each initial member in turn is down, a node joins: as learner, fifth voter and spare.
 fn join_while_one_is_dead(scene: &mut Scene<'_, '_>) -> Held {
     for (dead, joiner) in (0..3).zip(3..) {
         scene.crash(dead);
@@ -75,7 +75,7 @@ fn one_copy_at_a_time(scene: &mut Scene<'_, '_>) -> Held {
     watch_copies(scene, 3)
 }
 
-/// Goes by the groups' own logs, not by what the meta group says.
+/// Checks that node `n` copies one replica at a time, using the groups' own logs.
 fn watch_copies(scene: &mut Scene<'_, '_>, n: usize) -> Held {
     // For each group that has added the node: whether it has applied that entry.
     let caught_up = |scene: &Scene<'_, '_>| -> Vec<bool> {
@@ -95,12 +95,12 @@ fn watch_copies(scene: &mut Scene<'_, '_>, n: usize) -> Held {
     ensure(copying(scene) == 0, || format!("{n} copies {} replicas at once", copying(scene)))
 }
 
-/// Of two nodes one votes. It serves alone, also after a restart; the other never does, until
-/// a drain hands it the vote.
+/// Of two nodes, one votes. It serves alone, even after a restart. The other cannot, until a drain
+/// makes it the voter.
 fn two_nodes(scene: &mut Scene<'_, '_>) -> Held {
     scene.add(1, 0);
     scene.rest()?;
-    ensure(scene.voters(1, GROUP) == [0], || "the founder is not the one voter".to_owned())?;
+    ensure(scene.voters(1, GROUP) == [0], || "node 0 is not the only voter".to_owned())?;
     scene.warns(1, WarningCode::SingleVoter)?;
     scene.crash(1);
     scene.restart(0);

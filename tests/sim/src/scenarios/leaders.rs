@@ -1,4 +1,4 @@
-//! Leaders: do the right nodes lead, and what does a change of leader cost?
+//! Scenarios on leader placement and the cost of a leadership transfer.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::scene::group::GROUP;
 use crate::scene::writing::COMMIT_MAX;
 use crate::scene::{Held, Scene, same};
 
-/// Who leads.
+/// Scenarios on leadership.
 pub const ALL: [Scenario; 3] = [
     Scenario::new("t31_leaders_spread", 4, leaders_spread)
         .with_replicas(3)
@@ -26,7 +26,7 @@ pub const ALL: [Scenario; 3] = [
 
 const GROUPS: [GroupId; 3] = [GroupId(1), GroupId(2), GroupId(3)];
 
-/// How long a handover may make a row wait.
+/// How long a leadership transfer may delay a request.
 const HANDOVER_MAX: Duration = Duration::from_millis(300);
 
 /// How long leaders may stay uneven.
@@ -35,7 +35,8 @@ const UNEVEN_MAX: Duration = Duration::from_secs(35);
 /// Longer than a group takes to fall idle, or to elect.
 const A_WHILE: Duration = Duration::from_secs(2);
 
-/// Nodes 0 and 3 share a machine, and so no group. Leaders spread on order, and by themselves.
+/// Nodes 0 and 3 share a machine, and so share no group. Leaders are balanced on request, and also
+/// automatically.
 fn leaders_spread(scene: &mut Scene<'_, '_>) -> Held {
     let machines = |scene: &Scene<'_, '_>| {
         let leaders = GROUPS.into_iter().filter_map(|gid| scene.newest_leader(gid));
@@ -57,7 +58,8 @@ fn leaders_spread(scene: &mut Scene<'_, '_>) -> Held {
     scene.until(UNEVEN_MAX, "the leaders spread", |scene| machines(scene) == 3).map(drop)
 }
 
-/// A node whose writes wait 500 ms on average for a sync hands over, and disturbs no other group.
+/// A node whose writes wait 500 ms on average for a sync transfers its leadership, and disturbs no
+/// other group.
 fn slow_disk(scene: &mut Scene<'_, '_>) -> Held {
     let trip = scene.next_trip()?;
     let reigns = |scene: &Scene<'_, '_>| {
@@ -69,7 +71,7 @@ fn slow_disk(scene: &mut Scene<'_, '_>) -> Held {
     let other = scene.probe(0, scene.staying_row(trip.to)?);
     scene.stand.node(1).disk.set_sync(Duration::from_secs(1));
     let has_left = |scene: &Scene<'_, '_>| scene.newest_leader(trip.from).is_some_and(|n| n != 1);
-    scene.until(COMMIT_MAX, "it hands over", has_left)?;
+    scene.until(COMMIT_MAX, "it transfers leadership", has_left)?;
     scene.pass(A_WHILE)?;
     own.end(scene, A_WHILE)?;
     other.end(scene, HANDOVER_MAX)?;

@@ -1,4 +1,4 @@
-//! Losses: is a lost node replaced, and does it count for nothing if it comes back?
+//! Scenarios in which a lost node is replaced, and can do no harm if it returns.
 
 use std::time::Duration;
 
@@ -24,8 +24,8 @@ pub const ALL: [Scenario; 3] = [
         .about("With one voter wiped, one down and one behind, no node serves"),
 ];
 
-/// The spare takes the place of a dead leader. When that returns the group wants it already, but
-/// takes it in only after it has deleted its old replica.
+/// The spare replaces a crashed leader. When the old leader returns, the group needs another
+/// replica, but adds the node only after it has deleted its old replica.
 fn dead_node_returns(scene: &mut Scene<'_, '_>) -> Held {
     scene.carry_out(AdminOp::Set(vec![Setting::ReplaceAfterMs(Some(3_000))]))?;
     let dead = scene.leader_of(GROUP)?;
@@ -49,8 +49,9 @@ fn dead_node_returns(scene: &mut Scene<'_, '_>) -> Held {
     ensure(is_back, || format!("{dead} does not vote under its id"))
 }
 
-/// A leader is copied, and later removed. The copy first meets only a node that has missed the
-/// removal, then all: it serves nobody, stops, and deletes nothing.
+/// A leader's directory is copied, and the node is later removed. Started from the copy, it first
+/// reaches only a node that missed the removal, then all nodes. It serves no request, stops, and
+/// deletes nothing.
 fn removed_node_returns(scene: &mut Scene<'_, '_>) -> Held {
     let gone = scene.leader_of(GROUP)?;
     let (behind, other) = (scene.after(gone, 1), scene.after(gone, 2));

@@ -1,4 +1,5 @@
-//! Machine: is every answer that of the replicated machine, and does every call end?
+//! Scenarios that check that responses match the replicated state machine, and that every request
+//! ends.
 
 use std::time::Duration;
 
@@ -39,16 +40,16 @@ pub const ALL: [Scenario; 8] = [
 /// The list whose length counts.
 const COUNTER: &str = "list-counter";
 
-/// How soon calls must end that nobody can serve.
+/// How soon requests that cannot be served must end.
 const SOON: Duration = Duration::from_secs(1);
 
-/// How long a node that stops waits at most for another to take over.
+/// The longest time that a stopping node waits for a leadership transfer.
 const HANDOVER_MAX: Duration = Duration::from_millis(2_100);
 
-/// How long a client waits that nobody answers.
+/// The timeout of a request that may get no response.
 const PATIENT: Duration = Duration::from_secs(30);
 
-/// What each of these counted.
+/// Returns the sorted counter values in these responses.
 fn counted(given: &[Answer]) -> Vec<usize> {
     let count = |answer: &Answer| match answer.get() {
         Some(Reply::Done { row: Some(row), .. }) => {
@@ -61,7 +62,7 @@ fn counted(given: &[Answer]) -> Vec<usize> {
     counted
 }
 
-/// They were answered with the counts from `first` on, each once.
+/// Checks that the responses have the consecutive counts from `first` on, each once.
 fn answers_in_order(scene: &mut Scene<'_, '_>, given: &[Answer], first: usize) -> Held {
     scene.all_done(given, COMMIT_MAX)?;
     let counted = counted(given);
@@ -69,7 +70,7 @@ fn answers_in_order(scene: &mut Scene<'_, '_>, given: &[Answer], first: usize) -
     ensure(counted == expected, || format!("counted {counted:?}, not {expected:?}"))
 }
 
-/// Counts on, from `first`, so many times.
+/// Increments the counter `times` times, and expects the counts from `first` on.
 fn count_on(scene: &mut Scene<'_, '_>, first: usize, times: usize) -> Held {
     let given: Vec<_> = (0..times).map(|_| scene.give_to(COUNTER)).collect();
     answers_in_order(scene, &given, first)
@@ -99,8 +100,8 @@ fn rsm_leader_failure(scene: &mut Scene<'_, '_>) -> Held {
     scene.agree_all().map(drop)
 }
 
-/// A hundred calls at a leader that is cut off: none is served before it is back, and
-/// none is left without an answer then.
+/// Sends 100 requests to an isolated leader. None succeeds while it is isolated, and all end once
+/// it reconnects.
 fn rsm_leader_partition(scene: &mut Scene<'_, '_>) -> Held {
     let leader = scene.leader()?;
     scene.cut(leader);
@@ -115,7 +116,7 @@ fn rsm_leader_partition(scene: &mut Scene<'_, '_>) -> Held {
     scene.agree_all().map(drop)
 }
 
-/// A row of its own for each call, so that many at once can be judged.
+/// Gives each request its own row, so that the oracle can check many concurrent ones.
 fn row(n: usize) -> String {
     format!("row-call-{n}")
 }
@@ -124,7 +125,7 @@ fn row(n: usize) -> String {
 fn all_end(scene: &mut Scene<'_, '_>, calls: &[Answer]) -> Held {
     scene.pass(SOON)?;
     let open = calls.iter().filter(|call| call.get().is_none()).count();
-    ensure(open == 0, || format!("{open} of {} calls have no answer", calls.len()))
+    ensure(open == 0, || format!("{open} of {} calls have no response", calls.len()))
 }
 
 fn rsm_restart_replay(scene: &mut Scene<'_, '_>) -> Held {
@@ -134,7 +135,7 @@ fn rsm_restart_replay(scene: &mut Scene<'_, '_>) -> Held {
     scene.agree_all().map(drop)
 }
 
-/// Calls of before a restart are not taken for those after it.
+/// Requests from before a restart are not confused with later ones.
 fn rsm_restart_submit(scene: &mut Scene<'_, '_>) -> Held {
     count_on(scene, 1, 100)?;
     let leader = scene.leader()?;
@@ -154,8 +155,8 @@ fn rsm_restart_submit(scene: &mut Scene<'_, '_>) -> Held {
     all_end(scene, &before)
 }
 
-/// A node that stops leaves no call without an answer. First it serves on, while it waits
-/// for another to lead; nobody does here.
+/// A node that stops leaves no request pending. It first keeps serving while it waits for another
+/// node to lead, which none does here.
 fn rsm_shutdown(scene: &mut Scene<'_, '_>) -> Held {
     let calls: Vec<_> = (0..30)
         .map(|n| {
@@ -171,7 +172,7 @@ fn rsm_shutdown(scene: &mut Scene<'_, '_>) -> Held {
     scene.until(HANDOVER_MAX, "every node stops", |scene| {
         (0..scene.size()).all(|n| scene.replica(n).is_none())
     })?;
-    // Who comes too late to read finds no state, which is no fault of the disk.
+    // A late read finds the state closed, which must not be reported as a disk fault.
     for (node, replica) in readers {
         let late = replica.store.view().err();
         ensure(late.is_some(), || "the state of a node that stopped is open".to_owned())?;
@@ -186,7 +187,7 @@ fn rsm_shutdown(scene: &mut Scene<'_, '_>) -> Held {
 fn rsm_snapshot(scene: &mut Scene<'_, '_>) -> Held {
     scene.trim()?;
     for n in 1..=100 {
-        // Nodes look at their logs once a second, and for five commands that is soon enough.
+        // Nodes check their log size once a second, which is often enough for five commands.
         scene.pass(Duration::from_millis(200))?;
         count_on(scene, n, 1)?;
         let longest = (0..scene.size()).map(|n| scene.log_bytes(n)).max();

@@ -1,4 +1,4 @@
-//! Members: are reads confirmed by the voters of the moment, and by nobody else?
+//! Scenarios that check that only the current voters can confirm a read.
 
 use api::cluster::AdminOp;
 
@@ -21,8 +21,8 @@ pub const ALL: [Scenario; 3] = [
         .about("A deposed leader that reaches only a learner serves no read"),
 ];
 
-/// From one node to five, and to five others. On the way the leader is cut off with those who
-/// once were a majority.
+/// Grows from one node to five, then replaces all five. Along the way, the leader is isolated
+/// together with nodes that once formed a majority.
 fn reads_while_members_change(scene: &mut Scene<'_, '_>) -> Held {
     (1..5).for_each(|n| scene.add(n, 0));
     scene.rest()?;
@@ -35,7 +35,7 @@ fn reads_while_members_change(scene: &mut Scene<'_, '_>) -> Held {
     scene.until(CHANGE_MAX, "a new node votes", |scene| {
         scene.newest_leader(GROUP).is_some_and(|n| scene.voters(n, GROUP).last() >= Some(&5))
     })?;
-    // In the middle of the change either side may serve, or none: the oracle judges.
+    // During the change either side may serve, or neither. The oracle checks the results.
     scene.split(&[0, 1, 2]);
     for (writer, reader) in [(4, 0), (1, 5)] {
         let written = scene.submit(writer);
@@ -54,8 +54,8 @@ fn reads_while_members_change(scene: &mut Scene<'_, '_>) -> Held {
     depose(scene, &[9])
 }
 
-/// Cuts the leader off with these voters and all who have no vote. The others elect and write
-/// before its lease is over, so that only the read round keeps it from a stale answer.
+/// Isolates the leader together with the voters in `with` and all non-voters. The others elect and
+/// write before its lease expires, so only the read round prevents a stale read.
 fn depose(scene: &mut Scene<'_, '_>, with: &[usize]) -> Held {
     scene.agree(scene.holders().len())?;
     let old = scene.leader_of(GROUP)?;
@@ -66,13 +66,13 @@ fn depose(scene: &mut Scene<'_, '_>, with: &[usize]) -> Held {
     others.iter().for_each(|n| scene.mislead(*n));
     scene.until(COMMIT_MAX, "the others elect", |scene| scene.reign(&others).is_some())?;
     scene.serves(one_of(&others, &[])?)?;
-    ensure(!scene.reads(old)?, || format!("{old} answers a read without {others:?}"))?;
+    ensure(!scene.reads(old)?, || format!("{old} serves a read without {others:?}"))?;
     scene.mend();
     scene.serves(old)
 }
 
-/// While one of three voters is swapped, the leader answers a read only if it reaches a majority
-/// of the old voters and one of the new.
+/// While one of three voters is swapped, the leader serves a read only if it reaches majorities of
+/// both the old and the new voters.
 fn reads_under_joint_voters(scene: &mut Scene<'_, '_>) -> Held {
     for (reaches_old, reaches_new) in [(true, false), (false, true), (true, true)] {
         let (leader, holders) = (scene.leader_of(GROUP)?, scene.holders());

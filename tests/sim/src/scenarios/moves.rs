@@ -1,4 +1,4 @@
-//! Moves: what do the clients of a moving shard notice, and what is left of it?
+//! Scenarios on what clients notice of a shard move, and what the move leaves behind.
 
 use std::time::Duration;
 
@@ -45,8 +45,8 @@ fn move_under_load(scene: &mut Scene<'_, '_>) -> Held {
     Ok(())
 }
 
-/// Two writes run in the source, and are repeated in the target: one by its client, under its key,
-/// and one without a key by its entry node, which hears nothing from the source.
+/// Two writes apply in the source and are retried in the target: one by its client, with an
+/// idempotency key, and one without a key by its entry node, which got no response.
 fn lost_reply(scene: &mut Scene<'_, '_>) -> Held {
     let (trip, nodes @ [_, source, target]) = scene.lone_trip()?;
     let entry = one_of(&scene.connected(), &nodes)?;
@@ -67,7 +67,8 @@ fn lost_reply(scene: &mut Scene<'_, '_>) -> Held {
     same("the retry", (second.result, second.replay), (first.result, true))
 }
 
-/// Moves are aborted while the target has no room. The shard serves, and moves when there is some.
+/// Moves abort while the target's disk is full. The shard keeps serving, and moves once there is
+/// free space.
 fn full_target(scene: &mut Scene<'_, '_>) -> Held {
     let (trip, [meta, _, target]) = scene.lone_trip()?;
     scene.stand.fill_disk(target);

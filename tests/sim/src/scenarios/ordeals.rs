@@ -1,8 +1,8 @@
-//! Ordeals: do clients see one store, whatever of all this happens at once?
+//! Stress scenarios that combine concurrent clients, partitions, message loss and restarts.
 //!
-//! Three rounds of five seconds. In a round clients ask; nodes may be parted anew about
-//! every second; messages may be lost; nodes may snapshot after every kilobyte of log.
-//! Between rounds all nodes may die and come back.
+//! Each has three rounds of five seconds in which clients send requests. Depending on the scenario,
+//! the partitions change about every second, messages are lost, nodes take a snapshot after every
+//! kilobyte of log, and all nodes restart between rounds.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ const EVERYTHING: Ordeal =
     Ordeal { clients: 5, loses: true, restarts: true, parts: true, rows: Rows::OneEach };
 const RANDOM: Ordeal = Ordeal { clients: 15, rows: Rows::Any, ..EVERYTHING };
 
-/// What may happen, in all ways in which it may happen at once.
+/// The combinations of faults.
 pub const ALL: [Scenario; 19] = [
     Scenario::new("kv_basic", 5, |scene| CALM.play(scene))
         .about("One client reads and appends, without faults"),
@@ -95,19 +95,19 @@ const LAST: Duration = Duration::from_secs(10);
 /// What is left of a log when a snapshot was due and taken.
 const LOG_BYTES_MAX: u64 = 8 * SNAPSHOT_LOG_BYTES;
 
-/// In which every node looks at its log and takes a snapshot that is due.
+/// Long enough for every node to check its log size and take a snapshot that is due.
 const HOUSEKEEPING: Duration = Duration::from_secs(3);
 
-/// Which rows clients ask about.
+/// Which rows clients use.
 #[derive(Clone, Copy)]
 enum Rows {
-    /// Each its own.
+    /// Each client has its own row.
     OneEach,
-    /// Any of as many as there are clients.
+    /// All clients share as many rows as there are clients.
     Any,
 }
 
-/// What happens.
+/// The workload and faults of a scenario.
 #[derive(Clone, Copy)]
 struct Ordeal {
     clients: usize,
@@ -116,7 +116,7 @@ struct Ordeal {
     loses: bool,
     /// All nodes die and come back between rounds.
     restarts: bool,
-    /// Nodes are parted.
+    /// The network is partitioned.
     parts: bool,
 }
 
@@ -146,7 +146,7 @@ impl Ordeal {
         }
         scene.mend();
         clerks.iter().for_each(Clerk::rest);
-        scene.until(LAST, "every client has its last answer", |_| {
+        scene.until(LAST, "every client has its last response", |_| {
             clerks.iter().all(Clerk::is_idle)
         })?;
         if self.restarts {

@@ -1,4 +1,4 @@
-//! Reshuffles: do clients see one store while groups keep coming and going?
+//! Scenarios that check consistency while groups are added and removed repeatedly.
 //!
 //! Only the shards that clients use are free to move, so that every move carries rows.
 
@@ -39,7 +39,7 @@ pub const ALL: [Scenario; 7] = [
     .about("The meta leader is isolated during a move, on a lossy network"),
 ];
 
-/// 200 orders, none of which waits for the moves of those before.
+/// Sends 200 admin operations without waiting for the moves of earlier ones.
 fn storm(scene: &mut Scene<'_, '_>) -> Held {
     let (used, mut taken) = (scene.pin_unused()?, 0);
     for n in (0..scene.size()).cycle().take(200) {
@@ -56,11 +56,11 @@ fn storm(scene: &mut Scene<'_, '_>) -> Held {
         taken += usize::from(scene.answer(scene.stand.node(n).order(order))?.is_ok());
         scene.pass_some(0..40)?;
     }
-    ensure(taken > 150, || format!("only {taken} orders were taken"))?;
+    ensure(taken > 150, || format!("only {taken} operations were accepted"))?;
     scene.rest()
 }
 
-/// Each node in turn misses that a group comes and the one before goes.
+/// Each node in turn is down while a group is added and the previous one removed.
 fn miss_change(scene: &mut Scene<'_, '_>) -> Held {
     scene.pin_unused()?;
     scene.carry_out(ADD)?;

@@ -1,4 +1,4 @@
-//! Snapshots: does a log that was trimmed bring everybody to the same?
+//! Scenarios that check that replicas converge after logs are compacted.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use crate::scenario::Scenario;
 use crate::scene::writing::COMMIT_MAX;
 use crate::scene::{Held, Scene, ensure};
 
-/// Snapshots of a group that is told when to take them.
+/// Scenarios that trigger snapshots explicitly.
 pub const ALL: [Scenario; 7] = [
     Scenario::new("snapshot_basic", 3, snapshot_basic)
         .about("A snapshot every ten commands keeps the logs short"),
@@ -94,7 +94,7 @@ fn lag(scene: &mut Scene<'_, '_>, away: Away, net: Net) -> Held {
             Away::Cut => scene.join(victim),
             Away::Down => scene.start(victim),
         }
-        scene.until(COMMIT_MAX, "who was away has caught up", |scene| {
+        scene.until(COMMIT_MAX, "the lagging node has caught up", |scene| {
             scene.applied(victim) >= purged.unwrap_or_default()
         })?;
     }

@@ -1,5 +1,4 @@
-//! Store: how fast is one client served, who is served without a majority, and how much
-//! is kept?
+//! Scenarios on the latency of one client, service during a partition, and storage size.
 
 use std::time::Duration;
 
@@ -29,13 +28,13 @@ pub const ALL: [Scenario; 5] = [
 /// What is left of a log when a snapshot was due and taken.
 const LOG_BYTES_MAX: u64 = 8 * SNAPSHOT_LOG_BYTES;
 
-/// In which a request that can be served is, and one that cannot is not.
+/// Long enough for a request to succeed, if it can.
 const SOON: Duration = Duration::from_secs(1);
 
-/// In which every node looks at its log and takes a snapshot that is due.
+/// Long enough for every node to check its log size and take a snapshot that is due.
 const HOUSEKEEPING: Duration = Duration::from_secs(3);
 
-/// Does one thing after the other, and returns how long each took on average.
+/// Executes the actions sequentially, and returns their average latency.
 fn one_by_one(
     scene: &mut Scene<'_, '_>,
     clerk: &Clerk,
@@ -45,7 +44,7 @@ fn one_by_one(
     let mut count = 0;
     for (row, action) in actions {
         let asked = clerk.settle(&row, action);
-        scene.until(COMMIT_MAX, "it is answered", |_| asked.is_done())?;
+        scene.until(COMMIT_MAX, "the request succeeds", |_| asked.is_done())?;
         count += 1;
     }
     Ok((scene.stand.sim.elapsed() - start) / count)
@@ -61,7 +60,7 @@ fn speed(scene: &mut Scene<'_, '_>) -> Held {
     ensure(takes <= TAKES_MAX, || format!("an append takes {takes:?}"))
 }
 
-/// A minority serves nothing, and what it was asked is served after all when it is none.
+/// A minority serves nothing. Its pending requests succeed after the partition heals.
 fn one_partition(scene: &mut Scene<'_, '_>) -> Held {
     let leader = scene.leader()?;
     let [a, b, c, d] = [1, 2, 3, 4].map(|by| scene.after(leader, by));
@@ -84,7 +83,7 @@ fn one_partition(scene: &mut Scene<'_, '_>) -> Held {
     scene.all_done(&alone, COMMIT_MAX)
 }
 
-/// The majority purges what a node needs that is then needed for the majority.
+/// The majority purges entries that a node lacks. That node is then needed for a majority.
 fn snapshot_rpc(scene: &mut Scene<'_, '_>) -> Held {
     let all = scene.clerk(0..3);
     one_by_one(scene, &all, [("row-a".to_owned(), Action::Put("A".to_owned()))].into_iter())?;
@@ -117,11 +116,11 @@ fn logs_are_short(scene: &Scene<'_, '_>) -> Held {
     ensure(longest <= Some(LOG_BYTES_MAX), || format!("a log holds {longest:?} bytes"))
 }
 
-/// What was overwritten costs nothing but the memory of its request.
+/// An overwritten value leaves only its dedup record in the snapshot.
 fn snapshot_size(scene: &mut Scene<'_, '_>) -> Held {
     const REQUESTS: u64 = 800;
     const ROW_BYTES: u64 = 500;
-    /// What is remembered of a request, so that it is not carried out twice.
+    /// The size of a request's dedup record.
     const REQUEST_BYTES: u64 = 100;
     let clerk = scene.clerk(0..3);
     let puts = (0..REQUESTS / 2).flat_map(|n| {

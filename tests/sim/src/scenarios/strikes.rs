@@ -1,4 +1,4 @@
-//! Strikes: does a move end by itself, whoever fails at whichever step?
+//! Scenarios that check that a shard move ends by itself, whichever node fails at any step.
 
 use std::time::Duration;
 
@@ -53,8 +53,8 @@ fn fail(scene: &mut Scene<'_, '_>, blow: Blow) -> Held {
     Ok(())
 }
 
-/// The node is away until the move is over. The moving row waits little longer than the slowest of
-/// what stays in the three groups: the catalogue, and a row each.
+/// Fails `victim` until the move is over. The moving row may wait only slightly longer than the
+/// slowest of three other probes: the collection list, and one row in each data group.
 fn fail_at(scene: &mut Scene<'_, '_>, trip: Trip, at: At, victim: usize, blow: Blow) -> Held {
     let entry = scene.after(victim, 1);
     let staying = [
@@ -95,7 +95,7 @@ fn all_die(scene: &mut Scene<'_, '_>) -> Held {
     Ok(())
 }
 
-/// Clients still reach the source's old leader when the target serves. It answers none of them.
+/// Clients still reach the source's old leader when the target serves. It serves none of them.
 fn source_leader_cut_off(scene: &mut Scene<'_, '_>) -> Held {
     for at in [At::Import, At::Freeze, At::Commit] {
         let trip = scene.next_trip()?;

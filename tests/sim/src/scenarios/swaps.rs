@@ -1,4 +1,4 @@
-//! Swaps: does a replica get from one node to another, whoever fails on the way?
+//! Scenarios that move a replica between nodes while nodes fail.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -48,8 +48,8 @@ const fn with_spare(name: &'static str, play: fn(&mut Scene<'_, '_>) -> Held) ->
     Scenario::new(name, 4, play).with_replicas(3)
 }
 
-/// The leader or a follower gives its replica to the node that gave one away before. Both
-/// answer every request meanwhile.
+/// The leader or a follower moves its replica to the previously drained node. Both serve every
+/// request in the meantime.
 fn groups_close_and_open(scene: &mut Scene<'_, '_>) -> Held {
     for of_leader in [true, false, true] {
         let (leader, holders) = (scene.leader_of(GROUP)?, scene.holders());
@@ -91,8 +91,8 @@ fn step(scene: &Scene<'_, '_>, gid: GroupId) -> Option<Step> {
     })
 }
 
-/// Drains a voter. Whenever the group's leader has got to a step that none had before, it is
-/// away until another one leads.
+/// Drains a voter. Whenever the group's leader reaches a new step, it fails until another node
+/// leads.
 fn swap(scene: &mut Scene<'_, '_>, gid: GroupId, blow: Blow) -> Held {
     let old = one_of(&scene.holders(), &scene.all_but(&scene.voters(0, META)))?;
     let drain = scene.order(AdminOp::Drain(scene.name(old)))?;
@@ -146,10 +146,10 @@ fn swap_target_dies(scene: &mut Scene<'_, '_>) -> Held {
     scene.shows(leader, old, NodeState::Drained)
 }
 
-/// A node comes back to the group that it founded alone, and is cut off when its new replica says
-/// that it is the only voter. It must not lead, nor after a restart.
+/// A node rejoins the group that it bootstrapped alone, and is isolated while its new replica still
+/// lists it as the only voter. It must not lead, not even after a restart.
 fn founder_returns(scene: &mut Scene<'_, '_>) -> Held {
-    // Whoever copies the group begins with this snapshot.
+    // Every new replica of the group starts from this snapshot.
     scene.trim()?;
     (1..4).for_each(|n| scene.add(n, 0));
     scene.rest()?;
@@ -160,7 +160,7 @@ fn founder_returns(scene: &mut Scene<'_, '_>) -> Held {
     scene.until(CHANGE_MAX, "it has the first membership", is_alone)?;
     scene.cut(0);
     stays_quiet(scene)?;
-    // It needs a majority of the nodes to start, and must not hear the leader.
+    // The node needs a majority of the nodes to start, but must not reach the leader.
     let leader = scene.leader_of(GROUP)?;
     scene.crash(0);
     scene.join(0);

@@ -1,4 +1,4 @@
-//! Calls: what a scenario asks of a node's router directly. The history knows nothing of it.
+//! Direct calls to a node's router. They are not recorded in the history.
 
 use std::time::Duration;
 
@@ -11,15 +11,15 @@ use crate::node::Ask;
 use crate::scene::members::CHANGE_MAX;
 use crate::scene::{Held, Scene};
 
-/// A call that should be answered.
+/// A call with a long timeout, for requests that should succeed.
 pub const PATIENT: Call = Call::within(Duration::from_secs(5));
 
-/// One that should not.
+/// A call with a short timeout, for requests that should fail.
 pub const BRIEF: Call = Call::within(Duration::from_millis(300));
 
 const PAGE_ROWS: usize = 16;
 
-/// What a node that stayed alive answered.
+/// A node's response. The outer error means that the call never returned.
 pub type Said<T> = Held<Result<T, RequestError>>;
 
 /// A put.
@@ -37,13 +37,13 @@ pub fn get(collection: &str, key: &str) -> Get {
 }
 
 impl Scene<'_, '_> {
-    /// Waits for the answer to a call.
+    /// Waits for the result of a call.
     pub fn answer<T>(&mut self, mut asked: Receiver<T>) -> Held<T> {
         self.until(CHANGE_MAX, "a call ends", |_| !asked.is_empty())?;
-        Ok(asked.try_recv().or(Err("a call has no answer"))?)
+        Ok(asked.try_recv().or(Err("a call ended without a result"))?)
     }
 
-    /// Asks node `n`, and waits.
+    /// Runs a task on node `n`, and waits for its result.
     pub fn call<T: Send + 'static>(&mut self, n: usize, ask: impl Ask<T>) -> Held<T> {
         self.answer(self.stand.node(n).call(ask))
     }

@@ -1,4 +1,4 @@
-//! Group: what a scenario asks nodes about the data group's consensus.
+//! Inspects the Raft state of the first data group.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,12 +11,11 @@ use crate::scene::{Broken, Held, Scene, ensure};
 /// The first data group.
 pub const GROUP: GroupId = GroupId(1);
 
-/// How often it is looked for a leader, and how long between.
+/// The number of polls for a leader, and the interval between them.
 const POLLS: usize = 10;
 const POLL_EVERY: Duration = Duration::from_millis(500);
 
-/// How long a snapshot may take until the log behind it is purged, and how often it is
-/// tried.
+/// The timeout for taking a snapshot and purging the log, and the number of attempts.
 const TRIMMING_MAX: Duration = Duration::from_secs(3);
 const TRIMS: usize = 3;
 
@@ -55,8 +54,7 @@ impl Scene<'_, '_> {
         self.replica(n).map_or(0, |group| group.leadership.borrow().term)
     }
 
-    /// Whom these nodes all follow, if it is one of them. Others among them may still
-    /// take themselves for the leader of an older term.
+    /// Returns the leader that all these nodes follow, if it is one of them.
     #[must_use]
     pub fn reign(&self, among: &[usize]) -> Option<Reign> {
         let reigns = among.iter().filter_map(|n| Some(Reign { leader: *n, term: self.leads(*n)? }));
@@ -69,7 +67,7 @@ impl Scene<'_, '_> {
         among.iter().all(follows).then_some(reign)
     }
 
-    /// Looks ten times in five seconds for the one leader whom all of them follow.
+    /// Polls ten times in five seconds for a leader that all these nodes follow.
     pub fn one_leader(&mut self, among: &[usize]) -> Held<Reign> {
         for _ in 0..POLLS {
             self.pass(POLL_EVERY)?;
@@ -81,19 +79,19 @@ impl Scene<'_, '_> {
         Err(Broken(format!("no leader among {among:?}: (node, leads in, term) {seen:?}")))
     }
 
-    /// The one leader of all that are connected.
+    /// Waits for a leader that all connected nodes follow.
     pub fn leader(&mut self) -> Held<usize> {
         let connected = self.connected();
         Ok(self.one_leader(&connected)?.leader)
     }
 
-    /// None of them says that it leads.
+    /// Checks that none of these nodes claims to lead.
     pub fn no_leader(&self, among: &[usize]) -> Held {
         let leader = among.iter().find(|n| self.leads(**n).is_some());
         ensure(leader.is_none(), || format!("{leader:?} leads without a majority"))
     }
 
-    /// Makes the node believe that the process of its leader ended, and stand.
+    /// Makes the node campaign as if its leader had crashed.
     pub fn mislead(&self, n: usize) {
         if let Some(group) = self.replica(n) {
             self.runner().mislead(group.handle.clone(), *group.leadership.borrow());
@@ -142,14 +140,14 @@ impl Scene<'_, '_> {
     pub fn request_snapshots(&self) {
         for node in &self.stand.nodes {
             let Some(node) = node.running() else { continue };
-            // One that stops or starts takes none.
+            // A node that is starting or stopping takes no snapshot.
             let _noted = node.request_snapshots();
         }
     }
 
-    /// Has every node take one, and waits until the logs behind are purged. A leader keeps
-    /// what it is sending to somebody, and one that is deposed meanwhile keeps it until
-    /// its next snapshot: then it takes another.
+    /// Makes every node take a snapshot, and waits until the logs are purged. A leader keeps
+    /// entries that it is still sending, and if it is deposed meanwhile, it keeps them until its
+    /// next snapshot. That is why this retries.
     pub fn trim(&mut self) -> Held {
         for _ in 1..TRIMS {
             if self.trim_once().is_ok() {
@@ -159,7 +157,7 @@ impl Scene<'_, '_> {
         self.trim_once()
     }
 
-    /// A new entry comes first: nodes take no snapshot of what they have one of.
+    /// Commits a new entry first, because a node skips a snapshot that would contain nothing new.
     fn trim_once(&mut self) -> Held {
         let index = self.agree_all()?;
         let held: Vec<_> = self.connected().into_iter().map(|n| (n, self.log_bytes(n))).collect();

@@ -1,4 +1,4 @@
-//! Members: how a scenario adds, drains and removes nodes, and who is what to a group.
+//! Adds, drains and removes nodes, and inspects group memberships.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,10 +18,10 @@ use crate::{rest, run};
 /// How long a change of members may take. A wiped node waits ten seconds for its name.
 pub const CHANGE_MAX: Duration = Duration::from_secs(30);
 
-/// How long a node is given for a read that it may be unable to answer.
+/// The timeout of a read that may be impossible to serve.
 const READ_MAX: Duration = Duration::from_millis(500);
 
-/// The first of these nodes that is none of those.
+/// Returns the first of `nodes` that is not in `but`.
 pub fn one_of(nodes: &[usize], but: &[usize]) -> Held<usize> {
     let found = nodes.iter().copied().find(|n| !but.contains(n));
     found.ok_or_else(|| Broken(format!("{nodes:?} has no node but {but:?}")))
@@ -41,7 +41,7 @@ impl Scene<'_, '_> {
         self.note_connected();
     }
 
-    /// The node goes for good.
+    /// Takes the node down permanently.
     pub fn discard(&mut self, n: usize) {
         self.stand.discard(n);
         self.note_connected();
@@ -53,7 +53,7 @@ impl Scene<'_, '_> {
         self.stand.node(n).name.clone()
     }
 
-    /// Gives an order, and returns in the tick in which it is taken.
+    /// Sends an admin operation, and returns in the tick in which it is accepted.
     pub fn order(&mut self, order: AdminOp) -> Held<Asking> {
         let (mut asking, nodes) = (Asking::new(order), self.connected());
         let deadline = self.stand.sim.elapsed() + CHANGE_MAX;
@@ -64,7 +64,7 @@ impl Scene<'_, '_> {
         Ok(asking)
     }
 
-    /// Gives an order, and waits until it is carried out.
+    /// Sends an admin operation, and waits until it is complete.
     pub fn carry_out(&mut self, order: AdminOp) -> Held {
         let asking = self.order(order)?;
         self.poll(|stand| asking.is_done(stand).then_some(()).ok_or_else(|| asking.to_string()))
@@ -83,7 +83,7 @@ impl Scene<'_, '_> {
         Ok(())
     }
 
-    /// Waits until the connected nodes are at [`mod@rest`].
+    /// Waits until the connected nodes reach [`quiescence`].
     pub fn rest(&mut self) -> Held {
         let nodes = self.connected();
         self.poll(|stand| rest::check(stand, &nodes))
@@ -113,12 +113,12 @@ impl Scene<'_, '_> {
         ensure(!self.stand.ended, || "the simulation ended".to_owned())
     }
 
-    /// Plays something while a client reads and writes through the connected nodes.
+    /// Runs `play` while a client reads and writes through the connected nodes.
     pub fn under_load(&mut self, play: fn(&mut Self) -> Held) -> Held {
         self.under_load_of(1, &load_rows(), play)
     }
 
-    /// The same with so many clients, on these rows.
+    /// Runs `play` while `clients` clients read and write `rows`.
     pub fn under_load_of(
         &mut self,
         clients: u64,
@@ -132,17 +132,17 @@ impl Scene<'_, '_> {
         clerks.iter().for_each(|clerk| clerk.work(rows.to_vec()));
         play(self)?;
         clerks.iter().for_each(Clerk::rest);
-        self.until(CHANGE_MAX, "the clients rest", |_| clerks.iter().all(Clerk::is_idle)).map(drop)
+        self.until(CHANGE_MAX, "the clients stop", |_| clerks.iter().all(Clerk::is_idle)).map(drop)
     }
 
-    /// Reads the scenario's row through one node. Returns whether that was answered.
+    /// Reads the scenario's row through one node. Returns whether the read succeeded.
     pub fn reads(&mut self, n: usize) -> Held<bool> {
         let read = self.runner.submit(n, ROW, Action::Get, READ_MAX);
         self.until(COMMIT_MAX, "the read ends", |_| read.get().is_some())?;
         Ok(read.is_done())
     }
 
-    /// The node answers a write and a read.
+    /// Checks that the node serves a write and a read.
     pub fn serves(&mut self, n: usize) -> Held {
         let written = self.submit_for(n, COMMIT_MAX);
         self.all_done(&[written], COMMIT_MAX)?;
@@ -150,7 +150,7 @@ impl Scene<'_, '_> {
         self.all_done(&[read], COMMIT_MAX)
     }
 
-    /// The node answers neither.
+    /// Checks that the node serves neither a write nor a read.
     pub fn refuses(&mut self, n: usize) -> Held {
         let written = self.submit_for(n, READ_MAX);
         let read = self.reads(n)?;
@@ -174,7 +174,7 @@ impl Scene<'_, '_> {
         claims.max()?.2
     }
 
-    /// Waits until there is one.
+    /// Waits until the group has a leader, and returns it.
     pub fn leader_of(&mut self, gid: GroupId) -> Held<usize> {
         self.until(COMMIT_MAX, "a node leads", |scene| scene.newest_leader(gid).is_some())?;
         one_of(self.newest_leader(gid).as_slice(), &[])
@@ -187,7 +187,7 @@ impl Scene<'_, '_> {
         replica.map(|group| group.handle.metrics().membership_config).unwrap_or_default()
     }
 
-    /// The running nodes that vote in it.
+    /// The running nodes that are voters in node `n`'s membership of the group.
     #[must_use]
     pub fn voters(&self, n: usize, gid: GroupId) -> Vec<usize> {
         let membership = self.membership(n, gid);

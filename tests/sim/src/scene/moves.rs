@@ -1,4 +1,4 @@
-//! Moves: how a scenario moves the shard of its row, and finds the tick of each step.
+//! Moves the shard of the scenario's row, and stops at a chosen step of the move.
 
 use std::sync::Arc;
 
@@ -54,14 +54,14 @@ pub fn shard() -> ShardId {
     of_key(COLLECTION, ROW.as_bytes())
 }
 
-/// So many rows of a collection that are in it.
+/// Returns `count` keys of a collection that are in [`shard`].
 #[must_use]
 pub fn moving_rows(collection: &str, prefix: &str, count: usize) -> Vec<String> {
     let (rows, shard) = ((0_u64..).map(|n| format!("{prefix}-{n}")), shard());
     rows.filter(|row| of_key(collection, row.as_bytes()) == shard).take(count).collect()
 }
 
-/// One for a probe.
+/// Returns a key in [`shard`] for a probe.
 #[must_use]
 pub fn moving_row() -> String {
     moving_rows(COLLECTION, "probe", 1).concat()
@@ -83,13 +83,13 @@ impl Scene<'_, '_> {
         Ok(found.ok_or("a group has no shards")?)
     }
 
-    /// Plays something while a client reads and writes rows of [`shard`].
+    /// Runs `play` while a client reads and writes rows of [`shard`].
     pub fn under_moving_load(&mut self, play: fn(&mut Self) -> Held) -> Held {
         let rows = ["list", "row"].map(|kind| moving_rows(COLLECTION, kind, 2));
         self.under_load_of(1, &rows.concat(), play)
     }
 
-    /// Pins the shards where they are, but those of the load's rows: groups then fill quickly.
+    /// Pins all shards in place except those that the load uses, so that rebalancing is fast.
     pub fn pin_unused(&mut self) -> Held<ShardSet> {
         let used = load_rows().iter().map(|row| of_key(COLLECTION, row.as_bytes())).collect();
         for (gid, owned) in self.meta().owners() {
@@ -98,7 +98,7 @@ impl Scene<'_, '_> {
         Ok(used)
     }
 
-    /// Has these nodes lead these groups.
+    /// Transfers the leadership of each group to the given node.
     pub fn seat(&mut self, seats: &[(GroupId, usize)]) -> Held {
         for &(gid, n) in seats {
             let (old, id) = (self.leader_of(gid)?, self.id(n).ok_or("a dead node is to lead")?);
@@ -120,8 +120,8 @@ impl Scene<'_, '_> {
         Ok(Trip { from, to, since: self.meta().config.0 })
     }
 
-    /// Where groups have one replica: a trip between two that are not on the meta group's node.
-    /// With the nodes of the meta group, the source and the target.
+    /// For groups with one replica: prepares a move between two groups that are not on the meta
+    /// group's node. Also returns the nodes of the meta group, the source and the target.
     pub fn lone_trip(&mut self) -> Held<(Trip, [usize; 3])> {
         let meta = self.leader_of(GroupId::META)?;
         let groups = Arc::clone(&self.meta().groups);
@@ -132,20 +132,20 @@ impl Scene<'_, '_> {
         Ok((Trip { from, to, since: self.meta().config.0 }, [meta, source, target]))
     }
 
-    /// Moves the shard, and waits until all is at rest.
+    /// Moves the shard, and waits until the cluster is quiescent.
     pub fn move_to(&mut self, to: GroupId) -> Held {
         self.order(pin(to))?;
         self.rest()
     }
 
-    /// Orders a trip, and returns in the tick of that step.
+    /// Starts a move, and returns in the tick in which it reaches step `at`.
     pub fn travel(&mut self, trip: Trip, at: At) -> Held {
-        // The first steps may come before the answer.
+        // Do not wait for the response: the first steps may happen before it arrives.
         self.stand.node(one_of(&self.connected(), &[])?).order(pin(trip.to));
         self.reach(trip, at)
     }
 
-    /// Waits for a step of a trip that is ordered.
+    /// Waits until a move that was already started reaches step `at`.
     pub fn reach(&mut self, trip: Trip, at: At) -> Held {
         let is_there = |scene: &Self| (0..scene.size()).any(|n| scene.is_at(n, trip, at));
         self.until(CHANGE_MAX, &format!("{trip:?} is at {at:?}"), is_there).map(drop)

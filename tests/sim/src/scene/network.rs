@@ -1,4 +1,4 @@
-//! Network: what a scenario does to nodes and to the links between them.
+//! Injects node and link faults for scenarios.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ pub enum Blow {
 }
 
 impl Scene<'_, '_> {
-    /// The node fails.
+    /// Crashes or freezes the node.
     pub fn strike(&mut self, n: usize, blow: Blow) {
         match blow {
             Blow::Kill => self.crash(n),
@@ -30,7 +30,7 @@ impl Scene<'_, '_> {
         }
     }
 
-    /// It is back from that.
+    /// Undoes [`Scene::strike`].
     pub fn revive(&mut self, n: usize, blow: Blow) {
         match blow {
             Blow::Kill => self.start(n),
@@ -77,13 +77,13 @@ impl Scene<'_, '_> {
         self.stand.links(side, &others, |sim, a, b| sim.partition(a, b));
     }
 
-    /// Puts each node on one of two sides, as chance says.
+    /// Assigns each node to one of two sides at random.
     pub fn split_anyhow(&mut self) {
         let side: Vec<usize> = (0..self.size()).filter(|_| self.dice.random()).collect();
         self.split(&side);
     }
 
-    /// Connects everybody with everybody.
+    /// Heals all partitions.
     pub fn mend(&mut self) {
         self.cut.clear();
         for n in 0..self.size() {
@@ -91,10 +91,10 @@ impl Scene<'_, '_> {
         }
     }
 
-    /// Nodes and clients lose a part of what they say, and all of it takes longer.
+    /// Makes the network lose some messages and delay all of them.
     pub fn unreliable(&mut self) {
         self.stand.stage.wire.set_unreliable(true);
-        // The mean of what turmoil draws is then half of the most, as it is of an even one.
+        // This makes turmoil's mean latency half of the maximum, as in a uniform distribution.
         self.stand.sim.set_message_latency_curve(2.0);
         self.stand.sim.set_max_message_latency(UNRELIABLE);
     }
@@ -111,29 +111,29 @@ impl Scene<'_, '_> {
         self.stand.sim.set_max_message_latency(self.stand.plan.latency.1);
     }
 
-    /// The node does not get rid of what it has for these, until it dies and comes back.
+    /// Blocks the node's messages to these nodes until it restarts.
     pub fn hold(&self, n: usize, back_from: &[usize]) {
         self.stand.links(&[n], back_from, |_, from, to| self.stand.stage.wire.hold(from, to));
     }
 
-    /// What the node says and hears waits, as if it were frozen; but its timers run.
+    /// Holds all messages to and from the node, as if it were frozen. Its timers keep running.
     pub fn freeze(&self, n: usize) {
         self.stand.links(&[n], &self.all_but(&[n]), |sim, a, b| sim.hold(a, b));
     }
 
-    /// All of it arrives.
+    /// Delivers the messages that [`Scene::freeze`] held.
     pub fn thaw(&self, n: usize) {
         self.stand.links(&[n], &self.all_but(&[n]), |sim, a, b| sim.release(a, b));
     }
 
-    /// The node dies.
+    /// Crashes the node.
     pub fn crash(&mut self, n: usize) {
         self.stand.crash(n, FOR_EVER);
         self.down.insert(n);
         self.note_connected();
     }
 
-    /// It comes back.
+    /// Starts a crashed node.
     pub fn start(&mut self, n: usize) {
         self.stand.with(n, |node| self.stand.stage.wire.free(&node.name));
         self.stand.start(n);
@@ -141,29 +141,29 @@ impl Scene<'_, '_> {
         self.note_connected();
     }
 
-    /// It dies and comes back at once.
+    /// Crashes the node and starts it again at once.
     pub fn restart(&mut self, n: usize) {
         self.crash(n);
         self.start(n);
     }
 
-    /// All of them die.
+    /// Crashes all nodes.
     pub fn crash_all(&mut self) {
         (0..self.size()).for_each(|n| self.crash(n));
     }
 
-    /// Whoever is down comes back.
+    /// Starts all crashed nodes.
     pub fn start_all(&mut self) {
         self.down.clone().into_iter().for_each(|n| self.start(n));
     }
 
-    /// All of them die, then all come back.
+    /// Crashes all nodes, then starts them again.
     pub fn restart_all(&mut self) {
         self.crash_all();
         self.start_all();
     }
 
-    /// Tells every node to stop.
+    /// Shuts all nodes down gracefully.
     pub fn stop_all(&mut self) {
         for node in &self.stand.nodes {
             node.stop.notify_one();
@@ -176,7 +176,7 @@ impl Scene<'_, '_> {
         !self.down.contains(&n)
     }
 
-    /// Whether it hears others.
+    /// Whether the node is isolated from the others.
     #[must_use]
     pub fn is_cut(&self, n: usize) -> bool {
         self.cut.contains(&n)

@@ -1,5 +1,4 @@
-//! Probe: how long does a row wait? A caller on a node that asks again and again, and takes no
-//! failure for an answer.
+//! Measures the longest latency of a call that is repeated on a node. Any error fails the probe.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,9 +16,9 @@ use crate::scene::{Held, Scene, ensure, same};
 
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// One that is at work.
+/// A running probe.
 pub struct Probe {
-    /// The caller ends when nobody else holds this.
+    /// The longest latency so far. The probe stops when this is dropped.
     longest: Arc<Mutex<Duration>>,
     ended: Receiver<Held<Duration>>,
 }
@@ -31,7 +30,8 @@ impl Probe {
         *self.longest.lock()
     }
 
-    /// Lets it end the call that it has in hand. Returns the longest, which took at most `most`.
+    /// Stops the probe after its current call. Returns the longest latency, and fails if that
+    /// exceeds `most`.
     pub fn end(self, scene: &mut Scene<'_, '_>, most: Duration) -> Held<Duration> {
         drop(self.longest);
         let longest = scene.answer(self.ended)??;
@@ -64,7 +64,7 @@ impl Scene<'_, '_> {
         Probe { longest, ended }
     }
 
-    /// Reads and writes a row that nobody else writes. Each read must find the last write, and
+    /// Reads and writes a row that has no other writer. Each read must return the last write, and
     /// each write, which would fail if it ran twice, must raise the version.
     #[must_use]
     pub fn probe(&self, n: usize, row: String) -> Probe {

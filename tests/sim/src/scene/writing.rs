@@ -1,4 +1,4 @@
-//! Writing: how a scenario puts entries into the log, and what must come of them.
+//! Submits commands for scenarios, and checks whether they commit.
 
 use std::time::Duration;
 
@@ -13,13 +13,13 @@ pub const ROW: &str = "list-log";
 /// A row that is only ever deleted.
 const DELETED: &str = "deleted";
 
-/// How long a command may take until all who hear of it have applied it.
+/// The timeout for a command to be applied on all connected nodes.
 pub const COMMIT_MAX: Duration = Duration::from_secs(10);
 
-/// How long a command is given at one node.
+/// The timeout of a command that is sent to a single node.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// How long nothing must be committed where nothing can be.
+/// How long to check that a group without a majority commits nothing.
 const STANDSTILL: Duration = Duration::from_secs(2);
 
 impl Scene<'_, '_> {
@@ -29,12 +29,12 @@ impl Scene<'_, '_> {
         Action::Append(format!("c{};", self.tokens))
     }
 
-    /// Gives the next command to whoever is connected, until it is answered.
+    /// Sends the next command through the connected nodes, retrying until it succeeds.
     pub fn give(&mut self) -> Answer {
         self.give_to(ROW)
     }
 
-    /// The same about another row.
+    /// Like [`Scene::give`], but appends to `row`.
     pub fn give_to(&mut self, row: &str) -> Answer {
         let command = self.command();
         self.own.settle(row, command)
@@ -44,7 +44,7 @@ impl Scene<'_, '_> {
     /// within ten seconds. Returns an index that covers it.
     pub fn agree(&mut self, nodes: usize) -> Held<u64> {
         let given = self.give();
-        let took = self.until(COMMIT_MAX, "a command is answered", |_| given.is_done())?;
+        let took = self.until(COMMIT_MAX, "a command succeeds", |_| given.is_done())?;
         let index = self.applied_anywhere();
         self.until(COMMIT_MAX.saturating_sub(took), "it is applied", |scene| {
             (0..scene.size()).filter(|n| scene.applied(*n) >= index).count() >= nodes
@@ -52,31 +52,31 @@ impl Scene<'_, '_> {
         Ok(index)
     }
 
-    /// The same on everyone who is connected.
+    /// Commits the next command, and waits until all connected nodes have applied it.
     pub fn agree_all(&mut self) -> Held<u64> {
         self.agree(self.connected().len())
     }
 
-    /// Gives some commands, one after the other, and has them all answered.
+    /// Sends several commands sequentially, and waits until all have succeeded.
     pub fn commit(&mut self, commands: usize) -> Held {
         let given: Vec<_> = (0..commands).map(|_| self.give()).collect();
         self.all_done(&given, COMMIT_MAX)
     }
 
-    /// Waits until all were done.
+    /// Waits for all responses, and checks that all are successful.
     pub fn all_done(&mut self, answers: &[Answer], most: Duration) -> Held {
         let is_over = |_: &Self| answers.iter().all(|answer| answer.get().is_some());
-        self.until(most, "every command is answered", is_over)?;
+        self.until(most, "every command ends", is_over)?;
         let refused = answers.iter().find(|answer| !answer.is_done());
         ensure(refused.is_none(), || format!("a command ended as {refused:?}"))
     }
 
-    /// Gives the next command to `node` alone.
+    /// Sends the next command to `node` only.
     pub fn submit(&mut self, node: usize) -> Answer {
         self.submit_for(node, PATIENCE)
     }
 
-    /// The same, and the client waits no longer than `patience`.
+    /// Sends the next command to `node` only, with the timeout `patience`.
     pub fn submit_for(&mut self, node: usize, patience: Duration) -> Answer {
         let command = self.command();
         self.runner.submit(node, ROW, command, patience)
@@ -87,14 +87,14 @@ impl Scene<'_, '_> {
         self.runner.submit(node, DELETED, Action::Delete, PATIENCE)
     }
 
-    /// Hands the node so many entries for its log, beside its write path, which would
-    /// hold them back for a majority.
+    /// Proposes entries directly to the node's log. The normal write path would hold them back
+    /// while there is no majority.
     pub fn enter(&mut self, node: usize, entries: usize) -> Vec<Answer> {
         let Some(group) = self.replica(node) else { return Vec::new() };
         (0..entries).map(|_| self.runner.enter(group.handle.clone())).collect()
     }
 
-    /// Nothing is committed anywhere for two seconds, and nobody is told so.
+    /// Checks that nothing commits for two seconds, and that none of these requests succeeds.
     pub fn stands_still(&mut self, asked: &[Answer]) -> Held {
         let before = self.applied_anywhere();
         self.pass(STANDSTILL)?;
