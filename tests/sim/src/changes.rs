@@ -13,9 +13,9 @@ use oracle::{Fault, Line};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
+use crate::admin::Asking;
 use crate::faults::{self, Planned};
-use crate::order::Asking;
-use crate::stand::{Stand, nanos};
+use crate::testbed::{Stand, nanos};
 
 /// A change to one node, or to the groups.
 #[derive(Clone, Debug)]

@@ -19,7 +19,7 @@ use rand::{RngExt, SeedableRng};
 use tokio::time::{sleep, timeout};
 use turmoil::net::TcpStream;
 
-use crate::door::{self, Request};
+use crate::frontend::{self, Request};
 use crate::net::Up;
 use crate::node::CLIENT_PORT;
 use crate::trace::Trace;
@@ -382,8 +382,8 @@ impl Client {
                 }
             }
         };
-        door::write(&mut stream, request).await?;
-        let reply = door::read(&mut stream).await?;
+        frontend::write(&mut stream, request).await?;
+        let reply = frontend::read(&mut stream).await?;
         self.connection = Some(stream);
         Ok(reply)
     }

@@ -17,28 +17,28 @@
 //! * A [`scenario`] is a scripted run: its [`scene`] injects faults and its [`clerk`]s send
 //!   requests as the script says. [`wire`] counts the traffic between nodes.
 
-pub mod breaking;
+pub mod admin;
 pub mod changes;
 pub mod clerk;
 pub mod client;
 pub mod disk;
 pub mod distance;
-pub mod door;
 pub mod faults;
+pub mod frontend;
+pub mod injection;
 pub mod many;
 pub mod net;
 pub mod node;
 pub mod one;
-pub mod order;
 pub mod plan;
+pub mod quiescence;
 pub mod replicas;
-pub mod rest;
 pub mod run;
 pub mod scenario;
 pub mod scenarios;
 pub mod scene;
 pub mod seeds;
-pub mod stand;
+pub mod testbed;
 pub mod trace;
 pub mod watch;
 pub mod wire;

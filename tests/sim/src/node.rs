@@ -20,7 +20,7 @@ use state::MetaState;
 use tokio::sync::{Notify, oneshot};
 
 use crate::disk::{Backup, SimDisk};
-use crate::door;
+use crate::frontend;
 use crate::net::{SimTransport, Up};
 use crate::wire::Wire;
 use control::Control;
@@ -159,7 +159,7 @@ impl SimNode {
             () = self.stop.notified() => false,
             _ = node.removed() => true,
             () = self.run_errands(&control) => false,
-            served = door::serve(Arc::clone(&control)) => return Ok(served?),
+            served = frontend::serve(Arc::clone(&control)) => return Ok(served?),
         };
         self.up.set(&self.name, false);
         node.stop().await;

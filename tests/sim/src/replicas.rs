@@ -7,7 +7,7 @@ use oracle::{Digest, Line};
 use raft::group::Group;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::stand::Stand;
+use crate::testbed::Stand;
 
 /// Scrubs every replica and records its digest. All writes must have stopped.
 pub fn compare(stand: &mut Stand<'_>) {

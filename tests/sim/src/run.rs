@@ -13,12 +13,12 @@ use std::time::Duration;
 use oracle::{Header, History};
 use rand::seq::IndexedRandom;
 
-use crate::breaking::break_things;
 use crate::changes::Operator;
 use crate::client::Client;
+use crate::injection::break_things;
 use crate::plan::Plan;
-use crate::stand::Stand;
-use crate::{replicas, rest};
+use crate::testbed::Stand;
+use crate::{quiescence, replicas};
 
 /// How long a healed cluster may take until it serves and its replicas are equal.
 const HEALING: Duration = Duration::from_secs(30);
@@ -97,7 +97,7 @@ pub fn read_back(stand: &mut Stand<'_>, keys: &[String]) {
 }
 
 fn come_to_rest(stand: &mut Stand<'_>) {
-    poll(stand, |stand| rest::check(stand, &stand.present()));
+    poll(stand, |stand| quiescence::check(stand, &stand.present()));
 }
 
 /// Steps until `check` succeeds. A timeout is a violation.

@@ -18,7 +18,7 @@ use crate::plan::Plan;
 use crate::run::{self, Ran};
 use crate::scenarios;
 use crate::scene::{Held, Scene};
-use crate::stand::Stand;
+use crate::testbed::Stand;
 
 /// The log size that triggers a snapshot, in scenarios with snapshots.
 pub const SNAPSHOT_LOG_BYTES: u64 = 1_000;

@@ -18,12 +18,12 @@ pub mod leaders;
 pub mod losses;
 pub mod machine;
 pub mod members;
+pub mod move_failures;
 pub mod moves;
-pub mod ordeals;
 pub mod reshuffles;
 pub mod snapshots;
 pub mod store;
-pub mod strikes;
+pub mod stress;
 pub mod swaps;
 
 use crate::scenario::Scenario;
@@ -44,12 +44,12 @@ pub static ALL: [&[Scenario]; 22] = [
     &snapshots::ALL,
     &machine::ALL,
     &store::ALL,
-    &ordeals::ALL,
+    &stress::ALL,
     &collections::ALL,
     &groups::ALL,
     &leaders::ALL,
     &moves::ALL,
     &reshuffles::ALL,
-    &strikes::ALL,
+    &move_failures::ALL,
     &distances::ALL,
 ];

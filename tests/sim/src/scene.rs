@@ -22,8 +22,8 @@ use rand::{RngExt, SeedableRng};
 use crate::clerk::{self, Clerk};
 use crate::client::Reach;
 use crate::scenario::SNAPSHOT_LOG_BYTES;
-use crate::stand::Stand;
-use crate::{rest, run};
+use crate::testbed::Stand;
+use crate::{quiescence, run};
 
 /// The timeout for bootstrapping an empty cluster.
 const FOUNDING: Duration = Duration::from_secs(15);
@@ -63,7 +63,7 @@ pub fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Held {
 
 /// Fails the scenario unless `found` equals `expected`.
 pub fn same<T: fmt::Debug + PartialEq>(what: &str, found: T, expected: T) -> Held {
-    rest::same(what, found, expected).map_err(Broken)
+    quiescence::same(what, found, expected).map_err(Broken)
 }
 
 /// The cluster and clients of a running scenario.

@@ -37,7 +37,7 @@ pub const ALL: [Scenario; 5] = [
 fn one_value_from_all(scene: &mut Scene<'_, '_>) -> Held {
     let (key, value) = (key_of_value(OTHER, b"same"), Bytes::from("same"));
     let operation = Operation::PutValue { key: key.clone(), value: value.clone() };
-    let written = scene.write_all(vec![crate::door::valid_write(OTHER, operation); 5])?;
+    let written = scene.write_all(vec![crate::frontend::valid_write(OTHER, operation); 5])?;
     let made = written.iter().filter(|it| matches!(it.result, WriteResult::Stored { .. }));
     same("rows made", made.count(), 1)?;
     scene.trim()?;

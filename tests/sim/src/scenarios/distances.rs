@@ -7,7 +7,7 @@ use api::service::{Admin, Call, Kv};
 use api::{Condition, GroupId};
 
 use crate::distance::DEFAULTS_UP_TO;
-use crate::door::COLLECTION;
+use crate::frontend::COLLECTION;
 use crate::scenario::Scenario;
 use crate::scenarios::moves::WAIT_MAX;
 use crate::scene::calls::{PATIENT, put};

@@ -8,7 +8,7 @@ use api::service::{Admin, Bounds, Call, OutsideId, Range, RequestError};
 use api::topology::GroupState;
 use api::{Condition, GroupId, RequestId, ShardSet};
 
-use crate::door::COLLECTION;
+use crate::frontend::COLLECTION;
 use crate::node::{EPOCH_MS, millis};
 use crate::scenario::Scenario;
 use crate::scenarios::moves::WAIT_MAX;

@@ -6,7 +6,7 @@ use api::cluster::WarningCode;
 use api::service::{Call, Kv, OutsideId};
 use api::{Condition, RequestId};
 
-use crate::door::COLLECTION;
+use crate::frontend::COLLECTION;
 use crate::scenario::Scenario;
 use crate::scene::calls::{PATIENT, get, put};
 use crate::scene::members::one_of;

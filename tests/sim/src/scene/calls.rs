@@ -26,7 +26,7 @@ pub type Said<T> = Held<Result<T, RequestError>>;
 #[must_use]
 pub fn put(collection: &str, key: &str, value: &str, condition: Condition) -> Write {
     let (key, value) = (key.to_owned().into(), value.to_owned().into());
-    crate::door::valid_write(collection, Operation::Put { key, value, condition })
+    crate::frontend::valid_write(collection, Operation::Put { key, value, condition })
 }
 
 /// A linearizable get.

@@ -8,12 +8,12 @@ use api::cluster::{AdminOp, NodeState, WarningCode};
 use oracle::workload::{self, Action};
 use raft::consensus::StoredMembership;
 
+use crate::admin::Asking;
 use crate::clerk::Clerk;
-use crate::order::Asking;
 use crate::scene::writing::{COMMIT_MAX, ROW};
 use crate::scene::{Broken, Held, Scene, ensure};
-use crate::stand::Stand;
-use crate::{rest, run};
+use crate::testbed::Stand;
+use crate::{quiescence, run};
 
 /// How long a change of members may take. A wiped node waits ten seconds for its name.
 pub const CHANGE_MAX: Duration = Duration::from_secs(30);
@@ -86,7 +86,7 @@ impl Scene<'_, '_> {
     /// Waits until the connected nodes reach [`quiescence`].
     pub fn rest(&mut self) -> Held {
         let nodes = self.connected();
-        self.poll(|stand| rest::check(stand, &nodes))
+        self.poll(|stand| quiescence::check(stand, &nodes))
     }
 
     /// Waits until node `at` shows node `n` in this state.

@@ -8,7 +8,7 @@ use api::{GroupId, ShardId, ShardSet};
 use state::MetaState;
 use state::data::moves::Stage;
 
-use crate::door::COLLECTION;
+use crate::frontend::COLLECTION;
 use crate::scene::members::{CHANGE_MAX, load_rows, one_of};
 use crate::scene::writing::{COMMIT_MAX, ROW};
 use crate::scene::{Held, Scene};

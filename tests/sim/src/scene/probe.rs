@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot::Receiver;
 use tokio::time::{Instant, sleep};
 
-use crate::door::COLLECTION;
+use crate::frontend::COLLECTION;
 use crate::scene::calls::{PATIENT, get, put};
 use crate::scene::{Held, Scene, ensure, same};
 

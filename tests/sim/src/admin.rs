@@ -10,7 +10,7 @@ use tokio::sync::oneshot::Receiver;
 use tokio::sync::oneshot::error::TryRecvError;
 
 use crate::node::Ordered;
-use crate::stand::Stand;
+use crate::testbed::Stand;
 
 /// The delay before a retry.
 const AGAIN: Duration = Duration::from_millis(300);

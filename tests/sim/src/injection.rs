@@ -4,7 +4,7 @@ use oracle::{Fault as FaultLine, Line};
 
 use crate::changes::Operator;
 use crate::faults::{Fault, Planned};
-use crate::stand::{DOWN, Stand, nanos};
+use crate::testbed::{DOWN, Stand, nanos};
 
 /// Starts and ends the planned faults until the run is over.
 pub fn break_things(stand: &mut Stand<'_>, operator: &mut Operator) {

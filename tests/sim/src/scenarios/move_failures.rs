@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::GroupId;
 use api::service::Kv;
 
-use crate::door::COLLECTION;
+use crate::frontend::COLLECTION;
 use crate::scenario::Scenario;
 use crate::scenarios::moves::WAIT_MAX;
 use crate::scene::calls::{BRIEF, PATIENT};

@@ -12,7 +12,7 @@ use api::{GroupId, NodeId, ShardSet};
 use state::MetaState;
 
 use crate::node::SimNode;
-use crate::stand::Stand;
+use crate::testbed::Stand;
 
 /// Returns an error that says why these nodes are not quiescent yet, if they are not.
 pub fn check(stand: &Stand<'_>, nodes: &[usize]) -> Result<(), String> {
