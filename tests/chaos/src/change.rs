@@ -11,15 +11,15 @@ use tokio::time::{sleep, timeout};
 
 use crate::member::{Member, REMOVED};
 use crate::plan::GUEST;
-use crate::testbed::Stand;
+use crate::testbed::Testbed;
 
 /// How long a change may take, including one leader failure.
 const CHANGE_MAX: Duration = Duration::from_secs(60);
 /// How long to wait for a node's response to an admin operation before trying the next node.
-const ANSWER_MAX: Duration = Duration::from_secs(6);
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-impl Stand {
+impl Testbed {
     /// Starts a node on an empty directory, and waits until it is a member under a new id.
     pub(crate) async fn join(&self, n: usize) -> Result<(), String> {
         let Overview { nodes, removed, .. } = self.overview();
@@ -27,27 +27,27 @@ impl Stand {
         let used: Vec<_> = ids.chain(removed.iter().map(|node| node.node_id)).collect();
         let member = self.member(n);
         member.wipe()?;
-        member.start(&self.ground);
+        member.start(&self.sandbox);
         if n == GUEST {
-            self.stage.set_guest(true);
+            self.context.set_guest(true);
         }
         let name = &member.node.name;
         let is_new =
             |now: &Overview| now.node(name).is_some_and(|new| !used.contains(&new.node_id));
         self.until(&format!("a new id for {name}"), is_new).await?;
-        self.until_at_rest().await
+        self.until_stable().await
     }
 
     /// Drains a node, and waits until it has closed its replicas.
     pub(crate) async fn drain(&self, n: usize) -> Result<(), String> {
-        self.carry_out(&AdminOp::Drain(self.member(n).node.name.clone())).await?;
-        self.until_at_rest().await
+        self.execute(&AdminOp::Drain(self.member(n).node.name.clone())).await?;
+        self.until_stable().await
     }
 
     /// Undrains a node, and waits until it has the replicas that are missing.
     pub(crate) async fn undrain(&self, n: usize) -> Result<(), String> {
-        self.carry_out(&AdminOp::Undrain(self.member(n).node.name.clone())).await?;
-        self.until_at_rest().await
+        self.execute(&AdminOp::Undrain(self.member(n).node.name.clone())).await?;
+        self.until_stable().await
     }
 
     /// Removes a drained node, and waits until it exits because of the removal.
@@ -56,19 +56,19 @@ impl Stand {
         self.remove(n).await?;
         self.until_ended_removed(n).await?;
         if n == GUEST {
-            self.stage.set_guest(false);
+            self.context.set_guest(false);
         }
         Ok(())
     }
 
     /// Removes a node, and waits until the cluster has retired its id.
     pub(crate) async fn remove(&self, n: usize) -> Result<(), String> {
-        self.carry_out(&AdminOp::Remove(self.member(n).node.name.clone())).await
+        self.execute(&AdminOp::Remove(self.member(n).node.name.clone())).await
     }
 
     /// Sets `cluster.replace_after`.
     pub(crate) async fn replace_after(&self, ms: Option<u64>) -> Result<(), String> {
-        self.give(&AdminOp::Set(vec![Setting::ReplaceAfterMs(ms)])).await.map(drop)
+        self.submit(&AdminOp::Set(vec![Setting::ReplaceAfterMs(ms)])).await.map(drop)
     }
 
     /// Waits until a node exits with the code of a removed node.
@@ -79,15 +79,15 @@ impl Stand {
     }
 
     /// Waits until all nodes serve and hold the replicas assigned to them.
-    pub(crate) async fn until_at_rest(&self) -> Result<(), String> {
-        let rests = self.wait_serving(CHANGE_MAX).await;
-        rests.map(drop).map_err(|why| format!("not stable after {CHANGE_MAX:?}: {why}"))
+    pub(crate) async fn until_stable(&self) -> Result<(), String> {
+        let waited = self.wait_serving(CHANGE_MAX).await;
+        waited.map(drop).map_err(|why| format!("not stable after {CHANGE_MAX:?}: {why}"))
     }
 
     /// Waits until the cluster is stable and no shard or group is changing.
     pub(crate) async fn until_settled(&self) -> Result<(), String> {
-        let rests = self.wait_settled(CHANGE_MAX).await;
-        rests.map(drop).map_err(|why| format!("not settled after {CHANGE_MAX:?}: {why}"))
+        let waited = self.wait_settled(CHANGE_MAX).await;
+        waited.map(drop).map_err(|why| format!("not settled after {CHANGE_MAX:?}: {why}"))
     }
 
     /// Waits until the newest overview satisfies `shows`. `what` describes the condition in errors.
@@ -106,41 +106,41 @@ impl Stand {
             if start.elapsed() > CHANGE_MAX {
                 return Err(format!("waited {CHANGE_MAX:?} for {what}: {overview:?}"));
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Submits an admin operation and waits until it is complete.
-    pub(crate) async fn carry_out(&self, order: &AdminOp) -> Result<(), String> {
-        let plan = self.give(order).await?;
-        self.until(&format!("{order:?}"), |overview| overview.has_done(order, &plan)).await
+    pub(crate) async fn execute(&self, op: &AdminOp) -> Result<(), String> {
+        let plan = self.submit(op).await?;
+        self.until(&format!("{op:?}"), |overview| overview.has_done(op, &plan)).await
     }
 
     /// Submits an admin operation to each node in turn, the guest first, until one accepts it. A
     /// rejection can be temporary, because not all nodes notice a restarted node at once.
-    pub(crate) async fn give(&self, order: &AdminOp) -> Result<Plan, String> {
+    pub(crate) async fn submit(&self, op: &AdminOp) -> Result<Plan, String> {
         let (start, mut last) = (Instant::now(), "no response".to_owned());
         while start.elapsed() < CHANGE_MAX {
             for member in self.members().rev() {
-                match timeout(ANSWER_MAX, member.order(order)).await {
+                match timeout(RESPONSE_TIMEOUT, member.send_op(op)).await {
                     Ok(Some(Ok(plan))) => return Ok(plan),
-                    Ok(Some(Err(answer))) => last = answer,
+                    Ok(Some(Err(response))) => last = response,
                     Ok(None) | Err(_) => {}
                 }
-                sleep(LOOK_EVERY).await;
+                sleep(POLL_INTERVAL).await;
             }
         }
-        Err(format!("no node accepted {order:?}: {last}"))
+        Err(format!("no node accepted {op:?}: {last}"))
     }
 }
 
 impl Member {
     /// Sends an admin operation once. Returns the plan or the error, or `None` without a response.
-    pub(crate) async fn order(&self, order: &AdminOp) -> Option<Result<Plan, String>> {
-        let answer = self.node.client.order(order).await.ok()?;
-        let plan = serde_json::from_slice(&answer.body).ok();
-        let plan = plan.filter(|_| matches!(answer.status, 200 | 202));
-        Some(plan.ok_or_else(|| format!("{} {}", answer.status, answer.text())))
+    pub(crate) async fn send_op(&self, op: &AdminOp) -> Option<Result<Plan, String>> {
+        let response = self.node.client.order(op).await.ok()?;
+        let plan = serde_json::from_slice(&response.body).ok();
+        let plan = plan.filter(|_| matches!(response.status, 200 | 202));
+        Some(plan.ok_or_else(|| format!("{} {}", response.status, response.text())))
     }
 
     /// Fetches the latest shard map from this node.

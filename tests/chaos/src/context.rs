@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use oracle::Recorder;
 use parking_lot::Mutex;
 
-use crate::key_pool::Rota;
+use crate::key_pool::KeyPool;
 use crate::plan::{HOSTS, Load, NODES};
 
 /// The collection that the workload uses.
@@ -15,15 +15,15 @@ pub const COLLECTION: &str = "chaos";
 
 /// The shared state of a run.
 #[derive(Debug)]
-pub struct Stage {
+pub struct Context {
     /// The name and URL of each endpoint: the nodes in order, then the proxy if there is one.
-    pub doors: Vec<(String, String)>,
+    pub endpoints: Vec<(String, String)>,
     /// The certificate of the CA that signed the nodes' certificates.
     pub ca: PathBuf,
     /// The workload's parameters.
     pub load: Load,
     /// The rows in use.
-    pub rota: Rota,
+    pub key_pool: KeyPool,
     /// Records the history.
     pub recorder: Recorder,
     start: Instant,
@@ -32,14 +32,14 @@ pub struct Stage {
     violations: Mutex<Vec<String>>,
 }
 
-impl Stage {
+impl Context {
     /// Creates a context with an empty history.
     #[must_use]
-    pub fn new(doors: Vec<(String, String)>, ca: PathBuf, load: Load) -> Self {
+    pub fn new(endpoints: Vec<(String, String)>, ca: PathBuf, load: Load) -> Self {
         Self {
-            doors,
+            endpoints,
             ca,
-            rota: Rota::new(&load),
+            key_pool: KeyPool::new(&load),
             load,
             recorder: Recorder::default(),
             start: Instant::now(),

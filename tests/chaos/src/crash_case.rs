@@ -11,9 +11,9 @@ use rand::rngs::SmallRng;
 
 /// What the cluster is doing when a process crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Scene {
+pub enum Scenario {
     /// Empty nodes bootstrap a cluster.
-    Founding,
+    Bootstrap,
     /// A node restarts with its existing data.
     Start,
     /// A node starts after a power loss.
@@ -54,16 +54,16 @@ pub enum Scene {
 
 /// A crash point in a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Moment {
+pub struct CrashCase {
     /// What the cluster is doing.
-    pub scene: Scene,
+    pub scenario: Scenario,
     /// Where the process crashes.
     pub point: CrashPoint,
 }
 
-impl Scene {
+impl Scenario {
     const ALL: [Self; 19] = [
-        Self::Founding,
+        Self::Bootstrap,
         Self::Start,
         Self::PowerLoss,
         Self::Writes,
@@ -88,7 +88,7 @@ impl Scene {
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
-            Self::Founding => "founding",
+            Self::Bootstrap => "founding",
             Self::Start => "start",
             Self::PowerLoss => "power-loss",
             Self::Writes => "writes",
@@ -126,23 +126,23 @@ impl Scene {
     #[must_use]
     pub fn victims_max(self) -> usize {
         match self {
-            Self::Founding => 5,
+            Self::Bootstrap => 5,
             Self::Leading | Self::Truncation => 1,
             _ => 2,
         }
     }
 }
 
-impl Moment {
+impl CrashCase {
     /// Returns all cases: each crash point in each of its scenarios.
     #[must_use]
     pub fn all() -> Vec<Self> {
-        let of = |scene| {
+        let of = |scenario| {
             let points =
-                CrashPoint::ALL.iter().filter(move |point| scenes(**point).contains(&scene));
-            points.map(move |point| Self { scene, point: *point })
+                CrashPoint::ALL.iter().filter(move |point| scenarios(**point).contains(&scenario));
+            points.map(move |point| Self { scenario, point: *point })
         };
-        Scene::ALL.into_iter().flat_map(of).collect()
+        Scenario::ALL.into_iter().flat_map(of).collect()
     }
 
     /// Whether the subject of a membership change reaches this point, and the other nodes do not.
@@ -162,59 +162,69 @@ impl Moment {
 
     /// Chooses the visit to the crash point at which the process crashes. `markers` is the number
     /// of marker files that a node writes at startup: one per group.
-    pub fn visit(self, dice: &mut SmallRng, markers: u64) -> u64 {
+    pub fn visit(self, rng: &mut SmallRng, markers: u64) -> u64 {
         use CrashPoint as P;
-        match (self.scene, self.point) {
+        match (self.scenario, self.point) {
             // The identity is written three times: without a cluster, as a member, and once the log
             // exists. Markers come later.
-            (Scene::Founding, P::FileWritten | P::FileSynced | P::FileRenamed) => {
-                dice.random_range(1..=3)
+            (Scenario::Bootstrap, P::FileWritten | P::FileSynced | P::FileRenamed) => {
+                rng.random_range(1..=3)
             }
             // The edition and the markers come first.
-            (Scene::Snapshot, P::FileRenamed) => 1 + markers + dice.random_range(1..=2),
+            (Scenario::Snapshot, P::FileRenamed) => 1 + markers + rng.random_range(1..=2),
             // Once for each start, before the markers.
-            (Scene::Start, P::JournalLanding | P::JournalLanded) => 1,
-            (Scene::Start | Scene::PowerLoss, _) => dice.random_range(1..=markers),
-            (Scene::Stop, P::StateSynced | P::StateMarkedClean) => dice.random_range(1..=markers),
-            (Scene::Writes, _) => dice.random_range(1..=60),
-            (Scene::Leading, _) => dice.random_range(1..=20),
-            (Scene::Election | Scene::Snapshot, _) => dice.random_range(1..=2),
-            (Scene::Founding | Scene::Truncation | Scene::Install | Scene::Stop, _) => 1,
-            (Scene::Join | Scene::Remove | Scene::Drain | Scene::Undrain, _) => 1,
-            (Scene::Abort | Scene::Move | Scene::Grow | Scene::Shrink | Scene::Close, _) => 1,
+            (Scenario::Start, P::JournalLanding | P::JournalLanded) => 1,
+            (Scenario::Start | Scenario::PowerLoss, _) => rng.random_range(1..=markers),
+            (Scenario::Stop, P::StateSynced | P::StateMarkedClean) => rng.random_range(1..=markers),
+            (Scenario::Writes, _) => rng.random_range(1..=60),
+            (Scenario::Leading, _) => rng.random_range(1..=20),
+            (Scenario::Election | Scenario::Snapshot, _) => rng.random_range(1..=2),
+            (
+                Scenario::Bootstrap | Scenario::Truncation | Scenario::Install | Scenario::Stop,
+                _,
+            ) => 1,
+            (Scenario::Join | Scenario::Remove | Scenario::Drain | Scenario::Undrain, _) => 1,
+            (
+                Scenario::Abort
+                | Scenario::Move
+                | Scenario::Grow
+                | Scenario::Shrink
+                | Scenario::Close,
+                _,
+            ) => 1,
         }
     }
 }
 
-impl fmt::Display for Moment {
+impl fmt::Display for CrashCase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.point.name(), self.scene.name())
+        write!(f, "{}/{}", self.point.name(), self.scenario.name())
     }
 }
 
 /// The scenarios that reach a crash point. Every new crash point needs an entry here.
-fn scenes(point: CrashPoint) -> &'static [Scene] {
+fn scenarios(point: CrashPoint) -> &'static [Scenario] {
     use CrashPoint as P;
     match point {
-        P::FileWritten | P::FileSynced => &[Scene::Founding, Scene::Start],
-        P::FileRenamed => &[Scene::Founding, Scene::Start, Scene::Snapshot],
-        P::JournalLanding | P::JournalLanded | P::StateMarked => &[Scene::Start],
-        P::StateDiscarded => &[Scene::PowerLoss],
+        P::FileWritten | P::FileSynced => &[Scenario::Bootstrap, Scenario::Start],
+        P::FileRenamed => &[Scenario::Bootstrap, Scenario::Start, Scenario::Snapshot],
+        P::JournalLanding | P::JournalLanded | P::StateMarked => &[Scenario::Start],
+        P::StateDiscarded => &[Scenario::PowerLoss],
         P::LogWriting
         | P::JournalWritten
         | P::LogSynced
         | P::StateApplied
         | P::StateCommitted
-        | P::EntriesAcknowledging => &[Scene::Writes],
-        P::EntriesSending => &[Scene::Leading],
-        P::VoteSaving | P::VoteSaved | P::VoteResponding => &[Scene::Election],
-        P::TailCutting | P::TailCut => &[Scene::Truncation],
+        | P::EntriesAcknowledging => &[Scenario::Writes],
+        P::EntriesSending => &[Scenario::Leading],
+        P::VoteSaving | P::VoteSaved | P::VoteResponding => &[Scenario::Election],
+        P::TailCutting | P::TailCut => &[Scenario::Truncation],
         P::PurgeMarked
         | P::SliceDeleted
         | P::SnapshotWritten
         | P::SnapshotSynced
         | P::SnapshotNamed
-        | P::SnapshotPruned => &[Scene::Snapshot],
+        | P::SnapshotPruned => &[Scenario::Snapshot],
         P::ChunkReceived
         | P::SnapshotReceived
         | P::SnapshotUnpacked
@@ -223,8 +233,8 @@ fn scenes(point: CrashPoint) -> &'static [Scene] {
         | P::StateClosed
         | P::StateReplaced
         | P::StateUnlocked
-        | P::StateReopened => &[Scene::Install],
-        P::StateSynced | P::StateMarkedClean | P::LogMarkedClean => &[Scene::Stop],
+        | P::StateReopened => &[Scenario::Install],
+        P::StateSynced | P::StateMarkedClean | P::LogMarkedClean => &[Scenario::Stop],
         P::ClusterAdopting
         | P::ClusterAdopted
         | P::RaftStartRecorded
@@ -232,15 +242,15 @@ fn scenes(point: CrashPoint) -> &'static [Scene] {
         | P::MembershipWritten
         | P::ClusterRegistering
         | P::ClusterRegistered
-        | P::ShardsTaken => &[Scene::Founding],
-        P::NodeRegistered | P::NodeJoining => &[Scene::Join],
-        P::AdminOpAccepted | P::PlacementChanged => &[Scene::Remove],
-        P::TopologySaved => &[Scene::Undrain],
+        | P::ShardsTaken => &[Scenario::Bootstrap],
+        P::NodeRegistered | P::NodeJoining => &[Scenario::Join],
+        P::AdminOpAccepted | P::PlacementChanged => &[Scenario::Remove],
+        P::TopologySaved => &[Scenario::Undrain],
         P::JointEntered | P::LearnerDropped | P::ReplicaStateDeleted | P::ReplicaDeleted => {
-            &[Scene::Drain]
+            &[Scenario::Drain]
         }
-        P::LearnerAdded | P::ReplicaCaughtUp | P::JointLeft => &[Scene::Undrain],
-        P::MoveAborted | P::MoveCancelled => &[Scene::Abort],
+        P::LearnerAdded | P::ReplicaCaughtUp | P::JointLeft => &[Scenario::Undrain],
+        P::MoveAborted | P::MoveCancelled => &[Scenario::Abort],
         P::MoveBegun
         | P::MoveReceiving
         | P::MoveSending
@@ -251,10 +261,10 @@ fn scenes(point: CrashPoint) -> &'static [Scene] {
         | P::MoveActivated
         | P::MoveReleased
         | P::MoveCleared
-        | P::MoveFinished => &[Scene::Move],
-        P::GroupOpened | P::GroupPrepared => &[Scene::Grow],
-        P::GroupEnded | P::GroupLogDeleted => &[Scene::Shrink],
-        P::GroupClosed => &[Scene::Close],
+        | P::MoveFinished => &[Scenario::Move],
+        P::GroupOpened | P::GroupPrepared => &[Scenario::Grow],
+        P::GroupEnded | P::GroupLogDeleted => &[Scenario::Shrink],
+        P::GroupClosed => &[Scenario::Close],
     }
 }
 
@@ -265,12 +275,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_point_has_a_moment_and_every_scene_has_points() {
-        let all = Moment::all();
-        let points: BTreeSet<_> = all.iter().map(|moment| moment.point).collect();
+    fn every_point_has_a_case_and_every_scenario_has_points() {
+        let all = CrashCase::all();
+        let points: BTreeSet<_> = all.iter().map(|case| case.point).collect();
         assert_eq!(points.len(), CrashPoint::ALL.len());
-        let scenes: BTreeSet<_> = all.iter().map(|moment| moment.scene).collect();
-        assert_eq!(scenes.len(), Scene::ALL.len());
+        let scenarios: BTreeSet<_> = all.iter().map(|case| case.scenario).collect();
+        assert_eq!(scenarios.len(), Scenario::ALL.len());
         let names: BTreeSet<_> = all.iter().map(ToString::to_string).collect();
         assert_eq!(names.len(), all.len());
     }

@@ -21,14 +21,14 @@ use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use self::shards::Relay;
+use self::shards::ReshardCrasher;
 use crate::client::Client;
-use crate::crash_case::{Moment, Scene};
+use crate::crash_case::{CrashCase, Scenario};
 use crate::plan::{HOSTS, Load, NODES, Plan, Settings};
-use crate::proxy::Front;
-use crate::run::{self, Ran};
-use crate::scenario::{LOG_KEEP_ENTRIES, Role};
-use crate::testbed::Stand;
+use crate::proxy::ProxyProcess;
+use crate::run::{self, RunOutcome};
+use crate::scenario::{LOG_KEEP_ENTRIES, Trigger};
+use crate::testbed::Testbed;
 
 /// The initial number of data groups.
 const GROUPS: u32 = 2;
@@ -36,30 +36,30 @@ const GROUPS: u32 = 2;
 const MARKERS: u64 = GROUPS as u64 + 1;
 const CLIENTS: usize = 8;
 /// How long the bootstrap may take, including its crashes.
-const FOUNDING: Duration = Duration::from_secs(90);
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long the cluster may take to serve again after a scenario.
-const HEALING: Duration = Duration::from_secs(60);
+const HEAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// A run with fewer operations is inconclusive.
 const OPS_MIN: u64 = 200;
 /// After one in this many crashes, the node is also killed during recovery.
-const RELAPSE_ONE_IN: u32 = 3;
-const RELAPSES_MAX: u32 = 4;
+const RECOVERY_KILL_ONE_IN: u32 = 3;
+const RECOVERY_KILLS_MAX: u32 = 4;
 /// With at most this many bootstrap cases left, all nodes are armed with the same one.
 const FEW: usize = 2;
-const RELAPSE_MS_MAX: u64 = 500;
+const RECOVERY_KILL_DELAY_MS_MAX: u64 = 500;
 /// How many times a scenario runs for a case that is not hit.
 const TRIES: u32 = 3;
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The result of a crash run on one cluster.
 #[derive(Debug)]
-pub struct Died {
+pub struct CrashReport {
     /// The history and the violations.
-    pub ran: Ran,
+    pub outcome: RunOutcome,
     /// How many times each case was hit.
-    pub hits: BTreeMap<Moment, u64>,
+    pub hits: BTreeMap<CrashCase, u64>,
     /// The number of processes killed during recovery.
-    pub relapses: u64,
+    pub recovery_kills: u64,
 }
 
 /// Returns the plan of a crash run, which has no other faults.
@@ -81,279 +81,283 @@ pub fn plan(seed: u64) -> Plan {
     Plan { seed, run, settings, load, clients: CLIENTS, faults: Vec::new(), slow: None }
 }
 
-/// Tries to crash a node in each of the cases. Reports progress through `say`.
+/// Tries to crash a node in each of the cases. Logs through `progress`.
 ///
 /// # Errors
 ///
 /// If the cluster never bootstrapped, so that there is no history to check.
 pub async fn run(
     plan: &Plan,
-    stand: &Stand,
-    moments: &[Moment],
-    say: impl Fn(&str),
-) -> Result<Died, String> {
-    let dice = SmallRng::seed_from_u64(plan.seed);
-    let (hits, relapses) = Default::default();
-    let mut reaper = Reaper { stand, dice, hits, relapses, say: &say };
-    let of_founding = |moment: &&Moment| moment.scene == Scene::Founding;
-    reaper.found(moments.iter().filter(of_founding).copied().collect()).await?;
-    stand.front.iter().for_each(Front::open);
+    testbed: &Testbed,
+    cases: &[CrashCase],
+    progress: impl Fn(&str),
+) -> Result<CrashReport, String> {
+    let rng = SmallRng::seed_from_u64(plan.seed);
+    let (hits, recovery_kills) = Default::default();
+    let mut crasher = Crasher { testbed, rng, hits, recovery_kills, progress: &progress };
+    let is_bootstrap = |case: &&CrashCase| case.scenario == Scenario::Bootstrap;
+    crasher.bootstrap(cases.iter().filter(is_bootstrap).copied().collect()).await?;
+    testbed.proxy.iter().for_each(ProxyProcess::open);
     let mut clients = JoinSet::new();
     for _ in 0..plan.clients {
-        let seed = reaper.dice.random();
-        clients.spawn(Client::new(Arc::clone(&stand.stage), seed).run());
+        let seed = crasher.rng.random();
+        clients.spawn(Client::new(Arc::clone(&testbed.context), seed).run());
     }
-    let rest =
-        moments.iter().filter(|moment| !of_founding(moment) && !moment.scene.is_resharding());
-    let (changes, rest): (Vec<Moment>, _) = rest.partition(|moment| moment.scene.is_change());
-    reaper.all(rest).await;
+    let rest = cases.iter().filter(|case| !is_bootstrap(case) && !case.scenario.is_resharding());
+    let (changes, rest): (Vec<CrashCase>, _) = rest.partition(|case| case.scenario.is_change());
+    crasher.all(rest).await;
     if !changes.is_empty() {
-        if let Err(why) = reaper.changes(changes).await {
-            stand.stage.violated(why);
+        if let Err(why) = crasher.changes(changes).await {
+            testbed.context.violated(why);
         }
-        reaper.revive(&Vec::from_iter(0..HOSTS)).await;
+        crasher.disarm(&Vec::from_iter(0..HOSTS)).await;
     }
-    let mut relay = Relay::new(&mut reaper, moments);
-    if let Err(why) = Box::pin(relay.reshard()).await {
-        stand.stage.violated(why);
+    let mut reshard_crasher = ReshardCrasher::new(&mut crasher, cases);
+    if let Err(why) = Box::pin(reshard_crasher.reshard()).await {
+        testbed.context.violated(why);
     }
-    run::heal(stand, &mut clients, &say).await;
-    run::finish(stand, &say).await;
-    if let Err(why) = Box::pin(relay.close()).await {
-        stand.stage.violated(why);
+    run::heal(testbed, &mut clients, &progress).await;
+    run::finish(testbed, &progress).await;
+    if let Err(why) = Box::pin(reshard_crasher.close()).await {
+        testbed.context.violated(why);
     }
-    let Reaper { hits, relapses, .. } = reaper;
+    let Crasher { hits, recovery_kills, .. } = crasher;
     let goal = Goal { ops: OPS_MIN, ..Goal::default() };
-    Ok(Died { ran: run::into_ran(plan.seed, goal, stand), hits, relapses })
+    Ok(CrashReport { outcome: run::into_outcome(plan.seed, goal, testbed), hits, recovery_kills })
 }
 
 /// Arms nodes with crash points and counts their crashes.
-struct Reaper<'a, S> {
-    stand: &'a Stand,
-    dice: SmallRng,
-    hits: BTreeMap<Moment, u64>,
-    relapses: u64,
-    say: &'a S,
+struct Crasher<'a, S> {
+    testbed: &'a Testbed,
+    rng: SmallRng,
+    hits: BTreeMap<CrashCase, u64>,
+    recovery_kills: u64,
+    progress: &'a S,
 }
 
 /// An armed node, with the number of its earlier crashes at the same point.
-struct Doomed {
-    role: Role,
+struct Armed {
+    trigger: Trigger,
     before: usize,
     begin_ns: u64,
 }
 
-impl<S: Fn(&str)> Reaper<'_, S> {
+impl<S: Fn(&str)> Crasher<'_, S> {
     /// Bootstraps the cluster. Each node is armed for its first start, and again for every restart
     /// while cases remain.
-    async fn found(&mut self, mut moments: Vec<Moment>) -> Result<(), String> {
-        moments.shuffle(&mut self.dice);
+    async fn bootstrap(&mut self, mut cases: Vec<CrashCase>) -> Result<(), String> {
+        cases.shuffle(&mut self.rng);
         let (firsts, mut others): (Vec<_>, Vec<_>) =
-            moments.into_iter().partition(|moment| is_of_a_first_life(moment.point));
+            cases.into_iter().partition(|case| is_first_start_only(case.point));
         let mut firsts = firsts.into_iter();
         let mut order: Vec<_> = (0..NODES).collect();
-        order.shuffle(&mut self.dice);
-        let mut doomed: Vec<Option<Doomed>> = (0..NODES).map(|_| None).collect();
+        order.shuffle(&mut self.rng);
+        let mut armed: Vec<Option<Armed>> = (0..NODES).map(|_| None).collect();
         for n in order {
-            let moment = firsts.next().or_else(|| self.choose(n, &others));
-            *doomed.get_mut(n).expect("the index is below NODES") = self.launch(n, moment);
+            let case = firsts.next().or_else(|| self.choose(n, &others));
+            *armed.get_mut(n).expect("the index is below NODES") = self.launch(n, case);
         }
         let start = Instant::now();
-        while let Err(why) = self.stand.wait_serving(Duration::ZERO).await {
-            if start.elapsed() > FOUNDING {
+        while let Err(why) = self.testbed.wait_serving(Duration::ZERO).await {
+            if start.elapsed() > BOOTSTRAP_TIMEOUT {
                 return Err(why);
             }
-            for (n, slot) in doomed.iter_mut().enumerate() {
-                if self.stand.member(n).runs() {
+            for (n, slot) in armed.iter_mut().enumerate() {
+                if self.testbed.member(n).runs() {
                     continue;
                 }
                 if let Some(dead) = slot.take()
-                    && self.bury(&dead)
+                    && self.record_crash(&dead)
                 {
-                    others.retain(|moment| *moment != dead.role.moment);
-                    self.relapse(n).await;
+                    others.retain(|case| *case != dead.trigger.case);
+                    self.kill_during_recovery(n).await;
                 }
                 let next = self.choose(n, &others);
                 *slot = self.launch(n, next);
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
         let spared: Vec<_> =
-            (0..NODES).filter(|n| matches!(doomed.get(*n), Some(Some(_)))).collect();
-        for dead in doomed.into_iter().flatten() {
-            let _came_too_late_or_not = self.bury(&dead);
+            (0..NODES).filter(|n| matches!(armed.get(*n), Some(Some(_)))).collect();
+        for dead in armed.into_iter().flatten() {
+            let _hit = self.record_crash(&dead);
         }
-        self.revive(&spared).await;
-        let took = self.stand.wait_serving(HEALING).await?;
-        (self.say)(&format!("bootstrapped in {:.1?} and {took:.1?}", start.elapsed()));
+        self.disarm(&spared).await;
+        let took = self.testbed.wait_serving(HEAL_TIMEOUT).await?;
+        (self.progress)(&format!("bootstrapped in {:.1?} and {took:.1?}", start.elapsed()));
         Ok(())
     }
 
     /// Chooses a bootstrap case for node `n`. The first node writes the memberships, and the others
     /// do so only if it does not. A point that only one unknown node reaches is certain to be hit
     /// only if all nodes are armed with it, so all get the same case when few are left.
-    fn choose(&mut self, n: usize, moments: &[Moment]) -> Option<Moment> {
-        let writes = |moment: &&Moment| {
-            matches!(moment.point, CrashPoint::MembershipWriting | CrashPoint::MembershipWritten)
+    fn choose(&mut self, n: usize, cases: &[CrashCase]) -> Option<CrashCase> {
+        let writes = |case: &&CrashCase| {
+            matches!(case.point, CrashPoint::MembershipWriting | CrashPoint::MembershipWritten)
         };
-        let first = moments.iter().find(writes).filter(|_| n == 0);
-        let other =
-            if moments.len() <= FEW { moments.first() } else { moments.choose(&mut self.dice) };
+        let first = cases.iter().find(writes).filter(|_| n == 0);
+        let other = if cases.len() <= FEW { cases.first() } else { cases.choose(&mut self.rng) };
         first.or(other).copied()
     }
 
     /// Starts a stopped node, armed if there is a case for it.
-    fn launch(&mut self, n: usize, moment: Option<Moment>) -> Option<Doomed> {
-        let Some(moment) = moment else {
-            self.stand.member(n).set_environment(Vec::new());
-            self.stand.member(n).start(&self.stand.ground);
+    fn launch(&mut self, n: usize, case: Option<CrashCase>) -> Option<Armed> {
+        let Some(case) = case else {
+            self.testbed.member(n).set_environment(Vec::new());
+            self.testbed.member(n).start(&self.testbed.sandbox);
             return None;
         };
-        let visit = moment.visit(&mut self.dice, MARKERS);
-        let doomed = self.doom(Role { n, moment, visit });
-        self.stand.start_to_die(doomed.role);
-        Some(doomed)
+        let visit = case.visit(&mut self.rng, MARKERS);
+        let armed = self.track(Trigger { n, case, visit });
+        self.testbed.arm_and_start(armed.trigger);
+        Some(armed)
     }
 
-    fn doom(&self, role: Role) -> Doomed {
-        let begin_ns = self.stand.stage.now_ns();
-        Doomed { role, before: self.stand.deaths_at(role.n, role.moment), begin_ns }
+    fn track(&self, trigger: Trigger) -> Armed {
+        let begin_ns = self.testbed.context.now_ns();
+        Armed { trigger, before: self.testbed.crashes_at(trigger.n, trigger.case), begin_ns }
     }
 
     /// Runs scenarios in random order until every case is hit or out of attempts.
-    async fn all(&mut self, moments: Vec<Moment>) {
-        let mut left: Vec<_> = moments.into_iter().map(|moment| (moment, TRIES)).collect();
-        left.shuffle(&mut self.dice);
+    async fn all(&mut self, cases: Vec<CrashCase>) {
+        let mut left: Vec<_> = cases.into_iter().map(|case| (case, TRIES)).collect();
+        left.shuffle(&mut self.rng);
         while let Some((first, _)) = left.first().copied() {
-            let alone = self.dice.random_range(0..4) == 0;
-            let count = if alone { 1 } else { first.scene.victims_max() };
-            let same = |(_, (moment, _)): &(usize, &(Moment, u32))| moment.scene == first.scene;
+            let alone = self.rng.random_range(0..4) == 0;
+            let count = if alone { 1 } else { first.scenario.victims_max() };
+            let same =
+                |(_, (case, _)): &(usize, &(CrashCase, u32))| case.scenario == first.scenario;
             let chosen: Vec<_> =
                 left.iter().enumerate().filter(same).map(|(at, _)| at).take(count).collect();
-            let cast: Vec<_> = chosen.iter().rev().map(|&at| left.remove(at)).collect();
-            let moments: Vec<_> = cast.iter().map(|(moment, _)| *moment).collect();
-            let came = self.scene(&moments).await;
-            for ((moment, tries), came) in cast.into_iter().zip(came) {
-                if !came && tries > 1 {
-                    left.push((moment, tries - 1));
+            let batch: Vec<_> = chosen.iter().rev().map(|&at| left.remove(at)).collect();
+            let cases: Vec<_> = batch.iter().map(|(case, _)| *case).collect();
+            let hit = self.scenario(&cases).await;
+            for ((case, tries), hit) in batch.into_iter().zip(hit) {
+                if !hit && tries > 1 {
+                    left.push((case, tries - 1));
                 }
             }
         }
     }
 
     /// Runs one scenario for one or two cases. Returns which of them were hit.
-    async fn scene(&mut self, moments: &[Moment]) -> Vec<bool> {
+    async fn scenario(&mut self, cases: &[CrashCase]) -> Vec<bool> {
         let start = Instant::now();
-        let roles = self.cast(moments).await;
-        let victims: Vec<_> = roles.iter().map(|role| role.n).collect();
-        let doomed: Vec<_> = roles.iter().map(|role| self.doom(*role)).collect();
-        if let Err(why) = self.stand.play(&roles, &mut self.dice).await {
-            self.stand.stage.violated(format!("{moments:?}: {why}"));
+        let triggers = self.choose_triggers(cases).await;
+        let victims: Vec<_> = triggers.iter().map(|trigger| trigger.n).collect();
+        let armed: Vec<_> = triggers.iter().map(|trigger| self.track(*trigger)).collect();
+        if let Err(why) = self.testbed.run_scenario(&triggers, &mut self.rng).await {
+            self.testbed.context.violated(format!("{cases:?}: {why}"));
         }
-        let dead: Vec<_> = doomed.iter().filter(|doomed| self.bury(doomed)).collect();
-        let dead: Vec<_> = dead.into_iter().map(|doomed| doomed.role.moment).collect();
-        let came: Vec<_> = moments.iter().map(|moment| dead.contains(moment)).collect();
+        let dead: Vec<_> = armed.iter().filter(|armed| self.record_crash(armed)).collect();
+        let dead: Vec<_> = dead.into_iter().map(|armed| armed.trigger.case).collect();
+        let hit: Vec<_> = cases.iter().map(|case| dead.contains(case)).collect();
         for &n in &victims {
-            if !self.stand.member(n).runs() {
-                self.relapse(n).await;
+            if !self.testbed.member(n).runs() {
+                self.kill_during_recovery(n).await;
             }
         }
-        self.revive(&victims).await;
-        let name = |Role { n, moment, visit }: &Role| {
-            let came = if dead.contains(moment) { "" } else { " NOT HIT" };
-            format!("{moment}:{visit} of {n}{came}")
+        self.disarm(&victims).await;
+        let name = |Trigger { n, case, visit }: &Trigger| {
+            let hit = if dead.contains(case) { "" } else { " NOT HIT" };
+            format!("{case}:{visit} of {n}{hit}")
         };
-        let names: Vec<_> = roles.iter().map(name).collect();
-        let healed = self.stand.wait_serving(HEALING).await;
+        let names: Vec<_> = triggers.iter().map(name).collect();
+        let healed = self.testbed.wait_serving(HEAL_TIMEOUT).await;
         let healed = healed.map_or_else(
             |why| {
                 let what = format!("no service after {names:?}: {why}");
-                self.stand.stage.violated(what);
+                self.testbed.context.violated(what);
                 format!("NOT healed: {why}")
             },
             |took| format!("healed in {took:.1?}"),
         );
-        (self.say)(&format!("{}, {healed}, {:.1?} in all", names.join(" and "), start.elapsed()));
-        came
+        (self.progress)(&format!(
+            "{}, {healed}, {:.1?} in all",
+            names.join(" and "),
+            start.elapsed()
+        ));
+        hit
     }
 
     /// Chooses the victims of a scenario: all nodes or the current leader if the crash point needs
     /// a leader, otherwise random nodes.
-    async fn cast(&mut self, moments: &[Moment]) -> Vec<Role> {
-        let Some(first) = moments.first() else { return Vec::new() };
-        let visit = first.visit(&mut self.dice, MARKERS);
-        match first.scene {
-            Scene::Leading => (0..NODES).map(|n| Role { n, moment: *first, visit }).collect(),
-            Scene::Truncation => {
-                let leader = self.stand.leader(1).await;
-                leader.into_iter().map(|n| Role { n, moment: *first, visit }).collect()
+    async fn choose_triggers(&mut self, cases: &[CrashCase]) -> Vec<Trigger> {
+        let Some(first) = cases.first() else { return Vec::new() };
+        let visit = first.visit(&mut self.rng, MARKERS);
+        match first.scenario {
+            Scenario::Leading => (0..NODES).map(|n| Trigger { n, case: *first, visit }).collect(),
+            Scenario::Truncation => {
+                let leader = self.testbed.leader(1).await;
+                leader.into_iter().map(|n| Trigger { n, case: *first, visit }).collect()
             }
             _ => {
-                let nodes = self.stand.others(&mut self.dice, &[]);
-                let mut role = |(n, moment): (usize, &Moment)| {
-                    let visit = moment.visit(&mut self.dice, MARKERS);
-                    Role { n, moment: *moment, visit }
+                let nodes = self.testbed.others(&mut self.rng, &[]);
+                let mut trigger = |(n, case): (usize, &CrashCase)| {
+                    let visit = case.visit(&mut self.rng, MARKERS);
+                    Trigger { n, case: *case, visit }
                 };
-                nodes.into_iter().zip(moments).map(&mut role).collect()
+                nodes.into_iter().zip(cases).map(&mut trigger).collect()
             }
         }
     }
 
     /// Records and returns whether a node crashed at its crash point.
-    fn bury(&mut self, doomed: &Doomed) -> bool {
-        let Role { n, moment, .. } = doomed.role;
-        let spoke = self.stand.deaths_at(n, moment) > doomed.before;
-        let came = spoke && !self.stand.member(n).runs();
-        self.stand.stage.recorder.note(Line::Fault(Fault {
-            kind: moment.to_string(),
-            target: self.stand.member(n).node.name.clone(),
-            begin_ns: doomed.begin_ns,
-            end_ns: Some(self.stand.stage.now_ns()),
-            installed: came,
+    fn record_crash(&mut self, armed: &Armed) -> bool {
+        let Trigger { n, case, .. } = armed.trigger;
+        let spoke = self.testbed.crashes_at(n, case) > armed.before;
+        let hit = spoke && !self.testbed.member(n).runs();
+        self.testbed.context.recorder.note(Line::Fault(Fault {
+            kind: case.to_string(),
+            target: self.testbed.member(n).node.name.clone(),
+            begin_ns: armed.begin_ns,
+            end_ns: Some(self.testbed.context.now_ns()),
+            installed: hit,
         }));
-        if came {
-            *self.hits.entry(moment).or_default() += 1;
+        if hit {
+            *self.hits.entry(case).or_default() += 1;
         }
-        came
+        hit
     }
 
     /// Sometimes kills a crashed node again, repeatedly, while it recovers.
-    async fn relapse(&mut self, n: usize) {
-        let member = self.stand.member(n);
+    async fn kill_during_recovery(&mut self, n: usize) {
+        let member = self.testbed.member(n);
         member.set_environment(Vec::new());
-        if self.dice.random_range(0..RELAPSE_ONE_IN) != 0 {
+        if self.rng.random_range(0..RECOVERY_KILL_ONE_IN) != 0 {
             return;
         }
-        for _ in 0..self.dice.random_range(1..=RELAPSES_MAX) {
-            let begin_ns = self.stand.stage.now_ns();
-            member.start(&self.stand.ground);
-            sleep(Duration::from_millis(self.dice.random_range(1..=RELAPSE_MS_MAX))).await;
+        for _ in 0..self.rng.random_range(1..=RECOVERY_KILLS_MAX) {
+            let begin_ns = self.testbed.context.now_ns();
+            member.start(&self.testbed.sandbox);
+            sleep(Duration::from_millis(self.rng.random_range(1..=RECOVERY_KILL_DELAY_MS_MAX)))
+                .await;
             let installed = member.kill().await;
-            self.stand.stage.recorder.note(Line::Fault(Fault {
+            self.testbed.context.recorder.note(Line::Fault(Fault {
                 kind: "kill-recovering".to_owned(),
                 target: member.node.name.clone(),
                 begin_ns,
-                end_ns: Some(self.stand.stage.now_ns()),
+                end_ns: Some(self.testbed.context.now_ns()),
                 installed,
             }));
-            self.relapses += 1;
+            self.recovery_kills += 1;
         }
     }
 
     /// Restarts the victims without a crash point, and starts all other stopped nodes.
-    async fn revive(&self, victims: &[usize]) {
+    async fn disarm(&self, victims: &[usize]) {
         for &n in victims {
-            let _ran = self.stand.member(n).kill().await;
-            self.stand.member(n).set_environment(Vec::new());
+            let _ran = self.testbed.member(n).kill().await;
+            self.testbed.member(n).set_environment(Vec::new());
         }
-        self.stand.members().for_each(|member| member.expect_nothing());
-        self.stand.mend();
+        self.testbed.members().for_each(|member| member.expect_nothing());
+        self.testbed.start_stopped();
     }
 }
 
 /// Whether a node reaches `point` of the bootstrap only on its first start. On later starts it is
 /// already a member and writes other files first.
-fn is_of_a_first_life(point: CrashPoint) -> bool {
+fn is_first_start_only(point: CrashPoint) -> bool {
     use CrashPoint as P;
     let firsts =
         [P::FileWritten, P::FileSynced, P::FileRenamed, P::ClusterAdopting, P::ClusterAdopted];

@@ -10,35 +10,35 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 const CONNECT_MAX: Duration = Duration::from_secs(2);
-const DRIP_EVERY: Duration = Duration::from_millis(400);
+const DRIP_INTERVAL: Duration = Duration::from_millis(400);
 
 /// The result of a connection flood.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Crowd {
+pub struct FloodStats {
     /// The number of connections that were established.
-    pub entered: usize,
+    pub opened: usize,
     /// The number of those that the server closed.
-    pub shown_out: usize,
+    pub disconnected: usize,
 }
 
 /// Opens `size` connections at once and keeps them idle for `hold`.
-pub async fn flood(base: &str, size: usize, hold: Duration) -> Crowd {
+pub async fn flood(base: &str, size: usize, hold: Duration) -> FloodStats {
     let connected = join_all((0..size).map(|_| timeout(CONNECT_MAX, raw::tcp(base)))).await;
     let mut streams: Vec<_> = connected.into_iter().flatten().flatten().collect();
-    let entered = streams.len();
+    let opened = streams.len();
     sleep(hold).await;
     let closed = join_all(streams.iter_mut().map(is_closed)).await;
-    Crowd { entered, shown_out: closed.into_iter().filter(|closed| *closed).count() }
+    FloodStats { opened, disconnected: closed.into_iter().filter(|closed| *closed).count() }
 }
 
 /// Runs `size` clients that send one byte at a time. Half of them never finish the TLS handshake.
-pub async fn drip(base: &str, ca: &Path, size: usize, hold: Duration) -> Crowd {
+pub async fn drip(base: &str, ca: &Path, size: usize, hold: Duration) -> FloodStats {
     let at_handshake = join_all((0..size / 2).map(|_| drip_handshake(base, hold)));
     let at_request = join_all((0..size / 2).map(|_| drip_request(base, ca, hold)));
     let (one, other) = tokio::join!(at_handshake, at_request);
     let all: Vec<_> = one.into_iter().chain(other).collect();
-    let entered = all.iter().flatten().count();
-    Crowd { entered, shown_out: all.into_iter().flatten().filter(|out| *out).count() }
+    let opened = all.iter().flatten().count();
+    FloodStats { opened, disconnected: all.into_iter().flatten().filter(|out| *out).count() }
 }
 
 /// Returns whether the server closed the connection, or `None` if connecting failed.
@@ -51,7 +51,7 @@ async fn drip_handshake(base: &str, hold: Duration) -> Option<bool> {
             if stream.write_all(&[*byte]).await.is_err() {
                 return;
             }
-            sleep(DRIP_EVERY).await;
+            sleep(DRIP_INTERVAL).await;
         }
     };
     let cut = timeout(hold, dripping).await.is_ok();
@@ -66,7 +66,7 @@ async fn drip_request(base: &str, ca: &Path, hold: Duration) -> Option<bool> {
             if stream.send(&[byte]).await.is_err() {
                 return;
             }
-            sleep(DRIP_EVERY).await;
+            sleep(DRIP_INTERVAL).await;
         }
     };
     Some(timeout(hold, dripping).await.is_ok())

@@ -25,9 +25,9 @@ const REFUSED_STREAM: &str = "REFUSED_STREAM";
 
 /// A gRPC client of one endpoint.
 #[derive(Clone, Debug)]
-pub struct Calls(KvClient<Channel>);
+pub struct GrpcClient(KvClient<Channel>);
 
-impl Calls {
+impl GrpcClient {
     /// Creates a client of the endpoint at `base`, whose certificate is signed by the CA in `ca`.
     ///
     /// # Panics
@@ -42,16 +42,16 @@ impl Calls {
         Self(KvClient::new(endpoint.connect_lazy()))
     }
 
-    /// Performs `action` on a row, and waits at most `patience` for the response.
+    /// Performs `action` on a row, and waits at most `time_limit` for the response.
     pub async fn send(
         &self,
         key: &str,
         action: &Action,
         id: Option<&str>,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Reply {
         loop {
-            let called = timeout(patience, self.call(key, action, id)).await;
+            let called = timeout(time_limit, self.call(key, action, id)).await;
             let status = match called.unwrap_or_else(|_| Err(Status::cancelled("no response"))) {
                 Ok(reply) => return reply,
                 Err(status) => status,
@@ -109,11 +109,11 @@ fn named<M>(message: M, id: Option<&str>) -> Request<M> {
 }
 
 /// Converts a write's response. The response omits the written value, so `put` supplies it.
-fn written(answer: WriteResponse, put: Option<&String>) -> Reply {
-    let mismatch = answer.result() == Done::Mismatch;
-    let value = answer.value.as_deref();
+fn written(response: WriteResponse, put: Option<&String>) -> Reply {
+    let mismatch = response.result() == Done::Mismatch;
+    let value = response.value.as_deref();
     let value = if mismatch { value } else { put.map(String::as_bytes).or(value) };
-    let row = (answer.version > 0).then(|| shown(value, answer.version));
+    let row = (response.version > 0).then(|| shown(value, response.version));
     Reply::Done { row, mismatch }
 }
 

@@ -20,7 +20,7 @@ const UNKNOWN_MAX: u64 = 10;
 
 /// The rows in use.
 #[derive(Debug)]
-pub struct Rota {
+pub struct KeyPool {
     key_requests: u64,
     // Locked briefly by tasks on all threads.
     shared: Mutex<Shared>,
@@ -45,7 +45,7 @@ struct InUse {
 
 /// Permission to send one request for a row. The client returns it afterwards.
 #[derive(Debug)]
-pub struct Turn {
+pub struct Lease {
     /// The row's key.
     pub key: String,
     /// The row's probable value, or `None` if it is probably absent.
@@ -53,7 +53,7 @@ pub struct Turn {
     place: usize,
 }
 
-impl Rota {
+impl KeyPool {
     /// Creates a pool of `load.keys` rows.
     #[must_use]
     pub fn new(load: &Load) -> Self {
@@ -66,24 +66,24 @@ impl Rota {
     }
 
     /// Leases a random row. Returns `None` if that row has too many requests in flight.
-    pub fn take(&self, dice: &mut SmallRng) -> Option<Turn> {
+    pub fn take(&self, rng: &mut SmallRng) -> Option<Lease> {
         let mut shared = self.shared.lock();
-        let place = dice.random_range(0..shared.rows.len());
+        let place = rng.random_range(0..shared.rows.len());
         let row = shared.rows.get_mut(place)?;
         if row.in_flight >= AT_ONCE_MAX {
             return None;
         }
         row.in_flight += 1;
         row.requests += 1;
-        Some(Turn { key: row.key.clone(), guess: row.seen.clone(), place })
+        Some(Lease { key: row.key.clone(), guess: row.seen.clone(), place })
     }
 
     /// Returns a lease. `seen` is the value that the response showed, if it showed one.
-    pub fn give_back(&self, turn: &Turn, unknown: bool, seen: Option<Option<String>>) {
+    pub fn release(&self, lease: &Lease, unknown: bool, seen: Option<Option<String>>) {
         let mut shared = self.shared.lock();
         let key_requests = self.key_requests;
         // The row may have been replaced in the meantime.
-        let here = shared.rows.get_mut(turn.place).filter(|row| row.key == turn.key);
+        let here = shared.rows.get_mut(lease.place).filter(|row| row.key == lease.key);
         let Some(row) = here else { return };
         row.in_flight -= 1;
         row.unknown += u64::from(unknown);
@@ -92,7 +92,7 @@ impl Rota {
         }
         if row.requests >= key_requests || row.unknown >= UNKNOWN_MAX {
             let fresh = shared.fresh();
-            if let Some(row) = shared.rows.get_mut(turn.place) {
+            if let Some(row) = shared.rows.get_mut(lease.place) {
                 *row = fresh;
             }
         }
@@ -133,46 +133,49 @@ mod tests {
 
     use super::*;
 
-    fn rota(keys: usize) -> (Rota, SmallRng) {
+    fn key_pool(keys: usize) -> (KeyPool, SmallRng) {
         let (pause, timeout) = (Duration::ZERO, Duration::ZERO);
         let load = Load { keys, key_requests: 20, pause, timeout };
-        (Rota::new(&load), SmallRng::seed_from_u64(1))
+        (KeyPool::new(&load), SmallRng::seed_from_u64(1))
     }
 
     #[test]
     fn a_row_has_ten_clients_at_most_and_is_left_after_its_requests() {
-        let (rota, mut dice) = rota(1);
-        let turns: Vec<_> = (0..20).filter_map(|_| rota.take(&mut dice)).collect();
-        assert_eq!(turns.len(), 10);
-        turns.iter().for_each(|turn| rota.give_back(turn, false, None));
+        let (key_pool, mut rng) = key_pool(1);
+        let leases: Vec<_> = (0..20).filter_map(|_| key_pool.take(&mut rng)).collect();
+        assert_eq!(leases.len(), 10);
+        leases.iter().for_each(|lease| key_pool.release(lease, false, None));
         let mut used = BTreeMap::new();
         for _ in 0..100 {
-            let turn = rota.take(&mut dice).unwrap();
-            *used.entry(turn.key.clone()).or_insert(0) += 1;
-            rota.give_back(&turn, false, None);
+            let lease = key_pool.take(&mut rng).unwrap();
+            *used.entry(lease.key.clone()).or_insert(0) += 1;
+            key_pool.release(&lease, false, None);
         }
         assert_eq!(used["list-0"], 10);
         assert_eq!(used["row-1"], 20);
-        assert_eq!(rota.all().len(), used.len() + usize::from(used.len() < rota.all().len()));
+        assert_eq!(
+            key_pool.all().len(),
+            used.len() + usize::from(used.len() < key_pool.all().len())
+        );
     }
 
     #[test]
     fn a_row_is_left_when_too_many_requests_ended_unknown() {
-        let (rota, mut dice) = rota(1);
+        let (key_pool, mut rng) = key_pool(1);
         for _ in 0..10 {
-            let turn = rota.take(&mut dice).unwrap();
-            assert_eq!(turn.key, "list-0");
-            rota.give_back(&turn, true, None);
+            let lease = key_pool.take(&mut rng).unwrap();
+            assert_eq!(lease.key, "list-0");
+            key_pool.release(&lease, true, None);
         }
-        assert_eq!(rota.take(&mut dice).unwrap().key, "row-1");
+        assert_eq!(key_pool.take(&mut rng).unwrap().key, "row-1");
     }
 
     #[test]
     fn a_guess_is_what_was_seen_last() {
-        let (rota, mut dice) = rota(1);
-        let turn = rota.take(&mut dice).unwrap();
-        assert_eq!(turn.guess, None);
-        rota.give_back(&turn, false, Some(Some("a;".to_owned())));
-        assert_eq!(rota.take(&mut dice).unwrap().guess.as_deref(), Some("a;"));
+        let (key_pool, mut rng) = key_pool(1);
+        let lease = key_pool.take(&mut rng).unwrap();
+        assert_eq!(lease.guess, None);
+        key_pool.release(&lease, false, Some(Some("a;".to_owned())));
+        assert_eq!(key_pool.take(&mut rng).unwrap().guess.as_deref(), Some("a;"));
     }
 }

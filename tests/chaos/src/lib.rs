@@ -6,19 +6,19 @@
 //! read through every node and from every replica, and [`oracle`] checks the history.
 //!
 //! * [`plan`] derives a schedule from the seed and the [`faults`] that this machine supports.
-//! * [`sandbox`] provides addresses, disks and packet [`rules`]. [`packet_delay`] delays packets, and
-//!   [`tracer`] delays or fails syncs.
+//! * [`sandbox`] provides addresses, disks and packet [`rules`]. [`packet_delay`] delays packets,
+//!   and [`tracer`] delays or fails syncs.
 //! * [`member`] manages one node's process, and [`clock`] skews its wall clock.
 //! * [`proxy`] runs the shipped proxy in front of the nodes.
 //! * [`client`] is the workload. It takes keys from the [`key_pool`] and records results in the
 //!   [`context`]. A third of the clients use [`grpc`].
-//! * [`testbed`] combines these into a cluster, [`nemesis`] injects one fault, and [`run`] executes a
-//!   whole plan.
+//! * [`testbed`] combines these into a cluster, [`nemesis`] injects one fault, and [`run`] executes
+//!   a whole plan.
 //! * [`change`] adds, drains and removes nodes, and [`topology`] checks the resulting placement.
-//! * [`reshard`] moves shards and changes groups throughout the run, while [`scan_checker`] checks that
-//!   no row is lost or duplicated.
-//! * [`crash_case`] pairs each crash point with a [`scenario`] that reaches it, and [`crashes`] runs all
-//!   pairs against a build with failpoints.
+//! * [`reshard`] moves shards and changes groups throughout the run, while [`scan_checker`] checks
+//!   that no row is lost or duplicated.
+//! * [`crash_case`] pairs each crash point with a [`scenario`] that reaches it, and [`crashes`]
+//!   runs all pairs against a build with failpoints.
 //!
 //! Besides `chaos`, the crate has two binaries: `crashes` runs the crash tests, and `soak` runs all
 //! randomized tests for hours.

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use chaos::faults::Kind;
 use chaos::plan::Plan;
-use chaos::run::{self, Ran};
-use chaos::testbed::Stand;
+use chaos::run::{self, RunOutcome};
+use chaos::testbed::Testbed;
 use chaos::{evidence, packet_delay, sandbox};
 use clap::Parser;
 use oracle::{Limits, Tally, judge};
@@ -62,7 +62,7 @@ fn main() -> ExitCode {
         kinds.iter().for_each(|kind| println!("{}", kind.name()));
         return ExitCode::SUCCESS;
     }
-    program::run("chaos", whole(&args, &kinds))
+    program::run("chaos", run_and_check(&args, &kinds))
 }
 
 fn kinds(only: &[String]) -> Result<Vec<Kind>, String> {
@@ -79,22 +79,22 @@ fn kinds(only: &[String]) -> Result<Vec<Kind>, String> {
     only.iter().map(known).collect()
 }
 
-async fn whole(args: &Args, kinds: &[Kind]) -> Result<ExitCode, String> {
+async fn run_and_check(args: &Args, kinds: &[Kind]) -> Result<ExitCode, String> {
     let plan = Plan::new(args.seed, Duration::from_secs(args.seconds), kinds, args.replicas.into());
     let root = tempfile::Builder::new().prefix("rdb-chaos-").tempdir();
     let root = root.map_err(|error| format!("create a directory: {error}"))?;
     let start = Instant::now();
-    let stand = Stand::start(&plan, root.path())?;
-    let say = |text: &str| eprintln!("chaos: {:>6.1}s {text}", start.elapsed().as_secs_f64());
-    let ran = run::run(&plan, &stand, say).await;
-    let (Ran { history, violations }, resharded) = match ran {
-        Ok(ran) => ran,
+    let testbed = Testbed::start(&plan, root.path())?;
+    let progress = |text: &str| eprintln!("chaos: {:>6.1}s {text}", start.elapsed().as_secs_f64());
+    let outcome = run::run(&plan, &testbed, progress).await;
+    let (RunOutcome { history, violations }, resharded) = match outcome {
+        Ok(outcome) => outcome,
         Err(why) => {
             let kept = root.keep();
             return Err(format!("bootstrap failed: {why}; see the logs in {}", kept.display()));
         }
     };
-    say(&format!("checking {} operations", history.operations.len()));
+    progress(&format!("checking {} operations", history.operations.len()));
     let mut verdict = judge(&history, &Limits::default());
     verdict.violations += violations.len();
     let mut report = String::new();
@@ -111,14 +111,14 @@ async fn whole(args: &Args, kinds: &[Kind]) -> Result<ExitCode, String> {
     if let Some(path) = &args.history {
         history.save(path).map_err(|error| error.to_string())?;
     }
-    say("checked the history");
+    progress("checked the history");
     if !verdict.is_clean() {
-        match evidence::keep(&args.evidence, &plan, &stand, (&history, &report)) {
+        match evidence::keep(&args.evidence, &plan, &testbed, (&history, &report)) {
             Ok(kept) => eprintln!("chaos: saved the evidence in {}", kept.display()),
             Err(why) => eprintln!("chaos: cannot save the evidence: {why}"),
         }
     }
-    drop(stand);
+    drop(testbed);
     println!("{report}");
     Ok(if verdict.is_clean() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -15,14 +15,14 @@ use parking_lot::Mutex;
 use tests::{Node, process};
 use tokio::time::sleep;
 
-use crate::context::Stage;
-use crate::sandbox::{self, Ground};
+use crate::context::Context;
+use crate::sandbox::{self, Sandbox};
 
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How a process exited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub enum ExitKind {
     /// By a signal.
     Signal(Signal),
     /// With an exit code.
@@ -30,15 +30,15 @@ pub enum Ending {
 }
 
 /// The process hit its crash point.
-pub const ABORTED: Ending = Ending::Signal(Signal::SIGABRT);
+pub const ABORTED: ExitKind = ExitKind::Signal(Signal::SIGABRT);
 /// The disk failed.
-pub const STORAGE_FAULT: Ending = Ending::Code(20);
+pub const STORAGE_FAULT: ExitKind = ExitKind::Code(20);
 /// The disk is full.
-pub const DISK_FULL: Ending = Ending::Code(21);
+pub const DISK_FULL: ExitKind = ExitKind::Code(21);
 /// The node rejected its data directory.
-pub const REFUSED: Ending = Ending::Code(22);
+pub const REFUSED: ExitKind = ExitKind::Code(22);
 /// The node was removed from its cluster.
-pub const REMOVED: Ending = Ending::Code(23);
+pub const REMOVED: ExitKind = ExitKind::Code(23);
 
 /// One node's process. Dropping it kills the process.
 #[derive(Debug)]
@@ -49,13 +49,13 @@ pub struct Member {
     pub node: Node,
     /// The mount point of the node's file system.
     pub disk: PathBuf,
-    stage: Arc<Stage>,
+    context: Arc<Context>,
     /// The exits that are currently expected.
-    explained: Mutex<Vec<Ending>>,
+    explained: Mutex<Vec<ExitKind>>,
     /// Extra environment variables for the next start.
     environment: Mutex<Vec<String>>,
     /// How the process last exited.
-    ended: Mutex<Option<Ending>>,
+    ended: Mutex<Option<ExitKind>>,
     /// Until the first wipe, an empty directory means that the cluster is new.
     was_wiped: AtomicBool,
 }
@@ -63,13 +63,13 @@ pub struct Member {
 impl Member {
     /// Creates a member without starting it.
     #[must_use]
-    pub fn new(n: usize, node: Node, root: &Path, stage: Arc<Stage>) -> Self {
+    pub fn new(n: usize, node: Node, root: &Path, context: Arc<Context>) -> Self {
         let (explained, environment, ended, was_wiped) = Default::default();
         Self {
             n,
             node,
             disk: sandbox::disk(root, n),
-            stage,
+            context,
             explained,
             environment,
             ended,
@@ -78,28 +78,28 @@ impl Member {
     }
 
     /// Starts the node unless it is running.
-    pub fn start(&self, ground: &Ground) {
-        self.start_through(ground, &[]);
+    pub fn start(&self, sandbox: &Sandbox) {
+        self.start_through(sandbox, &[]);
     }
 
     /// Starts the node through the wrapper command `before`, unless it is running.
-    pub fn start_through(&self, ground: &Ground, before: &[String]) {
+    pub fn start_through(&self, sandbox: &Sandbox, before: &[String]) {
         if self.runs() {
             return;
         }
-        let mut front = ground.front(self.n);
-        front.extend_from_slice(before);
+        let mut wrapper = sandbox.wrapper(self.n);
+        wrapper.extend_from_slice(before);
         let mut environment = self.environment.lock().clone();
         if !self.was_wiped.load(Ordering::Relaxed) {
             environment.push("RDB_CLUSTER_FOUNDING_DELAY=0s".to_owned());
         }
         if !environment.is_empty() {
-            front.push("env".to_owned());
-            front.extend(environment);
+            wrapper.push("env".to_owned());
+            wrapper.extend(environment);
         }
-        self.node.start_through(&front);
+        self.node.start_through(&wrapper);
         if let Some(pid) = self.pid() {
-            ground.adopt(self.n, pid);
+            sandbox.adopt(self.n, pid);
         }
     }
 
@@ -116,11 +116,11 @@ impl Member {
             let how = ending(status);
             let exit = Exit {
                 node: self.node.name.clone(),
-                at_ns: self.stage.now_ns(),
+                at_ns: self.context.now_ns(),
                 how: status.to_string(),
                 explained: how.is_some_and(|how| explained.contains(&how)),
             };
-            self.stage.recorder.note(Line::Exit(exit));
+            self.context.recorder.note(Line::Exit(exit));
             explained.clear();
             *self.ended.lock() = how;
         }
@@ -129,7 +129,7 @@ impl Member {
 
     /// Whether the node is down and last exited as `how`.
     #[must_use]
-    pub fn has_ended(&self, how: Ending) -> bool {
+    pub fn has_ended(&self, how: ExitKind) -> bool {
         !self.runs() && *self.ended.lock() == Some(how)
     }
 
@@ -161,14 +161,14 @@ impl Member {
 
     /// Allows these exits until the node exits or [`expect_nothing`](Self::expect_nothing) is
     /// called.
-    pub fn expect(&self, endings: &[Ending]) {
+    pub fn expect(&self, endings: &[ExitKind]) {
         self.explained.lock().extend(endings);
     }
 
     /// Treats any further exit as unexpected.
     pub fn expect_nothing(&self) {
         // Record a pending exit first, while it is still expected.
-        let _noted = self.runs();
+        let _ignored = self.runs();
         self.explained.lock().clear();
     }
 
@@ -184,7 +184,7 @@ impl Member {
         if !self.runs() {
             return false;
         }
-        self.expect(&[Ending::Signal(Signal::SIGKILL)]);
+        self.expect(&[ExitKind::Signal(Signal::SIGKILL)]);
         self.signal(Signal::SIGKILL);
         self.is_gone_within(Duration::from_secs(10)).await
     }
@@ -194,7 +194,7 @@ impl Member {
         if !self.runs() {
             return false;
         }
-        self.expect(&[Ending::Code(0)]);
+        self.expect(&[ExitKind::Code(0)]);
         self.signal(Signal::SIGTERM);
         self.is_gone_within(limit).await
     }
@@ -212,7 +212,7 @@ impl Member {
             if start.elapsed() > limit {
                 return false;
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
         true
     }
@@ -224,14 +224,14 @@ impl Drop for Member {
         process::signal(pid, Signal::SIGKILL);
         let start = Instant::now();
         while self.node.ended().is_none() && start.elapsed() < Duration::from_secs(10) {
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }
 
-fn ending(status: ExitStatus) -> Option<Ending> {
+fn ending(status: ExitStatus) -> Option<ExitKind> {
     if let Some(code) = status.code() {
-        return Some(Ending::Code(code));
+        return Some(ExitKind::Code(code));
     }
-    Signal::try_from(status.signal()?).ok().map(Ending::Signal)
+    Signal::try_from(status.signal()?).ok().map(ExitKind::Signal)
 }

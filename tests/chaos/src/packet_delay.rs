@@ -12,14 +12,14 @@ use std::time::{Duration, Instant};
 
 use nfq::{Queue, Verdict};
 
-use crate::sandbox::Ground;
+use crate::sandbox::Sandbox;
 
 /// The flag that makes this program delay packets.
 pub const FLAG: &str = "--hold-packets";
 const QUEUE: u16 = 0;
 /// The maximum number of packets held at once. Further packets are lost.
 const HELD_MAX: usize = 8_192;
-const LOOK_EVERY: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Delays each packet of this process's network namespace by a random time between `least` and
 /// `most`. Runs until the process is killed.
@@ -44,7 +44,7 @@ pub fn hold(least: Duration, most: Duration) -> io::Result<()> {
             }
             // Drop the packet, as a congested link would.
             Ok(_) => continue,
-            Err(error) if error.kind() == ErrorKind::WouldBlock => thread::sleep(LOOK_EVERY),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => thread::sleep(POLL_INTERVAL),
             Err(error) => return Err(error),
         }
         while let Some(first) = held.first_entry().filter(|first| first.key().0 <= now) {
@@ -58,25 +58,25 @@ pub fn hold(least: Duration, most: Duration) -> io::Result<()> {
 
 /// A process that delays a node's packets. Dropping it restores normal delivery.
 #[derive(Debug)]
-pub struct Holder<'g> {
+pub struct PacketDelayer<'g> {
     child: Child,
-    ground: &'g Ground,
+    sandbox: &'g Sandbox,
     n: usize,
 }
 
-impl<'g> Holder<'g> {
+impl<'g> PacketDelayer<'g> {
     /// Starts delaying node `n`'s packets by between `least` and `most`.
     ///
     /// # Errors
     ///
     /// If the process cannot be started or the queue cannot be set up.
     pub fn begin(
-        ground: &'g Ground,
+        sandbox: &'g Sandbox,
         n: usize,
         (least, most): (Duration, Duration),
     ) -> Result<Self, String> {
         let own = std::env::current_exe().map_err(|error| error.to_string())?;
-        let mut words = ground.front(n);
+        let mut words = sandbox.wrapper(n);
         words.push(own.display().to_string());
         words.extend([FLAG.to_owned(), format!("{},{}", least.as_millis(), most.as_millis())]);
         let (program, args) = words.split_first().ok_or("no command")?;
@@ -86,9 +86,9 @@ impl<'g> Holder<'g> {
             .stdout(Stdio::null())
             .spawn()
             .map_err(|error| format!("{program}: {error}"))?;
-        let holder = Self { child, ground, n };
-        ground.set_queue(n, true)?;
-        Ok(holder)
+        let delayer = Self { child, sandbox, n };
+        sandbox.set_queue(n, true)?;
+        Ok(delayer)
     }
 
     /// Whether the process is still running.
@@ -97,10 +97,10 @@ impl<'g> Holder<'g> {
     }
 }
 
-impl Drop for Holder<'_> {
+impl Drop for PacketDelayer<'_> {
     fn drop(&mut self) {
         // Remove the queue first: packets in a queue without a reader are lost.
-        let _gone = self.ground.set_queue(self.n, false);
+        let _gone = self.sandbox.set_queue(self.n, false);
         let _gone = self.child.kill();
         let _ended = self.child.wait();
     }

@@ -114,24 +114,24 @@ impl Plan {
     /// Creates the plan for a run of length `run`, with faults from `kinds`.
     #[must_use]
     pub fn new(seed: u64, run: Duration, kinds: &[Kind], replicas: usize) -> Self {
-        let mut dice = SmallRng::seed_from_u64(seed);
+        let mut rng = SmallRng::seed_from_u64(seed);
         let ms = Duration::from_millis;
         let settings = Settings {
-            groups: dice.random_range(2..=4),
+            groups: rng.random_range(2..=4),
             replicas,
-            snapshot_log_bytes: 1 << dice.random_range(17..=20),
-            log_keep_entries: dice.random_range(0..=1_000),
+            snapshot_log_bytes: 1 << rng.random_range(17..=20),
+            log_keep_entries: rng.random_range(0..=1_000),
         };
         let load = Load {
-            keys: dice.random_range(12..=24),
-            key_requests: dice.random_range(300..=1_000),
-            pause: ms(dice.random_range(2..=20)),
-            timeout: ms(dice.random_range(1_000..=6_000)),
+            keys: rng.random_range(12..=24),
+            key_requests: rng.random_range(300..=1_000),
+            pause: ms(rng.random_range(2..=20)),
+            timeout: ms(rng.random_range(1_000..=6_000)),
         };
-        let clients = dice.random_range(24..=48);
-        let faults = faults(&mut dice, run, kinds);
-        let slow = Slow { node: dice.random_range(0..NODES), seconds: dice.random_range(SLOW) };
-        let slow = Some(slow).filter(|_| kinds.contains(&Kind::Clock) && dice.random());
+        let clients = rng.random_range(24..=48);
+        let faults = faults(&mut rng, run, kinds);
+        let slow = Slow { node: rng.random_range(0..NODES), seconds: rng.random_range(SLOW) };
+        let slow = Some(slow).filter(|_| kinds.contains(&Kind::Clock) && rng.random());
         Self { seed, run, settings, load, clients, faults, slow }
     }
 
@@ -148,29 +148,29 @@ impl Plan {
 }
 
 /// Schedules every kind once in random order, and repeats while time remains.
-fn faults(dice: &mut SmallRng, run: Duration, kinds: &[Kind]) -> Vec<Planned> {
+fn faults(rng: &mut SmallRng, run: Duration, kinds: &[Kind]) -> Vec<Planned> {
     let mut planned = Vec::new();
     let mut left = run;
     let companions: Vec<_> = kinds.iter().copied().filter(|kind| kind.is_companion()).collect();
-    let mut upsets = [Kind::KillLeader, Kind::PauseLeader];
-    upsets.shuffle(dice);
-    let mut upsets = upsets.into_iter().cycle();
+    let mut leader_faults = [Kind::KillLeader, Kind::PauseLeader];
+    leader_faults.shuffle(rng);
+    let mut leader_faults = leader_faults.into_iter().cycle();
     loop {
         let before = planned.len();
-        for kind in deck(dice, kinds) {
-            let mut ms = |from, to| Duration::from_millis(dice.random_range(from..to));
+        for kind in deck(rng, kinds) {
+            let mut ms = |from, to| Duration::from_millis(rng.random_range(from..to));
             let (calm, hold) = (ms(500, 3_000), ms(1_500, 5_000));
             let hold = if kind == Kind::Distance { hold + MEASURING } else { hold };
             let overhead = if kind.is_change() { CHANGE_OVERHEAD } else { OVERHEAD };
             let Some(rest) = left.checked_sub(calm + hold + overhead) else { continue };
             let due = run - left;
             left = rest;
-            let beside = match dice.random_range(0..3) {
-                _ if kind.is_change() => upsets.next(),
-                0 => companions.choose(dice).copied().filter(|beside| *beside != kind),
+            let beside = match rng.random_range(0..3) {
+                _ if kind.is_change() => leader_faults.next(),
+                0 => companions.choose(rng).copied().filter(|beside| *beside != kind),
                 _ => None,
             };
-            planned.push(Planned { kind, beside, due, calm, hold, seed: dice.random() });
+            planned.push(Planned { kind, beside, due, calm, hold, seed: rng.random() });
         }
         if kinds.is_empty() || planned.len() < before + kinds.len() {
             return planned;
@@ -179,12 +179,12 @@ fn faults(dice: &mut SmallRng, run: Duration, kinds: &[Kind]) -> Vec<Planned> {
 }
 
 /// Shuffles the kinds, keeping membership changes and [`Kind::Distance`] near the start.
-fn deck(dice: &mut SmallRng, kinds: &[Kind]) -> Vec<Kind> {
+fn deck(rng: &mut SmallRng, kinds: &[Kind]) -> Vec<Kind> {
     let mut deck = kinds.to_vec();
-    deck.shuffle(dice);
+    deck.shuffle(rng);
     deck.sort_by_key(|kind| !kind.is_change() && *kind != Kind::Distance);
     let (early, _) = deck.split_at_mut(CHANGES_WITHIN.min(kinds.len()));
-    early.shuffle(dice);
+    early.shuffle(rng);
     deck
 }
 
@@ -221,8 +221,12 @@ mod tests {
             changes.retain(|planned| planned.kind.is_change());
             let kinds: BTreeSet<_> = changes.iter().map(|planned| planned.kind).collect();
             assert_eq!(kinds.len(), 5, "{seed}");
-            let upsets: BTreeSet<_> = changes.iter().map(|planned| planned.beside).collect();
-            assert_eq!(upsets, [Some(Kind::KillLeader), Some(Kind::PauseLeader)].into(), "{seed}");
+            let leader_faults: BTreeSet<_> = changes.iter().map(|planned| planned.beside).collect();
+            assert_eq!(
+                leader_faults,
+                [Some(Kind::KillLeader), Some(Kind::PauseLeader)].into(),
+                "{seed}"
+            );
         }
     }
 

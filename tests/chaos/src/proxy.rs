@@ -23,7 +23,7 @@ const PAIRS_OF_PORTS: u16 = 1_000;
 
 /// The proxy of a run. Dropping it kills the process.
 #[derive(Debug)]
-pub struct Front {
+pub struct ProxyProcess {
     folder: PathBuf,
     port: u16,
     /// Reserves the port against other runs, even while the proxy is down.
@@ -35,7 +35,7 @@ pub struct Front {
     proxy: Mutex<Option<Proxy>>,
 }
 
-impl Front {
+impl ProxyProcess {
     /// Whether HAProxy is installed.
     #[must_use]
     pub fn is_offered() -> bool {

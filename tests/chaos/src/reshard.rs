@@ -16,7 +16,7 @@ use rand::seq::{IndexedRandom, IteratorRandom};
 use tokio::sync::MutexGuard;
 use tokio::time::{sleep, timeout};
 
-use crate::testbed::Stand;
+use crate::testbed::Testbed;
 
 /// The pause between admin operations.
 const PAUSE_MS: Range<u64> = 100..1_200;
@@ -39,8 +39,8 @@ pub const REQUIRED: [(&str, u64); 3] = [(ADDED, 120), (REMOVED, 120), (BUSY_MOVE
 /// Submits random resharding operations.
 #[derive(Debug)]
 pub struct Resharder<'a> {
-    stand: &'a Stand,
-    dice: SmallRng,
+    testbed: &'a Testbed,
+    rng: SmallRng,
     /// The number of groups alternates between this and one more.
     groups_min: usize,
     regrouped: Instant,
@@ -52,11 +52,11 @@ pub struct Resharder<'a> {
 impl<'a> Resharder<'a> {
     /// Creates a resharder for a bootstrapped cluster.
     #[must_use]
-    pub fn new(stand: &'a Stand, dice: SmallRng) -> Self {
-        let groups_min = stand.owners().len().min(GROUPS_MAX - 1);
+    pub fn new(testbed: &'a Testbed, rng: SmallRng) -> Self {
+        let groups_min = testbed.owners().len().min(GROUPS_MAX - 1);
         Self {
-            stand,
-            dice,
+            testbed,
+            rng,
             groups_min,
             regrouped: Instant::now(),
             map: None,
@@ -67,22 +67,22 @@ impl<'a> Resharder<'a> {
     /// Submits operations until the future is dropped.
     pub async fn run(&mut self) -> Infallible {
         loop {
-            sleep(Duration::from_millis(self.dice.random_range(PAUSE_MS))).await;
-            let _turn = self.stand.resharding.lock().await;
+            sleep(Duration::from_millis(self.rng.random_range(PAUSE_MS))).await;
+            let _turn = self.testbed.resharding.lock().await;
             let _taken_or_not = timeout(TURN_MAX, self.turn()).await;
         }
     }
 
     async fn turn(&mut self) -> Option<()> {
-        let member = self.stand.members().choose(&mut self.dice)?;
+        let member = self.testbed.members().choose(&mut self.rng)?;
         self.count(member.map().await?);
-        let order = self.choose(&member.node.status().await.ok()?.cluster?)?;
-        member.order(&order).await.map(drop)
+        let op = self.choose(&member.node.status().await.ok()?.cluster?)?;
+        member.send_op(&op).await.map(drop)
     }
 
     fn choose(&mut self, overview: &Overview) -> Option<AdminOp> {
         let groups = overview.groups.get(1..)?;
-        let group = groups.choose(&mut self.dice)?;
+        let group = groups.choose(&mut self.rng)?;
         let all_serve = groups.iter().all(|it| it.state == GroupState::Active && it.shards > 0);
         if all_serve && self.regrouped.elapsed() > REGROUP_AFTER {
             self.regrouped = Instant::now();
@@ -91,12 +91,12 @@ impl<'a> Resharder<'a> {
                 false => AdminOp::AddGroup { replicas: None },
             });
         }
-        Some(match self.dice.random_range(0..16) {
+        Some(match self.rng.random_range(0..16) {
             0 => AdminOp::Unpin(ShardSet::ALL),
             1 if group.state == GroupState::Leaving => AdminOp::KeepGroup(group.gid),
             _ => {
-                let busy = self.stand.stage.rota.shards();
-                let shards = (0..PINNED_AT_ONCE).filter_map(|_| busy.iter().choose(&mut self.dice));
+                let busy = self.testbed.context.key_pool.shards();
+                let shards = (0..PINNED_AT_ONCE).filter_map(|_| busy.iter().choose(&mut self.rng));
                 AdminOp::Pin { shards: shards.collect(), to: group.gid }
             }
         })
@@ -112,7 +112,7 @@ impl<'a> Resharder<'a> {
             let got = group.shards - had;
             self.seen.add(ADDED, u64::from(had.is_empty() && !got.is_empty()));
             self.seen.add(MOVED, got.len() as u64);
-            self.seen.add(BUSY_MOVED, (got & self.stand.stage.rota.shards()).len() as u64);
+            self.seen.add(BUSY_MOVED, (got & self.testbed.context.key_pool.shards()).len() as u64);
         }
         let ended = old.groups.iter().filter(|group| shards(&new, group.gid).is_none());
         self.seen.add(REMOVED, ended.count() as u64);
@@ -120,11 +120,11 @@ impl<'a> Resharder<'a> {
     }
 }
 
-impl Stand {
+impl Testbed {
     /// Waits until no shard or replica moves, and blocks resharding while the guard lives.
-    pub(crate) async fn hold_still(&self) -> Result<MutexGuard<'_, ()>, String> {
+    pub(crate) async fn pause_resharding(&self) -> Result<MutexGuard<'_, ()>, String> {
         let guard = self.resharding.lock().await;
-        self.until_settled().await.inspect_err(|why| self.stage.violated(why.clone()))?;
+        self.until_settled().await.inspect_err(|why| self.context.violated(why.clone()))?;
         Ok(guard)
     }
 }

@@ -10,16 +10,16 @@ pub const TABLE: &str = "chaos";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
     /// Whether the rule matches incoming or outgoing packets.
-    pub way: Way,
+    pub direction: Direction,
     /// The remote addresses that the rule matches.
     pub peers: Vec<Ipv4Addr>,
     /// What happens to matching packets.
-    pub fate: Fate,
+    pub action: Action,
 }
 
 /// The direction of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
+pub enum Direction {
     /// To the node.
     In,
     /// From the node.
@@ -28,7 +28,7 @@ pub enum Way {
 
 /// What happens to packets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum Action {
     /// All packets are dropped.
     Drop,
     /// This percentage of packets is dropped.
@@ -40,8 +40,8 @@ pub enum Fate {
 /// Returns rules that drop all packets to and from `peers`.
 #[must_use]
 pub fn cut(peers: &[Ipv4Addr]) -> Vec<Rule> {
-    let rule = |way| Rule { way, peers: peers.to_vec(), fate: Fate::Drop };
-    vec![rule(Way::In), rule(Way::Out)]
+    let rule = |direction| Rule { direction, peers: peers.to_vec(), action: Action::Drop };
+    vec![rule(Direction::In), rule(Direction::Out)]
 }
 
 /// Returns an nft script that replaces all existing rules with `rules`.
@@ -52,20 +52,24 @@ pub fn script(rules: &[Rule]) -> String {
         return text;
     }
     let _infallible = writeln!(text, "table ip {TABLE} {{");
-    for (way, hook, address) in [(Way::In, "input", "saddr"), (Way::Out, "output", "daddr")] {
+    for (direction, hook, address) in
+        [(Direction::In, "input", "saddr"), (Direction::Out, "output", "daddr")]
+    {
         let _infallible =
             writeln!(text, "chain {hook} {{ type filter hook {hook} priority 0; policy accept;");
-        for rule in rules.iter().filter(|rule| rule.way == way && !rule.peers.is_empty()) {
+        for rule in
+            rules.iter().filter(|rule| rule.direction == direction && !rule.peers.is_empty())
+        {
             let peers: Vec<_> = rule.peers.iter().map(ToString::to_string).collect();
             let peers = peers.join(", ");
-            let fate = match rule.fate {
-                Fate::Drop => "counter drop".to_owned(),
-                Fate::Lose(percent) => {
+            let action = match rule.action {
+                Action::Drop => "counter drop".to_owned(),
+                Action::Lose(percent) => {
                     format!("numgen random mod 100 < {percent} counter drop")
                 }
-                Fate::Reset => "meta l4proto tcp counter reject with tcp reset".to_owned(),
+                Action::Reset => "meta l4proto tcp counter reject with tcp reset".to_owned(),
             };
-            let _infallible = writeln!(text, "ip {address} {{ {peers} }} {fate}");
+            let _infallible = writeln!(text, "ip {address} {{ {peers} }} {action}");
         }
         text.push_str("}\n");
     }
@@ -88,7 +92,7 @@ mod tests {
     #[test]
     fn a_script_replaces_what_was_there() {
         let peers = vec![Ipv4Addr::new(10, 0, 0, 2), Ipv4Addr::new(10, 0, 0, 3)];
-        let text = script(&[Rule { way: Way::In, peers, fate: Fate::Lose(20) }]);
+        let text = script(&[Rule { direction: Direction::In, peers, action: Action::Lose(20) }]);
         assert!(text.starts_with("add table ip chaos\ndelete table ip chaos\ntable ip chaos {"));
         let rule = "ip saddr { 10.0.0.2, 10.0.0.3 } numgen random mod 100 < 20 counter drop";
         assert!(text.contains(rule), "{text}");

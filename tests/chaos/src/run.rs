@@ -17,14 +17,14 @@ use tokio::time::{sleep, timeout};
 
 use crate::client::Client;
 use crate::plan::{NODES, Plan, Planned};
-use crate::proxy::Front;
+use crate::proxy::ProxyProcess;
 use crate::reshard::{self, Resharder};
-use crate::scan_checker::Census;
-use crate::testbed::Stand;
+use crate::scan_checker::ScanChecker;
+use crate::testbed::Testbed;
 use crate::{search, topology};
 
 /// How long the bootstrap may take.
-const FOUNDING: Duration = Duration::from_secs(60);
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many times to try a fault that has no observed effect. The test cannot control whether a
 /// node syncs or allocates memory while the fault is active.
 const ATTEMPTS: u64 = 3;
@@ -33,68 +33,72 @@ const HURRIED: Duration = Duration::from_millis(500);
 /// A run may take this many times its planned length to reach the planned number of operations.
 const RUN_MAX: u32 = 2;
 /// How long a healed cluster may take until it serves, and until its replicas are equal.
-const HEALING: Duration = Duration::from_secs(30);
+const HEAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Scans of all shards, of which a run must show one in so many seconds.
 const SCANS: (&str, u64) = ("scans", 15);
 /// Writes that the healed cluster must acknowledge.
 const HEALED_WRITES: usize = 100;
 /// How long clients may take to finish, including retries.
-const ENDING: Duration = Duration::from_secs(60);
+const CLIENT_END_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the last reads may take.
-const READING: Duration = Duration::from_secs(120);
+const READ_BACK_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a node may take to stop.
-const STOPPING: Duration = Duration::from_secs(20);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// How many times digests are read until the replicas of each group are at the same index.
 const COMPARED_MAX: usize = 10;
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The result of a run.
 #[derive(Debug)]
-pub struct Ran {
+pub struct RunOutcome {
     /// The recorded history.
     pub history: History,
     /// Violations that the history cannot express.
     pub violations: Vec<String>,
 }
 
-/// Executes the plan and counts the changes to shards and groups. Reports progress through `say`.
+/// Executes the plan and counts the changes to shards and groups. Logs through `progress`.
 ///
 /// # Errors
 ///
 /// If the cluster never bootstrapped, so that there is no history to check.
-pub async fn run(plan: &Plan, stand: &Stand, say: impl Fn(&str)) -> Result<(Ran, Tally), String> {
-    let founded = stand.wait_whole(FOUNDING).await?;
-    say(&format!("bootstrapped in {founded:.1?}"));
-    stand.front.iter().for_each(Front::open);
+pub async fn run(
+    plan: &Plan,
+    testbed: &Testbed,
+    progress: impl Fn(&str),
+) -> Result<(RunOutcome, Tally), String> {
+    let elapsed = testbed.wait_converged(BOOTSTRAP_TIMEOUT).await?;
+    progress(&format!("bootstrapped in {elapsed:.1?}"));
+    testbed.proxy.iter().for_each(ProxyProcess::open);
     let mut clients = JoinSet::new();
-    let mut dice = SmallRng::seed_from_u64(plan.seed ^ 0x5eed);
-    let mut census = Census::write(stand, SmallRng::from_rng(&mut dice)).await?;
-    let mut resharder = Resharder::new(stand, SmallRng::from_rng(&mut dice));
+    let mut rng = SmallRng::seed_from_u64(plan.seed ^ 0x5eed);
+    let mut scan_checker = ScanChecker::write(testbed, SmallRng::from_rng(&mut rng)).await?;
+    let mut resharder = Resharder::new(testbed, SmallRng::from_rng(&mut rng));
     for _ in 0..plan.clients {
-        clients.spawn(Client::new(Arc::clone(&stand.stage), dice.random()).run());
+        clients.spawn(Client::new(Arc::clone(&testbed.context), rng.random()).run());
     }
-    let begin = plan.run.mul_f64(dice.random_range(0.0..0.5));
-    clients.spawn(search::search(Arc::clone(&stand.stage), begin, dice));
+    let begin = plan.run.mul_f64(rng.random_range(0.0..0.5));
+    clients.spawn(search::search(Arc::clone(&testbed.context), begin, rng));
     tokio::select! {
-        () = strike_all(plan, stand, &say) => {}
+        () = inject_all(plan, testbed, &progress) => {}
         never = resharder.run() => match never {},
-        never = census.run() => match never {},
+        never = scan_checker.run() => match never {},
     }
     let mut seen = resharder.seen;
-    seen.add(SCANS.0, census.scans);
+    seen.add(SCANS.0, scan_checker.scans);
     for (what, seconds) in reshard::REQUIRED.into_iter().chain([SCANS]) {
         let (found, planned) = (seen.get(what), plan.run.as_secs() / seconds);
         if found < planned {
-            stand.stage.violated(format!("{found} {what}, of {planned} planned"));
+            testbed.context.violated(format!("{found} {what}, of {planned} planned"));
         }
     }
-    heal(stand, &mut clients, &say).await;
-    finish(stand, &say).await;
-    Ok((into_ran(plan.seed, plan.goal(), stand), seen))
+    heal(testbed, &mut clients, &progress).await;
+    finish(testbed, &progress).await;
+    Ok((into_outcome(plan.seed, plan.goal(), testbed), seen))
 }
 
 /// Injects the planned faults, and waits until clients have done enough operations.
-async fn strike_all(plan: &Plan, stand: &Stand, say: &impl Fn(&str)) {
+async fn inject_all(plan: &Plan, testbed: &Testbed, progress: &impl Fn(&str)) {
     let start = Instant::now();
     for planned in &plan.faults {
         sleep(if start.elapsed() > planned.due + HURRIED { HURRIED } else { planned.calm }).await;
@@ -102,128 +106,128 @@ async fn strike_all(plan: &Plan, stand: &Stand, say: &impl Fn(&str)) {
         let kind = format!("{}{}", planned.kind.name(), beside.unwrap_or_default());
         for attempt in 0..ATTEMPTS {
             let again = Planned { seed: planned.seed.wrapping_add(attempt), ..planned.clone() };
-            match stand.strike(&again).await {
+            match testbed.inject(&again).await {
                 Ok(target) => {
-                    say(&format!("{kind}: {target}"));
+                    progress(&format!("{kind}: {target}"));
                     break;
                 }
-                Err(why) => say(&format!("{kind}: NOT INSTALLED: {why}")),
+                Err(why) => progress(&format!("{kind}: NOT INSTALLED: {why}")),
             }
         }
     }
     sleep(plan.run.saturating_sub(start.elapsed())).await;
     // A slow or busy machine needs longer for the same number of operations.
     let goal = plan.goal();
-    while stand.stage.recorder.operations() < goal.ops && start.elapsed() < plan.run * RUN_MAX {
-        sleep(LOOK_EVERY).await;
+    while testbed.context.recorder.operations() < goal.ops && start.elapsed() < plan.run * RUN_MAX {
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Heals the cluster, and checks that it serves and that its replicas converge.
-pub(crate) async fn heal(stand: &Stand, clients: &mut JoinSet<()>, say: &impl Fn(&str)) {
-    stand.mend();
-    stand.front.iter().for_each(Front::open);
-    match stand.wait_serving(HEALING).await {
-        Ok(took) => say(&format!("healed in {took:.1?}")),
-        Err(why) => stand.stage.violated(format!("the healed cluster does not serve: {why}")),
+pub(crate) async fn heal(testbed: &Testbed, clients: &mut JoinSet<()>, progress: &impl Fn(&str)) {
+    testbed.start_stopped();
+    testbed.proxy.iter().for_each(ProxyProcess::open);
+    match testbed.wait_serving(HEAL_TIMEOUT).await {
+        Ok(took) => progress(&format!("healed in {took:.1?}")),
+        Err(why) => testbed.context.violated(format!("the healed cluster does not serve: {why}")),
     }
-    let (before, start) = (stand.stage.recorder.acknowledged(), Instant::now());
-    while stand.stage.recorder.acknowledged() < before + HEALED_WRITES {
-        if start.elapsed() > HEALING {
-            stand.stage.violated("the healed cluster acknowledges no writes".to_owned());
+    let (before, start) = (testbed.context.recorder.acknowledged(), Instant::now());
+    while testbed.context.recorder.acknowledged() < before + HEALED_WRITES {
+        if start.elapsed() > HEAL_TIMEOUT {
+            testbed.context.violated("the healed cluster acknowledges no writes".to_owned());
             break;
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
-    if let Err(why) = stand.until_settled().await {
-        stand.stage.violated(why);
+    if let Err(why) = testbed.until_settled().await {
+        testbed.context.violated(why);
     }
-    stand.stage.recorder.end_run();
-    join(stand, clients, ENDING, "the clients").await;
-    if let Err(why) = stand.wait_whole(HEALING).await {
-        stand.stage.violated(format!("the replicas did not converge: {why}"));
+    testbed.context.recorder.end_run();
+    join(testbed, clients, CLIENT_END_TIMEOUT, "the clients").await;
+    if let Err(why) = testbed.wait_converged(HEAL_TIMEOUT).await {
+        testbed.context.violated(format!("the replicas did not converge: {why}"));
     }
 }
 
 /// Reads everything back, compares the replicas, and stops the nodes.
-pub(crate) async fn finish(stand: &Stand, say: &impl Fn(&str)) {
-    let keys: Arc<[String]> = stand.stage.rota.all().into();
-    say(&format!("reading {} rows back", keys.len()));
+pub(crate) async fn finish(testbed: &Testbed, progress: &impl Fn(&str)) {
+    let keys: Arc<[String]> = testbed.context.key_pool.all().into();
+    progress(&format!("reading {} rows back", keys.len()));
     let mut readers = JoinSet::new();
     for n in 0..NODES {
-        let reader = Client::new(Arc::clone(&stand.stage), 0);
+        let reader = Client::new(Arc::clone(&testbed.context), 0);
         readers.spawn(reader.read_all(n, Arc::clone(&keys)));
     }
-    join(stand, &mut readers, READING, "the readers").await;
+    join(testbed, &mut readers, READ_BACK_TIMEOUT, "the readers").await;
     for n in 0..NODES {
-        let reader = Client::new(Arc::clone(&stand.stage), 0);
+        let reader = Client::new(Arc::clone(&testbed.context), 0);
         readers.spawn(reader.read_replica(n, Arc::clone(&keys)));
     }
-    join(stand, &mut readers, READING, "the readers of replicas").await;
+    join(testbed, &mut readers, READ_BACK_TIMEOUT, "the readers of replicas").await;
     for _ in 0..COMPARED_MAX {
-        if compare(stand) {
+        if compare(testbed) {
             break;
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
-    if let Err(why) = stand.check_shards().await {
-        stand.stage.violated(why);
+    if let Err(why) = testbed.check_shards().await {
+        testbed.context.violated(why);
     }
-    if let Some(how) = stand.front.as_ref().and_then(Front::ended) {
-        stand.stage.violated(format!("the proxy ended: {how}"));
+    if let Some(how) = testbed.proxy.as_ref().and_then(ProxyProcess::ended) {
+        testbed.context.violated(format!("the proxy ended: {how}"));
     }
-    for member in stand.members() {
-        if !member.terminate(STOPPING).await {
-            stand
-                .stage
+    for member in testbed.members() {
+        if !member.terminate(STOP_TIMEOUT).await {
+            testbed
+                .context
                 .violated(format!("{} did not stop at the end of the run", member.node.name));
         }
     }
 }
 
-async fn join(stand: &Stand, tasks: &mut JoinSet<()>, limit: Duration, whose: &str) {
+async fn join(testbed: &Testbed, tasks: &mut JoinSet<()>, limit: Duration, whose: &str) {
     let ended = timeout(limit, async {
         while let Some(ended) = tasks.join_next().await {
             if let Err(error) = ended {
-                stand.stage.violated(format!("{whose}: {error}"));
+                testbed.context.violated(format!("{whose}: {error}"));
             }
         }
     });
     if ended.await.is_err() {
-        stand.stage.violated(format!("{whose} did not finish within {limit:?}"));
+        testbed.context.violated(format!("{whose} did not finish within {limit:?}"));
         tasks.shutdown().await;
     }
 }
 
 /// Records every replica's digest. Returns whether each group's replicas were at the same index.
-fn compare(stand: &Stand) -> bool {
-    let (overview, mut indexes, mut same) = (stand.overview(), BTreeMap::new(), true);
-    for member in stand.members() {
+fn compare(testbed: &Testbed) -> bool {
+    let (overview, mut indexes, mut same) = (testbed.overview(), BTreeMap::new(), true);
+    for member in testbed.members() {
         let name = &member.node.name;
         let replicas = match replicas::inspect(&member.node.data) {
             Ok(Some(replicas)) => replicas,
             Ok(None) => return false,
             Err(why) => {
-                stand.stage.violated(format!("{name}: cannot compare its replicas: {why}"));
+                testbed.context.violated(format!("{name}: cannot compare its replicas: {why}"));
                 return true;
             }
         };
         let placed = overview.node(name).map(topology::groups).unwrap_or_default();
         if !replicas.keys().copied().eq(placed.iter().copied().map(u64::from)) {
             let stored = replicas.keys();
-            stand.stage.violated(format!("{name} stores groups {stored:?}, not {placed:?}"));
+            testbed.context.violated(format!("{name} stores groups {stored:?}, not {placed:?}"));
         }
         for (group, Replica { applied, digest }) in replicas {
             same &= *indexes.entry(group).or_insert(applied) == applied;
             let digest = Digest { node: name.clone(), group, applied, digest };
-            stand.stage.recorder.note(Line::Digest(digest));
+            testbed.context.recorder.note(Line::Digest(digest));
         }
     }
     same
 }
 
 /// Collects the history and the violations for the checker.
-pub(crate) fn into_ran(seed: u64, goal: Goal, stand: &Stand) -> Ran {
+pub(crate) fn into_outcome(seed: u64, goal: Goal, testbed: &Testbed) -> RunOutcome {
     let header = Header {
         format: oracle::history::FORMAT,
         seed,
@@ -231,7 +235,7 @@ pub(crate) fn into_ran(seed: u64, goal: Goal, stand: &Stand) -> Ran {
         plan: goal,
     };
     let mut history = History::new(header);
-    let mut violations = stand.stage.take_violations();
-    violations.append(&mut stand.stage.recorder.move_into(&mut history));
-    Ran { history, violations }
+    let mut violations = testbed.context.take_violations();
+    violations.append(&mut testbed.context.recorder.move_into(&mut history));
+    RunOutcome { history, violations }
 }

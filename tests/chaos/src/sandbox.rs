@@ -18,7 +18,7 @@ use tests::process;
 
 use crate::faults::{Kind, Need};
 use crate::plan::HOSTS;
-use crate::proxy::Front;
+use crate::proxy::ProxyProcess;
 use crate::rules::{self, Rule};
 use crate::shell;
 
@@ -34,7 +34,7 @@ const FAKETIME: [&str; 2] = [
 
 /// The resources of one run.
 #[derive(Debug)]
-pub struct Ground {
+pub struct Sandbox {
     name: String,
     net: Net,
     /// The mounted file systems.
@@ -63,7 +63,7 @@ pub fn kinds() -> Vec<Kind> {
         Need::Tracer => shell::has("strace"),
         Need::Cgroups => root && Path::new(CGROUPS).join("memory/memory.limit_in_bytes").exists(),
         Need::Faketime => faketime().is_some(),
-        Need::Proxy => Front::is_offered(),
+        Need::Proxy => ProxyProcess::is_offered(),
     };
     Kind::ALL.iter().filter(|(.., need)| offered(*need)).map(|(kind, ..)| *kind).collect()
 }
@@ -74,7 +74,7 @@ pub fn faketime() -> Option<&'static str> {
     FAKETIME.into_iter().find(|path| Path::new(path).is_file())
 }
 
-impl Ground {
+impl Sandbox {
     /// Creates all resources, with the file systems below `root`.
     ///
     /// # Errors
@@ -82,7 +82,7 @@ impl Ground {
     /// If a system command fails.
     pub fn make(root: &Path) -> Result<Self, String> {
         let id = std::process::id();
-        let mut ground = Self {
+        let mut sandbox = Self {
             name: format!("{MARK}{id}"),
             net: Net::Loopback(prefix(127, id)),
             mounts: Vec::new(),
@@ -91,19 +91,19 @@ impl Ground {
         if is_root() {
             sweep();
             for n in 0..HOSTS {
-                ground.mount(&disk(root, n))?;
+                sandbox.mount(&disk(root, n))?;
             }
-            ground.make_cgroups()?;
+            sandbox.make_cgroups()?;
             if shell::has("ip") && shell::has("nft") {
-                ground.net = Net::Namespaces(free_prefix(id)?);
-                ground.make_namespaces()?;
+                sandbox.net = Net::Namespaces(free_prefix(id)?);
+                sandbox.make_namespaces()?;
             }
         } else {
             for n in 0..HOSTS {
                 fs::create_dir_all(disk(root, n)).map_err(|error| error.to_string())?;
             }
         }
-        Ok(ground)
+        Ok(sandbox)
     }
 
     /// A node's address.
@@ -122,7 +122,7 @@ impl Ground {
 
     /// The command prefix that runs a program in the node's network namespace.
     #[must_use]
-    pub fn front(&self, n: usize) -> Vec<String> {
+    pub fn wrapper(&self, n: usize) -> Vec<String> {
         match self.net {
             Net::Namespaces(_) => {
                 ["ip", "netns", "exec", &self.namespace(n)].map(str::to_owned).to_vec()
@@ -193,9 +193,9 @@ impl Ground {
 
     /// Runs a command in the node's network namespace and returns its output.
     fn inside(&self, n: usize, command: &[&str], input: &str) -> Result<String, String> {
-        let front = self.front(n);
+        let wrapper = self.wrapper(n);
         let words: Vec<_> =
-            front.iter().map(String::as_str).chain(command.iter().copied()).collect();
+            wrapper.iter().map(String::as_str).chain(command.iter().copied()).collect();
         shell::feed(&words, input)
     }
 
@@ -278,7 +278,7 @@ impl Ground {
     }
 }
 
-impl Drop for Ground {
+impl Drop for Sandbox {
     fn drop(&mut self) {
         // The processes have exited by now. Deleting a namespace removes its links only
         // asynchronously, and this process's next sandbox needs the uplink's name.

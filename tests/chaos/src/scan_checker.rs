@@ -16,35 +16,35 @@ use serde_json::Value;
 use tests::{Answer, Command, binary};
 use tokio::time::sleep;
 
-use crate::testbed::Stand;
+use crate::testbed::Testbed;
 use crate::topology;
 
 const COLLECTION: &str = "census";
 const VALUE: &str = "here";
 const AT_ONCE: usize = 64;
-const SCAN_EVERY: Duration = Duration::from_millis(500);
-const ANSWER_MAX: Duration = Duration::from_secs(6);
+const SCAN_INTERVAL: Duration = Duration::from_millis(500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
 /// How long a request is retried. This outlasts several consecutive faults.
-const INSIST_MAX: Duration = Duration::from_secs(120);
-const AGAIN: Duration = Duration::from_millis(100);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Scans a fixed set of rows and reports missing or extra ones.
 #[derive(Debug)]
-pub struct Census<'a> {
-    stand: &'a Stand,
-    dice: SmallRng,
+pub struct ScanChecker<'a> {
+    testbed: &'a Testbed,
+    rng: SmallRng,
     keys: Vec<String>,
     /// The number of scans that returned the expected rows.
     pub scans: u64,
 }
 
-impl<'a> Census<'a> {
+impl<'a> ScanChecker<'a> {
     /// Writes one row to every shard.
     ///
     /// # Errors
     ///
     /// If a write fails.
-    pub async fn write(stand: &'a Stand, dice: SmallRng) -> Result<Self, String> {
+    pub async fn write(testbed: &'a Testbed, rng: SmallRng) -> Result<Self, String> {
         let mut by_shard = BTreeMap::new();
         for key in (0..u32::MAX).map(|n| n.to_string()) {
             by_shard.insert(shard::of_key(COLLECTION, key.as_bytes()), key);
@@ -54,44 +54,45 @@ impl<'a> Census<'a> {
         }
         let mut keys = Vec::from_iter(by_shard.into_values());
         keys.sort();
-        let put =
-            async |key: &String| stand.insist(&Command::put_key(COLLECTION, key, VALUE)).await;
+        let put = async |key: &String| {
+            testbed.send_with_retry(&Command::put_key(COLLECTION, key, VALUE)).await
+        };
         for keys in keys.chunks(AT_ONCE) {
             try_join_all(keys.iter().map(&put)).await?;
         }
-        Ok(Self { stand, dice, keys, scans: 0 })
+        Ok(Self { testbed, rng, keys, scans: 0 })
     }
 
     /// Scans the rows until the future is dropped.
     pub async fn run(&mut self) -> Infallible {
         loop {
-            sleep(SCAN_EVERY).await;
-            let scan = match self.dice.random_range(0..3) {
+            sleep(SCAN_INTERVAL).await;
+            let scan = match self.rng.random_range(0..3) {
                 0 => Command::find(COLLECTION, VALUE),
                 1 => Command::range(COLLECTION, ""),
                 _ => by_keys(COLLECTION),
             };
-            let scan = scan.with("limit", self.dice.random_range(200..1_200));
-            match self.stand.scan(scan.clone()).await {
+            let scan = scan.with("limit", self.rng.random_range(200..1_200));
+            match self.testbed.scan(scan.clone()).await {
                 Ok(keys) if keys == self.keys => self.scans += 1,
                 Ok(keys) => {
                     let first = keys.iter().zip(&self.keys).find(|(shown, key)| shown != key);
                     let what = format!("{} rows of {SHARDS}, first wrong: {first:?}", keys.len());
-                    self.stand.stage.violated(format!("{scan:?} returned {what}"));
+                    self.testbed.context.violated(format!("{scan:?} returned {what}"));
                 }
-                Err(why) => self.stand.stage.violated(why),
+                Err(why) => self.testbed.context.violated(why),
             }
         }
     }
 }
 
-impl Stand {
+impl Testbed {
     /// Checks the shard map and each replica's row count. Clients must have stopped writing.
     pub(crate) async fn check_shards(&self) -> Result<(), String> {
         let map = self.member(0).map().await.ok_or("the map cannot be read")?;
         topology::is_balanced(&map)?;
         let mut rows = Vec::new();
-        let listed = self.insist(&Command::list_collections()).await?.json();
+        let listed = self.send_with_retry(&Command::list_collections()).await?.json();
         for name in list(&listed, "collections").filter_map(Value::as_str) {
             let keys = self.scan(by_keys(name)).await?;
             rows.extend(keys.iter().map(|key| shard::of_key(name, key.as_bytes())));
@@ -119,7 +120,7 @@ impl Stand {
     pub(crate) async fn scan(&self, mut scan: Command) -> Result<Vec<String>, String> {
         let mut keys = Vec::new();
         loop {
-            let page = self.insist(&scan).await?.json();
+            let page = self.send_with_retry(&scan).await?.json();
             let shown = list(&page, "entries").filter_map(|row| row.get("key")?.as_str());
             keys.extend(shown.map(str::to_owned));
             match page.get("cursor").and_then(Value::as_str) {
@@ -130,16 +131,16 @@ impl Stand {
     }
 
     /// Sends an idempotent command to random nodes until one succeeds.
-    pub(crate) async fn insist(&self, command: &Command) -> Result<Answer, String> {
+    pub(crate) async fn send_with_retry(&self, command: &Command) -> Result<Answer, String> {
         let start = Instant::now();
         loop {
-            let node = &self.member(rand::random_range(0..self.stage.nodes())).node;
-            let answer = node.client.send_within(command, ANSWER_MAX).await;
+            let node = &self.member(rand::random_range(0..self.context.nodes())).node;
+            let response = node.client.send_within(command, RESPONSE_TIMEOUT).await;
             let may_pass =
-                answer.as_ref().map_or(true, |it| matches!(it.status, 409 | 429 | 503..));
-            match answer {
-                Ok(answer) if answer.status == 200 => return Ok(answer),
-                _ if may_pass && start.elapsed() < INSIST_MAX => sleep(AGAIN).await,
+                response.as_ref().map_or(true, |it| matches!(it.status, 409 | 429 | 503..));
+            match response {
+                Ok(response) if response.status == 200 => return Ok(response),
+                _ if may_pass && start.elapsed() < RETRY_TIMEOUT => sleep(RETRY_INTERVAL).await,
                 other => {
                     return Err(format!("{} responded to {command:?} with {other:?}", node.name));
                 }

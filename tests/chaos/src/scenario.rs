@@ -11,13 +11,13 @@ use rand::RngExt;
 use rand::rngs::SmallRng;
 use tokio::time::{sleep, timeout};
 
-use crate::crash_case::{Moment, Scene};
-use crate::member::{ABORTED, Ending};
+use crate::crash_case::{CrashCase, Scenario};
+use crate::member::{ABORTED, ExitKind};
 use crate::plan::NODES;
-use crate::testbed::Stand;
+use crate::testbed::Testbed;
 
 /// How long a process may take to reach its crash point.
-const DEATH_MAX: Duration = Duration::from_secs(25);
+const CRASH_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long a graceful shutdown may take before the node is killed.
 const STOP_MAX: Duration = Duration::from_secs(15);
 /// How long a killed leader stays down.
@@ -27,83 +27,87 @@ const ALONE: Duration = Duration::from_millis(600);
 /// How many writes the other nodes acknowledge before the old leader returns.
 const ALONE_WRITES: usize = 10;
 /// The pause between snapshot requests.
-const WISH_EVERY: Duration = Duration::from_millis(400);
-const WISH_MAX: Duration = Duration::from_secs(2);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const SNAPSHOT_REQUEST_INTERVAL: Duration = Duration::from_millis(400);
+const SNAPSHOT_REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The number of entries that nodes keep behind a snapshot in crash runs.
 pub const LOG_KEEP_ENTRIES: u64 = 5;
 
 /// Specifies which node crashes, and when.
 #[derive(Clone, Copy, Debug)]
-pub struct Role {
+pub struct Trigger {
     /// The node.
     pub n: usize,
     /// The crash point and its scenario.
-    pub moment: Moment,
+    pub case: CrashCase,
     /// The visit to the crash point at which the node crashes.
     pub visit: u64,
 }
 
-impl Stand {
+impl Testbed {
     /// Runs the triggers' common scenario until all victims have crashed.
     ///
     /// # Errors
     ///
     /// If the scenario's preconditions cannot be established.
-    pub async fn play(&self, roles: &[Role], dice: &mut SmallRng) -> Result<(), String> {
-        let victims: Vec<_> = roles.iter().map(|role| role.n).collect();
-        let Some(first) = roles.first() else { return Ok(()) };
-        match first.moment.scene {
-            Scene::Founding
-            | Scene::Join
-            | Scene::Remove
-            | Scene::Drain
-            | Scene::Undrain
-            | Scene::Abort
-            | Scene::Move
-            | Scene::Grow
-            | Scene::Shrink
-            | Scene::Close => {
+    pub async fn run_scenario(
+        &self,
+        triggers: &[Trigger],
+        rng: &mut SmallRng,
+    ) -> Result<(), String> {
+        let victims: Vec<_> = triggers.iter().map(|trigger| trigger.n).collect();
+        let Some(first) = triggers.first() else { return Ok(()) };
+        match first.case.scenario {
+            Scenario::Bootstrap
+            | Scenario::Join
+            | Scenario::Remove
+            | Scenario::Drain
+            | Scenario::Undrain
+            | Scenario::Abort
+            | Scenario::Move
+            | Scenario::Grow
+            | Scenario::Shrink
+            | Scenario::Close => {
                 unreachable!("these scenarios continue after a crash, so `crashes` runs them")
             }
-            Scene::Start => self.restart_armed(roles).await,
-            Scene::PowerLoss => {
+            Scenario::Start => self.restart_armed(triggers).await,
+            Scenario::PowerLoss => {
                 self.stop_all(&victims).await;
                 victims.iter().try_for_each(|&n| self.forge_boot(n))?;
-                self.start_armed(roles);
+                self.start_armed(triggers);
             }
-            Scene::Writes => {
-                if dice.random() {
+            Scenario::Writes => {
+                if rng.random() {
                     for &n in &victims {
                         let _ended = self.member(n).terminate(STOP_MAX).await;
                     }
                 }
-                self.restart_armed(roles).await;
+                self.restart_armed(triggers).await;
             }
-            Scene::Leading => {
-                self.restart_armed(roles).await;
+            Scenario::Leading => {
+                self.restart_armed(triggers).await;
                 self.until_one_is_dead(&victims).await;
                 return Ok(());
             }
-            Scene::Election => {
-                self.restart_armed(roles).await;
+            Scenario::Election => {
+                self.restart_armed(triggers).await;
                 self.depose(&victims).await;
             }
-            Scene::Truncation => self.leave_alone(*first).await?,
-            Scene::Snapshot => {
-                self.restart_armed(roles).await;
-                self.until_dead(&victims, async || self.wish_snapshots(&victims).await).await;
+            Scenario::Truncation => self.leave_alone(*first).await?,
+            Scenario::Snapshot => {
+                self.restart_armed(triggers).await;
+                self.until_dead(&victims, async || self.request_snapshots(&victims).await).await;
             }
-            Scene::Install => {
+            Scenario::Install => {
                 self.leave_behind(&victims).await?;
-                self.start_armed(roles);
+                self.start_armed(triggers);
             }
-            Scene::Stop => {
-                self.restart_armed(roles).await;
+            Scenario::Stop => {
+                self.restart_armed(triggers).await;
                 self.until_ready(&victims).await;
                 for &n in &victims {
-                    self.member(n).expect(&[Ending::Code(0)]);
+                    self.member(n).expect(&[ExitKind::Code(0)]);
                     self.member(n).signal(Signal::SIGTERM);
                 }
             }
@@ -113,33 +117,33 @@ impl Stand {
     }
 
     /// Arms a stopped node and starts it.
-    pub fn start_to_die(&self, role: Role) {
-        self.set_to_die(role);
-        self.member(role.n).start(&self.ground);
+    pub fn arm_and_start(&self, trigger: Trigger) {
+        self.arm(trigger);
+        self.member(trigger.n).start(&self.sandbox);
     }
 
     /// Arms a stopped node, so that it crashes after its next start.
-    pub fn set_to_die(&self, role: Role) {
-        let member = self.member(role.n);
-        let (point, visit) = (role.moment.point.name(), role.visit);
+    pub fn arm(&self, trigger: Trigger) {
+        let member = self.member(trigger.n);
+        let (point, visit) = (trigger.case.point.name(), trigger.visit);
         member.set_environment(vec![format!("RDB_CRASH_AT={point}:{visit}")]);
         member.expect(&[ABORTED]);
     }
 
     /// Counts a node's crashes at this point in its log.
     #[must_use]
-    pub fn deaths_at(&self, n: usize, moment: Moment) -> usize {
-        self.member(n).node.log().matches(&moment.point.crash_message()).count()
+    pub fn crashes_at(&self, n: usize, case: CrashCase) -> usize {
+        self.member(n).node.log().matches(&case.point.crash_message()).count()
     }
 
-    fn start_armed(&self, roles: &[Role]) {
-        roles.iter().for_each(|role| self.start_to_die(*role));
+    fn start_armed(&self, triggers: &[Trigger]) {
+        triggers.iter().for_each(|trigger| self.arm_and_start(*trigger));
     }
 
-    async fn restart_armed(&self, roles: &[Role]) {
-        let victims: Vec<_> = roles.iter().map(|role| role.n).collect();
+    async fn restart_armed(&self, triggers: &[Trigger]) {
+        let victims: Vec<_> = triggers.iter().map(|trigger| trigger.n).collect();
         self.stop_all(&victims).await;
-        self.start_armed(roles);
+        self.start_armed(triggers);
     }
 
     async fn stop_all(&self, nodes: &[usize]) {
@@ -150,9 +154,9 @@ impl Stand {
 
     async fn until_dead(&self, victims: &[usize], mut nudge: impl AsyncFnMut()) {
         let start = Instant::now();
-        while start.elapsed() < DEATH_MAX && victims.iter().any(|&n| self.member(n).runs()) {
+        while start.elapsed() < CRASH_TIMEOUT && victims.iter().any(|&n| self.member(n).runs()) {
             nudge().await;
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -162,18 +166,18 @@ impl Stand {
         for &n in nodes {
             let member = self.member(n);
             while member.runs()
-                && start.elapsed() < DEATH_MAX
+                && start.elapsed() < CRASH_TIMEOUT
                 && !member.node.client.is_ready().await
             {
-                sleep(LOOK_EVERY).await;
+                sleep(POLL_INTERVAL).await;
             }
         }
     }
 
     async fn until_one_is_dead(&self, victims: &[usize]) {
         let start = Instant::now();
-        while start.elapsed() < DEATH_MAX && victims.iter().all(|&n| self.member(n).runs()) {
-            sleep(LOOK_EVERY).await;
+        while start.elapsed() < CRASH_TIMEOUT && victims.iter().all(|&n| self.member(n).runs()) {
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -183,7 +187,7 @@ impl Stand {
         let start = Instant::now();
         for gid in self.groups().into_iter().cycle() {
             let alive = victims.iter().any(|&n| self.member(n).runs());
-            if !alive || start.elapsed() > DEATH_MAX {
+            if !alive || start.elapsed() > CRASH_TIMEOUT {
                 return;
             }
             let leader = timeout(ELECTION, self.leader(gid)).await;
@@ -191,27 +195,27 @@ impl Stand {
             if !victims.contains(&leader) {
                 let _ran = self.member(leader).kill().await;
                 sleep(ELECTION).await;
-                self.member(leader).start(&self.ground);
+                self.member(leader).start(&self.sandbox);
             }
         }
     }
 
     /// Lets a leader accept writes without followers, kills it, and restarts it armed after the
     /// other nodes have committed new entries.
-    async fn leave_alone(&self, role: Role) -> Result<(), String> {
-        let others: Vec<_> = (0..NODES).filter(|n| *n != role.n).collect();
+    async fn leave_alone(&self, trigger: Trigger) -> Result<(), String> {
+        let others: Vec<_> = (0..NODES).filter(|n| *n != trigger.n).collect();
         self.stop_all(&others).await;
         sleep(ALONE).await;
-        self.stop_all(&[role.n]).await;
-        others.iter().for_each(|&n| self.member(n).start(&self.ground));
-        let (before, start) = (self.stage.recorder.acknowledged(), Instant::now());
-        while self.stage.recorder.acknowledged() < before + ALONE_WRITES {
-            if start.elapsed() > DEATH_MAX {
+        self.stop_all(&[trigger.n]).await;
+        others.iter().for_each(|&n| self.member(n).start(&self.sandbox));
+        let (before, start) = (self.context.recorder.acknowledged(), Instant::now());
+        while self.context.recorder.acknowledged() < before + ALONE_WRITES {
+            if start.elapsed() > CRASH_TIMEOUT {
                 return Err("four nodes of five acknowledge no writes".to_owned());
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
-        self.start_to_die(role);
+        self.arm_and_start(trigger);
         Ok(())
     }
 
@@ -226,7 +230,7 @@ impl Stand {
         let goal = committed.ok_or("no node reports group 1")? + 2 * LOG_KEEP_ENTRIES;
         let start = Instant::now();
         loop {
-            self.wish_snapshots(&others).await;
+            self.request_snapshots(&others).await;
             let statuses = self.statuses().await;
             let behind = |status: &&api::status::Status| {
                 let snapshot = status.group(gid).and_then(|group| group.snapshot.as_ref());
@@ -235,20 +239,20 @@ impl Stand {
             if statuses.iter().flatten().filter(behind).count() >= others.len() {
                 return Ok(());
             }
-            if start.elapsed() > DEATH_MAX {
+            if start.elapsed() > CRASH_TIMEOUT {
                 return Err("the other nodes took no snapshots".to_owned());
             }
         }
     }
 
-    async fn wish_snapshots(&self, nodes: &[usize]) {
+    async fn request_snapshots(&self, nodes: &[usize]) {
         for &n in nodes {
             let client = &self.member(n).node.client;
-            let wish = client.request("POST", "/v1/snapshots", "");
+            let request = client.request("POST", "/v1/snapshots", "");
             // The caller repeats the request, so a timeout is harmless.
-            let _noted = timeout(WISH_MAX, wish).await;
+            let _ignored = timeout(SNAPSHOT_REQUEST_TIMEOUT, request).await;
         }
-        sleep(WISH_EVERY).await;
+        sleep(SNAPSHOT_REQUEST_INTERVAL).await;
     }
 
     /// Rewrites a node's markers to look as if its state was open during an earlier boot.

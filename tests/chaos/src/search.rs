@@ -11,30 +11,31 @@ use rand::rngs::SmallRng;
 use tests::{Client, Command, Protocol};
 use tokio::time::sleep;
 
-use crate::context::{COLLECTION, Stage};
+use crate::context::{COLLECTION, Context};
 
 /// How long one search may take.
-const ANSWER_MAX: Duration = Duration::from_secs(6);
-const AGAIN: Duration = Duration::from_millis(100);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Waits for `begin`, then searches through random endpoints until one succeeds.
-pub async fn search(stage: Arc<Stage>, begin: Duration, mut dice: SmallRng) {
+pub async fn search(context: Arc<Context>, begin: Duration, mut rng: SmallRng) {
     sleep(begin).await;
     loop {
-        let door = dice.random_range(0..stage.doors.len());
-        let Some((name, base)) = stage.doors.get(door) else { return };
-        let client = Client::new(base, &stage.ca, Protocol::Http1);
-        let asked = client.send_within(&Command::find(COLLECTION, "nobody's"), ANSWER_MAX).await;
-        match asked {
-            Ok(answer) if answer.status == 200 => {
-                let json = answer.json();
+        let endpoint = rng.random_range(0..context.endpoints.len());
+        let Some((name, base)) = context.endpoints.get(endpoint) else { return };
+        let client = Client::new(base, &context.ca, Protocol::Http1);
+        let result =
+            client.send_within(&Command::find(COLLECTION, "nobody's"), RESPONSE_TIMEOUT).await;
+        match result {
+            Ok(response) if response.status == 200 => {
+                let json = response.json();
                 let found = json.get("entries").and_then(serde_json::Value::as_array);
                 if found.is_none_or(|found| !found.is_empty()) {
-                    stage.violated(format!("{name} found a value that no client wrote: {json}"));
+                    context.violated(format!("{name} found a value that no client wrote: {json}"));
                 }
                 return;
             }
-            Ok(_) | Err(_) => sleep(AGAIN).await,
+            Ok(_) | Err(_) => sleep(RETRY_INTERVAL).await,
         }
     }
 }

@@ -17,30 +17,30 @@ use tests::{Node, binary};
 use tokio::time::sleep;
 
 use crate::clock::WallClock;
-use crate::context::Stage;
+use crate::context::Context;
 use crate::member::Member;
 use crate::plan::{GUEST, HOSTS, NODES, Plan, Settings, Slow};
-use crate::proxy::Front;
-use crate::sandbox::{self, Ground};
+use crate::proxy::ProxyProcess;
+use crate::sandbox::{self, Sandbox};
 use crate::topology;
 
 const HTTPS_PORT: u16 = 8443;
 const PEER_PORT: u16 = 7402;
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long finding a leader may take, under load and after a fault.
 const LEADER_MAX: Duration = Duration::from_secs(20);
 
 /// The cluster of a run. Dropping it kills all processes and removes the sandbox.
 #[derive(Debug)]
-pub struct Stand {
+pub struct Testbed {
     /// The state shared with the clients.
-    pub stage: Arc<Stage>,
+    pub context: Arc<Context>,
     /// The nodes and the guest. Declared before the sandbox, so that they are dropped first.
     pub hosts: Vec<Member>,
     /// The nodes' network, file systems and cgroups.
-    pub ground: Ground,
+    pub sandbox: Sandbox,
     /// The proxy, if HAProxy is installed.
-    pub front: Option<Front>,
+    pub proxy: Option<ProxyProcess>,
     /// The node with a permanently slow clock, if any.
     pub slow: Option<usize>,
     /// Only the holder of this lock submits operations on groups and shards.
@@ -51,22 +51,22 @@ pub struct Stand {
     overview: Mutex<Overview>,
 }
 
-impl Stand {
+impl Testbed {
     /// Creates the sandbox and the certificates below `root`, and starts every node.
     ///
     /// # Errors
     ///
     /// If the sandbox, the proxy or the slow clock cannot be set up.
     pub fn start(plan: &Plan, root: &Path) -> Result<Self, String> {
-        let stand = Self::make(plan, root)?;
+        let testbed = Self::make(plan, root)?;
         if let Some(Slow { node, seconds }) = plan.slow {
-            let member = stand.member(node);
+            let member = testbed.member(node);
             let clock = WallClock::of(member)?;
             clock.set(-seconds)?;
             member.set_environment(clock.environment());
         }
-        stand.mend();
-        Ok(stand)
+        testbed.start_stopped();
+        Ok(testbed)
     }
 
     /// Creates the sandbox and the certificates below `root`, without starting any node.
@@ -75,26 +75,26 @@ impl Stand {
     ///
     /// If the sandbox or the proxy cannot be set up.
     pub fn make(plan: &Plan, root: &Path) -> Result<Self, String> {
-        let ground = Ground::make(root)?;
+        let sandbox = Sandbox::make(root)?;
         let authority = Authority::found(root, "ca");
         let names: Vec<_> = (0..HOSTS).map(|n| format!("rdb_replica_{n}")).collect();
-        let base = |n| format!("https://{}:{HTTPS_PORT}", ground.address(n));
-        let front = Front::is_offered().then(|| {
-            let listens = |n| format!("{}:{HTTPS_PORT}", ground.address(n));
-            Front::make(root, &authority, std::array::from_fn(listens))
+        let base = |n| format!("https://{}:{HTTPS_PORT}", sandbox.address(n));
+        let proxy = ProxyProcess::is_offered().then(|| {
+            let listens = |n| format!("{}:{HTTPS_PORT}", sandbox.address(n));
+            ProxyProcess::make(root, &authority, std::array::from_fn(listens))
         });
-        let front = front.transpose()?;
+        let proxy = proxy.transpose()?;
         let nodes = names.iter().enumerate().map(|(n, name)| (name.clone(), base(n)));
-        let doors = nodes.chain(front.as_ref().map(|front| ("proxy".to_owned(), front.base())));
-        let doors = doors.collect();
-        let stage = Arc::new(Stage::new(doors, authority.ca.clone(), plan.load.clone()));
-        let seed = |n| format!("rdb_replica_{n}={}:{PEER_PORT}", ground.address(n));
+        let endpoints = nodes.chain(proxy.as_ref().map(|proxy| ("proxy".to_owned(), proxy.base())));
+        let endpoints = endpoints.collect();
+        let context = Arc::new(Context::new(endpoints, authority.ca.clone(), plan.load.clone()));
+        let seed = |n| format!("rdb_replica_{n}={}:{PEER_PORT}", sandbox.address(n));
         let mut hosts = Vec::new();
         for (n, name) in names.iter().enumerate() {
             // The guest has one initial member as a seed, and is not a seed of any other node.
             let seeds = if n == GUEST { NODES - 1..HOSTS } else { 0..NODES };
             let seeds = seeds.map(seed).collect::<Vec<_>>().join(",");
-            let address = ground.address(n).to_string();
+            let address = sandbox.address(n).to_string();
             let _files =
                 authority.issue(name, &Leaf { address: Some(&address), ..Leaf::node(name) });
             let described = Described {
@@ -108,21 +108,21 @@ impl Stand {
             };
             let log = root.join(format!("{name}.log"));
             let node = Node::new(n, &described, &authority.ca, log);
-            hosts.push(Member::new(n, node, root, Arc::clone(&stage)));
+            hosts.push(Member::new(n, node, root, Arc::clone(&context)));
         }
         let slow = plan.slow.map(|slow| slow.node);
         let (replicas, (resharding, overview)) = (plan.settings.replicas, Default::default());
-        Ok(Self { stage, hosts, ground, front, slow, resharding, replicas, overview })
+        Ok(Self { context, hosts, sandbox, proxy, slow, resharding, replicas, overview })
     }
 
     /// The nodes that take part.
     pub fn members(&self) -> impl DoubleEndedIterator<Item = &Member> {
-        self.hosts.iter().take(self.stage.nodes())
+        self.hosts.iter().take(self.context.nodes())
     }
 
     /// Starts every node that does not run.
-    pub fn mend(&self) {
-        self.members().for_each(|member| member.start(&self.ground));
+    pub fn start_stopped(&self) {
+        self.members().for_each(|member| member.start(&self.sandbox));
     }
 
     /// Returns node `n`.
@@ -137,8 +137,8 @@ impl Stand {
 
     /// Fetches each node's status. A node that does not respond yields `None`.
     pub async fn statuses(&self) -> Vec<Option<Status>> {
-        let asked = self.members().map(|member| member.node.status());
-        let statuses: Vec<_> = join_all(asked).await.into_iter().map(Result::ok).collect();
+        let requests = self.members().map(|member| member.node.status());
+        let statuses: Vec<_> = join_all(requests).await.into_iter().map(Result::ok).collect();
         let mut newest = self.overview.lock();
         for shown in statuses.iter().flatten().filter_map(|status| status.cluster.as_ref()) {
             if (shown.version, shown.config) >= (newest.version, newest.config) {
@@ -203,15 +203,15 @@ impl Stand {
             if start.elapsed() > LEADER_MAX || !self.groups().contains(&gid) {
                 return Err(format!("no agreement on the leader of group {gid}"));
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Returns all nodes except those in `than`, in random order.
     #[must_use]
-    pub fn others(&self, dice: &mut SmallRng, than: &[usize]) -> Vec<usize> {
+    pub fn others(&self, rng: &mut SmallRng, than: &[usize]) -> Vec<usize> {
         let mut order: Vec<usize> = (0..NODES).filter(|n| !than.contains(n)).collect();
-        order.shuffle(dice);
+        order.shuffle(rng);
         order
     }
 
@@ -241,8 +241,8 @@ impl Stand {
     /// # Errors
     ///
     /// If `limit` expires. The error names the unmet condition.
-    pub async fn wait_whole(&self, limit: Duration) -> Result<Duration, String> {
-        self.wait(limit, Self::is_whole).await
+    pub async fn wait_converged(&self, limit: Duration) -> Result<Duration, String> {
+        self.wait(limit, Self::is_converged).await
     }
 
     async fn wait(
@@ -255,14 +255,14 @@ impl Stand {
             match holds(self, &self.statuses().await) {
                 Ok(()) => return Ok(start.elapsed()),
                 Err(why) if start.elapsed() > limit => return Err(why),
-                Err(_) => sleep(LOOK_EVERY).await,
+                Err(_) => sleep(POLL_INTERVAL).await,
             }
         }
     }
 
     fn is_serving(&self, statuses: &[Option<Status>]) -> Result<(), String> {
         let overview = self.overview();
-        topology::is_at_rest(&overview, self.replicas)?;
+        topology::is_stable(&overview, self.replicas)?;
         for (member, status) in self.members().zip(statuses) {
             let name = &member.node.name;
             let Some(status) = status else { return Err(format!("{name} does not respond")) };
@@ -276,11 +276,11 @@ impl Stand {
         }
         for gid in self.groups() {
             let replicas = statuses.iter().flatten().filter_map(|status| status.group(gid));
-            let mut told: Vec<_> = replicas.map(|group| group.leader.as_deref()).collect();
-            told.dedup();
+            let mut leaders: Vec<_> = replicas.map(|group| group.leader.as_deref()).collect();
+            leaders.dedup();
             let voters = topology::voters(&overview, gid);
-            if !matches!(*told, [Some(leader)] if voters.contains(&leader)) {
-                return Err(format!("group {gid}: leaders are {told:?}, voters {voters:?}"));
+            if !matches!(*leaders, [Some(leader)] if voters.contains(&leader)) {
+                return Err(format!("group {gid}: leaders are {leaders:?}, voters {voters:?}"));
             }
         }
         Ok(())
@@ -299,7 +299,7 @@ impl Stand {
         topology::is_settled(&overview)
     }
 
-    fn is_whole(&self, statuses: &[Option<Status>]) -> Result<(), String> {
+    fn is_converged(&self, statuses: &[Option<Status>]) -> Result<(), String> {
         self.is_settled(statuses)?;
         for gid in self.groups() {
             let at: Vec<_> = statuses

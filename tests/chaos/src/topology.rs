@@ -26,7 +26,7 @@ pub fn groups(node: &Node) -> BTreeSet<u32> {
 /// # Errors
 ///
 /// Describes the first unmet condition.
-pub fn is_at_rest(overview: &Overview, replicas: usize) -> Result<(), String> {
+pub fn is_stable(overview: &Overview, replicas: usize) -> Result<(), String> {
     if !overview.steps.is_empty() {
         return Err(format!("steps are left: {:?}", overview.steps));
     }
@@ -146,9 +146,9 @@ mod tests {
     }
 
     #[test]
-    fn four_nodes_rest_with_three_voters_and_a_learner_only() {
-        assert_eq!(is_at_rest(&overview(&[Voter, Voter, Voter, Learner]), 5), Ok(()));
-        assert!(is_at_rest(&overview(&[Voter; 4]), 5).is_err());
-        assert!(is_at_rest(&overview(&[Voter, Voter, Voter, Learner]), 3).is_err());
+    fn four_nodes_are_stable_only_with_three_voters_and_a_learner() {
+        assert_eq!(is_stable(&overview(&[Voter, Voter, Voter, Learner]), 5), Ok(()));
+        assert!(is_stable(&overview(&[Voter; 4]), 5).is_err());
+        assert!(is_stable(&overview(&[Voter, Voter, Voter, Learner]), 3).is_err());
     }
 }

@@ -9,10 +9,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use chaos::crash_case::Moment;
-use chaos::crashes::{self, Died};
+use chaos::crash_case::CrashCase;
+use chaos::crashes::{self, CrashReport};
 use chaos::evidence;
-use chaos::testbed::Stand;
+use chaos::testbed::Testbed;
 use clap::Parser;
 use oracle::{Limits, Tally as Counts, judge};
 use tests::program;
@@ -43,37 +43,37 @@ struct Args {
 /// Totals over all clusters.
 #[derive(Debug, Default)]
 struct Tally {
-    hits: BTreeMap<Moment, u64>,
+    hits: BTreeMap<CrashCase, u64>,
     installed: Counts,
-    relapses: u64,
+    recovery_kills: u64,
     operations: usize,
     violations: usize,
 }
 
 fn main() -> ExitCode {
     let args = Args::parse();
-    let moments = chosen(&args.only);
-    if moments.is_empty() {
+    let cases = chosen(&args.only);
+    if cases.is_empty() {
         eprintln!("crashes: unknown crash point: {:?}", args.only);
         return ExitCode::from(2);
     }
-    program::run("crashes", whole(&args, &moments))
+    program::run("crashes", run_and_check(&args, &cases))
 }
 
-fn chosen(only: &[String]) -> Vec<Moment> {
-    let is_meant = |moment: &Moment| {
-        let names = [moment.to_string(), moment.point.name().to_owned()];
+fn chosen(only: &[String]) -> Vec<CrashCase> {
+    let is_meant = |case: &CrashCase| {
+        let names = [case.to_string(), case.point.name().to_owned()];
         only.is_empty() || names.iter().any(|name| only.contains(name))
     };
-    Moment::all().into_iter().filter(is_meant).collect()
+    CrashCase::all().into_iter().filter(is_meant).collect()
 }
 
-async fn whole(args: &Args, moments: &[Moment]) -> Result<ExitCode, String> {
+async fn run_and_check(args: &Args, cases: &[CrashCase]) -> Result<ExitCode, String> {
     let start = Instant::now();
     let mut tally = Tally::default();
-    let missing = |tally: &Tally, wanted: u64| -> Vec<Moment> {
-        let came = |moment: &&Moment| tally.hits.get(moment).is_some_and(|hits| *hits >= wanted);
-        moments.iter().filter(|moment| !came(moment)).copied().collect()
+    let missing = |tally: &Tally, wanted: u64| -> Vec<CrashCase> {
+        let is_hit = |case: &&CrashCase| tally.hits.get(case).is_some_and(|hits| *hits >= wanted);
+        cases.iter().filter(|case| !is_hit(case)).copied().collect()
     };
     for cluster in 0..args.rounds * CLUSTERS_PER_ROUND {
         let left = missing(&tally, args.rounds.min(cluster + 1));
@@ -85,23 +85,23 @@ async fn whole(args: &Args, moments: &[Moment]) -> Result<ExitCode, String> {
         }
         one(args, args.seed + cluster, &left, start, &mut tally).await?;
     }
-    for moment in moments {
-        println!("{:>5} {moment}", tally.hits.get(moment).copied().unwrap_or(0));
+    for case in cases {
+        println!("{:>5} {case}", tally.hits.get(case).copied().unwrap_or(0));
     }
     let left = missing(&tally, args.rounds);
     if !left.is_empty() {
         println!("violation: crash cases not hit often enough: {}", named(&left));
     }
     let violations = tally.violations + left.len();
-    let came = |moment: &&Moment| tally.hits.contains_key(moment);
+    let is_hit = |case: &&CrashCase| tally.hits.contains_key(case);
     println!("installed: {}", tally.installed);
     println!(
         "crashes: points={} hit={} deaths={} violations={violations} recovering={} ops={} \
          seconds={}",
-        moments.len(),
-        moments.iter().filter(came).count(),
+        cases.len(),
+        cases.iter().filter(is_hit).count(),
         tally.hits.values().sum::<u64>(),
-        tally.relapses,
+        tally.recovery_kills,
         tally.operations,
         start.elapsed().as_secs(),
     );
@@ -109,11 +109,11 @@ async fn whole(args: &Args, moments: &[Moment]) -> Result<ExitCode, String> {
 }
 
 /// Lists the cases by name, or only counts them if there are more than five.
-fn named(moments: &[Moment]) -> String {
-    if moments.len() > 5 {
-        return format!("{} crash cases", moments.len());
+fn named(cases: &[CrashCase]) -> String {
+    if cases.len() > 5 {
+        return format!("{} crash cases", cases.len());
     }
-    let names: Vec<_> = moments.iter().map(ToString::to_string).collect();
+    let names: Vec<_> = cases.iter().map(ToString::to_string).collect();
     names.join(", ")
 }
 
@@ -121,46 +121,49 @@ fn named(moments: &[Moment]) -> String {
 async fn one(
     args: &Args,
     seed: u64,
-    moments: &[Moment],
+    cases: &[CrashCase],
     start: Instant,
     tally: &mut Tally,
 ) -> Result<(), String> {
     let plan = crashes::plan(seed);
     let root = tempfile::Builder::new().prefix("rdb-crashes-").tempdir();
     let root = root.map_err(|error| format!("create a directory: {error}"))?;
-    let stand = Stand::make(&plan, root.path())?;
-    let say = |text: &str| eprintln!("crashes: {:>6.1}s {text}", start.elapsed().as_secs_f64());
-    say(&format!("seed {seed}: {}", named(moments)));
-    let Died { ran, hits, relapses } = match crashes::run(&plan, &stand, moments, say).await {
-        Ok(died) => died,
-        Err(why) => {
-            let kept = root.keep();
-            return Err(format!("bootstrap failed: {why}; see the logs in {}", kept.display()));
-        }
-    };
-    let verdict = judge(&ran.history, &Limits::default());
+    let testbed = Testbed::make(&plan, root.path())?;
+    let progress =
+        |text: &str| eprintln!("crashes: {:>6.1}s {text}", start.elapsed().as_secs_f64());
+    progress(&format!("seed {seed}: {}", named(cases)));
+    let CrashReport { outcome, hits, recovery_kills } =
+        match crashes::run(&plan, &testbed, cases, progress).await {
+            Ok(crash_report) => crash_report,
+            Err(why) => {
+                let kept = root.keep();
+                return Err(format!("bootstrap failed: {why}; see the logs in {}", kept.display()));
+            }
+        };
+    let verdict = judge(&outcome.history, &Limits::default());
     let mut report = String::new();
-    for violation in &ran.violations {
+    for violation in &outcome.violations {
         report.push_str(&format!("violation: {violation}\n"));
     }
     for finding in &verdict.shown {
         report.push_str(&format!("{finding}\n"));
     }
     report.push_str(&format!("seed={seed} {verdict}\n"));
-    if !verdict.is_clean() || !ran.violations.is_empty() {
-        match evidence::keep(&args.evidence, &plan, &stand, (&ran.history, &report)) {
+    if !verdict.is_clean() || !outcome.violations.is_empty() {
+        match evidence::keep(&args.evidence, &plan, &testbed, (&outcome.history, &report)) {
             Ok(kept) => eprintln!("crashes: saved the evidence in {}", kept.display()),
             Err(why) => eprintln!("crashes: cannot save the evidence: {why}"),
         }
     }
     print!("{report}");
-    for (moment, count) in hits {
-        *tally.hits.entry(moment).or_default() += count;
+    for (case, count) in hits {
+        *tally.hits.entry(case).or_default() += count;
     }
-    tally.installed.add_all(&Counts::of_faults(&ran.history));
-    tally.relapses += relapses;
+    tally.installed.add_all(&Counts::of_faults(&outcome.history));
+    tally.recovery_kills += recovery_kills;
     tally.operations += verdict.ops;
     let counts = [verdict.violations, verdict.lost, verdict.double, verdict.undecided];
-    tally.violations += counts.iter().sum::<usize>() + verdict.unexplained + ran.violations.len();
+    tally.violations +=
+        counts.iter().sum::<usize>() + verdict.unexplained + outcome.violations.len();
     Ok(())
 }

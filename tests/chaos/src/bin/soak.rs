@@ -41,7 +41,7 @@ struct Args {
 
 /// Totals over all rounds of one program.
 #[derive(Debug, Default)]
-struct Came {
+struct Totals {
     failed: u32,
     seconds: u64,
     counted: Tally,
@@ -55,25 +55,25 @@ fn main() -> ExitCode {
         return ExitCode::FAILURE;
     }
     let start = Instant::now();
-    let mut sums: Vec<_> = PROGRAMS.map(|name| (name, Came::default())).into();
+    let mut sums: Vec<_> = PROGRAMS.map(|name| (name, Totals::default())).into();
     for round in 1..=args.rounds {
-        for (name, came) in &mut sums {
-            came.note(&args, name, round);
+        for (name, totals) in &mut sums {
+            totals.run_round(&args, name, round);
         }
-        tell(&sums, round, start);
+        print_totals(&sums, round, start);
     }
-    let failed = sums.iter().any(|(_, came)| came.failed > 0);
+    let failed = sums.iter().any(|(_, totals)| totals.failed > 0);
     if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }
 
 /// Prints the totals of the rounds so far.
-fn tell(sums: &[(&str, Came)], rounds: u32, start: Instant) {
-    for (name, Came { failed, seconds, counted, kinds }) in sums {
+fn print_totals(sums: &[(&str, Totals)], rounds: u32, start: Instant) {
+    for (name, Totals { failed, seconds, counted, kinds }) in sums {
         println!("{name}: faults: {kinds}");
         println!("{name}: rounds={rounds} failed={failed} seconds={seconds} {counted}");
     }
-    let failed: u32 = sums.iter().map(|(_, came)| came.failed).sum();
-    let ops: u64 = sums.iter().map(|(_, came)| came.counted.get("ops")).sum();
+    let failed: u32 = sums.iter().map(|(_, totals)| totals.failed).sum();
+    let ops: u64 = sums.iter().map(|(_, totals)| totals.counted.get("ops")).sum();
     let seconds = start.elapsed().as_secs();
     println!("soak: rounds={rounds} failed={failed} seconds={seconds} ops={ops}");
 }
@@ -99,9 +99,9 @@ impl Args {
     }
 }
 
-impl Came {
+impl Totals {
     /// Runs the program once and adds its summary to the totals.
-    fn note(&mut self, args: &Args, name: &str, round: u32) {
+    fn run_round(&mut self, args: &Args, name: &str, round: u32) {
         eprintln!("soak: round {round} of {}: {name}", args.rounds);
         let output = args.keep.join(format!("{name}-{round}.out"));
         let start = Instant::now();
@@ -113,9 +113,9 @@ impl Came {
         let took = start.elapsed().as_secs();
         self.seconds += took;
         let last = last_line(&text, &format!("{name}: "));
-        let said = Tally::read(last);
+        let summary = Tally::read(last);
         for counted in COUNTED {
-            self.counted.add(counted, said.get(counted));
+            self.counted.add(counted, summary.get(counted));
         }
         for line in ["installed: ", "resharded: ", "faults: "] {
             self.kinds.add_all(&Tally::read(last_line(&text, line)));

@@ -11,27 +11,29 @@ use rand::RngExt;
 use rand::seq::SliceRandom;
 use tokio::time::sleep;
 
-use super::{Doomed, LOOK_EVERY, MARKERS, Reaper, TRIES};
-use crate::crash_case::{Moment, Scene};
+use super::{Armed, Crasher, MARKERS, POLL_INTERVAL, TRIES};
+use crate::crash_case::{CrashCase, Scenario};
 use crate::member::{ABORTED, REMOVED};
 use crate::plan::{GUEST, NODES};
-use crate::scenario::Role;
+use crate::scenario::Trigger;
 
-impl<S: Fn(&str)> Reaper<'_, S> {
+impl<S: Fn(&str)> Crasher<'_, S> {
     /// Runs each scenario and its inverse until every case is hit or out of attempts.
-    pub(super) async fn changes(&mut self, mut left: Vec<Moment>) -> Result<(), String> {
-        left.shuffle(&mut self.dice);
+    pub(super) async fn changes(&mut self, mut left: Vec<CrashCase>) -> Result<(), String> {
+        left.shuffle(&mut self.rng);
         for _ in 0..TRIES {
-            let founder = self.dice.random_range(0..NODES);
-            let pairs =
-                [(GUEST, [Scene::Join, Scene::Remove]), (founder, [Scene::Drain, Scene::Undrain])];
-            for (subject, scenes) in pairs {
-                if !left.iter().any(|moment| scenes.contains(&moment.scene)) {
+            let initial_member = self.rng.random_range(0..NODES);
+            let pairs = [
+                (GUEST, [Scenario::Join, Scenario::Remove]),
+                (initial_member, [Scenario::Drain, Scenario::Undrain]),
+            ];
+            for (subject, scenarios) in pairs {
+                if !left.iter().any(|case| scenarios.contains(&case.scenario)) {
                     continue;
                 }
-                for scene in scenes {
-                    self.change(scene, subject, &left).await?;
-                    left.retain(|moment| !self.hits.contains_key(moment));
+                for scenario in scenarios {
+                    self.change(scenario, subject, &left).await?;
+                    left.retain(|case| !self.hits.contains_key(case));
                 }
             }
         }
@@ -40,67 +42,67 @@ impl<S: Fn(&str)> Reaper<'_, S> {
 
     async fn change(
         &mut self,
-        scene: Scene,
+        scenario: Scenario,
         subject: usize,
-        left: &[Moment],
+        left: &[CrashCase],
     ) -> Result<(), String> {
-        let (stand, start) = (self.stand, Instant::now());
-        if scene == Scene::Remove {
-            stand.drain(subject).await?;
+        let (testbed, start) = (self.testbed, Instant::now());
+        if scenario == Scenario::Remove {
+            testbed.drain(subject).await?;
         }
         let [own, others] = [true, false].map(|own| {
             left.iter()
                 .copied()
-                .find(|moment| moment.scene == scene && moment.is_of_the_subject() == own)
+                .find(|case| case.scenario == scenario && case.is_of_the_subject() == own)
         });
-        let mut doomed = Vec::new();
+        let mut armed = Vec::new();
         for n in 0..NODES.max(subject + 1) {
-            let _ran = stand.member(n).kill().await;
-            stand.member(n).set_environment(Vec::new());
-            let Some(moment) = (if n == subject { own } else { others }) else { continue };
-            let role = Role { n, moment, visit: moment.visit(&mut self.dice, MARKERS) };
-            stand.set_to_die(role);
-            doomed.push(self.doom(role));
+            let _ran = testbed.member(n).kill().await;
+            testbed.member(n).set_environment(Vec::new());
+            let Some(case) = (if n == subject { own } else { others }) else { continue };
+            let trigger = Trigger { n, case, visit: case.visit(&mut self.rng, MARKERS) };
+            testbed.arm(trigger);
+            armed.push(self.track(trigger));
         }
-        stand.mend();
+        testbed.start_stopped();
         let change = async {
-            stand.until_at_rest().await?;
-            match scene {
-                Scene::Join => stand.join(subject).await,
-                Scene::Drain => stand.drain(subject).await,
-                Scene::Undrain => stand.undrain(subject).await,
-                _ => stand.remove_drained(subject).await,
+            testbed.until_stable().await?;
+            match scenario {
+                Scenario::Join => testbed.join(subject).await,
+                Scenario::Drain => testbed.drain(subject).await,
+                Scenario::Undrain => testbed.undrain(subject).await,
+                _ => testbed.remove_drained(subject).await,
             }?;
-            stand.until_at_rest().await
+            testbed.until_stable().await
         };
         let changed = tokio::select! {
             changed = change => changed,
-            never = self.restart_the_dead(&doomed) => match never {},
+            never = self.restart_crashed(&armed) => match never {},
         };
-        let name = |moment: &Moment| match self.hits.get(moment) {
-            Some(hits) => format!(", {moment} on {hits}"),
-            None => format!(", {moment} NOT HIT"),
+        let name = |case: &CrashCase| match self.hits.get(case) {
+            Some(hits) => format!(", {case} on {hits}"),
+            None => format!(", {case} NOT HIT"),
         };
         let names: String = own.iter().chain(&others).map(name).collect();
-        let what = format!("{} of {subject}{names}", scene.name());
-        (self.say)(&format!("{what}, {:.1?} in all", start.elapsed()));
+        let what = format!("{} of {subject}{names}", scenario.name());
+        (self.progress)(&format!("{what}, {:.1?} in all", start.elapsed()));
         changed.map_err(|why| format!("{what}: {why}"))
     }
 
-    async fn restart_the_dead(&mut self, doomed: &[Doomed]) -> Infallible {
+    async fn restart_crashed(&mut self, armed: &[Armed]) -> Infallible {
         loop {
-            for doomed in doomed {
-                let Role { n, moment, .. } = doomed.role;
-                let member = self.stand.member(n);
-                if member.has_ended(ABORTED) && self.bury(doomed) {
+            for armed in armed {
+                let Trigger { n, case, .. } = armed.trigger;
+                let member = self.testbed.member(n);
+                if member.has_ended(ABORTED) && self.record_crash(armed) {
                     member.set_environment(Vec::new());
-                    if n == GUEST && moment.scene == Scene::Remove {
+                    if n == GUEST && case.scenario == Scenario::Remove {
                         member.expect(&[REMOVED]);
                     }
-                    member.start(&self.stand.ground);
+                    member.start(&self.testbed.sandbox);
                 }
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -16,120 +16,124 @@ use rand::seq::IteratorRandom;
 use tests::Command;
 use tokio::time::sleep;
 
-use super::{Doomed, LOOK_EVERY, Reaper, TRIES};
+use super::{Armed, Crasher, POLL_INTERVAL, TRIES};
 use crate::context::COLLECTION;
-use crate::crash_case::{Moment, Scene};
+use crate::crash_case::{CrashCase, Scenario};
 use crate::member::ABORTED;
 use crate::plan::NODES;
-use crate::scan_checker::{Census, by_keys};
-use crate::scenario::Role;
+use crate::scan_checker::{ScanChecker, by_keys};
+use crate::scenario::Trigger;
 
 /// Idle shards that move with the busy ones, so that each direction takes several moves.
 const IDLE_SHARDS: u16 = 96;
 
 /// Runs the resharding scenarios.
-pub(super) struct Relay<'r, 'a, S> {
-    reaper: &'r mut Reaper<'a, S>,
-    missing: Vec<Moment>,
-    doomed: Vec<Doomed>,
+pub(super) struct ReshardCrasher<'r, 'a, S> {
+    crasher: &'r mut Crasher<'a, S>,
+    missing: Vec<CrashCase>,
+    armed: Vec<Armed>,
 }
 
-impl<'r, 'a, S: Fn(&str)> Relay<'r, 'a, S> {
-    pub(super) fn new(reaper: &'r mut Reaper<'a, S>, moments: &[Moment]) -> Self {
-        Self { reaper, missing: moments.to_vec(), doomed: Vec::new() }
+impl<'r, 'a, S: Fn(&str)> ReshardCrasher<'r, 'a, S> {
+    pub(super) fn new(crasher: &'r mut Crasher<'a, S>, cases: &[CrashCase]) -> Self {
+        Self { crasher, missing: cases.to_vec(), armed: Vec::new() }
     }
 
     /// Runs the scenarios that keep the rows, and then disarms all nodes.
     pub(super) async fn reshard(&mut self) -> Result<(), String> {
-        if !self.lacks(&[Scene::Abort, Scene::Move, Scene::Grow, Scene::Shrink]) {
+        if !self.lacks(&[Scenario::Abort, Scenario::Move, Scenario::Grow, Scenario::Shrink]) {
             return Ok(());
         }
-        let stand = self.reaper.stand;
-        stand.until_settled().await?;
-        let mut census = Census::write(stand, SmallRng::from_rng(&mut self.reaper.dice)).await?;
+        let testbed = self.crasher.testbed;
+        testbed.until_settled().await?;
+        let mut scan_checker =
+            ScanChecker::write(testbed, SmallRng::from_rng(&mut self.crasher.rng)).await?;
         let played = tokio::select! {
-            played = self.scenes() => played,
-            never = census.run() => match never {},
+            played = self.scenarios() => played,
+            never = scan_checker.run() => match never {},
         };
-        let spared = Vec::from_iter(self.doomed.drain(..).map(|doomed| doomed.role.n));
-        self.reaper.revive(&spared).await;
+        let spared = Vec::from_iter(self.armed.drain(..).map(|armed| armed.trigger.n));
+        self.crasher.disarm(&spared).await;
         played
     }
 
-    async fn scenes(&mut self) -> Result<(), String> {
-        let stand = self.reaper.stand;
-        if self.lacks(&[Scene::Abort]) {
+    async fn scenarios(&mut self) -> Result<(), String> {
+        let testbed = self.crasher.testbed;
+        if self.lacks(&[Scenario::Abort]) {
             self.abort().await?;
         }
         for _ in 0..2 * TRIES {
-            if self.lacks(&[Scene::Move]) {
+            if self.lacks(&[Scenario::Move]) {
                 let idle = ShardSet::from_iter((0..IDLE_SHARDS).map(ShardId));
-                let shards = stand.stage.rota.shards() | idle;
-                let pins = stand.owners().into_iter().map(|to| AdminOp::Pin { shards, to });
-                self.play(Scene::Move, pins.collect()).await?;
+                let shards = testbed.context.key_pool.shards() | idle;
+                let pins = testbed.owners().into_iter().map(|to| AdminOp::Pin { shards, to });
+                self.run_scenario(Scenario::Move, pins.collect()).await?;
             }
-            if self.lacks(&[Scene::Grow, Scene::Shrink]) {
-                let gid = *stand.owners().first().ok_or("no group has shards")?;
-                self.play(Scene::Grow, vec![AdminOp::AddGroup { replicas: None }]).await?;
-                self.play(Scene::Shrink, vec![AdminOp::RemoveGroup { gid, last: None }]).await?;
+            if self.lacks(&[Scenario::Grow, Scenario::Shrink]) {
+                let gid = *testbed.owners().first().ok_or("no group has shards")?;
+                self.run_scenario(Scenario::Grow, vec![AdminOp::AddGroup { replicas: None }])
+                    .await?;
+                self.run_scenario(Scenario::Shrink, vec![AdminOp::RemoveGroup { gid, last: None }])
+                    .await?;
             }
         }
         Ok(())
     }
 
-    async fn play(&mut self, scene: Scene, orders: Vec<AdminOp>) -> Result<(), String> {
-        let stand = self.reaper.stand;
-        self.restart(scene, 0..NODES).await;
+    async fn run_scenario(&mut self, scenario: Scenario, ops: Vec<AdminOp>) -> Result<(), String> {
+        let testbed = self.crasher.testbed;
+        self.restart(scenario, 0..NODES).await;
         let work = async {
-            for order in &orders {
-                stand.carry_out(order).await?;
+            for op in &ops {
+                testbed.execute(op).await?;
             }
-            stand.until_settled().await
+            testbed.until_settled().await
         };
-        self.watch(scene, work).await
+        self.watch(scenario, work).await
     }
 
     /// Crashes the target's only node at the last part of a move, and keeps it down until the
     /// source gives up. After its restart, the node must process the abort.
     async fn abort(&mut self) -> Result<(), String> {
-        let (stand, scene) = (self.reaper.stand, Scene::Abort);
-        stand.carry_out(&AdminOp::AddGroup { replicas: Some(1) }).await?;
-        let gid = stand.groups().pop().unwrap_or_default();
-        let n = stand.voters(gid).pop().ok_or("the new group has no voter")?;
-        let _ran = stand.member(n).kill().await;
-        self.restart(scene, (0..NODES).filter(|other| *other != n)).await;
-        let moment = Moment { scene, point: CrashPoint::MoveComplete };
-        stand.start_to_die(Role { n, moment, visit: 1 });
-        let pin = AdminOp::Pin { shards: stand.stage.rota.shards(), to: gid };
+        let (testbed, scenario) = (self.crasher.testbed, Scenario::Abort);
+        testbed.execute(&AdminOp::AddGroup { replicas: Some(1) }).await?;
+        let gid = testbed.groups().pop().unwrap_or_default();
+        let n = testbed.voters(gid).pop().ok_or("the new group has no voter")?;
+        let _ran = testbed.member(n).kill().await;
+        self.restart(scenario, (0..NODES).filter(|other| *other != n)).await;
+        let case = CrashCase { scenario, point: CrashPoint::MoveComplete };
+        testbed.arm_and_start(Trigger { n, case, visit: 1 });
+        let pin = AdminOp::Pin { shards: testbed.context.key_pool.shards(), to: gid };
         let is_given_up = |now: &Overview| {
             !now.transfers.iter().any(|it| it.to == gid && it.stage == Stage::Copying)
         };
         let fail = async {
-            stand.give(&pin).await?;
-            stand.until("the target to crash", |_| stand.member(n).has_ended(ABORTED)).await?;
-            stand.until("an abort", is_given_up).await
+            testbed.submit(&pin).await?;
+            testbed.until("the target to crash", |_| testbed.member(n).has_ended(ABORTED)).await?;
+            testbed.until("an abort", is_given_up).await
         };
-        let failed = self.watch(scene, fail).await;
-        self.launch(n, Some(Moment { scene, point: CrashPoint::MoveCancelled }));
+        let failed = self.watch(scenario, fail).await;
+        self.launch(n, Some(CrashCase { scenario, point: CrashPoint::MoveCancelled }));
         failed?;
         let go_on = async {
-            stand.carry_out(&pin).await?;
-            stand.carry_out(&AdminOp::RemoveGroup { gid, last: None }).await?;
-            stand.until_settled().await
+            testbed.execute(&pin).await?;
+            testbed.execute(&AdminOp::RemoveGroup { gid, last: None }).await?;
+            testbed.until_settled().await
         };
-        self.watch(scene, go_on).await
+        self.watch(scenario, go_on).await
     }
 
     /// Removes all groups and adds a new one while a row is being written. That row's versions must
     /// keep increasing, and the clients' rows must be gone.
     pub(super) async fn close(&mut self) -> Result<(), String> {
-        if !self.lacks(&[Scene::Close]) {
+        if !self.lacks(&[Scenario::Close]) {
             return Ok(());
         }
-        let (stand, version, is_over) = (self.reaper.stand, Cell::new(None), Cell::new(false));
-        self.restart(Scene::Close, 0..NODES).await;
+        let (testbed, version, is_over) = (self.crasher.testbed, Cell::new(None), Cell::new(false));
+        self.restart(Scenario::Close, 0..NODES).await;
         let write = async || {
-            let new = stand.insist(&Command::put_key("close", "k", "v")).await?.version();
+            let new =
+                testbed.send_with_retry(&Command::put_key("close", "k", "v")).await?.version();
             match version.replace(new) {
                 old if old < new => Ok(()),
                 old => Err(format!("version {new:?} follows {old:?}")),
@@ -138,83 +142,86 @@ impl<'r, 'a, S: Fn(&str)> Relay<'r, 'a, S> {
         let load = async {
             while !is_over.get() {
                 write().await?;
-                sleep(LOOK_EVERY).await;
+                sleep(POLL_INTERVAL).await;
             }
             write().await
         };
         let replace = async {
-            stand.until_at_rest().await?;
-            stand.until("a write", |_| version.get().is_some()).await?;
-            let cluster = stand.member(0).node.status().await?.cluster_id;
-            for gid in stand.owners() {
-                stand.give(&AdminOp::RemoveGroup { gid, last: Some(cluster.clone()) }).await?;
+            testbed.until_stable().await?;
+            testbed.until("a write", |_| version.get().is_some()).await?;
+            let cluster = testbed.member(0).node.status().await?.cluster_id;
+            for gid in testbed.owners() {
+                testbed.submit(&AdminOp::RemoveGroup { gid, last: Some(cluster.clone()) }).await?;
             }
-            stand.until("the removal of all data groups", |now| now.groups.len() == 1).await?;
-            stand.carry_out(&AdminOp::AddGroup { replicas: None }).await?;
+            testbed.until("the removal of all data groups", |now| now.groups.len() == 1).await?;
+            testbed.execute(&AdminOp::AddGroup { replicas: None }).await?;
             is_over.set(true);
-            stand.until_settled().await
+            testbed.until_settled().await
         };
-        self.watch(Scene::Close, async { tokio::try_join!(load, replace).map(drop) }).await?;
-        match stand.scan(by_keys(COLLECTION)).await?.len() {
+        self.watch(Scenario::Close, async { tokio::try_join!(load, replace).map(drop) }).await?;
+        match testbed.scan(by_keys(COLLECTION)).await?.len() {
             0 => Ok(()),
             rows => Err(format!("{rows} rows have outlived the last group")),
         }
     }
 
-    fn lacks(&self, scenes: &[Scene]) -> bool {
-        self.missing.iter().any(|moment| scenes.contains(&moment.scene))
+    fn lacks(&self, scenarios: &[Scenario]) -> bool {
+        self.missing.iter().any(|case| scenarios.contains(&case.scenario))
     }
 
     /// Chooses a missing case. Every data group leader reaches all steps of a move, so nodes can
     /// get different steps. Any other case is certain to be hit only if all nodes have it.
-    fn choose(&mut self, scene: Scene) -> Option<Moment> {
-        let mut missing = self.missing.iter().copied().filter(|moment| moment.scene == scene);
-        let is_step = |it: &Moment| scene == Scene::Move && it.point != CrashPoint::MoveBegun;
-        missing.clone().filter(is_step).choose(&mut self.reaper.dice).or_else(|| missing.next())
+    fn choose(&mut self, scenario: Scenario) -> Option<CrashCase> {
+        let mut missing = self.missing.iter().copied().filter(|case| case.scenario == scenario);
+        let is_step =
+            |it: &CrashCase| scenario == Scenario::Move && it.point != CrashPoint::MoveBegun;
+        missing.clone().filter(is_step).choose(&mut self.crasher.rng).or_else(|| missing.next())
     }
 
-    fn launch(&mut self, n: usize, moment: Option<Moment>) {
-        self.doomed.extend(self.reaper.launch(n, moment));
+    fn launch(&mut self, n: usize, case: Option<CrashCase>) {
+        self.armed.extend(self.crasher.launch(n, case));
     }
 
-    async fn restart(&mut self, scene: Scene, nodes: impl Iterator<Item = usize>) {
-        self.doomed.clear();
+    async fn restart(&mut self, scenario: Scenario, nodes: impl Iterator<Item = usize>) {
+        self.armed.clear();
         for n in nodes {
-            let _ran = self.reaper.stand.member(n).kill().await;
-            let moment = self.choose(scene);
-            self.launch(n, moment);
+            let _ran = self.crasher.testbed.member(n).kill().await;
+            let case = self.choose(scenario);
+            self.launch(n, case);
         }
     }
 
     /// Runs `work`, and restarts nodes that crash in the meantime.
     async fn watch(
         &mut self,
-        scene: Scene,
+        scenario: Scenario,
         work: impl Future<Output = Result<(), String>>,
     ) -> Result<(), String> {
-        let (start, mut what) = (Instant::now(), scene.name().to_owned());
+        let (start, mut what) = (Instant::now(), scenario.name().to_owned());
         let done = tokio::select! {
             done = Box::pin(work) => done,
-            never = self.restart_the_dead(scene, &mut what) => match never {},
+            never = self.restart_crashed(scenario, &mut what) => match never {},
         };
-        (self.reaper.say)(&format!("{what}, {:.1?} in all", start.elapsed()));
+        (self.crasher.progress)(&format!("{what}, {:.1?} in all", start.elapsed()));
         done.map_err(|why| format!("{what}: {why}"))
     }
 
-    async fn restart_the_dead(&mut self, scene: Scene, told: &mut String) -> Infallible {
+    async fn restart_crashed(&mut self, scenario: Scenario, summary: &mut String) -> Infallible {
         loop {
-            for doomed in std::mem::take(&mut self.doomed) {
-                let Role { n, moment, .. } = doomed.role;
-                if self.reaper.stand.member(n).has_ended(ABORTED) && self.reaper.bury(&doomed) {
-                    told.push_str(&format!(", {} of {n}", moment.point.name()));
-                    self.missing.retain(|missing| *missing != moment);
-                    let next = self.choose(scene);
+            for armed in std::mem::take(&mut self.armed) {
+                let Trigger { n, case, .. } = armed.trigger;
+                if self.crasher.testbed.member(n).has_ended(ABORTED)
+                    && self.crasher.record_crash(&armed)
+                {
+                    summary.push_str(&format!(", {} of {n}", case.point.name()));
+                    self.missing.retain(|missing| *missing != case);
+                    let next = self.choose(scenario);
                     self.launch(n, next);
                 } else {
-                    self.doomed.push(doomed);
+                    self.armed.push(armed);
                 }
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

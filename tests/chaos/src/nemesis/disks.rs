@@ -12,9 +12,9 @@ use rand::rngs::SmallRng;
 use tests::Command;
 use tokio::time::sleep;
 
-use super::Struck;
+use super::Injected;
 use crate::member::{DISK_FULL, STORAGE_FAULT};
-use crate::testbed::Stand;
+use crate::testbed::Testbed;
 use crate::tracer::{Syncs, Tracer};
 
 /// How long a node may take to exit after a disk failure. Every write syncs, so it notices soon.
@@ -30,10 +30,10 @@ const WRITES_MAX: Duration = Duration::from_secs(10);
 /// A file that occupies disk space until it is dropped.
 struct Filler(PathBuf);
 
-impl Stand {
-    pub(super) async fn slow_disk(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
-        let n = self.some_leader(dice).await?;
-        let late = Duration::from_millis(dice.random_range(20..400));
+impl Testbed {
+    pub(super) async fn slow_disk(&self, rng: &mut SmallRng, hold: Duration) -> Injected {
+        let n = self.some_leader(rng).await?;
+        let late = Duration::from_millis(rng.random_range(20..400));
         let tracer = self.trace(n, Syncs::Late(late)).await?;
         sleep(hold).await;
         let injected = tracer.injected();
@@ -44,8 +44,8 @@ impl Stand {
         }
     }
 
-    pub(super) async fn break_disk(&self, dice: &mut SmallRng) -> Struck {
-        let n = self.one(dice);
+    pub(super) async fn break_disk(&self, rng: &mut SmallRng) -> Injected {
+        let n = self.one(rng);
         let member = self.member(n);
         member.expect(&[STORAGE_FAULT]);
         let tracer = self.trace(n, Syncs::FailOnce).await?;
@@ -57,15 +57,15 @@ impl Stand {
             (_, 0) => Err("no sync failed".to_owned()),
             (false, _) => {
                 let name = &member.node.name;
-                self.stage.violated(format!("{name} kept running after a failed sync"));
+                self.context.violated(format!("{name} kept running after a failed sync"));
                 Ok(self.names(&[n]))
             }
         }
     }
 
     /// Fills a leader's disk. Writes must continue, also through that node.
-    pub(super) async fn fill_disk(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
-        let n = self.some_leader(dice).await?;
+    pub(super) async fn fill_disk(&self, rng: &mut SmallRng, hold: Duration) -> Injected {
+        let n = self.some_leader(rng).await?;
         let member = self.member(n);
         // The remaining space may run out during the fault.
         member.expect(&[DISK_FULL]);
@@ -83,11 +83,11 @@ impl Stand {
             sleep(Duration::from_millis(50)).await;
         };
         sleep(hold).await;
-        let refused = self.refuses_writes(n).await;
+        let rejected = self.rejects_writes(n).await;
         drop(filler);
-        if let Some(answer) = refused {
+        if let Some(response) = rejected {
             let name = &member.node.name;
-            self.stage.violated(format!("{name} has a full disk and rejects writes: {answer}"));
+            self.context.violated(format!("{name} has a full disk and rejects writes: {response}"));
         }
         match noticed {
             true => Ok(self.names(&[n])),
@@ -96,16 +96,16 @@ impl Stand {
     }
 
     /// Returns the last response if the node keeps running but rejects writes for too long.
-    async fn refuses_writes(&self, n: usize) -> Option<String> {
+    async fn rejects_writes(&self, n: usize) -> Option<String> {
         let member = self.member(n);
         let start = Instant::now();
         while member.runs() {
-            let answer = match member.node.send(&Command::put_key("full-disk", "k", "v")).await {
-                Ok(answer) if answer.status == 200 => return None,
+            let response = match member.node.send(&Command::put_key("full-disk", "k", "v")).await {
+                Ok(response) if response.status == 200 => return None,
                 other => format!("{other:?}"),
             };
             if start.elapsed() > WRITES_MAX {
-                return Some(answer);
+                return Some(response);
             }
             sleep(Duration::from_millis(50)).await;
         }
@@ -113,8 +113,8 @@ impl Stand {
     }
 
     /// Fills a disk completely, so that the next write fails.
-    pub(super) async fn end_disk(&self, dice: &mut SmallRng) -> Struck {
-        let n = self.one(dice);
+    pub(super) async fn end_disk(&self, rng: &mut SmallRng) -> Injected {
+        let n = self.one(rng);
         let member = self.member(n);
         member.expect(&[DISK_FULL, STORAGE_FAULT]);
         let filler = Filler::fill(&member.disk, 0)?;
@@ -138,11 +138,11 @@ impl Filler {
     /// Allocates all free space except `left` bytes. The node may allocate some concurrently.
     fn fill(disk: &Path, left: u64) -> Result<Self, String> {
         let filler = Self(disk.join("filler"));
-        let told = |error: &dyn std::fmt::Display| format!("{}: {error}", disk.display());
-        let file = File::create(&filler.0).map_err(|error| told(&error))?;
+        let describe = |error: &dyn std::fmt::Display| format!("{}: {error}", disk.display());
+        let file = File::create(&filler.0).map_err(|error| describe(&error))?;
         let mut taken = 0;
         for _ in 0..FILLED_MAX {
-            let space = statvfs(disk).map_err(|error| told(&error))?;
+            let space = statvfs(disk).map_err(|error| describe(&error))?;
             let free = space.blocks_available() * space.fragment_size();
             let take = i64::try_from(free.saturating_sub(left)).unwrap_or(i64::MAX);
             if take == 0 {
@@ -151,7 +151,7 @@ impl Filler {
             match fallocate(&file, FallocateFlags::empty(), taken, take) {
                 Ok(()) => taken += take,
                 Err(Errno::ENOSPC) => {}
-                Err(error) => return Err(told(&error)),
+                Err(error) => return Err(describe(&error)),
             }
         }
         Ok(filler)

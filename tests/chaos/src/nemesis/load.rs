@@ -10,18 +10,18 @@ use rand::RngExt;
 use rand::rngs::SmallRng;
 use tokio::time::sleep;
 
-use super::Struck;
+use super::Injected;
 use crate::clock::WallClock;
-use crate::member::Ending;
+use crate::member::ExitKind;
 use crate::plan::NODES;
 use crate::shell;
-use crate::testbed::Stand;
+use crate::testbed::Testbed;
 
 const HOGS: usize = 8;
 /// The CPU quota, in milliseconds per 100 ms.
 const STARVED_MS: std::ops::Range<u64> = 3..15;
 const LIMIT: &str = "memory.limit_in_bytes";
-const SQUEEZE_EVERY: Duration = Duration::from_millis(50);
+const SQUEEZE_INTERVAL: Duration = Duration::from_millis(50);
 /// The tolerance when comparing log timestamps with the configured skew.
 const NEAR_SECONDS: u64 = 60;
 const HOUR: i64 = 3_600;
@@ -29,11 +29,11 @@ const HOUR: i64 = 3_600;
 /// Processes that run busy loops. Dropping this kills them.
 struct Hogs(Vec<Child>);
 
-impl Stand {
-    pub(super) async fn starve(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
-        let n = self.one(dice);
-        let group = self.ground.cgroup("cpu", n);
-        let quota = dice.random_range(STARVED_MS) * 1_000;
+impl Testbed {
+    pub(super) async fn starve(&self, rng: &mut SmallRng, hold: Duration) -> Injected {
+        let n = self.one(rng);
+        let group = self.sandbox.cgroup("cpu", n);
+        let quota = rng.random_range(STARVED_MS) * 1_000;
         let before = throttled(&group);
         write(&group, "cpu.cfs_quota_us", &quota.to_string())?;
         sleep(hold).await;
@@ -44,7 +44,7 @@ impl Stand {
         }
     }
 
-    pub(super) async fn let_hogs_in(&self, hold: Duration) -> Struck {
+    pub(super) async fn let_hogs_in(&self, hold: Duration) -> Injected {
         let hogs = Hogs::start()?;
         sleep(hold).await;
         let running = hogs.running();
@@ -56,22 +56,22 @@ impl Stand {
     }
 
     /// Limits a node's memory to its current usage. The kernel may kill it if it needs more.
-    pub(super) async fn take_memory(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
-        let n = self.one(dice);
-        let group = self.ground.cgroup("memory", n);
-        self.member(n).expect(&[Ending::Signal(Signal::SIGKILL)]);
+    pub(super) async fn take_memory(&self, rng: &mut SmallRng, hold: Duration) -> Injected {
+        let n = self.one(rng);
+        let group = self.sandbox.cgroup("memory", n);
+        self.member(n).expect(&[ExitKind::Signal(Signal::SIGKILL)]);
         let failures = number(&group, "memory.failcnt");
-        let (start, mut refused) = (Instant::now(), false);
-        while start.elapsed() < hold && !refused {
+        let (start, mut rejected) = (Instant::now(), false);
+        while start.elapsed() < hold && !rejected {
             // The write fails if usage has grown and the kernel cannot reclaim it. The next
             // iteration retries with the new usage.
             let _again = write(&group, LIMIT, &number(&group, "memory.usage_in_bytes").to_string());
-            sleep(SQUEEZE_EVERY).await;
-            refused = number(&group, "memory.failcnt") > failures;
+            sleep(SQUEEZE_INTERVAL).await;
+            rejected = number(&group, "memory.failcnt") > failures;
         }
         sleep(hold.saturating_sub(start.elapsed())).await;
         write(&group, LIMIT, "-1")?;
-        match refused {
+        match rejected {
             true => Ok(self.names(&[n])),
             false => Err("the node did not hit its memory limit".to_owned()),
         }
@@ -79,17 +79,17 @@ impl Stand {
 
     /// Restarts a node with a skewed clock, makes the clock jump, and restarts the node with the
     /// real time.
-    pub(super) async fn skew(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
+    pub(super) async fn skew(&self, rng: &mut SmallRng, hold: Duration) -> Injected {
         // A majority of each group's voters must have correct clocks. Two skewed nodes could end up
         // in a new group of three.
         let could_meet = self.slow.is_some() && self.replicas < NODES;
-        let _still = if could_meet { Some(self.hold_still().await?) } else { None };
-        let is_borne = |n: &usize| self.slow.is_none_or(|slow| self.is_minority(&[slow, *n]));
-        let other = self.others(dice, self.slow.as_slice()).into_iter().find(is_borne);
+        let _still = if could_meet { Some(self.pause_resharding().await?) } else { None };
+        let is_tolerated = |n: &usize| self.slow.is_none_or(|slow| self.is_minority(&[slow, *n]));
+        let other = self.others(rng, self.slow.as_slice()).into_iter().find(is_tolerated);
         let n = other.or(self.slow).ok_or("no node")?;
         let member = self.member(n);
         let clock = WallClock::of(member)?;
-        let [first, second] = [(); 2].map(|()| dice.random_range(-24 * HOUR..=24 * HOUR));
+        let [first, second] = [(); 2].map(|()| rng.random_range(-24 * HOUR..=24 * HOUR));
         clock.set(first)?;
         member.set_environment(clock.environment());
         let logged = member.node.log().len();

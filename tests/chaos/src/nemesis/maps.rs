@@ -10,9 +10,9 @@ use rand::rngs::SmallRng;
 use tests::{Client, Command};
 use tokio::time::sleep;
 
-use super::{LOOK_EVERY, Struck};
+use super::{Injected, POLL_INTERVAL};
 use crate::plan::NODES;
-use crate::testbed::Stand;
+use crate::testbed::Testbed;
 
 /// The smallest map size that is valid with any plan's groups and snapshot settings.
 const SMALL_MAP: &str = "RDB_STORAGE_MAP_SIZE=20MiB";
@@ -22,20 +22,20 @@ const VALUE_BYTES: usize = 1_000_000;
 const AT_ONCE: usize = 8;
 const EMPTIED_MAX: Duration = Duration::from_secs(60);
 
-impl Stand {
+impl Testbed {
     /// Fills a node's map, continues writing, and then deletes the rows.
-    pub(super) async fn fill_map(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
+    pub(super) async fn fill_map(&self, rng: &mut SmallRng, hold: Duration) -> Injected {
         // Fill only one group's state. Filling all groups would exhaust the nodes' disks.
-        let _still = self.hold_still().await?;
-        let gid = self.some_group(dice);
-        let n = self.some_voter(gid, dice);
+        let _still = self.pause_resharding().await?;
+        let gid = self.some_group(rng);
+        let n = self.some_voter(gid, rng);
         let member = self.member(n);
         member.set_environment(vec![SMALL_MAP.to_owned()]);
         let restarted = self.restart(&[n], Duration::ZERO).await;
         member.set_environment(Vec::new());
         restarted?;
         let (small, other) = (&member.node.client, &self.member((n + 1) % NODES).node.client);
-        let rows = Rows::choose(other, gid, format!("filler-{}", dice.random::<u32>())).await;
+        let rows = Rows::choose(other, gid, format!("filler-{}", rng.random::<u32>())).await;
         let mut is_full = false;
         for keys in rows.keys.chunks(AT_ONCE) {
             rows.put(other, keys).await;
@@ -47,16 +47,16 @@ impl Stand {
         let start = Instant::now();
         for key in rows.keys.chunks(1).cycle().take_while(|_| start.elapsed() < hold) {
             rows.put(other, key).await;
-            sleep(2 * LOOK_EVERY).await;
+            sleep(2 * POLL_INTERVAL).await;
         }
         let start = Instant::now();
         while !rows.are_deleted(other).await || small.is_map_full().await {
             if start.elapsed() > EMPTIED_MAX {
                 let name = &member.node.name;
-                self.stage.violated(format!("{name} has a full map after the rows were deleted"));
+                self.context.violated(format!("{name} has a full map after the rows were deleted"));
                 break;
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
         self.restart(&[n], Duration::ZERO).await?;
         match is_full {
@@ -79,11 +79,11 @@ impl Rows {
         let keys: Vec<_> = (0..KEYS).map(|n| format!("k{n}")).collect();
         let mut own = Vec::new();
         for keys in keys.chunks(AT_ONCE) {
-            let asked = keys.iter().map(async |key| {
-                let answer = client.send(&Command::get_key(&collection, key)).await;
-                answer.is_ok_and(|answer| answer.group() == Some(gid)).then(|| key.clone())
+            let requests = keys.iter().map(async |key| {
+                let response = client.send(&Command::get_key(&collection, key)).await;
+                response.is_ok_and(|response| response.group() == Some(gid)).then(|| key.clone())
             });
-            own.extend(join_all(asked).await.into_iter().flatten());
+            own.extend(join_all(requests).await.into_iter().flatten());
         }
         Self { collection, keys: own, value: "v".repeat(VALUE_BYTES) }
     }
@@ -98,11 +98,11 @@ impl Rows {
     async fn are_deleted(&self, client: &Client) -> bool {
         let mut deleted = true;
         for keys in self.keys.chunks(AT_ONCE) {
-            let asked = keys.iter().map(async |key| {
-                let answer = client.send(&Command::delete_key(&self.collection, key)).await;
-                answer.is_ok_and(|answer| answer.status == 200)
+            let requests = keys.iter().map(async |key| {
+                let response = client.send(&Command::delete_key(&self.collection, key)).await;
+                response.is_ok_and(|response| response.status == 200)
             });
-            deleted &= join_all(asked).await.into_iter().all(|deleted| deleted);
+            deleted &= join_all(requests).await.into_iter().all(|deleted| deleted);
         }
         deleted
     }

@@ -15,56 +15,62 @@ use rand::seq::IndexedRandom;
 use tests::node::copy_directory;
 use tokio::time::sleep;
 
-use super::Struck;
+use super::Injected;
 use super::directories::put_back;
 use crate::faults::Kind;
 use crate::member::REMOVED;
 use crate::plan::{GUEST, Planned};
-use crate::testbed::Stand;
+use crate::testbed::Testbed;
 
 /// `cluster.replace_after` while a dead node is to be replaced.
 const REPLACE_AFTER_MS: u64 = 3_000;
 /// The longest that a leader stays down: long enough for a successor to continue its work.
 const AWAY_MAX: Duration = Duration::from_secs(3);
 /// Short, because some changes consist of one brief step.
-const LOOK_EVERY: Duration = Duration::from_millis(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(15);
 
 /// A leader failure that is injected in the middle of a membership change.
-struct Upset<'a> {
-    stand: &'a Stand,
+struct LeaderFault<'a> {
+    testbed: &'a Testbed,
     planned: &'a Planned,
-    dice: &'a mut SmallRng,
+    rng: &'a mut SmallRng,
     /// A change finished without the failure, so the next change gets it at the first opportunity.
     is_late: bool,
-    struck: Option<Struck>,
+    injected: Option<Injected>,
 }
 
-impl Stand {
-    pub(super) async fn change_nodes(&self, planned: &Planned, dice: &mut SmallRng) -> Struck {
-        let n = self.one(dice);
-        let mut upset = Upset { stand: self, planned, dice, is_late: false, struck: None };
+impl Testbed {
+    pub(super) async fn change_nodes(&self, planned: &Planned, rng: &mut SmallRng) -> Injected {
+        let n = self.one(rng);
+        let mut leader_fault =
+            LeaderFault { testbed: self, planned, rng, is_late: false, injected: None };
         let changed = async {
-            self.until_at_rest().await?;
+            self.until_stable().await?;
             match planned.kind {
-                Kind::Join => self.replace_dead(n, &mut upset).await,
-                Kind::Drain => self.drain_and_undrain(n, &mut upset).await,
-                Kind::RemoveDrained => self.drain_and_remove(n, &mut upset).await,
-                Kind::RemoveDead => self.kill_and_remove(n, &mut upset).await,
-                Kind::Wipe => self.wipe(n, &mut upset).await,
+                Kind::Join => self.replace_dead(n, &mut leader_fault).await,
+                Kind::Drain => self.drain_and_undrain(n, &mut leader_fault).await,
+                Kind::RemoveDrained => self.drain_and_remove(n, &mut leader_fault).await,
+                Kind::RemoveDead => self.kill_and_remove(n, &mut leader_fault).await,
+                Kind::Wipe => self.wipe(n, &mut leader_fault).await,
                 other => unreachable!("{other:?} changes no nodes"),
             }
         };
         let name = self.names(&[n]);
         if let Err(why) = changed.await {
-            self.stage.violated(format!("{} of {name}: {why}", planned.kind.name()));
+            self.context.violated(format!("{} of {name}: {why}", planned.kind.name()));
             // Count the fault as injected: another attempt would only time out again.
             return Ok(format!("{name} NOT FINISHED: {why}"));
         }
-        let leader = upset.struck.ok_or("the change finished before a leader failed")??;
+        let leader =
+            leader_fault.injected.ok_or("the change finished before a leader failed")??;
         Ok(format!("{name}; {leader}"))
     }
 
-    async fn replace_dead(&self, n: usize, upset: &mut Upset<'_>) -> Result<(), String> {
+    async fn replace_dead(
+        &self,
+        n: usize,
+        leader_fault: &mut LeaderFault<'_>,
+    ) -> Result<(), String> {
         let member = self.member(n);
         let usual = self.overview().settings.replace_after_ms;
         self.replace_after(Some(REPLACE_AFTER_MS)).await?;
@@ -74,46 +80,58 @@ impl Stand {
             let dead = overview.node(&member.node.name);
             dead.is_some_and(|dead| dead.replicas.iter().all(|held| held.role != Role::Voter))
         };
-        upset.during(self.until("the dead node's replacement", is_replaced)).await?;
+        leader_fault.during(self.until("the dead node's replacement", is_replaced)).await?;
         self.replace_after(usual).await?;
-        member.start(&self.ground);
-        self.until_at_rest().await?;
-        upset.during(self.drain(GUEST)).await?;
+        member.start(&self.sandbox);
+        self.until_stable().await?;
+        leader_fault.during(self.drain(GUEST)).await?;
         self.remove_drained(GUEST).await?;
-        self.until_at_rest().await
+        self.until_stable().await
     }
 
-    async fn drain_and_undrain(&self, n: usize, upset: &mut Upset<'_>) -> Result<(), String> {
-        upset.during(self.drain(n)).await?;
-        upset.during(self.undrain(n)).await
+    async fn drain_and_undrain(
+        &self,
+        n: usize,
+        leader_fault: &mut LeaderFault<'_>,
+    ) -> Result<(), String> {
+        leader_fault.during(self.drain(n)).await?;
+        leader_fault.during(self.undrain(n)).await
     }
 
     /// Drains and removes a node, and restarts it from a copy in which it is still a voter.
-    async fn drain_and_remove(&self, n: usize, upset: &mut Upset<'_>) -> Result<(), String> {
+    async fn drain_and_remove(
+        &self,
+        n: usize,
+        leader_fault: &mut LeaderFault<'_>,
+    ) -> Result<(), String> {
         let member = self.member(n);
         let (data, copy) = (&member.node.data, member.disk.join("copy"));
-        let told = |error: io::Error| format!("{}: {error}", data.display());
+        let describe = |error: io::Error| format!("{}: {error}", data.display());
         self.kill(&[n], Duration::ZERO).await?;
-        copy_directory(data, &copy).map_err(told)?;
-        member.start(&self.ground);
-        self.until_at_rest().await?;
+        copy_directory(data, &copy).map_err(describe)?;
+        member.start(&self.sandbox);
+        self.until_stable().await?;
         self.drain(n).await?;
-        upset.during(self.remove_drained(n)).await?;
-        put_back(data, &copy).map_err(told)?;
+        leader_fault.during(self.remove_drained(n)).await?;
+        put_back(data, &copy).map_err(describe)?;
         self.bring_back_removed(n).await?;
-        upset.during(self.join(n)).await
+        leader_fault.during(self.join(n)).await
     }
 
-    async fn kill_and_remove(&self, n: usize, upset: &mut Upset<'_>) -> Result<(), String> {
+    async fn kill_and_remove(
+        &self,
+        n: usize,
+        leader_fault: &mut LeaderFault<'_>,
+    ) -> Result<(), String> {
         self.kill(&[n], Duration::ZERO).await?;
-        upset.during(self.remove(n)).await?;
+        leader_fault.during(self.remove(n)).await?;
         self.bring_back_removed(n).await?;
-        upset.during(self.join(n)).await
+        leader_fault.during(self.join(n)).await
     }
 
-    async fn wipe(&self, n: usize, upset: &mut Upset<'_>) -> Result<(), String> {
+    async fn wipe(&self, n: usize, leader_fault: &mut LeaderFault<'_>) -> Result<(), String> {
         self.kill(&[n], Duration::ZERO).await?;
-        upset.during(self.join(n)).await
+        leader_fault.during(self.join(n)).await
     }
 
     /// Starts a node that does not know that it was removed. It must exit without deleting the
@@ -122,7 +140,7 @@ impl Stand {
         let member = self.member(n);
         let before = member.stored_groups();
         member.expect(&[REMOVED]);
-        member.start(&self.ground);
+        member.start(&self.sandbox);
         self.until_ended_removed(n).await?;
         let deleted = &before - &member.stored_groups();
         match self.groups().into_iter().find(|gid| deleted.contains(gid)) {
@@ -132,7 +150,7 @@ impl Stand {
     }
 }
 
-impl Upset<'_> {
+impl LeaderFault<'_> {
     /// Runs a change. Unless a leader has already failed, fails one temporarily while steps remain.
     async fn during<T>(&mut self, change: impl Future<Output = T>) -> T {
         let is_over = Cell::new(false);
@@ -141,43 +159,43 @@ impl Upset<'_> {
             is_over.set(true);
             changed
         };
-        let upset = async {
-            while self.struck.is_none() && !is_over.get() {
-                self.struck = self.try_now().await;
-                sleep(LOOK_EVERY).await;
+        let leader_fault = async {
+            while self.injected.is_none() && !is_over.get() {
+                self.injected = self.try_now().await;
+                sleep(POLL_INTERVAL).await;
             }
             self.is_late = true;
         };
-        tokio::join!(Box::pin(change), upset).0
+        tokio::join!(Box::pin(change), leader_fault).0
     }
 
     /// Possibly fails the leader of the meta group or of a group with a pending step. The fewer
     /// steps remain, the higher the probability.
-    async fn try_now(&mut self) -> Option<Struck> {
-        let Self { stand, planned, .. } = *self;
-        let statuses = stand.statuses().await;
-        let steps = stand.overview().steps;
-        let step = steps.choose(self.dice)?;
-        if !self.is_late && self.dice.random_range(0..steps.len()) > 1 {
+    async fn try_now(&mut self) -> Option<Injected> {
+        let Self { testbed, planned, .. } = *self;
+        let statuses = testbed.statuses().await;
+        let steps = testbed.overview().steps;
+        let step = steps.choose(self.rng)?;
+        if !self.is_late && self.rng.random_range(0..steps.len()) > 1 {
             return None;
         }
-        let gid = if self.dice.random_range(0..3) == 0 { 0 } else { step.gid };
+        let gid = if self.rng.random_range(0..3) == 0 { 0 } else { step.gid };
         let leads = |status: &Status| status.leader(gid) == Some(&status.node);
         let n = statuses.iter().position(|status| status.as_ref().is_some_and(leads))?;
         let (how, away) = (planned.beside?, planned.hold.min(AWAY_MAX));
-        let begin_ns = stand.stage.now_ns();
-        let struck = match how {
-            Kind::KillLeader => stand.kill(&[n], away).await,
-            _ => stand.pause(&[n], away).await,
+        let begin_ns = testbed.context.now_ns();
+        let injected = match how {
+            Kind::KillLeader => testbed.kill(&[n], away).await,
+            _ => testbed.pause(&[n], away).await,
         };
-        stand.member(n).start(&stand.ground);
-        stand.stage.recorder.note(Line::Fault(Fault {
+        testbed.member(n).start(&testbed.sandbox);
+        testbed.context.recorder.note(Line::Fault(Fault {
             kind: format!("{}/{}", how.name(), planned.kind.name()),
-            target: stand.names(&[n]),
+            target: testbed.names(&[n]),
             begin_ns,
-            end_ns: Some(stand.stage.now_ns()),
-            installed: struck.is_ok(),
+            end_ns: Some(testbed.context.now_ns()),
+            installed: injected.is_ok(),
         }));
-        Some(struck.map(|name| format!("{name} led group {gid}, steps left: {}", steps.len())))
+        Some(injected.map(|name| format!("{name} led group {gid}, steps left: {}", steps.len())))
     }
 }

@@ -7,15 +7,15 @@ use rand::RngExt;
 use rand::rngs::SmallRng;
 use tokio::time::sleep;
 
-use super::Struck;
-use crate::testbed::Stand;
+use super::Injected;
+use crate::testbed::Testbed;
 
 const STOP_MAX: Duration = Duration::from_secs(20);
 const STROBE: Duration = Duration::from_millis(50);
 pub(super) const PAUSED_MAX: Duration = Duration::from_secs(2);
 
-impl Stand {
-    pub(super) async fn kill(&self, nodes: &[usize], hold: Duration) -> Struck {
+impl Testbed {
+    pub(super) async fn kill(&self, nodes: &[usize], hold: Duration) -> Injected {
         let killed = nodes.iter().map(|&n| self.member(n).kill());
         let killed = futures::future::join_all(killed).await;
         sleep(hold).await;
@@ -26,13 +26,13 @@ impl Stand {
     }
 
     /// Kills a node repeatedly just after it starts. Recovery must tolerate interruption.
-    pub(super) async fn kill_starting(&self, dice: &mut SmallRng) -> Struck {
-        let n = self.one(dice);
+    pub(super) async fn kill_starting(&self, rng: &mut SmallRng) -> Injected {
+        let n = self.one(rng);
         let member = self.member(n);
         let mut killed = member.kill().await;
-        for _ in 0..dice.random_range(3..=6) {
-            member.start(&self.ground);
-            sleep(Duration::from_millis(dice.random_range(1..500))).await;
+        for _ in 0..rng.random_range(3..=6) {
+            member.start(&self.sandbox);
+            sleep(Duration::from_millis(rng.random_range(1..500))).await;
             killed &= member.kill().await;
         }
         match killed {
@@ -42,22 +42,22 @@ impl Stand {
     }
 
     /// Restarts the nodes one at a time, waiting until each is ready again.
-    pub(super) async fn restart(&self, nodes: &[usize], down: Duration) -> Struck {
+    pub(super) async fn restart(&self, nodes: &[usize], down: Duration) -> Injected {
         for &n in nodes {
             let member = self.member(n);
             if !member.terminate(STOP_MAX).await {
                 let what = format!("{} did not stop", member.node.name);
-                self.stage.violated(what.clone());
+                self.context.violated(what.clone());
                 return Err(what);
             }
             sleep(down).await;
-            member.start(&self.ground);
+            member.start(&self.sandbox);
             self.until_ready_again(n).await?;
         }
         Ok(self.names(nodes))
     }
 
-    pub(super) async fn pause(&self, nodes: &[usize], hold: Duration) -> Struck {
+    pub(super) async fn pause(&self, nodes: &[usize], hold: Duration) -> Injected {
         nodes.iter().for_each(|&n| self.member(n).signal(Signal::SIGSTOP));
         let start = Instant::now();
         let still = || nodes.iter().all(|&n| self.member(n).is_paused());
@@ -73,8 +73,8 @@ impl Stand {
         }
     }
 
-    pub(super) async fn strobe(&self, dice: &mut SmallRng, hold: Duration) -> Struck {
-        let n = self.one(dice);
+    pub(super) async fn strobe(&self, rng: &mut SmallRng, hold: Duration) -> Injected {
+        let n = self.one(rng);
         let member = self.member(n);
         let (start, mut seen) = (Instant::now(), false);
         while start.elapsed() < hold {

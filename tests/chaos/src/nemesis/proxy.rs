@@ -6,26 +6,26 @@ use nix::sys::signal::Signal;
 use tests::process;
 use tokio::time::sleep;
 
-use super::Struck;
+use super::Injected;
 use super::processes::PAUSED_MAX;
-use crate::proxy::Front;
-use crate::testbed::Stand;
+use crate::proxy::ProxyProcess;
+use crate::testbed::Testbed;
 
 const NAME: &str = "proxy";
 
-impl Stand {
-    pub(super) async fn kill_proxy(&self, hold: Duration) -> Struck {
-        let killed = self.front()?.kill();
+impl Testbed {
+    pub(super) async fn kill_proxy(&self, hold: Duration) -> Injected {
+        let killed = self.proxy()?.kill();
         sleep(hold).await;
-        self.front()?.open();
+        self.proxy()?.open();
         match killed {
             true => Ok(NAME.to_owned()),
             false => Err("the proxy was not running".to_owned()),
         }
     }
 
-    pub(super) async fn pause_proxy(&self, hold: Duration) -> Struck {
-        let pid = self.front()?.pid().ok_or("the proxy is not running")?;
+    pub(super) async fn pause_proxy(&self, hold: Duration) -> Injected {
+        let pid = self.proxy()?.pid().ok_or("the proxy is not running")?;
         process::signal(pid, Signal::SIGSTOP);
         let start = Instant::now();
         while !process::is_paused(pid) && start.elapsed() < PAUSED_MAX {
@@ -40,7 +40,7 @@ impl Stand {
         }
     }
 
-    fn front(&self) -> Result<&Front, String> {
-        self.front.as_ref().ok_or_else(|| "there is no proxy".to_owned())
+    fn proxy(&self) -> Result<&ProxyProcess, String> {
+        self.proxy.as_ref().ok_or_else(|| "there is no proxy".to_owned())
     }
 }
