@@ -14,11 +14,11 @@ use tests::Options;
 use tokio::time::sleep;
 
 use crate::cell::{Cell, Scope};
-use crate::rdb::Doors;
-use crate::row::{Figures, median, share};
+use crate::rdb::Rdb;
+use crate::row::{Stats, median, share};
 
 /// Longer than a node defers any work.
-const PUT_OFF_MAX: Duration = Duration::from_secs(5);
+const DEFERRAL_MAX: Duration = Duration::from_secs(5);
 
 /// The arguments of `bench against`.
 #[derive(Debug, Args)]
@@ -55,7 +55,7 @@ pub(crate) struct Against {
 
 /// One of the two clusters.
 struct Side {
-    doors: Doors,
+    rdb: Rdb,
     /// The number of rows.
     keys: u32,
 }
@@ -69,7 +69,7 @@ impl Against {
         for &age in &self.other_age {
             if let (1.., Some(first)) = (age, cells.first()) {
                 eprintln!("bench: aging the other cluster for {age} s");
-                errors += self.ask(&other, first, age).await?.errors;
+                errors += self.run_load(&other, first, age).await?.errors;
             }
             for cell in &cells {
                 errors += self.compare(&this, &other, cell).await?;
@@ -86,36 +86,36 @@ impl Against {
         let Scope { groups, keys, value_bytes, .. } = self.scope;
         let other_keys = self.other_keys.unwrap_or(keys);
         let mut options = Options::default().groups(groups);
-        let mut this = Doors::start(options.clone()).await?;
+        let mut this = Rdb::start(options.clone()).await?;
         this.fill(0..keys, value_bytes).await?;
         if self.rights {
-            this = this.with_rights().await?;
+            this = this.with_auth().await?;
         }
         options = options.groups(self.other_groups.unwrap_or(groups));
         if let Some(binary) = &self.other {
             options = options.binary(binary);
         }
-        let other = Doors::start(options).await?;
+        let other = Rdb::start(options).await?;
         other.fill(0..other_keys, value_bytes).await?;
-        Ok([Side { doors: this, keys }, Side { doors: other, keys: other_keys }])
+        Ok([Side { rdb: this, keys }, Side { rdb: other, keys: other_keys }])
     }
 
     /// Measures both clusters alternately and prints the result. Returns the number of failed
     /// calls.
     async fn compare(&self, this: &Side, other: &Side, cell: &Cell) -> Result<u64, String> {
         let [mut before, mut after, mut ratios, mut p99s] = <[Vec<f64>; 4]>::default();
-        let [other_begun, this_begun] = [other, this].map(|side| side.doors.processor_time());
+        let [other_begun, this_begun] = [other, this].map(|side| side.rdb.cpu_time());
         let mut errors = 0;
         for _ in 0..self.rounds {
-            let old = self.ask(other, cell, self.seconds).await?;
-            let new = self.ask(this, cell, self.seconds).await?;
+            let old = self.run_load(other, cell, self.seconds).await?;
+            let new = self.run_load(this, cell, self.seconds).await?;
             errors += old.errors + new.errors;
             before.push(old.per_second);
             after.push(new.per_second);
             ratios.push(share(new.per_second, old.per_second));
             p99s.push(share(new.p99_us, old.p99_us));
         }
-        sleep(PUT_OFF_MAX).await;
+        sleep(DEFERRAL_MAX).await;
         let cpu = share(cost(this, this_begun, &after), cost(other, other_begun, &before));
         ratios.sort_by(f64::total_cmp);
         let end = |of: Option<&f64>| of.copied().unwrap_or_default();
@@ -135,14 +135,14 @@ impl Against {
     }
 
     /// Runs a cell's load on one cluster for `seconds`.
-    async fn ask(&self, side: &Side, cell: &Cell, seconds: u64) -> Result<Figures, String> {
+    async fn run_load(&self, side: &Side, cell: &Cell, seconds: u64) -> Result<Stats, String> {
         let plan = cell.plan(side.keys, self.scope.value_bytes, Duration::from_secs(seconds));
         let pace = self.rate.map_or(Pace::at_once(), |rate| Pace::Open { rate });
-        side.doors.ask(cell.way, &Plan { pace, ..plan }).await
+        side.rdb.run_load(cell.way, &Plan { pace, ..plan }).await
     }
 }
 
 /// The nodes' CPU time since `begun`, relative to the number of calls.
 fn cost(side: &Side, begun: Duration, per_second: &[f64]) -> f64 {
-    (side.doors.processor_time() - begun).as_secs_f64() / per_second.iter().sum::<f64>()
+    (side.rdb.cpu_time() - begun).as_secs_f64() / per_second.iter().sum::<f64>()
 }

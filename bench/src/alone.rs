@@ -15,8 +15,8 @@ use tokio::time::sleep;
 
 use crate::cell::Way;
 use crate::conclude;
-use crate::rdb::Doors;
-use crate::row::Figures;
+use crate::rdb::Rdb;
+use crate::row::Stats;
 use crate::speed;
 
 /// The time before measuring starts. By then, clients with think time have sent several requests,
@@ -33,8 +33,8 @@ pub(crate) struct Alone {
     #[arg(long, value_enum, default_value_t = Way::Grpc)]
     way: Way,
     /// The workload.
-    #[arg(long, value_enum, default_value_t = Asks::Put)]
-    ask: Asks,
+    #[arg(long, value_enum, default_value_t = WorkloadKind::Put)]
+    ask: WorkloadKind,
     /// Number of clients.
     #[arg(long, default_value_t = 64)]
     clients: u32,
@@ -67,7 +67,7 @@ pub(crate) struct Alone {
 
 /// A workload of `bench alone`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Asks {
+enum WorkloadKind {
     /// Writes.
     Put,
     /// Linearizable reads.
@@ -121,18 +121,18 @@ struct Sample {
 
 impl Alone {
     pub(crate) async fn run(&self) -> Result<(), String> {
-        let doors = Doors::start(Options::default().groups(self.groups).alone()).await?;
+        let rdb = Rdb::start(Options::default().groups(self.groups).alone()).await?;
         println!("{}", Sample::HEAD);
         let mut lines = Vec::new();
         for &value_bytes in &self.value_bytes {
             let mut written = 0;
             for &keys in &self.keys {
-                doors.fill(written..keys, value_bytes).await?;
+                rdb.fill(written..keys, value_bytes).await?;
                 written = written.max(keys);
                 let plan = self.plan(keys, value_bytes);
                 for _ in 0..self.times {
-                    let (figures, work) = speed::beside(self.measure(&doors, &plan)).await?;
-                    let line = Sample::of(keys, value_bytes, figures?, work, doors.cluster()).await;
+                    let (stats, work) = speed::beside(self.measure(&rdb, &plan)).await?;
+                    let line = Sample::of(keys, value_bytes, stats?, work, rdb.cluster()).await;
                     println!("{}", line.text());
                     lines.push(line);
                 }
@@ -144,9 +144,9 @@ impl Alone {
     fn plan(&self, keys: u32, value_bytes: usize) -> Plan {
         let think = Duration::from_millis(100)..Duration::from_millis(500);
         let (mix, spread, pace) = match self.ask {
-            Asks::Put => (Mix::only(Action::Put), Spread::Uniform, Pace::at_once()),
-            Asks::Get => (Mix::only(Action::Get), Spread::Uniform, Pace::at_once()),
-            Asks::Rdbv2 => (Mix::mixed(), Spread::OneRead, Pace::Closed { think }),
+            WorkloadKind::Put => (Mix::only(Action::Put), Spread::Uniform, Pace::at_once()),
+            WorkloadKind::Get => (Mix::only(Action::Get), Spread::Uniform, Pace::at_once()),
+            WorkloadKind::Rdbv2 => (Mix::mixed(), Spread::OneRead, Pace::Closed { think }),
         };
         let pace = self.rate.map_or(pace, |rate| Pace::Open { rate });
         let workload = Workload { mix, keys, spread, collections: 1, value_bytes };
@@ -154,12 +154,12 @@ impl Alone {
         Plan { workload, clients: self.clients, pace, warmup: WARMUP, time }
     }
 
-    async fn measure(&self, doors: &Doors, plan: &Plan) -> Result<Figures, String> {
-        let run = doors.ask(self.way, plan);
+    async fn measure(&self, rdb: &Rdb, plan: &Plan) -> Result<Stats, String> {
+        let run = rdb.run_load(self.way, plan);
         let Some(victim) = self.kill else { return run.await };
         let kill = async {
             sleep(WARMUP + plan.time / 2).await;
-            let node = victim.of(doors.cluster(), self.groups).await?;
+            let node = victim.of(rdb.cluster(), self.groups).await?;
             node.kill();
             Ok::<_, String>(node)
         };
@@ -176,7 +176,7 @@ impl Sample {
     async fn of(
         keys: u32,
         value_bytes: usize,
-        figures: Figures,
+        stats: Stats,
         work: Duration,
         cluster: &Cluster,
     ) -> Self {
@@ -189,10 +189,10 @@ impl Sample {
         Self {
             keys,
             value_bytes,
-            per_s: figures.per_second,
-            p50_ms: figures.p50_us / 1e3,
-            p99_ms: figures.p99_us / 1e3,
-            errors: figures.errors,
+            per_s: stats.per_second,
+            p50_ms: stats.p50_us / 1e3,
+            p99_ms: stats.p99_us / 1e3,
+            errors: stats.errors,
             disk_mib: disk / f64::from(1 << 20),
             memory_mib: memory >> 20,
             work_us: work.as_micros(),

@@ -26,7 +26,7 @@ pub(crate) struct GrpcConnection {
 }
 
 /// A successful response.
-pub(crate) struct Answer<A> {
+pub(crate) struct Response<A> {
     pub(crate) headers: HeaderMap,
     pub(crate) message: A,
 }
@@ -41,7 +41,7 @@ impl GrpcConnection {
         &self,
         path: &'static str,
         message: &impl Message,
-    ) -> Result<Answer<A>, String> {
+    ) -> Result<Response<A>, String> {
         let sender = self.sender().await?;
         exchange(sender, path, self.server.bearer.as_deref(), message)
             .await
@@ -56,8 +56,8 @@ impl GrpcConnection {
         {
             return Ok(ready);
         }
-        let told = |error: &dyn std::fmt::Display| format!("connect: {error}");
-        let stream = self.server.connect().await.map_err(|error| told(&error))?;
+        let describe = |error: &dyn std::fmt::Display| format!("connect: {error}");
+        let stream = self.server.connect().await.map_err(|error| describe(&error))?;
         let (stream_bytes, connection_bytes) = WINDOW;
         let (sender, connection) = Builder::new()
             .initial_window_size(stream_bytes)
@@ -65,7 +65,7 @@ impl GrpcConnection {
             .enable_push(false)
             .handshake(stream)
             .await
-            .map_err(|error| told(&error))?;
+            .map_err(|error| describe(&error))?;
         // The task ends when the last sender is dropped. The senders report its errors.
         tokio::spawn(connection);
         Ok(shared.insert(sender).clone())
@@ -78,7 +78,7 @@ async fn exchange<A: Message + Default>(
     path: &'static str,
     bearer: Option<&str>,
     message: &impl Message,
-) -> Result<Result<Answer<A>, String>, h2::Error> {
+) -> Result<Result<Response<A>, String>, h2::Error> {
     let uri = Uri::builder()
         .scheme(Scheme::HTTP)
         .authority(Authority::from_static("localhost"))
@@ -92,16 +92,16 @@ async fn exchange<A: Message + Default>(
         .header(CONTENT_TYPE, "application/grpc")
         .body(())
         .expect("the request is valid");
-    let (answer, mut body) = sender.send_request(request, false)?;
+    let (response, mut body) = sender.send_request(request, false)?;
     body.send_data(framed(message), true)?;
-    let (head, mut body) = answer.await?.into_parts();
+    let (head, mut body) = response.await?.into_parts();
     let mut bytes = BytesMut::new();
     while let Some(piece) = body.data().await.transpose()? {
         body.flow_control().release_capacity(piece.len())?;
         bytes.extend_from_slice(&piece);
     }
     let end = body.trailers().await?;
-    Ok(understood(head.headers, bytes.freeze(), end.as_ref()))
+    Ok(decode_response(head.headers, bytes.freeze(), end.as_ref()))
 }
 
 fn framed(message: &impl Message) -> Bytes {
@@ -115,11 +115,11 @@ fn framed(message: &impl Message) -> Bytes {
 
 /// Decodes the response of a successful call. A failed call may have neither message nor trailers,
 /// and then its status is in the headers.
-fn understood<A: Message + Default>(
+fn decode_response<A: Message + Default>(
     headers: HeaderMap,
     mut bytes: Bytes,
     end: Option<&HeaderMap>,
-) -> Result<Answer<A>, String> {
+) -> Result<Response<A>, String> {
     let said = |name| end.unwrap_or(&headers).get(name).and_then(|value| value.to_str().ok());
     if said("grpc-status") != Some("0") {
         let (status, text) = (said("grpc-status"), said("grpc-message"));
@@ -127,5 +127,5 @@ fn understood<A: Message + Default>(
     }
     bytes.advance(PREFIX_BYTES.min(bytes.len()));
     let message = A::decode(bytes).map_err(|error| error.to_string())?;
-    Ok(Answer { headers, message })
+    Ok(Response { headers, message })
 }

@@ -13,8 +13,8 @@ use crate::echo::Echo;
 use crate::etcd::Etcd;
 use crate::fill::fill;
 use crate::grpc::Members;
-use crate::rdb::Doors;
-use crate::row::{Figures, Row};
+use crate::rdb::Rdb;
+use crate::row::{Row, Stats};
 
 /// Clients that fill etcd.
 const FILLERS: u32 = 256;
@@ -116,7 +116,7 @@ impl Cell {
 
 /// All systems under test. Dropping the rig stops them.
 pub(crate) struct Rig {
-    doors: Doors,
+    rdb: Rdb,
     etcd: Etcd,
     echo: Echo,
     members: Members,
@@ -129,16 +129,16 @@ impl Rig {
     pub(crate) async fn start(groups: u32, etcd_leader: bool) -> Result<Self, String> {
         let folder = tempfile::Builder::new().prefix("rdb-bench-").tempdir();
         let folder = folder.map_err(|error| format!("create a directory: {error}"))?;
-        let doors = Doors::start(Options::default().groups(groups).alone()).await?;
+        let rdb = Rdb::start(Options::default().groups(groups).alone()).await?;
         let etcd = Etcd::start(folder.path()).await?;
         let echo = Echo::start(folder.path()).await?;
         let members = Members::at(&etcd.members, etcd_leader).await?;
-        Ok(Self { doors, etcd, echo, members, _folder: folder })
+        Ok(Self { rdb, etcd, echo, members, _folder: folder })
     }
 
     /// Writes every row, into both databases.
     pub(crate) async fn fill(&self, keys: u32, value_bytes: usize) -> Result<(), String> {
-        self.doors.fill(0..keys, value_bytes).await?;
+        self.rdb.fill(0..keys, value_bytes).await?;
         fill(&self.members, 0..keys, value_bytes, FILLERS).await
     }
 
@@ -152,9 +152,9 @@ impl Rig {
         time: Duration,
     ) -> Result<Row, String> {
         let plan = cell.plan(keys, value_bytes, time);
-        let [mut ours, mut etcd, mut echo] = <[Vec<Figures>; 3]>::default();
+        let [mut ours, mut etcd, mut echo] = <[Vec<Stats>; 3]>::default();
         for _ in 0..rounds {
-            ours.push(self.doors.ask(cell.way, &plan).await?);
+            ours.push(self.rdb.run_load(cell.way, &plan).await?);
             etcd.push(match cell.way {
                 Way::Https => once(&self.etcd, &plan).await?,
                 Way::Grpc | Way::Stream => once(&self.members, &plan).await?,
@@ -169,11 +169,11 @@ impl Rig {
     }
 }
 
-pub(crate) async fn once<T>(target: &T, plan: &Plan) -> Result<Figures, String>
+pub(crate) async fn once<T>(target: &T, plan: &Plan) -> Result<Stats, String>
 where
     T: Target,
     T::Connection: Connection<Failure = String>,
 {
     let ran: RunResult<FailureOf<T>> = load::run(target, plan, &Arc::new(Watch::default())).await?;
-    Ok(Figures::of(&ran))
+    Ok(Stats::of(&ran))
 }

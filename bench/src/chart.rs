@@ -78,16 +78,16 @@ mod tests {
 
     use super::*;
     use crate::cell::{Cell, Way};
-    use crate::row::Figures;
+    use crate::row::Stats;
 
     fn row(ours: f64, etcd: f64) -> Row {
-        let rounds = |per_second| [Figures { per_second, ..Figures::default() }];
+        let rounds = |per_second| [Stats { per_second, ..Stats::default() }];
         let cell = Cell { way: Way::Grpc, action: Action::Put, clients: 64 };
         Row::new(&cell, &rounds(ours), &rounds(etcd), &[])
     }
 
     #[test]
-    fn all_bars_share_one_scale_and_carry_their_figures() {
+    fn all_bars_share_one_scale_and_show_their_values() {
         let svg = draw(&[row(1_000.0, 200.0), row(0.0, 2_000.0)], "3.5.16", "five nodes");
         for (width, colour) in [("195.0", BLUE), ("39.0", GREY), ("0.0", BLUE), ("390.0", GREY)] {
             let width = format!("width=\"{width}\"");

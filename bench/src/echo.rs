@@ -37,7 +37,7 @@ const NODES: u16 = 5;
 /// The offset of the gRPC port, after the listeners' ports and the proxy's two.
 const GRPC: u16 = NODES + 2;
 /// A node's response to a put of 100 bytes.
-const ANSWER: &[u8] = concat!(
+const RESPONSE_BODY: &[u8] = concat!(
     r#"{"collection":"bench","key":"key-00000000","value":""#,
     "00000000000000000000000000000000000000000000000000",
     "00000000000000000000000000000000000000000000000000",
@@ -132,30 +132,31 @@ async fn listen(listener: TcpListener, tls: TlsAcceptor) {
         tokio::spawn(async move {
             let _gone = tcp.set_nodelay(true);
             if let Ok(stream) = tls.accept(tcp).await {
-                stand_in::serve(stream, answer).await;
+                stand_in::serve(stream, respond).await;
             }
         });
     }
 }
 
-async fn answer(_: Request<Bytes>) -> Response<Full<Bytes>> {
-    let body = Bytes::from_static(ANSWER);
-    let answer = Response::builder().header(CONTENT_TYPE, "application/json").body(Full::new(body));
-    answer.expect("the response is valid")
+async fn respond(_: Request<Bytes>) -> Response<Full<Bytes>> {
+    let body = Bytes::from_static(RESPONSE_BODY);
+    let response =
+        Response::builder().header(CONTENT_TYPE, "application/json").body(Full::new(body));
+    response.expect("the response is valid")
 }
 
 fn acceptor(folder: &Path, name: &str) -> Result<TlsAcceptor, String> {
-    let told = |error: &dyn std::fmt::Display| format!("{name}: {error}");
+    let describe = |error: &dyn std::fmt::Display| format!("{name}: {error}");
     let path = |ending: &str| folder.join(format!("{name}.{ending}"));
-    let chain = CertificateDer::from_pem_file(path("crt")).map_err(|error| told(&error))?;
-    let key = PrivateKeyDer::from_pem_file(path("key")).map_err(|error| told(&error))?;
+    let chain = CertificateDer::from_pem_file(path("crt")).map_err(|error| describe(&error))?;
+    let key = PrivateKeyDer::from_pem_file(path("key")).map_err(|error| describe(&error))?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .map_err(|error| told(&error))?
+        .map_err(|error| describe(&error))?
         .with_no_client_auth()
         .with_single_cert(vec![chain], key)
-        .map_err(|error| told(&error))?;
+        .map_err(|error| describe(&error))?;
     // The proxy's checks speak HTTP/1.1, the gateway HTTP/2.
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(Arc::new(config).into())

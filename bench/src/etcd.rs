@@ -11,7 +11,7 @@ use load::{Action, Connection, Operation, Target};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use crate::etcd_proxy::Front;
+use crate::etcd_proxy::EtcdProxy;
 use crate::https::{self, HttpsConnection};
 use crate::ports;
 use crate::process::Process;
@@ -19,14 +19,14 @@ use crate::server::Server;
 
 const MEMBERS: u16 = 5;
 const START_MAX: Duration = Duration::from_secs(60);
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The etcd cluster and its proxy. Dropping this stops both.
 pub(crate) struct Etcd {
     server: Server,
     /// The members' gRPC URLs.
     pub(crate) members: Vec<String>,
-    _front: Front,
+    _proxy: EtcdProxy,
     _members: Vec<Process>,
 }
 
@@ -35,7 +35,7 @@ pub(crate) struct ToEtcd(HttpsConnection);
 
 /// The body of a put or range request.
 #[derive(Serialize)]
-struct Asked {
+struct KvRequest {
     key: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<String>,
@@ -47,7 +47,7 @@ struct Asked {
 
 /// The part of a range response that is checked.
 #[derive(Deserialize)]
-struct Answer<'a> {
+struct RangeResponse<'a> {
     #[serde(borrow, default)]
     kvs: Vec<Kv<'a>>,
 }
@@ -91,10 +91,10 @@ impl Etcd {
             members.push(Process::start(&mut command, "Debian's package etcd-server")?);
         }
         let addresses: Vec<_> = (0..MEMBERS).map(|n| format!("127.0.0.1:{}", first + n)).collect();
-        let front = Front::start(folder, &addresses)?;
-        let server = https::server(front.port, &front.ca)?;
+        let proxy = EtcdProxy::start(folder, &addresses)?;
+        let server = https::server(proxy.port, &proxy.ca)?;
         let (bases, processes) = ((0..MEMBERS).map(client).collect(), members);
-        let etcd = Self { server, members: bases, _front: front, _members: processes };
+        let etcd = Self { server, members: bases, _proxy: proxy, _members: processes };
         etcd.wait_up().await?;
         Ok(etcd)
     }
@@ -111,7 +111,7 @@ impl Etcd {
                 Err(why) if start.elapsed() > START_MAX => {
                     return Err(format!("etcd accepts no writes: {why}"));
                 }
-                Err(_) => sleep(LOOK_EVERY).await,
+                Err(_) => sleep(POLL_INTERVAL).await,
             }
         }
     }
@@ -136,15 +136,15 @@ impl Connection for ToEtcd {
             Action::Range => ("/v3/kv/range", None, Some(coded("key-~".to_owned())), Some(10)),
             Action::Append => return Err("etcd has no append".to_owned()),
         };
-        let asked = Asked { key: coded(operation.key()), value, range_end, limit };
-        let body = serde_json::to_vec(&asked).expect("the request is serializable");
-        let answer = self.0.post(path, &body).await?;
+        let request = KvRequest { key: coded(operation.key()), value, range_end, limit };
+        let body = serde_json::to_vec(&request).expect("the request is serializable");
+        let response = self.0.post(path, &body).await?;
         if operation.action != Action::Get {
             return Ok(());
         }
         let wrong = || "wrong value".to_owned();
-        let answer: Answer<'_> = serde_json::from_slice(&answer).map_err(|_| wrong())?;
-        let value = answer.kvs.first().ok_or_else(wrong)?.value;
+        let response: RangeResponse<'_> = serde_json::from_slice(&response).map_err(|_| wrong())?;
+        let value = response.kvs.first().ok_or_else(wrong)?.value;
         let value = String::from_utf8(BASE64.decode(value).map_err(|_| wrong())?);
         match value {
             Ok(value) if operation.is_value(&value) => Ok(()),

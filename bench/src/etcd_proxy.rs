@@ -11,30 +11,31 @@ use crate::ports;
 use crate::process::Process;
 
 /// A running proxy. Dropping it kills the process.
-pub(crate) struct Front {
+pub(crate) struct EtcdProxy {
     pub(crate) port: u16,
     /// The certificate of the CA that signed the proxy's certificate.
     pub(crate) ca: PathBuf,
     _process: Process,
 }
 
-impl Front {
+impl EtcdProxy {
     /// Starts a proxy for the plain HTTP servers at `addresses`.
     pub(crate) fn start(folder: &Path, addresses: &[String]) -> Result<Self, String> {
-        let told = |error: std::io::Error| format!("{}: {error}", folder.display());
+        let describe = |error: std::io::Error| format!("{}: {error}", folder.display());
         let authority = Authority::found(folder, "front");
         let pair = authority.issue("front-leaf", &proxy_leaf());
         let pem = folder.join("front.pem");
         let both = [&pair.cert, &pair.key].map(fs::read);
         let [cert, key] = both;
-        fs::write(&pem, [cert.map_err(told)?, key.map_err(told)?].concat()).map_err(told)?;
+        fs::write(&pem, [cert.map_err(describe)?, key.map_err(describe)?].concat())
+            .map_err(describe)?;
         let port = ports::free(1)?;
         let config = folder.join("front.cfg");
-        fs::write(&config, written(port, &pem, addresses)).map_err(told)?;
-        let log = File::create(folder.join("front.log")).map_err(told)?;
+        fs::write(&config, written(port, &pem, addresses)).map_err(describe)?;
+        let log = File::create(folder.join("front.log")).map_err(describe)?;
         let mut command = program();
         command.args(["-db", "-f"]).arg(&config).stdin(Stdio::null());
-        command.stdout(log.try_clone().map_err(told)?).stderr(log);
+        command.stdout(log.try_clone().map_err(describe)?).stderr(log);
         let process = Process::start(&mut command, "Debian's package haproxy")?;
         Ok(Self { port, ca: authority.ca, _process: process })
     }

@@ -22,7 +22,7 @@ use self::waits::{Recorded, Waits};
 use crate::fill::fill;
 use crate::grpc::{Nodes, Streams};
 use crate::ours::COLLECTION;
-use crate::phases::{Setup, carry_out, overview, report, until};
+use crate::phases::{Setup, execute, overview, report, until};
 
 /// The shard that `--shard-bytes` fills.
 const HUGE: ShardId = ShardId(0);
@@ -64,15 +64,15 @@ impl Grow {
         let margin = Plan { warmup: Duration::ZERO, time: MARGIN, ..plan.clone() };
         let mut phases = vec![("before", load::run(&nodes, &plan, &watch).await?)];
         let [mut before, mut peak, mut after] = <[Footprint; 3]>::default();
-        before.look(&cluster).await;
+        before.sample(&cluster).await;
         let mut waits = Waits::default();
         for round in 0..self.rounds {
             let old = map(&cluster).await?;
-            let (phase, order) = self.order(round, &old)?;
+            let (phase, admin_op) = self.admin_op(round, &old)?;
             nodes.calls.lock().clear();
             let lead_in = load::run(&nodes, &margin, &watch).await?;
-            let change = Box::pin(self.change(&cluster, &order, round, &mut peak));
-            let (ran, took) = self.setup.ask_during(&nodes, change).await?;
+            let change = Box::pin(self.change(&cluster, &admin_op, round, &mut peak));
+            let (ran, took) = self.setup.run_during(&nodes, change).await?;
             let margins = [lead_in, load::run(&nodes, &margin, &watch).await?];
             waits.add(nodes.calls.lock().drain(..));
             phases.push((phase, ran));
@@ -85,7 +85,7 @@ impl Grow {
             }
         }
         phases.push(("after", load::run(&nodes, &plan, &watch).await?));
-        after.look(&cluster).await;
+        after.sample(&cluster).await;
         cluster.nodes.iter().for_each(|node| waits.add_pauses(&node.log()));
         waits.print();
         Footprint::print(&before, &peak, &after);
@@ -107,7 +107,7 @@ impl Grow {
     }
 
     /// Returns the name and the admin operation of a round.
-    fn order(&self, round: u64, map: &Map) -> Result<(&'static str, AdminOp), String> {
+    fn admin_op(&self, round: u64, map: &Map) -> Result<(&'static str, AdminOp), String> {
         if self.shard_bytes.is_some() {
             let other = map.groups.iter().find(|group| !group.shards.contains(HUGE));
             let to = other.ok_or("--shard-bytes needs --groups 2 or more")?.gid;
@@ -123,13 +123,13 @@ impl Grow {
     async fn change(
         &self,
         cluster: &Cluster,
-        order: &AdminOp,
+        admin_op: &AdminOp,
         round: u64,
         peak: &mut Footprint,
     ) -> Result<Duration, String> {
         let start = Instant::now();
         tokio::select! {
-            done = carry_out(cluster, order) => drop(done?),
+            done = execute(cluster, admin_op) => drop(done?),
             Err(why) = kill_source(cluster, round), if self.kill => return Err(why),
             never = peak.follow(cluster) => match never {},
         }

@@ -27,7 +27,7 @@ const CONNECTIONS_PER_NODE: usize = 8;
 const STREAMS: usize = 8;
 
 /// The failure of a read that found no value, or that of another row.
-pub(crate) const WRONG_ANSWER: &str = "wrong value";
+pub(crate) const WRONG_VALUE: &str = "wrong value";
 
 /// Connections that are handed out round-robin.
 #[derive(Debug)]
@@ -155,7 +155,7 @@ impl Target for Streams {
 
 impl ToNode {
     /// Remembers the leader that a response from `node` names.
-    fn told(&self, node: usize, headers: &HeaderMap) {
+    fn remember_leader(&self, node: usize, headers: &HeaderMap) {
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
         let shard = text("rdb-shard").and_then(|shard| shard.parse().ok());
         if let (Some(shard), Some(name), Some(leader)) =
@@ -167,7 +167,7 @@ impl ToNode {
 
     /// Sends the operation to the row's leader, or to the node `further` positions after it.
     /// Returns the response headers.
-    pub(crate) async fn ask(
+    pub(crate) async fn send(
         &self,
         operation: &Operation,
         further: usize,
@@ -180,15 +180,16 @@ impl ToNode {
             Action::Put => {
                 let value = operation.value().into();
                 let put = kv::PutRequest { collection, key, value, condition: None };
-                let answer = connection.call::<kv::WriteResponse>("/rdb.v1.Kv/Put", &put).await?;
-                self.told(node, &answer.headers);
-                Ok(answer.headers)
+                let response = connection.call::<kv::WriteResponse>("/rdb.v1.Kv/Put", &put).await?;
+                self.remember_leader(node, &response.headers);
+                Ok(response.headers)
             }
             Action::Get => {
                 let get = kv::GetRequest { collection, key, stale: false };
-                let answer = connection.call::<kv::GetResponse>("/rdb.v1.Kv/Get", &get).await?;
-                self.told(node, &answer.headers);
-                checked(operation, answer.message.row.map(|row| row.value)).map(|()| answer.headers)
+                let response = connection.call::<kv::GetResponse>("/rdb.v1.Kv/Get", &get).await?;
+                self.remember_leader(node, &response.headers);
+                checked(operation, response.message.row.map(|row| row.value))
+                    .map(|()| response.headers)
             }
             Action::Append | Action::Range => Err(not_compared()),
         }
@@ -199,7 +200,7 @@ impl Connection for ToNode {
     type Failure = String;
 
     async fn call(&mut self, operation: &Operation) -> Result<(), String> {
-        self.ask(operation, 0).await.map(drop)
+        self.send(operation, 0).await.map(drop)
     }
 }
 
@@ -207,14 +208,14 @@ impl Connection for ToStream {
     type Failure = String;
 
     async fn call(&mut self, operation: &Operation) -> Result<(), String> {
-        let told = |error: client::Error| error.to_string();
+        let describe = |error: client::Error| error.to_string();
         match operation.action {
             Action::Put => {
                 let put = self.0.put(COLLECTION, operation.key(), operation.value());
-                put.await.map(drop).map_err(told)
+                put.await.map(drop).map_err(describe)
             }
             Action::Get => {
-                let row = self.0.get(COLLECTION, operation.key()).await.map_err(told)?;
+                let row = self.0.get(COLLECTION, operation.key()).await.map_err(describe)?;
                 checked(operation, row.map(|row| row.value))
             }
             Action::Append | Action::Range => Err(not_compared()),
@@ -287,7 +288,7 @@ fn checked(operation: &Operation, value: Option<Bytes>) -> Result<(), String> {
     let value = value.as_deref().map(str::from_utf8);
     match value {
         Some(Ok(value)) if operation.is_value(value) && !value.is_empty() => Ok(()),
-        _ => Err(WRONG_ANSWER.to_owned()),
+        _ => Err(WRONG_VALUE.to_owned()),
     }
 }
 

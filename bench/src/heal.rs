@@ -26,10 +26,10 @@ pub(crate) async fn run(setup: &Setup) -> Result<(), String> {
     wiped.start();
     let start = Instant::now();
     let has_id = async || wiped.status().await.is_ok_and(|status| status.node_id != 0);
-    let (waiting, ()) = setup.ask_during(&others, until(has_id)).await?;
+    let (waiting, ()) = setup.run_during(&others, until(has_id)).await?;
     println!("the node has a new id after {:.1?}", start.elapsed());
     let votes = async || votes_everywhere(wiped).await;
-    let (copying, ()) = setup.ask_during(&others, until(votes)).await?;
+    let (copying, ()) = setup.run_during(&others, until(votes)).await?;
     println!("the node is a voter of every group after {:.1?}", start.elapsed());
     report(&[("before", before), ("waiting", waiting), ("copying", copying)])
 }

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use crate::server::{Server, Stream};
 
 /// Longer than any of the systems works on a request.
-const ANSWER_MAX: Duration = Duration::from_secs(15);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The buffer capacity reserved before each read. Most responses fit.
 const READ_BYTES: usize = 4 << 10;
@@ -38,7 +38,7 @@ pub(crate) struct HttpsConnection {
 }
 
 /// A parsed response.
-struct Answer {
+struct HttpResponse {
     status: u16,
     body: Bytes,
     /// The server closes the connection after this response.
@@ -63,10 +63,11 @@ impl HttpsConnection {
             None => connected(&self.server).await?,
         };
         let bearer = self.server.bearer.as_deref();
-        let answered = exchange(&mut stream, &mut self.received, path, bearer, body);
-        let answered = timeout(ANSWER_MAX, answered).await.unwrap_or_else(|late| Err(late.into()));
-        let Answer { status, body, is_last } =
-            answered.map_err(|error| format!("connection failed: {error}"))?;
+        let result = exchange(&mut stream, &mut self.received, path, bearer, body);
+        let result =
+            timeout(RESPONSE_TIMEOUT, result).await.unwrap_or_else(|late| Err(late.into()));
+        let HttpResponse { status, body, is_last } =
+            result.map_err(|error| format!("connection failed: {error}"))?;
         if !is_last {
             self.stream = Some(stream);
         }
@@ -87,7 +88,7 @@ async fn exchange(
     path: &str,
     bearer: Option<&str>,
     body: &[u8],
-) -> io::Result<Answer> {
+) -> io::Result<HttpResponse> {
     // Discard the bytes of the previous response.
     received.clear();
     let length = body.len();
@@ -103,29 +104,30 @@ async fn exchange(
         if stream.read_buf(received).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        if let Some(answer) = whole(received).map_err(io::Error::other)? {
-            return Ok(answer);
+        if let Some(response) = parse_response(received).map_err(io::Error::other)? {
+            return Ok(response);
         }
     }
 }
 
 /// Parses a response, or returns `None` if it is incomplete.
-fn whole(received: &[u8]) -> Result<Option<Answer>, httparse::Error> {
+fn parse_response(received: &[u8]) -> Result<Option<HttpResponse>, httparse::Error> {
     let mut headers = [EMPTY_HEADER; HEADERS_MAX];
     let mut head = Response::new(&mut headers);
     let Status::Complete(head_bytes) = head.parse(received)? else { return Ok(None) };
-    let says = |name: &str| {
+    let header_value = |name: &str| {
         let mut headers = head.headers.iter();
         let header = headers.find(|header| header.name.eq_ignore_ascii_case(name));
         header.and_then(|header| std::str::from_utf8(header.value).ok())
     };
     let rest = received.get(head_bytes..).unwrap_or_default();
-    let body = match says("content-length").and_then(|length| length.parse().ok()) {
+    let body = match header_value("content-length").and_then(|length| length.parse().ok()) {
         Some(length) => rest.get(..length).map(Bytes::copy_from_slice),
         None => joined(rest).map_err(|_| httparse::Error::Token)?,
     };
-    let (status, is_last) = (head.code.unwrap_or_default(), says("connection") == Some("close"));
-    Ok(body.map(|body| Answer { status, body, is_last }))
+    let (status, is_last) =
+        (head.code.unwrap_or_default(), header_value("connection") == Some("close"));
+    Ok(body.map(|body| HttpResponse { status, body, is_last }))
 }
 
 /// Decodes a chunked body (RFC 9112, 7.1), or returns `None` if it is incomplete.
@@ -150,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_is_whole_when_its_body_is_however_that_comes() {
+    fn a_response_is_complete_only_with_its_whole_body() {
         let ways = [
             "Content-Length: 6\r\n\r\nanswer",
             "transfer-encoding: chunked\r\n\r\n4\r\nansw\r\n2\r\ner\r\n0\r\n\r\n",
@@ -158,13 +160,16 @@ mod tests {
         for way in ways {
             let text = format!("HTTP/1.1 200 OK\r\n{way}");
             for end in 0..text.len() {
-                assert!(whole(&text.as_bytes()[..end]).unwrap().is_none(), "{end} of {text:?}");
+                assert!(
+                    parse_response(&text.as_bytes()[..end]).unwrap().is_none(),
+                    "{end} of {text:?}"
+                );
             }
-            let answer = whole(text.as_bytes()).unwrap().unwrap();
-            assert_eq!((answer.status, answer.is_last), (200, false));
-            assert_eq!(answer.body, "answer");
+            let response = parse_response(text.as_bytes()).unwrap().unwrap();
+            assert_eq!((response.status, response.is_last), (200, false));
+            assert_eq!(response.body, "answer");
         }
         let last = b"HTTP/1.1 503 busy\r\nConnection: close\r\ncontent-length: 0\r\n\r\n";
-        assert!(whole(last).unwrap().unwrap().is_last);
+        assert!(parse_response(last).unwrap().unwrap().is_last);
     }
 }

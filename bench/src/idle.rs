@@ -11,14 +11,14 @@ use clap::{Args, value_parser};
 use tests::{Cluster, NODES, Node, Options, process};
 use tokio::time::sleep;
 
-use crate::phases::carry_out;
+use crate::phases::execute;
 
 /// The number of groups in the first measurement.
 const FEW: u32 = 2;
 const FEW_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// The pause before a measurement. It is longer than the runtime keeps an idle thread.
-const REST: Duration = Duration::from_secs(15);
+const SETTLE_TIME: Duration = Duration::from_secs(15);
 
 /// The arguments of `bench idle`.
 #[derive(Debug, Args)]
@@ -35,7 +35,7 @@ pub(crate) struct Idle {
 /// The resource usage of one node at one time.
 struct Sample {
     at: Instant,
-    processor: Duration,
+    cpu: Duration,
     threads: u32,
     resident_mib: u64,
     leads: usize,
@@ -54,7 +54,7 @@ impl Idle {
         for _ in FEW + 1..self.groups {
             client.order(&add, false).await.map_err(|error| error.to_string())?;
         }
-        carry_out(&cluster, &add).await?;
+        execute(&cluster, &add).await?;
         eprintln!("bench: {} groups are stable after {:.1?}", self.groups, start.elapsed());
         let many = measure(&cluster, time).await?;
 
@@ -90,7 +90,7 @@ async fn measure(cluster: &Cluster, time: Duration) -> Result<Vec<(Sample, Sampl
         }
         Ok::<_, String>(samples)
     };
-    Ok(all_after(REST).await?.into_iter().zip(all_after(time).await?).collect())
+    Ok(all_after(SETTLE_TIME).await?.into_iter().zip(all_after(time).await?).collect())
 }
 
 impl Sample {
@@ -98,7 +98,7 @@ impl Sample {
         let (pid, groups) = (node.pid()?, node.status().await.ok()?.groups);
         Some(Self {
             at: Instant::now(),
-            processor: process::processor_time(pid)?,
+            cpu: process::processor_time(pid)?,
             threads: process::threads(pid)?.try_into().ok()?,
             resident_mib: process::resident_bytes(pid)? >> 20,
             leads: groups.iter().filter(|it| it.leader.as_ref() == Some(&node.name)).count(),
@@ -108,6 +108,6 @@ impl Sample {
 
     /// The node's CPU usage since `start`, as a percentage of one core.
     fn percent_since(&self, start: &Self) -> f64 {
-        self.processor.saturating_sub(start.processor).div_duration_f64(self.at - start.at) * 100.0
+        self.cpu.saturating_sub(start.cpu).div_duration_f64(self.at - start.at) * 100.0
     }
 }

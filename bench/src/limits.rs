@@ -21,36 +21,36 @@ pub(crate) fn measure(time: Duration) -> Result<String, String> {
 }
 
 fn synced_writes(folder: &Path, time: Duration) -> Result<f64, String> {
-    let told = |error: std::io::Error| format!("write and sync: {error}");
-    let mut file = File::create(folder.join("file")).map_err(told)?;
+    let describe = |error: std::io::Error| format!("write and sync: {error}");
+    let mut file = File::create(folder.join("file")).map_err(describe)?;
     rate(time, || {
-        file.write_all(&[7; RECORD_BYTES]).map_err(told)?;
-        file.sync_data().map_err(told)
+        file.write_all(&[7; RECORD_BYTES]).map_err(describe)?;
+        file.sync_data().map_err(describe)
     })
 }
 
 fn commits(folder: &Path, time: Duration) -> Result<f64, String> {
-    let told = |error: heed::Error| format!("commit: {error}");
+    let describe = |error: heed::Error| format!("commit: {error}");
     let path = folder.join("lmdb");
     std::fs::create_dir(&path).map_err(|error| format!("create a directory: {error}"))?;
     let (databases, readers, sync) = (1, 8, Sync::EveryCommit);
     let options = Options { map_bytes: MAP_BYTES, databases, readers, sync };
     let environment = Environment::open(&path, &options).map_err(|fault| fault.to_string())?;
     let heed = environment.heed();
-    let mut transaction = heed.write_txn().map_err(told)?;
+    let mut transaction = heed.write_txn().map_err(describe)?;
     let table =
         heed.create_database::<heed::types::Bytes, heed::types::Bytes>(&mut transaction, None);
-    let table = table.map_err(told)?;
-    transaction.commit().map_err(told)?;
+    let table = table.map_err(describe)?;
+    transaction.commit().map_err(describe)?;
     let mut key = 0_u64;
     rate(time, || {
-        let mut transaction = heed.write_txn().map_err(told)?;
+        let mut transaction = heed.write_txn().map_err(describe)?;
         key += 1;
-        table.put(&mut transaction, &key.to_be_bytes(), &[7; RECORD_BYTES]).map_err(told)?;
+        table.put(&mut transaction, &key.to_be_bytes(), &[7; RECORD_BYTES]).map_err(describe)?;
         // Delete old records, as a log does.
         let old = key.saturating_sub(1_000);
-        table.delete(&mut transaction, &old.to_be_bytes()).map_err(told)?;
-        transaction.commit().map_err(told)
+        table.delete(&mut transaction, &old.to_be_bytes()).map_err(describe)?;
+        transaction.commit().map_err(describe)
     })
 }
 

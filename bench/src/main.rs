@@ -64,11 +64,11 @@ use crate::row::Row;
 #[derive(Debug, Parser)]
 struct Cli {
     #[command(subcommand)]
-    verb: Verb,
+    benchmark: Benchmark,
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
+enum Benchmark {
     /// Start rdb, etcd and an echo server, measure them in turn, and print the ratios.
     Compare(Compare),
     /// Compare two rdb clusters that differ in build, rows, groups, age or auth.
@@ -116,9 +116,9 @@ struct Compare {
 }
 
 fn main() -> ExitCode {
-    let verb = Cli::parse().verb;
+    let benchmark = Cli::parse().benchmark;
     let mut threads = runtime::Builder::new_multi_thread();
-    if !matches!(verb, Verb::Echo(_)) {
+    if !matches!(benchmark, Benchmark::Echo(_)) {
         // The clients share CPUs with the servers. On two threads, they need a fifth more CPU time
         // for the same calls.
         threads.worker_threads(1);
@@ -129,14 +129,14 @@ fn main() -> ExitCode {
     threads.disable_lifo_slot();
     let runtime = threads.enable_all().build().expect("cannot start the Tokio runtime");
     program::run_on(&runtime, "bench", async {
-        match verb {
-            Verb::Compare(compare) => compare.run().await,
-            Verb::Against(against) => against.run().await,
-            Verb::Alone(alone) => alone.run().await,
-            Verb::Heal(setup) => heal::run(&setup).await,
-            Verb::Grow(grow) => grow.run().await,
-            Verb::Idle(idle) => idle.run().await,
-            Verb::Echo(args) => echo::serve(&args).await,
+        match benchmark {
+            Benchmark::Compare(compare) => compare.run().await,
+            Benchmark::Against(against) => against.run().await,
+            Benchmark::Alone(alone) => alone.run().await,
+            Benchmark::Heal(setup) => heal::run(&setup).await,
+            Benchmark::Grow(grow) => grow.run().await,
+            Benchmark::Idle(idle) => idle.run().await,
+            Benchmark::Echo(args) => echo::serve(&args).await,
         }
         .map(|()| ExitCode::SUCCESS)
     })

@@ -42,7 +42,7 @@ struct Payload {
 
 /// The part of a response that is checked.
 #[derive(Deserialize)]
-struct Answer<'a> {
+struct GetResponse<'a> {
     #[serde(borrow)]
     value: &'a str,
 }
@@ -57,7 +57,7 @@ impl Ours {
 
     /// Enables auth, and returns the token that later requests use. The token can only read and
     /// write the benchmark's rows.
-    pub(crate) async fn enable_rights(&mut self) -> Result<String, client::Error> {
+    pub(crate) async fn enable_auth(&mut self) -> Result<String, client::Error> {
         let (operator, allow) =
             (self.cluster.operator(), [Permission::Read, Permission::Write].into());
         operator.enable_auth(true, None).await?;
@@ -99,12 +99,12 @@ impl Connection for ToOurs {
         let payload = Payload { collection: COLLECTION, key: operation.key(), value, limit };
         let command = Command { action: operation.action.name(), payload };
         let body = serde_json::to_vec(&command).expect("the request is serializable");
-        let answer = self.0.post("/command", &body).await?;
+        let response = self.0.post("/command", &body).await?;
         if operation.action != Action::Get {
             return Ok(());
         }
-        match serde_json::from_slice(&answer) {
-            Ok(Answer { value }) if operation.is_value(value) && !value.is_empty() => Ok(()),
+        match serde_json::from_slice(&response) {
+            Ok(GetResponse { value }) if operation.is_value(value) && !value.is_empty() => Ok(()),
             _ => Err("wrong value".to_owned()),
         }
     }

@@ -18,7 +18,7 @@ use crate::row::share;
 
 /// A phase that takes longer than this counts as stuck.
 const PHASE_MAX: Duration = Duration::from_secs(1800);
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The size of the data set and the load.
 #[derive(Debug, Args)]
@@ -62,7 +62,7 @@ impl Setup {
     }
 
     /// Keeps the load up until `change` is over.
-    pub(crate) async fn ask_during<T>(
+    pub(crate) async fn run_during<T>(
         &self,
         nodes: &impl Target<Connection: Connection<Failure = String>>,
         change: impl Future<Output = Result<T, String>>,
@@ -82,7 +82,7 @@ impl Setup {
 pub(crate) async fn until(mut is_over: impl AsyncFnMut() -> bool) -> Result<(), String> {
     let over = timeout(PHASE_MAX, async {
         while !is_over().await {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     });
     over.await.map_err(|_late| format!("the change did not finish within {PHASE_MAX:?}"))
@@ -94,10 +94,13 @@ pub(crate) async fn overview(cluster: &Cluster) -> Option<Overview> {
 }
 
 /// Submits an admin operation, and waits until it is complete and no shard moves.
-pub(crate) async fn carry_out(cluster: &Cluster, order: &AdminOp) -> Result<cluster::Plan, String> {
-    let plan = cluster.library().order(order, false).await.map_err(|error| error.to_string())?;
-    let rests = |it: Overview| it.has_done(order, &plan) && it.transfers.is_empty();
-    until(async || overview(cluster).await.is_some_and(rests)).await?;
+pub(crate) async fn execute(
+    cluster: &Cluster,
+    admin_op: &AdminOp,
+) -> Result<cluster::Plan, String> {
+    let plan = cluster.library().order(admin_op, false).await.map_err(|error| error.to_string())?;
+    let is_done = |it: Overview| it.has_done(admin_op, &plan) && it.transfers.is_empty();
+    until(async || overview(cluster).await.is_some_and(is_done)).await?;
     Ok(plan)
 }
 
@@ -107,7 +110,7 @@ pub(crate) fn report(phases: &[(&str, RunResult<String>)]) -> Result<(), String>
     println!("PHASE    OP     PER S  RATIO  P99 MS  P99 R  FAILED");
     for (phase, ran) in phases {
         for action in [Action::Put, Action::Get] {
-            let [(rate, p99), first] = [ran, before].map(|ran| figures(ran, action));
+            let [(rate, p99), first] = [ran, before].map(|ran| stats(ran, action));
             let (op, ratio, p99_ratio) = (action.name(), share(rate, first.0), share(p99, first.1));
             let failed = ran.tally.calls.get(&action).map_or(0, |calls| calls.failed);
             println!(
@@ -124,7 +127,7 @@ pub(crate) fn report(phases: &[(&str, RunResult<String>)]) -> Result<(), String>
 
 /// Calls per second, and their 99th percentile in milliseconds.
 #[expect(clippy::cast_precision_loss, reason = "call counts are far below 2^52")]
-fn figures(ran: &RunResult<String>, action: Action) -> (f64, f64) {
+fn stats(ran: &RunResult<String>, action: Action) -> (f64, f64) {
     let Some(calls) = ran.tally.calls.get(&action) else { return (0.0, 0.0) };
     let p99 = calls.ok.percentile(99.0).unwrap_or_default();
     (share(calls.ok.count() as f64, ran.elapsed.as_secs_f64()), p99.as_secs_f64() * 1e3)

@@ -10,26 +10,26 @@ use crate::cell::{Way, once};
 use crate::fill::fill;
 use crate::grpc::{Nodes, Streams};
 use crate::ours::Ours;
-use crate::row::Figures;
+use crate::row::Stats;
 
 /// The number of clients that write the initial rows.
 pub(crate) const FILLERS: u32 = 2_048;
 
 /// A running cluster and its clients. Dropping it stops the cluster.
-pub(crate) struct Doors {
+pub(crate) struct Rdb {
     ours: Ours,
     nodes: Nodes,
     streams: Streams,
 }
 
-impl Doors {
+impl Rdb {
     pub(crate) async fn start(options: Options) -> Result<Self, String> {
         Self::of(Ours::start(options).await?, None)
     }
 
     /// Enables auth, and makes the clients send a token.
-    pub(crate) async fn with_rights(mut self) -> Result<Self, String> {
-        let token = self.ours.enable_rights().await.map_err(|error| error.to_string())?;
+    pub(crate) async fn with_auth(mut self) -> Result<Self, String> {
+        let token = self.ours.enable_auth().await.map_err(|error| error.to_string())?;
         Self::of(self.ours, Some(&token))
     }
 
@@ -49,13 +49,13 @@ impl Doors {
     }
 
     /// The total CPU time of the nodes since they started.
-    pub(crate) fn processor_time(&self) -> Duration {
+    pub(crate) fn cpu_time(&self) -> Duration {
         let nodes = self.cluster().nodes.iter();
         nodes.filter_map(|node| node.pid().and_then(process::processor_time)).sum()
     }
 
     /// Runs the load of `plan` over the given protocol.
-    pub(crate) async fn ask(&self, way: Way, plan: &Plan) -> Result<Figures, String> {
+    pub(crate) async fn run_load(&self, way: Way, plan: &Plan) -> Result<Stats, String> {
         match way {
             Way::Https => once(&self.ours, plan).await,
             Way::Grpc => once(&self.nodes, plan).await,

@@ -10,14 +10,14 @@ use crate::cell::Cell;
 
 /// The result of one system in one round.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Figures {
+pub(crate) struct Stats {
     pub(crate) per_second: f64,
     pub(crate) p50_us: f64,
     pub(crate) p99_us: f64,
     pub(crate) errors: u64,
 }
 
-impl Figures {
+impl Stats {
     pub(crate) fn of<F>(ran: &RunResult<F>) -> Self {
         let latencies = ran.tally.latencies();
         let micros =
@@ -32,7 +32,7 @@ impl Figures {
 
     /// Takes the median of each measurement separately, and the sum of the errors.
     fn median(rounds: &[Self]) -> Self {
-        let of = |figure: fn(&Self) -> f64| median(rounds.iter().map(figure).collect());
+        let of = |field: fn(&Self) -> f64| median(rounds.iter().map(field).collect());
         Self {
             per_second: of(|round| round.per_second),
             p50_us: of(|round| round.p50_us),
@@ -66,9 +66,9 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    pub(crate) fn new(cell: &Cell, ours: &[Figures], etcd: &[Figures], echo: &[Figures]) -> Self {
+    pub(crate) fn new(cell: &Cell, ours: &[Stats], etcd: &[Stats], echo: &[Stats]) -> Self {
         let rounds = ours.len();
-        let [ours, etcd, echo] = [ours, etcd, echo].map(Figures::median);
+        let [ours, etcd, echo] = [ours, etcd, echo].map(Stats::median);
         Self {
             path: cell.way.name(),
             op: cell.action.name(),
@@ -140,10 +140,10 @@ impl fmt::Display for Row {
     }
 }
 
-pub(crate) fn median(mut figures: Vec<f64>) -> f64 {
-    figures.sort_by(f64::total_cmp);
-    let middle = |back: usize| figures.get((figures.len() - back) / 2).copied().unwrap_or(0.0);
-    if figures.is_empty() { 0.0 } else { f64::midpoint(middle(1), middle(0)) }
+pub(crate) fn median(mut values: Vec<f64>) -> f64 {
+    values.sort_by(f64::total_cmp);
+    let middle = |back: usize| values.get((values.len() - back) / 2).copied().unwrap_or(0.0);
+    if values.is_empty() { 0.0 } else { f64::midpoint(middle(1), middle(0)) }
 }
 
 /// Returns `ours / theirs`, or 0 if `theirs` is not positive.
@@ -159,8 +159,8 @@ mod tests {
 
     use super::*;
 
-    fn round(per_second: f64, p99_us: f64, errors: u64) -> Figures {
-        Figures { per_second, p50_us: p99_us / 2.0, p99_us, errors }
+    fn round(per_second: f64, p99_us: f64, errors: u64) -> Stats {
+        Stats { per_second, p50_us: p99_us / 2.0, p99_us, errors }
     }
 
     #[test]

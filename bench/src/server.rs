@@ -34,10 +34,10 @@ impl Server {
     /// Describes a TLS server on `port`, whose certificate is signed by the CA in `ca`. `protocol`
     /// is the ALPN name.
     pub(crate) fn secure(port: u16, ca: &Path, protocol: &str) -> Result<Self, String> {
-        let told = |error: &dyn std::fmt::Display| format!("{}: {error}", ca.display());
+        let describe = |error: &dyn std::fmt::Display| format!("{}: {error}", ca.display());
         let mut roots = RootCertStore::empty();
-        let certificate = CertificateDer::from_pem_file(ca).map_err(|error| told(&error))?;
-        roots.add(certificate).map_err(|error| told(&error))?;
+        let certificate = CertificateDer::from_pem_file(ca).map_err(|error| describe(&error))?;
+        roots.add(certificate).map_err(|error| describe(&error))?;
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()

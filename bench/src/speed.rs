@@ -34,9 +34,9 @@ pub(crate) async fn beside<T>(load: impl Future<Output = T>) -> Result<(T, Durat
 /// Runs the reference task and returns its CPU time, which excludes time spent waiting for a CPU.
 fn work() -> Result<Duration, String> {
     let now = || clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).map(Duration::from);
-    let told = |error| format!("read the thread's CPU time: {error}");
-    let begun = now().map_err(told)?;
+    let describe = |error| format!("read the thread's CPU time: {error}");
+    let begun = now().map_err(describe)?;
     let entries = (0..ENTRIES).map(|entry| (entry.to_string(), entry));
     drop(black_box(entries.collect::<BTreeMap<_, _>>()));
-    Ok(now().map_err(told)? - begun)
+    Ok(now().map_err(describe)? - begun)
 }

@@ -10,22 +10,22 @@ use std::time::Duration;
 use tests::{Cluster, process};
 use tokio::time::sleep;
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The peak bytes per category.
 #[derive(Default)]
 pub(super) struct Footprint(BTreeMap<String, u64>);
 
 impl Footprint {
-    pub(super) async fn look(&mut self, cluster: &Cluster) {
+    pub(super) async fn sample(&mut self, cluster: &Cluster) {
         for node in cluster.running() {
-            self.note("memory, own", node.pid().and_then(process::anonymous_bytes));
-            self.note("memory, with maps", node.pid().and_then(process::resident_bytes));
-            self.note("disk, all files", Some(allocated(&node.data)));
+            self.record("memory, own", node.pid().and_then(process::anonymous_bytes));
+            self.record("memory, with maps", node.pid().and_then(process::resident_bytes));
+            self.record("disk, all files", Some(allocated(&node.data)));
             let Ok(status) = node.status().await else { continue };
-            self.note("log", status.storage.and_then(|it| it.log_bytes));
+            self.record("log", status.storage.and_then(|it| it.log_bytes));
             for group in status.groups {
-                self.note(&format!("state of group {:>2}", group.gid), group.state_bytes);
+                self.record(&format!("state of group {:>2}", group.gid), group.state_bytes);
             }
         }
     }
@@ -33,12 +33,12 @@ impl Footprint {
     /// Samples the cluster until the future is dropped.
     pub(super) async fn follow(&mut self, cluster: &Cluster) -> Infallible {
         loop {
-            self.look(cluster).await;
-            sleep(LOOK_EVERY).await;
+            self.sample(cluster).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    fn note(&mut self, what: &str, bytes: Option<u64>) {
+    fn record(&mut self, what: &str, bytes: Option<u64>) {
         let most = self.0.entry(what.to_owned()).or_default();
         *most = bytes.unwrap_or_default().max(*most);
     }

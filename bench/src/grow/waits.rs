@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use load::{Connection, Latencies, Operation, Target};
 use parking_lot::Mutex;
 
-use crate::grpc::{Nodes, ToNode, WRONG_ANSWER};
+use crate::grpc::{Nodes, ToNode, WRONG_VALUE};
 
 /// A successful call, including its retries.
 #[derive(Clone, Copy)]
@@ -46,9 +46,9 @@ impl Connection for Recorded<ToNode> {
     async fn call(&mut self, operation: &Operation) -> Result<(), String> {
         let (begun, mut retries) = (Instant::now(), 0);
         let headers = loop {
-            match self.inner.ask(operation, retries).await {
-                Err(why) if retries < self.retries && why != WRONG_ANSWER => retries += 1,
-                answer => break answer?,
+            match self.inner.send(operation, retries).await {
+                Err(why) if retries < self.retries && why != WRONG_VALUE => retries += 1,
+                response => break response?,
             }
         };
         let number = |name| headers.get(name)?.to_str().ok()?.parse().ok();
@@ -63,15 +63,15 @@ impl Connection for Recorded<ToNode> {
 /// One sample of each measurement per shard and round.
 #[derive(Default)]
 pub(super) struct Waits {
-    moving: Figures,
-    staying: Figures,
+    moving: Stats,
+    staying: Stats,
     /// One sample per move: from the freeze request until the activation is visible.
     pauses: Latencies,
 }
 
 #[derive(Default)]
-struct Figures {
-    hand_over: Latencies,
+struct Stats {
+    handover: Latencies,
     /// The longest call of the whole round.
     round: Latencies,
     /// The longest gap between responses. Clients that wait for one shard send nothing to others.
@@ -84,14 +84,14 @@ impl Waits {
         let mut shards = BTreeMap::<_, Vec<_>>::new();
         calls.for_each(|call| shards.entry(call.shard).or_default().push(call));
         let (moving, staying): (Vec<_>, Vec<_>) =
-            shards.values().partition(|calls| hand_over(calls).is_some());
+            shards.values().partition(|calls| handover(calls).is_some());
         staying.iter().for_each(|calls| self.staying.add(calls));
         let mut controls = staying.iter().cycle();
-        for (calls, time) in moving.iter().filter_map(|calls| Some((calls, hand_over(calls)?))) {
+        for (calls, time) in moving.iter().filter_map(|calls| Some((calls, handover(calls)?))) {
             self.moving.add(calls);
-            self.moving.hand_over.record(longest(calls, time).unwrap_or_default());
+            self.moving.handover.record(longest(calls, time).unwrap_or_default());
             let control = controls.by_ref().take(staying.len()).find_map(|it| longest(it, time));
-            control.into_iter().for_each(|wait| self.staying.hand_over.record(wait));
+            control.into_iter().for_each(|wait| self.staying.handover.record(wait));
         }
     }
 
@@ -114,14 +114,14 @@ impl Waits {
         };
         line("moving", "freeze of a move", &self.pauses);
         for (shard, it) in [("moving", &self.moving), ("staying", &self.staying)] {
-            line(shard, "call at handover", &it.hand_over);
+            line(shard, "call at handover", &it.handover);
             line(shard, "call of the round", &it.round);
             line(shard, "response gap", &it.silence);
         }
     }
 }
 
-impl Figures {
+impl Stats {
     fn add(&mut self, calls: &[Call]) {
         self.round.record(calls.iter().map(|it| it.ended - it.begun).max().unwrap_or_default());
         let gaps = calls.iter().zip(calls.iter().skip(1)).map(|(it, next)| next.ended - it.ended);
@@ -130,7 +130,7 @@ impl Figures {
 }
 
 /// Returns the start and end of a shard's handover, or `None` if the shard did not move.
-fn hand_over(calls: &[Call]) -> Option<(Instant, Instant)> {
+fn handover(calls: &[Call]) -> Option<(Instant, Instant)> {
     let old = calls.first()?.group;
     let first = calls.iter().find(|call| call.group != old)?.ended;
     let last = calls.iter().rfind(|call| call.group == old)?.ended;
@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_calls_that_overlap_a_hand_over_are_its_wait() {
+    fn only_calls_that_overlap_a_handover_are_its_wait() {
         let (start, ms) = (Instant::now(), Duration::from_millis);
         let moving = [(7, 1, 0, 90), (7, 1, 95, 100), (7, 3, 130, 140), (7, 3, 105, 145)];
         let staying = [(8, 1, 0, 80), (9, 1, 110, 113), (9, 1, 150, 220)];
@@ -159,7 +159,7 @@ mod tests {
             begun: start + ms(begun),
             ended: start + ms(ended),
         }));
-        let maxima = |it: Figures| [it.hand_over, it.round, it.silence].map(|it| it.max().unwrap());
+        let maxima = |it: Stats| [it.handover, it.round, it.silence].map(|it| it.max().unwrap());
         assert_eq!(maxima(waits.moving), [40, 90, 40].map(ms));
         assert_eq!(maxima(waits.staying), [3, 80, 107].map(ms));
     }
