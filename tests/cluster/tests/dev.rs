@@ -1,4 +1,4 @@
-//! Dev: does one command make a cluster, grow it, mind it and clear it away?
+//! Tests how `rdb dev` starts a local cluster, adds nodes, supervises them and stops them.
 
 use std::fs;
 use std::net::TcpListener;
@@ -71,7 +71,7 @@ async fn dev_reports_a_death_restarts_nothing_and_stops_restarted_nodes() {
 
     let directory = cluster.directory();
     assert_eq!(cluster.end_dev(Signal::SIGTERM), Some(0), "{}", cluster.dev_output());
-    assert_eq!(all_of(&directory), [0; 0], "processes are left");
+    assert_eq!(all_of(&directory), [0; 0], "processes are still running");
     for node in &cluster.nodes {
         assert!(!node.log().contains("panicked"), "{}", node.log());
     }
@@ -83,7 +83,7 @@ async fn dev_reports_a_death_restarts_nothing_and_stops_restarted_nodes() {
         assert_eq!(node.client.ok(&Command::get("dev", "kept")).await.triple().value, "kept");
     }
     assert_eq!(cluster.end_dev(Signal::SIGINT), Some(0), "{}", cluster.dev_output());
-    assert_eq!(all_of(&directory), [0; 0], "processes are left");
+    assert_eq!(all_of(&directory), [0; 0], "processes are still running");
 
     cluster.resume(&["--fresh"]).await;
     assert_ne!(cluster.cluster_id, id);
@@ -101,7 +101,7 @@ async fn dev_takes_over_nodes_that_outlived_its_own_death() {
     assert_eq!(cluster.nodes.iter().map(tests::Node::pid).collect::<Vec<_>>(), pids);
     let directory = cluster.directory();
     assert_eq!(cluster.end_dev(Signal::SIGTERM), Some(0), "{}", cluster.dev_output());
-    assert_eq!(all_of(&directory), [0; 0], "processes are left");
+    assert_eq!(all_of(&directory), [0; 0], "processes are still running");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -118,7 +118,7 @@ async fn a_stop_during_the_start_leaves_nothing() {
     })
     .await;
     assert_eq!(cluster.end_dev(Signal::SIGTERM), Some(0), "{}", cluster.dev_output());
-    assert_eq!(all_of(&directory), [0; 0], "processes are left");
+    assert_eq!(all_of(&directory), [0; 0], "processes are still running");
     cluster.resume(&[]).await;
 }
 
@@ -173,12 +173,12 @@ async fn one_node_grows_by_add_node_for_good_and_its_wiped_founder_heals() {
     let wanted = planned["peer"].as_str().unwrap().replace("localhost", "127.0.0.1");
     let _taken = TcpListener::bind(wanted).unwrap();
 
-    // Nobody can join while the only member is paused, so the asker is still waiting.
+    // No node can join while the only member is paused, so `add-node` keeps waiting.
     cluster.node(0).pause();
     let asker = add_node(&cluster, &[]);
     lists(&cluster, &[1, 0]).await;
     signal(asker.id(), Signal::SIGINT);
-    failed(asker, 130, "the same command waits for it again");
+    failed(asker, 130, "rerun this command to wait");
     cluster.node(0).resume();
     lists(&cluster, &[1, 2]).await;
     let second = added(add_node(&cluster, &[]));
@@ -190,12 +190,12 @@ async fn one_node_grows_by_add_node_for_good_and_its_wiped_founder_heals() {
         [add_node(&cluster, &[]), add_node(&cluster, &["--no-wait"])].map(added);
     assert_ne!(waited["name"], started["name"]);
     assert_eq!((&waited["done"], &started["done"]), (&json!(true), &json!(false)));
-    let what = "four nodes at rest, and no warning of the founder's seeds";
+    let what = "four settled nodes, and no warning about the initial member's seeds";
     cluster
         .wait_overview(what, |it| it.nodes.len() == 4 && it.steps.len() + it.warnings.len() == 0)
         .await;
     assert_eq!(cluster.end_dev(Signal::SIGTERM), Some(0), "{}", cluster.dev_output());
-    assert_eq!(all_of(&directory), [0; 0], "processes are left");
+    assert_eq!(all_of(&directory), [0; 0], "processes are still running");
     failed(add_node(&cluster, &[]), 5, "no `rdb dev` is running");
 
     fs::remove_dir_all(&cluster.node(0).data).unwrap();
@@ -238,7 +238,7 @@ async fn stays_down_and_touches_nothing(node: &Node) {
     let read = || files.each_ref().map(|file| fs::read(file).unwrap());
     let before = read();
     node.start_through(&["env", "RDB_NODE_STAY_DOWN=true"].map(str::to_owned));
-    until("the word that it stays", READY_MAX, async || {
+    until("the log line that it stays up", READY_MAX, async || {
         node.log().contains("stays up, not ready").then_some(()).ok_or_else(|| node.log())
     })
     .await;
@@ -248,7 +248,7 @@ async fn stays_down_and_touches_nothing(node: &Node) {
     assert!(refused.status == 503 && refused.text().contains("was removed"), "{refused:?}");
     node.terminate();
     assert_eq!(node.run_to_end(&[], READY_MAX).await.code, Some(23));
-    assert!(read() == before, "it has changed its data");
+    assert!(read() == before, "the removed node changed its data");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -258,12 +258,12 @@ async fn removed_nodes_leave_dev_json_and_are_not_started_again() {
     cluster.order(AdminOp::Drain(drained.name.clone())).await;
     cluster.order(AdminOp::Remove(drained.name.clone())).await;
     lists(&cluster, &[1, 3, 4, 5]).await;
-    says(&cluster, &[&drained.name, "ended: exit status: 23"]).await;
+    says(&cluster, &[&drained.name, "exited: exit status: 23"]).await;
     assert!(!cluster.dev_output().contains("died"), "{}", cluster.dev_output());
     holds_only_the_meta_group(drained);
     stays_down_and_touches_nothing(drained).await;
 
-    // Neither this node nor `rdb dev` sees its removal.
+    // The node is removed while it and `rdb dev` are down, so neither sees the removal.
     cluster.end_dev(Signal::SIGKILL);
     cluster.node(3).kill();
     cluster.order(AdminOp::Remove(cluster.node(3).name.clone())).await;

@@ -1,4 +1,4 @@
-//! Scripts: do they do what they say, whatever they are given?
+//! Tests the shell scripts that generate certificates, start and stop containers, and build images.
 
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
@@ -9,7 +9,7 @@ use std::{env, fs};
 use tempfile::TempDir;
 use tests::compose::{printed, root};
 
-/// Of the certificates, which are valid from an hour before they are made.
+/// How far behind the verifier's clock is. Certificates are valid from an hour before creation.
 const BEHIND_SECONDS: u64 = 3_000;
 
 fn generate(home: &Path, arguments: &[&str]) -> Output {
@@ -35,11 +35,11 @@ fn certificates_are_for_names_that_are_names_and_for_clocks_that_are_behind() {
     assert_eq!(printed(&mut verify).trim(), "haproxy/haproxy.crt: OK");
 }
 
-/// What macOS has, too: neither `flock` nor `timeout`.
+/// The programs that the scripts may use. macOS has them all, but neither `flock` nor `timeout`.
 const PROGRAMS: &str = "bash cat chmod chown cksum cp cut date dirname grep id ls mkdir mktemp mv \
                         openssl perl rm sleep tail touch tr uname";
 
-/// Writes down what it is asked. It has no images, and says `$INFO` of itself.
+/// A fake `docker` that records its calls. It has no images, and prints `$INFO` for `docker info`.
 const DOCKER: &str = r#"#!/bin/sh
 echo "$RDB_UID $*" >>"$RDB_HOME/asked"
 case "$*" in
@@ -49,7 +49,7 @@ ps*rdbproxy*) echo running ;;
 esac
 "#;
 
-/// A machine with only [`PROGRAMS`], and with stand-ins for the engine and for curl.
+/// A machine with only [`PROGRAMS`], a fake container engine and a fake curl.
 struct Machine(TempDir);
 
 impl Machine {
@@ -74,7 +74,7 @@ impl Machine {
         script
     }
 
-    /// Runs a script, and returns the user id and the words of its last call of Compose.
+    /// Runs a script, and returns the user id and the arguments of its last call to Compose.
     fn compose_of(&self, name: &str, info: &str) -> String {
         printed(&mut self.script(name, info));
         let asked = fs::read_to_string(self.0.path().join("asked")).unwrap();
@@ -142,7 +142,7 @@ fn a_program_that_is_missing_is_named() {
     }
 }
 
-/// The engine builds a layer again if the files that it is given differ.
+/// The container engine rebuilds a layer whenever one of its input files changes.
 #[test]
 fn layers_of_the_image_follow_only_what_their_build_reads() {
     let folder = tempfile::tempdir().unwrap();
