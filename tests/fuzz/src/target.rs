@@ -19,7 +19,7 @@ const DAMAGED_BYTES_MAX: usize = 512;
 
 /// The maximum length of an error message. Errors end up in logs and responses, so they must not
 /// grow with the input.
-const REFUSAL_BYTES_MAX: usize = 1_000;
+const ERROR_BYTES_MAX: usize = 1_000;
 
 /// The maximum number of steps for shrinking a failing input.
 const SHRINKS_MAX: u32 = 10_000;
@@ -67,7 +67,7 @@ impl Taken {
     pub fn refused(why: impl Display) -> Self {
         let why = why.to_string();
         assert!(!why.is_empty(), "the error message is empty");
-        assert!(why.len() <= REFUSAL_BYTES_MAX, "the error message has {} bytes: {why}", why.len());
+        assert!(why.len() <= ERROR_BYTES_MAX, "the error message has {} bytes: {why}", why.len());
         Self::Refused
     }
 }
@@ -228,34 +228,34 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_that_is_refused_is_no_seed() {
+    fn a_rejected_seed_fails_the_run() {
         assert!(panics(|| Target::new("digits", ["x"]).run(digits)).contains("seed x"));
     }
 
     #[test]
     fn a_panic_deep_inside_is_found_and_shown_short() {
-        let said = panics(|| {
+        let message = panics(|| {
             target().run(|input| {
                 input.decode(|bytes| assert!(bytes.len() < 100, "too long"));
                 Taken::Read
             });
         });
-        assert!(said.contains("too long") && said.contains("RDB_FUZZ_SEED=1\n"), "{said}");
+        assert!(message.contains("too long") && message.contains("RDB_FUZZ_SEED=1\n"), "{message}");
     }
 
     #[test]
     fn memory_beyond_the_limit_is_found() {
-        let said = panics(|| {
+        let message = panics(|| {
             target().run(|input| {
                 let _taken = input.decode(|bytes| vec![0_u8; bytes.len() * 100]);
                 Taken::Read
             });
         });
-        assert!(said.contains("bytes of memory"), "{said}");
+        assert!(message.contains("bytes of memory"), "{message}");
     }
 
     #[test]
-    fn a_refusal_says_why_in_few_words() {
+    fn an_error_message_must_be_short() {
         let long = || {
             let _taken = Taken::refused("x".repeat(5_000));
         };
