@@ -81,14 +81,14 @@ impl<'h> Row<'h> {
             let (token, first) = self.tokens.written(text, self.entries.len());
             entry.wrote = Some(token);
             let first = first.and_then(|first| self.entries.get(first));
-            let unjudged = match first {
+            let problem = match first {
                 Some(first) => Some(format!("{first} writes the same as {entry}")),
                 None if entry.operation.op == Op::Append && !text.ends_with(';') => {
                     Some(format!("{entry} does not end with `;`"))
                 }
                 None => None,
             };
-            findings.extend(unjudged.map(|what| {
+            findings.extend(problem.map(|what| {
                 let what = format!("{what}: this history cannot be checked");
                 Finding::new(Kind::Violation, CHECKER, what)
             }));

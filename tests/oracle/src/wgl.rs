@@ -64,7 +64,7 @@ impl Default for Limits {
 
 /// The result of a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum SearchResult {
     /// A legal order exists.
     Legal,
     /// No legal order exists.
@@ -101,8 +101,8 @@ pub fn check(row: &Row<'_>, guess: Option<&[usize]>, limits: &Limits, findings: 
         return;
     }
     match search(&searched, limits) {
-        Answer::Legal => {}
-        Answer::Undecided => {
+        SearchResult::Legal => {}
+        SearchResult::Undecided => {
             let Limits { steps_max, time_max, .. } = limits;
             let what = format!(
                 "row {:?}: no result after {steps_max} steps or {time_max:?}, of {ops} \
@@ -111,7 +111,7 @@ pub fn check(row: &Row<'_>, guess: Option<&[usize]>, limits: &Limits, findings: 
             );
             findings.push(Finding::new(Kind::Undecided, CHECKER, what));
         }
-        Answer::Illegal => {
+        SearchResult::Illegal => {
             searched.sort_by_key(|searched| searched.ret);
             let what = match first_impossible(&searched, limits) {
                 Some(entry) => format!("no order explains {entry} and what ended before it"),
@@ -144,7 +144,7 @@ pub fn explains(order: &[usize], searched: &[Searched<'_, '_>]) -> bool {
 
 /// Searches for an order.
 #[must_use]
-pub fn search(searched: &[Searched<'_, '_>], limits: &Limits) -> Answer {
+pub fn search(searched: &[Searched<'_, '_>], limits: &Limits) -> SearchResult {
     let budget: Budget = Arc::new(AtomicU64::new(limits.steps_max));
     let operations: Vec<_> = searched
         .iter()
@@ -158,10 +158,10 @@ pub fn search(searched: &[Searched<'_, '_>], limits: &Limits) -> Answer {
         .collect();
     let result = porcupine_rs::check_operations_timeout(&operations, limits.time_max);
     match result {
-        CheckResult::Ok => Answer::Legal,
+        CheckResult::Ok => SearchResult::Legal,
         // Without budget the model rejects every step, which looks like an illegal history.
-        CheckResult::Illegal if budget.load(Ordering::Relaxed) > 0 => Answer::Illegal,
-        CheckResult::Illegal | CheckResult::Unknown => Answer::Undecided,
+        CheckResult::Illegal if budget.load(Ordering::Relaxed) > 0 => SearchResult::Illegal,
+        CheckResult::Illegal | CheckResult::Unknown => SearchResult::Undecided,
     }
 }
 
@@ -174,8 +174,8 @@ fn first_impossible<'r, 'h>(
     while impossible - possible > 1 {
         let middle = usize::midpoint(possible, impossible);
         match search(&until(by_return, middle), limits) {
-            Answer::Illegal => impossible = middle,
-            Answer::Legal | Answer::Undecided => possible = middle,
+            SearchResult::Illegal => impossible = middle,
+            SearchResult::Legal | SearchResult::Undecided => possible = middle,
         }
     }
     by_return.get(possible).map(|searched| searched.entry)

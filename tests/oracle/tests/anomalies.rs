@@ -182,7 +182,7 @@ fn an_append_after_a_delete_starts_anew() {
 }
 
 #[test]
-fn the_search_names_the_first_answer_that_is_impossible() {
+fn the_search_names_the_first_impossible_response() {
     let findings = wgl(&[
         put("a", 1, 0..10),
         put("b", 2, 20..30),
@@ -246,20 +246,20 @@ fn a_write_that_made_two_versions_is_found() {
 }
 
 #[test]
-fn a_refused_write_that_is_seen_is_found() {
-    let refused = failed(put("a;", 0, 0..10));
+fn a_failed_write_that_is_seen_is_found() {
+    let rejected = failed(put("a;", 0, 0..10));
     let of = |operations: &[Operation]| kinds(&found(operations, honesty::check));
-    assert_eq!(of(&[refused.clone(), get_none(20..30)]), []);
-    assert_eq!(of(&[refused.clone(), get("a;", 1, 20..30)]), [Kind::Violation]);
+    assert_eq!(of(&[rejected.clone(), get_none(20..30)]), []);
+    assert_eq!(of(&[rejected.clone(), get("a;", 1, 20..30)]), [Kind::Violation]);
     let deep = append("b;", "a;b;", 2, 20..30);
-    assert_eq!(of(&[refused.clone(), deep]), [Kind::Violation]);
-    assert_eq!(of(&[refused, replica("n1", get("a;", 1, 20..30))]), [Kind::Violation]);
+    assert_eq!(of(&[rejected.clone(), deep]), [Kind::Violation]);
+    assert_eq!(of(&[rejected, replica("n1", get("a;", 1, 20..30))]), [Kind::Violation]);
     let expected = [failed(put("a", 0, 0..10)), cas(Some("a"), "b", 2, 20..30)];
     assert_eq!(of(&expected), [Kind::Violation]);
 }
 
 #[test]
-fn a_history_that_cannot_be_judged_is_found() {
+fn a_history_that_cannot_be_checked_is_found() {
     assert_eq!(
         kinds(&found(&[put("a", 1, 0..1), put("a", 2, 2..3)], |_, _| {})),
         [Kind::Violation]

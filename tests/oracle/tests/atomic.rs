@@ -23,9 +23,9 @@ pub(crate) struct Shape {
 }
 
 /// Random numbers from a seed (splitmix64).
-pub(crate) struct Dice(pub(crate) u64);
+pub(crate) struct SplitMix(pub(crate) u64);
 
-impl Dice {
+impl SplitMix {
     pub(crate) fn below(&mut self, end: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut x = self.0;
@@ -56,25 +56,25 @@ struct Shard {
 
 /// A legal history.
 pub(crate) fn history(seed: u64, shape: &Shape) -> Vec<Operation> {
-    let mut dice = Dice(seed);
+    let mut rng = SplitMix(seed);
     let mut clocks: BTreeMap<u64, u64> = BTreeMap::new();
     let mut planned: Vec<(u64, bool, Operation)> = Vec::new();
     for number in 0..shape.ops {
-        let proc = dice.below(shape.procs);
+        let proc = rng.below(shape.procs);
         let clock = clocks.entry(proc).or_default();
-        let call = *clock + 1 + dice.below(20);
-        let mut at = call + dice.below(30);
-        let ret = at + dice.below(30);
+        let call = *clock + 1 + rng.below(20);
+        let mut at = call + rng.below(30);
+        let ret = at + rng.below(30);
         *clock = ret;
-        let mut operation = plan(&mut dice, shape, number);
+        let mut operation = plan(&mut rng, shape, number);
         (operation.proc, operation.call_ns, operation.ret_ns) = (proc, call, Some(ret));
         let mut happens = true;
-        if dice.chance(shape.unknown) {
+        if rng.chance(shape.unknown) {
             operation.outcome = Outcome::Unknown;
             operation.ret_ns = None;
-            at = call + dice.below(400);
-            happens = dice.chance(60);
-        } else if dice.chance(shape.failed) {
+            at = call + rng.below(400);
+            happens = rng.chance(60);
+        } else if rng.chance(shape.failed) {
             operation.outcome = Outcome::Fail;
             happens = false;
         }
@@ -85,7 +85,7 @@ pub(crate) fn history(seed: u64, shape: &Shape) -> Vec<Operation> {
     let mut end = 0;
     let mut operations = Vec::new();
     for (at, happens, mut operation) in planned {
-        shard.run(&mut dice, shape, happens, &mut operation);
+        shard.run(&mut rng, shape, happens, &mut operation);
         end = end.max(at).max(operation.ret_ns.unwrap_or(0));
         operations.push(operation);
     }
@@ -93,16 +93,16 @@ pub(crate) fn history(seed: u64, shape: &Shape) -> Vec<Operation> {
     operations
 }
 
-fn plan(dice: &mut Dice, shape: &Shape, number: u64) -> Operation {
-    let op = match dice.below(100) {
+fn plan(rng: &mut SplitMix, shape: &Shape, number: u64) -> Operation {
+    let op = match rng.below(100) {
         below if below < shape.readers => Op::Get,
         below if below < shape.readers + shape.deletes => Op::Delete,
-        _ => dice.pick([Op::Put, Op::Cas, Op::Append].into_iter()),
+        _ => rng.pick([Op::Put, Op::Cas, Op::Append].into_iter()),
     };
     let arg = !matches!(op, Op::Get | Op::Delete);
     Operation {
         op,
-        key: format!("k{}", dice.below(shape.keys)),
+        key: format!("k{}", rng.below(shape.keys)),
         arg: arg.then(|| format!("w{number};")),
         ver: None,
         ..put("", 0, 0..0)
@@ -111,19 +111,19 @@ fn plan(dice: &mut Dice, shape: &Shape, number: u64) -> Operation {
 
 impl Shard {
     /// Executes an operation and fills in its response.
-    fn run(&mut self, dice: &mut Dice, shape: &Shape, happens: bool, operation: &mut Operation) {
+    fn run(&mut self, rng: &mut SplitMix, shape: &Shape, happens: bool, operation: &mut Operation) {
         let row = self.rows.entry(operation.key.clone()).or_default();
         let before = row.clone();
         if operation.op == Op::Cas {
             // Some expect what is there, some what is not.
             let present = before.as_ref().map(|(value, _)| value.clone());
-            operation.expected = present.filter(|_| dice.chance(70));
+            operation.expected = present.filter(|_| rng.chance(70));
         }
         let held = before.as_ref().map(|(value, _)| value.clone()) == operation.expected;
         let mismatch = operation.op == Op::Cas && !held;
         let changes = operation.op != Op::Get && !mismatch;
         if happens && changes && (operation.op != Op::Delete || before.is_some()) {
-            self.sequence += 1 + dice.below(3);
+            self.sequence += 1 + rng.below(3);
             let old = before.clone().map(|(value, _)| value).unwrap_or_default();
             let new = operation.arg.clone().map(|arg| match operation.op {
                 Op::Append => old + &arg,
@@ -136,7 +136,7 @@ impl Shard {
             let shown = if operation.op == Op::Delete { before } else { row.clone() };
             operation.ver = Some(shown.as_ref().map_or(0, |(_, version)| *version));
             let value = shown.map(|(value, _)| value);
-            operation.out = value.filter(|_| !dice.chance(shape.hidden));
+            operation.out = value.filter(|_| !rng.chance(shape.hidden));
         }
     }
 
@@ -156,11 +156,11 @@ impl Shard {
 
 /// Makes one response show the row of another response, or no row. Returns `None` if there is no
 /// response to change.
-pub(crate) fn mutate(dice: &mut Dice, operations: &mut [Operation]) -> Option<()> {
+pub(crate) fn mutate(rng: &mut SplitMix, operations: &mut [Operation]) -> Option<()> {
     let shown = |o: &Operation| (o.out.clone(), o.ver.unwrap_or(0));
-    let answers = operations.iter().filter(|o| o.outcome == Outcome::Ok && o.op != Op::Append);
+    let responses = operations.iter().filter(|o| o.outcome == Outcome::Ok && o.op != Op::Append);
     let mut seen: Vec<_> =
-        answers.filter(|o| o.op != Op::Put || o.out.is_some()).map(shown).collect();
+        responses.filter(|o| o.op != Op::Put || o.out.is_some()).map(shown).collect();
     seen.push((None, 0));
     let reads = |o: &Operation| matches!(o.op, Op::Get | Op::Delete) || o.mismatch;
     let reads: Vec<_> =
@@ -168,8 +168,8 @@ pub(crate) fn mutate(dice: &mut Dice, operations: &mut [Operation]) -> Option<()
     if reads.is_empty() {
         return None;
     }
-    let (out, version) = dice.pick(seen.into_iter());
-    let read = dice.pick(reads.into_iter());
+    let (out, version) = rng.pick(seen.into_iter());
+    let read = rng.pick(reads.into_iter());
     (read.out, read.ver) = (out, Some(version));
     Some(())
 }

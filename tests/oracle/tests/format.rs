@@ -114,8 +114,8 @@ fn a_line_that_contradicts_itself_is_named() {
         (r#""end_ns":null"#, r#""end_ns":1"#, "line 5: `end_ns`"),
     ];
     for (from, to, why) in wrong {
-        let said = broken(from, to);
-        assert!(said.starts_with(why), "{said}");
+        let message = broken(from, to);
+        assert!(message.starts_with(why), "{message}");
     }
 }
 

@@ -3,7 +3,7 @@
 use oracle::{Kind, Limits, Operation, judge, version_order, wgl};
 use proptest::prelude::*;
 
-use crate::atomic::{self, Dice, Shape};
+use crate::atomic::{self, Shape, SplitMix};
 use crate::exhaustive::is_legal;
 use crate::script::{found, history, kinds, wgl as search};
 
@@ -38,7 +38,7 @@ const UNSURE: Shape = Shape { deletes: 25, unknown: 50, failed: 0, ..SMALL };
 /// A small history with one response changed.
 fn broken(seed: u64, shape: &Shape) -> Option<Vec<Operation>> {
     let mut operations = atomic::history(seed, shape);
-    atomic::mutate(&mut Dice(!seed), &mut operations)?;
+    atomic::mutate(&mut SplitMix(!seed), &mut operations)?;
     Some(operations)
 }
 
@@ -85,7 +85,7 @@ proptest! {
     }
 
     #[test]
-    fn the_version_order_refuses_nothing_that_is_legal(seed: u64) {
+    fn the_version_order_rejects_nothing_that_is_legal(seed: u64) {
         for shape in [SMALL, UNSURE, hidden(SMALL), hidden(UNSURE)] {
             if let Some(broken) = broken(seed, &shape).filter(|broken| is_legal(broken, true)) {
                 prop_assert_eq!(found(&broken, version_order::check), []);

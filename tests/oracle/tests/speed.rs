@@ -58,18 +58,18 @@ fn check_rows(what: &str, history: &History) {
 }
 
 #[test]
-fn many_rows_are_judged_in_seconds() {
+fn many_rows_are_checked_in_seconds() {
     check_rows("1000 operations a row", &history(&atomic::history(1, &LONG)));
 }
 
 #[test]
-fn a_hot_row_is_judged_in_seconds() {
+fn a_hot_row_is_checked_in_seconds() {
     check_rows("a hot row", &history(&atomic::history(2, &HOT)));
 }
 
 /// Too many concurrent clients for any search: only the versions give the order.
 #[test]
-fn a_row_beyond_any_search_is_judged_by_its_versions() {
+fn a_row_beyond_any_search_is_checked_by_its_versions() {
     let shape = Shape { ops: OPS / 20, procs: 100, deletes: 0, ..HOT };
     let history = history(&atomic::history(3, &shape));
     let verdict = time("a row beyond search", || judge(&history, &Limits::default()));

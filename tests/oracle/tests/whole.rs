@@ -33,7 +33,7 @@ fn exit(explained: bool) -> Line {
 }
 
 /// Returns the verdict on the operations above plus `lines`.
-fn said(lines: Vec<Line>, plan: Plan) -> String {
+fn summary(lines: Vec<Line>, plan: Plan) -> String {
     let mut history = history(&operations());
     history.header.plan = plan;
     for line in lines {
@@ -59,14 +59,14 @@ fn a_clean_run_is_said_in_one_line() {
         exit(true),
     ];
     assert_eq!(
-        said(lines, plan),
+        summary(lines, plan),
         "faults=2 kinds=2 ops=4 violations=0 lost=0 double=0 undecided=0 unexplained=0"
     );
 }
 
 #[test]
 fn a_run_that_falls_short_of_its_plan_is_not_clean() {
-    let plan = |plan: Plan, lines| said(lines, plan).contains("violations=1");
+    let plan = |plan: Plan, lines| summary(lines, plan).contains("violations=1");
     assert!(plan(Plan { ops: 5, ..Plan::default() }, vec![]));
     assert!(plan(Plan { faults: 1, ..Plan::default() }, vec![fault("kill", false)]));
     let kinds = [("kill".to_owned(), 1)].into();
@@ -83,7 +83,7 @@ fn an_empty_history_is_not_clean() {
 
 #[test]
 fn replicas_that_differ_are_found() {
-    let of = |lines| said(lines, Plan::default());
+    let of = |lines| summary(lines, Plan::default());
     assert!(of(vec![digest("n1", 9, "x"), digest("n2", 9, "y")]).contains("violations=1"));
     let earlier = vec![digest("n1", 9, "x"), digest("n2", 8, "y"), digest("n1", 8, "y")];
     assert!(of(earlier).contains("violations=0 lost=0 double=0 undecided=0"));
@@ -109,7 +109,7 @@ fn reads_at_the_end_that_differ_are_found() {
 
 #[test]
 fn an_unexplained_end_is_counted() {
-    assert!(said(vec![exit(false)], Plan::default()).ends_with("unexplained=1"));
+    assert!(summary(vec![exit(false)], Plan::default()).ends_with("unexplained=1"));
 }
 
 #[test]

@@ -218,7 +218,7 @@ pub enum Wrong {
     Version,
     /// A failed or unknown operation has a value or a version.
     #[error("`out` and `ver` are for outcome ok only")]
-    Unanswered,
+    NotOk,
     /// The return time is missing or precedes the call.
     #[error("`ret_ns` must be there unless the outcome is unknown, and not before `call_ns`")]
     Time,
@@ -273,7 +273,7 @@ impl Operation {
             return Err(Wrong::Condition);
         }
         if !ok && (self.out.is_some() || self.ver.is_some()) {
-            return Err(Wrong::Unanswered);
+            return Err(Wrong::NotOk);
         }
         // A delete need not report which version it removed.
         let has_row = (writes && !self.mismatch) || (self.out.is_some() && self.op != Op::Delete);

@@ -89,7 +89,7 @@ impl<'h> Entry<'h> {
         if operation.outcome != Outcome::Ok {
             return;
         }
-        let shown = answered(operation, tokens);
+        let shown = response_row(operation, tokens);
         match operation.op {
             Op::Get => self.before = shown,
             Op::Cas if operation.mismatch => self.before = shown,
@@ -137,7 +137,7 @@ impl<'h> Entry<'h> {
     }
 }
 
-fn answered<'h>(operation: &'h Operation, tokens: &mut Tokens<'h>) -> Observed {
+fn response_row<'h>(operation: &'h Operation, tokens: &mut Tokens<'h>) -> Observed {
     let value = operation.out.as_deref().map(|value| tokens.cut(value));
     match (operation.ver, value) {
         (None | Some(0), None) => Observed::Absent,

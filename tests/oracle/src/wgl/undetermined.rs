@@ -42,13 +42,13 @@ impl Evidence {
     fn new(row: &Row<'_>) -> Self {
         let mut evidence = Self { seen: HashMap::new(), absent: None, hidden: false };
         for entry in &row.entries {
-            evidence.answer(row, entry);
+            evidence.response(row, entry);
         }
         while evidence.conditions(row) {}
         evidence
     }
 
-    fn answer(&mut self, row: &Row<'_>, entry: &Entry<'_>) {
+    fn response(&mut self, row: &Row<'_>, entry: &Entry<'_>) {
         self.sight(row, &entry.before, entry.ret);
         self.sight(row, &entry.after, entry.ret);
         if entry.before == Observed::Absent {
@@ -59,18 +59,18 @@ impl Evidence {
     /// Adds the expected values of unknown `cas` operations that did take effect. Returns whether
     /// the evidence changed.
     fn conditions(&mut self, row: &Row<'_>) -> bool {
-        let mut news = false;
+        let mut changed = false;
         let unknown = row.entries.iter().filter(|entry| is_unknown(entry));
         for entry in unknown {
             let Some(ret) = entry.wrote.and_then(|wrote| self.seen.get(&wrote).copied()) else {
                 continue;
             };
-            news |= self.sight(row, &entry.expected, ret);
+            changed |= self.sight(row, &entry.expected, ret);
             if entry.expected == Observed::Absent {
                 self.absence(ret);
             }
         }
-        news
+        changed
     }
 
     /// Adds an observation of the row. Returns whether the evidence changed.
@@ -81,13 +81,13 @@ impl Evidence {
         if first.is_some_and(|first| first.operation.op == Op::Append) {
             self.absence(ret);
         }
-        let mut news = false;
+        let mut changed = false;
         for token in value {
             let seen = self.seen.entry(*token).or_insert(FOREVER);
-            news |= ret < *seen;
+            changed |= ret < *seen;
             *seen = ret.min(*seen);
         }
-        news
+        changed
     }
 
     fn absence(&mut self, ret: u64) {
