@@ -9,65 +9,65 @@ use rand::seq::IndexedRandom;
 use tokio::sync::oneshot::Receiver;
 use tokio::sync::oneshot::error::TryRecvError;
 
-use crate::node::Ordered;
-use crate::testbed::Stand;
+use crate::node::AdminResult;
+use crate::testbed::Testbed;
 
 /// The delay before a retry.
 const AGAIN: Duration = Duration::from_millis(300);
 
 /// An admin operation in progress.
-pub struct Asking {
-    order: AdminOp,
+pub struct PendingOp {
+    op: AdminOp,
     again: Duration,
-    answer: Option<Receiver<Ordered>>,
+    response: Option<Receiver<AdminResult>>,
     plan: Option<Plan>,
     failure: Option<RequestError>,
 }
 
-impl Asking {
+impl PendingOp {
     /// Creates an operation that has not been sent yet.
     #[must_use]
-    pub fn new(order: AdminOp) -> Self {
-        Self { order, again: Duration::ZERO, answer: None, plan: None, failure: None }
+    pub fn new(op: AdminOp) -> Self {
+        Self { op, again: Duration::ZERO, response: None, plan: None, failure: None }
     }
 
     /// Sends the operation to one of `nodes` if an attempt is due. Returns whether the cluster has
     /// accepted it.
-    pub fn ask(&mut self, stand: &mut Stand<'_>, nodes: &[usize]) -> bool {
-        let now = stand.sim.elapsed();
-        if let Some(answer) = self.answer.as_mut().map(Receiver::try_recv) {
-            match answer {
+    pub fn poll(&mut self, testbed: &mut Testbed<'_>, nodes: &[usize]) -> bool {
+        let now = testbed.sim.elapsed();
+        if let Some(response) = self.response.as_mut().map(Receiver::try_recv) {
+            match response {
                 Ok(Ok(plan)) => self.plan = Some(plan),
                 Ok(Err(failure)) => self.failure = Some(failure),
                 Err(TryRecvError::Closed) => {}
                 Err(TryRecvError::Empty) => return false,
             }
-            stand.stage.trace.add_event(now, "operator", &*self);
-            (self.answer, self.again) = (None, now + AGAIN);
+            testbed.stage.trace.add_event(now, "operator", &*self);
+            (self.response, self.again) = (None, now + AGAIN);
         }
         if self.plan.is_none()
             && now >= self.again
-            && let Some(n) = nodes.choose(&mut stand.dice)
-            && stand.node(*n).overview().is_some()
+            && let Some(n) = nodes.choose(&mut testbed.rng)
+            && testbed.node(*n).overview().is_some()
         {
-            self.answer = Some(stand.node(*n).order(self.order.clone()));
+            self.response = Some(testbed.node(*n).administer(self.op.clone()));
         }
         self.plan.is_some()
     }
 
     /// Whether any node reports the operation as complete.
     #[must_use]
-    pub fn is_done(&self, stand: &Stand<'_>) -> bool {
-        let mut overviews = stand.nodes.iter().filter_map(|node| node.overview());
-        self.plan.as_ref().is_some_and(|plan| overviews.any(|it| it.has_done(&self.order, plan)))
+    pub fn is_done(&self, testbed: &Testbed<'_>) -> bool {
+        let mut overviews = testbed.nodes.iter().filter_map(|node| node.overview());
+        self.plan.as_ref().is_some_and(|plan| overviews.any(|it| it.has_done(&self.op, plan)))
     }
 }
 
-impl fmt::Display for Asking {
+impl fmt::Display for PendingOp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.plan {
-            Some(plan) => write!(f, "{:?} is not carried out: {plan:?}", self.order),
-            None => write!(f, "{:?} is not taken: {:?}", self.order, self.failure),
+            Some(plan) => write!(f, "{:?} is not carried out: {plan:?}", self.op),
+            None => write!(f, "{:?} is not taken: {:?}", self.op, self.failure),
         }
     }
 }

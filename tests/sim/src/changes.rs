@@ -13,9 +13,9 @@ use oracle::{Fault, Line};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
-use crate::admin::Asking;
+use crate::admin::PendingOp;
 use crate::faults::{self, Planned};
-use crate::testbed::{Stand, nanos};
+use crate::testbed::{Testbed, nanos};
 
 /// A change to one node, or to the groups.
 #[derive(Clone, Debug)]
@@ -46,7 +46,8 @@ impl Change {
     /// Whether this change may keep node `n` out of the cluster during `fault`.
     #[must_use]
     pub fn keeps_away(&self, n: usize, fault: &Planned) -> bool {
-        let is_early = self.acts.contains(&Act::Add) && fault.begin < self.begin + faults::REST;
+        let is_early =
+            self.acts.contains(&Act::Add) && fault.begin < self.begin + faults::RECOVERY_TIME;
         let is_late = self.acts.contains(&Act::Discard) && self.begin <= fault.end;
         Some(n) == self.node && (is_early || is_late)
     }
@@ -54,35 +55,34 @@ impl Change {
 
 /// Plans one join, one drain and one node loss, each starting in the first half of `span`.
 #[must_use]
-pub fn plan(dice: &mut SmallRng, founders: usize, span: Range<Duration>) -> Vec<Change> {
-    let drained: (_, &[Act]) = match dice.random() {
+pub fn plan(rng: &mut SmallRng, initial_members: usize, span: Range<Duration>) -> Vec<Change> {
+    let drained: (_, &[Act]) = match rng.random() {
         true => ("drain", &[Act::Drain, Act::Undrain]),
         false => ("remove", &[Act::Drain, Act::Remove, Act::Discard]),
     };
-    let lost: (_, &[Act]) = match dice.random() {
+    let lost: (_, &[Act]) = match rng.random() {
         true => ("wipe", &[Act::Wipe]),
         false => ("remove-dead", &[Act::Discard, Act::Remove]),
     };
-    let nodes = [founders].into_iter().chain(faults::shuffled(dice, founders));
+    let nodes = [initial_members].into_iter().chain(faults::shuffled(rng, initial_members));
     let changes = nodes.zip([("join", [Act::Add].as_slice()), drained, lost]);
-    let change =
-        |(n, (kind, acts))| Change { kind, node: Some(n), begin: early(dice, &span), acts };
+    let change = |(n, (kind, acts))| Change { kind, node: Some(n), begin: early(rng, &span), acts };
     changes.map(change).collect()
 }
 
 /// Plans to add and remove a group and, concurrently, to pin and unpin shards.
 #[must_use]
-pub fn plan_groups(dice: &mut SmallRng, span: Range<Duration>) -> [Change; 2] {
+pub fn plan_groups(rng: &mut SmallRng, span: Range<Duration>) -> [Change; 2] {
     [("groups", &[Act::AddGroup, Act::RemoveGroup]), ("pins", &[Act::Pin, Act::Unpin])]
-        .map(|(kind, acts)| Change { kind, node: None, begin: early(dice, &span), acts })
+        .map(|(kind, acts)| Change { kind, node: None, begin: early(rng, &span), acts })
 }
 
-fn early(dice: &mut SmallRng, span: &Range<Duration>) -> Duration {
-    dice.random_range(span.start..=(span.start + span.end) / 2)
+fn early(rng: &mut SmallRng, span: &Range<Duration>) -> Duration {
+    rng.random_range(span.start..=(span.start + span.end) / 2)
 }
 
 /// Executes changes. Holds the remaining steps of each, and its pending admin operation.
-pub struct Operator(Vec<(Change, Option<Asking>)>);
+pub struct Operator(Vec<(Change, Option<PendingOp>)>);
 
 impl Operator {
     /// Creates an operator that has not started any of `changes`.
@@ -92,21 +92,22 @@ impl Operator {
     }
 
     /// Takes the next step of every change that is due, and records those that are complete.
-    pub fn work(&mut self, stand: &mut Stand<'_>) {
-        let now = stand.sim.elapsed();
-        self.0.retain_mut(|(change, asking)| {
+    pub fn work(&mut self, testbed: &mut Testbed<'_>) {
+        let now = testbed.sim.elapsed();
+        self.0.retain_mut(|(change, pending)| {
             let mut is_open =
-                |it: &mut Asking| !(it.ask(stand, &stand.present()) && it.is_done(stand));
-            if now < change.begin || asking.as_mut().is_some_and(&mut is_open) {
+                |it: &mut PendingOp| !(it.poll(testbed, &testbed.present()) && it.is_done(testbed));
+            if now < change.begin || pending.as_mut().is_some_and(&mut is_open) {
                 return true;
             }
             if let Some(act) = change.acts.split_off_first() {
-                *asking = begin(stand, *act, change.node.unwrap_or_default()).map(Asking::new);
+                *pending =
+                    begin(testbed, *act, change.node.unwrap_or_default()).map(PendingOp::new);
                 return true;
             }
-            stand.stage.note(Line::Fault(Fault {
+            testbed.stage.record(Line::Fault(Fault {
                 kind: change.kind.to_owned(),
-                target: change.node.map(|n| stand.node(n).name.clone()).unwrap_or_default(),
+                target: change.node.map(|n| testbed.node(n).name.clone()).unwrap_or_default(),
                 begin_ns: nanos(change.begin),
                 end_ns: Some(nanos(now)),
                 installed: true,
@@ -118,7 +119,7 @@ impl Operator {
     /// Returns an error that describes the first incomplete change, if there is one.
     pub fn check_done(&self) -> Result<(), String> {
         match self.0.first() {
-            Some((_, Some(asking))) => Err(asking.to_string()),
+            Some((_, Some(pending))) => Err(pending.to_string()),
             Some((change, None)) => Err(format!("{change:?} is incomplete")),
             None => Ok(()),
         }
@@ -126,13 +127,13 @@ impl Operator {
 }
 
 /// Performs a step directly, or returns the admin operation that performs it.
-fn begin(stand: &mut Stand<'_>, act: Act, n: usize) -> Option<AdminOp> {
-    let name = stand.node(n).name.clone();
+fn begin(testbed: &mut Testbed<'_>, act: Act, n: usize) -> Option<AdminOp> {
+    let name = testbed.node(n).name.clone();
     let shards = (0..SHARDS).step_by(8).map(ShardId).collect();
     match act {
-        Act::Add => stand.add(n, &stand.present()),
-        Act::Discard => stand.discard(n),
-        Act::Wipe => stand.wipe(n),
+        Act::Add => testbed.add(n, &testbed.present()),
+        Act::Discard => testbed.discard(n),
+        Act::Wipe => testbed.wipe(n),
         Act::Drain => return Some(AdminOp::Drain(name)),
         Act::Undrain => return Some(AdminOp::Undrain(name)),
         Act::Remove => return Some(AdminOp::Remove(name)),

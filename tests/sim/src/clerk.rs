@@ -26,13 +26,13 @@ use crate::node::{EPOCH_MS, millis};
 const JOBS_MAX: usize = 1024;
 
 /// The longest pause between two requests of a background workload.
-const REST_MAX: Duration = Duration::from_millis(40);
+const PAUSE_MAX: Duration = Duration::from_millis(40);
 
 /// The result of a job, set when the job ends.
 #[derive(Clone, Debug, Default)]
-pub struct Answer(Arc<OnceLock<Reply>>);
+pub struct Response(Arc<OnceLock<Reply>>);
 
-impl Answer {
+impl Response {
     /// Returns the reply, if the job has ended.
     #[must_use]
     pub fn get(&self) -> Option<&Reply> {
@@ -53,11 +53,11 @@ impl Answer {
 /// What a clerk does.
 enum Job {
     /// Retries a request until it succeeds.
-    Settle(String, Action, Answer),
+    Settle(String, Action, Response),
     /// Sends a request to one node once, in the background.
-    Submit(usize, (String, Action), Duration, Answer),
+    Submit(usize, (String, Action), Duration, Response),
     /// Proposes a log entry directly, bypassing the node's write path.
-    Enter(Handle, Answer),
+    Enter(Handle, Response),
     /// Makes a node believe that the leader it follows is gone.
     Mislead(Handle, Leadership),
     /// Runs a background workload on these rows.
@@ -73,24 +73,24 @@ pub struct Clerk {
 }
 
 /// The task that executes a clerk's jobs.
-pub struct Desk {
+pub struct Worker {
     stage: Arc<Stage>,
     client: Client,
     jobs: mpsc::Receiver<Job>,
-    dice: SmallRng,
+    rng: SmallRng,
 }
 
-/// Creates a clerk that tries the nodes in `reach` in turn. The caller must run the [`Desk`].
+/// Creates a clerk that tries the nodes in `reach` in turn. The caller must run the [`Worker`].
 #[must_use]
-pub fn hire(stage: &Arc<Stage>, seed: u64, reach: Reach) -> (Clerk, Desk) {
+pub fn create(stage: &Arc<Stage>, seed: u64, reach: Reach) -> (Clerk, Worker) {
     let (sender, jobs) = mpsc::channel(JOBS_MAX);
-    let desk = Desk {
+    let worker = Worker {
         stage: Arc::clone(stage),
         client: Client::in_turn(Arc::clone(stage), seed, reach),
         jobs,
-        dice: SmallRng::seed_from_u64(seed ^ 0xc1e4),
+        rng: SmallRng::seed_from_u64(seed ^ 0xc1e4),
     };
-    (Clerk { jobs: sender, works: Arc::default(), busy: Arc::default() }, desk)
+    (Clerk { jobs: sender, works: Arc::default(), busy: Arc::default() }, worker)
 }
 
 impl Clerk {
@@ -100,24 +100,24 @@ impl Clerk {
     }
 
     /// Queues a request that is retried until it succeeds. Such requests run in order.
-    pub fn settle(&self, key: &str, action: Action) -> Answer {
-        let answer = Answer::default();
-        self.give(Job::Settle(key.to_owned(), action, answer.clone()));
-        answer
+    pub fn settle(&self, key: &str, action: Action) -> Response {
+        let response = Response::default();
+        self.give(Job::Settle(key.to_owned(), action, response.clone()));
+        response
     }
 
     /// Sends a request to `node` once, in the background.
-    pub fn submit(&self, node: usize, key: &str, action: Action, patience: Duration) -> Answer {
-        let answer = Answer::default();
-        self.give(Job::Submit(node, (key.to_owned(), action), patience, answer.clone()));
-        answer
+    pub fn submit(&self, node: usize, key: &str, action: Action, time_limit: Duration) -> Response {
+        let response = Response::default();
+        self.give(Job::Submit(node, (key.to_owned(), action), time_limit, response.clone()));
+        response
     }
 
     /// Proposes an empty entry to a node's group, in the background.
-    pub fn enter(&self, handle: Handle) -> Answer {
-        let answer = Answer::default();
-        self.give(Job::Enter(handle, answer.clone()));
-        answer
+    pub fn enter(&self, handle: Handle) -> Response {
+        let response = Response::default();
+        self.give(Job::Enter(handle, response.clone()));
+        response
     }
 
     /// Makes a node campaign as if its leader had crashed.
@@ -133,7 +133,7 @@ impl Clerk {
     }
 
     /// Stops the workload after its current request.
-    pub fn rest(&self) {
+    pub fn stop(&self) {
         self.works.store(false, Ordering::Relaxed);
     }
 
@@ -144,24 +144,24 @@ impl Clerk {
     }
 }
 
-impl Desk {
+impl Worker {
     /// Executes jobs until the [`Clerk`] is dropped.
-    pub async fn man(mut self) -> turmoil::Result {
-        let mut errands = JoinSet::new();
+    pub async fn run(mut self) -> turmoil::Result {
+        let mut tasks = JoinSet::new();
         while let Some(job) = self.jobs.recv().await {
             match job {
-                Job::Settle(key, action, answer) => {
-                    answer.set(self.client.settle(key, action, Phase::Run).await);
+                Job::Settle(key, action, response) => {
+                    response.set(self.client.settle(key, action, Phase::Run).await);
                 }
-                Job::Submit(node, what, patience, answer) => {
-                    let (stage, seed) = (Arc::clone(&self.stage), self.dice.random());
-                    errands.spawn(async move {
+                Job::Submit(node, what, time_limit, response) => {
+                    let (stage, seed) = (Arc::clone(&self.stage), self.rng.random());
+                    tasks.spawn(async move {
                         let mut client = Client::new(stage, seed);
-                        answer.set(client.submit(node, what, patience).await);
+                        response.set(client.submit(node, what, time_limit).await);
                     });
                 }
-                Job::Enter(handle, answer) => {
-                    errands.spawn(async move { answer.set(enter(handle).await) });
+                Job::Enter(handle, response) => {
+                    tasks.spawn(async move { response.set(enter(handle).await) });
                 }
                 Job::Mislead(handle, Leadership { term, leader: Some(leader) }) => {
                     handle.release(term, leader).await?;
@@ -175,18 +175,18 @@ impl Desk {
             }
         }
         // Wait until all requests are recorded, or the history would have values without a writer.
-        while errands.join_next().await.is_some() {}
+        while tasks.join_next().await.is_some() {}
         Ok(())
     }
 
     async fn work(&mut self, rows: &[String], works: &AtomicBool) {
         while works.load(Ordering::Relaxed) {
-            let Some(row) = rows.choose(&mut self.dice) else { return };
+            let Some(row) = rows.choose(&mut self.rng) else { return };
             let token = self.client.token();
-            let roll = self.dice.random_range(0..80);
+            let roll = self.rng.random_range(0..80);
             let action = Action::rolled(roll, row, token, || None);
-            let _answered = self.client.settle(row.clone(), action, Phase::Run).await;
-            sleep(self.dice.random_range(Duration::ZERO..=REST_MAX)).await;
+            let _reply = self.client.settle(row.clone(), action, Phase::Run).await;
+            sleep(self.rng.random_range(Duration::ZERO..=PAUSE_MAX)).await;
         }
     }
 }
@@ -196,6 +196,6 @@ async fn enter(handle: Handle) -> Reply {
     let entry = Payload::encode(time_ms, &Content::Commands(Vec::new()));
     match handle.propose(GroupId(1), entry, Arc::default()).await {
         Ok(_) => Reply::Done { row: None, mismatch: false },
-        Err(refusal) => Reply::Unknown(refusal.to_string()),
+        Err(error) => Reply::Unknown(error.to_string()),
     }
 }

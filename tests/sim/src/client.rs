@@ -79,16 +79,16 @@ impl Stage {
     }
 
     /// Records an event in the trace and the history.
-    pub fn note(&self, line: Line) {
+    pub fn record(&self, line: Line) {
         self.trace.add(serde_json::to_string(&line).expect("a line is plain data"));
         self.recorder.note(line);
     }
 
     /// The row that the next request is about.
-    fn next_key(&self, dice: &mut SmallRng) -> String {
+    fn next_key(&self, rng: &mut SmallRng) -> String {
         let requests = self.requests.fetch_add(1, Ordering::Relaxed);
         let era = requests / (self.load.keys * self.load.key_requests);
-        key(era, dice.random_range(0..self.load.keys))
+        key(era, rng.random_range(0..self.load.keys))
     }
 
     /// Every row that was written to.
@@ -110,7 +110,7 @@ pub type Reach = Arc<Mutex<Vec<usize>>>;
 /// One client.
 pub struct Client {
     stage: Arc<Stage>,
-    dice: SmallRng,
+    rng: SmallRng,
     proc: u64,
     writes: u64,
     node: usize,
@@ -123,10 +123,10 @@ impl Client {
     /// A client whose choices follow from `seed`.
     #[must_use]
     pub fn new(stage: Arc<Stage>, seed: u64) -> Self {
-        let mut dice = SmallRng::seed_from_u64(seed);
-        let node = dice.random_range(0..stage.nodes.len());
+        let mut rng = SmallRng::seed_from_u64(seed);
+        let node = rng.random_range(0..stage.nodes.len());
         let proc = stage.recorder.new_proc();
-        Self { stage, dice, proc, writes: 0, node, reach: None, connection: None }
+        Self { stage, rng, proc, writes: 0, node, reach: None, connection: None }
     }
 
     /// Creates a client that keeps using a node while it responds, and otherwise tries the next
@@ -140,13 +140,13 @@ impl Client {
     pub async fn run(mut self) -> turmoil::Result {
         while self.stage.recorder.runs() {
             let pause = self.stage.load.pause;
-            sleep(self.dice.random_range(Duration::ZERO..=pause)).await;
-            if self.dice.random_range(0..8) == 0 {
+            sleep(self.rng.random_range(Duration::ZERO..=pause)).await;
+            if self.rng.random_range(0..8) == 0 {
                 self.move_on();
             }
-            let key = self.stage.next_key(&mut self.dice);
+            let key = self.stage.next_key(&mut self.rng);
             let action = self.choose(&key);
-            let outcome = self.ask(key, action, Phase::Run).await;
+            let outcome = self.execute(key, action, Phase::Run).await;
             if outcome == Outcome::Unknown {
                 self.proc = self.stage.recorder.new_proc();
                 self.writes = 0;
@@ -177,14 +177,14 @@ impl Client {
 
     async fn insist(&mut self, key: &str, action: Action, phase: Phase) {
         let node = self.node;
-        while self.ask(key.to_owned(), action.clone(), phase).await != Outcome::Ok {
+        while self.execute(key.to_owned(), action.clone(), phase).await != Outcome::Ok {
             sleep(Duration::from_millis(100)).await;
             self.connect_to(node);
         }
     }
 
     fn choose(&mut self, key: &str) -> Action {
-        let roll = self.dice.random_range(0..100);
+        let roll = self.rng.random_range(0..100);
         let value = format!("p{}.{};", self.proc, self.writes);
         let action = Action::rolled(roll, key, value, || self.guess());
         self.writes += u64::from(action.brings_a_value());
@@ -193,7 +193,7 @@ impl Client {
 
     /// Guesses a row's value for a `cas`: a recently observed value, or none.
     fn guess(&mut self) -> Option<String> {
-        match self.stage.recorder.lately(self.dice.random_range(1..=16))? {
+        match self.stage.recorder.lately(self.rng.random_range(1..=16))? {
             Line::Op(operation) => operation.out,
             _ => None,
         }
@@ -201,7 +201,7 @@ impl Client {
 
     fn move_on(&mut self) {
         let node = match &self.reach {
-            None => self.dice.random_range(0..self.stage.nodes.len()),
+            None => self.rng.random_range(0..self.stage.nodes.len()),
             Some(reach) => {
                 let reach = reach.lock();
                 let next = reach.iter().find(|node| **node > self.node).or(reach.first());
@@ -224,24 +224,24 @@ impl Client {
     /// Retries a request on one node after the other until it succeeds. The history records all
     /// attempts as one operation.
     pub async fn settle(&mut self, key: String, action: Action, phase: Phase) -> Reply {
-        let patience = self.stage.load.timeout;
-        let (mut request, mut asked) = self.begin(key, action, phase, patience);
+        let time_limit = self.stage.load.timeout;
+        let (mut request, mut invocation) = self.begin(key, action, phase, time_limit);
         if !request.action.reads() {
-            request.idempotency_key = Some(format!("op-{}", asked.id));
-            asked.req.clone_from(&request.idempotency_key);
+            request.idempotency_key = Some(format!("op-{}", invocation.id));
+            invocation.req.clone_from(&request.idempotency_key);
         }
         let mut reply: Option<Reply> = None;
         loop {
             if self.is_out_of_reach() {
                 self.move_on();
             }
-            let next = self.send_through_loss(&request, patience).await;
+            let next = self.send_through_loss(&request, time_limit).await;
             let so_far = match reply.take() {
                 Some(before) => before.then(next),
                 None => next,
             };
             if matches!(so_far, Reply::Done { .. }) {
-                self.note(asked, so_far.clone());
+                self.record(invocation, so_far.clone());
                 return so_far;
             }
             reply = Some(so_far);
@@ -255,12 +255,12 @@ impl Client {
         &mut self,
         node: usize,
         (key, action): (String, Action),
-        patience: Duration,
+        time_limit: Duration,
     ) -> Reply {
         self.connect_to(node);
-        let (request, asked) = self.begin(key, action, Phase::Run, patience);
-        let reply = self.send(&request, patience).await;
-        self.note(asked, reply.clone());
+        let (request, invocation) = self.begin(key, action, Phase::Run, time_limit);
+        let reply = self.send(&request, time_limit).await;
+        self.record(invocation, reply.clone());
         reply
     }
 
@@ -269,10 +269,10 @@ impl Client {
         key: String,
         action: Action,
         phase: Phase,
-        patience: Duration,
+        time_limit: Duration,
     ) -> (Request, Asked) {
         let id = self.stage.recorder.new_id();
-        let asked = Asked {
+        let invocation = Asked {
             id,
             proc: self.proc,
             req: None,
@@ -282,27 +282,27 @@ impl Client {
             action: action.clone(),
             call_ns: now_ns(),
         };
-        let timeout_ms = crate::node::millis(patience);
-        (Request { idempotency_key: None, timeout_ms, key, action }, asked)
+        let timeout_ms = crate::node::millis(time_limit);
+        (Request { idempotency_key: None, timeout_ms, key, action }, invocation)
     }
 
-    fn note(&self, asked: Asked, reply: Reply) {
+    fn record(&self, invocation: Asked, reply: Reply) {
         let node = self.stage.nodes.get(self.node).cloned().unwrap_or_default();
-        let asked = Asked { node, ..asked };
-        self.stage.note(Line::Op(asked.answered(reply, now_ns())));
+        let invocation = Asked { node, ..invocation };
+        self.stage.record(Line::Op(invocation.answered(reply, now_ns())));
     }
 
     /// Makes one attempt, in which the request or the response may be lost.
-    async fn send_through_loss(&mut self, request: &Request, patience: Duration) -> Reply {
+    async fn send_through_loss(&mut self, request: &Request, time_limit: Duration) -> Reply {
         let lost = || match request.action.reads() {
             true => Reply::NotApplied("lost".to_owned()),
             false => Reply::Unknown("lost".to_owned()),
         };
         if self.stage.wire.loses_a_call() {
-            sleep(self.dice.random_range(Duration::ZERO..=LOST_SHOWS)).await;
+            sleep(self.rng.random_range(Duration::ZERO..=LOST_SHOWS)).await;
             return lost();
         }
-        let reply = self.send(request, patience).await;
+        let reply = self.send(request, time_limit).await;
         if self.stage.wire.loses_a_call() {
             self.connection = None;
             return lost();
@@ -318,28 +318,28 @@ impl Client {
     }
 
     /// Sends a request, retries it if that is safe, and records the outcome.
-    async fn ask(&mut self, key: String, action: Action, phase: Phase) -> Outcome {
+    async fn execute(&mut self, key: String, action: Action, phase: Phase) -> Outcome {
         let id = self.stage.recorder.new_id();
-        let has_id = !action.reads() && self.dice.random_range(0..2) == 0;
+        let has_id = !action.reads() && self.rng.random_range(0..2) == 0;
         let longest = self.stage.load.timeout;
-        let patience = self.dice.random_range(longest / 8..=longest);
+        let time_limit = self.rng.random_range(longest / 8..=longest);
         let request = Request {
             idempotency_key: has_id.then(|| format!("op-{id}")),
-            timeout_ms: crate::node::millis(patience),
+            timeout_ms: crate::node::millis(time_limit),
             key,
             action,
         };
         let call_ns = now_ns();
-        let mut reply = self.send(&request, patience).await;
+        let mut reply = self.send(&request, time_limit).await;
         for _ in 1..SENT_MAX {
             if !has_id || !reply.is_unknown() {
                 break;
             }
-            sleep(Duration::from_millis(self.dice.random_range(5..50))).await;
+            sleep(Duration::from_millis(self.rng.random_range(5..50))).await;
             self.move_on();
-            reply = reply.then(self.send(&request, patience).await);
+            reply = reply.then(self.send(&request, time_limit).await);
         }
-        let asked = Asked {
+        let invocation = Asked {
             id,
             proc: self.proc,
             req: request.idempotency_key,
@@ -349,15 +349,15 @@ impl Client {
             action: request.action,
             call_ns,
         };
-        let operation = asked.answered(reply, now_ns());
+        let operation = invocation.answered(reply, now_ns());
         let outcome = operation.outcome;
-        self.stage.note(Line::Op(operation));
+        self.stage.record(Line::Op(operation));
         outcome
     }
 
     /// Makes one attempt. A read without a response counts as not applied.
-    async fn send(&mut self, request: &Request, patience: Duration) -> Reply {
-        let sent = timeout(patience + GRACE, self.exchange(request)).await;
+    async fn send(&mut self, request: &Request, time_limit: Duration) -> Reply {
+        let sent = timeout(time_limit + GRACE, self.exchange(request)).await;
         let why = match sent {
             Ok(Ok(reply)) => return reply,
             Ok(Err(error)) => error.to_string(),

@@ -29,10 +29,10 @@ const LOG_FILE: &str = "data.mdb";
 
 /// How often the log's queue is polled. A real writer thread is woken instead, so this adds up to
 /// one interval to each sync.
-const TURN_EVERY: Duration = Duration::from_millis(1);
+const DRIVE_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The size of a disk, and its free space unless it is full.
-const ROOM_BYTES: u64 = 1 << 40;
+const CAPACITY_BYTES: u64 = 1 << 40;
 
 /// What LMDB reads and writes at a time.
 const PAGE_BYTES: usize = 4096;
@@ -83,7 +83,7 @@ impl Default for Inner {
             boot: 0,
             sync: Duration::ZERO,
             breaks: Breaks::Nothing,
-            free_bytes: ROOM_BYTES,
+            free_bytes: CAPACITY_BYTES,
         }
     }
 }
@@ -122,14 +122,14 @@ impl SimDisk {
     }
 
     /// Cancels the injected failure. Returns whether it had already happened.
-    pub fn mend(&self) -> bool {
+    pub fn repair(&self) -> bool {
         let mut inner = self.inner.lock();
         std::mem::replace(&mut inner.breaks, Breaks::Nothing) == Breaks::Broke
     }
 
     /// Sets the free space. `None` restores the default.
     pub fn set_free_bytes(&self, bytes: Option<u64>) {
-        self.inner.lock().free_bytes = bytes.unwrap_or(ROOM_BYTES);
+        self.inner.lock().free_bytes = bytes.unwrap_or(CAPACITY_BYTES);
     }
 
     /// Copies the directory `data`, whose node is down.
@@ -161,17 +161,17 @@ impl SimDisk {
     /// become garbage.
     pub fn lose_power(&self, data: &Path, seed: u64) -> io::Result<()> {
         self.inner.lock().boot += 1;
-        let mut dice = SmallRng::seed_from_u64(seed);
+        let mut rng = SmallRng::seed_from_u64(seed);
         let groups = data.join("state");
         if !groups.is_dir() {
             return Ok(());
         }
         for group in list(&groups)? {
             if !is_clean(&group) {
-                tear(&group.join("data.mdb"), &mut dice)?;
+                tear(&group.join("data.mdb"), &mut rng)?;
             }
             for file in list(&group.join("incoming"))? {
-                tear(&file, &mut dice)?;
+                tear(&file, &mut rng)?;
             }
         }
         Ok(())
@@ -200,14 +200,14 @@ fn is_clean(group: &Path) -> bool {
 }
 
 /// Writes garbage over half of a file's pages.
-fn tear(path: &Path, dice: &mut SmallRng) -> io::Result<()> {
+fn tear(path: &Path, rng: &mut SmallRng) -> io::Result<()> {
     if !path.is_file() {
         return Ok(());
     }
     let mut bytes = fs::read(path)?;
     for page in bytes.chunks_mut(PAGE_BYTES) {
-        if dice.random() {
-            page.fill(dice.random());
+        if rng.random() {
+            page.fill(rng.random());
         }
     }
     fs::write(path, bytes)
@@ -244,7 +244,7 @@ impl Storage for SimDisk {
     }
 
     fn space(&self, _: &Path) -> Result<Space, Fault> {
-        Ok(Space { total_bytes: ROOM_BYTES, free_bytes: self.inner.lock().free_bytes })
+        Ok(Space { total_bytes: CAPACITY_BYTES, free_bytes: self.inner.lock().free_bytes })
     }
 
     fn log_driver(&self) -> wal::Driver {
@@ -260,7 +260,7 @@ impl Storage for SimDisk {
         tokio::spawn(async move {
             loop {
                 let sync = disk.inner.lock().sync;
-                tokio::time::sleep(sync.max(TURN_EVERY)).await;
+                tokio::time::sleep(sync.max(DRIVE_INTERVAL)).await;
                 let _worked = log.drive();
             }
         });

@@ -16,7 +16,7 @@ use wal::store::Failure;
 const THROWS_MAX: usize = 20;
 
 /// How long a node gets no new fault after one has ended, so that it can restart.
-pub const REST: Duration = Duration::from_secs(1);
+pub const RECOVERY_TIME: Duration = Duration::from_secs(1);
 
 /// How far a wall clock is off at most, milliseconds: two hours.
 const SKEW_MS_MAX: i64 = 7_200_000;
@@ -146,13 +146,13 @@ impl Fault {
 
 /// Plans random faults within `span`, sorted by start time.
 #[must_use]
-pub fn plan(dice: &mut SmallRng, nodes: usize, span: Range<Duration>) -> Vec<Planned> {
+pub fn plan(rng: &mut SmallRng, nodes: usize, span: Range<Duration>) -> Vec<Planned> {
     let third = (span.end.saturating_sub(span.start)) / 3;
     let later = span.start + third..span.end;
     let mut planned = Vec::new();
-    lane(dice, span.clone(), &mut planned, |dice| of_links(dice, nodes));
-    lane(dice, span, &mut planned, |dice| of_nodes(dice, nodes));
-    lane(dice, later, &mut planned, |dice| of_nodes(dice, nodes));
+    lane(rng, span.clone(), &mut planned, |rng| of_links(rng, nodes));
+    lane(rng, span, &mut planned, |rng| of_nodes(rng, nodes));
+    lane(rng, later, &mut planned, |rng| of_nodes(rng, nodes));
     planned.sort_by_key(|fault| fault.begin);
     planned
 }
@@ -160,27 +160,27 @@ pub fn plan(dice: &mut SmallRng, nodes: usize, span: Range<Duration>) -> Vec<Pla
 /// Returns each node's constant wall clock skew. Up to `most` clocks are slow. A group that such a
 /// node leads has a wrong time from the bootstrap until the node crashes.
 #[must_use]
-pub fn skews(dice: &mut SmallRng, nodes: usize, most: usize) -> Vec<i64> {
-    let mut slow = shuffled(dice, nodes);
-    slow.truncate(dice.random_range(0..=most));
-    let mut skew = |n| if slow.contains(&n) { dice.random_range(-SKEW_MS_MAX..0) } else { 0 };
+pub fn skews(rng: &mut SmallRng, nodes: usize, most: usize) -> Vec<i64> {
+    let mut slow = shuffled(rng, nodes);
+    slow.truncate(rng.random_range(0..=most));
+    let mut skew = |n| if slow.contains(&n) { rng.random_range(-SKEW_MS_MAX..0) } else { 0 };
     (0..nodes).map(&mut skew).collect()
 }
 
 fn lane(
-    dice: &mut SmallRng,
+    rng: &mut SmallRng,
     span: Range<Duration>,
     planned: &mut Vec<Planned>,
     choose: impl Fn(&mut SmallRng) -> Fault,
 ) {
     let mut cursor = span.start;
     loop {
-        let begin = cursor + between(dice, 200, 2_000);
-        let end = begin + between(dice, 300, 3_000);
+        let begin = cursor + between(rng, 200, 2_000);
+        let end = begin + between(rng, 300, 3_000);
         if end >= span.end {
             return;
         }
-        let mut thrown = (0..THROWS_MAX).map(|_| choose(dice));
+        let mut thrown = (0..THROWS_MAX).map(|_| choose(rng));
         if let Some(fault) = thrown.find(|fault| are_free(fault.nodes(), begin..end, planned)) {
             planned.push(Planned { fault, begin, end });
         }
@@ -189,63 +189,65 @@ fn lane(
 }
 
 fn are_free(nodes: &[usize], span: Range<Duration>, planned: &[Planned]) -> bool {
-    let meets = |other: &&Planned| other.begin < span.end + REST && span.start < other.end + REST;
+    let meets = |other: &&Planned| {
+        other.begin < span.end + RECOVERY_TIME && span.start < other.end + RECOVERY_TIME
+    };
     let mut others = planned.iter().filter(meets).flat_map(|other| other.fault.nodes());
     !others.any(|node| nodes.contains(node))
 }
 
-fn between(dice: &mut SmallRng, from_ms: u64, to_ms: u64) -> Duration {
-    Duration::from_millis(dice.random_range(from_ms..to_ms))
+fn between(rng: &mut SmallRng, from_ms: u64, to_ms: u64) -> Duration {
+    Duration::from_millis(rng.random_range(from_ms..to_ms))
 }
 
 /// Returns the node numbers in random order.
-pub fn shuffled(dice: &mut SmallRng, nodes: usize) -> Vec<usize> {
-    let mut order: Vec<usize> = (0..nodes).collect();
-    order.shuffle(dice);
-    order
+pub fn shuffled(rng: &mut SmallRng, nodes: usize) -> Vec<usize> {
+    let mut node_order: Vec<usize> = (0..nodes).collect();
+    node_order.shuffle(rng);
+    node_order
 }
 
-fn of_links(dice: &mut SmallRng, nodes: usize) -> Fault {
-    let mut some = shuffled(dice, nodes);
-    let few = dice.random_range(1..=2);
+fn of_links(rng: &mut SmallRng, nodes: usize) -> Fault {
+    let mut some = shuffled(rng, nodes);
+    let few = rng.random_range(1..=2);
     let mut rest = some.split_off(few);
     let one = some.first().copied().unwrap_or_default();
-    match dice.random_range(0..100) {
+    match rng.random_range(0..100) {
         0..35 => Fault::Partition(some, rest),
         35..47 => {
             rest.truncate(few);
             Fault::Partition(some, rest)
         }
         47..62 => {
-            rest.truncate(dice.random_range(1..nodes));
+            rest.truncate(rng.random_range(1..nodes));
             Fault::OneWay(one, rest)
         }
         62..77 => {
-            rest.truncate(dice.random_range(1..nodes));
+            rest.truncate(rng.random_range(1..nodes));
             Fault::Hold(one, rest)
         }
         77..83 => Fault::CutOff(one),
-        83..90 => Fault::Loss(*[0.001, 0.01, 0.05].choose(dice).unwrap_or(&0.01)),
-        _ => Fault::Delay(between(dice, 20, 300)),
+        83..90 => Fault::Loss(*[0.001, 0.01, 0.05].choose(rng).unwrap_or(&0.01)),
+        _ => Fault::Delay(between(rng, 20, 300)),
     }
 }
 
-fn of_nodes(dice: &mut SmallRng, nodes: usize) -> Fault {
-    let order = shuffled(dice, nodes);
-    let one = order.first().copied().unwrap_or_default();
-    let few = order.iter().copied().take(dice.random_range(1..=2)).collect();
-    let failure = if dice.random() { Failure::Lost } else { Failure::Kept };
-    match dice.random_range(0..100) {
+fn of_nodes(rng: &mut SmallRng, nodes: usize) -> Fault {
+    let node_order = shuffled(rng, nodes);
+    let one = node_order.first().copied().unwrap_or_default();
+    let few = node_order.iter().copied().take(rng.random_range(1..=2)).collect();
+    let failure = if rng.random() { Failure::Lost } else { Failure::Kept };
+    match rng.random_range(0..100) {
         0..22 => Fault::Kill(few),
-        22..27 => Fault::Kill(order),
+        22..27 => Fault::Kill(node_order),
         27..40 => Fault::PowerLoss(few),
-        40..45 => Fault::PowerLoss(order),
+        40..45 => Fault::PowerLoss(node_order),
         45..53 => Fault::Stop(one),
-        53..65 => Fault::SlowDisk(one, between(dice, 50, 1_500)),
-        65..75 => Fault::BrokenLog(one, dice.random_range(1..100), failure),
-        75..85 => Fault::BrokenState(one, dice.random_range(1..100), failure),
+        53..65 => Fault::SlowDisk(one, between(rng, 50, 1_500)),
+        65..75 => Fault::BrokenLog(one, rng.random_range(1..100), failure),
+        75..85 => Fault::BrokenState(one, rng.random_range(1..100), failure),
         85..92 => Fault::FullDisk(one),
-        _ => Fault::Clock(one, dice.random_range(-SKEW_MS_MAX..SKEW_MS_MAX)),
+        _ => Fault::Clock(one, rng.random_range(-SKEW_MS_MAX..SKEW_MS_MAX)),
     }
 }
 
@@ -258,8 +260,8 @@ mod tests {
     #[test]
     fn a_node_has_one_fault_at_a_time() {
         for seed in 0..200 {
-            let mut dice = SmallRng::seed_from_u64(seed);
-            let mut planned = plan(&mut dice, 5, Duration::ZERO..Duration::from_secs(60));
+            let mut rng = SmallRng::seed_from_u64(seed);
+            let mut planned = plan(&mut rng, 5, Duration::ZERO..Duration::from_secs(60));
             assert!(planned.len() > 20, "{} faults", planned.len());
             while let Some(last) = planned.pop() {
                 let free = are_free(last.fault.nodes(), last.begin..last.end, &planned);

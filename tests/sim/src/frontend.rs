@@ -45,12 +45,12 @@ pub async fn serve(control: Arc<Control>) -> io::Result<()> {
         let control = Arc::clone(&control);
         tokio::spawn(async move {
             // A client may disconnect at any time, which is not an error.
-            let _ended = converse(stream, &control).await;
+            let _ended = serve_connection(stream, &control).await;
         });
     }
 }
 
-async fn converse(mut stream: TcpStream, control: &Arc<Control>) -> io::Result<()> {
+async fn serve_connection(mut stream: TcpStream, control: &Arc<Control>) -> io::Result<()> {
     loop {
         let request: Request = read(&mut stream).await?;
         // Run the request in its own task, so that a disconnect does not cancel a write.

@@ -78,12 +78,12 @@ fn main() -> ExitCode {
     let is_clean = match args.seeds {
         None => One { scenario, seed, ticks, history, trace, log }.run(),
         Some(seeds) => {
-            let processors = || available_parallelism().map_or(1, usize::from);
+            let cpus = || available_parallelism().map_or(1, usize::from);
             let many = Many {
                 seeds,
                 base: args.base.unwrap_or_else(|| u64::from(rand::random::<u32>())),
                 ticks,
-                jobs: args.jobs.unwrap_or_else(processors),
+                jobs: args.jobs.unwrap_or_else(cpus),
                 keep_going: args.keep_going,
                 keep: args.keep,
             };

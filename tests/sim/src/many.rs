@@ -23,7 +23,7 @@ use crate::seeds::{self, Kept};
 const RUN_MAX: Duration = Duration::from_secs(3600);
 
 /// How often a child process is polled.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Runs after which every kind of fault must have occurred.
 const KINDS_AFTER: usize = 100;
@@ -107,7 +107,7 @@ impl Many {
             };
             let Some(next) = next else { return };
             let ended = self.run_one(next).expect("start a process and keep its output");
-            progress.lock().note(runs.len(), next, &ended);
+            progress.lock().record(runs.len(), next, &ended);
             if ended.is_clean {
                 let _kept_for_nothing = fs::remove_file(&ended.history);
                 let _kept_for_nothing = fs::remove_file(&ended.output);
@@ -137,7 +137,7 @@ impl Many {
                 process.wait()?;
                 break None;
             }
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(POLL_INTERVAL);
         };
         let text = fs::read_to_string(&output)?;
         Ok(Ended { is_clean: status.is_some_and(|status| status.success()), text, history, output })
@@ -161,7 +161,7 @@ impl Ended {
 }
 
 impl Progress {
-    fn note(&mut self, runs: usize, kept: &Kept, ended: &Ended) {
+    fn record(&mut self, runs: usize, kept: &Kept, ended: &Ended) {
         self.done += 1;
         self.kinds.add_all(&Tally::read(ended.after("installed: ")));
         self.counted.add_all(&Tally::read(ended.after("sim: ")));

@@ -39,20 +39,20 @@ pub const EPOCH_MS: u64 = 1_800_000_000_000;
 const SCRUB_WINDOW: Duration = Duration::from_secs(86_400);
 
 /// How long an empty node waits for existing members before it bootstraps, as in production.
-const FOUNDING_DELAY: Duration = Duration::from_secs(3);
+const BOOTSTRAP_DELAY: Duration = Duration::from_secs(3);
 
 /// The timeout of an admin operation.
-const ORDER_MAX: Duration = Duration::from_secs(3);
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A node's response to an admin operation.
-pub type Ordered = Result<cluster::Plan, RequestError>;
+pub type AdminResult = Result<cluster::Plan, RequestError>;
 
 /// An async function to run against a node's router.
-pub trait Ask<T>: AsyncFnOnce(Arc<Control>) -> T + Send + 'static {}
+pub trait Task<T>: AsyncFnOnce(Arc<Control>) -> T + Send + 'static {}
 
-impl<T, F: AsyncFnOnce(Arc<Control>) -> T + Send + 'static> Ask<T> for F {}
+impl<T, F: AsyncFnOnce(Arc<Control>) -> T + Send + 'static> Task<T> for F {}
 
-type Errand = Box<dyn FnOnce(Arc<Control>) + Send>;
+type QueuedTask = Box<dyn FnOnce(Arc<Control>) + Send>;
 
 /// The settings that all nodes of a cluster share.
 #[derive(Clone, Debug)]
@@ -84,8 +84,8 @@ pub struct SimNode {
     /// How far its wall clock is off, milliseconds; wraps below zero.
     skew_ms: AtomicU64,
     /// Calls that wait to be made on the node's own host.
-    errands: Mutex<Vec<Errand>>,
-    has_errands: Notify,
+    tasks: Mutex<Vec<QueuedTask>>,
+    has_tasks: Notify,
     /// Whether the node has stopped in its current run because it was removed.
     removed: AtomicBool,
     /// Triggers a graceful shutdown.
@@ -96,7 +96,7 @@ pub struct SimNode {
     seeds: Mutex<Vec<String>>,
     data: PathBuf,
     seed: u64,
-    lives: AtomicU64,
+    incarnations: AtomicU64,
     running: Mutex<Option<Arc<Control>>>,
     fatal: Arc<Mutex<Option<Fatal>>>,
 }
@@ -115,8 +115,8 @@ impl SimNode {
             name: name.to_owned(),
             disk: SimDisk::default(),
             skew_ms: AtomicU64::new(0),
-            errands: Mutex::default(),
-            has_errands: Notify::new(),
+            tasks: Mutex::default(),
+            has_tasks: Notify::new(),
             removed: AtomicBool::new(false),
             stop: Notify::new(),
             up,
@@ -125,19 +125,20 @@ impl SimNode {
             seeds: Mutex::new(names.to_vec()),
             data,
             seed,
-            lives: AtomicU64::new(0),
+            incarnations: AtomicU64::new(0),
             running: Mutex::default(),
             fatal: Arc::default(),
         }
     }
 
     /// Runs the node until its host dies.
-    pub async fn live(self: Arc<Self>) -> turmoil::Result {
-        let life = self.lives.fetch_add(1, Ordering::Relaxed);
-        let entropy = Arc::new(SeededEntropy::new(self.seed ^ life.wrapping_mul(0x9e37_79b9)));
+    pub async fn run(self: Arc<Self>) -> turmoil::Result {
+        let incarnation = self.incarnations.fetch_add(1, Ordering::Relaxed);
+        let entropy =
+            Arc::new(SeededEntropy::new(self.seed ^ incarnation.wrapping_mul(0x9e37_79b9)));
         let transport =
             SimTransport::listen(&self.name, self.up.clone(), self.wire.clone()).await?;
-        let claim = Claim::take(self.options(life), &*entropy)?;
+        let claim = Claim::take(self.options(incarnation), &*entropy)?;
         let nonce = entropy.number();
         let fatal = Arc::clone(&self.fatal);
         let world = World {
@@ -158,7 +159,7 @@ impl SimNode {
             biased;
             () = self.stop.notified() => false,
             _ = node.removed() => true,
-            () = self.run_errands(&control) => false,
+            () = self.run_tasks(&control) => false,
             served = frontend::serve(Arc::clone(&control)) => return Ok(served?),
         };
         self.up.set(&self.name, false);
@@ -169,26 +170,26 @@ impl SimNode {
     }
 
     /// Sends an admin operation to the node.
-    pub fn order(&self, order: AdminOp) -> oneshot::Receiver<Ordered> {
-        let call = Call::within(ORDER_MAX);
-        self.call(async move |control| control.administer(call, order, false).await)
+    pub fn administer(&self, op: AdminOp) -> oneshot::Receiver<AdminResult> {
+        let call = Call::within(ADMIN_TIMEOUT);
+        self.call(async move |control| control.administer(call, op, false).await)
     }
 
     /// Runs a task against the node's router, bypassing the front end and the history. The receiver
     /// is closed without a result if the node crashes.
-    pub fn call<T: Send + 'static>(&self, ask: impl Ask<T>) -> oneshot::Receiver<T> {
-        let (answer, answered) = oneshot::channel();
-        self.errands.lock().push(Box::new(move |control| {
-            tokio::task::spawn_local(async move { drop(answer.send(ask(control).await)) });
+    pub fn call<T: Send + 'static>(&self, task: impl Task<T>) -> oneshot::Receiver<T> {
+        let (sender, receiver) = oneshot::channel();
+        self.tasks.lock().push(Box::new(move |control| {
+            tokio::task::spawn_local(async move { drop(sender.send(task(control).await)) });
         }));
-        self.has_errands.notify_one();
-        answered
+        self.has_tasks.notify_one();
+        receiver
     }
 
-    async fn run_errands(&self, control: &Arc<Control>) {
+    async fn run_tasks(&self, control: &Arc<Control>) {
         loop {
-            self.has_errands.notified().await;
-            self.errands.lock().drain(..).for_each(|errand| errand(Arc::clone(control)));
+            self.has_tasks.notified().await;
+            self.tasks.lock().drain(..).for_each(|queued| queued(Arc::clone(control)));
         }
     }
 
@@ -266,7 +267,7 @@ impl SimNode {
     pub fn dies(&self) {
         self.up.set(&self.name, false);
         *self.running.lock() = None;
-        self.errands.lock().clear();
+        self.tasks.lock().clear();
         self.removed.store(false, Ordering::Relaxed);
     }
 
@@ -281,7 +282,7 @@ impl SimNode {
         self.fatal.lock().is_some()
     }
 
-    fn options(&self, life: u64) -> Options {
+    fn options(&self, incarnation: u64) -> Options {
         let names = self.seeds.lock().clone().into_iter().chain([self.name.clone()]);
         let settings = &self.settings;
         Options {
@@ -289,7 +290,7 @@ impl SimNode {
             data: self.data.clone(),
             seeds: names.map(|name| (name.clone(), format!("{name}:{PEER_PORT}"))).collect(),
             settings: settings.cluster,
-            founding_delay: if life == 0 { Duration::ZERO } else { FOUNDING_DELAY },
+            founding_delay: if incarnation == 0 { Duration::ZERO } else { BOOTSTRAP_DELAY },
             restoring: None,
             controller: false,
             groups: settings.groups,

@@ -49,31 +49,31 @@ impl One {
         let data = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() };
         let data = data.expect("make a directory for the nodes");
         let start = Instant::now();
-        let ran = match self.scenario {
+        let result = match self.scenario {
             Some(scenario) => scenario.run(self.seed, data.path()),
             None => run::run(&Plan::new(self.seed, self.ticks), data.path()),
         };
         let took = start.elapsed();
         if let Some(path) = &self.history {
-            ran.history.save(path).expect("write the history");
+            result.history.save(path).expect("write the history");
         }
         if let Some(path) = &self.trace {
-            fs::write(path, ran.trace.join("\n") + "\n").expect("write the trace");
+            fs::write(path, result.trace.join("\n") + "\n").expect("write the trace");
         }
         let limits = Limits { time_max: SEARCH_MAX, ..Limits::default() };
-        let verdict = judge(&ran.history, &limits);
+        let verdict = judge(&result.history, &limits);
         for finding in &verdict.shown {
             println!("finding: {finding}");
         }
-        for violation in &ran.violations {
+        for violation in &result.violations {
             println!("violation: {violation}");
         }
-        println!("installed: {}", Tally::of_faults(&ran.history));
-        let ticks = ran.simulated.as_millis();
+        println!("installed: {}", Tally::of_faults(&result.history));
+        let ticks = result.simulated.as_millis();
         let per_second = ticks * 1000 / took.as_millis().max(1);
-        let trace = trace::digest(&ran.trace);
-        let broken = ran.violations.len();
-        let is_clean = ran.violations.is_empty() && verdict.is_clean();
+        let trace = trace::digest(&result.trace);
+        let broken = result.violations.len();
+        let is_clean = result.violations.is_empty() && verdict.is_clean();
         if let Some(Scenario { name, .. }) = self.scenario
             && !is_clean
         {

@@ -16,18 +16,18 @@ use crate::node::{MAP_BYTES, Settings};
 /// The number of initial members in a random run.
 pub const NODES: usize = 5;
 /// The nodes change in the runs of seeds that are multiples of this.
-const CHANGING_EVERY: u64 = 4;
+const CHANGING_SEED_STEP: u64 = 4;
 /// The groups change in those that are multiples of this.
-const RESHARDING_EVERY: u64 = 3;
+const RESHARDING_SEED_STEP: u64 = 3;
 /// Nodes are distant if the seed is one more than a multiple of this.
-const DISTANT_EVERY: u64 = 5;
+const DISTANT_SEED_STEP: u64 = 5;
 /// Seeds up to this have no distant nodes: they need many requests to catch the injected bugs.
 const NEAR_UP_TO: u64 = 16;
 /// One tick of simulated time.
 pub const TICK: Duration = Duration::from_millis(1);
 
 /// The time for the cluster to bootstrap before the first fault.
-const FOUNDING: Duration = Duration::from_secs(4);
+const BOOTSTRAP_TIME: Duration = Duration::from_secs(4);
 
 /// The minimum number of operations in a random run.
 const OPS_MIN: u64 = 100;
@@ -52,7 +52,7 @@ pub struct Plan {
     /// The log sync time of each node. The length is the number of nodes.
     pub syncs: Vec<Duration>,
     /// How many nodes bootstrap the cluster. The others start when they are added.
-    pub founders: usize,
+    pub initial_members: usize,
     /// The number of machines, to which nodes are assigned round-robin.
     pub machines: usize,
     /// Which nodes and groups come and go.
@@ -69,34 +69,34 @@ impl Plan {
     /// What `seed` decides for a run of `ticks`.
     #[must_use]
     pub fn new(seed: u64, ticks: u32) -> Self {
-        let mut dice = SmallRng::seed_from_u64(seed);
+        let mut rng = SmallRng::seed_from_u64(seed);
         let ms = Duration::from_millis;
         let run = TICK * ticks;
-        let heartbeat = ms(dice.random_range(40..=100));
-        let election = dice.random_range(250..=400);
+        let heartbeat = ms(rng.random_range(40..=100));
+        let election = rng.random_range(250..=400);
         let settings = Settings {
-            groups: dice.random_range(1..=3),
+            groups: rng.random_range(1..=3),
             cluster: cluster::Settings::default(),
             timers: Timers {
                 heartbeat,
                 election_min: ms(election),
                 election_max: ms(election * 2),
             },
-            snapshot_log_bytes: 1 << dice.random_range(11..=17),
+            snapshot_log_bytes: 1 << rng.random_range(11..=17),
             snapshot_log_bytes_max: MAP_BYTES as u64 / 4,
-            log_keep_entries: dice.random_range(0..=100),
+            log_keep_entries: rng.random_range(0..=100),
             disk_reserve_bytes: 1 << 20,
             disk_floor_bytes: 0,
         };
         let load = Load {
-            keys: dice.random_range(2..=8),
-            key_requests: dice.random_range(100..=400),
-            pause: ms(dice.random_range(1..=40)),
-            timeout: ms(dice.random_range(500..=3_000)),
+            keys: rng.random_range(2..=8),
+            key_requests: rng.random_range(100..=400),
+            pause: ms(rng.random_range(1..=40)),
+            timeout: ms(rng.random_range(500..=3_000)),
         };
-        let least = Duration::from_micros(dice.random_range(50..=1_000));
+        let least = Duration::from_micros(rng.random_range(50..=1_000));
         let mut plan = Self {
-            founders: NODES,
+            initial_members: NODES,
             // Each node has its own, because each may lose its power alone.
             machines: usize::MAX,
             changes: Vec::new(),
@@ -104,32 +104,32 @@ impl Plan {
             run,
             settings,
             load,
-            clients: dice.random_range(3..=8),
-            latency: (least, least + ms(dice.random_range(1..=10))),
+            clients: rng.random_range(3..=8),
+            latency: (least, least + ms(rng.random_range(1..=10))),
             distance: Distance::NONE,
-            syncs: (0..NODES).map(|_| ms(dice.random_range(0..=8))).collect(),
-            faults: faults::plan(&mut dice, NODES, FOUNDING.min(run)..run),
-            skews_ms: faults::skews(&mut dice, NODES, 2),
+            syncs: (0..NODES).map(|_| ms(rng.random_range(0..=8))).collect(),
+            faults: faults::plan(&mut rng, NODES, BOOTSTRAP_TIME.min(run)..run),
+            skews_ms: faults::skews(&mut rng, NODES, 2),
             ops_min: OPS_MIN,
         };
-        if seed.is_multiple_of(CHANGING_EVERY) && run > FOUNDING {
-            plan.add_changes(&mut dice);
+        if seed.is_multiple_of(CHANGING_SEED_STEP) && run > BOOTSTRAP_TIME {
+            plan.add_changes(&mut rng);
         }
-        if seed.is_multiple_of(RESHARDING_EVERY) && run > FOUNDING {
-            plan.changes.extend(changes::plan_groups(&mut dice, FOUNDING..run));
+        if seed.is_multiple_of(RESHARDING_SEED_STEP) && run > BOOTSTRAP_TIME {
+            plan.changes.extend(changes::plan_groups(&mut rng, BOOTSTRAP_TIME..run));
         }
-        if seed > NEAR_UP_TO && seed % DISTANT_EVERY == 1 {
-            plan.add_distance(&mut dice);
+        if seed > NEAR_UP_TO && seed % DISTANT_SEED_STEP == 1 {
+            plan.add_distance(&mut rng);
         }
         plan
     }
 
     /// One node, two or all are distant, with the default timers.
-    fn add_distance(&mut self, dice: &mut SmallRng) {
-        let nodes = if dice.random() { self.syncs.len() } else { dice.random_range(1..=2) };
+    fn add_distance(&mut self, rng: &mut SmallRng) {
+        let nodes = if rng.random() { self.syncs.len() } else { rng.random_range(1..=2) };
         // Moves follow each other, so at a long distance they would make the run minutes long.
-        let fifths = if self.seed.is_multiple_of(RESHARDING_EVERY) { 2 } else { 5 };
-        let round_trip = DEFAULTS_UP_TO * dice.random_range(1..=fifths) / 5;
+        let fifths = if self.seed.is_multiple_of(RESHARDING_SEED_STEP) { 2 } else { 5 };
+        let round_trip = DEFAULTS_UP_TO * rng.random_range(1..=fifths) / 5;
         self.distance = Distance { nodes, round_trip };
         self.settings.timers = self.distance.timers();
         self.load.timeout += 4 * round_trip;
@@ -138,15 +138,15 @@ impl Plan {
     }
 
     /// Switches to three replicas per group, adds a sixth node, and plans node changes.
-    fn add_changes(&mut self, dice: &mut SmallRng) {
+    fn add_changes(&mut self, rng: &mut SmallRng) {
         // So short that many faults outlast it.
-        let replace_after_ms = dice.random_bool(0.5).then(|| dice.random_range(1_000..=3_000));
+        let replace_after_ms = rng.random_bool(0.5).then(|| rng.random_range(1_000..=3_000));
         self.settings.cluster = cluster::Settings { replicas: Some(3), replace_after_ms };
-        self.syncs.push(Duration::from_millis(dice.random_range(0..=8)));
+        self.syncs.push(Duration::from_millis(rng.random_range(0..=8)));
         // Four nodes may be left, and most clocks must be right.
-        self.skews_ms = faults::skews(dice, self.syncs.len(), 1);
-        self.changes = changes::plan(dice, NODES, FOUNDING..self.run);
-        self.faults = faults::plan(dice, self.syncs.len(), FOUNDING..self.run);
+        self.skews_ms = faults::skews(rng, self.syncs.len(), 1);
+        self.changes = changes::plan(rng, NODES, BOOTSTRAP_TIME..self.run);
+        self.faults = faults::plan(rng, self.syncs.len(), BOOTSTRAP_TIME..self.run);
         self.faults.retain(|planned| {
             let is_away = |n: &usize| self.changes.iter().any(|it| it.keeps_away(*n, planned));
             let nodes = planned.fault.nodes();

@@ -12,20 +12,20 @@ use api::{GroupId, NodeId, ShardSet};
 use state::MetaState;
 
 use crate::node::SimNode;
-use crate::testbed::Stand;
+use crate::testbed::Testbed;
 
 /// Returns an error that says why these nodes are not quiescent yet, if they are not.
-pub fn check(stand: &Stand<'_>, nodes: &[usize]) -> Result<(), String> {
+pub fn check(testbed: &Testbed<'_>, nodes: &[usize]) -> Result<(), String> {
     let mut version = None;
-    for node in nodes.iter().map(|n| stand.node(*n)) {
-        check_node(stand, node, &mut version)
+    for node in nodes.iter().map(|n| testbed.node(*n)) {
+        check_node(testbed, node, &mut version)
             .map_err(|what| format!("{} is not quiescent: {what}", node.name))?;
     }
     Ok(())
 }
 
 fn check_node(
-    stand: &Stand<'_>,
+    testbed: &Testbed<'_>,
     node: &SimNode,
     version: &mut Option<[u64; 2]>,
 ) -> Result<(), String> {
@@ -39,7 +39,7 @@ fn check_node(
     same("version and map", own, *version.get_or_insert(own))?;
     let mut names: Vec<_> = overview.nodes.iter().map(|node| &node.name).collect();
     names.sort();
-    same("nodes", names, stand.present().iter().map(|n| &stand.node(*n).name).collect())?;
+    same("nodes", names, testbed.present().iter().map(|n| &testbed.node(*n).name).collect())?;
     let is_dead = overview.node(&node.name).is_some_and(|it| it.state == NodeState::Dead);
     same("marked as dead", is_dead, false)?;
     let meta = node.meta().ok_or("it has no map")?;

@@ -7,12 +7,12 @@ use oracle::{Digest, Line};
 use raft::group::Group;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::testbed::Stand;
+use crate::testbed::Testbed;
 
 /// Scrubs every replica and records its digest. All writes must have stopped.
-pub fn compare(stand: &mut Stand<'_>) {
+pub fn compare(testbed: &mut Testbed<'_>) {
     let mut violations = Vec::new();
-    for node in &stand.nodes {
+    for node in &testbed.nodes {
         let Some(cluster) = node.running().and_then(|node| node.cluster().ok()) else { continue };
         for group in cluster.view().groups.values() {
             match scrub(group) {
@@ -22,7 +22,7 @@ pub fn compare(stand: &mut Stand<'_>) {
                     violations.extend(
                         described.map(|what| format!("group {} on {name}: {what}", group.gid)),
                     );
-                    stand.stage.note(Line::Digest(Digest {
+                    testbed.stage.record(Line::Digest(Digest {
                         node: name.clone(),
                         group: u64::from(group.gid.0),
                         applied: scrubbed.applied,
@@ -33,7 +33,7 @@ pub fn compare(stand: &mut Stand<'_>) {
             }
         }
     }
-    stand.violations.append(&mut violations);
+    testbed.violations.append(&mut violations);
 }
 
 struct Scrubbed {

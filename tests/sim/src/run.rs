@@ -15,9 +15,9 @@ use rand::seq::IndexedRandom;
 
 use crate::changes::Operator;
 use crate::client::Client;
-use crate::injection::break_things;
+use crate::injection::inject_faults;
 use crate::plan::Plan;
-use crate::testbed::Stand;
+use crate::testbed::Testbed;
 use crate::{quiescence, replicas};
 
 /// How long a healed cluster may take until it serves and its replicas are equal.
@@ -30,7 +30,7 @@ const HEALED_WRITES: usize = 20;
 const READING: Duration = Duration::from_secs(120);
 
 /// The result of a run.
-pub struct Ran {
+pub struct RunResult {
     /// The recorded history.
     pub history: History,
     /// The invariant violations, found during the run and at its end.
@@ -43,106 +43,119 @@ pub struct Ran {
 
 /// Runs the plan in `data`, which is empty.
 #[must_use]
-pub fn run(plan: &Plan, data: &Path) -> Ran {
+pub fn run(plan: &Plan, data: &Path) -> RunResult {
     disk::blocking::inline_on_this_thread();
     raft::consensus::runtime::seed_this_thread(plan.seed);
-    let mut stand = Stand::new(plan, data);
+    let mut testbed = Testbed::new(plan, data);
     let mut operator = Operator::new(&plan.changes);
-    break_things(&mut stand, &mut operator);
-    heal(&mut stand, &mut operator);
-    let keys = stand.stage.all_keys();
-    read_back(&mut stand, &keys);
-    into_ran(stand)
+    inject_faults(&mut testbed, &mut operator);
+    heal(&mut testbed, &mut operator);
+    let keys = testbed.stage.all_keys();
+    read_back(&mut testbed, &keys);
+    into_result(testbed)
 }
 
 /// Ends all faults, and waits for the cluster to serve and its replicas to converge.
-fn heal(stand: &mut Stand<'_>, operator: &mut Operator) {
-    stand.start_all();
-    poll(stand, |stand| {
-        operator.work(stand);
+fn heal(testbed: &mut Testbed<'_>, operator: &mut Operator) {
+    testbed.start_all();
+    poll(testbed, |testbed| {
+        operator.work(testbed);
         operator.check_done()
     });
-    come_to_rest(stand);
-    wait(stand, HEALING, "every group agrees on a leader", |stand| are_equal(stand).is_some());
-    let before = stand.stage.recorder.acknowledged();
-    wait(stand, HEALING, "the healed cluster acknowledges writes", |stand| {
-        stand.stage.recorder.acknowledged() > before + HEALED_WRITES
+    quiesce(testbed);
+    wait(testbed, HEALING, "every group agrees on a leader", |testbed| {
+        are_equal(testbed).is_some()
     });
-    stand.stage.recorder.end_run();
-    wait_clients(stand, HEALING, "the clients end");
-    wait(stand, HEALING, "the replicas become equal", |stand| are_equal(stand) == Some(true));
+    let before = testbed.stage.recorder.acknowledged();
+    wait(testbed, HEALING, "the healed cluster acknowledges writes", |testbed| {
+        testbed.stage.recorder.acknowledged() > before + HEALED_WRITES
+    });
+    testbed.stage.recorder.end_run();
+    wait_clients(testbed, HEALING, "the clients end");
+    wait(testbed, HEALING, "the replicas become equal", |testbed| are_equal(testbed) == Some(true));
 }
 
 /// Restarts all nodes, and waits for the clients to end and the replicas to converge.
-pub fn settle(stand: &mut Stand<'_>) {
-    stand.start_all();
-    wait_clients(stand, HEALING, "the clients end");
-    come_to_rest(stand);
-    wait(stand, HEALING, "the replicas become equal", |stand| are_equal(stand) == Some(true));
+pub fn settle(testbed: &mut Testbed<'_>) {
+    testbed.start_all();
+    wait_clients(testbed, HEALING, "the clients end");
+    quiesce(testbed);
+    wait(testbed, HEALING, "the replicas become equal", |testbed| are_equal(testbed) == Some(true));
 }
 
 /// Reads these rows, through the cluster and from every replica, and compares the
 /// replicas.
-pub fn read_back(stand: &mut Stand<'_>, keys: &[String]) {
-    let nodes = stand.present();
-    let entry = nodes.choose(&mut stand.dice).copied().unwrap_or_default();
-    let reader = Client::new(Arc::clone(&stand.stage), stand.plan.seed);
-    stand.sim.client("reader", reader.read_all(entry, keys.to_vec()));
-    wait_clients(stand, READING, "every row is read");
-    let reader = Client::new(Arc::clone(&stand.stage), stand.plan.seed);
-    stand.sim.client("replica-reader", reader.read_replicas(nodes, keys.to_vec()));
-    wait_clients(stand, READING, "every replica is read");
-    wait(stand, HEALING, "the replicas are still equal", |stand| are_equal(stand) == Some(true));
-    replicas::compare(stand);
+pub fn read_back(testbed: &mut Testbed<'_>, keys: &[String]) {
+    let nodes = testbed.present();
+    let entry = nodes.choose(&mut testbed.rng).copied().unwrap_or_default();
+    let reader = Client::new(Arc::clone(&testbed.stage), testbed.plan.seed);
+    testbed.sim.client("reader", reader.read_all(entry, keys.to_vec()));
+    wait_clients(testbed, READING, "every row is read");
+    let reader = Client::new(Arc::clone(&testbed.stage), testbed.plan.seed);
+    testbed.sim.client("replica-reader", reader.read_replicas(nodes, keys.to_vec()));
+    wait_clients(testbed, READING, "every replica is read");
+    wait(testbed, HEALING, "the replicas are still equal", |testbed| {
+        are_equal(testbed) == Some(true)
+    });
+    replicas::compare(testbed);
 }
 
-fn come_to_rest(stand: &mut Stand<'_>) {
-    poll(stand, |stand| quiescence::check(stand, &stand.present()));
+fn quiesce(testbed: &mut Testbed<'_>) {
+    poll(testbed, |testbed| quiescence::check(testbed, &testbed.present()));
 }
 
 /// Steps until `check` succeeds. A timeout is a violation.
-pub fn poll(stand: &mut Stand<'_>, mut check: impl FnMut(&mut Stand<'_>) -> Result<(), String>) {
-    let deadline = stand.sim.elapsed() + HEALING + CHANGING_TRIPS * stand.plan.distance.round_trip;
-    while check(stand).is_err_and(|missing| !is_over(stand, deadline, &missing)) {
-        stand.step();
-        while !stand.is_time_to_poll() && !stand.ended {
-            stand.step();
+pub fn poll(
+    testbed: &mut Testbed<'_>,
+    mut check: impl FnMut(&mut Testbed<'_>) -> Result<(), String>,
+) {
+    let deadline =
+        testbed.sim.elapsed() + HEALING + CHANGING_TRIPS * testbed.plan.distance.round_trip;
+    while check(testbed).is_err_and(|missing| !is_over(testbed, deadline, &missing)) {
+        testbed.step();
+        while !testbed.is_time_to_poll() && !testbed.ended {
+            testbed.step();
         }
     }
 }
 
 /// Steps until `reached` returns true. A timeout is a violation.
-fn wait(stand: &mut Stand<'_>, most: Duration, what: &str, reached: impl Fn(&Stand<'_>) -> bool) {
-    let deadline = stand.sim.elapsed() + most;
-    while !reached(stand) && !is_over(stand, deadline, what) {
-        stand.step();
+fn wait(
+    testbed: &mut Testbed<'_>,
+    most: Duration,
+    what: &str,
+    reached: impl Fn(&Testbed<'_>) -> bool,
+) {
+    let deadline = testbed.sim.elapsed() + most;
+    while !reached(testbed) && !is_over(testbed, deadline, what) {
+        testbed.step();
     }
 }
 
 /// Steps until every client is done. A timeout is a violation.
-fn wait_clients(stand: &mut Stand<'_>, most: Duration, what: &str) {
-    let deadline = stand.sim.elapsed() + most;
-    while !stand.step() && !is_over(stand, deadline, what) {}
+fn wait_clients(testbed: &mut Testbed<'_>, most: Duration, what: &str) {
+    let deadline = testbed.sim.elapsed() + most;
+    while !testbed.step() && !is_over(testbed, deadline, what) {}
 }
 
-fn is_over(stand: &mut Stand<'_>, deadline: Duration, what: &str) -> bool {
-    let at = stand.sim.elapsed();
-    if at >= deadline && !stand.ended {
-        stand.violations.push(format!("timed out at {at:?}, waiting for: {what}"));
+fn is_over(testbed: &mut Testbed<'_>, deadline: Duration, what: &str) -> bool {
+    let at = testbed.sim.elapsed();
+    if at >= deadline && !testbed.ended {
+        testbed.violations.push(format!("timed out at {at:?}, waiting for: {what}"));
         // Later waits would time out for the same reason.
-        stand.ended = true;
+        testbed.ended = true;
     }
-    stand.ended
+    testbed.ended
 }
 
 /// Returns whether the replicas of every group have applied the same entries, or `None` unless they
 /// all agree on a leader.
 #[must_use]
-pub fn are_equal(stand: &Stand<'_>) -> Option<bool> {
+pub fn are_equal(testbed: &Testbed<'_>) -> Option<bool> {
     let mut equal = true;
     let mut seen = BTreeMap::new();
-    for n in stand.present() {
-        let cluster = stand.node(n).running()?.cluster().ok()?;
+    for n in testbed.present() {
+        let cluster = testbed.node(n).running()?.cluster().ok()?;
         for group in cluster.view().groups.values() {
             let leader = group.leadership.borrow().leader?;
             let last = group.applied.borrow().last;
@@ -158,16 +171,16 @@ pub fn are_equal(stand: &Stand<'_>) -> Option<bool> {
 
 /// Collects the result of a finished run.
 #[must_use]
-pub fn into_ran(mut stand: Stand<'_>) -> Ran {
+pub fn into_result(mut testbed: Testbed<'_>) -> RunResult {
     let header = Header {
         format: oracle::history::FORMAT,
-        seed: stand.plan.seed,
+        seed: testbed.plan.seed,
         made_by: "sim".to_owned(),
-        plan: stand.plan.goal(),
+        plan: testbed.plan.goal(),
     };
-    let mut violations = stand.take_violations();
+    let mut violations = testbed.take_violations();
     let mut history = History::new(header);
-    violations.append(&mut stand.stage.recorder.move_into(&mut history));
-    let trace = stand.stage.trace.take();
-    Ran { history, violations, trace, simulated: stand.sim.elapsed() }
+    violations.append(&mut testbed.stage.recorder.move_into(&mut history));
+    let trace = testbed.stage.trace.take();
+    RunResult { history, violations, trace, simulated: testbed.sim.elapsed() }
 }

@@ -15,10 +15,10 @@ use crate::client::Load;
 use crate::distance::Distance;
 use crate::node::Settings;
 use crate::plan::Plan;
-use crate::run::{self, Ran};
+use crate::run::{self, RunResult};
 use crate::scenarios;
-use crate::scene::{Held, Scene};
-use crate::testbed::Stand;
+use crate::scene::{Checked, Scene};
+use crate::testbed::Testbed;
 
 /// The log size that triggers a snapshot, in scenarios with snapshots.
 pub const SNAPSHOT_LOG_BYTES: u64 = 1_000;
@@ -48,9 +48,9 @@ pub struct Scenario {
     /// Which of them are far from the others.
     pub distance: Distance,
     /// Whether the script starts before the cluster is bootstrapped.
-    pub unfounded: bool,
+    pub before_bootstrap: bool,
     /// The script.
-    pub play: fn(&mut Scene<'_, '_>) -> Held,
+    pub play: fn(&mut Scene<'_, '_>) -> Checked,
 }
 
 /// Returns all scenarios.
@@ -70,7 +70,7 @@ impl Scenario {
     pub const fn new(
         name: &'static str,
         nodes: usize,
-        play: fn(&mut Scene<'_, '_>) -> Held,
+        play: fn(&mut Scene<'_, '_>) -> Checked,
     ) -> Self {
         Self {
             name,
@@ -82,20 +82,20 @@ impl Scenario {
             snapshots: false,
             machines: 1,
             distance: Distance::NONE,
-            unfounded: false,
+            before_bootstrap: false,
             play,
         }
     }
 
     /// Three data groups with one replica each, on a node of its own, and a node without any.
     #[must_use]
-    pub const fn lone(name: &'static str, play: fn(&mut Scene<'_, '_>) -> Held) -> Self {
+    pub const fn lone(name: &'static str, play: fn(&mut Scene<'_, '_>) -> Checked) -> Self {
         Self::new(name, 4, play).with_groups(3).with_replicas(1)
     }
 
     /// Two data groups on three nodes.
     #[must_use]
-    pub const fn pair(name: &'static str, play: fn(&mut Scene<'_, '_>) -> Held) -> Self {
+    pub const fn pair(name: &'static str, play: fn(&mut Scene<'_, '_>) -> Checked) -> Self {
         Self::new(name, 3, play).with_groups(2)
     }
 
@@ -143,27 +143,27 @@ impl Scenario {
 
     /// Starts the script before the cluster has bootstrapped and served a write.
     #[must_use]
-    pub const fn unfounded(self) -> Self {
-        Self { unfounded: true, ..self }
+    pub const fn before_bootstrap(self) -> Self {
+        Self { before_bootstrap: true, ..self }
     }
 
     /// Runs the scenario in the empty directory `data`.
     #[must_use]
-    pub fn run(&self, seed: u64, data: &Path) -> Ran {
+    pub fn run(&self, seed: u64, data: &Path) -> RunResult {
         disk::blocking::inline_on_this_thread();
         raft::consensus::runtime::seed_this_thread(seed);
         let plan = self.plan(seed);
-        let mut stand = Stand::new(&plan, data);
-        if let Err(broken) = self.perform(Scene::new(&mut stand)) {
-            let at = stand.sim.elapsed();
-            stand.violations.push(format!("{} at {at:?}: {broken}", self.name));
+        let mut testbed = Testbed::new(&plan, data);
+        if let Err(broken) = self.perform(Scene::new(&mut testbed)) {
+            let at = testbed.sim.elapsed();
+            testbed.violations.push(format!("{} at {at:?}: {broken}", self.name));
         }
-        run::into_ran(stand)
+        run::into_result(testbed)
     }
 
-    fn perform(&self, mut scene: Scene<'_, '_>) -> Held {
-        if !self.unfounded {
-            scene.found()?;
+    fn perform(&self, mut scene: Scene<'_, '_>) -> Checked {
+        if !self.before_bootstrap {
+            scene.bootstrap()?;
             scene.agree(scene.holders().len())?;
         }
         (self.play)(&mut scene)?;
@@ -172,7 +172,7 @@ impl Scenario {
     }
 
     fn plan(&self, seed: u64) -> Plan {
-        let mut dice = SmallRng::seed_from_u64(seed);
+        let mut rng = SmallRng::seed_from_u64(seed);
         let ms = Duration::from_millis;
         let snapshot_log_bytes = if self.snapshots { SNAPSHOT_LOG_BYTES } else { 1 << 40 };
         let local = Timers { heartbeat: ms(100), election_min: ms(300), election_max: ms(600) };
@@ -190,17 +190,17 @@ impl Scenario {
         // Scripts choose the requests, so only the timeout matters.
         let timeout = TURN + 4 * self.distance.round_trip;
         let load = Load { keys: 1, key_requests: 1, pause: Duration::ZERO, timeout };
-        let least = Duration::from_micros(dice.random_range(50..=500));
+        let least = Duration::from_micros(rng.random_range(50..=500));
         Plan {
             seed,
             run: Duration::ZERO,
             settings,
             load,
             clients: 0,
-            latency: (least, least + ms(dice.random_range(1..=3))),
+            latency: (least, least + ms(rng.random_range(1..=3))),
             distance: self.distance,
-            syncs: (0..self.nodes + self.joiners).map(|_| ms(dice.random_range(0..=4))).collect(),
-            founders: self.nodes,
+            syncs: (0..self.nodes + self.joiners).map(|_| ms(rng.random_range(0..=4))).collect(),
+            initial_members: self.nodes,
             machines: self.machines,
             changes: Vec::new(),
             faults: Vec::new(),
@@ -217,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_two_scenarios_have_one_name() {
+    fn scenario_names_are_unique() {
         let names: BTreeSet<_> = all().map(|scenario| scenario.name).collect();
         assert_eq!(names.len(), all().count());
     }

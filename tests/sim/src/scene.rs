@@ -22,56 +22,56 @@ use rand::{RngExt, SeedableRng};
 use crate::clerk::{self, Clerk};
 use crate::client::Reach;
 use crate::scenario::SNAPSHOT_LOG_BYTES;
-use crate::testbed::Stand;
+use crate::testbed::Testbed;
 use crate::{quiescence, run};
 
 /// The timeout for bootstrapping an empty cluster.
-const FOUNDING: Duration = Duration::from_secs(15);
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Never reached, so a crashed node stays down until the scenario starts it.
 const FOR_EVER: Duration = Duration::from_secs(1 << 40);
 
 /// Why a scenario failed.
 #[derive(Debug)]
-pub struct Broken(String);
+pub struct ScenarioError(String);
 
-impl fmt::Display for Broken {
+impl fmt::Display for ScenarioError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl From<RequestError> for Broken {
+impl From<RequestError> for ScenarioError {
     fn from(failure: RequestError) -> Self {
         Self(format!("a call failed: {failure}"))
     }
 }
 
-impl From<&str> for Broken {
+impl From<&str> for ScenarioError {
     fn from(why: &str) -> Self {
         Self(why.to_owned())
     }
 }
 
 /// The result of a scenario or of one of its steps.
-pub type Held<T = ()> = Result<T, Broken>;
+pub type Checked<T = ()> = Result<T, ScenarioError>;
 
 /// Fails the scenario with the message from `otherwise` unless `holds` is true.
-pub fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Held {
-    if holds { Ok(()) } else { Err(Broken(otherwise())) }
+pub fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Checked {
+    if holds { Ok(()) } else { Err(ScenarioError(otherwise())) }
 }
 
 /// Fails the scenario unless `found` equals `expected`.
-pub fn same<T: fmt::Debug + PartialEq>(what: &str, found: T, expected: T) -> Held {
-    quiescence::same(what, found, expected).map_err(Broken)
+pub fn same<T: fmt::Debug + PartialEq>(what: &str, found: T, expected: T) -> Checked {
+    quiescence::same(what, found, expected).map_err(ScenarioError)
 }
 
 /// The cluster and clients of a running scenario.
 pub struct Scene<'s, 'p> {
     /// Nodes, links and clients.
-    pub stand: &'s mut Stand<'p>,
+    pub testbed: &'s mut Testbed<'p>,
     /// The source of the scenario's random choices.
-    pub dice: SmallRng,
+    pub rng: SmallRng,
     /// Nodes that are isolated from all other nodes.
     cut: BTreeSet<usize>,
     /// Nodes that are down.
@@ -88,15 +88,15 @@ pub struct Scene<'s, 'p> {
 
 impl<'s, 'p> Scene<'s, 'p> {
     /// Creates the scene and its two built-in clerks.
-    pub fn new(stand: &'s mut Stand<'p>) -> Self {
+    pub fn new(testbed: &'s mut Testbed<'p>) -> Self {
         let connected = Reach::default();
-        *connected.lock() = stand.present();
-        let mut dice = SmallRng::seed_from_u64(stand.plan.seed ^ 0x5ce0e);
-        let own = hire(stand, 0, dice.random(), connected.clone());
-        let runner = hire(stand, 1, dice.random(), connected.clone());
+        *connected.lock() = testbed.present();
+        let mut rng = SmallRng::seed_from_u64(testbed.plan.seed ^ 0x5ce0e);
+        let own = spawn_clerk(testbed, 0, rng.random(), connected.clone());
+        let runner = spawn_clerk(testbed, 1, rng.random(), connected.clone());
         Self {
-            stand,
-            dice,
+            testbed,
+            rng,
             cut: BTreeSet::new(),
             down: BTreeSet::new(),
             connected,
@@ -108,25 +108,25 @@ impl<'s, 'p> Scene<'s, 'p> {
     }
 
     /// Waits until the cluster is bootstrapped and quiescent.
-    pub fn found(&mut self) -> Held {
-        self.until(FOUNDING, "the cluster is bootstrapped", |scene| {
-            run::are_equal(scene.stand) == Some(true)
+    pub fn bootstrap(&mut self) -> Checked {
+        self.until(BOOTSTRAP_TIMEOUT, "the cluster is bootstrapped", |scene| {
+            run::are_equal(scene.testbed) == Some(true)
         })?;
-        self.rest()
+        self.quiesce()
     }
 
     /// Heals all faults, waits for the clients to end, and checks the final state.
     pub fn end(mut self) {
         self.reliable();
-        self.mend();
-        (0..self.size()).for_each(|n| self.stand.empty_disk(n));
+        self.heal();
+        (0..self.size()).for_each(|n| self.testbed.empty_disk(n));
         self.start_all();
         // A clerk ends when its handle is dropped.
-        let Self { stand, own, runner, .. } = self;
+        let Self { testbed, own, runner, .. } = self;
         drop((own, runner));
-        run::settle(stand);
-        let keys: Vec<String> = stand.stage.recorder.keys().into_iter().collect();
-        run::read_back(stand, &keys);
+        run::settle(testbed);
+        let keys: Vec<String> = testbed.stage.recorder.keys().into_iter().collect();
+        run::read_back(testbed, &keys);
     }
 
     /// Returns the clerk for requests that must not wait for earlier ones.
@@ -138,27 +138,27 @@ impl<'s, 'p> Scene<'s, 'p> {
     /// Whether nodes take snapshots by themselves.
     #[must_use]
     pub fn takes_snapshots(&self) -> bool {
-        self.stand.plan.settings.snapshot_log_bytes == SNAPSHOT_LOG_BYTES
+        self.testbed.plan.settings.snapshot_log_bytes == SNAPSHOT_LOG_BYTES
     }
 
     /// How many nodes there are, with those that start later.
     #[must_use]
     pub fn size(&self) -> usize {
-        self.stand.nodes.len()
+        self.testbed.nodes.len()
     }
 
     /// Lets time pass.
-    pub fn pass(&mut self, time: Duration) -> Held {
-        let end = self.stand.sim.elapsed() + time;
-        while self.stand.sim.elapsed() < end {
+    pub fn pass(&mut self, time: Duration) -> Checked {
+        let end = self.testbed.sim.elapsed() + time;
+        while self.testbed.sim.elapsed() < end {
             self.tick()?;
         }
         Ok(())
     }
 
     /// Lets a random number of milliseconds pass.
-    pub fn pass_some(&mut self, ms: std::ops::Range<u64>) -> Held {
-        let ms = self.dice.random_range(ms);
+    pub fn pass_some(&mut self, ms: std::ops::Range<u64>) -> Checked {
+        let ms = self.rng.random_range(ms);
         self.pass(Duration::from_millis(ms))
     }
 
@@ -168,27 +168,27 @@ impl<'s, 'p> Scene<'s, 'p> {
         most: Duration,
         what: &str,
         is_so: impl Fn(&Self) -> bool,
-    ) -> Held<Duration> {
-        let start = self.stand.sim.elapsed();
+    ) -> Checked<Duration> {
+        let start = self.testbed.sim.elapsed();
         while !is_so(self) {
-            let waited = self.stand.sim.elapsed() - start;
+            let waited = self.testbed.sim.elapsed() - start;
             ensure(waited < most, || format!("timed out after {most:?}, waiting for: {what}"))?;
             self.tick()?;
         }
-        Ok(self.stand.sim.elapsed() - start)
+        Ok(self.testbed.sim.elapsed() - start)
     }
 
-    fn tick(&mut self) -> Held {
-        self.stand.step();
-        ensure(!self.stand.ended, || "the simulation ended".to_owned())
+    fn tick(&mut self) -> Checked {
+        self.testbed.step();
+        ensure(!self.testbed.ended, || "the simulation ended".to_owned())
     }
 
     /// Adds a client that tries the nodes in `reach` in turn.
     pub fn clerk(&mut self, reach: impl IntoIterator<Item = usize>) -> Clerk {
-        let asked = Reach::default();
-        asked.lock().extend(reach);
+        let targets = Reach::default();
+        targets.lock().extend(reach);
         self.clerks += 1;
-        hire(self.stand, self.clerks, self.dice.random(), asked)
+        spawn_clerk(self.testbed, self.clerks, self.rng.random(), targets)
     }
 
     /// Adds `count` clients that use all nodes.
@@ -196,9 +196,9 @@ impl<'s, 'p> Scene<'s, 'p> {
         (0..count).map(|_| self.clerk(0..self.size())).collect()
     }
 
-    fn note_connected(&self) {
+    fn update_connected(&self) {
         let is_there = |n: &usize| !self.cut.contains(n) && !self.down.contains(n);
-        *self.connected.lock() = self.stand.present().into_iter().filter(is_there).collect();
+        *self.connected.lock() = self.testbed.present().into_iter().filter(is_there).collect();
     }
 
     /// The nodes that are up and connected.
@@ -220,8 +220,8 @@ impl<'s, 'p> Scene<'s, 'p> {
     }
 }
 
-fn hire(stand: &mut Stand<'_>, number: usize, seed: u64, reach: Reach) -> Clerk {
-    let (clerk, desk) = clerk::hire(&stand.stage, seed, reach);
-    stand.sim.client(format!("clerk-{number}"), desk.man());
+fn spawn_clerk(testbed: &mut Testbed<'_>, number: usize, seed: u64, reach: Reach) -> Clerk {
+    let (clerk, worker) = clerk::create(&testbed.stage, seed, reach);
+    testbed.sim.client(format!("clerk-{number}"), worker.run());
     clerk
 }

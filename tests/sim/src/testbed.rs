@@ -22,13 +22,13 @@ use crate::wire::Wire;
 pub const DOWN: Duration = Duration::from_millis(500);
 
 /// How often node status is polled.
-const POLL_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Longer than any run. Runs detect stalls with their own timeouts.
 const SIMULATION_MAX: Duration = Duration::from_secs(86_400);
 
 /// The simulated cluster that a run executes on.
-pub struct Stand<'a> {
+pub struct Testbed<'a> {
     /// The plan of the run.
     pub plan: &'a Plan,
     /// The nodes' data directory, which differs between processes.
@@ -44,7 +44,7 @@ pub struct Stand<'a> {
     /// Whether the simulation ended early, because a host failed or a wait timed out.
     pub ended: bool,
     /// The source of random choices during the run.
-    pub dice: SmallRng,
+    pub rng: SmallRng,
     watch: Watch,
     /// The nodes that are down, and when they come back.
     down: BTreeMap<usize, Duration>,
@@ -52,7 +52,7 @@ pub struct Stand<'a> {
     absent: BTreeSet<usize>,
 }
 
-impl<'a> Stand<'a> {
+impl<'a> Testbed<'a> {
     /// Creates the nodes, in the empty directory `data`, and the clients.
     #[must_use]
     pub fn new(plan: &'a Plan, data: &Path) -> Self {
@@ -67,35 +67,36 @@ impl<'a> Stand<'a> {
             .tcp_capacity(1 << 16)
             .enable_random_order()
             .build();
-        let mut dice = SmallRng::seed_from_u64(plan.seed ^ 0x5eed);
-        let founders: Vec<String> = names.iter().take(plan.founders).cloned().collect();
+        let mut rng = SmallRng::seed_from_u64(plan.seed ^ 0x5eed);
+        let initial_members: Vec<String> =
+            names.iter().take(plan.initial_members).cloned().collect();
         let mut nodes = Vec::new();
         let (up, wire) = (Up::default(), Wire::new(plan.seed));
         for (name, sync) in names.iter().zip(&plan.syncs) {
             let (its_data, settings) = (data.join(name), plan.settings.clone());
             let node = Arc::new(SimNode::new(
-                (name, &founders),
+                (name, &initial_members),
                 (up.clone(), wire.clone()),
                 its_data,
                 settings,
-                dice.random(),
+                rng.random(),
             ));
             node.disk.set_sync(*sync);
             node.disk.set_machine(nodes.len() % plan.machines);
-            let living = Arc::clone(&node);
-            sim.host(name.as_str(), move || Arc::clone(&living).live());
+            let hosted = Arc::clone(&node);
+            sim.host(name.as_str(), move || Arc::clone(&hosted).run());
             nodes.push(node);
         }
-        names.iter().skip(plan.founders).for_each(|name| sim.crash(name.as_str()));
+        names.iter().skip(plan.initial_members).for_each(|name| sim.crash(name.as_str()));
         for (node, skew_ms) in nodes.iter().zip(&plan.skews_ms) {
             node.set_skew_ms(*skew_ms);
         }
         let stage = Arc::new(Stage::new(names, (up, wire), plan.load.clone()));
         for n in 0..plan.clients {
-            let client = Client::new(Arc::clone(&stage), dice.random());
+            let client = Client::new(Arc::clone(&stage), rng.random());
             sim.client(client_name(n), client.run());
         }
-        let stand = Self {
+        let testbed = Self {
             plan,
             data: data.display().to_string(),
             sim,
@@ -103,13 +104,13 @@ impl<'a> Stand<'a> {
             stage,
             violations: Vec::new(),
             ended: false,
-            dice,
+            rng,
             watch: Watch::default(),
             down: BTreeMap::new(),
-            absent: (plan.founders..plan.syncs.len()).collect(),
+            absent: (plan.initial_members..plan.syncs.len()).collect(),
         };
-        stand.distant_links(|sim, a, b| sim.set_link_latency(a, b, plan.distance.round_trip / 2));
-        stand
+        testbed.distant_links(|sim, a, b| sim.set_link_latency(a, b, plan.distance.round_trip / 2));
+        testbed
     }
 
     /// Sets the maximum latency on top of the distance. `None` restores the planned latency.
@@ -138,9 +139,9 @@ impl<'a> Stand<'a> {
                 true
             }
         };
-        self.watch.look(self.sim.elapsed(), &self.nodes, &self.stage.trace);
+        self.watch.check(self.sim.elapsed(), &self.nodes, &self.stage.trace);
         for n in 0..self.nodes.len() {
-            self.bury(n);
+            self.handle_fatal(n);
             if self.down.get(&n).is_some_and(|back| *back <= self.sim.elapsed()) {
                 self.start(n);
             }
@@ -149,7 +150,7 @@ impl<'a> Stand<'a> {
     }
 
     /// Crashes a node that reported a fatal error, and schedules its restart.
-    fn bury(&mut self, n: usize) {
+    fn handle_fatal(&mut self, n: usize) {
         let Some(node) = self.nodes.get(n) else { return };
         let Some(why) = node.take_fatal() else { return };
         let how = format!("{why:?}").replace(&self.data, "");
@@ -159,7 +160,7 @@ impl<'a> Stand<'a> {
             explained: node.disk.broke(&how),
             how,
         };
-        self.stage.note(Line::Exit(exit));
+        self.stage.record(Line::Exit(exit));
         let back = self.sim.elapsed() + DOWN;
         self.crash(n, back);
     }
@@ -219,7 +220,7 @@ impl<'a> Stand<'a> {
     /// Whether expensive checks should run in this tick.
     #[must_use]
     pub fn is_time_to_poll(&self) -> bool {
-        self.sim.elapsed().as_millis().is_multiple_of(POLL_EVERY.as_millis())
+        self.sim.elapsed().as_millis().is_multiple_of(POLL_INTERVAL.as_millis())
     }
 
     /// Starts every node that is down.
@@ -255,8 +256,8 @@ impl<'a> Stand<'a> {
 
     /// Reduces the node's free disk space to half of the reserve.
     pub fn fill_disk(&self, n: usize) {
-        let room = self.plan.settings.disk_reserve_bytes / 2;
-        self.with(n, |node| node.disk.set_free_bytes(Some(room)));
+        let free_bytes = self.plan.settings.disk_reserve_bytes / 2;
+        self.with(n, |node| node.disk.set_free_bytes(Some(free_bytes)));
     }
 
     /// Restores the node's free disk space.

@@ -43,7 +43,7 @@ struct Replica {
 
 impl Watch {
     /// Checks every running node.
-    pub fn look(&mut self, at: Duration, nodes: &[Arc<SimNode>], trace: &Trace) {
+    pub fn check(&mut self, at: Duration, nodes: &[Arc<SimNode>], trace: &Trace) {
         for node in nodes {
             let Some(cluster) = node.running().and_then(|node| node.cluster().ok()) else {
                 continue;
@@ -105,15 +105,15 @@ impl Watch {
         let positions = |at: &Replica| [at.term, at.committed, at.applied];
         let mut moves = positions(before).into_iter().zip(positions(&now));
         if now.reign < before.reign || moves.any(|(before, now)| now < before) {
-            self.found(format!("group {gid} on {name} went from {before:?} to {now:?}"));
+            self.report(format!("group {gid} on {name} went from {before:?} to {now:?}"));
         }
         if now.applied > now.committed {
-            self.found(format!("group {gid} on {name} applied too much: {now:?}"));
+            self.report(format!("group {gid} on {name} applied too much: {now:?}"));
         }
         if let Err(why) = metrics.running_state
             && !node.is_ending()
         {
-            self.found(format!("group {gid} stopped on {name}: {why}"));
+            self.report(format!("group {gid} stopped on {name}: {why}"));
         }
         now
     }
@@ -126,7 +126,7 @@ impl Watch {
             && !self.reigns.contains(&(group.gid, term, leader))
         {
             let (name, gid) = (&node.name, group.gid);
-            self.found(format!("{name} says that {leader} leads group {gid} in term {term}"));
+            self.report(format!("{name} says that {leader} leads group {gid} in term {term}"));
         }
     }
 
@@ -134,12 +134,12 @@ impl Watch {
         let before = self.entries.entry((group, index)).or_insert_with(|| id.clone());
         if *before != id {
             let what = format!("group {group} has {before}, and {id} on {node}");
-            self.found(what);
+            self.report(what);
         }
     }
 
     /// Records a violation. Most repeat at every tick, so only the first few are kept.
-    fn found(&mut self, what: String) {
+    fn report(&mut self, what: String) {
         if self.violations.len() < VIOLATIONS_MAX {
             self.violations.push(what);
         }

@@ -45,7 +45,7 @@ struct Inner {
 
 struct Loss {
     unreliable: bool,
-    dice: SmallRng,
+    rng: SmallRng,
 }
 
 /// What passed so far.
@@ -61,8 +61,8 @@ impl Wire {
     /// Loses nothing yet; what it will lose follows from `seed`.
     #[must_use]
     pub fn new(seed: u64) -> Self {
-        let dice = SmallRng::seed_from_u64(seed ^ 0x105e);
-        let loss = Mutex::new(Loss { unreliable: false, dice });
+        let rng = SmallRng::seed_from_u64(seed ^ 0x105e);
+        let loss = Mutex::new(Loss { unreliable: false, rng });
         let (bytes, requests) = (AtomicU64::new(0), AtomicU64::new(0));
         Self(Arc::new(Inner { bytes, requests, loss, held: Mutex::default() }))
     }
@@ -113,7 +113,7 @@ impl Wire {
     /// Draws no random number while the network is reliable, so runs without loss are unaffected.
     fn loses(&self, rate: f64) -> bool {
         let mut loss = self.0.loss.lock();
-        loss.unreliable && loss.dice.random_bool(rate)
+        loss.unreliable && loss.rng.random_bool(rate)
     }
 
     fn count(&self, bytes: usize, requests: u64) {
@@ -239,7 +239,7 @@ mod tests {
 
     #[test]
     fn requests_are_counted_wherever_the_bytes_are_cut() {
-        let said = [
+        let bytes = [
             vec![b'P'; PREFACE_BYTES],
             frame(4, &[]),
             frame(1, b"head"),
@@ -248,9 +248,9 @@ mod tests {
             frame(DATA, b"another"),
         ]
         .concat();
-        for piece in 1..=said.len() {
+        for piece in 1..=bytes.len() {
             let mut frames = Frames { rest: PREFACE_BYTES, head: Vec::new() };
-            let requests: u64 = said.chunks(piece).map(|bytes| frames.requests(bytes)).sum();
+            let requests: u64 = bytes.chunks(piece).map(|chunk| frames.requests(chunk)).sum();
             assert_eq!(requests, 2, "in pieces of {piece}");
         }
     }

@@ -6,7 +6,7 @@ use oracle::workload::Action;
 
 use crate::scenario::Scenario;
 use crate::scene::writing::COMMIT_MAX;
-use crate::scene::{Held, Scene, ensure};
+use crate::scene::{Checked, Scene, ensure};
 
 /// Agreement.
 pub const ALL: [Scenario; 8] = [
@@ -31,7 +31,7 @@ pub const ALL: [Scenario; 8] = [
 const IDLE: Duration = Duration::from_secs(1);
 
 /// Each command is one entry, and there is no entry without one.
-fn basic_agree(scene: &mut Scene<'_, '_>) -> Held {
+fn basic_agree(scene: &mut Scene<'_, '_>) -> Checked {
     scene.leader()?;
     let mut before = scene.applied_anywhere();
     for _ in 0..3 {
@@ -46,28 +46,28 @@ fn basic_agree(scene: &mut Scene<'_, '_>) -> Held {
 }
 
 /// Every value goes to each node once.
-fn rpc_bytes(scene: &mut Scene<'_, '_>) -> Held {
+fn rpc_bytes(scene: &mut Scene<'_, '_>) -> Checked {
     const COMMANDS: usize = 10;
     const LENGTH: usize = 5_000;
     const SPARE: u64 = 50_000;
     let leader = scene.leader()?;
-    let before = scene.stand.stage.wire.traffic();
+    let before = scene.testbed.stage.wire.traffic();
     let clerk = scene.clerk([leader]);
     for n in 0..COMMANDS {
         let value = format!("{n}{}", "x".repeat(LENGTH));
-        let asked = clerk.settle(&format!("row-large-{n}"), Action::Put(value));
-        scene.all_done(&[asked], COMMIT_MAX)?;
+        let sent = clerk.settle(&format!("row-large-{n}"), Action::Put(value));
+        scene.all_done(&[sent], COMMIT_MAX)?;
     }
     let index = scene.applied_anywhere();
     scene.until(COMMIT_MAX, "all have it", |scene| {
         (0..scene.size()).all(|n| scene.applied(n) >= index)
     })?;
-    let sent = scene.stand.stage.wire.traffic().bytes - before.bytes;
+    let sent = scene.testbed.stage.wire.traffic().bytes - before.bytes;
     let allowed = (scene.size() * COMMANDS * LENGTH) as u64 + SPARE;
     ensure(sent <= allowed, || format!("{sent} bytes for {COMMANDS} values, {allowed} allowed"))
 }
 
-fn follower_failure(scene: &mut Scene<'_, '_>) -> Held {
+fn follower_failure(scene: &mut Scene<'_, '_>) -> Checked {
     scene.agree_all()?;
     let leader = scene.leader()?;
     let [first, second] = [1, 2].map(|by| scene.after(leader, by));
@@ -75,11 +75,11 @@ fn follower_failure(scene: &mut Scene<'_, '_>) -> Held {
     scene.agree_all()?;
     scene.agree_all()?;
     scene.cut(second);
-    let asked = scene.submit(leader);
-    scene.stands_still(&[asked])
+    let sent = scene.submit(leader);
+    scene.stays_stalled(&[sent])
 }
 
-fn leader_failure(scene: &mut Scene<'_, '_>) -> Held {
+fn leader_failure(scene: &mut Scene<'_, '_>) -> Checked {
     scene.agree_all()?;
     let first = scene.leader()?;
     scene.cut(first);
@@ -87,11 +87,11 @@ fn leader_failure(scene: &mut Scene<'_, '_>) -> Held {
     scene.agree_all()?;
     let second = scene.leader()?;
     scene.cut(second);
-    let asked: Vec<_> = (0..scene.size()).map(|n| scene.submit(n)).collect();
-    scene.stands_still(&asked)
+    let sent: Vec<_> = (0..scene.size()).map(|n| scene.submit(n)).collect();
+    scene.stays_stalled(&sent)
 }
 
-fn fail_agree(scene: &mut Scene<'_, '_>) -> Held {
+fn fail_agree(scene: &mut Scene<'_, '_>) -> Checked {
     scene.agree_all()?;
     let leader = scene.leader()?;
     let follower = scene.after(leader, 1);
@@ -106,54 +106,54 @@ fn fail_agree(scene: &mut Scene<'_, '_>) -> Held {
     scene.agree_all().map(drop)
 }
 
-fn fail_no_agree(scene: &mut Scene<'_, '_>) -> Held {
+fn fail_no_agree(scene: &mut Scene<'_, '_>) -> Checked {
     scene.agree_all()?;
     let leader = scene.leader()?;
     let away = [1, 2, 3].map(|by| scene.after(leader, by));
     scene.cut_all(&away);
     let before = scene.last_index(leader);
-    let asked = scene.submit(leader);
-    scene.stands_still(std::slice::from_ref(&asked))?;
+    let sent = scene.submit(leader);
+    scene.stays_stalled(std::slice::from_ref(&sent))?;
     scene.join_all(&away);
     // The one command was committed or not, and an election may have added an entry.
     scene.leader()?;
-    scene.until(COMMIT_MAX, "the command has a response", |_| asked.get().is_some())?;
+    scene.until(COMMIT_MAX, "the command has a response", |_| sent.get().is_some())?;
     let index = scene.agree_all()?;
     ensure((before + 1..=before + 4).contains(&index), || format!("{before}, then {index}"))?;
     scene.agree_all().map(drop)
 }
 
-fn concurrent_starts(scene: &mut Scene<'_, '_>) -> Held {
+fn concurrent_starts(scene: &mut Scene<'_, '_>) -> Checked {
     const AT_ONCE: usize = 5;
     const TRIES: usize = 5;
     for _ in 0..TRIES {
         let leader = scene.leader()?;
         let term = scene.term(leader);
-        let asked: Vec<_> = (0..AT_ONCE).map(|_| scene.submit(leader)).collect();
+        let sent: Vec<_> = (0..AT_ONCE).map(|_| scene.submit(leader)).collect();
         scene.until(COMMIT_MAX, "all commands have responses", |_| {
-            asked.iter().all(|asked| asked.get().is_some())
+            sent.iter().all(|sent| sent.get().is_some())
         })?;
         if scene.term(leader) != term || scene.leads(leader).is_none() {
             // The leader changed. Try again, a bounded number of times.
             continue;
         }
-        return scene.all_done(&asked, Duration::ZERO);
+        return scene.all_done(&sent, Duration::ZERO);
     }
     ensure(false, || format!("in {TRIES} tries no term lasted"))
 }
 
 /// Nodes send no more RPCs than necessary.
-fn count(scene: &mut Scene<'_, '_>) -> Held {
-    let requests = |scene: &Scene<'_, '_>| scene.stand.stage.wire.traffic().requests;
+fn count(scene: &mut Scene<'_, '_>) -> Checked {
+    let requests = |scene: &Scene<'_, '_>| scene.testbed.stage.wire.traffic().requests;
     let leader = scene.leader()?;
 
     let before = requests(scene);
-    let start = scene.stand.sim.elapsed();
+    let start = scene.testbed.sim.elapsed();
     scene.crash(leader);
     scene.until(COMMIT_MAX, "the others have a leader", |scene| {
         scene.reign(&scene.all_but(&[leader])).is_some()
     })?;
-    let (election, took) = (requests(scene) - before, scene.stand.sim.elapsed() - start);
+    let (election, took) = (requests(scene) - before, scene.testbed.sim.elapsed() - start);
     ensure(election <= 30, || format!("{election} requests for an election of {took:?}"))?;
     scene.start(leader);
     scene.agree_all()?;

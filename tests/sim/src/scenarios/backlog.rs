@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::clerk::Answer;
+use crate::clerk::Response;
 use crate::scenario::Scenario;
-use crate::scene::{Held, Scene, ensure};
+use crate::scene::{Checked, Scene, ensure};
 
 /// Scenarios with diverging logs.
 pub const ALL: [Scenario; 2] = [
@@ -20,12 +20,12 @@ const ENTRIES: usize = 50;
 const SPREAD: Duration = Duration::from_millis(500);
 
 /// Entries that only a deposed leader had are discarded, and never acknowledged to clients.
-fn rejoin(scene: &mut Scene<'_, '_>) -> Held {
+fn rejoin(scene: &mut Scene<'_, '_>) -> Checked {
     scene.agree_all()?;
     let first = scene.leader()?;
     scene.cut(first);
     // These requests time out before a new leader could execute them.
-    let alone: Vec<Answer> =
+    let alone: Vec<Response> =
         (0..3).map(|_| scene.submit_for(first, Duration::from_millis(500))).collect();
     scene.agree_all()?;
     let second = scene.leader()?;
@@ -35,14 +35,14 @@ fn rejoin(scene: &mut Scene<'_, '_>) -> Held {
     scene.join(second);
     scene.agree_all()?;
     let value = scene.value()?;
-    ensure(!alone.iter().any(Answer::is_done), || format!("done alone: {alone:?}"))?;
+    ensure(!alone.iter().any(Response::is_done), || format!("done alone: {alone:?}"))?;
     ensure(!["c3;", "c4;", "c5;"].iter().any(|alone| value.contains(alone)), || {
         format!("what one node had alone was committed: {value}")
     })
 }
 
 /// Logs that diverge by fifty entries on both sides converge quickly.
-fn backup(scene: &mut Scene<'_, '_>) -> Held {
+fn backup(scene: &mut Scene<'_, '_>) -> Checked {
     scene.agree_all()?;
     let first = scene.leader()?;
     let [a, b, c, d] = [1, 2, 3, 4].map(|by| scene.after(first, by));
@@ -68,18 +68,18 @@ fn backup(scene: &mut Scene<'_, '_>) -> Held {
     scene.join_all(&[first, a, away]);
     scene.commit(ENTRIES)?;
 
-    scene.mend();
+    scene.heal();
     scene.agree(scene.size()).map(drop)
 }
 
 /// Puts entries into the log of a leader without a majority.
-fn enter(scene: &mut Scene<'_, '_>, leader: usize) -> Held {
+fn enter(scene: &mut Scene<'_, '_>, leader: usize) -> Checked {
     let before = scene.last_index(leader);
     let entries = scene.enter(leader, ENTRIES);
     scene.pass(SPREAD)?;
     let added = scene.last_index(leader) - before;
     ensure(added == ENTRIES as u64, || format!("{added} of {ENTRIES} entries in the log"))?;
-    let answered = entries.iter().any(Answer::is_done);
-    ensure(!answered, || "committed without a majority".to_owned())?;
+    let committed = entries.iter().any(Response::is_done);
+    ensure(!committed, || "committed without a majority".to_owned())?;
     ensure(scene.applied(leader) <= before, || "applied without a majority".to_owned())
 }

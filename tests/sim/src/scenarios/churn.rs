@@ -6,7 +6,7 @@ use rand::RngExt;
 
 use crate::clerk::Clerk;
 use crate::scenario::Scenario;
-use crate::scene::{Held, Scene};
+use crate::scene::{Checked, Scene};
 
 /// Lossy networks and nodes that come and go.
 pub const ALL: [Scenario; 4] = [
@@ -27,26 +27,26 @@ pub const ALL: [Scenario; 4] = [
 const TEST_MAX: Duration = Duration::from_secs(120);
 
 /// Commands of five clients at once.
-fn unreliable_agree(scene: &mut Scene<'_, '_>) -> Held {
+fn unreliable_agree(scene: &mut Scene<'_, '_>) -> Checked {
     const EACH: usize = 49;
     const CLERKS: usize = 5;
     scene.unreliable();
     let clerks = scene.clerks(CLERKS);
-    let mut asked = Vec::new();
+    let mut sent = Vec::new();
     for _ in 0..EACH {
         for (n, clerk) in clerks.iter().enumerate() {
             let command = scene.command();
-            asked.push(clerk.settle(&format!("list-{n}"), command));
+            sent.push(clerk.settle(&format!("list-{n}"), command));
         }
     }
-    scene.all_done(&asked, TEST_MAX)?;
+    scene.all_done(&sent, TEST_MAX)?;
     scene.reliable();
     scene.agree_all().map(drop)
 }
 
 /// Isolates leaders right after a request, for 1,000 rounds. From round 200 on, messages are
 /// delayed by up to seconds.
-fn figure_8_unreliable(scene: &mut Scene<'_, '_>) -> Held {
+fn figure_8_unreliable(scene: &mut Scene<'_, '_>) -> Checked {
     const ROUNDS: usize = 1_000;
     const LATE_FROM: usize = 200;
     scene.agree_all()?;
@@ -60,26 +60,26 @@ fn figure_8_unreliable(scene: &mut Scene<'_, '_>) -> Held {
         if let Some(leader) = leader {
             scene.submit(leader);
         }
-        let long = scene.dice.random_range(0..10) == 0;
+        let long = scene.rng.random_range(0..10) == 0;
         scene.pass_some(if long { 0..500 } else { 0..13 })?;
-        let falls = scene.dice.random_range(0..2) == 0;
+        let falls = scene.rng.random_range(0..2) == 0;
         if let Some(leader) = leader.filter(|_| falls) {
             scene.cut(leader);
         }
         if scene.connected().len() < scene.size() / 2 + 1 {
-            let n = scene.dice.random_range(0..scene.size());
+            let n = scene.rng.random_range(0..scene.size());
             if scene.is_cut(n) {
                 scene.join(n);
             }
         }
     }
-    scene.mend();
+    scene.heal();
     scene.reliable();
     scene.agree_all().map(drop)
 }
 
 /// Three clients, and nodes that are cut off, die and come back.
-fn reliable_churn(scene: &mut Scene<'_, '_>) -> Held {
+fn reliable_churn(scene: &mut Scene<'_, '_>) -> Checked {
     const ROUNDS: usize = 20;
     const CLERKS: usize = 3;
     let clerks = scene.clerks(CLERKS);
@@ -87,8 +87,8 @@ fn reliable_churn(scene: &mut Scene<'_, '_>) -> Held {
         clerk.work(vec![format!("list-{n}")]);
     }
     for _ in 0..ROUNDS {
-        let [cut, back, dies] = [(); 3].map(|()| scene.dice.random_range(0..scene.size()));
-        let [cuts, returns, kills] = [0.2, 0.5, 0.2].map(|often| scene.dice.random_bool(often));
+        let [cut, back, dies] = [(); 3].map(|()| scene.rng.random_range(0..scene.size()));
+        let [cuts, returns, kills] = [0.2, 0.5, 0.2].map(|often| scene.rng.random_bool(often));
         if cuts {
             scene.cut(cut);
         }
@@ -106,7 +106,7 @@ fn reliable_churn(scene: &mut Scene<'_, '_>) -> Held {
     scene.pass(Duration::from_secs(1))?;
     scene.reliable();
     scene.start_all();
-    scene.mend();
-    clerks.iter().for_each(Clerk::rest);
+    scene.heal();
+    clerks.iter().for_each(Clerk::stop);
     scene.agree_all().map(drop)
 }

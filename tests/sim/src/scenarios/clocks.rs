@@ -9,7 +9,7 @@ use oracle::workload::{Action, Reply};
 
 use crate::scenario::Scenario;
 use crate::scene::writing::ROW;
-use crate::scene::{Held, Scene, ensure};
+use crate::scene::{Checked, Scene, ensure};
 
 /// Clocks that are wrong.
 pub const ALL: [Scenario; 2] = [
@@ -29,28 +29,28 @@ const FORGOTTEN: Duration = Duration::from_secs(110);
 const TOLD: Duration = Duration::from_millis(2_500);
 
 /// The client's request timeout, which is below the maximum that nodes allow.
-const PATIENCE: Duration = Duration::from_secs(9);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// What the write appends.
 const VALUE: &str = "once;";
 
 /// The leader's clock is an hour behind. Its group's time goes on all the same, so its
 /// successor still knows the write.
-fn slow_leader(scene: &mut Scene<'_, '_>) -> Held {
+fn slow_leader(scene: &mut Scene<'_, '_>) -> Checked {
     let leader = scene.leader()?;
-    scene.stand.with(leader, |node| node.set_skew_ms(-HOUR_MS));
+    scene.testbed.with(leader, |node| node.set_skew_ms(-HOUR_MS));
     scene.pass(FORGOTTEN)?;
     ensure(scene.leads(leader).is_some(), || "another one leads".to_owned())?;
-    let reply = lose_the_answer(scene, leader, |_| Ok(()))?;
+    let reply = lose_the_response(scene, leader, |_| Ok(()))?;
     ensure(matches!(reply, Reply::Done { .. }), || format!("it ended as {reply:?}"))
 }
 
 /// All clocks jump ahead at once, and the group's time with them. The dedup record expires, so the
 /// client must get an unknown outcome.
-fn clocks_put_forward(scene: &mut Scene<'_, '_>) -> Held {
+fn clocks_put_forward(scene: &mut Scene<'_, '_>) -> Checked {
     let leader = scene.leader()?;
-    let reply = lose_the_answer(scene, leader, |scene| {
-        scene.stand.nodes.iter().for_each(|node| node.set_skew_ms(HOUR_MS));
+    let reply = lose_the_response(scene, leader, |scene| {
+        scene.testbed.nodes.iter().for_each(|node| node.set_skew_ms(HOUR_MS));
         scene.pass(TOLD)
     })?;
     ensure(reply.is_unknown(), || format!("it ended as {reply:?}"))
@@ -58,33 +58,33 @@ fn clocks_put_forward(scene: &mut Scene<'_, '_>) -> Held {
 
 /// Lets `leader` execute a write and crash before the entry node gets the response. `meanwhile`
 /// runs just before the crash. Checks that the write applied once, and returns the client's reply.
-fn lose_the_answer(
+fn lose_the_response(
     scene: &mut Scene<'_, '_>,
     leader: usize,
-    meanwhile: impl FnOnce(&mut Scene<'_, '_>) -> Held,
-) -> Held<Reply> {
+    meanwhile: impl FnOnce(&mut Scene<'_, '_>) -> Checked,
+) -> Checked<Reply> {
     // A restarted node learns the group's time from this leader.
     let entry = scene.after(leader, 1);
     scene.restart(entry);
     scene.agree_all()?;
     let first = scene.submit(entry);
-    scene.until(PATIENCE, "the node knows the time", |_| first.is_done())?;
+    scene.until(REQUEST_TIMEOUT, "the node knows the time", |_| first.is_done())?;
 
     let before = scene.last_index(leader);
     let value = Action::Append(VALUE.to_owned());
-    let asked = scene.runner().submit(entry, ROW, value, PATIENCE);
-    scene.until(PATIENCE, "it is in the log", |scene| scene.last_index(leader) > before)?;
-    scene.stand.links(&[leader], &[entry], |sim, a, b| sim.partition_oneway(a, b));
+    let sent = scene.runner().submit(entry, ROW, value, REQUEST_TIMEOUT);
+    scene.until(REQUEST_TIMEOUT, "it is in the log", |scene| scene.last_index(leader) > before)?;
+    scene.testbed.links(&[leader], &[entry], |sim, a, b| sim.partition_oneway(a, b));
     let others = scene.all_but(&[leader, entry]);
-    scene.until(PATIENCE, "others have it", |scene| {
+    scene.until(REQUEST_TIMEOUT, "others have it", |scene| {
         others.iter().all(|n| scene.last_index(*n) > before)
     })?;
     meanwhile(scene)?;
-    ensure(asked.get().is_none(), || format!("the write ended early: {:?}", asked.get()))?;
+    ensure(sent.get().is_none(), || format!("the write ended early: {:?}", sent.get()))?;
     scene.crash(leader);
-    scene.until(2 * PATIENCE, "the client has a response", |_| asked.get().is_some())?;
+    scene.until(2 * REQUEST_TIMEOUT, "the client has a response", |_| sent.get().is_some())?;
 
     let times = scene.value()?.matches(VALUE).count();
     ensure(times == 1, || format!("a write that was sent once ran {times} times"))?;
-    Ok(asked.get().cloned().unwrap_or(Reply::Unknown(String::new())))
+    Ok(sent.get().cloned().unwrap_or(Reply::Unknown(String::new())))
 }

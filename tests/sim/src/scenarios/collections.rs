@@ -9,12 +9,12 @@ use bytes::Bytes;
 
 use crate::scenario::Scenario;
 use crate::scenarios::groups::{ADD, remove};
-use crate::scene::calls::{BRIEF, PATIENT, get, put};
+use crate::scene::calls::{LONG_CALL, SHORT_CALL, get, put};
 use crate::scene::group::GROUP;
 use crate::scene::members::{CHANGE_MAX, load_rows};
 use crate::scene::moves::{At, moving_rows, shard};
 use crate::scene::writing::COMMIT_MAX;
-use crate::scene::{Held, Scene, ensure, same};
+use crate::scene::{Checked, Scene, ensure, same};
 
 /// A collection that is not recorded in the history.
 const OTHER: &str = "other";
@@ -34,7 +34,7 @@ pub const ALL: [Scenario; 5] = [
 ];
 
 /// Every node puts one value at once. That makes one row, also in a replica from a snapshot.
-fn one_value_from_all(scene: &mut Scene<'_, '_>) -> Held {
+fn one_value_from_all(scene: &mut Scene<'_, '_>) -> Checked {
     let (key, value) = (key_of_value(OTHER, b"same"), Bytes::from("same"));
     let operation = Operation::PutValue { key: key.clone(), value: value.clone() };
     let written = scene.write_all(vec![crate::frontend::valid_write(OTHER, operation); 5])?;
@@ -42,57 +42,57 @@ fn one_value_from_all(scene: &mut Scene<'_, '_>) -> Held {
     same("rows made", made.count(), 1)?;
     scene.trim()?;
     scene.crash(4);
-    scene.stand.node(4).lose_power(scene.stand.plan.seed);
+    scene.testbed.node(4).lose_power(scene.testbed.plan.seed);
     scene.start(4);
-    scene.rest()?;
+    scene.quiesce()?;
     scene.connected().into_iter().try_for_each(|n| {
-        let rows = scene.scan(n, PATIENT, OTHER, Range::Value(value.clone()))??;
+        let rows = scene.scan(n, LONG_CALL, OTHER, Range::Value(value.clone()))??;
         same("keys", rows.iter().map(|row| &row.key).collect(), vec![&key])
     })
 }
 
 /// Ranges and a search, with cursors and at every node, while a group comes and another goes.
-fn scans_while_shards_move(scene: &mut Scene<'_, '_>) -> Held {
+fn scans_while_shards_move(scene: &mut Scene<'_, '_>) -> Checked {
     let row = |n| put(OTHER, &format!("{n}"), &format!("{}", n % 3), Condition::Always);
     scene.write_all((0..120).map(row).collect())?;
     let (all, mut scans) = (Bounds::default, Vec::new());
     for (range, count) in
         [(Range::Keys(all()), 120), (Range::Values(all()), 120), (Range::Value("1".into()), 40)]
     {
-        let rows = scene.scan(0, PATIENT, OTHER, range.clone())??;
+        let rows = scene.scan(0, LONG_CALL, OTHER, range.clone())??;
         same("rows", rows.len(), count)?;
         scans.push((range, rows));
     }
     let mut turns = scans.iter().cycle().zip((0..scene.size()).cycle());
-    for order in [ADD, remove(1), ADD, remove(4)] {
-        let (asking, deadline) = (scene.order(order)?, scene.stand.sim.elapsed() + CHANGE_MAX);
-        while !asking.is_done(scene.stand)
+    for op in [ADD, remove(1), ADD, remove(4)] {
+        let (pending, deadline) = (scene.administer(op)?, scene.testbed.sim.elapsed() + CHANGE_MAX);
+        while !pending.is_done(scene.testbed)
             && let Some(((range, rows), n)) = turns.next()
         {
-            ensure(scene.stand.sim.elapsed() < deadline, || asking.to_string())?;
-            same("rows", &scene.scan(n, PATIENT, OTHER, range.clone())??, rows)?;
+            ensure(scene.testbed.sim.elapsed() < deadline, || pending.to_string())?;
+            same("rows", &scene.scan(n, LONG_CALL, OTHER, range.clone())??, rows)?;
         }
     }
     Ok(())
 }
 
 /// A drop begins at each step of a move. No row is seen after it, or stays in any replica.
-fn drop_in_a_move(scene: &mut Scene<'_, '_>) -> Held {
+fn drop_in_a_move(scene: &mut Scene<'_, '_>) -> Checked {
     let rows = moving_rows(OTHER, "row", 3);
     for at in At::ALL {
         let trip = scene.next_trip()?;
         scene.fill(OTHER, &rows, 10)?;
         let id = scene.meta().active(OTHER).ok_or("no collection")?;
         scene.travel(trip, at)?;
-        scene.drop_collection(0, PATIENT, OTHER)??;
+        scene.drop_collection(0, LONG_CALL, OTHER)??;
         for (n, row) in rows.iter().enumerate() {
-            same("a dropped row", scene.read(n, PATIENT, get(OTHER, row))??, None)?;
+            same("a dropped row", scene.read(n, LONG_CALL, get(OTHER, row))??, None)?;
         }
-        scene.call(1, async |it| it.create_collection(PATIENT, OTHER.into()).await)??;
-        same("rows", scene.scan(2, PATIENT, OTHER, Range::Keys(Bounds::default()))??, vec![])?;
-        scene.rest()?;
+        scene.call(1, async |it| it.create_collection(LONG_CALL, OTHER.into()).await)??;
+        same("rows", scene.scan(2, LONG_CALL, OTHER, Range::Keys(Bounds::default()))??, vec![])?;
+        scene.quiesce()?;
         scene.until(COMMIT_MAX, "the rows are swept", |scene| {
-            let replicas = scene.stand.nodes.iter().filter_map(|node| node.replica(trip.to));
+            let replicas = scene.testbed.nodes.iter().filter_map(|node| node.replica(trip.to));
             let mut counts = replicas.map(|it| it.store.view()?.shard_counts(shard(), id));
             counts.all(|counts| counts.is_ok_and(|it| it.rows == 0))
         })?;
@@ -101,26 +101,26 @@ fn drop_in_a_move(scene: &mut Scene<'_, '_>) -> Held {
 }
 
 /// A drop waits for a group that is down. Until it completes, no read reports a row as absent.
-fn drop_without_a_group(scene: &mut Scene<'_, '_>) -> Held {
+fn drop_without_a_group(scene: &mut Scene<'_, '_>) -> Checked {
     let ((_, [meta, down, _]), rows) = (scene.lone_trip()?, load_rows());
     scene.fill(OTHER, &rows, 10)?;
     scene.crash(down);
-    same("dropped", scene.drop_collection(meta, BRIEF, OTHER)?.is_ok(), false)?;
+    same("dropped", scene.drop_collection(meta, SHORT_CALL, OTHER)?.is_ok(), false)?;
     for row in &rows {
-        same("a read result", scene.read(meta, BRIEF, get(OTHER, row))?.ok(), None)?;
+        same("a read result", scene.read(meta, SHORT_CALL, get(OTHER, row))?.ok(), None)?;
     }
     same("dropping", scene.meta().is_dropping(OTHER), true)?;
     scene.start(down);
-    rows.iter().try_for_each(|row| same(row, scene.read(meta, PATIENT, get(OTHER, row))??, None))
+    rows.iter().try_for_each(|row| same(row, scene.read(meta, LONG_CALL, get(OTHER, row))??, None))
 }
 
 /// A node that has not yet learned of a new collection does not report it as missing.
-fn create_then_get(scene: &mut Scene<'_, '_>) -> Held {
+fn create_then_get(scene: &mut Scene<'_, '_>) -> Checked {
     scene.seat(&[(GroupId::META, 0), (GROUP, 0)])?;
     scene.freeze(2);
-    scene.write(1, PATIENT, put(OTHER, "row", "x", Condition::Always))??;
-    let asked = scene.stand.node(2).call(async |it| it.get(PATIENT, get(OTHER, "row")).await);
+    scene.write(1, LONG_CALL, put(OTHER, "row", "x", Condition::Always))??;
+    let sent = scene.testbed.node(2).call(async |it| it.get(LONG_CALL, get(OTHER, "row")).await);
     scene.pass(Duration::from_millis(100))?;
     scene.thaw(2);
-    same("the value", scene.answer(asked)??.row.map(|row| row.value), Some("x".into()))
+    same("the value", scene.wait_for(sent)??.row.map(|row| row.value), Some("x".into()))
 }

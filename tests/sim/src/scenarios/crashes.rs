@@ -3,7 +3,7 @@
 use rand::RngExt;
 
 use crate::scenario::Scenario;
-use crate::scene::{Held, Scene};
+use crate::scene::{Checked, Scene};
 
 /// Crashes.
 pub const ALL: [Scenario; 4] = [
@@ -17,7 +17,7 @@ pub const ALL: [Scenario; 4] = [
         .about("Leaders crash right after a request, for 1,000 rounds (Raft, figure 8)"),
 ];
 
-fn persist_1(scene: &mut Scene<'_, '_>) -> Held {
+fn persist_1(scene: &mut Scene<'_, '_>) -> Checked {
     scene.agree_all()?;
     scene.restart_all();
     scene.agree_all()?;
@@ -40,7 +40,7 @@ fn persist_1(scene: &mut Scene<'_, '_>) -> Held {
 }
 
 /// Majorities that overlap in one node only, after a death of every one.
-fn persist_2(scene: &mut Scene<'_, '_>) -> Held {
+fn persist_2(scene: &mut Scene<'_, '_>) -> Checked {
     for _ in 0..5 {
         scene.agree_all()?;
         let leader = scene.leader()?;
@@ -62,7 +62,7 @@ fn persist_2(scene: &mut Scene<'_, '_>) -> Held {
     scene.agree(scene.size()).map(drop)
 }
 
-fn persist_3(scene: &mut Scene<'_, '_>) -> Held {
+fn persist_3(scene: &mut Scene<'_, '_>) -> Checked {
     scene.agree_all()?;
     let leader = scene.leader()?;
     let [a, b] = [1, 2].map(|by| scene.after(leader, by));
@@ -78,7 +78,7 @@ fn persist_3(scene: &mut Scene<'_, '_>) -> Held {
 }
 
 /// Crashes leaders right after a request, for 1,000 rounds (Raft paper, figure 8).
-fn figure_8(scene: &mut Scene<'_, '_>) -> Held {
+fn figure_8(scene: &mut Scene<'_, '_>) -> Checked {
     const ROUNDS: usize = 1_000;
     scene.agree_all()?;
     for _ in 0..ROUNDS {
@@ -87,13 +87,13 @@ fn figure_8(scene: &mut Scene<'_, '_>) -> Held {
         if let Some(leader) = leader {
             scene.submit(leader);
         }
-        let long = scene.dice.random_range(0..10) == 0;
+        let long = scene.rng.random_range(0..10) == 0;
         scene.pass_some(if long { 0..300 } else { 0..13 })?;
         if let Some(leader) = leader {
             scene.crash(leader);
         }
         if (0..scene.size()).filter(|n| scene.is_up(*n)).count() < scene.size() / 2 + 1 {
-            let n = scene.dice.random_range(0..scene.size());
+            let n = scene.rng.random_range(0..scene.size());
             if !scene.is_up(n) {
                 scene.start(n);
             }

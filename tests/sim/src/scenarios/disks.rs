@@ -6,7 +6,7 @@ use oracle::workload::Reply;
 
 use crate::scenario::Scenario;
 use crate::scene::writing::COMMIT_MAX;
-use crate::scene::{Held, Scene, ensure};
+use crate::scene::{Checked, Scene, ensure};
 
 /// Disks that are nearly full.
 pub const ALL: [Scenario; 2] = [
@@ -25,52 +25,52 @@ const ROUND: Duration = Duration::from_millis(250);
 const ELECTED_MAX: Duration = Duration::from_secs(5);
 
 /// How long a node with a full disk may keep leading once another node is eligible.
-const HANDED_OVER_MAX: Duration = Duration::from_secs(15);
+const TRANSFER_MAX: Duration = Duration::from_secs(15);
 
 /// The leader's disk fills up, then the next leader's. No node rejects a write until the disks of a
 /// majority are full.
-fn full_disks(scene: &mut Scene<'_, '_>) -> Held {
+fn full_disks(scene: &mut Scene<'_, '_>) -> Checked {
     let mut full = Vec::new();
     for _ in 0..scene.size() / 2 {
         let leader = scene.leader()?;
-        scene.stand.fill_disk(leader);
+        scene.testbed.fill_disk(leader);
         full.push(leader);
         write_everywhere(scene)?;
         let next = scene.leader()?;
         ensure(!full.contains(&next), || format!("{next} leads, and {full:?} are full"))?;
     }
     let leader = scene.leader()?;
-    scene.stand.fill_disk(leader);
+    scene.testbed.fill_disk(leader);
     scene.pass(ROUND * 20)?;
     for n in scene.all_but(&[]) {
         let (write, delete) = (scene.submit(n), scene.submit_delete(n));
         scene.all_done(&[delete], COMMIT_MAX)?;
         scene.until(COMMIT_MAX, "the write ends", |_| write.get().is_some())?;
-        let refused = matches!(write.get(), Some(Reply::NotApplied(why)) if why.contains("disk"));
-        ensure(refused, || format!("with {full:?} and {leader} full, {n} says {write:?}"))?;
+        let rejected = matches!(write.get(), Some(Reply::NotApplied(why)) if why.contains("disk"));
+        ensure(rejected, || format!("with {full:?} and {leader} full, {n} says {write:?}"))?;
     }
-    scene.stand.empty_disk(leader);
+    scene.testbed.empty_disk(leader);
     scene.pass(ROUND * 20)?;
     write_everywhere(scene)
 }
 
 /// Writes through every node for some seconds, and checks that all writes succeed.
-fn write_everywhere(scene: &mut Scene<'_, '_>) -> Held {
-    let mut answers = Vec::new();
+fn write_everywhere(scene: &mut Scene<'_, '_>) -> Checked {
+    let mut responses = Vec::new();
     for _ in 0..ROUNDS {
         for n in scene.all_but(&[]) {
-            answers.push(scene.submit(n));
+            responses.push(scene.submit(n));
         }
         scene.pass(ROUND)?;
     }
-    scene.all_done(&answers, COMMIT_MAX)
+    scene.all_done(&responses, COMMIT_MAX)
 }
 
 /// The only node that has all entries has a full disk. It leads until another node can.
-fn full_heir(scene: &mut Scene<'_, '_>) -> Held {
+fn full_heir(scene: &mut Scene<'_, '_>) -> Checked {
     let old = scene.leader()?;
     let [heir, behind] = [1, 2].map(|by| scene.after(old, by));
-    scene.stand.fill_disk(heir);
+    scene.testbed.fill_disk(heir);
     scene.cut(behind);
     let last = scene.submit(old);
     scene.all_done(&[last], COMMIT_MAX)?;
@@ -78,7 +78,7 @@ fn full_heir(scene: &mut Scene<'_, '_>) -> Held {
     scene.join(behind);
     scene.until(ELECTED_MAX, "the full one leads", |scene| scene.leads(heir).is_some())?;
     scene.start(old);
-    scene.until(HANDED_OVER_MAX, "a node with free space leads", |scene| {
+    scene.until(TRANSFER_MAX, "a node with free space leads", |scene| {
         scene.reign(&[old, behind, heir]).is_some_and(|reign| reign.leader != heir)
     })?;
     scene.agree_all().map(drop)

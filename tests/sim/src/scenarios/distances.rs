@@ -10,11 +10,11 @@ use crate::distance::DEFAULTS_UP_TO;
 use crate::frontend::COLLECTION;
 use crate::scenario::Scenario;
 use crate::scenarios::moves::WAIT_MAX;
-use crate::scene::calls::{PATIENT, put};
+use crate::scene::calls::{LONG_CALL, put};
 use crate::scene::group::GROUP;
 use crate::scene::moves::{At, moving_row, moving_rows};
 use crate::scene::writing::COMMIT_MAX;
-use crate::scene::{Held, Scene, ensure, same};
+use crate::scene::{Checked, Scene, ensure, same};
 
 /// Clusters with distant nodes.
 pub const ALL: [Scenario; 9] = [
@@ -59,35 +59,35 @@ const PAUSE_TRIPS: u32 = 8;
 
 /// The longest allowed wait: the limit on a local network, plus `trips` round trips.
 fn limit(scene: &Scene<'_, '_>, trips: u32) -> Duration {
-    WAIT_MAX + trips * scene.stand.plan.distance.round_trip
+    WAIT_MAX + trips * scene.testbed.plan.distance.round_trip
 }
 
 /// Idle groups keep their leaders, and every node measures its distance and a wrong clock.
-fn idle(scene: &mut Scene<'_, '_>) -> Held {
+fn idle(scene: &mut Scene<'_, '_>) -> Checked {
     const SKEW_MS: i64 = -3_000;
     let groups = [GroupId::META, GroupId(1), GroupId(2)];
     scene.seat(&[(GroupId::META, 0), (GroupId(1), 0), (GroupId(2), 1)])?;
-    scene.stand.node(0).set_skew_ms(SKEW_MS);
+    scene.testbed.node(0).set_skew_ms(SKEW_MS);
     let leaders = |scene: &Scene<'_, '_>| {
         groups.map(|gid| {
-            Some(*scene.stand.node(scene.newest_leader(gid)?).replica(gid)?.leadership.borrow())
+            Some(*scene.testbed.node(scene.newest_leader(gid)?).replica(gid)?.leadership.borrow())
         })
     };
     let before = leaders(scene);
     scene.pass(IDLE_FOR)?;
     same("the leaders", leaders(scene), before)?;
-    let cluster = scene.stand.node(1).running().and_then(|node| node.cluster().ok());
+    let cluster = scene.testbed.node(1).running().and_then(|node| node.cluster().ok());
     let measured = cluster.zip(scene.id(0)).and_then(|(cluster, id)| cluster.latency(id));
     let measured = measured.ok_or("node 0 was not measured")?;
-    let error = measured.round_trip.abs_diff(scene.stand.plan.distance.round_trip);
+    let error = measured.round_trip.abs_diff(scene.testbed.plan.distance.round_trip);
     let is_right = error.as_millis() < 10 && measured.clock_offset_ms.abs_diff(SKEW_MS) < 10;
     ensure(is_right, || format!("node 0 was measured as {measured:?}"))?;
-    scene.stand.node(0).set_skew_ms(0);
+    scene.testbed.node(0).set_skew_ms(0);
     (0..scene.size()).try_for_each(|n| scene.serves(n))
 }
 
 /// A crashed leader is replaced in one election, without waiting for its lease.
-fn failover(scene: &mut Scene<'_, '_>) -> Held {
+fn failover(scene: &mut Scene<'_, '_>) -> Checked {
     for _ in 0..2 {
         let old = scene.leader_of(GROUP)?;
         let term = scene.term(old);
@@ -103,7 +103,7 @@ fn failover(scene: &mut Scene<'_, '_>) -> Held {
 }
 
 /// A busy shard of several parts moves, and no request fails.
-fn move_shard(scene: &mut Scene<'_, '_>) -> Held {
+fn move_shard(scene: &mut Scene<'_, '_>) -> Checked {
     scene.fill(COLLECTION, &moving_rows(COLLECTION, "big", 40), 16 << 10)?;
     let trip = scene.next_trip()?;
     let staying = scene.probe(0, scene.staying_row(trip.from)?);
@@ -116,12 +116,12 @@ fn move_shard(scene: &mut Scene<'_, '_>) -> Held {
 }
 
 /// Writers that change more in a round trip than a part holds are slowed down until it has moved.
-fn writers_outrun(scene: &mut Scene<'_, '_>) -> Held {
+fn writers_outrun(scene: &mut Scene<'_, '_>) -> Checked {
     let trip = scene.next_trip()?;
     let mut rows = moving_rows(COLLECTION, "big", 32).into_iter().cycle();
     let writer = scene.repeat(1, async move |it| {
         let (row, value) = (rows.next().unwrap_or_default(), "x".repeat(160 << 10));
-        Ok(it.write(PATIENT, put(COLLECTION, &row, &value, Condition::Always)).await.map(drop)?)
+        Ok(it.write(LONG_CALL, put(COLLECTION, &row, &value, Condition::Always)).await.map(drop)?)
     });
     scene.pass(Duration::from_secs(1))?;
     scene.travel(trip, At::Activate)?;
@@ -129,16 +129,16 @@ fn writers_outrun(scene: &mut Scene<'_, '_>) -> Held {
 }
 
 /// A wiped leader gets a new id and its replicas back.
-fn wipe(scene: &mut Scene<'_, '_>) -> Held {
+fn wipe(scene: &mut Scene<'_, '_>) -> Checked {
     let wiped = scene.leader_of(GROUP)?;
-    scene.stand.wipe(wiped);
-    scene.rest()?;
+    scene.testbed.wipe(wiped);
+    scene.quiesce()?;
     same("its id", scene.id(wiped).map(|id| id.0), Some(4))?;
     scene.serves(wiped)
 }
 
 /// Every node takes a cut while both groups are written to without a pause.
-fn backup(scene: &mut Scene<'_, '_>) -> Held {
+fn backup(scene: &mut Scene<'_, '_>) -> Checked {
     let trip = scene.next_trip()?;
     scene.seat(&[(GroupId::META, 2), (trip.from, 0), (trip.to, 1)])?;
     let mut writers = Vec::new();
@@ -177,14 +177,14 @@ fn backup(scene: &mut Scene<'_, '_>) -> Held {
 
 /// A call with the `limits.request_timeout` that the manual gives for the distance.
 fn client_call(scene: &Scene<'_, '_>) -> Call {
-    match scene.stand.plan.distance.round_trip <= DEFAULTS_UP_TO {
-        true => PATIENT,
+    match scene.testbed.plan.distance.round_trip <= DEFAULTS_UP_TO {
+        true => LONG_CALL,
         false => Call::within(api::limits::REQUEST_TIMEOUT_MAX),
     }
 }
 
 /// The manual's settings work beyond the reach of the defaults.
-fn very_distant(scene: &mut Scene<'_, '_>) -> Held {
+fn very_distant(scene: &mut Scene<'_, '_>) -> Checked {
     idle(scene)?;
     backup(scene)?;
     move_shard(scene)

@@ -6,7 +6,7 @@ use rand::seq::SliceRandom;
 
 use crate::scenario::Scenario;
 use crate::scene::writing::COMMIT_MAX;
-use crate::scene::{Held, Scene, ensure};
+use crate::scene::{Checked, Scene, ensure};
 
 /// Elections.
 pub const ALL: [Scenario; 6] = [
@@ -42,7 +42,7 @@ const VACANT_MAX: Duration = Duration::from_millis(100);
 /// How many of the four followers lack the last entry. A majority still has it.
 const BEHIND: usize = 2;
 
-fn initial_election(scene: &mut Scene<'_, '_>) -> Held {
+fn initial_election(scene: &mut Scene<'_, '_>) -> Checked {
     let all = scene.all_but(&[]);
     let first = scene.one_leader(&all)?;
     ensure(first.term >= 1, || format!("{first:?}"))?;
@@ -51,7 +51,7 @@ fn initial_election(scene: &mut Scene<'_, '_>) -> Held {
     ensure(first == later, || format!("{first:?} became {later:?} without a failure"))
 }
 
-fn re_election(scene: &mut Scene<'_, '_>) -> Held {
+fn re_election(scene: &mut Scene<'_, '_>) -> Checked {
     let all = scene.all_but(&[]);
     let old = scene.leader()?;
     scene.cut(old);
@@ -76,11 +76,11 @@ fn re_election(scene: &mut Scene<'_, '_>) -> Held {
     scene.one_leader(&all).map(drop)
 }
 
-fn many_elections(scene: &mut Scene<'_, '_>) -> Held {
-    let mut order = scene.all_but(&[]);
+fn many_elections(scene: &mut Scene<'_, '_>) -> Checked {
+    let mut node_order = scene.all_but(&[]);
     for _ in 0..ROUNDS {
-        order.shuffle(&mut scene.dice);
-        let few: Vec<usize> = order.iter().copied().take(3).collect();
+        node_order.shuffle(&mut scene.rng);
+        let few: Vec<usize> = node_order.iter().copied().take(3).collect();
         for n in &few {
             scene.cut(*n);
         }
@@ -93,7 +93,7 @@ fn many_elections(scene: &mut Scene<'_, '_>) -> Held {
 }
 
 /// The followers of a crashed leader do not wait for the election timeout.
-fn succession(scene: &mut Scene<'_, '_>) -> Held {
+fn succession(scene: &mut Scene<'_, '_>) -> Checked {
     for _ in 0..DEATHS {
         let old = scene.leader()?;
         succeed(scene, old)?;
@@ -102,7 +102,7 @@ fn succession(scene: &mut Scene<'_, '_>) -> Held {
 }
 
 /// The leader dies, and another one leads soon.
-fn succeed(scene: &mut Scene<'_, '_>, old: usize) -> Held {
+fn succeed(scene: &mut Scene<'_, '_>, old: usize) -> Checked {
     let others = scene.all_but(&[old]);
     scene.crash(old);
     scene.until(VACANT_MAX, "another one leads", |scene| scene.reign(&others).is_some())?;
@@ -112,11 +112,11 @@ fn succeed(scene: &mut Scene<'_, '_>, old: usize) -> Held {
 
 /// Failover stays fast when some followers lack the last entry. They are not elected, and do not
 /// delay the others.
-fn heirs_behind(scene: &mut Scene<'_, '_>) -> Held {
+fn heirs_behind(scene: &mut Scene<'_, '_>) -> Checked {
     for _ in 0..DEATHS {
         let old = scene.leader()?;
         let mut behind = scene.all_but(&[old]);
-        behind.shuffle(&mut scene.dice);
+        behind.shuffle(&mut scene.rng);
         behind.truncate(BEHIND);
         scene.hold(old, &behind);
         let last = scene.submit(old);
@@ -127,7 +127,7 @@ fn heirs_behind(scene: &mut Scene<'_, '_>) -> Held {
 }
 
 /// A leader keeps leading when a minority believes that it has crashed.
-fn rumour(scene: &mut Scene<'_, '_>) -> Held {
+fn rumour(scene: &mut Scene<'_, '_>) -> Checked {
     let all = scene.all_but(&[]);
     let first = scene.one_leader(&all)?;
     for by in 1..=scene.size() / 2 {

@@ -8,7 +8,7 @@ use api::cluster::{AdminOp, NodeState, WarningCode};
 use crate::scenario::Scenario;
 use crate::scene::group::GROUP;
 use crate::scene::members::CHANGE_MAX;
-use crate::scene::{Held, Scene, ensure};
+use crate::scene::{Checked, Scene, ensure};
 
 /// Data groups, where a node takes several.
 const GROUPS: u32 = 3;
@@ -36,28 +36,28 @@ pub const ALL: [Scenario; 4] = [
 ];
 
 /// While each initial member in turn is down, a node joins: as learner, fifth voter and spare.
-fn join_while_one_is_dead(scene: &mut Scene<'_, '_>) -> Held {
+fn join_while_one_is_dead(scene: &mut Scene<'_, '_>) -> Checked {
     for (dead, joiner) in (0..3).zip(3..) {
         scene.crash(dead);
         scene.add(joiner, dead + 1);
-        scene.rest()?;
+        scene.quiesce()?;
         scene.serves(joiner)?;
         scene.start(dead);
-        scene.rest()?;
+        scene.quiesce()?;
     }
     scene.shows(0, 5, NodeState::Spare)
 }
 
 /// A node loses its directory as soon as it is registered. That id ends, and it gets the next.
-fn joiner_wiped(scene: &mut Scene<'_, '_>) -> Held {
+fn joiner_wiped(scene: &mut Scene<'_, '_>) -> Checked {
     let leader = scene.leader_of(GroupId::META)?;
     scene.add(3, 0);
     scene.until(CHANGE_MAX, "it is registered", |scene| {
-        scene.stand.node(leader).overview().is_some_and(|it| it.nodes.len() == 4)
+        scene.testbed.node(leader).overview().is_some_and(|it| it.nodes.len() == 4)
     })?;
     scene.pass_some(0..30)?;
-    scene.stand.wipe(3);
-    scene.rest()?;
+    scene.testbed.wipe(3);
+    scene.quiesce()?;
     let id = scene.id(3).map(|id| id.0);
     ensure(id == Some(5), || format!("its id is {id:?}"))?;
     scene.serves(3)
@@ -65,25 +65,25 @@ fn joiner_wiped(scene: &mut Scene<'_, '_>) -> Held {
 
 /// A slow node that every group wants gets the next replica when the last has caught up. So it
 /// does again after it was drained.
-fn one_copy_at_a_time(scene: &mut Scene<'_, '_>) -> Held {
-    scene.stand.node(3).disk.set_sync(Duration::from_millis(40));
+fn one_copy_at_a_time(scene: &mut Scene<'_, '_>) -> Checked {
+    scene.testbed.node(3).disk.set_sync(Duration::from_millis(40));
     scene.add(3, 0);
     watch_copies(scene, 3)?;
-    scene.carry_out(AdminOp::Drain(scene.name(3)))?;
-    scene.rest()?;
-    scene.order(AdminOp::Undrain(scene.name(3)))?;
+    scene.execute(AdminOp::Drain(scene.name(3)))?;
+    scene.quiesce()?;
+    scene.administer(AdminOp::Undrain(scene.name(3)))?;
     watch_copies(scene, 3)
 }
 
 /// Checks that node `n` copies one replica at a time, using the groups' own logs.
-fn watch_copies(scene: &mut Scene<'_, '_>, n: usize) -> Held {
+fn watch_copies(scene: &mut Scene<'_, '_>, n: usize) -> Checked {
     // For each group that has added the node: whether it has applied that entry.
     let caught_up = |scene: &Scene<'_, '_>| -> Vec<bool> {
         let groups = (1..=GROUPS).map(GroupId).filter_map(|gid| {
             let membership = scene.membership(0, gid);
             membership.get_node(&scene.id(n)?)?;
             let added = membership.log_id().as_ref()?.index;
-            Some(scene.stand.node(n).replica(gid).is_some_and(|it| it.applied_index() >= added))
+            Some(scene.testbed.node(n).replica(gid).is_some_and(|it| it.applied_index() >= added))
         });
         groups.collect()
     };
@@ -97,23 +97,23 @@ fn watch_copies(scene: &mut Scene<'_, '_>, n: usize) -> Held {
 
 /// Of two nodes, one votes. It serves alone, even after a restart. The other cannot, until a drain
 /// makes it the voter.
-fn two_nodes(scene: &mut Scene<'_, '_>) -> Held {
+fn two_nodes(scene: &mut Scene<'_, '_>) -> Checked {
     scene.add(1, 0);
-    scene.rest()?;
+    scene.quiesce()?;
     ensure(scene.voters(1, GROUP) == [0], || "node 0 is not the only voter".to_owned())?;
     scene.warns(1, WarningCode::SingleVoter)?;
     scene.crash(1);
     scene.restart(0);
     scene.agree(1)?;
     scene.start(1);
-    scene.rest()?;
+    scene.quiesce()?;
     scene.crash(0);
     scene.warns(1, WarningCode::NoMajority)?;
     scene.pass(Duration::from_secs(2))?;
     scene.no_leader(&[1])?;
-    scene.refuses(1)?;
+    scene.rejects(1)?;
     scene.start(0);
-    scene.carry_out(AdminOp::Drain(scene.name(0)))?;
+    scene.execute(AdminOp::Drain(scene.name(0)))?;
     scene.remove(0)?;
     scene.serves(1)
 }

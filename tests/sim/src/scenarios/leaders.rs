@@ -9,7 +9,7 @@ use api::cluster::AdminOp;
 use crate::scenario::Scenario;
 use crate::scene::group::GROUP;
 use crate::scene::writing::COMMIT_MAX;
-use crate::scene::{Held, Scene, same};
+use crate::scene::{Checked, Scene, same};
 
 /// Scenarios on leadership.
 pub const ALL: [Scenario; 3] = [
@@ -27,7 +27,7 @@ pub const ALL: [Scenario; 3] = [
 const GROUPS: [GroupId; 3] = [GroupId(1), GroupId(2), GroupId(3)];
 
 /// How long a leadership transfer may delay a request.
-const HANDOVER_MAX: Duration = Duration::from_millis(300);
+const TRANSFER_MAX: Duration = Duration::from_millis(300);
 
 /// How long leaders may stay uneven.
 const UNEVEN_MAX: Duration = Duration::from_secs(35);
@@ -37,7 +37,7 @@ const A_WHILE: Duration = Duration::from_secs(2);
 
 /// Nodes 0 and 3 share a machine, and so share no group. Leaders are balanced on request, and also
 /// automatically.
-fn leaders_spread(scene: &mut Scene<'_, '_>) -> Held {
+fn leaders_spread(scene: &mut Scene<'_, '_>) -> Checked {
     let machines = |scene: &Scene<'_, '_>| {
         let leaders = GROUPS.into_iter().filter_map(|gid| scene.newest_leader(gid));
         BTreeSet::from_iter(leaders.map(|n| n % 3)).len()
@@ -50,9 +50,9 @@ fn leaders_spread(scene: &mut Scene<'_, '_>) -> Held {
     scene.under_load(|scene| {
         scene.seat(&GROUPS.map(|gid| (gid, 1)))?;
         scene.pass(A_WHILE)?;
-        scene.carry_out(AdminOp::BalanceLeaders)
+        scene.execute(AdminOp::BalanceLeaders)
     })?;
-    probes.into_iter().try_for_each(|probe| probe.end(scene, HANDOVER_MAX).map(drop))?;
+    probes.into_iter().try_for_each(|probe| probe.end(scene, TRANSFER_MAX).map(drop))?;
     same("machines that lead", machines(scene), 3)?;
     scene.seat(&GROUPS.map(|gid| (gid, 2)))?;
     scene.until(UNEVEN_MAX, "the leaders spread", |scene| machines(scene) == 3).map(drop)
@@ -60,30 +60,30 @@ fn leaders_spread(scene: &mut Scene<'_, '_>) -> Held {
 
 /// A node whose writes wait 500 ms on average for a sync transfers its leadership, and disturbs no
 /// other group.
-fn slow_disk(scene: &mut Scene<'_, '_>) -> Held {
+fn slow_disk(scene: &mut Scene<'_, '_>) -> Checked {
     let trip = scene.next_trip()?;
     let reigns = |scene: &Scene<'_, '_>| {
-        let reign = |gid| Some(*scene.stand.node(0).replica(gid)?.leadership.borrow());
+        let reign = |gid| Some(*scene.testbed.node(0).replica(gid)?.leadership.borrow());
         [GroupId::META, trip.to].map(reign)
     };
     let before = reigns(scene);
     let own = scene.probe(0, scene.staying_row(trip.from)?);
     let other = scene.probe(0, scene.staying_row(trip.to)?);
-    scene.stand.node(1).disk.set_sync(Duration::from_secs(1));
+    scene.testbed.node(1).disk.set_sync(Duration::from_secs(1));
     let has_left = |scene: &Scene<'_, '_>| scene.newest_leader(trip.from).is_some_and(|n| n != 1);
     scene.until(COMMIT_MAX, "it transfers leadership", has_left)?;
     scene.pass(A_WHILE)?;
     own.end(scene, A_WHILE)?;
-    other.end(scene, HANDOVER_MAX)?;
+    other.end(scene, TRANSFER_MAX)?;
     same("leaders", (has_left(scene), reigns(scene)), (true, before))
 }
 
 /// A group without its own timers keeps its leader, and elects another when that is cut off.
-fn idle_group_elects(scene: &mut Scene<'_, '_>) -> Held {
+fn idle_group_elects(scene: &mut Scene<'_, '_>) -> Checked {
     let (leader, term) = (scene.leader_of(GROUP)?, scene.term(0));
     scene.pass(A_WHILE * 2)?;
     same("the term", scene.leads(leader), Some(term))?;
     scene.cut(leader);
     scene.until(A_WHILE, "the others elect", |it| it.reign(&it.connected()).is_some())?;
-    scene.refuses(leader)
+    scene.rejects(leader)
 }

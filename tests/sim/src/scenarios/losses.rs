@@ -7,7 +7,7 @@ use api::cluster::{AdminOp, NodeState, Setting};
 use crate::scenario::Scenario;
 use crate::scene::group::GROUP;
 use crate::scene::members::{CHANGE_MAX, one_of};
-use crate::scene::{Held, Scene, ensure};
+use crate::scene::{Checked, Scene, ensure};
 
 /// Longer than a wiped node waits for its name, with an election after it.
 const NAME_IS_FREE: Duration = Duration::from_secs(13);
@@ -26,8 +26,8 @@ pub const ALL: [Scenario; 3] = [
 
 /// The spare replaces a crashed leader. When the old leader returns, the group needs another
 /// replica, but adds the node only after it has deleted its old replica.
-fn dead_node_returns(scene: &mut Scene<'_, '_>) -> Held {
-    scene.carry_out(AdminOp::Set(vec![Setting::ReplaceAfterMs(Some(3_000))]))?;
+fn dead_node_returns(scene: &mut Scene<'_, '_>) -> Checked {
+    scene.execute(AdminOp::Set(vec![Setting::ReplaceAfterMs(Some(3_000))]))?;
     let dead = scene.leader_of(GROUP)?;
     let (id, spare) = (scene.id(dead), one_of(&scene.connected(), &scene.holders())?);
     scene.crash(dead);
@@ -35,16 +35,16 @@ fn dead_node_returns(scene: &mut Scene<'_, '_>) -> Held {
     scene.until(CHANGE_MAX, "the spare has its place", |scene| {
         scene.voters(spare, GROUP).len() == 3 && scene.membership(spare, GROUP).nodes().count() == 3
     })?;
-    scene.rest()?;
-    scene.order(AdminOp::Set(vec![Setting::Replicas(4)]))?;
+    scene.quiesce()?;
+    scene.administer(AdminOp::Set(vec![Setting::Replicas(4)]))?;
     scene.start(dead);
     scene.until(CHANGE_MAX, "it deletes its replica", |scene| {
-        !scene.stand.node(dead).stores(GROUP)
+        !scene.testbed.node(dead).stores(GROUP)
     })?;
     let members = scene.membership(spare, GROUP).nodes().count();
     ensure(members == 3, || "it was taken in with its old replica".to_owned())?;
-    scene.carry_out(AdminOp::Drain(scene.name(spare)))?;
-    scene.rest()?;
+    scene.execute(AdminOp::Drain(scene.name(spare)))?;
+    scene.quiesce()?;
     let is_back = scene.id(dead) == id && scene.voters(dead, GROUP).contains(&dead);
     ensure(is_back, || format!("{dead} does not vote under its id"))
 }
@@ -52,40 +52,40 @@ fn dead_node_returns(scene: &mut Scene<'_, '_>) -> Held {
 /// A leader's directory is copied, and the node is later removed. Started from the copy, it first
 /// reaches only a node that missed the removal, then all nodes. It serves no request, stops, and
 /// deletes nothing.
-fn removed_node_returns(scene: &mut Scene<'_, '_>) -> Held {
+fn removed_node_returns(scene: &mut Scene<'_, '_>) -> Checked {
     let gone = scene.leader_of(GROUP)?;
     let (behind, other) = (scene.after(gone, 1), scene.after(gone, 2));
     scene.crash(gone);
-    let backup = scene.stand.node(gone).back_up();
+    let backup = scene.testbed.node(gone).back_up();
     scene.cut(behind);
-    scene.carry_out(AdminOp::Remove(scene.name(gone)))?;
+    scene.execute(AdminOp::Remove(scene.name(gone)))?;
     scene.start(gone);
-    scene.see_off(gone)?;
-    scene.stand.node(gone).restore(&backup);
+    scene.await_removal(gone)?;
+    scene.testbed.node(gone).restore(&backup);
     scene.split(&[gone, behind]);
     scene.add(gone, behind);
     scene.serves(other)?;
     scene.pass(Duration::from_secs(2))?;
-    [gone, behind].into_iter().try_for_each(|n| scene.refuses(n))?;
-    scene.mend();
-    scene.see_off(gone)?;
-    ensure(scene.stand.node(gone).stores(GROUP), || "it deleted its replica".to_owned())
+    [gone, behind].into_iter().try_for_each(|n| scene.rejects(n))?;
+    scene.heal();
+    scene.await_removal(gone)?;
+    ensure(scene.testbed.node(gone).stores(GROUP), || "it deleted its replica".to_owned())
 }
 
 /// Of the two voters that have a write, one is dead and one wiped. With the wiped one's vote the
 /// third would lead without the write. It gets a new id when the dead one is back.
-fn wiped_voter(scene: &mut Scene<'_, '_>) -> Held {
+fn wiped_voter(scene: &mut Scene<'_, '_>) -> Checked {
     let dead = scene.leader_of(GROUP)?;
     let (wiped, behind) = (scene.after(dead, 1), scene.after(dead, 2));
     scene.crash(behind);
     scene.agree(2)?;
     scene.crash(dead);
-    scene.stand.wipe(wiped);
+    scene.testbed.wipe(wiped);
     scene.start(behind);
     scene.pass(NAME_IS_FREE)?;
-    [behind, wiped].into_iter().try_for_each(|n| scene.refuses(n))?;
+    [behind, wiped].into_iter().try_for_each(|n| scene.rejects(n))?;
     scene.start(dead);
-    scene.rest()?;
+    scene.quiesce()?;
     let id = scene.id(wiped).map(|id| id.0);
     ensure(id == Some(4), || format!("its id is {id:?}"))?;
     scene.serves(wiped)

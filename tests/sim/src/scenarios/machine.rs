@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use oracle::workload::{Action, Reply};
 
-use crate::clerk::Answer;
+use crate::clerk::Response;
 use crate::scenario::{SNAPSHOT_LOG_BYTES, Scenario};
 use crate::scene::writing::COMMIT_MAX;
-use crate::scene::{Held, Scene, ensure};
+use crate::scene::{Checked, Scene, ensure};
 
 /// A replicated counter: a list whose length counts.
 pub const ALL: [Scenario; 8] = [
     Scenario::new("rsm_basic", 3, |scene| {
         for expected in 1..=10 {
             let given = scene.give_to(COUNTER);
-            answers_in_order(scene, &[given], expected)?;
+            responses_in_order(scene, &[given], expected)?;
         }
         scene.agree_all().map(drop)
     })
@@ -44,14 +44,14 @@ const COUNTER: &str = "list-counter";
 const SOON: Duration = Duration::from_secs(1);
 
 /// The longest time that a stopping node waits for a leadership transfer.
-const HANDOVER_MAX: Duration = Duration::from_millis(2_100);
+const TRANSFER_MAX: Duration = Duration::from_millis(2_100);
 
 /// The timeout of a request that may get no response.
-const PATIENT: Duration = Duration::from_secs(30);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the sorted counter values in these responses.
-fn counted(given: &[Answer]) -> Vec<usize> {
-    let count = |answer: &Answer| match answer.get() {
+fn counted(given: &[Response]) -> Vec<usize> {
+    let count = |response: &Response| match response.get() {
         Some(Reply::Done { row: Some(row), .. }) => {
             row.value.as_deref().map_or(0, |value| value.matches(';').count())
         }
@@ -63,7 +63,7 @@ fn counted(given: &[Answer]) -> Vec<usize> {
 }
 
 /// Checks that the responses have the consecutive counts from `first` on, each once.
-fn answers_in_order(scene: &mut Scene<'_, '_>, given: &[Answer], first: usize) -> Held {
+fn responses_in_order(scene: &mut Scene<'_, '_>, given: &[Response], first: usize) -> Checked {
     scene.all_done(given, COMMIT_MAX)?;
     let counted = counted(given);
     let expected: Vec<usize> = (first..first + given.len()).collect();
@@ -71,12 +71,12 @@ fn answers_in_order(scene: &mut Scene<'_, '_>, given: &[Answer], first: usize) -
 }
 
 /// Increments the counter `times` times, and expects the counts from `first` on.
-fn count_on(scene: &mut Scene<'_, '_>, first: usize, times: usize) -> Held {
+fn count_on(scene: &mut Scene<'_, '_>, first: usize, times: usize) -> Checked {
     let given: Vec<_> = (0..times).map(|_| scene.give_to(COUNTER)).collect();
-    answers_in_order(scene, &given, first)
+    responses_in_order(scene, &given, first)
 }
 
-fn rsm_concurrent(scene: &mut Scene<'_, '_>) -> Held {
+fn rsm_concurrent(scene: &mut Scene<'_, '_>) -> Checked {
     let clerks = scene.clerks(10);
     let mut given = Vec::new();
     for _ in 0..5 {
@@ -85,11 +85,11 @@ fn rsm_concurrent(scene: &mut Scene<'_, '_>) -> Held {
             given.push(clerk.settle(COUNTER, command));
         }
     }
-    answers_in_order(scene, &given, 1)?;
+    responses_in_order(scene, &given, 1)?;
     scene.agree_all().map(drop)
 }
 
-fn rsm_leader_failure(scene: &mut Scene<'_, '_>) -> Held {
+fn rsm_leader_failure(scene: &mut Scene<'_, '_>) -> Checked {
     count_on(scene, 1, 10)?;
     let leader = scene.leader()?;
     scene.cut(leader);
@@ -102,15 +102,17 @@ fn rsm_leader_failure(scene: &mut Scene<'_, '_>) -> Held {
 
 /// Sends 100 requests to an isolated leader. None succeeds while it is isolated, and all end once
 /// it reconnects.
-fn rsm_leader_partition(scene: &mut Scene<'_, '_>) -> Held {
+fn rsm_leader_partition(scene: &mut Scene<'_, '_>) -> Checked {
     let leader = scene.leader()?;
     scene.cut(leader);
-    let alone: Vec<Answer> = (0..100)
-        .map(|n| scene.runner().submit(leader, &row(n), Action::Put("x".to_owned()), PATIENT))
+    let alone: Vec<Response> = (0..100)
+        .map(|n| {
+            scene.runner().submit(leader, &row(n), Action::Put("x".to_owned()), CLIENT_TIMEOUT)
+        })
         .collect();
     scene.commit(10)?;
     scene.pass(SOON)?;
-    ensure(!alone.iter().any(Answer::is_done), || "served without a majority".to_owned())?;
+    ensure(!alone.iter().any(Response::is_done), || "served without a majority".to_owned())?;
     scene.join(leader);
     all_end(scene, &alone)?;
     scene.agree_all().map(drop)
@@ -122,13 +124,13 @@ fn row(n: usize) -> String {
 }
 
 /// Every call ends soon, one way or the other.
-fn all_end(scene: &mut Scene<'_, '_>, calls: &[Answer]) -> Held {
+fn all_end(scene: &mut Scene<'_, '_>, calls: &[Response]) -> Checked {
     scene.pass(SOON)?;
     let open = calls.iter().filter(|call| call.get().is_none()).count();
     ensure(open == 0, || format!("{open} of {} calls have no response", calls.len()))
 }
 
-fn rsm_restart_replay(scene: &mut Scene<'_, '_>) -> Held {
+fn rsm_restart_replay(scene: &mut Scene<'_, '_>) -> Checked {
     count_on(scene, 1, 100)?;
     scene.restart_all();
     count_on(scene, 101, 1)?;
@@ -136,11 +138,13 @@ fn rsm_restart_replay(scene: &mut Scene<'_, '_>) -> Held {
 }
 
 /// Requests from before a restart are not confused with later ones.
-fn rsm_restart_submit(scene: &mut Scene<'_, '_>) -> Held {
+fn rsm_restart_submit(scene: &mut Scene<'_, '_>) -> Checked {
     count_on(scene, 1, 100)?;
     let leader = scene.leader()?;
     let before: Vec<_> = (0..10)
-        .map(|n| scene.runner().submit(leader, &row(n), Action::Put("old".to_owned()), PATIENT))
+        .map(|n| {
+            scene.runner().submit(leader, &row(n), Action::Put("old".to_owned()), CLIENT_TIMEOUT)
+        })
         .collect();
     scene.pass_some(0..20)?;
     scene.restart_all();
@@ -148,7 +152,7 @@ fn rsm_restart_submit(scene: &mut Scene<'_, '_>) -> Held {
     let after: Vec<_> = (0..10)
         .map(|n| {
             let put = Action::Put("new".to_owned());
-            scene.runner().submit(n % 3, &row(n), put, PATIENT)
+            scene.runner().submit(n % 3, &row(n), put, CLIENT_TIMEOUT)
         })
         .collect();
     scene.all_done(&after, COMMIT_MAX)?;
@@ -157,19 +161,19 @@ fn rsm_restart_submit(scene: &mut Scene<'_, '_>) -> Held {
 
 /// A node that stops leaves no request pending. It first keeps serving while it waits for another
 /// node to lead, which none does here.
-fn rsm_shutdown(scene: &mut Scene<'_, '_>) -> Held {
+fn rsm_shutdown(scene: &mut Scene<'_, '_>) -> Checked {
     let calls: Vec<_> = (0..30)
         .map(|n| {
             let action = if n % 2 == 0 { Action::Put("x".to_owned()) } else { Action::Get };
-            scene.runner().submit(n % 3, &row(n), action, PATIENT)
+            scene.runner().submit(n % 3, &row(n), action, CLIENT_TIMEOUT)
         })
         .collect();
     scene.pass_some(0..20)?;
     let readers: Vec<_> = (0..scene.size())
-        .filter_map(|n| Some((scene.stand.nodes.get(n)?.running()?, scene.replica(n)?)))
+        .filter_map(|n| Some((scene.testbed.nodes.get(n)?.running()?, scene.replica(n)?)))
         .collect();
     scene.stop_all();
-    scene.until(HANDOVER_MAX, "every node stops", |scene| {
+    scene.until(TRANSFER_MAX, "every node stops", |scene| {
         (0..scene.size()).all(|n| scene.replica(n).is_none())
     })?;
     // A late read finds the state closed, which must not be reported as a disk fault.
@@ -184,7 +188,7 @@ fn rsm_shutdown(scene: &mut Scene<'_, '_>) -> Held {
 }
 
 /// A log that is trimmed behind every thousand bytes, and a restart from what is left.
-fn rsm_snapshot(scene: &mut Scene<'_, '_>) -> Held {
+fn rsm_snapshot(scene: &mut Scene<'_, '_>) -> Checked {
     scene.trim()?;
     for n in 1..=100 {
         // Nodes check their log size once a second, which is often enough for five commands.

@@ -6,7 +6,7 @@ use rand::RngExt;
 
 use crate::scenario::Scenario;
 use crate::scene::writing::COMMIT_MAX;
-use crate::scene::{Held, Scene, ensure};
+use crate::scene::{Checked, Scene, ensure};
 
 /// Scenarios that trigger snapshots explicitly.
 pub const ALL: [Scenario; 7] = [
@@ -49,7 +49,7 @@ enum Net {
 }
 
 /// Commands, and a snapshot after every ten.
-fn fill(scene: &mut Scene<'_, '_>, commands: usize) -> Held {
+fn fill(scene: &mut Scene<'_, '_>, commands: usize) -> Checked {
     for n in 1..=commands {
         scene.commit(1)?;
         if n % INTERVAL == 0 {
@@ -59,7 +59,7 @@ fn fill(scene: &mut Scene<'_, '_>, commands: usize) -> Held {
     Ok(())
 }
 
-fn snapshot_basic(scene: &mut Scene<'_, '_>) -> Held {
+fn snapshot_basic(scene: &mut Scene<'_, '_>) -> Checked {
     scene.trim()?;
     for _ in 0..ROUNDS {
         scene.commit(INTERVAL - 1)?;
@@ -72,7 +72,7 @@ fn snapshot_basic(scene: &mut Scene<'_, '_>) -> Held {
 }
 
 /// A node is away until the others have purged what it lacks.
-fn lag(scene: &mut Scene<'_, '_>, away: Away, net: Net) -> Held {
+fn lag(scene: &mut Scene<'_, '_>, away: Away, net: Net) -> Checked {
     scene.trim()?;
     if net == Net::Lossy {
         scene.unreliable();
@@ -102,10 +102,10 @@ fn lag(scene: &mut Scene<'_, '_>, away: Away, net: Net) -> Held {
     scene.agree_all().map(drop)
 }
 
-fn snapshot_all_crash(scene: &mut Scene<'_, '_>) -> Held {
+fn snapshot_all_crash(scene: &mut Scene<'_, '_>) -> Checked {
     scene.trim()?;
     for _ in 0..5 {
-        let commands = scene.dice.random_range(INTERVAL / 2..INTERVAL * 3 / 2);
+        let commands = scene.rng.random_range(INTERVAL / 2..INTERVAL * 3 / 2);
         fill(scene, commands)?;
         let before = scene.agree_all()?;
         scene.restart_all();
@@ -116,7 +116,7 @@ fn snapshot_all_crash(scene: &mut Scene<'_, '_>) -> Held {
 }
 
 /// A snapshot outlives a start after which there is only one more entry.
-fn snapshot_init(scene: &mut Scene<'_, '_>) -> Held {
+fn snapshot_init(scene: &mut Scene<'_, '_>) -> Checked {
     fill(scene, INTERVAL + 1)?;
     let before = scene.value()?;
     for _ in 0..2 {

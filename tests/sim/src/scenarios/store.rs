@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use oracle::workload::Action;
 
-use crate::clerk::{Answer, Clerk};
+use crate::clerk::{Clerk, Response};
 use crate::scenario::{SNAPSHOT_LOG_BYTES, Scenario};
 use crate::scene::writing::COMMIT_MAX;
-use crate::scene::{Held, Scene, ensure};
+use crate::scene::{Checked, Scene, ensure};
 
 /// Single situations of the store.
 pub const ALL: [Scenario; 5] = [
@@ -39,19 +39,19 @@ fn one_by_one(
     scene: &mut Scene<'_, '_>,
     clerk: &Clerk,
     actions: impl Iterator<Item = (String, Action)>,
-) -> Held<Duration> {
-    let start = scene.stand.sim.elapsed();
+) -> Checked<Duration> {
+    let start = scene.testbed.sim.elapsed();
     let mut count = 0;
     for (row, action) in actions {
-        let asked = clerk.settle(&row, action);
-        scene.until(COMMIT_MAX, "the request succeeds", |_| asked.is_done())?;
+        let sent = clerk.settle(&row, action);
+        scene.until(COMMIT_MAX, "the request succeeds", |_| sent.is_done())?;
         count += 1;
     }
-    Ok((scene.stand.sim.elapsed() - start) / count)
+    Ok((scene.testbed.sim.elapsed() - start) / count)
 }
 
 /// A thousand appends, one after the other, take a syncing majority and two hops each.
-fn speed(scene: &mut Scene<'_, '_>) -> Held {
+fn speed(scene: &mut Scene<'_, '_>) -> Checked {
     const TAKES_MAX: Duration = Duration::from_micros(33_300);
     let leader = scene.leader()?;
     let clerk = scene.clerk([leader]);
@@ -61,7 +61,7 @@ fn speed(scene: &mut Scene<'_, '_>) -> Held {
 }
 
 /// A minority serves nothing. Its pending requests succeed after the partition heals.
-fn one_partition(scene: &mut Scene<'_, '_>) -> Held {
+fn one_partition(scene: &mut Scene<'_, '_>) -> Checked {
     let leader = scene.leader()?;
     let [a, b, c, d] = [1, 2, 3, 4].map(|by| scene.after(leader, by));
     scene.split(&[leader, a]);
@@ -75,16 +75,16 @@ fn one_partition(scene: &mut Scene<'_, '_>) -> Held {
         reader.settle("row-1", Action::Get),
     ];
     scene.pass(SOON)?;
-    ensure(!alone.iter().any(Answer::is_done), || "a minority served".to_owned())?;
+    ensure(!alone.iter().any(Response::is_done), || "a minority served".to_owned())?;
     let again = many.settle("row-1", Action::Put("more".to_owned()));
     scene.until(SOON, "the majority still serves", |_| again.is_done())?;
 
-    scene.mend();
+    scene.heal();
     scene.all_done(&alone, COMMIT_MAX)
 }
 
 /// The majority purges entries that a node lacks. That node is then needed for a majority.
-fn snapshot_rpc(scene: &mut Scene<'_, '_>) -> Held {
+fn snapshot_rpc(scene: &mut Scene<'_, '_>) -> Checked {
     let all = scene.clerk(0..3);
     one_by_one(scene, &all, [("row-a".to_owned(), Action::Put("A".to_owned()))].into_iter())?;
     scene.split(&[0, 1]);
@@ -107,17 +107,17 @@ fn snapshot_rpc(scene: &mut Scene<'_, '_>) -> Held {
         ("row-49", Action::Get),
     ];
     one_by_one(scene, &many, rows.into_iter().map(|(row, action)| (row.to_owned(), action)))?;
-    scene.mend();
+    scene.heal();
     scene.agree_all().map(drop)
 }
 
-fn logs_are_short(scene: &Scene<'_, '_>) -> Held {
+fn logs_are_short(scene: &Scene<'_, '_>) -> Checked {
     let longest = scene.connected().into_iter().map(|n| scene.log_bytes(n)).max();
     ensure(longest <= Some(LOG_BYTES_MAX), || format!("a log holds {longest:?} bytes"))
 }
 
 /// An overwritten value leaves only its dedup record in the snapshot.
-fn snapshot_size(scene: &mut Scene<'_, '_>) -> Held {
+fn snapshot_size(scene: &mut Scene<'_, '_>) -> Checked {
     const REQUESTS: u64 = 800;
     const ROW_BYTES: u64 = 500;
     /// The size of a request's dedup record.

@@ -8,23 +8,23 @@ use std::time::Duration;
 
 use crate::clerk::Clerk;
 use crate::scenario::{SNAPSHOT_LOG_BYTES, Scenario};
-use crate::scene::{Held, Scene, ensure};
+use crate::scene::{Checked, Scene, ensure};
 
-const CALM: Ordeal =
-    Ordeal { clients: 1, rows: Rows::OneEach, loses: false, restarts: false, parts: false };
-const LOSSY: Ordeal = Ordeal { clients: 5, loses: true, ..CALM };
-const RESTARTED: Ordeal = Ordeal { restarts: true, ..CALM };
-const PARTED: Ordeal = Ordeal { parts: true, ..CALM };
-const CRASHED: Ordeal = Ordeal { clients: 5, restarts: true, ..CALM };
-const EVERYTHING: Ordeal =
-    Ordeal { clients: 5, loses: true, restarts: true, parts: true, rows: Rows::OneEach };
-const RANDOM: Ordeal = Ordeal { clients: 15, rows: Rows::Any, ..EVERYTHING };
+const CALM: Stress =
+    Stress { clients: 1, rows: Rows::OneEach, loses: false, restarts: false, parts: false };
+const LOSSY: Stress = Stress { clients: 5, loses: true, ..CALM };
+const RESTARTED: Stress = Stress { restarts: true, ..CALM };
+const PARTED: Stress = Stress { parts: true, ..CALM };
+const CRASHED: Stress = Stress { clients: 5, restarts: true, ..CALM };
+const EVERYTHING: Stress =
+    Stress { clients: 5, loses: true, restarts: true, parts: true, rows: Rows::OneEach };
+const RANDOM: Stress = Stress { clients: 15, rows: Rows::Any, ..EVERYTHING };
 
 /// The combinations of faults.
 pub const ALL: [Scenario; 19] = [
     Scenario::new("kv_basic", 5, |scene| CALM.play(scene))
         .about("One client reads and appends, without faults"),
-    Scenario::new("kv_concurrent", 5, |scene| Ordeal { clients: 5, ..CALM }.play(scene))
+    Scenario::new("kv_concurrent", 5, |scene| Stress { clients: 5, ..CALM }.play(scene))
         .about("Five clients read and append, without faults"),
     Scenario::new("kv_unreliable", 5, |scene| LOSSY.play(scene))
         .about("Five clients read and append over a lossy network"),
@@ -33,7 +33,7 @@ pub const ALL: [Scenario; 19] = [
     Scenario::new("many_partitions_one_client", 5, |scene| PARTED.play(scene))
         .about("One client, with random partitions"),
     Scenario::new("many_partitions_many_clients", 5, |scene| {
-        Ordeal { clients: 5, ..PARTED }.play(scene)
+        Stress { clients: 5, ..PARTED }.play(scene)
     })
     .about("Five clients, with random partitions"),
     Scenario::new("persist_one_client", 5, |scene| RESTARTED.play(scene))
@@ -41,10 +41,10 @@ pub const ALL: [Scenario; 19] = [
     Scenario::new("persist_concurrent", 5, |scene| CRASHED.play(scene))
         .about("Five clients, with restarts of all nodes"),
     Scenario::new("persist_concurrent_unreliable", 5, |scene| {
-        Ordeal { loses: true, ..CRASHED }.play(scene)
+        Stress { loses: true, ..CRASHED }.play(scene)
     })
     .about("Five clients, with restarts and message loss"),
-    Scenario::new("persist_partition", 5, |scene| Ordeal { parts: true, ..CRASHED }.play(scene))
+    Scenario::new("persist_partition", 5, |scene| Stress { parts: true, ..CRASHED }.play(scene))
         .about("Five clients, with restarts and partitions"),
     Scenario::new("persist_partition_unreliable", 5, |scene| EVERYTHING.play(scene))
         .about("Five clients, with restarts, partitions and message loss"),
@@ -54,7 +54,7 @@ pub const ALL: [Scenario; 19] = [
         .with_snapshots()
         .about("One client, with snapshots and restarts"),
     Scenario::new("snapshot_recover_many_clients", 5, |scene| {
-        Ordeal { clients: 20, ..RESTARTED }.play(scene)
+        Stress { clients: 20, ..RESTARTED }.play(scene)
     })
     .with_snapshots()
     .about("20 clients, with snapshots and restarts"),
@@ -62,7 +62,7 @@ pub const ALL: [Scenario; 19] = [
         .with_snapshots()
         .about("Five clients, with snapshots and message loss"),
     Scenario::new("snapshot_unreliable_recover", 5, |scene| {
-        Ordeal { loses: true, ..CRASHED }.play(scene)
+        Stress { loses: true, ..CRASHED }.play(scene)
     })
     .with_snapshots()
     .about("Five clients, with snapshots, restarts and message loss"),
@@ -77,7 +77,7 @@ pub const ALL: [Scenario; 19] = [
     .with_snapshots()
     .about("15 clients on shared rows, with snapshots, restarts, partitions and loss"),
     Scenario::new("snapshot_concurrent_partition", 5, |scene| {
-        Ordeal { clients: 5, ..PARTED }.play(scene)
+        Stress { clients: 5, ..PARTED }.play(scene)
     })
     .with_snapshots()
     .about("Five clients, with snapshots and partitions"),
@@ -109,7 +109,7 @@ enum Rows {
 
 /// The workload and faults of a scenario.
 #[derive(Clone, Copy)]
-struct Ordeal {
+struct Stress {
     clients: usize,
     rows: Rows,
     /// Messages are lost.
@@ -120,8 +120,8 @@ struct Ordeal {
     parts: bool,
 }
 
-impl Ordeal {
-    fn play(self, scene: &mut Scene<'_, '_>) -> Held {
+impl Stress {
+    fn play(self, scene: &mut Scene<'_, '_>) -> Checked {
         if self.loses {
             scene.unreliable();
         }
@@ -133,19 +133,19 @@ impl Ordeal {
         scene.agree_all().map(drop)
     }
 
-    fn round(self, scene: &mut Scene<'_, '_>, clerks: &[Clerk]) -> Held {
+    fn round(self, scene: &mut Scene<'_, '_>, clerks: &[Clerk]) -> Checked {
         for (n, clerk) in clerks.iter().enumerate() {
             clerk.work(self.rows_of(n));
         }
-        let end = scene.stand.sim.elapsed() + ROUND;
-        while scene.stand.sim.elapsed() < end {
+        let end = scene.testbed.sim.elapsed() + ROUND;
+        while scene.testbed.sim.elapsed() < end {
             if self.parts {
                 scene.split_anyhow();
             }
             scene.pass_some(1_000..1_200)?;
         }
-        scene.mend();
-        clerks.iter().for_each(Clerk::rest);
+        scene.heal();
+        clerks.iter().for_each(Clerk::stop);
         scene.until(LAST, "every client has its last response", |_| {
             clerks.iter().all(Clerk::is_idle)
         })?;
@@ -176,15 +176,15 @@ impl Ordeal {
 }
 
 /// Five clients append to one row, ten times each.
-fn one_key(scene: &mut Scene<'_, '_>) -> Held {
+fn one_key(scene: &mut Scene<'_, '_>) -> Checked {
     scene.unreliable();
     let clerks = scene.clerks(5);
-    let mut asked = Vec::new();
+    let mut sent = Vec::new();
     for clerk in &clerks {
         for _ in 0..10 {
             let command = scene.command();
-            asked.push(clerk.settle("list-k", command));
+            sent.push(clerk.settle("list-k", command));
         }
     }
-    scene.all_done(&asked, Duration::from_secs(60))
+    scene.all_done(&sent, Duration::from_secs(60))
 }

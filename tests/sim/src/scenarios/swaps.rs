@@ -9,9 +9,9 @@ use api::{GroupId, NodeId};
 use crate::scenario::Scenario;
 use crate::scene::group::GROUP;
 use crate::scene::members::{CHANGE_MAX, one_of};
-use crate::scene::network::Blow;
+use crate::scene::network::FailureMode;
 use crate::scene::writing::COMMIT_MAX;
-use crate::scene::{Held, Scene, ensure};
+use crate::scene::{Checked, Scene, ensure};
 
 const META: GroupId = GroupId::META;
 
@@ -23,14 +23,20 @@ pub const ALL: [Scenario; 8] = [
     with_spare("groups_close_and_open", |scene| scene.under_load(groups_close_and_open))
         .with_snapshots()
         .about("A replica moves back and forth, and no request fails at either node"),
-    with_spare("swap_leader_dies", |scene| scene.under_load(|it| swap(it, GROUP, Blow::Kill)))
-        .about("A drain completes although the leader crashes at every step"),
-    with_spare("swap_leader_freezes", |scene| scene.under_load(|it| swap(it, GROUP, Blow::Freeze)))
-        .about("A drain completes although the leader freezes at every step"),
-    with_spare("swap_meta_leader_dies", |scene| scene.under_load(|it| swap(it, META, Blow::Kill)))
-        .about("A drain completes although the meta leader crashes at every step"),
+    with_spare("swap_leader_dies", |scene| {
+        scene.under_load(|it| swap(it, GROUP, FailureMode::Kill))
+    })
+    .about("A drain completes although the leader crashes at every step"),
+    with_spare("swap_leader_freezes", |scene| {
+        scene.under_load(|it| swap(it, GROUP, FailureMode::Freeze))
+    })
+    .about("A drain completes although the leader freezes at every step"),
+    with_spare("swap_meta_leader_dies", |scene| {
+        scene.under_load(|it| swap(it, META, FailureMode::Kill))
+    })
+    .about("A drain completes although the meta leader crashes at every step"),
     with_spare("swap_meta_leader_freezes", |scene| {
-        scene.under_load(|it| swap(it, META, Blow::Freeze))
+        scene.under_load(|it| swap(it, META, FailureMode::Freeze))
     })
     .about("A drain completes although the meta leader freezes at every step"),
     with_spare("swap_without_meta", |scene| scene.under_load(swap_without_meta))
@@ -44,27 +50,27 @@ pub const ALL: [Scenario; 8] = [
         .about("A node that copies a group it once bootstrapped alone does not lead it"),
 ];
 
-const fn with_spare(name: &'static str, play: fn(&mut Scene<'_, '_>) -> Held) -> Scenario {
+const fn with_spare(name: &'static str, play: fn(&mut Scene<'_, '_>) -> Checked) -> Scenario {
     Scenario::new(name, 4, play).with_replicas(3)
 }
 
 /// The leader or a follower moves its replica to the previously drained node. Both serve every
 /// request in the meantime.
-fn groups_close_and_open(scene: &mut Scene<'_, '_>) -> Held {
+fn groups_close_and_open(scene: &mut Scene<'_, '_>) -> Checked {
     for of_leader in [true, false, true] {
         let (leader, holders) = (scene.leader_of(GROUP)?, scene.holders());
         let old = if of_leader { leader } else { one_of(&holders, &[leader])? };
         let new = one_of(&scene.connected(), &holders)?;
-        let drain = scene.order(AdminOp::Drain(scene.name(old)))?;
-        let deadline = scene.stand.sim.elapsed() + CHANGE_MAX;
-        while !drain.is_done(scene.stand) {
-            ensure(scene.stand.sim.elapsed() < deadline, || drain.to_string())?;
+        let drain = scene.administer(AdminOp::Drain(scene.name(old)))?;
+        let deadline = scene.testbed.sim.elapsed() + CHANGE_MAX;
+        while !drain.is_done(scene.testbed) {
+            ensure(scene.testbed.sim.elapsed() < deadline, || drain.to_string())?;
             [old, new].into_iter().try_for_each(|n| scene.serves(n))?;
         }
-        scene.rest()?;
+        scene.quiesce()?;
         ensure(scene.holders() == scene.all_but(&[old]), || format!("{old} has the group"))?;
         scene.serves(old)?;
-        scene.carry_out(AdminOp::Undrain(scene.name(old)))?;
+        scene.execute(AdminOp::Undrain(scene.name(old)))?;
     }
     Ok(())
 }
@@ -82,7 +88,7 @@ struct Step {
 fn step(scene: &Scene<'_, '_>, gid: GroupId) -> Option<Step> {
     let leader = scene.newest_leader(gid)?;
     let (replica, membership) =
-        (scene.stand.node(leader).replica(gid)?, scene.membership(leader, gid));
+        (scene.testbed.node(leader).replica(gid)?, scene.membership(leader, gid));
     Some(Step {
         voters: membership.get_joint_config().clone(),
         members: membership.nodes().count(),
@@ -93,23 +99,24 @@ fn step(scene: &Scene<'_, '_>, gid: GroupId) -> Option<Step> {
 
 /// Drains a voter. Whenever the group's leader reaches a new step, it fails until another node
 /// leads.
-fn swap(scene: &mut Scene<'_, '_>, gid: GroupId, blow: Blow) -> Held {
+fn swap(scene: &mut Scene<'_, '_>, gid: GroupId, mode: FailureMode) -> Checked {
     let old = one_of(&scene.holders(), &scene.all_but(&scene.voters(0, META)))?;
-    let drain = scene.order(AdminOp::Drain(scene.name(old)))?;
+    let drain = scene.administer(AdminOp::Drain(scene.name(old)))?;
     let mut seen = BTreeSet::new();
     loop {
         let new_step = |scene: &Scene<'_, '_>| step(scene, gid).filter(|it| !seen.contains(it));
         scene.until(CHANGE_MAX, "the swap goes on", |scene| {
-            new_step(scene).is_some() || scene.stand.is_time_to_poll() && drain.is_done(scene.stand)
+            new_step(scene).is_some()
+                || scene.testbed.is_time_to_poll() && drain.is_done(scene.testbed)
         })?;
         let Some(step) = new_step(scene) else { break };
         seen.insert(step);
         let leader = scene.leader_of(gid)?;
-        scene.strike(leader, blow);
+        scene.strike(leader, mode);
         scene.until(COMMIT_MAX, "another node leads", |scene| {
             scene.newest_leader(gid).is_some_and(|next| next != leader)
         })?;
-        scene.revive(leader, blow);
+        scene.revive(leader, mode);
     }
     let was_joint = seen.iter().any(|step| step.voters.len() == 2);
     ensure(was_joint && seen.len() >= 5, || format!("leaders failed only in {seen:?}"))
@@ -117,10 +124,10 @@ fn swap(scene: &mut Scene<'_, '_>, gid: GroupId, blow: Blow) -> Held {
 
 /// The meta group loses its majority when the new replica was just added. The old one stays,
 /// and the swap ends when the majority is back.
-fn swap_without_meta(scene: &mut Scene<'_, '_>) -> Held {
+fn swap_without_meta(scene: &mut Scene<'_, '_>) -> Checked {
     let leader = scene.leader_of(GROUP)?;
     let old = one_of(&scene.holders(), &[leader])?;
-    scene.order(AdminOp::Drain(scene.name(old)))?;
+    scene.administer(AdminOp::Drain(scene.name(old)))?;
     scene.until(CHANGE_MAX, "a learner is added", |scene| {
         scene.membership(leader, GROUP).nodes().count() == 4
     })?;
@@ -137,10 +144,10 @@ fn swap_without_meta(scene: &mut Scene<'_, '_>) -> Held {
 
 /// The node that is to take a replica dies while it copies. The other spare takes it, although
 /// dead nodes are never replaced here.
-fn swap_target_dies(scene: &mut Scene<'_, '_>) -> Held {
+fn swap_target_dies(scene: &mut Scene<'_, '_>) -> Checked {
     let (leader, holders) = (scene.leader_of(GROUP)?, scene.holders());
     let old = one_of(&holders, &[leader])?;
-    scene.order(AdminOp::Drain(scene.name(old)))?;
+    scene.administer(AdminOp::Drain(scene.name(old)))?;
     scene.until(CHANGE_MAX, "a copy begins", |scene| scene.holders() != holders)?;
     scene.crash(one_of(&scene.holders(), &holders)?);
     scene.shows(leader, old, NodeState::Drained)
@@ -148,14 +155,14 @@ fn swap_target_dies(scene: &mut Scene<'_, '_>) -> Held {
 
 /// A node rejoins the group that it bootstrapped alone, and is isolated while its new replica still
 /// lists it as the only voter. It must not lead, not even after a restart.
-fn founder_returns(scene: &mut Scene<'_, '_>) -> Held {
+fn founder_returns(scene: &mut Scene<'_, '_>) -> Checked {
     // Every new replica of the group starts from this snapshot.
     scene.trim()?;
     (1..4).for_each(|n| scene.add(n, 0));
-    scene.rest()?;
-    scene.carry_out(AdminOp::Drain(scene.name(0)))?;
-    scene.rest()?;
-    scene.order(AdminOp::Undrain(scene.name(0)))?;
+    scene.quiesce()?;
+    scene.execute(AdminOp::Drain(scene.name(0)))?;
+    scene.quiesce()?;
+    scene.administer(AdminOp::Undrain(scene.name(0)))?;
     let is_alone = |scene: &Scene<'_, '_>| scene.voters(0, GROUP) == [0];
     scene.until(CHANGE_MAX, "it has the first membership", is_alone)?;
     scene.cut(0);
@@ -170,7 +177,7 @@ fn founder_returns(scene: &mut Scene<'_, '_>) -> Held {
     stays_quiet(scene)
 }
 
-fn stays_quiet(scene: &mut Scene<'_, '_>) -> Held {
+fn stays_quiet(scene: &mut Scene<'_, '_>) -> Checked {
     scene.serves(1)?;
     scene.pass(TIMEOUTS)?;
     scene.reads(0)?;

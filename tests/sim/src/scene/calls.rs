@@ -7,20 +7,20 @@ use api::{Condition, Operation};
 use rand::distr::{Alphanumeric, SampleString};
 use tokio::sync::oneshot::Receiver;
 
-use crate::node::Ask;
+use crate::node::Task;
 use crate::scene::members::CHANGE_MAX;
-use crate::scene::{Held, Scene};
+use crate::scene::{Checked, Scene};
 
 /// A call with a long timeout, for requests that should succeed.
-pub const PATIENT: Call = Call::within(Duration::from_secs(5));
+pub const LONG_CALL: Call = Call::within(Duration::from_secs(5));
 
 /// A call with a short timeout, for requests that should fail.
-pub const BRIEF: Call = Call::within(Duration::from_millis(300));
+pub const SHORT_CALL: Call = Call::within(Duration::from_millis(300));
 
 const PAGE_ROWS: usize = 16;
 
 /// A node's response. The outer error means that the call never returned.
-pub type Said<T> = Held<Result<T, RequestError>>;
+pub type CallResult<T> = Checked<Result<T, RequestError>>;
 
 /// A put.
 #[must_use]
@@ -38,37 +38,37 @@ pub fn get(collection: &str, key: &str) -> Get {
 
 impl Scene<'_, '_> {
     /// Waits for the result of a call.
-    pub fn answer<T>(&mut self, mut asked: Receiver<T>) -> Held<T> {
-        self.until(CHANGE_MAX, "a call ends", |_| !asked.is_empty())?;
-        Ok(asked.try_recv().or(Err("a call ended without a result"))?)
+    pub fn wait_for<T>(&mut self, mut sent: Receiver<T>) -> Checked<T> {
+        self.until(CHANGE_MAX, "a call ends", |_| !sent.is_empty())?;
+        Ok(sent.try_recv().or(Err("a call ended without a result"))?)
     }
 
     /// Runs a task on node `n`, and waits for its result.
-    pub fn call<T: Send + 'static>(&mut self, n: usize, ask: impl Ask<T>) -> Held<T> {
-        self.answer(self.stand.node(n).call(ask))
+    pub fn call<T: Send + 'static>(&mut self, n: usize, task: impl Task<T>) -> Checked<T> {
+        self.wait_for(self.testbed.node(n).call(task))
     }
 
     /// Writes through node `n`.
-    pub fn write(&mut self, n: usize, call: Call, write: Write) -> Said<Written> {
+    pub fn write(&mut self, n: usize, call: Call, write: Write) -> CallResult<Written> {
         self.call(n, async move |it| it.write(call, write).await)
     }
 
     /// Makes all writes at once, through the nodes in turn.
-    pub fn write_all(&mut self, writes: Vec<Write>) -> Held<Vec<Written>> {
+    pub fn write_all(&mut self, writes: Vec<Write>) -> Checked<Vec<Written>> {
         let nodes = self.connected().into_iter().cycle();
-        let asked = Vec::from_iter(nodes.zip(writes).map(|(n, write)| {
-            self.stand.node(n).call(async move |it| it.write(PATIENT, write).await)
+        let sent = Vec::from_iter(nodes.zip(writes).map(|(n, write)| {
+            self.testbed.node(n).call(async move |it| it.write(LONG_CALL, write).await)
         }));
-        asked.into_iter().map(|asked| Ok(self.answer(asked)??)).collect()
+        sent.into_iter().map(|sent| Ok(self.wait_for(sent)??)).collect()
     }
 
     /// Gives each row a value of so many random letters.
-    pub fn fill(&mut self, collection: &str, rows: &[String], bytes: usize) -> Held {
+    pub fn fill(&mut self, collection: &str, rows: &[String], bytes: usize) -> Checked {
         let writes = Vec::from_iter(rows.iter().map(|row| {
             put(
                 collection,
                 row,
-                &Alphanumeric.sample_string(&mut self.dice, bytes),
+                &Alphanumeric.sample_string(&mut self.rng, bytes),
                 Condition::Always,
             )
         }));
@@ -76,12 +76,18 @@ impl Scene<'_, '_> {
     }
 
     /// Reads through node `n`.
-    pub fn read(&mut self, n: usize, call: Call, get: Get) -> Said<Option<Row>> {
+    pub fn read(&mut self, n: usize, call: Call, get: Get) -> CallResult<Option<Row>> {
         self.call(n, async move |it| Ok(it.get(call, get).await?.row))
     }
 
     /// Reads a range through node `n`, page by page.
-    pub fn scan(&mut self, n: usize, call: Call, collection: &str, range: Range) -> Said<Vec<Row>> {
+    pub fn scan(
+        &mut self,
+        n: usize,
+        call: Call,
+        collection: &str,
+        range: Range,
+    ) -> CallResult<Vec<Row>> {
         let (collection, consistency) = (collection.to_owned(), Consistency::Linearizable);
         let mut scan = Scan { collection, range, limit: PAGE_ROWS, cursor: None, consistency };
         self.call(n, async move |it| {
@@ -98,7 +104,7 @@ impl Scene<'_, '_> {
     }
 
     /// Drops a collection through node `n`.
-    pub fn drop_collection(&mut self, n: usize, call: Call, name: &'static str) -> Said<()> {
+    pub fn drop_collection(&mut self, n: usize, call: Call, name: &'static str) -> CallResult<()> {
         self.call(n, async move |it| it.drop_collection(call, name.to_owned()).await.map(drop))
     }
 }

@@ -6,14 +6,14 @@ use std::time::Duration;
 use api::{GroupId, NodeId};
 use raft::group::Group;
 
-use crate::scene::{Broken, Held, Scene, ensure};
+use crate::scene::{Checked, ScenarioError, Scene, ensure};
 
 /// The first data group.
 pub const GROUP: GroupId = GroupId(1);
 
 /// The number of polls for a leader, and the interval between them.
 const POLLS: usize = 10;
-const POLL_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The timeout for taking a snapshot and purging the log, and the number of attempts.
 const TRIMMING_MAX: Duration = Duration::from_secs(3);
@@ -32,13 +32,13 @@ impl Scene<'_, '_> {
     /// The node's replica of the data group, if it runs.
     #[must_use]
     pub fn replica(&self, n: usize) -> Option<Arc<Group>> {
-        self.stand.nodes.get(n)?.replica(GROUP)
+        self.testbed.nodes.get(n)?.replica(GROUP)
     }
 
     /// The node's id, if it runs.
     #[must_use]
     pub fn id(&self, n: usize) -> Option<NodeId> {
-        Some(self.stand.nodes.get(n)?.running()?.cluster().ok()?.me)
+        Some(self.testbed.nodes.get(n)?.running()?.cluster().ok()?.me)
     }
 
     /// The term in which the node says that it leads.
@@ -68,25 +68,25 @@ impl Scene<'_, '_> {
     }
 
     /// Polls ten times in five seconds for a leader that all these nodes follow.
-    pub fn one_leader(&mut self, among: &[usize]) -> Held<Reign> {
+    pub fn one_leader(&mut self, among: &[usize]) -> Checked<Reign> {
         for _ in 0..POLLS {
-            self.pass(POLL_EVERY)?;
+            self.pass(POLL_INTERVAL)?;
             if let Some(reign) = self.reign(among) {
                 return Ok(reign);
             }
         }
         let seen: Vec<_> = among.iter().map(|n| (*n, self.leads(*n), self.term(*n))).collect();
-        Err(Broken(format!("no leader among {among:?}: (node, leads in, term) {seen:?}")))
+        Err(ScenarioError(format!("no leader among {among:?}: (node, leads in, term) {seen:?}")))
     }
 
     /// Waits for a leader that all connected nodes follow.
-    pub fn leader(&mut self) -> Held<usize> {
+    pub fn leader(&mut self) -> Checked<usize> {
         let connected = self.connected();
         Ok(self.one_leader(&connected)?.leader)
     }
 
     /// Checks that none of these nodes claims to lead.
-    pub fn no_leader(&self, among: &[usize]) -> Held {
+    pub fn no_leader(&self, among: &[usize]) -> Checked {
         let leader = among.iter().find(|n| self.leads(**n).is_some());
         ensure(leader.is_none(), || format!("{leader:?} leads without a majority"))
     }
@@ -138,17 +138,17 @@ impl Scene<'_, '_> {
 
     /// Has every node take a snapshot of what it has applied.
     pub fn request_snapshots(&self) {
-        for node in &self.stand.nodes {
+        for node in &self.testbed.nodes {
             let Some(node) = node.running() else { continue };
             // A node that is starting or stopping takes no snapshot.
-            let _noted = node.request_snapshots();
+            let _requested = node.request_snapshots();
         }
     }
 
     /// Makes every node take a snapshot, and waits until the logs are purged. A leader keeps
     /// entries that it is still sending, and if it is deposed meanwhile, it keeps them until its
     /// next snapshot. That is why this retries.
-    pub fn trim(&mut self) -> Held {
+    pub fn trim(&mut self) -> Checked {
         for _ in 1..TRIMS {
             if self.trim_once().is_ok() {
                 return Ok(());
@@ -158,7 +158,7 @@ impl Scene<'_, '_> {
     }
 
     /// Commits a new entry first, because a node skips a snapshot that would contain nothing new.
-    fn trim_once(&mut self) -> Held {
+    fn trim_once(&mut self) -> Checked {
         let index = self.agree_all()?;
         let held: Vec<_> = self.connected().into_iter().map(|n| (n, self.log_bytes(n))).collect();
         self.request_snapshots();

@@ -11,7 +11,7 @@ use state::data::moves::Stage;
 use crate::frontend::COLLECTION;
 use crate::scene::members::{CHANGE_MAX, load_rows, one_of};
 use crate::scene::writing::{COMMIT_MAX, ROW};
-use crate::scene::{Held, Scene};
+use crate::scene::{Checked, Scene};
 
 /// The entry of a move that a first replica has just applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub enum At {
 }
 
 impl At {
-    /// In their order.
+    /// All steps, in order.
     pub const ALL: [Self; 10] = {
         use At::*;
         [Begin, Receive, Send, Import, Freeze, LastImport, Commit, Activate, Release, Clear]
@@ -71,12 +71,12 @@ impl Scene<'_, '_> {
     /// The newest view of the meta group that any node has.
     #[must_use]
     pub fn meta(&self) -> Arc<MetaState> {
-        let views = self.stand.nodes.iter().filter_map(|node| node.meta());
+        let views = self.testbed.nodes.iter().filter_map(|node| node.meta());
         views.max_by_key(|meta| meta.config).unwrap_or_default()
     }
 
     /// A row of the group that is not in [`shard`].
-    pub fn staying_row(&self, gid: GroupId) -> Held<String> {
+    pub fn staying_row(&self, gid: GroupId) -> Checked<String> {
         let shards = self.meta().owned_by(gid) - ShardSet::from_iter([shard()]);
         let mut rows = (0..u16::MAX).map(|n| format!("probe-{n}"));
         let found = rows.find(|row| shards.contains(of_key(COLLECTION, row.as_bytes())));
@@ -84,26 +84,26 @@ impl Scene<'_, '_> {
     }
 
     /// Runs `play` while a client reads and writes rows of [`shard`].
-    pub fn under_moving_load(&mut self, play: fn(&mut Self) -> Held) -> Held {
+    pub fn under_moving_load(&mut self, play: fn(&mut Self) -> Checked) -> Checked {
         let rows = ["list", "row"].map(|kind| moving_rows(COLLECTION, kind, 2));
         self.under_load_of(1, &rows.concat(), play)
     }
 
     /// Pins all shards in place except those that the load uses, so that rebalancing is fast.
-    pub fn pin_unused(&mut self) -> Held<ShardSet> {
+    pub fn pin_unused(&mut self) -> Checked<ShardSet> {
         let used = load_rows().iter().map(|row| of_key(COLLECTION, row.as_bytes())).collect();
         for (gid, owned) in self.meta().owners() {
-            self.order(AdminOp::Pin { shards: owned - used, to: gid.0 })?;
+            self.administer(AdminOp::Pin { shards: owned - used, to: gid.0 })?;
         }
         Ok(used)
     }
 
     /// Transfers the leadership of each group to the given node.
-    pub fn seat(&mut self, seats: &[(GroupId, usize)]) -> Held {
+    pub fn seat(&mut self, seats: &[(GroupId, usize)]) -> Checked {
         for &(gid, n) in seats {
             let (old, id) = (self.leader_of(gid)?, self.id(n).ok_or("a dead node is to lead")?);
-            if let Some(group) = self.stand.node(old).replica(gid).filter(|_| old != n) {
-                self.stand.node(old).call(async move |_| group.handle.transfer_to(id).await);
+            if let Some(group) = self.testbed.node(old).replica(gid).filter(|_| old != n) {
+                self.testbed.node(old).call(async move |_| group.handle.transfer_to(id).await);
             }
         }
         let leads = |scene: &Self| seats.iter().all(|it| scene.newest_leader(it.0) == Some(it.1));
@@ -112,7 +112,7 @@ impl Scene<'_, '_> {
 
     /// The next trip between two groups, with nodes 0, 1 and 2 as the leaders of the meta group,
     /// the source and the target.
-    pub fn next_trip(&mut self) -> Held<Trip> {
+    pub fn next_trip(&mut self) -> Checked<Trip> {
         let from = self.meta().owner(shard()).ok_or("the shard has no group")?;
         let to = GroupId(3 - from.0);
         self.seat(&[(GroupId::META, 0), (from, 1), (to, 2)])?;
@@ -122,7 +122,7 @@ impl Scene<'_, '_> {
 
     /// For groups with one replica: prepares a move between two groups that are not on the meta
     /// group's node. Also returns the nodes of the meta group, the source and the target.
-    pub fn lone_trip(&mut self) -> Held<(Trip, [usize; 3])> {
+    pub fn lone_trip(&mut self) -> Checked<(Trip, [usize; 3])> {
         let meta = self.leader_of(GroupId::META)?;
         let groups = Arc::clone(&self.meta().groups);
         let mut led = groups.iter().filter_map(|gid| Some((*gid, self.newest_leader(*gid)?)));
@@ -133,20 +133,20 @@ impl Scene<'_, '_> {
     }
 
     /// Moves the shard, and waits until the cluster is quiescent.
-    pub fn move_to(&mut self, to: GroupId) -> Held {
-        self.order(pin(to))?;
-        self.rest()
+    pub fn move_to(&mut self, to: GroupId) -> Checked {
+        self.administer(pin(to))?;
+        self.quiesce()
     }
 
     /// Starts a move, and returns in the tick in which it reaches step `at`.
-    pub fn travel(&mut self, trip: Trip, at: At) -> Held {
+    pub fn travel(&mut self, trip: Trip, at: At) -> Checked {
         // Do not wait for the response: the first steps may happen before it arrives.
-        self.stand.node(one_of(&self.connected(), &[])?).order(pin(trip.to));
+        self.testbed.node(one_of(&self.connected(), &[])?).administer(pin(trip.to));
         self.reach(trip, at)
     }
 
     /// Waits until a move that was already started reaches step `at`.
-    pub fn reach(&mut self, trip: Trip, at: At) -> Held {
+    pub fn reach(&mut self, trip: Trip, at: At) -> Checked {
         let is_there = |scene: &Self| (0..scene.size()).any(|n| scene.is_at(n, trip, at));
         self.until(CHANGE_MAX, &format!("{trip:?} is at {at:?}"), is_there).map(drop)
     }
@@ -154,7 +154,7 @@ impl Scene<'_, '_> {
     /// Whether node `n` shows the trip at that step.
     #[must_use]
     pub fn is_at(&self, n: usize, trip: Trip, at: At) -> bool {
-        let node = self.stand.node(n);
+        let node = self.testbed.node(n);
         let (gid, stage) = match at {
             At::Begin => return node.meta().is_some_and(|it| it.sharding.is_undecided(shard())),
             At::Commit => return node.meta().is_some_and(|it| it.owner(shard()) == Some(trip.to)),
@@ -174,8 +174,8 @@ impl Scene<'_, '_> {
     }
 
     /// Has every connected replica of these groups take a snapshot and purge its log.
-    pub fn trim_groups(&mut self, groups: &[GroupId]) -> Held {
-        let nodes = self.connected().into_iter().map(|n| self.stand.node(n));
+    pub fn trim_groups(&mut self, groups: &[GroupId]) -> Checked {
+        let nodes = self.connected().into_iter().map(|n| self.testbed.node(n));
         let replicas = nodes.flat_map(|node| groups.iter().filter_map(|gid| node.replica(*gid)));
         let goals = Vec::from_iter(replicas.map(|it| (Some(it.applied_index()), it)));
         self.request_snapshots();

@@ -14,7 +14,7 @@ const HELD_BACK: Duration = Duration::from_millis(2_200);
 
 /// How a node fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Blow {
+pub enum FailureMode {
     /// See [`Scene::crash`].
     Kill,
     /// See [`Scene::freeze`].
@@ -23,27 +23,27 @@ pub enum Blow {
 
 impl Scene<'_, '_> {
     /// Crashes or freezes the node.
-    pub fn strike(&mut self, n: usize, blow: Blow) {
-        match blow {
-            Blow::Kill => self.crash(n),
-            Blow::Freeze => self.freeze(n),
+    pub fn strike(&mut self, n: usize, mode: FailureMode) {
+        match mode {
+            FailureMode::Kill => self.crash(n),
+            FailureMode::Freeze => self.freeze(n),
         }
     }
 
     /// Undoes [`Scene::strike`].
-    pub fn revive(&mut self, n: usize, blow: Blow) {
-        match blow {
-            Blow::Kill => self.start(n),
-            Blow::Freeze => self.thaw(n),
+    pub fn revive(&mut self, n: usize, mode: FailureMode) {
+        match mode {
+            FailureMode::Kill => self.start(n),
+            FailureMode::Freeze => self.thaw(n),
         }
     }
 
     /// Cuts a node off from all others. Clients still reach it.
     pub fn cut(&mut self, n: usize) {
         let others = self.all_but(&[n]);
-        self.stand.links(&[n], &others, |sim, a, b| sim.partition(a, b));
+        self.testbed.links(&[n], &others, |sim, a, b| sim.partition(a, b));
         self.cut.insert(n);
-        self.note_connected();
+        self.update_connected();
     }
 
     /// Connects a node with all others that are connected.
@@ -51,13 +51,13 @@ impl Scene<'_, '_> {
         self.cut.remove(&n);
         let others: Vec<usize> =
             self.all_but(&[n]).into_iter().filter(|other| !self.cut.contains(other)).collect();
-        self.stand.links(&[n], &others, |sim, a, b| sim.repair(a, b));
-        self.note_connected();
+        self.testbed.links(&[n], &others, |sim, a, b| sim.repair(a, b));
+        self.update_connected();
     }
 
     /// Lets nothing pass between two nodes.
     pub fn sever(&self, one: usize, other: usize) {
-        self.stand.links(&[one], &[other], |sim, a, b| sim.partition(a, b));
+        self.testbed.links(&[one], &[other], |sim, a, b| sim.partition(a, b));
     }
 
     /// Cuts each of them off.
@@ -72,19 +72,19 @@ impl Scene<'_, '_> {
 
     /// Lets nothing pass between these nodes and the others.
     pub fn split(&mut self, side: &[usize]) {
-        self.mend();
+        self.heal();
         let others = self.all_but(side);
-        self.stand.links(side, &others, |sim, a, b| sim.partition(a, b));
+        self.testbed.links(side, &others, |sim, a, b| sim.partition(a, b));
     }
 
     /// Assigns each node to one of two sides at random.
     pub fn split_anyhow(&mut self) {
-        let side: Vec<usize> = (0..self.size()).filter(|_| self.dice.random()).collect();
+        let side: Vec<usize> = (0..self.size()).filter(|_| self.rng.random()).collect();
         self.split(&side);
     }
 
     /// Heals all partitions.
-    pub fn mend(&mut self) {
+    pub fn heal(&mut self) {
         self.cut.clear();
         for n in 0..self.size() {
             self.join(n);
@@ -93,52 +93,52 @@ impl Scene<'_, '_> {
 
     /// Makes the network lose some messages and delay all of them.
     pub fn unreliable(&mut self) {
-        self.stand.stage.wire.set_unreliable(true);
+        self.testbed.stage.wire.set_unreliable(true);
         // This makes turmoil's mean latency half of the maximum, as in a uniform distribution.
-        self.stand.sim.set_message_latency_curve(2.0);
-        self.stand.sim.set_max_message_latency(UNRELIABLE);
+        self.testbed.sim.set_message_latency_curve(2.0);
+        self.testbed.sim.set_max_message_latency(UNRELIABLE);
     }
 
     /// Messages come late, some by seconds; one in three soon enough for a heartbeat.
     pub fn hold_back(&mut self) {
-        self.stand.sim.set_message_latency_curve(8.0);
-        self.stand.sim.set_max_message_latency(HELD_BACK);
+        self.testbed.sim.set_message_latency_curve(8.0);
+        self.testbed.sim.set_max_message_latency(HELD_BACK);
     }
 
     /// Nothing is lost from here on.
     pub fn reliable(&mut self) {
-        self.stand.stage.wire.set_unreliable(false);
-        self.stand.sim.set_max_message_latency(self.stand.plan.latency.1);
+        self.testbed.stage.wire.set_unreliable(false);
+        self.testbed.sim.set_max_message_latency(self.testbed.plan.latency.1);
     }
 
     /// Blocks the node's messages to these nodes until it restarts.
     pub fn hold(&self, n: usize, back_from: &[usize]) {
-        self.stand.links(&[n], back_from, |_, from, to| self.stand.stage.wire.hold(from, to));
+        self.testbed.links(&[n], back_from, |_, from, to| self.testbed.stage.wire.hold(from, to));
     }
 
     /// Holds all messages to and from the node, as if it were frozen. Its timers keep running.
     pub fn freeze(&self, n: usize) {
-        self.stand.links(&[n], &self.all_but(&[n]), |sim, a, b| sim.hold(a, b));
+        self.testbed.links(&[n], &self.all_but(&[n]), |sim, a, b| sim.hold(a, b));
     }
 
     /// Delivers the messages that [`Scene::freeze`] held.
     pub fn thaw(&self, n: usize) {
-        self.stand.links(&[n], &self.all_but(&[n]), |sim, a, b| sim.release(a, b));
+        self.testbed.links(&[n], &self.all_but(&[n]), |sim, a, b| sim.release(a, b));
     }
 
     /// Crashes the node.
     pub fn crash(&mut self, n: usize) {
-        self.stand.crash(n, FOR_EVER);
+        self.testbed.crash(n, FOR_EVER);
         self.down.insert(n);
-        self.note_connected();
+        self.update_connected();
     }
 
     /// Starts a crashed node.
     pub fn start(&mut self, n: usize) {
-        self.stand.with(n, |node| self.stand.stage.wire.free(&node.name));
-        self.stand.start(n);
+        self.testbed.with(n, |node| self.testbed.stage.wire.free(&node.name));
+        self.testbed.start(n);
         self.down.remove(&n);
-        self.note_connected();
+        self.update_connected();
     }
 
     /// Crashes the node and starts it again at once.
@@ -165,7 +165,7 @@ impl Scene<'_, '_> {
 
     /// Shuts all nodes down gracefully.
     pub fn stop_all(&mut self) {
-        for node in &self.stand.nodes {
+        for node in &self.testbed.nodes {
             node.stop.notify_one();
         }
     }

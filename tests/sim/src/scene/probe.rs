@@ -11,8 +11,8 @@ use tokio::sync::oneshot::Receiver;
 use tokio::time::{Instant, sleep};
 
 use crate::frontend::COLLECTION;
-use crate::scene::calls::{PATIENT, get, put};
-use crate::scene::{Held, Scene, ensure, same};
+use crate::scene::calls::{LONG_CALL, get, put};
+use crate::scene::{Checked, Scene, ensure, same};
 
 const PAUSE: Duration = Duration::from_millis(5);
 
@@ -20,7 +20,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 pub struct Probe {
     /// The longest latency so far. The probe stops when this is dropped.
     longest: Arc<Mutex<Duration>>,
-    ended: Receiver<Held<Duration>>,
+    ended: Receiver<Checked<Duration>>,
 }
 
 impl Probe {
@@ -32,9 +32,9 @@ impl Probe {
 
     /// Stops the probe after its current call. Returns the longest latency, and fails if that
     /// exceeds `most`.
-    pub fn end(self, scene: &mut Scene<'_, '_>, most: Duration) -> Held<Duration> {
+    pub fn end(self, scene: &mut Scene<'_, '_>, most: Duration) -> Checked<Duration> {
         drop(self.longest);
-        let longest = scene.answer(self.ended)??;
+        let longest = scene.wait_for(self.ended)??;
         ensure(longest <= most, || format!("a call took {longest:?}, over {most:?}"))?;
         Ok(longest)
     }
@@ -45,14 +45,14 @@ impl Scene<'_, '_> {
     pub fn repeat(
         &self,
         n: usize,
-        mut ask: impl AsyncFnMut(&Control) -> Held + Send + 'static,
+        mut task: impl AsyncFnMut(&Control) -> Checked + Send + 'static,
     ) -> Probe {
         let longest = Arc::new(Mutex::new(Duration::ZERO));
         let (shared, mut own) = (Arc::downgrade(&longest), Duration::ZERO);
-        let ended = self.stand.node(n).call(async move |control| {
+        let ended = self.testbed.node(n).call(async move |control| {
             loop {
                 let begun = Instant::now();
-                ask(&control).await?;
+                task(&control).await?;
                 own = own.max(begun.elapsed());
                 match shared.upgrade() {
                     Some(longest) => *longest.lock() = own,
@@ -71,12 +71,12 @@ impl Scene<'_, '_> {
         let (mut read, mut written) = (None, None);
         self.repeat(n, async move |control| {
             let Some(version) = read.take() else {
-                let found = control.get(PATIENT, get(COLLECTION, &row)).await?;
+                let found = control.get(LONG_CALL, get(COLLECTION, &row)).await?;
                 read = Some(found.row.map_or(0, |row| row.version));
                 return same("a version", read, written.or(read));
             };
             let write = put(COLLECTION, &row, &format!("{version}"), Condition::version(version));
-            let outcome = control.write(PATIENT, write).await?.result;
+            let outcome = control.write(LONG_CALL, write).await?.result;
             written = Some(outcome.version());
             let is_next =
                 matches!(outcome, WriteResult::Stored { .. }) && outcome.version() > version;
