@@ -16,7 +16,7 @@ use tests::{Cluster, Command, Node, Options, binary};
 const NOTICE_MAX: Duration = Duration::from_secs(5);
 const READY_MAX: Duration = Duration::from_secs(20);
 
-async fn says(cluster: &Cluster, words: &[&str]) {
+async fn wait_for_output(cluster: &Cluster, words: &[&str]) {
     until(&format!("{words:?} in the output of rdb dev"), NOTICE_MAX, async || {
         let output = cluster.dev_output();
         let found = output.lines().any(|line| words.iter().all(|word| line.contains(word)));
@@ -41,15 +41,16 @@ async fn dev_says_what_it_made_and_its_curl_line_works_as_pasted() {
         let status = node.status().await.unwrap();
         assert_eq!((&*status.node, status.node_id), (&*node.name, node.node_id));
         assert_eq!(status.cluster_id, cluster.cluster_id);
-        says(&cluster, &[&node.name, node.client.base()]).await;
+        wait_for_output(&cluster, &[&node.name, node.client.base()]).await;
     }
     let output = cluster.dev_output();
     let curl = output.lines().map(str::trim).find(|line| line.starts_with("curl "));
     let curl = curl.unwrap_or_else(|| panic!("no curl line in {output}"));
-    let answer = Process::new("sh").arg("-c").arg(curl).output().unwrap();
-    let json: serde_json::Value = serde_json::from_slice(&answer.stdout).unwrap_or_else(|error| {
-        panic!("{error}: {curl}: {}", String::from_utf8_lossy(&answer.stderr))
-    });
+    let response = Process::new("sh").arg("-c").arg(curl).output().unwrap();
+    let json: serde_json::Value =
+        serde_json::from_slice(&response.stdout).unwrap_or_else(|error| {
+            panic!("{error}: {curl}: {}", String::from_utf8_lossy(&response.stderr))
+        });
     assert_eq!(json["value"], "hello", "{json}");
     let curl = Process::new("sh").arg("-c").arg(format!("{curl} --http1.1 -sS -i")).output();
     let text = String::from_utf8_lossy(&curl.unwrap().stdout).into_owned();
@@ -62,11 +63,11 @@ async fn dev_reports_a_death_restarts_nothing_and_stops_restarted_nodes() {
     cluster.node(0).client.ok(&Command::put("dev", "kept")).await;
     let node = cluster.node(2);
     node.kill();
-    says(&cluster, &[&node.name, "died"]).await;
+    wait_for_output(&cluster, &[&node.name, "died"]).await;
     cluster.node(0).client.ok(&Command::put("dev", "without it")).await;
     assert!(!node.runs(), "rdb dev restarted it");
     node.start_ready(READY_MAX).await;
-    says(&cluster, &[&node.name, "back"]).await;
+    wait_for_output(&cluster, &[&node.name, "back"]).await;
     node.client.ok(&Command::get("dev", "without it")).await;
 
     let directory = cluster.directory();
@@ -129,16 +130,16 @@ pub(crate) fn add_node(cluster: &Cluster, args: &[&str]) -> Child {
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
-pub(crate) fn added(asker: Child) -> Value {
-    let output = asker.wait_with_output().unwrap();
+pub(crate) fn added(child: Child) -> Value {
+    let output = child.wait_with_output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-pub(crate) fn failed(asker: Child, code: i32, words: &str) {
-    let output = asker.wait_with_output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.code() == Some(code) && said.contains(words), "{output:?}");
+pub(crate) fn failed(child: Child, code: i32, words: &str) {
+    let output = child.wait_with_output().unwrap();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(code) && stderr.contains(words), "{output:?}");
 }
 
 fn column(rows: &Value, name: &str) -> Value {
@@ -155,16 +156,16 @@ async fn lists(cluster: &Cluster, ids: &[u64]) {
     .await;
 }
 
-fn founds_at_once(node: &Node) -> bool {
+fn bootstraps_at_once(node: &Node) -> bool {
     let environment = fs::read(format!("/proc/{}/environ", node.pid().unwrap())).unwrap();
     String::from_utf8_lossy(&environment).contains("RDB_CLUSTER_FOUNDING_DELAY=0s")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_node_grows_by_add_node_for_good_and_its_wiped_founder_heals() {
+async fn one_node_grows_by_add_node_and_its_wiped_initial_member_heals() {
     let mut cluster = Cluster::start_with(Options::default().nodes(1).groups(1).replicas(3)).await;
     let (id, directory) = (cluster.cluster_id.clone(), cluster.directory());
-    assert!(founds_at_once(cluster.node(0)));
+    assert!(bootstraps_at_once(cluster.node(0)));
     cluster.node(0).client.ok(&Command::put("dev", "kept")).await;
 
     let planned = added(add_node(&cluster, &["--dry-run"]));
@@ -175,10 +176,10 @@ async fn one_node_grows_by_add_node_for_good_and_its_wiped_founder_heals() {
 
     // No node can join while the only member is paused, so `add-node` keeps waiting.
     cluster.node(0).pause();
-    let asker = add_node(&cluster, &[]);
+    let child = add_node(&cluster, &[]);
     lists(&cluster, &[1, 0]).await;
-    signal(asker.id(), Signal::SIGINT);
-    failed(asker, 130, "rerun this command to wait");
+    signal(child.id(), Signal::SIGINT);
+    failed(child, 130, "rerun this command to wait");
     cluster.node(0).resume();
     lists(&cluster, &[1, 2]).await;
     let second = added(add_node(&cluster, &[]));
@@ -200,7 +201,7 @@ async fn one_node_grows_by_add_node_for_good_and_its_wiped_founder_heals() {
 
     fs::remove_dir_all(&cluster.node(0).data).unwrap();
     cluster.resume(&[]).await;
-    assert!(!founds_at_once(cluster.node(0)));
+    assert!(!bootstraps_at_once(cluster.node(0)));
     lists(&cluster, &[5, 2, cluster.node(2).node_id, cluster.node(3).node_id]).await;
     assert_eq!(cluster.cluster_id, id);
     for node in &cluster.nodes {
@@ -244,8 +245,8 @@ async fn stays_down_and_touches_nothing(node: &Node) {
     .await;
     let status = node.status().await.unwrap();
     assert!(!status.ready && status.reason.unwrap().contains("was removed"));
-    let refused = node.send(&Command::put("dev", "late")).await.unwrap();
-    assert!(refused.status == 503 && refused.text().contains("was removed"), "{refused:?}");
+    let rejected = node.send(&Command::put("dev", "late")).await.unwrap();
+    assert!(rejected.status == 503 && rejected.text().contains("was removed"), "{rejected:?}");
     node.terminate();
     assert_eq!(node.run_to_end(&[], READY_MAX).await.code, Some(23));
     assert!(read() == before, "the removed node changed its data");
@@ -258,7 +259,7 @@ async fn removed_nodes_leave_dev_json_and_are_not_started_again() {
     cluster.order(AdminOp::Drain(drained.name.clone())).await;
     cluster.order(AdminOp::Remove(drained.name.clone())).await;
     lists(&cluster, &[1, 3, 4, 5]).await;
-    says(&cluster, &[&drained.name, "exited: exit status: 23"]).await;
+    wait_for_output(&cluster, &[&drained.name, "exited: exit status: 23"]).await;
     assert!(!cluster.dev_output().contains("died"), "{}", cluster.dev_output());
     holds_only_the_meta_group(drained);
     stays_down_and_touches_nothing(drained).await;

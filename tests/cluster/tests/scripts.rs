@@ -21,8 +21,8 @@ fn generate(home: &Path, arguments: &[&str]) -> Output {
 fn certificates_are_for_names_that_are_names_and_for_clocks_that_are_behind() {
     let home = tempfile::Builder::new().prefix("rdb with space ").tempdir().unwrap();
     for wrong in ["db.example.org:8443", "10.0.0.300", "https://db.example.org", ""] {
-        let refused = generate(home.path(), &["--host", wrong]);
-        assert_eq!(refused.status.code(), Some(2), "{wrong}: {refused:?}");
+        let rejected = generate(home.path(), &["--host", wrong]);
+        assert_eq!(rejected.status.code(), Some(2), "{wrong}: {rejected:?}");
     }
     let made = generate(home.path(), &["--host", "db.example.org", "--host", "fe80::1"]);
     assert!(made.status.success(), "{made:?}");
@@ -41,7 +41,7 @@ const PROGRAMS: &str = "bash cat chmod chown cksum cp cut date dirname grep id l
 
 /// A fake `docker` that records its calls. It has no images, and prints `$INFO` for `docker info`.
 const DOCKER: &str = r#"#!/bin/sh
-echo "$RDB_UID $*" >>"$RDB_HOME/asked"
+echo "$RDB_UID $*" >>"$RDB_HOME/calls"
 case "$*" in
 info*) echo "$INFO" ;;
 "image inspect "[dr]*) exit 1 ;;
@@ -77,8 +77,8 @@ impl Machine {
     /// Runs a script, and returns the user id and the arguments of its last call to Compose.
     fn compose_of(&self, name: &str, info: &str) -> String {
         printed(&mut self.script(name, info));
-        let asked = fs::read_to_string(self.0.path().join("asked")).unwrap();
-        asked.lines().rfind(|line| line.contains("--project-name")).unwrap().to_owned()
+        let calls = fs::read_to_string(self.0.path().join("calls")).unwrap();
+        calls.lines().rfind(|line| line.contains("--project-name")).unwrap().to_owned()
     }
 }
 
@@ -99,9 +99,9 @@ fn the_number_of_nodes_is_checked_and_remembered() {
     let read = |file| fs::read_to_string(machine.0.path().join("rdb").join(file)).unwrap();
     let start = || machine.script("startupDev.sh", "");
     for wrong in ["0", "10", "-1", "seven", "3 "] {
-        let refused = start().env("RDB_NODES", wrong).output().unwrap();
-        let said = String::from_utf8_lossy(&refused.stderr);
-        assert!(!refused.status.success() && said.contains("from 1 to 9"), "{wrong}: {said}");
+        let rejected = start().env("RDB_NODES", wrong).output().unwrap();
+        let stderr = String::from_utf8_lossy(&rejected.stderr);
+        assert!(!rejected.status.success() && stderr.contains("from 1 to 9"), "{wrong}: {stderr}");
     }
     printed(start().env("RDB_NODES", "1").env("RDB_HTTPS_PORT", "8443"));
     assert_eq!(read("nodes/seeds"), "rdb_replica_0=rdb_replica_0:7402\n");
@@ -112,9 +112,9 @@ fn the_number_of_nodes_is_checked_and_remembered() {
     fs::write(machine.0.path().join("rdb_replica_8/identity"), "").unwrap();
     assert!(printed(&mut start()).contains("(9 nodes"));
 
-    let refused = start().env("RDB_NODES", "2").output().unwrap();
-    let said = String::from_utf8_lossy(&refused.stderr);
-    assert!(!refused.status.success() && said.contains("one voter"), "{said}");
+    let rejected = start().env("RDB_NODES", "2").output().unwrap();
+    let stderr = String::from_utf8_lossy(&rejected.stderr);
+    assert!(!rejected.status.success() && stderr.contains("one voter"), "{stderr}");
     assert_eq!(read("nodes/servers").lines().count(), 9);
     printed(machine.script("stopDev.sh", "").args(["--volumes", "--yes"]));
     assert!(!machine.0.path().join("rdb_replica_8").exists());
@@ -133,11 +133,11 @@ fn a_program_that_is_missing_is_named() {
     let machine = Machine::new();
     for name in ["openssl", "docker", "curl", "bash"] {
         fs::remove_file(machine.0.path().join(name)).unwrap();
-        let refused = machine.script("startupDev.sh", "").output().unwrap();
-        let said = String::from_utf8_lossy(&refused.stderr);
+        let rejected = machine.script("startupDev.sh", "").output().unwrap();
+        let stderr = String::from_utf8_lossy(&rejected.stderr);
         assert!(
-            !refused.status.success() && said.contains(&format!("{name} is missing")),
-            "{said}"
+            !rejected.status.success() && stderr.contains(&format!("{name} is missing")),
+            "{stderr}"
         );
     }
 }
