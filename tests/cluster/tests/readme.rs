@@ -1,35 +1,49 @@
-//! Readme: does every line of the page do what the page says?
+//! Runs the commands of the README's quick start and of the tutorial, and checks their output.
 
 use std::fmt::Write;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
-use tests::{Cluster, NODES, Options, binary, readme};
+use tests::readme::{self, Line};
+use tests::{Cluster, NODES, Options, binary};
 
-/// The port of the first node in the page.
+/// The first node's port in the pages.
 const PORT: usize = 8443;
+/// The end of the README's first code block, which starts the cluster.
+const START: &str = "target/quick/rdb dev\n```";
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_page_is_true_from_every_action_to_the_end_of_the_tour() {
+/// Checks `lines` against a new cluster, in a directory that looks like the reader's clone.
+async fn check(lines: &[Line]) {
     let cluster = Cluster::start_with(Options::default().replicas(NODES)).await;
-    // The reader's place: the cluster, the binary and the ports as the page names them.
-    let place = cluster.directory().join("place");
-    fs::create_dir_all(place.join("target/quick")).unwrap();
-    symlink(cluster.directory(), place.join("rdb-dev")).unwrap();
-    symlink(binary::path(), place.join("target/quick/rdb")).unwrap();
-    symlink(binary::path().with_file_name("rdbctl"), place.join("target/quick/rdbctl")).unwrap();
+    let clone = cluster.directory().join("clone");
+    fs::create_dir_all(clone.join("target/quick")).unwrap();
+    symlink(cluster.directory(), clone.join("rdb-dev")).unwrap();
+    symlink(binary::path(), clone.join("target/quick/rdb")).unwrap();
+    symlink(binary::path().with_file_name("rdbctl"), clone.join("target/quick/rdbctl")).unwrap();
     let (_, first) = cluster.node(0).client.base().rsplit_once(':').unwrap();
     let first: usize = first.parse().unwrap();
     let mut curl = String::new();
-    // The tour adds one.
+    // Map the pages' ports to this cluster's, including that of the node which the tutorial adds.
     for n in 0..=NODES {
         writeln!(curl, "connect-to = \"localhost:{}:localhost:{}\"", PORT + n, first + n).unwrap();
     }
-    fs::write(place.join(".curlrc"), curl).unwrap();
-    let lines = readme::lines("## Every action", "## Limits");
-    assert!(lines.len() > 30, "{lines:?}");
+    fs::write(clone.join(".curlrc"), curl).unwrap();
     let mut shell = Command::new("bash");
-    shell.current_dir(&place).env("HOME", &place).env_remove("CURL_HOME");
-    tokio::task::block_in_place(|| readme::check(&lines, &mut shell, cluster.root(), ""));
+    shell.current_dir(&clone).env("HOME", &clone).env_remove("CURL_HOME");
+    tokio::task::block_in_place(|| readme::check(lines, &mut shell, cluster.root(), ""));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_quick_start_works_as_written() {
+    let lines = readme::lines("README.md", START, "<!-- test command -->");
+    assert!(lines.len() >= 4, "{lines:?}");
+    check(&lines).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_tutorial_works_as_written() {
+    let lines = readme::lines("docs/guides/tutorial.md", "## Read and write rows", "## Next steps");
+    assert!(lines.len() > 30, "{lines:?}");
+    check(&lines).await;
 }
