@@ -48,7 +48,7 @@ fn meta_commands() -> Vec<Bytes> {
     };
     let (collection, group) = (CollectionId(1), GroupId(2));
     let operations = [
-        MetaOperation::Found {
+        MetaOperation::Bootstrap {
             cluster: ClusterId([1; 16]),
             shards: 1024,
             groups: 2,
