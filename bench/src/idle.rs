@@ -98,7 +98,7 @@ impl Sample {
         let (pid, groups) = (node.pid()?, node.status().await.ok()?.groups);
         Some(Self {
             at: Instant::now(),
-            cpu: process::processor_time(pid)?,
+            cpu: process::cpu_time(pid)?,
             threads: process::threads(pid)?.try_into().ok()?,
             resident_mib: process::resident_bytes(pid)? >> 20,
             leads: groups.iter().filter(|it| it.leader.as_ref() == Some(&node.name)).count(),

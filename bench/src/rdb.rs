@@ -51,7 +51,7 @@ impl Rdb {
     /// The total CPU time of the nodes since they started.
     pub(crate) fn cpu_time(&self) -> Duration {
         let nodes = self.cluster().nodes.iter();
-        nodes.filter_map(|node| node.pid().and_then(process::processor_time)).sum()
+        nodes.filter_map(|node| node.pid().and_then(process::cpu_time)).sum()
     }
 
     /// Runs the load of `plan` over the given protocol.

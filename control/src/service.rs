@@ -100,8 +100,8 @@ impl Auth for Control {
         self.auth.enforcement(&self.node)
     }
 
-    fn note_use(&self, token: TokenId) {
-        self.auth.note_use(token);
+    fn record_use(&self, token: TokenId) {
+        self.auth.record_use(token);
     }
 }
 

@@ -102,7 +102,7 @@ async fn serve_proxy(stream: UnixStream, relay: Arc<Relay>) {
         async move {
             let (request, arrival) = linger::watch(request, ());
             let mut response = relay.handle(request).await;
-            arrival.sign(&mut response);
+            arrival.set_connection_header(&mut response);
             Ok::<_, Infallible>(response)
         }
     });

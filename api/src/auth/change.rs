@@ -271,7 +271,7 @@ impl Change {
 
     /// Returns the error for a `verdict` with which [`AuthStore::apply`] rejected this change.
     #[must_use]
-    pub fn refusal(&self, verdict: Verdict) -> RequestError {
+    pub fn to_error(&self, verdict: Verdict) -> RequestError {
         let missing =
             |what, name: &str| RequestError::NoSuch { what, name: format!("{name:.128}") };
         RequestError::ChangeRefused(match (verdict, self) {

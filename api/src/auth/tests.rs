@@ -85,7 +85,7 @@ fn a_rejected_change_changes_nothing() {
         (enable("t", true), "another role"),
         (Change::RevokeToken(TokenHash::of("u").id()), "token"),
     ] {
-        let text = change.refusal(auth.apply(&change, 1).unwrap_err()).to_string();
+        let text = change.to_error(auth.apply(&change, 1).unwrap_err()).to_string();
         assert!(text.contains(why) && auth == before, "{change:?}: {text}");
     }
 }

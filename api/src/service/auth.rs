@@ -22,5 +22,5 @@ pub trait Auth {
     fn enforcement(&self) -> Enforcement;
 
     /// Records that a token was used. The node reports it to the meta group in the background.
-    fn note_use(&self, token: TokenId);
+    fn record_use(&self, token: TokenId);
 }

@@ -6,7 +6,7 @@ use api::service::{OutsideId, RequestError};
 use api::{GroupId, RequestId, ShardId, Unavailable};
 use client::Error;
 use client::cluster::{AdminOp, NodeState, Overview, freshness};
-use fake::Mishap;
+use fake::Fault;
 
 use crate::cluster::{Cluster, builder, canned_server, unused_address};
 
@@ -18,14 +18,14 @@ const OLD: &str =
 async fn an_admin_op_skips_nodes_that_are_dead_old_or_not_ready() {
     let cluster = Cluster::start(1).await;
     cluster.fake.becomes(NodeState::Draining);
-    let not_ready = Mishap::Fail(Unavailable::NotReady { reason: "it starts".into() }.into());
+    let not_ready = Fault::Fail(Unavailable::NotReady { reason: "it starts".into() }.into());
     cluster.fake.plan(vec![not_ready; 4]);
     let client = builder(&[canned_server(OLD).await, unused_address().await, cluster.addresses[0]])
         .build()
         .unwrap();
     let op = AdminOp::Drain("n1".into());
     assert_eq!(client.order(&op, false).await.unwrap().node_id, Some(1));
-    assert_eq!(*cluster.fake.orders.lock(), [(op, false)]);
+    assert_eq!(*cluster.fake.admin_ops.lock(), [(op, false)]);
 }
 
 #[tokio::test]
@@ -83,7 +83,7 @@ async fn admin_ops_on_groups_and_shards_arrive_unchanged() {
     ] {
         for dry_run in [false, true] {
             client.order(&op, dry_run).await.unwrap();
-            assert_eq!(cluster.fake.orders.lock().pop(), Some((op.clone(), dry_run)));
+            assert_eq!(cluster.fake.admin_ops.lock().pop(), Some((op.clone(), dry_run)));
         }
     }
 }
@@ -105,7 +105,7 @@ async fn a_group_that_may_have_been_added_stays_unknown_when_the_retry_is_reject
     let cluster = Cluster::start(2).await;
     let lost = Unavailable::Unknown { group: GroupId::META, waited: Duration::ZERO };
     let rejected = RequestError::ChangeRefused("too few nodes respond".into());
-    cluster.fake.plan([Mishap::RunThenFail(lost.into()), Mishap::Fail(rejected)]);
+    cluster.fake.plan([Fault::RunThenFail(lost.into()), Fault::Fail(rejected)]);
     let client = cluster.client().with_idempotency_key("k");
     let added = client.order(&AdminOp::AddGroup { replicas: None }, false).await;
     assert!(matches!(added, Err(Error::Unknown { .. })), "{added:?}");
@@ -116,9 +116,9 @@ async fn a_group_that_may_have_been_added_stays_unknown_when_the_retry_is_reject
 #[tokio::test]
 async fn a_moving_shard_is_retried_and_a_cluster_without_groups_is_not() {
     let cluster = Cluster::start(2).await;
-    let mishaps =
-        [RequestError::ShardMoving { shard: ShardId(7) }, RequestError::NoGroups].map(Mishap::Fail);
-    cluster.fake.plan(mishaps.iter().chain(&mishaps).cloned());
+    let faults =
+        [RequestError::ShardMoving { shard: ShardId(7) }, RequestError::NoGroups].map(Fault::Fail);
+    cluster.fake.plan(faults.iter().chain(&faults).cloned());
     let called = cluster.client().put("c", "k", "v").await.unwrap_err();
     let streamed = cluster.builder().stream().unwrap().put("c", "k", "v").await.unwrap_err();
     for error in [called, streamed] {

@@ -7,13 +7,13 @@ use api::{GroupId, Unavailable};
 use client::health::Probe;
 use client::snapshots::Goal;
 use client::{Error, Step};
-use fake::Mishap;
+use fake::Fault;
 use parking_lot::Mutex;
 
 use crate::cluster::{Cluster, builder, canned_server, unused_address};
 
-fn no_leader() -> Mishap {
-    Mishap::Fail(Unavailable::NoLeader { group: GroupId(1) }.into())
+fn no_leader() -> Fault {
+    Fault::Fail(Unavailable::NoLeader { group: GroupId(1) }.into())
 }
 
 #[tokio::test]
@@ -47,7 +47,7 @@ async fn every_endpoint_reports_the_snapshots_that_it_will_take() {
     assert_eq!((&*requested.node, &*requested.groups), ("n0", &[Goal { gid: 1, index: 7 }][..]));
     assert!(results[1].noted.is_err() && results[2].noted.is_err(), "{results:?}");
 
-    *cluster.fake.snapshots_refused.lock() = Some(Unavailable::Stopping.into());
+    *cluster.fake.snapshot_error.lock() = Some(Unavailable::Stopping.into());
     let rejected = client.ask_snapshots().await.remove(0).noted;
     assert!(matches!(rejected, Err(Error::NotApplied { code, .. }) if code == "stopping"));
 }
@@ -70,7 +70,7 @@ async fn locate_reports_the_shard_and_group_of_a_row() {
 async fn locate_everywhere_reads_each_endpoint_once_and_stale() {
     let cluster = Cluster::start(1).await;
     cluster.fake.plant("c", b"k", b"v");
-    cluster.fake.plan([no_leader(), Mishap::Smooth]);
+    cluster.fake.plan([no_leader(), Fault::Smooth]);
     let addresses = [cluster.addresses[0], unused_address().await];
     let client = builder(&addresses).build().unwrap();
     let held = client.locate_everywhere("c", "k").await;

@@ -29,7 +29,7 @@ async fn a_name_with_a_line_end_does_not_address_another_node() {
     let error =
         cluster.client().order(&AdminOp::Remove("n1\r".to_owned()), false).await.unwrap_err();
     assert!(matches!(&error, Error::Rejected { code, .. } if code == "no_such_node"), "{error}");
-    assert!(cluster.fake.orders.lock().is_empty());
+    assert!(cluster.fake.admin_ops.lock().is_empty());
 }
 
 #[tokio::test]

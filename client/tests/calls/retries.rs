@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use api::{Applied, GroupId, Unavailable};
 use client::Error;
 use client::retry::Policy;
-use fake::Mishap;
+use fake::Fault;
 
 use crate::cluster::{Cluster, LossyProxy, builder, canned_server, unused_address};
 
-fn no_leader() -> Mishap {
-    Mishap::Fail(Unavailable::NoLeader { group: GroupId(1) }.into())
+fn no_leader() -> Fault {
+    Fault::Fail(Unavailable::NoLeader { group: GroupId(1) }.into())
 }
 
 fn unknown() -> Unavailable {
@@ -33,7 +33,7 @@ async fn a_write_whose_response_is_lost_is_retried_and_applied_once() {
 #[tokio::test]
 async fn an_unknown_outcome_is_resolved_through_another_endpoint() {
     let cluster = Cluster::start(3).await;
-    cluster.fake.plan([Mishap::RunThenFail(unknown().into()), no_leader(), no_leader()]);
+    cluster.fake.plan([Fault::RunThenFail(unknown().into()), no_leader(), no_leader()]);
     let appended = cluster.client().append("c", "k", "x").await.unwrap();
     assert!(appended.replay);
     assert_eq!(cluster.fake.value("c", b"k").unwrap(), "x");
@@ -101,7 +101,7 @@ async fn a_call_that_reaches_no_endpoint_is_not_applied() {
 #[tokio::test]
 async fn one_unknown_attempt_makes_the_whole_call_unknown() {
     let cluster = Cluster::start(1).await;
-    cluster.fake.plan([Mishap::RunThenFail(unknown().into())]);
+    cluster.fake.plan([Fault::RunThenFail(unknown().into())]);
     cluster.fake.plan(std::iter::repeat_n(no_leader(), 2));
     let policy = Policy { attempts_max: 3, ..Policy::default() };
     let client = cluster.builder().retries(policy).build().unwrap();
@@ -114,7 +114,7 @@ async fn one_unknown_attempt_makes_the_whole_call_unknown() {
 async fn a_node_that_hangs_is_left_for_another() {
     let cluster = Cluster::start(2).await;
     let client = cluster.builder().attempt_timeout(Duration::from_millis(200)).build().unwrap();
-    cluster.fake.plan([Mishap::Slow(Duration::from_secs(5))]);
+    cluster.fake.plan([Fault::Slow(Duration::from_secs(5))]);
     let started = Instant::now();
     client.put("c", "k", "v").await.unwrap();
     assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());
@@ -138,7 +138,7 @@ async fn an_error_page_of_something_in_between_proves_nothing() {
 #[tokio::test]
 async fn a_busy_cluster_is_given_time() {
     let cluster = Cluster::start(3).await;
-    let busy = Mishap::Fail(Unavailable::Busy { group: GroupId(1) }.into());
+    let busy = Fault::Fail(Unavailable::Busy { group: GroupId(1) }.into());
     cluster.fake.plan(std::iter::repeat_n(busy, 3));
     let started = Instant::now();
     cluster.client().put("c", "k", "v").await.unwrap();

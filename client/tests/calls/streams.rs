@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use api::{Applied, GroupId, Unavailable};
 use client::Error;
 use client::stream::{Condition, Stream};
-use fake::Mishap;
+use fake::Fault;
 use futures::future::join_all;
 
 use crate::cluster::{Cluster, LossyProxy, builder, unused_address};
@@ -97,11 +97,11 @@ async fn an_endpoint_that_closes_fails_no_call() {
 async fn temporary_errors_are_retried_and_permanent_ones_reported() {
     let cluster = Cluster::start(2).await;
     let stream = stream(&cluster);
-    let no_leader = || Mishap::Fail(Unavailable::NoLeader { group: GroupId(1) }.into());
+    let no_leader = || Fault::Fail(Unavailable::NoLeader { group: GroupId(1) }.into());
     cluster.fake.plan(std::iter::repeat_with(no_leader).take(6));
     stream.put("c", "k", "v").await.unwrap();
     let unknown = Unavailable::Unknown { group: GroupId(1), waited: Duration::from_secs(1) };
-    cluster.fake.plan([Mishap::RunThenFail(unknown.into())]);
+    cluster.fake.plan([Fault::RunThenFail(unknown.into())]);
     assert!(stream.append("c", "k", "w").await.unwrap().replay);
     assert_eq!(cluster.fake.value("c", b"k").unwrap(), "vw");
     let error = stream.put("c", "", "v").await.unwrap_err();

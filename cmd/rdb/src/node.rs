@@ -93,7 +93,7 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
     options.connections_max = descriptors::connections(options.connections_max)?;
     // Behind a proxy, all clients come from one address.
     options.connections_per_peer_max = options.connections_max;
-    if config.https.tls.as_ref().is_none_or(|tls| tls.authorities.is_none()) {
+    if config.https.tls.as_ref().is_none_or(|tls| tls.ca_bundle.is_none()) {
         options.admin_code_file = Some(config.node.data.join(ADMIN_CODE_FILE));
     }
     let server = Server::new(Arc::clone(&control), options)

@@ -32,7 +32,7 @@ pub(crate) async fn change(
     let call = Call { timeout: end.saturating_duration_since(Instant::now()), ..call };
     let (outcome, _) = router.meta_write(&cluster, call, change.clone()).await?;
     if !matches!(outcome.verdict, Verdict::Done | Verdict::Already) {
-        return Err(change.refusal(outcome.verdict));
+        return Err(change.to_error(outcome.verdict));
     }
     let propagation = PROPAGATION_TIMEOUT + 3 * cluster.round_trip();
     let (version, end) = (outcome.auth_version, end.min(Instant::now() + propagation));

@@ -74,7 +74,7 @@ impl AuthState {
         Enforcement::On { auth, may_be_old }
     }
 
-    pub(crate) fn note_use(&self, token: TokenId) {
+    pub(crate) fn record_use(&self, token: TokenId) {
         self.used.lock().insert(token);
     }
 

@@ -96,7 +96,7 @@ impl Credentials {
             Clients::AnyoneOrCertified => builder.allow_unauthenticated(),
             Clients::Certified => builder,
         };
-        let path = self.files.authorities.clone().unwrap_or_default();
+        let path = self.files.ca_bundle.clone().unwrap_or_default();
         builder.build().map_err(|error| CertificateError::invalid_ca(&path, error))
     }
 

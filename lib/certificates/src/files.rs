@@ -21,7 +21,7 @@ pub struct Files {
     /// The private key of the leaf certificate.
     pub key: PathBuf,
     /// The certificates of the trusted CAs.
-    pub authorities: Option<PathBuf>,
+    pub ca_bundle: Option<PathBuf>,
 }
 
 /// Why certificates cannot be used. The message names the file that the operator must fix.
@@ -45,7 +45,7 @@ impl Files {
     #[must_use]
     pub fn paths(&self) -> Vec<PathBuf> {
         let mut paths = vec![self.chain.clone(), self.key.clone()];
-        paths.extend(self.authorities.clone());
+        paths.extend(self.ca_bundle.clone());
         paths
     }
 
@@ -59,7 +59,7 @@ impl Files {
 
     fn read_roots(&self) -> Result<RootCertStore, CertificateError> {
         let mut roots = RootCertStore::empty();
-        let Some(path) = &self.authorities else { return Ok(roots) };
+        let Some(path) = &self.ca_bundle else { return Ok(roots) };
         for certificate in read_certificates(path)? {
             roots.add(certificate).map_err(|error| CertificateError::invalid_ca(path, error))?;
         }
@@ -136,7 +136,7 @@ mod tests {
         let (chain, key) = (folder.path().join("node.crt"), folder.path().join("node.key"));
         fs::write(&chain, cert.pem()).unwrap();
         fs::write(&key, signing_key.serialize_pem()).unwrap();
-        Files { authorities: Some(chain.clone()), chain, key }
+        Files { ca_bundle: Some(chain.clone()), chain, key }
     }
 
     fn read_error(files: &Files) -> String {
@@ -160,7 +160,7 @@ mod tests {
         assert!(encrypted.contains("encrypted.key has a passphrase"), "{encrypted}");
         let missing = read_error(&Files { chain: "/nowhere/node.crt".into(), ..good.clone() });
         assert!(missing.starts_with("cannot read /nowhere/node.crt: "), "{missing}");
-        let trustless = Files { authorities: Some(good.key.clone()), ..good.clone() };
+        let trustless = Files { ca_bundle: Some(good.key.clone()), ..good.clone() };
         assert!(read_error(&trustless).contains("node.key contains no certificate"));
         fs::write(&good.chain, "-----BEGIN CERTIFICATE-----\nAAAA\n").unwrap();
         let torn = read_error(&good);

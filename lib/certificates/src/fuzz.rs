@@ -47,7 +47,7 @@ fn fuzz_pem_files() {
     let path = folder.path().join("all.pem");
     let (certificate, key) = made("rdb_replica_0", "node");
     let seed = [certificate.pem(), key.serialize_pem()].concat();
-    let files = Files { chain: path.clone(), key: path.clone(), authorities: Some(path.clone()) };
+    let files = Files { chain: path.clone(), key: path.clone(), ca_bundle: Some(path.clone()) };
     Target::new("pem files", [seed])
         .words([
             "-----BEGIN ",

@@ -121,7 +121,7 @@ mod tests {
     impl Folder {
         fn files(&self) -> Files {
             let path = |name| self.0.path().join(name);
-            Files { chain: path("node.crt"), key: path("node.key"), authorities: None }
+            Files { chain: path("node.crt"), key: path("node.key"), ca_bundle: None }
         }
 
         /// Replaces the certificate by one that is valid until that year.

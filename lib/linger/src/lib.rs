@@ -88,7 +88,7 @@ pub async fn read_rest(socket: &mut (impl AsyncRead + Unpin)) {
 
 impl<K> Arrival<K> {
     /// Adds `Connection: close` to an HTTP/1 response if the body was not read to its end.
-    pub fn sign<B>(&self, response: &mut Response<B>) {
+    pub fn set_connection_header<B>(&self, response: &mut Response<B>) {
         if self.is_http1 && !self.is_whole.load(Ordering::Relaxed) {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }

@@ -57,7 +57,7 @@ impl<S: Service> Guard<S> {
         let principal =
             if need == Need::Nothing { None } else { identity.admit(&*state.service)? };
         if let Some(principal) = principal {
-            principal.use_to_record.into_iter().for_each(|token| state.service.note_use(token));
+            principal.use_to_record.into_iter().for_each(|token| state.service.record_use(token));
             principal.meets(need)?;
             allowance = Allowance::begin(state.quotas.of(state, principal))?;
         }

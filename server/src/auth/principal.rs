@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::auth::{ANONYMOUS, AuthStore, EVERYTHING, Permission, Role, TokenId};
-use api::limits::{CLIENT_ID_SKEW, CLIENT_ID_TTL, TOKEN_USE_EVERY};
+use api::limits::{CLIENT_ID_SKEW, CLIENT_ID_TTL, TOKEN_USE_INTERVAL};
 use api::service::{OutsideId, Write};
 use api::{Condition, Operation};
 use axum::http::StatusCode;
@@ -119,7 +119,7 @@ impl Principal {
                 return Err(unauthorized(TOKEN_EXPIRED, "this token has expired"));
             }
             let unused_ms = token.last_used_ms.map(|at| u128::from(now_ms.saturating_sub(at)));
-            let is_due = unused_ms.is_none_or(|ms| ms >= TOKEN_USE_EVERY.as_millis());
+            let is_due = unused_ms.is_none_or(|ms| ms >= TOKEN_USE_INTERVAL.as_millis());
             let it = with(Kind::Token, ["token:", &token.name].concat(), &token.role);
             let valid_until_ms = token.expires_ms.unwrap_or(u64::MAX);
             return Ok(Self { use_to_record: is_due.then(|| hash.id()), valid_until_ms, ..it });

@@ -38,7 +38,7 @@ impl Role {
 
 impl Expiries {
     /// Records the expiry of the certificate that is now in use as `role`.
-    pub fn note(&self, role: Role, expiry: Expiry) {
+    pub fn record(&self, role: Role, expiry: Expiry) {
         self.by_role.lock().insert(role, expiry);
     }
 
@@ -62,7 +62,7 @@ mod tests {
             params.not_after = date_time_ymd(year, 1, 1);
             let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
             let expiry = Expiry::of(certificate.der()).unwrap();
-            expiries.note(Role::Https, expiry);
+            expiries.record(Role::Https, expiry);
             assert_eq!(expiries.read(), BTreeMap::from([(Role::Https, expiry)]));
         }
     }

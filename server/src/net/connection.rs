@@ -112,7 +112,7 @@ impl<S: Service> ListenerContext<S> {
             && let Some(shown) = session.peer_certificates().and_then(<[_]>::first)
             && let Ok(expiry) = Expiry::of(shown)
         {
-            self.routes.state.expiries.note(Role::Proxy, expiry);
+            self.routes.state.expiries.record(Role::Proxy, expiry);
         }
         Ok((Either::Right(stream), caller))
     }
@@ -136,7 +136,7 @@ impl<S: Service> ListenerContext<S> {
             let future = self.routes.handle(caller.clone(), request.map(RequestBody::Left));
             async move {
                 let mut response = future.await;
-                arrival.sign(&mut response);
+                arrival.set_connection_header(&mut response);
                 arrival.kept.progressed(Instant::now());
                 Ok::<_, Infallible>(response.map(|body| TrackedBody { body, arrival }))
             }

@@ -19,7 +19,7 @@ pub type Tls = Reloading<ServerConfig>;
 
 /// Loads the server's certificate and, if configured, the CAs of client certificates.
 pub fn load(files: Files) -> Result<Arc<Tls>, CertificateError> {
-    let clients = match files.authorities {
+    let clients = match files.ca_bundle {
         Some(_) => Clients::AnyoneOrCertified,
         None => Clients::Anyone,
     };

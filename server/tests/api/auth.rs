@@ -6,7 +6,7 @@ use api::auth::{Change, Enforcement, TokenHash};
 use api::service::{Range, RequestError};
 use api::wire::kv;
 use api::wire::kv::stream_answer::Result as StreamResult;
-use fake::Mishap;
+use fake::Fault;
 use futures::future::join_all;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
@@ -140,7 +140,7 @@ async fn a_head_that_was_let_in_does_not_outlive_its_token() {
 #[tokio::test]
 async fn a_principal_over_its_share_is_rejected_and_the_others_are_not() {
     let node = closed(rules("read", &[""])).await;
-    node.fake.plan(vec![Mishap::Slow(Duration::from_secs(60)); 4]);
+    node.fake.plan(vec![Fault::Slow(Duration::from_secs(60)); 4]);
     let slow = join_all((0..4).map(|_| by("app", &node, "GET /v1/kv/c/k", "")));
     let others = async {
         while node.fake.calls() < 4 {
@@ -246,7 +246,7 @@ async fn the_challenge_says_whether_a_token_was_invalid() {
 #[tokio::test]
 async fn a_retry_for_a_generated_secret_says_that_the_token_may_exist() {
     let node = closed(json!({})).await;
-    node.fake.plan(vec![Mishap::Fail(RequestError::IdReused); 2]);
+    node.fake.plan(vec![Fault::Fail(RequestError::IdReused); 2]);
     let retry = by("admin", &node, "POST /v1/auth/tokens", r#"{"role":"app"}"#).await;
     assert_eq!(
         (retry.status_and_code(), retry.header("rdb-applied")),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::cluster::{AdminOp, Group, GroupState, NodeState, Setting, Transfer};
 use api::service::{OutsideId, RequestError};
 use api::{GroupId, RequestId, Unavailable};
-use fake::Mishap;
+use fake::Fault;
 use serde_json::json;
 
 use crate::harness::{Node, Response, start, start_with};
@@ -48,7 +48,7 @@ async fn each_route_submits_its_admin_op() {
         for (query, dry_run, status) in [("", false, 202), ("?dry_run=true", true, 200)] {
             let response = send(&node, &format!("{line}{query}"), body, &[]).await;
             assert_eq!((response.status, &response.json()["dry_run"]), (status, &json!(dry_run)));
-            assert_eq!(node.fake.orders.lock().pop(), Some((op.clone(), dry_run)));
+            assert_eq!(node.fake.admin_ops.lock().pop(), Some((op.clone(), dry_run)));
         }
     }
     send(&node, DRAIN, "", &[("idempotency-key", "k")]).await;
@@ -109,7 +109,7 @@ async fn an_error_has_its_status_and_code() {
         (RequestError::UpgradePending { nodes: vec!["n2".into()] }, 409),
         (Unavailable::NoLeader { group: GroupId(0) }.into(), 503),
     ] {
-        node.fake.plan([Mishap::Fail(failure.clone())]);
+        node.fake.plan([Fault::Fail(failure.clone())]);
         let response = send(&node, DRAIN, "", &[]).await;
         assert_eq!((response.status, response.header("rdb-error")), (status, Some(failure.code())));
     }
@@ -140,7 +140,7 @@ async fn shards_are_a_list_a_number_or_an_array() {
     {
         send(&node, MOVE, &json!({"shards": shards, "to": 3}).to_string(), &[]).await;
         let op = AdminOp::Pin { shards: list.parse().unwrap(), to: 3 };
-        assert_eq!(node.fake.orders.lock().pop(), Some((op, false)));
+        assert_eq!(node.fake.admin_ops.lock().pop(), Some((op, false)));
     }
 }
 

@@ -1,7 +1,7 @@
 //! Tests `/command`: rdbv2's acceptance cases R1 to R19, and rdb's extensions.
 
 use api::{GroupId, Unavailable};
-use fake::Mishap;
+use fake::Fault;
 use serde_json::{Value, json};
 
 use crate::harness::{Node, Response, start, start_with};
@@ -162,7 +162,7 @@ async fn r18_other_methods_are_405() {
 #[tokio::test]
 async fn r19_without_a_leader_it_says_so() {
     let node = start().await;
-    node.fake.plan([Mishap::Fail(Unavailable::NoLeader { group: GroupId(3) }.into())]);
+    node.fake.plan([Fault::Fail(Unavailable::NoLeader { group: GroupId(3) }.into())]);
     let response = send(&node, "put", json!({ "collection": "c", "value": "v" })).await;
     assert_eq!(response.status, 503);
     assert!(response.text.starts_with("no leader available"), "{}", response.text);

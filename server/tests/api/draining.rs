@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use fake::Mishap;
+use fake::Fault;
 use server::Drained;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -20,7 +20,7 @@ async fn requests_at_hand_are_finished_and_idle_connections_closed() {
     read_until(&mut idle, "\"v\"}").await;
     let mut fresh = node.connect().await;
     let mut busy = node.connect().await;
-    node.fake.plan([Mishap::Slow(Duration::from_millis(300))]);
+    node.fake.plan([Fault::Slow(Duration::from_millis(300))]);
     busy.write_all(http1(PUT).as_bytes()).await.unwrap();
     while node.fake.calls() < 2 {
         sleep(Duration::from_millis(5)).await;
@@ -37,7 +37,7 @@ async fn requests_at_hand_are_finished_and_idle_connections_closed() {
 #[tokio::test]
 async fn what_takes_too_long_is_cut() {
     let node = start_with(|options| options.drain_time = Duration::from_millis(200)).await;
-    node.fake.plan([Mishap::Slow(Duration::from_secs(3))]);
+    node.fake.plan([Fault::Slow(Duration::from_secs(3))]);
     let mut busy = node.connect().await;
     busy.write_all(http1(PUT).as_bytes()).await.unwrap();
     while node.fake.calls() == 0 {

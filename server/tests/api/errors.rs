@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use api::service::RequestError;
 use api::{GroupId, ShardId, Unavailable};
-use fake::Mishap;
+use fake::Fault;
 use serde_json::json;
 
 use crate::harness::{start, start_with};
@@ -52,7 +52,7 @@ async fn every_failure_has_its_status_and_tells_whether_it_applied() {
         (RequestError::Indexing, 503, "no", "the collection's value index"),
     ];
     for (failure, status, applied, text) in cases {
-        node.fake.plan([Mishap::Fail(failure.clone()), Mishap::Fail(failure.clone())]);
+        node.fake.plan([Fault::Fail(failure.clone()), Fault::Fail(failure.clone())]);
         let response = node.post(PUT).await;
         assert_eq!(response.status, status, "{failure:?}");
         assert_eq!(response.header("rdb-applied"), Some(applied), "{failure:?}");
@@ -89,7 +89,7 @@ async fn problems_name_the_limit_and_its_setting() {
 async fn a_failed_read_changed_nothing() {
     let node = start().await;
     let waited = Duration::from_secs(1);
-    node.fake.plan([Mishap::Fail(Unavailable::Unknown { group: GroupId(1), waited }.into())]);
+    node.fake.plan([Fault::Fail(Unavailable::Unknown { group: GroupId(1), waited }.into())]);
     let response = node.post(GET).await;
     assert_eq!((response.status, response.header("rdb-applied")), (504, Some("no")));
 }
@@ -97,7 +97,7 @@ async fn a_failed_read_changed_nothing() {
 #[tokio::test]
 async fn a_call_times_out_if_the_service_does_not_respond() {
     let node = start().await;
-    node.fake.plan([Mishap::Slow(Duration::from_secs(3)), Mishap::Slow(Duration::from_secs(3))]);
+    node.fake.plan([Fault::Slow(Duration::from_secs(3)), Fault::Slow(Duration::from_secs(3))]);
     let started = Instant::now();
     let response = node.post_with(PUT, &[("Rdb-Timeout-Ms", "100")]).await;
     assert_eq!((response.status, response.header("rdb-applied")), (504, Some("unknown")));
@@ -111,7 +111,7 @@ async fn a_call_times_out_if_the_service_does_not_respond() {
 #[tokio::test]
 async fn a_panic_is_one_clients_500() {
     let node = start().await;
-    node.fake.plan([Mishap::Panic]);
+    node.fake.plan([Fault::Panic]);
     let response = node.post(PUT).await;
     assert_eq!((response.status, response.header("rdb-applied")), (500, Some("unknown")));
     assert_eq!(node.counters.panics.get(), 1);
@@ -121,7 +121,7 @@ async fn a_panic_is_one_clients_500() {
 #[tokio::test]
 async fn beyond_the_requests_limit_it_is_busy() {
     let node = start_with(|options| options.requests_max = 1).await;
-    node.fake.plan([Mishap::Slow(Duration::from_millis(500))]);
+    node.fake.plan([Fault::Slow(Duration::from_millis(500))]);
     let slow = tokio::spawn(node.http.post(node.url("/command")).body(PUT).send());
     while node.fake.calls() == 0 {
         tokio::time::sleep(Duration::from_millis(5)).await;

@@ -8,7 +8,7 @@ use api::wire::kv::stream_answer::Result as StreamResult;
 use api::wire::kv::stream_request::Action;
 use api::wire::kv::write_response::Result as Done;
 use api::{GroupId, Unavailable};
-use fake::Mishap;
+use fake::Fault;
 use futures::{StreamExt, stream};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
@@ -102,7 +102,7 @@ async fn a_failed_call_says_whether_it_took_effect() {
     assert_eq!(status_and_code(&rejected), (Code::OutOfRange, "too_large", "no"));
     assert_eq!(node.fake.calls(), 0);
     let unknown = Unavailable::Unknown { group: GroupId(1), waited: Duration::from_secs(1) };
-    node.fake.plan([Mishap::RunThenFail(unknown.into())]);
+    node.fake.plan([Fault::RunThenFail(unknown.into())]);
     let rejected = client.put(put("k", "v")).await.unwrap_err();
     assert_eq!(status_and_code(&rejected), (Code::DeadlineExceeded, "outcome_unknown", "unknown"));
     let page = node.get("/metrics").await.text;
@@ -143,7 +143,7 @@ async fn a_request_that_is_streamed_twice_runs_once() {
 async fn one_slow_request_holds_up_no_other() {
     let node = start().await;
     let (requests, mut responses, _) = open_stream(&client(&node).await, None).await;
-    node.fake.plan([Mishap::Slow(Duration::from_secs(1))]);
+    node.fake.plan([Fault::Slow(Duration::from_secs(1))]);
     requests.send(append(1, 0)).await.unwrap();
     requests.send(append(2, 0)).await.unwrap();
     let first = responses.message().await.unwrap().unwrap();
@@ -193,7 +193,7 @@ async fn a_message_that_stops_half_way_is_given_up() {
 async fn a_node_that_stops_finishes_what_a_stream_has_begun() {
     let node = start().await;
     let (requests, mut responses, _) = open_stream(&client(&node).await, None).await;
-    node.fake.plan([Mishap::Slow(Duration::from_millis(300))]);
+    node.fake.plan([Fault::Slow(Duration::from_millis(300))]);
     requests.send(append(1, 0)).await.unwrap();
     while node.fake.calls() == 0 {
         sleep(Duration::from_millis(1)).await;

@@ -80,7 +80,7 @@ pub async fn start_tls(folder: &Path) -> (Node, Arc<Tls>) {
 pub async fn start_tls_with(folder: &Path, change: impl FnOnce(&mut Options)) -> (Node, Arc<Tls>) {
     let certificate = certify(folder);
     let (chain, key) = (folder.join("chain.pem"), folder.join("key.pem"));
-    let tls = server::tls::load(Files { chain, key, authorities: None }).unwrap();
+    let tls = server::tls::load(Files { chain, key, ca_bundle: None }).unwrap();
     let client = reqwest::Client::builder().tls_certs_only([certificate]);
     let node = launch(change, Some(Arc::clone(&tls)), client).await;
     (node, tls)
@@ -89,8 +89,8 @@ pub async fn start_tls_with(folder: &Path, change: impl FnOnce(&mut Options)) ->
 /// A server with TLS that verifies client certificates against the CA in `ca.pem`.
 pub async fn start_mutual(folder: &Path) -> Node {
     let (chain, key) = (folder.join("chain.pem"), folder.join("key.pem"));
-    let authorities = Some(folder.join("ca.pem"));
-    let tls = server::tls::load(Files { chain, key, authorities }).unwrap();
+    let ca_bundle = Some(folder.join("ca.pem"));
+    let tls = server::tls::load(Files { chain, key, ca_bundle }).unwrap();
     launch(|_| {}, Some(tls), reqwest::Client::builder()).await
 }
 

@@ -9,7 +9,7 @@ use api::metrics::{
 };
 use api::service::RequestError;
 use api::{GroupId, Unavailable};
-use fake::Mishap;
+use fake::Fault;
 
 use crate::harness::{Node, Response, start};
 
@@ -38,7 +38,7 @@ async fn requests_are_counted_by_action_and_result() {
         assert_eq!(node.post(body).await.status, status, "{body}");
     }
     let busy = Unavailable::Busy { group: GroupId(1) };
-    node.fake.plan([Mishap::Fail(RequestError::Unavailable(busy))]);
+    node.fake.plan([Fault::Fail(RequestError::Unavailable(busy))]);
     assert_eq!(node.post(put).await.status, 429);
 
     let samples = scrape(&node).await;

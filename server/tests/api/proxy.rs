@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use fake::Mishap;
+use fake::Fault;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
 use api::{GroupId, Unavailable};
@@ -104,7 +104,7 @@ async fn what_the_proxy_repeats_is_never_said_to_be_not_applied() {
         (&proxy, true, read, "no"),
         (&anyone, true, APPEND, "no"),
     ] {
-        node.fake.plan([Mishap::Fail(Unavailable::NoLeader { group: GroupId(1) }.into())]);
+        node.fake.plan([Fault::Fail(Unavailable::NoLeader { group: GroupId(1) }.into())]);
         let mut request = http.post(node.url("/command")).body(body);
         if repeat {
             request = request.header("rdb-proxy-repeat", "true");
@@ -179,7 +179,7 @@ async fn a_call_that_the_proxy_repeats_is_never_said_to_be_not_applied() {
         (&proxy, repeat, b"\0\0\0\0\x01?", "13", "unknown"),
         (&anyone, repeat, APPEND_CALL, "14", "no"),
     ] {
-        node.fake.plan([Mishap::Fail(Unavailable::NoLeader { group: GroupId(1) }.into())]);
+        node.fake.plan([Fault::Fail(Unavailable::NoLeader { group: GroupId(1) }.into())]);
         let rejected = call(&node, http, headers, message).await;
         assert_eq!(rejected, Some((status.to_owned(), applied.to_owned())), "{headers:?}");
         node.fake.forget_plan();

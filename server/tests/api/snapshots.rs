@@ -29,14 +29,14 @@ async fn the_response_says_what_the_snapshots_will_hold() {
     assert_eq!(response.header("content-type"), Some("application/json"));
     assert_eq!(response.header("rdb-served-by"), Some("n1"));
     assert_eq!(send(&node).await.text, expected, "the request may be repeated");
-    assert_eq!(node.fake.snapshots_asked.load(Ordering::SeqCst), 2);
+    assert_eq!(node.fake.snapshot_requests.load(Ordering::SeqCst), 2);
 }
 
 #[tokio::test]
 async fn an_error_of_the_node_is_a_problem_document() {
     let node = start().await;
     let reason = "waiting for n2".to_owned();
-    *node.fake.snapshots_refused.lock() = Some(Unavailable::NotReady { reason }.into());
+    *node.fake.snapshot_error.lock() = Some(Unavailable::NotReady { reason }.into());
     let response = send(&node).await;
     assert_eq!((response.status, response.header("rdb-applied")), (503, Some("no")));
     assert_eq!(response.header("retry-after"), Some("1"));
@@ -52,7 +52,7 @@ async fn only_post_requests_snapshots() {
         let response = Response::read(request.send().await.unwrap()).await;
         assert_eq!((response.status, response.header("allow")), (405, Some("POST")));
     }
-    assert_eq!(node.fake.snapshots_asked.load(Ordering::SeqCst), 0);
+    assert_eq!(node.fake.snapshot_requests.load(Ordering::SeqCst), 0);
 }
 
 #[tokio::test]
@@ -64,5 +64,5 @@ async fn a_stopping_node_takes_no_snapshot_request() {
     }
     let response = send(&node).await;
     assert_eq!((response.status, &response.json()["code"]), (503, &"stopping".into()));
-    assert_eq!(node.fake.snapshots_asked.load(Ordering::SeqCst), 0);
+    assert_eq!(node.fake.snapshot_requests.load(Ordering::SeqCst), 0);
 }

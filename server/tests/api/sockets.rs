@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use fake::Mishap;
+use fake::Fault;
 use tokio::io::AsyncWriteExt;
 use tokio::time::sleep;
 
@@ -80,7 +80,7 @@ async fn between_requests_a_connection_may_wait_longer_than_within_one() {
 #[tokio::test]
 async fn a_connection_on_which_nothing_moves_is_cut() {
     let node = start_with(|options| options.timeouts.stall = Duration::from_millis(300)).await;
-    node.fake.plan([Mishap::Slow(Duration::from_secs(3))]);
+    node.fake.plan([Fault::Slow(Duration::from_secs(3))]);
     let mut socket = node.connect().await;
     socket.write_all(http1(PUT).as_bytes()).await.unwrap();
     let started = Instant::now();
@@ -92,7 +92,7 @@ async fn a_connection_on_which_nothing_moves_is_cut() {
 #[tokio::test]
 async fn a_write_whose_client_hangs_up_is_finished() {
     let node = start().await;
-    node.fake.plan([Mishap::Slow(Duration::from_millis(200))]);
+    node.fake.plan([Fault::Slow(Duration::from_millis(200))]);
     let mut socket = node.connect().await;
     socket.write_all(http1(PUT).as_bytes()).await.unwrap();
     while node.fake.calls() == 0 {

@@ -8,11 +8,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use oracle::workload::{Action, Asked, Reply, Shown};
+use oracle::workload::{Action, Invocation, Reply, Shown};
 use oracle::{Line, Op, Operation, Outcome, Phase};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
-use tests::{Answer, Command, Protocol};
+use tests::{Command, Protocol, Response};
 use tokio::time::sleep;
 
 use crate::context::{COLLECTION, Context};
@@ -162,7 +162,7 @@ impl Client {
         }
         let ret_ns = self.context.now_ns();
         let node = self.context.endpoints.get(self.endpoint).map(|(name, _)| name.clone());
-        let request = Asked {
+        let request = Invocation {
             id,
             proc: self.proc,
             req: command.idempotency_key,
@@ -172,7 +172,7 @@ impl Client {
             action,
             call_ns,
         };
-        let operation = request.answered(reply, ret_ns);
+        let operation = request.complete(reply, ret_ns);
         self.context.recorder.note(Line::Op(operation.clone()));
         operation
     }
@@ -223,7 +223,7 @@ fn command(key: &str, action: &Action) -> Command {
 }
 
 /// Interprets a response. Returns an error for one that a node must never send.
-fn read(response: &Answer, action: &Action) -> Result<Reply, String> {
+fn read(response: &Response, action: &Action) -> Result<Reply, String> {
     let strange = || format!("{} {:?}: {}", response.status, response.headers, response.text());
     match (response.status, response.version()) {
         (200, Some(version)) => {
@@ -244,7 +244,7 @@ fn read(response: &Answer, action: &Action) -> Result<Reply, String> {
     }
 }
 
-fn row(response: &Answer, version: u64) -> Result<Shown, String> {
+fn row(response: &Response, version: u64) -> Result<Shown, String> {
     let json: serde_json::Value = serde_json::from_slice(&response.body)
         .map_err(|error| format!("{}: {error}: {}", response.status, response.text()))?;
     let value = json.get("value").and_then(serde_json::Value::as_str);

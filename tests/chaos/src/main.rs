@@ -12,7 +12,7 @@ use chaos::run::{self, RunOutcome};
 use chaos::testbed::Testbed;
 use chaos::{evidence, packet_delay, sandbox};
 use clap::Parser;
-use oracle::{Limits, Tally, judge};
+use oracle::{Limits, Tally, check_history};
 use tests::program;
 
 /// Inject faults into five real nodes and check the clients' history.
@@ -95,7 +95,7 @@ async fn run_and_check(args: &Args, kinds: &[Kind]) -> Result<ExitCode, String> 
         }
     };
     progress(&format!("checking {} operations", history.operations.len()));
-    let mut verdict = judge(&history, &Limits::default());
+    let mut verdict = check_history(&history, &Limits::default());
     verdict.violations += violations.len();
     let mut report = String::new();
     for violation in &violations {

@@ -143,7 +143,7 @@ impl Plan {
             false => vec![Outcome::Ok],
         };
         let kinds = self.faults.iter().map(|planned| planned.kind.name());
-        Goal::asking(self.run.as_secs() * OPS_PER_SECOND, outcomes, kinds)
+        Goal::requiring(self.run.as_secs() * OPS_PER_SECOND, outcomes, kinds)
     }
 }
 

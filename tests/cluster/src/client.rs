@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 use api::cluster::{AdminOp, Overview, Setting};
 use api::status::Status;
 
-use crate::answer::{Answer, NoAnswer, Reply};
 use crate::authority::Pair;
 use crate::command::Command;
+use crate::response::{NoResponse, Reply, Response};
 
 /// Longer than a node's request timeout, so that the node's own response arrives first.
 const TIMEOUT: Duration = Duration::from_secs(12);
@@ -128,7 +128,7 @@ impl Client {
     /// # Panics
     ///
     /// If it does not.
-    pub async fn ask(&self, command: &Command) -> Answer {
+    pub async fn ask(&self, command: &Command) -> Response {
         self.send(command)
             .await
             .unwrap_or_else(|none| panic!("{}: {command:?}: {}", self.base, none.why))
@@ -139,7 +139,7 @@ impl Client {
     /// # Panics
     ///
     /// If it does not.
-    pub async fn ok(&self, command: &Command) -> Answer {
+    pub async fn ok(&self, command: &Command) -> Response {
         let answer = self.ask(command).await;
         assert_eq!(answer.status, 200, "{}: {command:?}: {}", self.base, answer.text());
         answer
@@ -188,7 +188,7 @@ impl Client {
     }
 
     /// Submits an admin operation with an idempotency key, without retries.
-    pub(crate) async fn order_as(&self, order: &AdminOp, key: &str) -> Reply {
+    pub(crate) async fn submit_with_key(&self, order: &AdminOp, key: &str) -> Reply {
         execute(self.admin_request(order).header("idempotency-key", key)).await
     }
 
@@ -247,14 +247,14 @@ impl Client {
 
 async fn execute(request: reqwest::RequestBuilder) -> Reply {
     let start = Instant::now();
-    let no_answer = |error: reqwest::Error| NoAnswer {
+    let no_answer = |error: reqwest::Error| NoResponse {
         connected: !error.is_connect(),
         why: format!("{error:?}"),
     };
     let response = request.send().await.map_err(no_answer)?;
     let (status, headers) = (response.status().as_u16(), response.headers().clone());
     let body = response.bytes().await.map_err(no_answer)?;
-    Ok(Answer { status, headers, body, took: start.elapsed() })
+    Ok(Response { status, headers, body, took: start.elapsed() })
 }
 
 /// Installs the crypto provider of rustls, once per process.

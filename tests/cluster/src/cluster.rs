@@ -22,7 +22,7 @@ use crate::compose::printed;
 use crate::deadline::{until, until_blocking};
 use crate::node::{Described, Node};
 use crate::process;
-use crate::shell::{self, Ran};
+use crate::shell::{self, ShellOutput};
 use crate::slot::Slot;
 
 use members::{holds, leader_of};
@@ -261,8 +261,8 @@ impl Cluster {
 
     /// Runs a shell line in [`Self::root`], with `rdbctl` configured for the running nodes.
     #[must_use]
-    pub fn shell(&self, line: &str) -> Ran {
-        Ran::of(&mut self.shell_for(line))
+    pub fn shell(&self, line: &str) -> ShellOutput {
+        ShellOutput::of(&mut self.shell_for(line))
     }
 
     /// Like [`Self::shell`], but does not block the caller's other futures.
@@ -270,9 +270,11 @@ impl Cluster {
     /// # Panics
     ///
     /// If the shell cannot be started.
-    pub async fn shell_beside(&self, line: &str) -> Ran {
+    pub async fn shell_beside(&self, line: &str) -> ShellOutput {
         let mut shell = self.shell_for(line);
-        tokio::task::spawn_blocking(move || Ran::of(&mut shell)).await.expect("start a shell")
+        tokio::task::spawn_blocking(move || ShellOutput::of(&mut shell))
+            .await
+            .expect("start a shell")
     }
 
     fn shell_for(&self, line: &str) -> Command {

@@ -16,9 +16,9 @@
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::answer::{Effect, Triple};
 use crate::client::Client;
 use crate::command::Command;
+use crate::response::{Effect, Triple};
 
 /// R1 to R7: sets of values.
 pub async fn sets_of_values(client: &Client, other: &Client, collection: &str) {

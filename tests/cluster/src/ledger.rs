@@ -19,10 +19,10 @@ use std::time::{Duration, Instant};
 
 use futures::{StreamExt, stream};
 
-use crate::answer::Effect;
 use crate::client::Client;
 use crate::command::Command;
 use crate::deadline::until;
+use crate::response::Effect;
 
 const READ_MAX: Duration = Duration::from_secs(30);
 const READS_AT_ONCE: usize = 32;
@@ -69,7 +69,7 @@ pub struct Acknowledgement {
 
 /// The numbers of operations that were checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Judged {
+pub struct CheckSummary {
     /// Appends that were acknowledged.
     pub acknowledged: usize,
     /// Appends whose outcome is unknown.
@@ -204,7 +204,7 @@ impl Ledger {
     /// # Panics
     ///
     /// If anything does not hold.
-    pub async fn judge(&self, clients: &[Client]) -> Judged {
+    pub async fn judge(&self, clients: &[Client]) -> CheckSummary {
         let (appends, solos) = {
             let book = self.book();
             (book.appends.clone(), book.solos.clone())
@@ -259,13 +259,13 @@ impl Ledger {
         }
     }
 
-    fn verdict(&self) -> Judged {
+    fn verdict(&self) -> CheckSummary {
         let book = self.book();
         let broken = &book.broken;
         let shown = broken.iter().take(BROKEN_SHOWN).cloned().collect::<Vec<_>>().join("\n");
         assert!(broken.is_empty(), "{} violations, among them:\n{shown}", broken.len());
         let sent = || book.appends.values().flatten();
-        let judged = Judged {
+        let judged = CheckSummary {
             acknowledged: sent().filter(|(_, acknowledged)| **acknowledged).count(),
             unknown: sent().filter(|(_, acknowledged)| !**acknowledged).count(),
             refused: book.solos.values().filter(|effect| **effect == Effect::None).count(),

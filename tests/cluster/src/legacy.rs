@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use crate::client::{Client, Protocol};
 use crate::deadline::{until, until_blocking};
-use crate::shell::{self, Ran};
+use crate::shell::{self, ShellOutput};
 use crate::slot::Slot;
 use crate::{binary, process};
 
@@ -128,8 +128,8 @@ impl Machine {
 
     /// Runs a line to its end.
     #[must_use]
-    pub fn run(&self, line: &str) -> Ran {
-        Ran::of(&mut shell::command(self.root(), &self.ours(line)))
+    pub fn run(&self, line: &str) -> ShellOutput {
+        ShellOutput::of(&mut shell::command(self.root(), &self.ours(line)))
     }
 
     /// Runs a line of curl, and returns status and body.

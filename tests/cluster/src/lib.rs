@@ -11,7 +11,7 @@
 //! * [`Proxy`](proxy::Proxy) is the shipped proxy in front of the processes, or of an
 //!   [`Upstream`](upstream::Upstream) that records what reaches a node, which
 //!   [`stand_in`] serves like one.
-//! * [`Client`] sends a [`Command`] to one node and returns an [`Answer`]. [`raw`], [`frames`] and
+//! * [`Client`] sends a [`Command`] to one node and returns an [`Response`]. [`raw`], [`frames`] and
 //!   [`hello`] send bytes that no library would; [`desync`] reads a corpus of such requests.
 //! * [`Authority`](authority::Authority) makes certificates, good and bad.
 //! * [`Ledger`] records acknowledged writes and checks the data against them.
@@ -38,7 +38,6 @@
 
 #![allow(clippy::print_stderr, reason = "what a test found belongs beside its result")]
 
-pub mod answer;
 pub mod authority;
 pub mod binary;
 pub mod bulk;
@@ -67,6 +66,7 @@ pub mod raw;
 pub mod readme;
 pub mod released;
 pub mod replicas;
+pub mod response;
 pub mod scrape;
 pub mod shell;
 pub mod slot;
@@ -75,12 +75,12 @@ pub mod stock;
 pub mod upstream;
 pub mod workload;
 
-pub use answer::{Answer, Effect, NoAnswer, Reply};
 pub use client::{Client, Protocol, Shown};
 pub use cluster::{Cluster, Options};
 pub use command::Command;
 pub use ledger::Ledger;
 pub use node::Node;
+pub use response::{Effect, NoResponse, Reply, Response};
 
 /// Nodes of a cluster, unless its [`Options`] say otherwise.
 pub const NODES: usize = 5;

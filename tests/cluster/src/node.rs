@@ -12,12 +12,12 @@ use serde::Deserialize;
 
 use api::status::Status;
 
-use crate::answer::Reply;
 use crate::binary;
 use crate::client::{Client, Protocol};
 use crate::command;
 use crate::deadline::{until, until_blocking};
 use crate::process;
+use crate::response::Reply;
 
 const KILL_MAX: Duration = Duration::from_secs(10);
 const STOP_MAX: Duration = Duration::from_secs(20);

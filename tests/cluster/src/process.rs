@@ -74,7 +74,7 @@ pub fn resident_bytes(pid: u32) -> Option<u64> {
 
 /// The CPU time that the process has used, in all its threads.
 #[must_use]
-pub fn processor_time(pid: u32) -> Option<Duration> {
+pub fn cpu_time(pid: u32) -> Option<Duration> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let (_, after) = stat.rsplit_once(')')?;
     // Fields 14 and 15, of which the third is the first here, in hundredths of a second.

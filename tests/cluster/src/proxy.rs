@@ -1,6 +1,6 @@
 //! Runs the shipped proxy in front of local nodes.
 //!
-//! This is a real HAProxy with `deploy/haproxy.cfg`. Only addresses, ports, paths and [`PATIENCE`]
+//! This is a real HAProxy with `deploy/haproxy.cfg`. Only addresses, ports, paths and [`CLIENT_TIMEOUT_SECONDS`]
 //! differ from what users run. This module replaces them, and fails the test if one is not where it
 //! is expected.
 
@@ -24,7 +24,7 @@ use crate::scrape::Page;
 pub const INSTALLED: &str = "/usr/sbin/haproxy";
 const STARTS_MAX: Duration = Duration::from_secs(30);
 /// The timeout for idle clients, in seconds. The shipped configuration allows minutes.
-pub const PATIENCE: u64 = 30;
+pub const CLIENT_TIMEOUT_SECONDS: u64 = 30;
 /// The backends through which requests get to nodes.
 const TO_NODES: [&str; 3] = ["gateway", "calls", "nodes"];
 
@@ -166,7 +166,7 @@ impl Proxy {
     /// # Panics
     ///
     /// If it does not say.
-    pub async fn answered_by_nodes(&self) -> f64 {
+    pub async fn responses_from_nodes(&self) -> f64 {
         let page = self.metrics().await.expect("the proxy's metrics");
         let of = |backend| format!("haproxy_server_http_responses_total{{proxy=\"{backend}\",");
         let prefixes = TO_NODES.map(of);
@@ -254,8 +254,8 @@ fn placed(place: &Place<'_>, folder: &Path) -> String {
     replace("bind :8404\n", 1, &format!("bind 127.0.0.1:{}\n", place.port + 1));
     replace("/etc/haproxy/errors/", 12, &format!("{}/", errors.display()));
     replace("/etc/rdb/certs/", 4, &format!("{}/", folder.display()));
-    replace(" 2m\n", 2, &format!(" {PATIENCE}s\n"));
-    replace(" 6m\n", 1, &format!(" {PATIENCE}s\n"));
+    replace(" 2m\n", 2, &format!(" {CLIENT_TIMEOUT_SECONDS}s\n"));
+    replace(" 6m\n", 1, &format!(" {CLIENT_TIMEOUT_SECONDS}s\n"));
     replace("abns@", 5, &format!("abns@{}", socket(place, "")));
     for (node, address) in place.nodes.iter().enumerate() {
         replace(&format!("rdb_replica_{node}:8080"), 1, address);

@@ -32,7 +32,7 @@ pub struct Raw {
 
 /// What came back.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RawAnswer {
+pub struct RawResponse {
     /// The status of the response.
     pub status: u16,
     /// Its head, in lower case.
@@ -104,7 +104,7 @@ impl Raw {
     /// # Errors
     ///
     /// If none comes within `limit`.
-    pub async fn answer(&mut self, limit: Duration) -> Result<RawAnswer, Silence> {
+    pub async fn answer(&mut self, limit: Duration) -> Result<RawResponse, Silence> {
         tokio::time::timeout(limit, self.next()).await.unwrap_or(Err(Silence::Waiting))
     }
 
@@ -153,7 +153,7 @@ impl Raw {
         &self.rest
     }
 
-    async fn next(&mut self) -> Result<RawAnswer, Silence> {
+    async fn next(&mut self) -> Result<RawResponse, Silence> {
         loop {
             if let Some((answer, used)) = parse(&self.rest) {
                 self.rest.drain(..used);
@@ -295,14 +295,14 @@ pub fn request(body: &[u8]) -> Vec<u8> {
 }
 
 /// The first response in `bytes` and its length, once it is whole.
-fn parse(bytes: &[u8]) -> Option<(RawAnswer, usize)> {
+fn parse(bytes: &[u8]) -> Option<(RawResponse, usize)> {
     let end = bytes.windows(4).position(|window| window == b"\r\n\r\n")? + 4;
     let head = String::from_utf8_lossy(bytes.get(..end)?).to_lowercase();
     let status = head.split(' ').nth(1)?.parse().ok()?;
     let length = head.lines().find_map(|line| line.strip_prefix("content-length:"));
     let length: usize = length.map_or(Some(0), |length| length.trim().parse().ok())?;
     let body = String::from_utf8_lossy(bytes.get(end..end + length)?).into_owned();
-    Some((RawAnswer { status, head, body }, end + length))
+    Some((RawResponse { status, head, body }, end + length))
 }
 
 #[cfg(test)]

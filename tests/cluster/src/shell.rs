@@ -9,7 +9,7 @@ use crate::binary;
 
 /// How a line ended.
 #[derive(Clone, Debug)]
-pub struct Ran {
+pub struct ShellOutput {
     /// Its exit code; 124 if it took too long.
     pub code: Option<i32>,
     /// What it wrote to stdout.
@@ -37,7 +37,7 @@ pub fn command(folder: &Path, line: &str) -> Command {
     shell
 }
 
-impl Ran {
+impl ShellOutput {
     /// Runs it to its end.
     ///
     /// # Panics

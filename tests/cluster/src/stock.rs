@@ -25,7 +25,7 @@ pub struct Stock {
 
 /// The outcome of one append, as its caller saw it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Told {
+pub struct CallOutcome {
     /// What it appended: unique in its row.
     pub token: String,
     /// Whether it took effect. `None`: the caller does not know.
@@ -76,12 +76,12 @@ impl Stock {
     ///
     /// If they fail.
     #[must_use]
-    pub fn finish(mut self) -> BTreeMap<String, Vec<Told>> {
+    pub fn finish(mut self) -> BTreeMap<String, Vec<CallOutcome>> {
         drop(self.process.stdin.take());
         let ended = self.process.wait().expect("it is ours");
         let said = self.said();
         assert!(ended.success(), "the callers failed: {said}");
-        let mut told: BTreeMap<String, Vec<Told>> = BTreeMap::new();
+        let mut told: BTreeMap<String, Vec<CallOutcome>> = BTreeMap::new();
         for line in said.lines() {
             let mut parts = line.splitn(3, ' ');
             let mut part = || parts.next().unwrap_or_else(|| panic!("the callers say {line:?}"));
@@ -91,7 +91,7 @@ impl Stock {
                 Some("no") => Some(false),
                 _ => None,
             };
-            told.entry(row.to_owned()).or_default().push(Told { token, applied, words });
+            told.entry(row.to_owned()).or_default().push(CallOutcome { token, applied, words });
         }
         told
     }

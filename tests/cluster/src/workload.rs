@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 
-use crate::answer::{Effect, effect};
 use crate::client::Client;
 use crate::command::Command;
 use crate::ledger::{Ledger, Token};
+use crate::response::{Effect, effect};
 
 /// How long a writer goes on trying after it was told to stop.
 const FINISH_MAX: Duration = Duration::from_secs(30);

@@ -121,7 +121,7 @@ async fn with_collections() -> Cluster {
 async fn through_the_proxy_a_request_is_one_request_and_nobody_gets_anothers_answer() {
     let cluster = with_collections().await;
     let proxy = Proxy::before(&cluster).await;
-    let counted = async || (served(&cluster).await, proxy.answered_by_nodes().await);
+    let counted = async || (served(&cluster).await, proxy.responses_from_nodes().await);
     let before = counted().await;
     let canaries = Canaries::start(&proxy);
     let start = Instant::now();

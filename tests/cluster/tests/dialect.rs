@@ -5,10 +5,10 @@
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use tests::answer::Triple;
 use tests::dialect::{
     bad_requests, catalogue, conditions, ranges, rows_by_key, searches, sets_of_values, triple_of,
 };
+use tests::response::Triple;
 use tests::{Client, Cluster, Command, Effect, Options};
 
 /// Longer than a node's request timeout.

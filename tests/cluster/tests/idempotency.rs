@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use tests::{Answer, Client, Cluster, Command, Effect, Options};
+use tests::{Client, Cluster, Command, Effect, Options, Response};
 
 const READY_MAX: Duration = Duration::from_secs(20);
 const COLLECTION: &str = "ids";
@@ -20,7 +20,7 @@ async fn one_id_sent_through_all_nodes_at_once_takes_effect_once() {
         let (key, token) = (format!("k{}", number % 7), format!("<{number}>"));
         let command = Command::append(COLLECTION, &key, &token).id(format!("at-once-{number}"));
         let everywhere = clients.iter().chain(&clients).map(|client| client.ok(&command));
-        let responses: Vec<Answer> = join_all(everywhere).await;
+        let responses: Vec<Response> = join_all(everywhere).await;
         let fresh = responses.iter().filter(|response| !response.is_replay()).count();
         assert_eq!(fresh, 1, "{number}: {responses:?}");
         let version = responses[0].version();

@@ -10,7 +10,7 @@ use prost::Message;
 use serde_json::json;
 use tests::deadline::until;
 use tests::proxy::Proxy;
-use tests::{Answer, Client, Cluster, Protocol};
+use tests::{Client, Cluster, Protocol, Response};
 
 use crate::auth::token;
 
@@ -136,7 +136,7 @@ async fn write(
             return written.map(|it| it.replay).map_err(|it| it.applied() != api::Applied::No);
         }
     };
-    let response: Answer = reply.map_err(|_| true)?;
+    let response: Response = reply.map_err(|_| true)?;
     match (response.status, response.header("grpc-status"), front_end) {
         (200, "", "grpc") => {
             Ok(kv::WriteResponse::decode(response.body.slice(5..)).unwrap().replay)

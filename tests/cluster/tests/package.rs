@@ -2,12 +2,12 @@
 
 use std::process::Command;
 
-use tests::shell::Ran;
+use tests::shell::ShellOutput;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_copyright_file_has_linked_crates_and_the_c_libraries_in_them() {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/debian/copyright.sh");
-    let copyright = Ran::of(&mut Command::new(script)).ok();
+    let copyright = ShellOutput::of(&mut Command::new(script)).ok();
     for words in [
         "\nopenraft ",
         "\nreqwest ",

@@ -11,7 +11,7 @@ use prost::Message;
 use serde_json::{Value, json};
 use tests::authority::{Authority, Leaf, Valid};
 use tests::proxy::Proxy;
-use tests::{Answer, Client, Cluster, Protocol, Shown};
+use tests::{Client, Cluster, Protocol, Response, Shown};
 
 use crate::auth::{grant, token};
 
@@ -219,7 +219,7 @@ fn message(method: &str, detail: &str) -> Vec<u8> {
 }
 
 /// Converts the outcome of a gRPC call to an HTTP status.
-fn grpc_status(method: &str, response: &Answer) -> u32 {
+fn grpc_status(method: &str, response: &Response) -> u32 {
     match response.header("grpc-status") {
         "16" => return 401,
         "7" => return 403,

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use futures::future::{join_all, try_join_all};
 use reqwest::Certificate;
 use tests::deadline::until;
-use tests::proxy::{PATIENCE, Proxy};
+use tests::proxy::{CLIENT_TIMEOUT_SECONDS, Proxy};
 use tests::raw::{Raw, Silence, request, tcp};
 use tests::{Client, Cluster, Command, Options, Protocol, process};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -42,12 +42,12 @@ const OTHER_DESCRIPTORS: usize = 60;
 
 /// The kinds of slow client, with their timeouts in seconds at the proxy and at a node.
 const KINDS: [(Kind, u64, u64); 6] = [
-    (Kind::Handshake, PATIENCE, 5),
-    (Kind::Head, PATIENCE, 10),
+    (Kind::Handshake, CLIENT_TIMEOUT_SECONDS, 5),
+    (Kind::Head, CLIENT_TIMEOUT_SECONDS, 10),
     (Kind::Body, 10, 30),
     (Kind::Chunks, 10, 30),
-    (Kind::MoreChunks, PATIENCE, 30),
-    (Kind::Reader, PATIENCE + 10, 30),
+    (Kind::MoreChunks, CLIENT_TIMEOUT_SECONDS, 30),
+    (Kind::Reader, CLIENT_TIMEOUT_SECONDS + 10, 30),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -120,7 +120,7 @@ async fn what_a_client_says_of_itself_ends_at_the_proxy() {
 }
 
 /// Sends a request with spoofed proxy headers, and returns the response.
-async fn sent(base: &str, ca: &std::path::Path, name: &str, body: &str) -> tests::raw::RawAnswer {
+async fn sent(base: &str, ca: &std::path::Path, name: &str, body: &str) -> tests::raw::RawResponse {
     let mut raw = Raw::connect(base, ca).await.unwrap();
     let request = format!(
         "POST /command HTTP/1.1\r\nhost: localhost\r\nrdb-proxy-request: {name}\r\n\

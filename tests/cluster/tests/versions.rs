@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use futures::{StreamExt, stream};
-use tests::{Answer, Client, Cluster, Command, Options};
+use tests::{Client, Cluster, Command, Options, Response};
 
 const CLIENTS: usize = 10;
 
@@ -22,7 +22,7 @@ async fn get(client: &Client) -> (String, u64) {
 }
 
 /// Puts conditionally. If `is_lossy`, abandons a first attempt and retries with the same id.
-async fn put(client: &Client, value: &str, version: u64, is_lossy: bool) -> Answer {
+async fn put(client: &Client, value: &str, version: u64, is_lossy: bool) -> Response {
     let put = Command::cas("c", "k", value, version).id(rand::random::<u128>().to_string());
     if is_lossy {
         let timeout = Duration::from_micros(rand::random_range(0..2_000));

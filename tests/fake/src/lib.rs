@@ -15,7 +15,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-pub use node::{Fake, Mishap};
+pub use node::{Fake, Fault};
 
 /// A running server.
 #[derive(Debug)]

@@ -27,7 +27,7 @@ type Rows = BTreeMap<Bytes, (Bytes, u64)>;
 #[derive(Default)]
 pub struct Fake {
     world: Mutex<World>,
-    plan: Mutex<VecDeque<Mishap>>,
+    plan: Mutex<VecDeque<Fault>>,
     calls: AtomicUsize,
     /// The reason why the node is not ready, if it is not.
     pub unready: Mutex<Option<String>>,
@@ -38,11 +38,11 @@ pub struct Fake {
     /// The metrics that it reports.
     pub metrics: Mutex<Metrics>,
     /// The number of snapshot requests.
-    pub snapshots_asked: AtomicUsize,
+    pub snapshot_requests: AtomicUsize,
     /// The error that snapshot requests get.
-    pub snapshots_refused: Mutex<Option<RequestError>>,
+    pub snapshot_error: Mutex<Option<RequestError>>,
     /// The admin operations received, and whether each was a dry run.
-    pub orders: Mutex<Vec<(AdminOp, bool)>>,
+    pub admin_ops: Mutex<Vec<(AdminOp, bool)>>,
     /// The only shard map that the node has.
     pub map: Mutex<Map>,
     /// The shard moves that it reports.
@@ -71,7 +71,7 @@ struct World {
 
 /// A fault to inject into one call.
 #[derive(Clone, Debug)]
-pub enum Mishap {
+pub enum Fault {
     /// The call runs normally.
     Smooth,
     /// The call fails without effect.
@@ -91,8 +91,8 @@ impl Fake {
     }
 
     /// Queues faults for the next calls, one per call.
-    pub fn plan(&self, mishaps: impl IntoIterator<Item = Mishap>) {
-        self.plan.lock().extend(mishaps);
+    pub fn plan(&self, faults: impl IntoIterator<Item = Fault>) {
+        self.plan.lock().extend(faults);
     }
 
     /// Clears the queued faults.
@@ -142,19 +142,19 @@ impl Fake {
         Arc::make_mut(&mut self.auth.lock()).apply(change, now_ms).map(drop)
     }
 
-    async fn mishap(&self, call: Call) -> Result<Option<RequestError>, RequestError> {
+    async fn fault(&self, call: Call) -> Result<Option<RequestError>, RequestError> {
         self.calls.fetch_add(1, Ordering::SeqCst);
         *self.last_call.lock() = Some(call);
-        let mishap = self.plan.lock().pop_front().unwrap_or(Mishap::Smooth);
-        match mishap {
-            Mishap::Smooth => Ok(None),
-            Mishap::Fail(failure) => Err(failure),
-            Mishap::RunThenFail(failure) => Ok(Some(failure)),
-            Mishap::Slow(time) => {
+        let fault = self.plan.lock().pop_front().unwrap_or(Fault::Smooth);
+        match fault {
+            Fault::Smooth => Ok(None),
+            Fault::Fail(failure) => Err(failure),
+            Fault::RunThenFail(failure) => Ok(Some(failure)),
+            Fault::Slow(time) => {
                 tokio::time::sleep(time).await;
                 Ok(None)
             }
-            Mishap::Panic => panic!("planned"),
+            Fault::Panic => panic!("planned"),
         }
     }
 }
@@ -170,7 +170,7 @@ fn named(call: &Call) -> Option<RequestId> {
 
 impl Kv for Fake {
     async fn write(&self, call: Call, write: Write) -> Result<Written, RequestError> {
-        let after = self.mishap(call.clone()).await?;
+        let after = self.fault(call.clone()).await?;
         let (collection, operation) = (write.collection(), write.operation());
         let route = route(collection, operation.key());
         let fingerprint = operation.fingerprint(collection);
@@ -204,7 +204,7 @@ impl Kv for Fake {
     }
 
     async fn get(&self, call: Call, get: Get) -> Result<Found, RequestError> {
-        self.mishap(call).await?;
+        self.fault(call).await?;
         *self.last_consistency.lock() = Some(get.consistency);
         let world = self.world.lock();
         let Some(rows) = world.collections.get(&get.collection) else {
@@ -219,7 +219,7 @@ impl Kv for Fake {
     }
 
     async fn scan(&self, call: Call, scan: Scan) -> Result<Page, RequestError> {
-        self.mishap(call).await?;
+        self.fault(call).await?;
         *self.last_consistency.lock() = Some(scan.consistency);
         self.scans.lock().push(scan.clone());
         let skip = match &scan.cursor {
@@ -258,19 +258,19 @@ impl Kv for Fake {
     }
 
     async fn create_collection(&self, call: Call, name: String) -> Result<Ack, RequestError> {
-        let after = self.mishap(call).await?;
+        let after = self.fault(call).await?;
         self.world.lock().collections.entry(name).or_default();
         after.map_or(Ok(Ack { replay: false }), Err)
     }
 
     async fn drop_collection(&self, call: Call, name: String) -> Result<Ack, RequestError> {
-        let after = self.mishap(call).await?;
+        let after = self.fault(call).await?;
         self.world.lock().collections.remove(&name);
         after.map_or(Ok(Ack { replay: false }), Err)
     }
 
     async fn list_collections(&self, call: Call) -> Result<Vec<String>, RequestError> {
-        self.mishap(call).await?;
+        self.fault(call).await?;
         Ok(self.world.lock().collections.keys().cloned().collect())
     }
 
@@ -287,7 +287,7 @@ impl Admin for Fake {
         op: AdminOp,
         dry_run: bool,
     ) -> Result<Plan, RequestError> {
-        let after = self.mishap(call).await?;
+        let after = self.fault(call).await?;
         let overview = self.status().cluster.unwrap_or_default();
         let node_id = match &op {
             AdminOp::Drain(name)
@@ -306,14 +306,14 @@ impl Admin for Fake {
             | AdminOp::Pin { to: gid, .. } => Some(gid),
             _ => None,
         };
-        self.orders.lock().push((op, dry_run));
+        self.admin_ops.lock().push((op, dry_run));
         let Overview { version, steps, config, transfers, handovers, .. } = overview;
         let plan = Plan { version, dry_run, node_id, steps, config, group, transfers, handovers };
         after.map_or(Ok(plan), Err)
     }
 
     async fn map(&self, call: Call, number: Option<u64>) -> Result<Map, RequestError> {
-        self.mishap(call).await?;
+        self.fault(call).await?;
         let map = self.map.lock().clone();
         match number.filter(|number| *number != map.number) {
             Some(number) => {
@@ -324,13 +324,13 @@ impl Admin for Fake {
     }
 
     async fn moves(&self, call: Call) -> Result<Moves, RequestError> {
-        self.mishap(call).await?;
+        self.fault(call).await?;
         Ok(self.moves.lock().clone())
     }
 
     fn request_snapshots(&self) -> Result<SnapshotRequested, RequestError> {
-        self.snapshots_asked.fetch_add(1, Ordering::SeqCst);
-        if let Some(failure) = self.snapshots_refused.lock().clone() {
+        self.snapshot_requests.fetch_add(1, Ordering::SeqCst);
+        if let Some(failure) = self.snapshot_error.lock().clone() {
             return Err(failure);
         }
         let Status { node, groups, .. } = self.status();
@@ -356,8 +356,8 @@ impl Admin for Fake {
 
 impl Auth for Fake {
     async fn change_auth(&self, call: Call, change: auth::Change) -> Result<Changed, RequestError> {
-        self.mishap(call.clone()).await?;
-        self.grant(&change).map_err(|verdict| change.refusal(verdict))?;
+        self.fault(call.clone()).await?;
+        self.grant(&change).map_err(|verdict| change.to_error(verdict))?;
         let (mut audit, actor) = (self.audit.lock(), Arc::unwrap_or_clone(call.actor.unwrap()));
         let (when, operation) = ((audit.len() as u64 + 1, 0), MetaOperation::Auth(change));
         audit.push(Record::new(when, actor, (&operation, GroupId(0)), &<_>::default()));
@@ -366,13 +366,13 @@ impl Auth for Fake {
     }
 
     async fn auth_store(&self, call: Call) -> Result<Arc<AuthStore>, RequestError> {
-        self.mishap(call).await?;
+        self.fault(call).await?;
         Ok(self.auth.lock().clone())
     }
 
     /// Returns pages of two records.
     async fn audit(&self, call: Call, after: u64) -> Result<Vec<Record>, RequestError> {
-        self.mishap(call).await?;
+        self.fault(call).await?;
         Ok(self.audit.lock().iter().filter(|it| it.number > after).take(2).cloned().collect())
     }
 
@@ -382,7 +382,7 @@ impl Auth for Fake {
         self.enforcement.lock().clone().or(own).unwrap_or(Enforcement::Off)
     }
 
-    fn note_use(&self, token: TokenId) {
+    fn record_use(&self, token: TokenId) {
         self.grant(&auth::Change::Used([token].into())).unwrap();
     }
 }

@@ -10,7 +10,7 @@
 //! * [`convergence`] checks that replicas are equal, and [`coverage`] that the run did enough to be
 //!   meaningful.
 //!
-//! [`judge`] runs all of them and returns a [`Verdict`].
+//! [`check_history`] runs all of them and returns a [`Verdict`].
 //!
 //! For drivers, [`workload`] defines requests and responses, a [`recorder`] collects events during
 //! a run, and a [`tally`] adds up counts across runs.
@@ -47,4 +47,4 @@ pub use history::{
 };
 pub use recorder::Recorder;
 pub use tally::Tally;
-pub use verdict::{Limits, Verdict, judge};
+pub use verdict::{Limits, Verdict, check_history};

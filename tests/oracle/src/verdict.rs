@@ -38,7 +38,7 @@ pub struct Verdict {
 
 /// Runs all checkers on a history.
 #[must_use]
-pub fn judge(history: &History, limits: &Limits) -> Verdict {
+pub fn check_history(history: &History, limits: &Limits) -> Verdict {
     let mut findings = Vec::new();
     ids(history, &mut findings);
     for row in Row::all(history, &mut findings) {

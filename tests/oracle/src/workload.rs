@@ -113,7 +113,7 @@ pub struct Shown {
 
 /// A request, including its retries, whose outcome is not yet recorded.
 #[derive(Clone, Debug)]
-pub struct Asked {
+pub struct Invocation {
     /// Names the operation.
     pub id: u64,
     /// The client.
@@ -132,10 +132,10 @@ pub struct Asked {
     pub call_ns: u64,
 }
 
-impl Asked {
+impl Invocation {
     /// Returns the history line for `reply`, which arrived at `ret_ns`.
     #[must_use]
-    pub fn answered(self, reply: Reply, ret_ns: u64) -> Operation {
+    pub fn complete(self, reply: Reply, ret_ns: u64) -> Operation {
         let (op, arg, expected) = match self.action {
             Action::Get | Action::GetStale => (Op::Get, None, None),
             Action::Put(value) => (Op::Put, Some(value), None),

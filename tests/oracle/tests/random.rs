@@ -1,6 +1,6 @@
 //! Property tests: legal histories pass, and mutated ones fail exactly if they are illegal.
 
-use oracle::{Kind, Limits, Operation, judge, version_order, wgl};
+use oracle::{Kind, Limits, Operation, check_history, version_order, wgl};
 use proptest::prelude::*;
 
 use crate::atomic::{self, Shape, SplitMix};
@@ -52,7 +52,7 @@ proptest! {
     #[test]
     fn all_checkers_accept_what_is_legal(seed: u64) {
         for shape in [WIDE, hidden(WIDE)] {
-            let verdict = judge(&history(&atomic::history(seed, &shape)), &Limits::default());
+            let verdict = check_history(&history(&atomic::history(seed, &shape)), &Limits::default());
             prop_assert!(verdict.is_clean(), "{verdict} {:#?}", verdict.shown);
         }
     }

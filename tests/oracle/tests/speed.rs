@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use oracle::row::Row;
-use oracle::{History, Limits, judge, version_order, wgl};
+use oracle::{History, Limits, check_history, version_order, wgl};
 
 use crate::atomic::{self, Shape};
 use crate::script::history;
@@ -72,6 +72,6 @@ fn a_hot_row_is_checked_in_seconds() {
 fn a_row_beyond_any_search_is_checked_by_its_versions() {
     let shape = Shape { ops: OPS / 20, procs: 100, deletes: 0, ..HOT };
     let history = history(&atomic::history(3, &shape));
-    let verdict = time("a row beyond search", || judge(&history, &Limits::default()));
+    let verdict = time("a row beyond search", || check_history(&history, &Limits::default()));
     assert!(verdict.is_clean(), "{verdict}: {:#?}", verdict.shown);
 }

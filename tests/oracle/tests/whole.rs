@@ -1,6 +1,6 @@
 //! Tests the verdict on whole histories.
 
-use oracle::{Digest, Exit, Fault, Limits, Line, Operation, Outcome, Plan, judge};
+use oracle::{Digest, Exit, Fault, Limits, Line, Operation, Outcome, Plan, check_history};
 
 use crate::script::{delete_none, failed, get, get_none, history, last, put, unknown};
 
@@ -39,7 +39,7 @@ fn summary(lines: Vec<Line>, plan: Plan) -> String {
     for line in lines {
         history.push(line).expect("a line that agrees with itself");
     }
-    judge(&history, &Limits::default()).to_string()
+    check_history(&history, &Limits::default()).to_string()
 }
 
 #[test]
@@ -73,12 +73,12 @@ fn a_run_that_falls_short_of_its_plan_is_not_clean() {
     assert!(plan(Plan { kinds, ..Plan::default() }, vec![fault("stop", true)]));
     let mut no_unknown = history(&[get_none(0..1)]);
     no_unknown.header.plan.outcomes = [Outcome::Unknown].into();
-    assert_eq!(judge(&no_unknown, &Limits::default()).violations, 1);
+    assert_eq!(check_history(&no_unknown, &Limits::default()).violations, 1);
 }
 
 #[test]
 fn an_empty_history_is_not_clean() {
-    assert!(!judge(&history(&[]), &Limits::default()).is_clean());
+    assert!(!check_history(&history(&[]), &Limits::default()).is_clean());
 }
 
 #[test]
@@ -122,9 +122,9 @@ fn a_row_beyond_the_limits_is_undecided() {
     // No version shows when the row was deleted, so a search is needed.
     let deleted = [put("a", 1, 0..10), unknown(delete_none(20..30)), get_none(40..50)];
     let operations = [deleted.as_slice(), &[last(get_none(60..70))]].concat();
-    assert!(judge(&history(&operations), &Limits::default()).is_clean());
+    assert!(check_history(&history(&operations), &Limits::default()).is_clean());
     for limits in narrow {
-        let verdict = judge(&history(&operations), &limits);
+        let verdict = check_history(&history(&operations), &limits);
         assert_eq!((verdict.undecided, verdict.violations), (1, 0), "{limits:?}");
         assert!(!verdict.is_clean());
     }
@@ -134,7 +134,7 @@ fn a_row_beyond_the_limits_is_undecided() {
 fn two_operations_with_one_id_are_found() {
     let mut history = history(&operations());
     history.operations[1].operation.id = 1;
-    assert_eq!(judge(&history, &Limits::default()).violations, 1);
+    assert_eq!(check_history(&history, &Limits::default()).violations, 1);
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn findings_are_counted_and_the_first_are_shown() {
     let mut operations = vec![failed(put("a", 0, 0..10))];
     operations.extend(stale);
     operations.push(get("nobody", 2, 200..210));
-    let verdict = judge(&history(&operations), &Limits::default());
+    let verdict = check_history(&history(&operations), &Limits::default());
     assert!(verdict.violations > 0);
     assert!(verdict.shown.iter().any(|finding| finding.what.contains("id 1")), "{verdict:?}");
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use oracle::workload::{self, Action, Asked, Reply};
+use oracle::workload::{self, Action, Invocation, Reply};
 use oracle::{Line, Outcome, Phase, Recorder};
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
@@ -270,9 +270,9 @@ impl Client {
         action: Action,
         phase: Phase,
         time_limit: Duration,
-    ) -> (Request, Asked) {
+    ) -> (Request, Invocation) {
         let id = self.stage.recorder.new_id();
-        let invocation = Asked {
+        let invocation = Invocation {
             id,
             proc: self.proc,
             req: None,
@@ -286,10 +286,10 @@ impl Client {
         (Request { idempotency_key: None, timeout_ms, key, action }, invocation)
     }
 
-    fn record(&self, invocation: Asked, reply: Reply) {
+    fn record(&self, invocation: Invocation, reply: Reply) {
         let node = self.stage.nodes.get(self.node).cloned().unwrap_or_default();
-        let invocation = Asked { node, ..invocation };
-        self.stage.record(Line::Op(invocation.answered(reply, now_ns())));
+        let invocation = Invocation { node, ..invocation };
+        self.stage.record(Line::Op(invocation.complete(reply, now_ns())));
     }
 
     /// Makes one attempt, in which the request or the response may be lost.
@@ -339,7 +339,7 @@ impl Client {
             self.move_on();
             reply = reply.then(self.send(&request, time_limit).await);
         }
-        let invocation = Asked {
+        let invocation = Invocation {
             id,
             proc: self.proc,
             req: request.idempotency_key,
@@ -349,7 +349,7 @@ impl Client {
             action: request.action,
             call_ns,
         };
-        let operation = invocation.answered(reply, now_ns());
+        let operation = invocation.complete(reply, now_ns());
         let outcome = operation.outcome;
         self.stage.record(Line::Op(operation));
         outcome

@@ -8,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use oracle::{Limits, Tally, judge};
+use oracle::{Limits, Tally, check_history};
 use tracing_subscriber::fmt::format;
 use tracing_subscriber::fmt::time::FormatTime;
 
@@ -61,7 +61,7 @@ impl One {
             fs::write(path, result.trace.join("\n") + "\n").expect("write the trace");
         }
         let limits = Limits { time_max: SEARCH_MAX, ..Limits::default() };
-        let verdict = judge(&result.history, &limits);
+        let verdict = check_history(&result.history, &limits);
         for finding in &verdict.shown {
             println!("finding: {finding}");
         }

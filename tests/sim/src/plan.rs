@@ -160,6 +160,6 @@ impl Plan {
         let certain = self.faults.iter().filter(|planned| planned.fault.is_certain());
         let kinds = certain.map(|planned| planned.fault.kind());
         let kinds = kinds.chain(self.changes.iter().map(|change| change.kind));
-        oracle::Plan::asking(self.ops_min, [oracle::Outcome::Ok], kinds)
+        oracle::Plan::requiring(self.ops_min, [oracle::Outcome::Ok], kinds)
     }
 }

@@ -90,12 +90,12 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
 pub fn files(config: &Config) -> Result<(), Problems> {
     let (peer, https) = (&config.peer.tls, config.https.tls.as_ref());
     let named = [
-        (setting::PEER_CA, peer.authorities.as_ref()),
+        (setting::PEER_CA, peer.ca_bundle.as_ref()),
         (setting::PEER_CERT, Some(&peer.chain)),
         (setting::PEER_KEY, Some(&peer.key)),
         (setting::HTTPS_CERT, https.map(|tls| &tls.chain)),
         (setting::HTTPS_KEY, https.map(|tls| &tls.key)),
-        (setting::HTTPS_CLIENT_CA, https.and_then(|tls| tls.authorities.as_ref())),
+        (setting::HTTPS_CLIENT_CA, https.and_then(|tls| tls.ca_bundle.as_ref())),
     ];
     let mut problems = Vec::new();
     for (setting, path) in named {
@@ -146,7 +146,7 @@ fn https(check: &mut Checker<'_>) -> Https {
     let tls = (!check.is_on(&setting::HTTPS_PLAIN)).then(|| Files {
         chain: check.required(&setting::HTTPS_CERT, path).unwrap_or_default(),
         key: check.required(&setting::HTTPS_KEY, path).unwrap_or_default(),
-        authorities: check.optional(&setting::HTTPS_CLIENT_CA, path),
+        ca_bundle: check.optional(&setting::HTTPS_CLIENT_CA, path),
     });
     let also = &setting::HTTPS_ALSO_LISTEN;
     let also_listen = check.merged.value(also).map(|_| check.address(also));
@@ -169,7 +169,7 @@ fn is_origin(text: &str) -> bool {
 
 fn peer(check: &mut Checker<'_>, name: &str) -> Peer {
     let tls = Files {
-        authorities: check.required(&setting::PEER_CA, path),
+        ca_bundle: check.required(&setting::PEER_CA, path),
         chain: check.required(&setting::PEER_CERT, path).unwrap_or_default(),
         key: check.required(&setting::PEER_KEY, path).unwrap_or_default(),
     };

@@ -92,7 +92,7 @@ impl<T> Watched<T> {
 
     fn record_expiry(&mut self) {
         let expiry = self.files.expiry();
-        self.expiries.note(self.role, expiry);
+        self.expiries.record(self.role, expiry);
         if expiry.has_passed(SystemTime::now()) && self.expired != Some(expiry) {
             self.expired = Some(expiry);
             tracing::error!(

@@ -66,7 +66,7 @@ impl AdminCommand for BalanceArgs {
 /// Explains why `leaders balance` does not move any leader.
 fn why_leaders_stay(overview: &Overview) -> &'static str {
     let machines = BTreeSet::from_iter(overview.nodes.iter().map(|node| &node.machine));
-    if overview.level < api::reshard::LEVEL {
+    if overview.level < api::version::RESHARDING {
         "leaders are balanced only once every node is upgraded"
     } else if machines.len() == 1 && !machines.contains(&None) {
         "all nodes run on one machine, so moving leaders gains nothing"

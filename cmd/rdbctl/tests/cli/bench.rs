@@ -1,7 +1,7 @@
 //! Tests `rdbctl bench` against a fake node.
 
 use api::{GroupId, Unavailable};
-use fake::Mishap;
+use fake::Fault;
 use serde_json::Value;
 
 use crate::process::{ran, unused_address};
@@ -54,9 +54,9 @@ fn a_foreign_collection_is_not_touched_without_confirmation() {
 #[test]
 fn a_failed_call_is_reported_and_sets_the_exit_code() {
     let servers = Servers::open(1);
-    let failure = || Mishap::Fail(Unavailable::DiskFull { free_bytes: 1, reserve_bytes: 2 }.into());
+    let failure = || Fault::Fail(Unavailable::DiskFull { free_bytes: 1, reserve_bytes: 2 }.into());
     // The listing of collections, the mark, and then calls of the load.
-    servers.fake.plan([Mishap::Smooth, Mishap::Smooth, failure(), Mishap::Smooth, failure()]);
+    servers.fake.plan([Fault::Smooth, Fault::Smooth, failure(), Fault::Smooth, failure()]);
     let (code, out, err) = bench(&servers, &["--workload", "put"]);
     assert_eq!(code, 10, "{out}{err}");
     let json: Value = serde_json::from_str(&out).unwrap();
@@ -79,8 +79,8 @@ fn without_a_cluster_there_is_no_report() {
     let (code, out, err) = ran(&["bench", "--timeout", "200ms", "-e", &unused_address()], b"");
     assert_eq!((code, &*out), (4, ""), "{err}");
     let servers = Servers::open(1);
-    let no_leader = || Mishap::Fail(Unavailable::NoLeader { group: GroupId(1) }.into());
-    servers.fake.plan([Mishap::Smooth, Mishap::Smooth]);
+    let no_leader = || Fault::Fail(Unavailable::NoLeader { group: GroupId(1) }.into());
+    servers.fake.plan([Fault::Smooth, Fault::Smooth]);
     servers.fake.plan(std::iter::repeat_with(no_leader).take(100_000));
     let (code, out, err) = bench(&servers, &["--timeout", "100ms"]);
     assert_eq!((code, &*out), (5, ""), "{err}");

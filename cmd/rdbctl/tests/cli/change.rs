@@ -5,7 +5,7 @@ use std::process::{Child, ChildStderr};
 
 use api::cluster::{AdminOp, NodeState, Setting, Warning, WarningCode};
 use api::service::RequestError;
-use fake::Mishap;
+use fake::Fault;
 use serde_json::{Value, json};
 
 use crate::cluster::interrupt;
@@ -76,7 +76,7 @@ fn a_dry_run_and_no_wait_return_the_plan() {
     let plan: Value = serde_json::from_str(&out).unwrap();
     assert_eq!((code, &plan["done"], &plan["steps"][0]["gid"]), (0, &json!(false), &json!(1)));
     let ops = [(AdminOp::Drain("n1".into()), true), (AdminOp::Undrain("n1".into()), false)];
-    assert_eq!(*servers.fake.orders.lock(), ops);
+    assert_eq!(*servers.fake.admin_ops.lock(), ops);
 }
 
 #[test]
@@ -91,13 +91,13 @@ fn settings_are_taken_in_every_spelling_and_checked_first() {
     ] {
         assert_eq!(set(words), 0, "{words}");
         let op = AdminOp::Set(vec![Setting::Replicas(3), Setting::ReplaceAfterMs(millis)]);
-        assert_eq!(servers.fake.orders.lock().pop(), Some((op, false)));
+        assert_eq!(servers.fake.admin_ops.lock().pop(), Some((op, false)));
     }
     let twice = "replicas=3 --replicas 5";
     for words in ["", "replicas", "replicas=0", "groups=3", "replace_after=1ms", twice] {
         assert_eq!(set(words), 2, "{words}");
     }
-    assert_eq!(*servers.fake.orders.lock(), []);
+    assert_eq!(*servers.fake.admin_ops.lock(), []);
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn a_change_that_is_rejected_or_not_done_has_its_exit_code() {
     let servers = servers(NodeState::Draining);
     assert_eq!(run(&servers, "node drain n9").0, 3);
     assert_eq!(run(&servers, "node drain n1 --for 50ms").0, 8);
-    servers.fake.plan([Mishap::Fail(RequestError::ChangeRefused("drain it first".into()))]);
+    servers.fake.plan([Fault::Fail(RequestError::ChangeRefused("drain it first".into()))]);
     let (code, _, err) = run(&servers, "node remove n1");
     assert!(code == 6 && err.starts_with("error: drain it first\n"), "{err}");
 }

@@ -39,7 +39,7 @@ n0    1      9      4.0 KiB  state_1_9.gz
     assert_eq!(String::from_utf8(output.stdout).unwrap(), expected);
     let note = "not requested from n1, n2; add each node to --endpoints";
     assert_eq!(steps.collect::<Vec<_>>(), [note]);
-    assert_eq!(servers.fake.snapshots_asked.load(Ordering::SeqCst), 1, "requested once");
+    assert_eq!(servers.fake.snapshot_requests.load(Ordering::SeqCst), 1, "requested once");
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn a_failed_request_is_an_error_with_an_exit_code() {
     assert!(err.contains("; request failed at http://") && err.contains("\nhint: retry"), "{err}");
 
     let reason = "waiting for n2".to_owned();
-    *servers.fake.snapshots_refused.lock() = Some(Unavailable::NotReady { reason }.into());
+    *servers.fake.snapshot_error.lock() = Some(Unavailable::NotReady { reason }.into());
     let (code, out, err) = ran(&["snapshot", "-e", &servers.endpoints], b"");
     assert_eq!((code, &*out), (5, ""));
     assert!(

@@ -14,7 +14,7 @@ use chaos::crashes::{self, CrashReport};
 use chaos::evidence;
 use chaos::testbed::Testbed;
 use clap::Parser;
-use oracle::{Limits, Tally as Counts, judge};
+use oracle::{Limits, Tally as Counts, check_history};
 use tests::program;
 
 /// How many clusters each round may start to hit the remaining crash cases. The plan cannot control
@@ -140,7 +140,7 @@ async fn one(
                 return Err(format!("bootstrap failed: {why}; see the logs in {}", kept.display()));
             }
         };
-    let verdict = judge(&outcome.history, &Limits::default());
+    let verdict = check_history(&outcome.history, &Limits::default());
     let mut report = String::new();
     for violation in &outcome.violations {
         report.push_str(&format!("violation: {violation}\n"));

@@ -150,7 +150,7 @@ impl Cluster {
             let node = self.running().next().ok_or("no node runs")?;
             let answer = match order {
                 // Without an idempotency key, a retry would add another group.
-                AdminOp::AddGroup { .. } => node.client.order_as(&order, &key).await,
+                AdminOp::AddGroup { .. } => node.client.submit_with_key(&order, &key).await,
                 _ => node.client.order(&order).await,
             };
             let answer = answer.map_err(|none| none.why)?;

@@ -13,7 +13,7 @@ use std::time::Instant;
 
 use clap::Parser;
 use oracle::history::Broken;
-use oracle::{History, Limits, judge};
+use oracle::{History, Limits, check_history};
 
 /// Checks recorded histories again.
 #[derive(Debug, Parser)]
@@ -44,7 +44,7 @@ fn report(file: &Path, limits: &Limits) -> bool {
             return false;
         }
     };
-    let verdict = judge(&history, limits);
+    let verdict = check_history(&history, limits);
     let header = &history.header;
     println!("{}: by {}, seed {}", file.display(), header.made_by, header.seed);
     println!("  {verdict}");

@@ -57,7 +57,7 @@ pub struct Plan {
 impl Plan {
     /// Requires `ops` operations, each of `outcomes`, and one fault for each item of `kinds`.
     #[must_use]
-    pub fn asking<'a>(
+    pub fn requiring<'a>(
         ops: u64,
         outcomes: impl IntoIterator<Item = Outcome>,
         kinds: impl Iterator<Item = &'a str>,

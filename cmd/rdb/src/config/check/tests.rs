@@ -125,7 +125,7 @@ fn world_readable_keys_are_rejected() {
     let (mut config, _) = checked(GOOD).unwrap();
     let within = |path: &Path| dir.path().join(path.file_name().unwrap());
     let tls = Files {
-        authorities: config.peer.tls.authorities.as_deref().map(within),
+        ca_bundle: config.peer.tls.ca_bundle.as_deref().map(within),
         chain: within(&config.peer.tls.chain),
         key: within(&config.peer.tls.key),
     };

@@ -7,11 +7,11 @@ use reqwest::header::HeaderMap;
 use serde_json::Value;
 
 /// The result of a request.
-pub type Reply = Result<Answer, NoAnswer>;
+pub type Reply = Result<Response, NoResponse>;
 
 /// An HTTP response.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct Response {
     /// The status code.
     pub status: u16,
     /// The headers.
@@ -24,7 +24,7 @@ pub struct Answer {
 
 /// Why there is no response.
 #[derive(Clone, Debug)]
-pub struct NoAnswer {
+pub struct NoResponse {
     /// Whether a connection was made. If not, the request did not reach the node.
     pub connected: bool,
     /// The HTTP client's error.
@@ -53,7 +53,7 @@ pub struct Triple {
     pub value: String,
 }
 
-impl Answer {
+impl Response {
     /// The body as text.
     #[must_use]
     pub fn text(&self) -> String {
@@ -126,7 +126,7 @@ impl Answer {
     }
 }
 
-impl NoAnswer {
+impl NoResponse {
     /// What is known about the effect of the write.
     #[must_use]
     pub fn effect(&self) -> Effect {
