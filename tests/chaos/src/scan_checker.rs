@@ -13,7 +13,7 @@ use futures::future::try_join_all;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 use serde_json::Value;
-use tests::{Answer, Command, binary};
+use tests::{Command, Response, binary};
 use tokio::time::sleep;
 
 use crate::testbed::Testbed;
@@ -131,7 +131,7 @@ impl Testbed {
     }
 
     /// Sends an idempotent command to random nodes until one succeeds.
-    pub(crate) async fn send_with_retry(&self, command: &Command) -> Result<Answer, String> {
+    pub(crate) async fn send_with_retry(&self, command: &Command) -> Result<Response, String> {
         let start = Instant::now();
         loop {
             let node = &self.member(rand::random_range(0..self.context.nodes())).node;
