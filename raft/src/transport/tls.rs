@@ -81,7 +81,7 @@ impl TlsTransport {
         let (_, session) = stream.get_ref();
         let actual = node_name(session.peer_certificates())?;
         if actual != name {
-            let text = format!("it is {actual}: are addresses in peer.seeds mixed up?");
+            let text = format!("the remote end is {actual}; check the addresses in peer.seeds");
             return Err(rejection(text));
         }
         Ok(Box::new(stream))

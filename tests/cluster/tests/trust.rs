@@ -408,7 +408,7 @@ async fn a_certificate_of_another_is_refused_by_its_node_and_by_who_dials() {
         (
             own.issue("name", &Leaf { name: Some(&other.name), ..leaf.clone() }),
             "its name (CN) is rdb_replica_0",
-            "it is rdb_replica_0: are addresses in peer.seeds mixed up?",
+            "the remote end is rdb_replica_0; check the addresses in peer.seeds",
         ),
         (
             own.issue("role", &Leaf { role: Some("client"), ..leaf.clone() }),
