@@ -139,9 +139,17 @@ impl Identity {
         name: &str,
         new_incarnation: impl FnOnce() -> Incarnation,
     ) -> Result<Self, IdentityError> {
+        match Self::load(data, name)? {
+            Some(identity) => Ok(identity),
+            None => Self::create(data, name, new_incarnation()),
+        }
+    }
+
+    /// Loads the directory's identity, if it has one.
+    pub fn load(data: &Path, name: &str) -> Result<Option<Self>, IdentityError> {
         let path = data.join(FILE);
         let read = sealed::read(&path).map_err(|fault| fault.advise(ADVICE))?;
-        let Some(text) = read else { return Self::create(data, name, new_incarnation()) };
+        let Some(text) = read else { return check_empty(data).map(|()| None) };
         let identity: Self = serde_json::from_slice(&text).map_err(|error| {
             Fault::corrupt("read identity", &path, error.to_string()).advise(ADVICE)
         })?;
@@ -154,25 +162,10 @@ impl Identity {
             return Err(IdentityError::OtherNode { path: data.to_owned(), found, configured });
         }
         identity.check_log(data)?;
-        Ok(identity)
+        Ok(Some(identity))
     }
 
     fn create(data: &Path, name: &str, incarnation: Incarnation) -> Result<Self, IdentityError> {
-        let entries = fs::read_dir(data).or_fault("list data directory", data)?;
-        for entry in entries {
-            let entry = entry.or_fault("list data directory", data)?;
-            // This process created the lock file, and the file system created `lost+found`. The log
-            // and state folders may be mount points, which are fine if they are empty.
-            let name = entry.file_name();
-            let known = ["lock", LOST_AND_FOUND, "identity.tmp"].iter().any(|known| name == *known);
-            let empty_mount = [LOG_FOLDER, STATE_FOLDER].iter().any(|known| name == *known)
-                && fs::read_dir(entry.path()).is_ok_and(|mut files| {
-                    files.all(|file| file.is_ok_and(|file| file.file_name() == LOST_AND_FOUND))
-                });
-            if !known && !empty_mount {
-                return Err(IdentityError::Foreign { path: data.to_owned() });
-            }
-        }
         let identity = Self { format: FORMAT, name: name.to_owned(), incarnation, adopted: None };
         identity.store(data)?;
         Ok(identity)
@@ -232,6 +225,26 @@ impl Adopted {
     pub fn initial_members(&self) -> std::collections::BTreeMap<NodeId, Member> {
         self.members().map(|(id, member)| (id, member.clone())).collect()
     }
+}
+
+/// Fails if a directory without an identity holds anything that a node did not just create.
+fn check_empty(data: &Path) -> Result<(), IdentityError> {
+    let entries = fs::read_dir(data).or_fault("list data directory", data)?;
+    for entry in entries {
+        let entry = entry.or_fault("list data directory", data)?;
+        // This process created the lock file, and the file system created `lost+found`. The log
+        // and state folders may be mount points, which are fine if they are empty.
+        let name = entry.file_name();
+        let known = ["lock", LOST_AND_FOUND, "identity.tmp"].iter().any(|known| name == *known);
+        let empty_mount = [LOG_FOLDER, STATE_FOLDER].iter().any(|known| name == *known)
+            && fs::read_dir(entry.path()).is_ok_and(|mut files| {
+                files.all(|file| file.is_ok_and(|file| file.file_name() == LOST_AND_FOUND))
+            });
+        if !known && !empty_mount {
+            return Err(IdentityError::Foreign { path: data.to_owned() });
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use tonic::Status;
 
+use api::GroupId;
 use api::wire::peer;
 use api::wire::peer::snapshot_client::SnapshotClient;
-use api::{GroupId, Incarnation};
 use disk::{DirectoryLock, Fault};
 use state::{BadSnapshot, SnapshotFile};
 use wal::inspect::Inspector;
@@ -79,10 +79,8 @@ pub async fn rebuild(
     group: GroupId,
 ) -> Result<String, RebuildError> {
     let _lock = DirectoryLock::take(&options.data).map_err(StartError::from)?;
-    // A directory without an identity has no cluster, so it fails below.
-    let identity = Identity::load_or_create(&options.data, &options.name, Incarnation::default)
-        .map_err(StartError::from)?;
-    let adopted = identity.adopted.ok_or(RebuildError::NoCluster)?;
+    let identity = Identity::load(&options.data, &options.name).map_err(StartError::from)?;
+    let adopted = identity.and_then(|identity| identity.adopted).ok_or(RebuildError::NoCluster)?;
     let last = adopted.topology().last_group().0;
     if group.0 > last {
         return Err(RebuildError::NoGroup { group, last });

@@ -100,3 +100,14 @@ async fn a_state_that_a_young_cluster_lost_comes_from_a_snapshot_that_a_peer_tak
     assert_eq!(rebuilt.status.code(), Some(5), "{stderr}");
     assert!(stderr.contains("rdbctl snapshot"), "{stderr}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rebuild_in_an_empty_directory_writes_no_identity() {
+    let cluster = Cluster::start().await;
+    let node = cluster.holder(&[1]).await;
+    node.kill();
+    node.wipe();
+    fs::create_dir_all(&node.data).unwrap();
+    assert_eq!(node.rebuild_state(1).status.code(), Some(REFUSED));
+    assert!(!node.data.join("identity").exists());
+}
