@@ -132,8 +132,8 @@ impl Driver<'_> {
     }
 }
 
-/// Computes the next step for `leader`, without side effects. `up_to_date` holds the other members that
-/// keep up with the leader's log.
+/// Computes the next step for `leader`, without side effects. `up_to_date` holds the other members
+/// that keep up with the leader's log.
 pub(super) fn next(
     leader: NodeId,
     (voters, members): (&majority::Voters, &BTreeSet<NodeId>),

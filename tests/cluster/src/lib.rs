@@ -11,7 +11,7 @@
 //! * [`Proxy`](proxy::Proxy) is the shipped proxy in front of the processes, or of an
 //!   [`Upstream`](upstream::Upstream) that records what reaches a node, which
 //!   [`stand_in`] serves like one.
-//! * [`Client`] sends a [`Command`] to one node and returns an [`Response`]. [`raw`], [`frames`] and
+//! * [`Client`] sends a [`Command`] to one node and returns a [`Response`]. [`raw`], [`frames`] and
 //!   [`hello`] send bytes that no library would; [`desync`] reads a corpus of such requests.
 //! * [`Authority`](authority::Authority) makes certificates, good and bad.
 //! * [`Ledger`] records acknowledged writes and checks the data against them.

@@ -1,7 +1,8 @@
 //! Runs the shipped proxy in front of local nodes.
 //!
-//! This is a real HAProxy with `deploy/haproxy.cfg`. Only addresses, ports, paths and [`CLIENT_TIMEOUT_SECONDS`]
-//! differ from what users run. This module replaces them, and fails the test if one is not where it
+//! This is a real HAProxy with `deploy/haproxy.cfg`. Only addresses, ports, paths and
+//! [`CLIENT_TIMEOUT_SECONDS`] differ from what users run.
+//! This module replaces them, and fails the test if one is not where it
 //! is expected.
 
 use std::fs::{self, File};

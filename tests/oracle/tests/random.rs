@@ -52,7 +52,8 @@ proptest! {
     #[test]
     fn all_checkers_accept_what_is_legal(seed: u64) {
         for shape in [WIDE, hidden(WIDE)] {
-            let verdict = check_history(&history(&atomic::history(seed, &shape)), &Limits::default());
+            let history = history(&atomic::history(seed, &shape));
+            let verdict = check_history(&history, &Limits::default());
             prop_assert!(verdict.is_clean(), "{verdict} {:#?}", verdict.shown);
         }
     }
