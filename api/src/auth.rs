@@ -97,7 +97,7 @@ pub struct Rule {
     pub collection: String,
     /// The prefix of the keys. If it is empty, the rule covers the whole collection.
     #[serde(default)]
-    #[cfg_attr(feature = "schema", schemars(length(max = crate::limits::KEY_BYTES_MAX)))]
+    #[cfg_attr(feature = "schema", schemars(length(max = crate::limits::KEY_BYTES_MAX_V3)))]
     pub prefix: String,
     /// The permissions. `monitor` is valid only on `*`, without a prefix.
     #[cfg_attr(feature = "schema", schemars(with = "Vec<Permission>"))]

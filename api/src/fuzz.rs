@@ -38,7 +38,9 @@ fn commands() -> Vec<Bytes> {
         Operation::Append { key: KEY, value: VALUE, bytes_max: 1 << 20 },
     ];
     let operations = operations.into_iter().chain(auth::operations());
-    operations.map(|operation| Command { header: Header::sample(), operation }.encode()).collect()
+    operations
+        .map(|operation| Command { header: Header::sample(), action: operation.into() }.encode())
+        .collect()
 }
 
 fn meta_commands() -> Vec<Bytes> {

@@ -86,6 +86,68 @@ impl GroupId {
 impl CollectionId {
     /// A placeholder for a collection that does not exist. It is never assigned, and has no rows.
     pub const NONE: Self = Self(0);
+
+    /// The highest id that is assigned. The bits above it hold a [`RowKind`] in storage keys.
+    pub const MAX: Self = Self((1 << KIND_SHIFT) - 1);
+
+    /// The id under which this collection's rows of `kind` are stored.
+    #[must_use]
+    pub fn with_kind(self, kind: RowKind) -> Self {
+        Self(self.base().0 | (kind as u32) << KIND_SHIFT)
+    }
+
+    /// The kind of the rows that are stored under this id, or `None` if it is unknown.
+    #[must_use]
+    pub fn kind(self) -> Option<RowKind> {
+        RowKind::ALL.get((self.0 >> KIND_SHIFT) as usize).copied()
+    }
+
+    /// The id of the collection that the rows stored under this id belong to.
+    #[must_use]
+    pub fn base(self) -> Self {
+        Self(self.0 & Self::MAX.0)
+    }
+}
+
+const KIND_SHIFT: u32 = 28;
+
+/// What a stored row is for. Every kind but [`Self::User`] is a system row, which the state machine
+/// derives from changes of user rows. Moves, snapshots and checks treat all kinds alike.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RowKind {
+    /// A client's row.
+    User = 0,
+    /// The revision of a collection, and the bounds of its history.
+    Metadata = 1,
+    /// An entry of the change log.
+    Change = 2,
+    /// The row that a change replaced.
+    Undo = 3,
+    /// An entry of the expiry index.
+    Expiry = 4,
+    /// A lease.
+    Lease = 5,
+    /// The binding of a row to its lease.
+    LeaseKey = 6,
+}
+
+impl RowKind {
+    /// All kinds, in the order of their numbers.
+    pub const ALL: [Self; 7] = [
+        Self::User,
+        Self::Metadata,
+        Self::Change,
+        Self::Undo,
+        Self::Expiry,
+        Self::Lease,
+        Self::LeaseKey,
+    ];
+
+    /// Whether rows of this kind are part of a history. Backups leave those out.
+    #[must_use]
+    pub fn is_history(self) -> bool {
+        matches!(self, Self::Metadata | Self::Change | Self::Undo)
+    }
 }
 
 macro_rules! byte_id {
@@ -167,6 +229,9 @@ const PROXY: &[u8] = b"proxy";
 /// The namespace of the ids of requests in a stream.
 const STREAM: &[u8] = b"stream";
 
+/// The namespace of the ids of a request's steps.
+const STEP: &[u8] = b"step";
+
 impl RequestId {
     /// Builds the id that this process assigns to a request without one.
     ///
@@ -205,6 +270,12 @@ impl RequestId {
     #[must_use]
     pub fn of_principal(self, principal: &str) -> Self {
         Self::hashed(principal.as_bytes(), &self.0)
+    }
+
+    /// Derives the id of one of several writes that serve this request.
+    #[must_use]
+    pub fn for_step(self, step: &str) -> Self {
+        Self::hashed(STEP, &[&self.0, step.as_bytes()].concat())
     }
 
     fn hashed(namespace: &[u8], name: &[u8]) -> Self {

@@ -4,6 +4,7 @@
 //! The source is grouped by subject, and every module is exported at the root:
 //!
 //! * The client contract: [`service`], [`auth`], [`limits`] and [`wire`].
+//! * The data model: [`collection`], [`row`], [`txn`], [`watch`] and [`query`].
 //! * `log/`, the formats of the Raft log: [`payload`] is one entry, which holds [`command`]s or
 //!   [`meta`] commands. Each of those has an [`outcome`].
 //! * `admin/`, the administrative APIs: [`cluster`], [`status`], [`snapshot`] and [`backup`].
@@ -12,26 +13,32 @@
 
 mod admin;
 pub mod auth;
+pub mod collection;
 #[cfg(test)]
 mod fuzz;
 pub mod id;
 pub mod limits;
 mod log;
 pub mod majority;
+pub mod query;
+pub mod row;
 mod runtime;
 pub mod service;
 pub mod shard;
 pub mod version;
+pub mod watch;
 pub mod wire;
 
 pub use admin::{backup, cluster, snapshot, status};
-pub use log::{codec, command, meta, moves, outcome, payload, reshard, topology};
+pub use log::{
+    action, codec, command, encode, meta, moves, outcome, payload, reshard, topology, txn,
+};
 pub use runtime::{budget, exit, meter, metrics, terminal, throttle};
 
 pub use command::{Command, Condition, Header, Operation, RequestClass};
 pub use id::{
     ClusterId, CollectionId, ConfigVersion, Epoch, Fingerprint, GroupId, Incarnation, MoveId,
-    NodeId, RequestId, ShardId,
+    NodeId, RequestId, RowKind, ShardId,
 };
 pub use meta::{Member, MetaCommand, MetaOperation};
 pub use outcome::{ApplyError, CommandResult, CommandResults, Outcome, Verdict};

@@ -4,6 +4,7 @@
 //! that an operator can change says so; the others are fixed by the format or the design. Zero
 //! never means unlimited.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// The number of shards in a cluster. It is part of the format, because it decides where keys live.
@@ -39,9 +40,12 @@ pub const CONTROLLERS_MAX: usize = 3;
 /// The minimum of `cluster.replace_after`. Nodes exchange hellos only once a second.
 pub const REPLACE_AFTER_MIN_MS: u64 = 1000;
 
-/// The maximum length of a user key. LMDB keys are limited to 511 bytes, of which the row's prefix
-/// takes 6. The rest is headroom for tables with longer prefixes.
-pub const KEY_BYTES_MAX: usize = 480;
+/// The maximum length of a user key. The key of an undo row, which is derived from it, must fit
+/// LMDB's limit of 1,982 bytes.
+pub const KEY_BYTES_MAX: usize = 1_536;
+
+/// The maximum length of a user key before cluster version 4, and of the prefix in a role's rule.
+pub const KEY_BYTES_MAX_V3: usize = 480;
 
 /// The maximum length of a collection name, in bytes of UTF-8.
 pub const COLLECTION_NAME_BYTES_MAX: usize = 255;
@@ -195,13 +199,58 @@ pub const AUTH_STALE_AFTER: Duration = Duration::from_secs(30);
 /// The number of audit records that are kept. It is part of the format.
 pub const AUDIT_RECORDS_KEPT: u64 = 100_000;
 
+/// The maximum TTL of a row: a hundred years.
+pub const TTL_MS_MAX: u64 = 36_525 * 86_400_000;
+
+/// The maximum number of operations in a transaction, and of compares, including nested ones.
+pub const TXN_OPS_MAX: usize = 1_000;
+
+/// The maximum nesting depth of transactions, counting the outermost.
+pub const TXN_DEPTH_MAX: usize = 8;
+
+/// The maximum length of the keys and values that a transaction contains.
+pub const TXN_BYTES_MAX: usize = 12 << 20;
+
+/// The maximum number of rows that one transaction compares or changes, and that one lease binds.
+pub const TXN_ROWS_MAX: u64 = 100_000;
+
+/// The maximum size of the rows that one transaction compares or changes, and that one lease binds.
+pub const TXN_CHANGED_BYTES_MAX: u64 = 64 << 20;
+
+/// The maximum size of the rows that a transaction returns. Larger results are omitted.
+pub const TXN_RESULT_BYTES_MAX: usize = 32 << 20;
+
+/// The maximum number of leases in a collection. Every replica keeps a timer for each.
+pub const LEASES_MAX: u64 = 100_000;
+
+/// The valid TTLs of a lease. A shorter one would not survive an election.
+pub const LEASE_TTL_MS: RangeInclusive<u64> = 2_000..=TTL_MS_MAX;
+
+/// The maximum length of a lock's name. A contender's key adds a slash and a lease id.
+pub const LOCK_NAME_BYTES_MAX: usize = KEY_BYTES_MAX - 17;
+
+/// The default limit on the size of a collection's history.
+pub const HISTORY_BYTES_DEFAULT: u64 = 1 << 30;
+
+/// The default limit on the age of a hashed collection's history.
+pub const HISTORY_AGE_DEFAULT_MS: u64 = 3_600_000;
+
+/// A history that its size limit cuts shorter than this is reported to the operator.
+pub const HISTORY_SHORT: Duration = Duration::from_secs(600);
+
+/// A watch without events gets a progress message this often.
+pub const WATCH_PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A watch counts as stalled after its group has had no confirmed leader for this long.
+pub const WATCH_STALL_TIMEOUT: Duration = Duration::from_secs(5);
+
 // The names in release 0.2.0.
 #[doc(hidden)]
 pub use self::RESULT_VALUES_BYTES_MAX as ANSWER_VALUES_BYTES_MAX;
 #[doc(hidden)]
 pub use self::TOKEN_USE_INTERVAL as TOKEN_USE_EVERY;
 
-const _: () = assert!(KEY_BYTES_MAX + 6 <= 511, "a row's key must fit an LMDB key");
+const _: () = assert!(ENTRY_BYTES_MAX > TXN_BYTES_MAX + 128 * TXN_OPS_MAX);
 const _: () = assert!(VALUE_BYTES_DEFAULT <= VALUE_BYTES_HARD_MAX);
 const _: () = assert!(ENTRY_BYTES_MAX > 2 * VALUE_BYTES_HARD_MAX + KEY_BYTES_MAX);
 const _: () = assert!(RANGE_ROWS_DEFAULT <= RANGE_ROWS_MAX);

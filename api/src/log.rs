@@ -8,11 +8,14 @@
 //! * A1: an encoding decodes to exactly what was encoded, or not at all. An unknown version or tag
 //!   is an error, and is never skipped.
 
+pub mod action;
 pub mod codec;
 pub mod command;
+pub mod encode;
 pub mod meta;
 pub mod moves;
 pub mod outcome;
 pub mod payload;
 pub mod reshard;
 pub mod topology;
+pub mod txn;

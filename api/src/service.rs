@@ -6,10 +6,14 @@
 
 mod admin;
 mod auth;
+mod collections;
 mod error;
 mod kv;
+mod leases;
 mod monitor;
+mod transaction;
 mod unavailable;
+mod watch;
 mod write;
 
 use std::sync::Arc;
@@ -18,18 +22,30 @@ use std::time::Duration;
 use crate::auth::audit::Actor;
 use crate::id::RequestId;
 
+pub use crate::row::Row;
 pub use admin::Admin;
 pub use auth::Auth;
+pub use collections::{Collections, Created, Description};
 pub use error::RequestError;
-pub use kv::{Ack, Bounds, Consistency, Found, Get, Kv, Page, Range, Route, Row, Scan};
+pub use kv::{Ack, Bounds, Consistency, Count, Counted, Found, Get, Kv, Page, Range, Route, Scan};
+pub use leases::{
+    Grant, Granted, Holder, Holders, Leases, LockLease, LockName, LockRequest, LockState, Locks,
+};
 pub use monitor::{Check, Monitor};
+pub use transaction::{Transacted, Transaction};
 pub use unavailable::{Applied, Unavailable};
+pub use watch::{Watch, WatchMessage, WatchRequest, WatchStream};
 pub use write::{InvalidWrite, Write, WriteResult, Written};
 
 /// Everything that a node offers to its client APIs.
-pub trait Service: Kv + Admin + Auth + Monitor + Send + Sync + 'static {}
+pub trait Service: Data + Admin + Auth + Monitor + Send + Sync + 'static {}
 
-impl<S: Kv + Admin + Auth + Monitor + Send + Sync + 'static> Service for S {}
+impl<S: Data + Admin + Auth + Monitor + Send + Sync + 'static> Service for S {}
+
+/// The roles that read and change users' data.
+pub trait Data: Kv + Collections + Watch + Leases + Locks {}
+
+impl<S: Kv + Collections + Watch + Leases + Locks> Data for S {}
 
 /// The future that a call to the node returns.
 pub trait Response<T>: Future<Output = Result<T, RequestError>> + Send {}
@@ -85,6 +101,22 @@ pub enum OutsideId {
         /// When the request was first sent, if the unscoped id was [`Self::Dated`].
         sent_at_ms: Option<u64>,
     },
+}
+
+impl OutsideId {
+    /// Derives the id of one of several writes that serve this request.
+    #[must_use]
+    pub fn for_step(self, step: &str) -> Self {
+        let of = |id: RequestId| id.for_step(step);
+        match self {
+            Self::Client(id) => Self::Client(of(id)),
+            Self::Quoted { id, verbatim } => Self::Quoted { id: of(id), verbatim: of(verbatim) },
+            Self::Dated { id, sent_at_ms } => Self::Dated { id: of(id), sent_at_ms },
+            Self::Renamed { id, former, sent_at_ms } => {
+                Self::Renamed { id: of(id), former: of(former), sent_at_ms }
+            }
+        }
+    }
 }
 
 // The names in release 0.2.0.

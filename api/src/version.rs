@@ -25,5 +25,11 @@ pub const NODE_ROLES: u32 = 3;
 /// Increments, and conditions on several row versions.
 pub const INCREMENT: u32 = 3;
 
+/// TTLs, ordered collections, history, transactions, watches, leases and locks.
+pub const COORDINATION: u32 = 4;
+
+/// Keys longer than [`KEY_BYTES_MAX_V3`](crate::limits::KEY_BYTES_MAX_V3).
+pub const LONG_KEYS: u32 = 4;
+
 /// The highest version that this build supports.
-pub const LATEST: u32 = 3;
+pub const LATEST: u32 = 4;

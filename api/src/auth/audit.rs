@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::Change;
+use crate::collection;
 use crate::reshard::Reshard;
 use crate::topology::{self, State, Topology};
 use crate::{GroupId, MetaOperation};
@@ -60,6 +61,12 @@ impl Record {
             MetaOperation::Auth(change) => of_auth(change),
             MetaOperation::Change(change) => of_nodes(change, topology),
             MetaOperation::Reshard(change) => of_groups(change, group),
+            MetaOperation::Collection(collection::Change::Create { name, settings }) => {
+                ("create_collection", json!({"name": name, "settings": settings}))
+            }
+            MetaOperation::Collection(collection::Change::SetHistory { name, history, .. }) => {
+                ("set_history", json!({"name": name, "history": history}))
+            }
             _ => INTERNAL,
         };
         Self { number, time: time_text(time_ms), actor, action: action.to_owned(), detail }

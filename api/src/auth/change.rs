@@ -14,7 +14,7 @@ use super::{
 };
 use crate::Verdict;
 use crate::limits::{
-    CERTIFICATES_MAX, COLLECTION_NAME_BYTES_MAX, KEY_BYTES_MAX, PRINCIPAL_NAME_BYTES_MAX,
+    CERTIFICATES_MAX, COLLECTION_NAME_BYTES_MAX, KEY_BYTES_MAX_V3, PRINCIPAL_NAME_BYTES_MAX,
     ROLES_MAX, RULES_MAX, TOKEN_TTL_MAX_MS, TOKENS_MAX,
 };
 use crate::service::RequestError;
@@ -315,8 +315,8 @@ impl RoleChange {
             ensure((1..=COLLECTION_NAME_BYTES_MAX).contains(&collection.len()), || {
                 format!("a rule's collection must be 1 to {COLLECTION_NAME_BYTES_MAX} bytes, or *")
             })?;
-            let fits = prefix.len() <= KEY_BYTES_MAX;
-            ensure(fits, || format!("a prefix may have at most {KEY_BYTES_MAX} bytes"))?;
+            let fits = prefix.len() <= KEY_BYTES_MAX_V3;
+            ensure(fits, || format!("a prefix may have at most {KEY_BYTES_MAX_V3} bytes"))?;
             let is_on_all = collection == EVERYTHING && prefix.is_empty();
             ensure(is_on_all || !allow.contains(&Permission::Monitor), || {
                 "monitor applies to the whole cluster: grant it on *, without a prefix".to_owned()

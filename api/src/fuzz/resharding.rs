@@ -43,7 +43,7 @@ pub(super) fn entries() -> [(Content, u8, String); 11] {
     let part = Part {
         next: Cursor { parts: 1, row: "r".into(), requests, change: "n".into() },
         time_ms: 2,
-        rows: vec![Row { key: "k".into(), version: 3, value: "v".into() }],
+        rows: vec![Row { key: "k".into(), version: 3, value: "v".into(), ..Row::default() }],
         requests: vec![(Header::sample(), Outcome::bare(Verdict::Done, 4))],
         end: Some(End {
             floors_ms: [5, 6],

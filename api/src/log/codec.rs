@@ -5,6 +5,9 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
+/// The deepest nesting of lists, which leaves room for the deepest transaction and its rows.
+const DEPTH_MAX: usize = crate::limits::TXN_DEPTH_MAX + 4;
+
 /// A decoding error. A replica stops at a log entry that it cannot decode.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
@@ -54,13 +57,14 @@ pub enum Malformed {
 #[derive(Debug, Clone)]
 pub struct Reader {
     rest: Bytes,
+    depth: usize,
 }
 
 impl Reader {
     /// Creates a reader at the start of `encoded`.
     #[must_use]
     pub fn new(encoded: Bytes) -> Self {
-        Self { rest: encoded }
+        Self { rest: encoded, depth: 0 }
     }
 
     /// Reads `N` bytes.
@@ -68,6 +72,26 @@ impl Reader {
         let array = *self.rest.first_chunk::<N>().ok_or(Malformed::Short { field })?;
         self.rest.advance(N);
         Ok(array)
+    }
+
+    /// Returns the next byte without consuming it.
+    #[must_use]
+    pub fn peek(&self) -> Option<u8> {
+        self.rest.first().copied()
+    }
+
+    /// Reads a value that may contain others of its type. It fails before the stack can overflow.
+    pub fn nested<T>(
+        &mut self,
+        read: impl FnOnce(&mut Self) -> Result<T, Malformed>,
+    ) -> Result<T, Malformed> {
+        if self.depth == DEPTH_MAX {
+            return Err(Malformed::TooMany { field: "levels of nesting", most: DEPTH_MAX });
+        }
+        self.depth += 1;
+        let value = read(self);
+        self.depth -= 1;
+        value
     }
 
     /// Reads one byte.

@@ -8,7 +8,9 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use xxhash_rust::xxh3::Xxh3Default;
 
+use crate::action::{Action, EXTENDED};
 use crate::codec::{Malformed, Reader, put_bytes};
+use crate::encode::Encode;
 use crate::id::{CollectionId, Fingerprint, RequestId, ShardId};
 
 mod condition;
@@ -44,13 +46,13 @@ pub enum RequestClass {
     Client,
 }
 
-/// A request to change one row.
+/// A request to change one collection in one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
     /// The request's id, route and issue time.
     pub header: Header,
     /// The change to make.
-    pub operation: Operation,
+    pub action: Action,
 }
 
 /// What a command does to its row.
@@ -168,10 +170,10 @@ impl Command {
     /// Encodes the command for the log.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let operation = &self.operation;
-        let mut buf = BytesMut::with_capacity(Header::ENCODED_BYTES + operation.size() + 32);
+        let size = self.action.operation().map_or(0, Operation::size);
+        let mut buf = BytesMut::with_capacity(Header::ENCODED_BYTES + size + 48);
         self.header.encode(&mut buf);
-        operation.encode(&mut buf);
+        self.action.encode(&mut buf);
         buf.freeze()
     }
 
@@ -179,16 +181,20 @@ impl Command {
     pub fn decode(encoded: Bytes) -> Result<Self, Malformed> {
         let mut reader = Reader::new(encoded);
         let header = Header::decode(&mut reader)?;
-        let operation = Operation::decode(&mut reader)?;
+        let action = Action::decode(&mut reader)?;
         reader.end()?;
-        Ok(Self { header, operation })
+        Ok(Self { header, action })
     }
 
-    /// Evaluates [`Operation::grows_state`] for an encoded command without decoding it. Returns
+    /// Evaluates [`Action::grows_state`] for an encoded command without decoding it. Returns
     /// true if the bytes are too short to be a command.
     #[must_use]
     pub fn grows_state(encoded: &[u8]) -> bool {
-        encoded.get(Header::ENCODED_BYTES).is_none_or(|tag| grows_state(*tag))
+        match encoded.get(Header::ENCODED_BYTES..) {
+            Some([EXTENDED, flag, ..]) => *flag != 0,
+            Some([tag, ..]) => grows_state(*tag),
+            _ => true,
+        }
     }
 }
 
@@ -316,8 +322,10 @@ impl Operation {
         };
         self.key().len() + self.value().map_or(0, Bytes::len) + expected
     }
+}
 
-    fn encode(&self, buf: &mut BytesMut) {
+impl Encode for Operation {
+    fn put(&self, buf: &mut BytesMut) {
         buf.put_u8(self.tag());
         put_bytes(buf, self.key());
         match self {
@@ -337,7 +345,7 @@ impl Operation {
         }
     }
 
-    fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
+    fn take(reader: &mut Reader) -> Result<Self, Malformed> {
         let tag = reader.u8("operation")?;
         let key = reader.bytes("key")?;
         Ok(match tag {
@@ -420,9 +428,9 @@ mod tests {
     proptest! {
         #[test]
         fn a_command_decodes_to_itself_and_no_prefix_of_it_decodes(operation in operation()) {
-            let command = Command { header: Header::sample(), operation };
+            let command = Command { header: Header::sample(), action: operation.into() };
             let encoded = command.encode();
-            prop_assert_eq!(Command::grows_state(&encoded), command.operation.grows_state());
+            prop_assert_eq!(Command::grows_state(&encoded), command.action.grows_state());
             prop_assert_eq!(Command::decode(encoded.clone()), Ok(command));
             for end in 0..encoded.len() {
                 prop_assert!(Command::decode(encoded.slice(..end)).is_err());
@@ -468,7 +476,7 @@ mod tests {
         let value = Bytes::from(vec![0; VALUE_BYTES_HARD_MAX]);
         let condition = Condition::Value(value.clone());
         let operation = Operation::Put { key, value, condition };
-        let command = Command { header: Header::sample(), operation }.encode();
+        let command = Command { header: Header::sample(), action: operation.into() }.encode();
         let entry = Payload::encode(0, &Content::Commands(vec![command]));
         assert!(entry.0.len() < ENTRY_BYTES_MAX, "{} bytes", entry.0.len());
     }

@@ -13,6 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::auth::{self, audit::Actor};
 use crate::backup::Restore;
 use crate::codec::{Malformed, Reader, put_bytes};
+use crate::collection;
 use crate::command::Header;
 use crate::id::{ClusterId, CollectionId, Fingerprint, GroupId, Incarnation, NodeId};
 use crate::reshard::Reshard;
@@ -106,6 +107,8 @@ pub enum MetaOperation {
     Auth(auth::Change),
     /// Restores the catalogue and the auth store from a backup.
     Restore(Restore),
+    /// Creates a collection with settings, or changes them. Requires cluster version 4.
+    Collection(collection::Change),
 }
 
 const OPERATION_BOOTSTRAP: u8 = 1;
@@ -118,6 +121,7 @@ const OPERATION_CHANGE: u8 = 7;
 const OPERATION_RESHARD: u8 = 8;
 const OPERATION_AUTH: u8 = 9;
 const OPERATION_RESTORE: u8 = 10;
+const OPERATION_COLLECTION: u8 = 11;
 
 impl MetaCommand {
     /// Encodes the command for the log.
@@ -146,7 +150,14 @@ impl MetaCommand {
     #[must_use]
     pub fn grows_state(encoded: &[u8]) -> bool {
         let operation = encoded.get(Header::ENCODED_BYTES);
+        // A change of settings may shorten a history, so only a creation counts.
+        let creates = || {
+            encoded
+                .get(Header::ENCODED_BYTES + 5..)
+                .is_some_and(|it| it.starts_with(br#"{"create""#))
+        };
         matches!(operation, Some(&(OPERATION_CREATE_COLLECTION | OPERATION_INDEX_VALUES)))
+            || (operation == Some(&OPERATION_COLLECTION) && creates())
     }
 }
 
@@ -207,6 +218,10 @@ impl MetaOperation {
                 buf.put_u8(OPERATION_RESTORE);
                 put_bytes(buf, &topology::encode(step));
             }
+            Self::Collection(change) => {
+                buf.put_u8(OPERATION_COLLECTION);
+                put_bytes(buf, &topology::encode(change));
+            }
             Self::IndexValues { collection } => {
                 buf.put_u8(OPERATION_INDEX_VALUES);
                 buf.put_u32(collection.0);
@@ -239,6 +254,7 @@ impl MetaOperation {
             OPERATION_RESHARD => Self::Reshard(topology::decode(&reader.bytes("reshard")?)?),
             OPERATION_AUTH => Self::Auth(topology::decode(&reader.bytes("auth change")?)?),
             OPERATION_RESTORE => Self::Restore(topology::decode(&reader.bytes("restore")?)?),
+            OPERATION_COLLECTION => Self::Collection(topology::decode(&reader.bytes("settings")?)?),
             OPERATION_CHANGE => Self::Change(topology::decode(&reader.bytes("change")?)?),
             _ => return Err(Malformed::UnknownTag { field: "meta operation", tag: tag.into() }),
         })

@@ -17,12 +17,18 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::codec::{Malformed, Reader, put_bytes, put_counted};
-use crate::limits::{COLLECTIONS_MAX, KEY_BYTES_MAX, PART_ITEMS_MAX, SHARDS};
+use crate::encode::Encode;
+use crate::limits::{COLLECTIONS_MAX, PART_ITEMS_MAX, SHARDS};
 use crate::reshard::Size;
-use crate::{CollectionId, Epoch, Header, Outcome, ShardId, ShardSet};
+use crate::row::Attributes;
+use crate::{CollectionId, Epoch, Header, Outcome, RowKind, ShardId, ShardSet};
 
-/// The maximum length of a key in a cursor: a user key, prefixed with its shard and collection.
-const CURSOR_BYTES_MAX: usize = KEY_BYTES_MAX + 6;
+/// The maximum length of a row's storage key, which is LMDB's limit with pages of 4 KiB.
+pub const STORAGE_KEY_BYTES_MAX: usize = 1_982;
+
+/// Set in an encoded version if the row's attributes follow. A row without any keeps the encoding
+/// that older releases read.
+const HAS_ATTRIBUTES: u64 = 1 << 63;
 
 /// One step of a move, in the source or the target. A step that is out of order has no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,7 +82,7 @@ pub struct Part {
 }
 
 /// A row that is being moved.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Row {
     /// The storage key: `shard:2 | collection:4 | user key`.
     pub key: Bytes,
@@ -84,6 +90,8 @@ pub struct Row {
     pub version: u64,
     /// The row's value.
     pub value: Bytes,
+    /// The row's expiry and lineage. Any but the default require cluster version 4.
+    pub attributes: Attributes,
 }
 
 /// A summary of the frozen shards. The target checks its copy against the counts.
@@ -108,6 +116,34 @@ impl Row {
             CollectionId(u32::from_be_bytes(*collection)),
             key,
         ))
+    }
+
+    fn encode(&self, buf: &mut BytesMut) {
+        put_bytes(buf, &self.key);
+        if self.attributes == Attributes::default() {
+            buf.put_u64(self.version);
+        } else {
+            buf.put_u64(self.version | HAS_ATTRIBUTES);
+            self.attributes.put(buf);
+        }
+        put_bytes(buf, &self.value);
+    }
+
+    fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
+        let (key, version) = (reader.bytes("key")?, reader.u64("version")?);
+        let attributes = (version & HAS_ATTRIBUTES != 0).then(|| Attributes::take(reader));
+        let attributes = match attributes.transpose()? {
+            Some(none) if none == Attributes::default() => {
+                return Err(Malformed::UnknownForm { field: "attributes" });
+            }
+            attributes => attributes.unwrap_or_default(),
+        };
+        Ok(Self {
+            key,
+            version: version & !HAS_ATTRIBUTES,
+            value: reader.bytes("value")?,
+            attributes,
+        })
     }
 }
 
@@ -169,8 +205,10 @@ impl Cursor {
     pub fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
         let parts = reader.u64("parts")?;
         let mut key = || match reader.bytes("cursor")? {
-            key if key.len() <= CURSOR_BYTES_MAX => Ok(key),
-            _ => Err(Malformed::TooMany { field: "bytes of a cursor", most: CURSOR_BYTES_MAX }),
+            key if key.len() <= STORAGE_KEY_BYTES_MAX => Ok(key),
+            _ => {
+                Err(Malformed::TooMany { field: "bytes of a cursor", most: STORAGE_KEY_BYTES_MAX })
+            }
         };
         Ok(Self { parts, row: key()?, requests: [key()?, key()?], change: key()? })
     }
@@ -188,11 +226,7 @@ impl Part {
     pub fn encode(&self, buf: &mut BytesMut) {
         self.next.encode(buf);
         buf.put_u64(self.time_ms);
-        put_counted(buf, &self.rows, |row, buf| {
-            put_bytes(buf, &row.key);
-            buf.put_u64(row.version);
-            put_bytes(buf, &row.value);
-        });
+        put_counted(buf, &self.rows, Row::encode);
         put_counted(buf, &self.requests, |(header, outcome), buf| {
             header.encode(buf);
             outcome.encode(buf);
@@ -203,15 +237,11 @@ impl Part {
 
     /// Decodes a part from the front of `reader`.
     pub fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
-        let row = |it: &mut Reader| {
-            let (key, version) = (it.bytes("key")?, it.u64("version")?);
-            Ok(Row { key, version, value: it.bytes("value")? })
-        };
         let request = |it: &mut Reader| Ok((Header::decode(it)?, Outcome::decode(it)?));
         Ok(Self {
             next: Cursor::decode(reader)?,
             time_ms: reader.u64("group time")?,
-            rows: reader.counted("rows", PART_ITEMS_MAX, row)?,
+            rows: reader.counted("rows", PART_ITEMS_MAX, Row::decode)?,
             requests: reader.counted("requests", PART_ITEMS_MAX, request)?,
             end: reader.flag("last part")?.then(|| End::decode(reader)).transpose()?,
         })
@@ -243,7 +273,7 @@ impl End {
         Ok(Self {
             floors_ms: [reader.u64("floor")?, reader.u64("floor")?],
             sequences: reader.counted("sequences", SHARDS.into(), sequence)?,
-            counts: reader.counted("counts", COLLECTIONS_MAX, counts)?,
+            counts: reader.counted("counts", COLLECTIONS_MAX * RowKind::ALL.len(), counts)?,
         })
     }
 }

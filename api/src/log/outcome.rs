@@ -71,6 +71,18 @@ pub enum Verdict {
     Conflict,
     /// The result would exceed a limit, so nothing changed.
     TooLarge,
+    /// The lease with the outcome's number does not exist, so nothing changed.
+    NoSuchLease,
+    /// The lease with the outcome's number would bind too much, so nothing changed.
+    LeaseFull,
+    /// The requested revision precedes the one in the outcome, so nothing changed.
+    Compacted,
+    /// The requested revision follows the current one, which is in the outcome. Nothing changed.
+    FutureRevision,
+    /// An increment in a transaction found no integer, so nothing changed.
+    NotANumber,
+    /// An increment in a transaction would overflow, so nothing changed.
+    Overflow,
 }
 
 /// Why a command in the log was rejected instead of run.
@@ -96,6 +108,9 @@ pub enum ApplyError {
         /// The current group time.
         group_time_ms: u64,
     },
+    /// The commands before it have used up the work that one log entry may cause. The router
+    /// retries it in another entry.
+    Overloaded,
 }
 
 const RESULT_EXECUTED: u8 = 0;
@@ -105,6 +120,7 @@ const RESULT_DROPPING: u8 = 3;
 const RESULT_ID_REUSED: u8 = 4;
 const RESULT_STALE: u8 = 5;
 const RESULT_FROM_FUTURE: u8 = 6;
+const RESULT_OVERLOADED: u8 = 7;
 
 const VALUE_NONE: u8 = 0;
 const VALUE_BYTES: u8 = 1;
@@ -121,6 +137,12 @@ impl Verdict {
             Self::Mismatch => 3,
             Self::Conflict => 4,
             Self::TooLarge => 5,
+            Self::NoSuchLease => 6,
+            Self::LeaseFull => 7,
+            Self::Compacted => 8,
+            Self::FutureRevision => 9,
+            Self::NotANumber => 10,
+            Self::Overflow => 11,
         }
     }
 
@@ -133,6 +155,12 @@ impl Verdict {
             3 => Self::Mismatch,
             4 => Self::Conflict,
             5 => Self::TooLarge,
+            6 => Self::NoSuchLease,
+            7 => Self::LeaseFull,
+            8 => Self::Compacted,
+            9 => Self::FutureRevision,
+            10 => Self::NotANumber,
+            11 => Self::Overflow,
             _ => return Err(Malformed::UnknownTag { field: "verdict", tag: tag.into() }),
         })
     }
@@ -185,6 +213,7 @@ impl CommandResult {
                 buf.put_u64(epoch.0);
             }
             Self::Rejected(ApplyError::Dropping) => buf.put_u8(RESULT_DROPPING),
+            Self::Rejected(ApplyError::Overloaded) => buf.put_u8(RESULT_OVERLOADED),
             Self::Rejected(ApplyError::IdReused) => buf.put_u8(RESULT_ID_REUSED),
             Self::Rejected(ApplyError::Stale { group_time_ms }) => {
                 buf.put_u8(RESULT_STALE);
@@ -205,6 +234,7 @@ impl CommandResult {
             }
             RESULT_NOT_OWNER => ApplyError::NotOwner { epoch: Epoch(reader.u64("epoch")?) },
             RESULT_DROPPING => ApplyError::Dropping,
+            RESULT_OVERLOADED => ApplyError::Overloaded,
             RESULT_ID_REUSED => ApplyError::IdReused,
             RESULT_STALE => ApplyError::Stale { group_time_ms: reader.u64("group time")? },
             RESULT_FROM_FUTURE => {

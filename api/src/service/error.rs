@@ -1,7 +1,13 @@
 //! The errors of client requests. Each has a stable code, and says whether the request took effect.
 
+use crate::collection::Layout;
 use crate::id::ShardId;
-use crate::limits::{PROXY_CLOCK_LEAD_MAX, PROXY_REQUEST_AGE_MAX};
+use crate::limits::{
+    LEASES_MAX, PROXY_CLOCK_LEAD_MAX, PROXY_REQUEST_AGE_MAX, TXN_CHANGED_BYTES_MAX, TXN_ROWS_MAX,
+};
+use crate::outcome::{Outcome, Verdict};
+use crate::query::QueryError;
+use crate::row::LeaseId;
 use crate::service::{Applied, Unavailable};
 
 /// Why a request failed.
@@ -136,9 +142,134 @@ pub enum RequestError {
         /// The names of the nodes that may run an older release.
         nodes: Vec<String>,
     },
+    /// The request needs a collection that exists.
+    #[error("there is no collection {name:?}")]
+    NoSuchCollection {
+        /// The requested name.
+        name: String,
+    },
+    /// The request needs an ordered collection, but this one is hashed.
+    #[error(
+        "{collection:?} is a hashed collection, but transactions, leases, locks and revisions need \
+         an ordered one. Create one with `rdbctl collections create NAME --ordered`, and \
+         copy the rows with `rdbctl export` and `rdbctl import`"
+    )]
+    NeedsOrdered {
+        /// The collection's name.
+        collection: String,
+    },
+    /// The collection exists, and has another layout than the one requested.
+    #[error("{collection:?} exists with the {} layout, and a layout cannot be changed", layout.name())]
+    LayoutMismatch {
+        /// The collection's name.
+        collection: String,
+        /// Its layout.
+        layout: Layout,
+    },
+    /// A watch needs history, which this hashed collection does not keep.
+    #[error(
+        "{collection:?} keeps no history, so it cannot be watched; its administrator can enable \
+         that with `rdbctl collections set NAME --history on`"
+    )]
+    HistoryDisabled {
+        /// The collection's name.
+        collection: String,
+    },
+    /// The history of an ordered collection cannot be disabled.
+    #[error("{collection:?} is ordered, so it always keeps history; lower its limits instead")]
+    HistoryRequired {
+        /// The collection's name.
+        collection: String,
+    },
+    /// The history that the request needs is gone. The client must start from the current state.
+    #[error(
+        "the requested history is gone{}; read the current rows, and continue from there",
+        oldest.map(|oldest| format!(", and the oldest revision is {oldest}")).unwrap_or_default()
+    )]
+    Compacted {
+        /// The oldest revision that can be read, if the collection is ordered.
+        oldest: Option<u64>,
+    },
+    /// The collection that a watch followed was dropped.
+    #[error("the collection was dropped")]
+    Dropped,
+    /// The requested revision does not exist yet.
+    #[error("the requested revision is in the future; the current revision is {current}")]
+    FutureRevision {
+        /// The collection's revision.
+        current: u64,
+    },
+    /// The transaction would read or change too much.
+    #[error(
+        "a transaction compares, changes or returns at most {TXN_ROWS_MAX} rows or \
+         {TXN_CHANGED_BYTES_MAX} bytes; split it"
+    )]
+    TxnTooLarge,
+    /// The lease never existed, has expired, or was revoked.
+    #[error("there is no lease {id}; it may have expired")]
+    NoSuchLease {
+        /// The requested lease.
+        id: LeaseId,
+    },
+    /// A lease with the chosen id exists.
+    #[error("lease {id} exists already")]
+    LeaseExists {
+        /// The chosen id.
+        id: LeaseId,
+    },
+    /// The lease could no longer be revoked in one transaction.
+    #[error(
+        "a lease binds at most {TXN_ROWS_MAX} rows or {TXN_CHANGED_BYTES_MAX} bytes; use another"
+    )]
+    LeaseFull,
+    /// The collection has the maximum number of leases.
+    #[error("a collection has at most {LEASES_MAX} leases; revoke some, or let rows share one")]
+    TooManyLeases,
+    /// Another lease holds the lock, and the request was not to wait.
+    #[error("the lock is held by another lease")]
+    Locked,
+}
+
+impl From<QueryError> for RequestError {
+    fn from(error: QueryError) -> Self {
+        match error {
+            QueryError::Dropping => Self::Dropped,
+            QueryError::NoHistory => Self::Compacted { oldest: None },
+            QueryError::Compacted { oldest } => {
+                Self::Compacted { oldest: (oldest > 0).then_some(oldest) }
+            }
+            QueryError::FutureRevision { current } => Self::FutureRevision { current },
+            QueryError::TooLarge => Self::TxnTooLarge,
+            // The router handles both by itself. If one gets here, a retry resolves it.
+            QueryError::NotOwner | QueryError::Due => {
+                Unavailable::Busy { group: crate::GroupId::META }.into()
+            }
+        }
+    }
 }
 
 impl RequestError {
+    /// Converts the outcome of a transaction, lease operation or compaction that has no result.
+    #[must_use]
+    pub fn from_outcome(outcome: &Outcome) -> Self {
+        let number = outcome.number;
+        match (outcome.verdict, LeaseId::new(number)) {
+            (Verdict::NoSuchLease, Some(id)) => Self::NoSuchLease { id },
+            (Verdict::LeaseFull, _) => Self::LeaseFull,
+            (Verdict::Compacted, _) => Self::Compacted { oldest: Some(number) },
+            (Verdict::FutureRevision, _) => Self::FutureRevision { current: number },
+            (Verdict::NotANumber, _) => Self::NotANumber,
+            (Verdict::Overflow, _) => Self::Overflow,
+            (Verdict::TooLarge, None) => Self::TxnTooLarge,
+            (Verdict::TooLarge, _) => {
+                Self::ValueTooLarge { limit: usize::try_from(number).unwrap_or(usize::MAX) }
+            }
+            (Verdict::NotFound, _) => Self::Dropped,
+            // The command may have taken effect, but its result is not known.
+            _ => Self::IdExpired,
+        }
+    }
+
     /// Returns whether the failed write may have taken effect.
     #[must_use]
     pub fn applied(&self) -> Applied {
@@ -162,7 +293,21 @@ impl RequestError {
             | Self::ShardMoving { .. }
             | Self::ChangeRefused(_)
             | Self::BackupFailed { .. }
-            | Self::UpgradePending { .. } => Applied::No,
+            | Self::UpgradePending { .. }
+            | Self::NoSuchCollection { .. }
+            | Self::NeedsOrdered { .. }
+            | Self::LayoutMismatch { .. }
+            | Self::HistoryDisabled { .. }
+            | Self::HistoryRequired { .. }
+            | Self::Compacted { .. }
+            | Self::Dropped
+            | Self::FutureRevision { .. }
+            | Self::TxnTooLarge
+            | Self::NoSuchLease { .. }
+            | Self::LeaseExists { .. }
+            | Self::LeaseFull
+            | Self::TooManyLeases
+            | Self::Locked => Applied::No,
             // An earlier attempt under this id may have run.
             Self::IdExpired => Applied::Unknown,
         }
@@ -176,7 +321,7 @@ impl RequestError {
             Self::NotANumber => "not_a_number",
             Self::Overflow => "overflow",
             Self::ValueKeyConflict => "value_key_conflict",
-            Self::ValueTooLarge { .. } => "too_large",
+            Self::ValueTooLarge { .. } | Self::TxnTooLarge | Self::LeaseFull => "too_large",
             Self::IdReused => "idempotency_key_reused",
             Self::IdExpired => "request_expired",
             Self::Untimely { .. } => "proxy_clock",
@@ -193,6 +338,17 @@ impl RequestError {
             Self::ChangeRefused(_) => "change_refused",
             Self::BackupFailed { .. } => "backup_failed",
             Self::UpgradePending { .. } => "upgrade_pending",
+            Self::NoSuchCollection { .. } => "no_such_collection",
+            Self::NeedsOrdered { .. } => "needs_ordered",
+            Self::LayoutMismatch { .. } | Self::HistoryRequired { .. } => "layout_mismatch",
+            Self::HistoryDisabled { .. } => "history_disabled",
+            Self::Compacted { .. } => "compacted",
+            Self::Dropped => "dropped",
+            Self::FutureRevision { .. } => "future_revision",
+            Self::NoSuchLease { .. } => "no_such_lease",
+            Self::LeaseExists { .. } => "lease_exists",
+            Self::TooManyLeases => "too_many_leases",
+            Self::Locked => "locked",
         }
     }
 }

@@ -1,11 +1,12 @@
-//! The key-value role of a node: rows and collections.
+//! The key-value role of a node: reads and writes of rows.
 
 use bytes::Bytes;
 
-use super::{Call, Response, Write, Written};
+use super::{Call, Response, Transacted, Transaction, Write, Written};
 use crate::id::{GroupId, ShardId};
+use crate::row::{KeyRange, Row};
 
-/// Reads and writes rows, and manages collections.
+/// Reads and writes rows.
 pub trait Kv {
     /// Changes one row. A collection that does not exist counts as empty, and is created
     /// only if the operation writes a row.
@@ -18,14 +19,12 @@ pub trait Kv {
     /// not exist counts as empty.
     fn scan(&self, call: Call, scan: Scan) -> impl Response<Page>;
 
-    /// Creates the collection unless it exists.
-    fn create_collection(&self, call: Call, name: String) -> impl Response<Ack>;
+    /// Counts the rows in a range of keys. A collection that does not exist counts as empty.
+    fn count(&self, call: Call, count: Count) -> impl Response<Counted>;
 
-    /// Drops the collection. Once this returns, no reader finds any of its rows.
-    fn drop_collection(&self, call: Call, name: String) -> impl Response<Ack>;
-
-    /// Returns the names of all collections, in byte order.
-    fn list_collections(&self, call: Call) -> impl Response<Vec<String>>;
+    /// Runs a transaction in an ordered collection. One that may write creates a missing collection
+    /// as ordered.
+    fn txn(&self, call: Call, transaction: Transaction) -> impl Response<Transacted>;
 
     /// Returns whether the cluster has a data group, as far as this node knows.
     fn has_groups(&self) -> bool;
@@ -38,6 +37,8 @@ pub struct Get {
     pub collection: String,
     /// The user key.
     pub key: Bytes,
+    /// A past revision of an ordered collection to read at, instead of the current state.
+    pub revision: Option<u64>,
     /// How fresh the result must be.
     pub consistency: Consistency,
 }
@@ -63,6 +64,8 @@ pub struct Scan {
     pub limit: usize,
     /// The [`Page::cursor`] of the previous page, or `None` for the first page.
     pub cursor: Option<String>,
+    /// A past revision of an ordered collection to read at, instead of the current state.
+    pub revision: Option<u64>,
     /// How fresh the result must be.
     pub consistency: Consistency,
 }
@@ -100,15 +103,11 @@ pub struct Bounds {
     pub prefix: Bytes,
 }
 
-/// A row that a read returns.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Row {
-    /// The user key.
-    pub key: Bytes,
-    /// The value.
-    pub value: Bytes,
-    /// The row's version.
-    pub version: u64,
+impl From<&Bounds> for KeyRange {
+    fn from(bounds: &Bounds) -> Self {
+        let Bounds { start, end, prefix } = bounds.clone();
+        Self { start, end }.intersect(Self::prefix(prefix))
+    }
 }
 
 /// The response to a read of one row.
@@ -127,9 +126,33 @@ pub struct Page {
     pub rows: Vec<Row>,
     /// The cursor that requests the next page, or `None` after the last row.
     pub cursor: Option<String>,
+    /// The revision that all pages are read at, for a scan by key of an ordered collection.
+    pub revision: Option<u64>,
 }
 
-/// The response to creating or dropping a collection.
+/// A count of rows.
+#[derive(Clone, Debug)]
+pub struct Count {
+    /// The collection's name.
+    pub collection: String,
+    /// The keys to count.
+    pub range: KeyRange,
+    /// A past revision of an ordered collection to count at, instead of the current state.
+    pub revision: Option<u64>,
+    /// How fresh the result must be.
+    pub consistency: Consistency,
+}
+
+/// The response to a count.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counted {
+    /// The number of rows.
+    pub rows: u64,
+    /// The revision that was counted, in an ordered collection.
+    pub revision: Option<u64>,
+}
+
+/// The response to a change that has no result of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ack {
     /// Whether the request had run before, so that this is the result of that run.

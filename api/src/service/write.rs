@@ -3,15 +3,18 @@
 use bytes::Bytes;
 
 use super::{RequestError, Route};
+use crate::action::Action;
 use crate::command::{Condition, Operation};
-use crate::limits::{COLLECTION_NAME_BYTES_MAX, KEY_BYTES_MAX};
+use crate::limits::{COLLECTION_NAME_BYTES_MAX, KEY_BYTES_MAX, TTL_MS_MAX};
 use crate::outcome::{Outcome, Value, Verdict};
+use crate::row::Lifetime;
 
 /// A change of one row that is within all limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Write {
     collection: String,
     operation: Operation,
+    lifetime: Lifetime,
 }
 
 /// The part of a write that is empty or exceeds its limit. Each API words the error with its own
@@ -30,6 +33,10 @@ pub enum InvalidWrite {
     LongValue,
     /// The value in the condition is longer than the node allows.
     LongExpectedValue,
+    /// The TTL is 0 or above [`TTL_MS_MAX`].
+    Ttl,
+    /// A delete has a TTL or a lease.
+    LifetimeOfDelete,
 }
 
 impl Write {
@@ -59,7 +66,30 @@ impl Write {
         if let Operation::Append { bytes_max, .. } = &mut operation {
             *bytes_max = u32::try_from(value_bytes_max).unwrap_or(u32::MAX).min(*bytes_max);
         }
-        Ok(Self { collection, operation })
+        Ok(Self { collection, operation, lifetime: Lifetime::Forever })
+    }
+
+    /// Gives the written row a TTL or a lease.
+    pub fn with_lifetime(self, lifetime: Lifetime) -> Result<Self, InvalidWrite> {
+        match lifetime {
+            Lifetime::Forever => {}
+            _ if !self.operation.grows_state() => return Err(InvalidWrite::LifetimeOfDelete),
+            Lifetime::Ttl(ms) if !(1..=TTL_MS_MAX).contains(&ms) => return Err(InvalidWrite::Ttl),
+            Lifetime::Ttl(_) | Lifetime::Lease(_) => {}
+        }
+        Ok(Self { lifetime, ..self })
+    }
+
+    /// How long the written row lives.
+    #[must_use]
+    pub fn lifetime(&self) -> Lifetime {
+        self.lifetime
+    }
+
+    /// The write as a command's action. The router sets the collection's layout in it.
+    #[must_use]
+    pub fn action(&self) -> Action {
+        Action::Write { operation: self.operation.clone(), lifetime: self.lifetime, ordered: false }
     }
 
     /// The collection's name.
@@ -140,6 +170,7 @@ impl WriteResult {
             (Verdict::TooLarge, _) => {
                 Err(RequestError::ValueTooLarge { limit: operation.value().map_or(0, Bytes::len) })
             }
+            _ => Err(RequestError::from_outcome(&Outcome::bare(verdict, version))),
         }
     }
 

@@ -4,7 +4,7 @@ use super::MetaOperation;
 use crate::id::{CollectionId, ConfigVersion, GroupId};
 use crate::outcome::{Outcome, Value, Verdict};
 use crate::reshard::Reshard;
-use crate::{auth, topology};
+use crate::{auth, collection, topology};
 
 /// A meta operation whose result has a type of its own.
 pub trait MetaRequest: Into<MetaOperation> {
@@ -86,6 +86,7 @@ macro_rules! meta_request {
 meta_request! {
     CreateCollection => CollectionResult, |it| Self::CreateCollection { name: it.0 };
     BeginDrop => CollectionResult, |it| Self::BeginDrop { name: it.0 };
+    collection::Change => CollectionResult, |it| Self::Collection(it);
     topology::Change => TopologyResult, |it| Self::Change(it);
     Reshard => ReshardResult, |it| Self::Reshard(it);
     auth::Change => AuthResult, |it| Self::Auth(it);

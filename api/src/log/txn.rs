@@ -1,0 +1,245 @@
+//! Transactions in an ordered collection: `if all compares hold { then } else { otherwise }`.
+//!
+//! All compares, nested ones included, see the state before the transaction. A read sees the writes
+//! that precede it in the transaction. All writes share one revision.
+
+mod check;
+mod result;
+
+use bytes::Bytes;
+
+use crate::command::Operation;
+use crate::row::{KeyRange, LeaseId, Lifetime};
+use crate::{encode_enum, encode_struct};
+
+pub use check::InvalidTxn;
+pub use result::{OpResult, TxnOutcome, TxnResults};
+
+/// A transaction.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Txn {
+    /// The conditions. Without any, `then` runs.
+    pub compare: Vec<Compare>,
+    /// What runs if all conditions hold.
+    pub then: Vec<TxnOp>,
+    /// What runs otherwise.
+    pub otherwise: Vec<TxnOp>,
+}
+
+encode_struct!(Txn { compare, then, otherwise });
+
+/// A condition that must hold for every row in a range.
+///
+/// If the range has no row, the numbers compare as 0, and a comparison of values fails.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Compare {
+    /// The rows.
+    pub range: KeyRange,
+    /// How the row's field must relate to the operand.
+    pub relation: Relation,
+    /// The field, with the value that it is compared to.
+    pub operand: Operand,
+}
+
+encode_struct!(Compare { range, relation, operand });
+
+/// The comparison of a [`Compare`], with the row's field on the left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Relation {
+    /// `=`
+    Equal,
+    /// `!=`
+    NotEqual,
+    /// `<`
+    Less,
+    /// `<=`
+    LessOrEqual,
+    /// `>`
+    Greater,
+    /// `>=`
+    GreaterOrEqual,
+}
+
+encode_enum!(Relation {
+    1 => Equal,
+    2 => NotEqual,
+    3 => Less,
+    4 => LessOrEqual,
+    5 => Greater,
+    6 => GreaterOrEqual,
+});
+
+impl Relation {
+    /// Whether the relation holds between two values.
+    #[must_use]
+    pub fn holds<T: Ord + ?Sized>(self, left: &T, right: &T) -> bool {
+        match self {
+            Self::Equal => left == right,
+            Self::NotEqual => left != right,
+            Self::Less => left < right,
+            Self::LessOrEqual => left <= right,
+            Self::Greater => left > right,
+            Self::GreaterOrEqual => left >= right,
+        }
+    }
+}
+
+/// A field of a row, with the value that it is compared to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Operand {
+    /// The value, compared as bytes.
+    Value(Bytes),
+    /// The revision of the last write.
+    Version(u64),
+    /// The revision that created the row.
+    Created(u64),
+    /// The number of writes since it was created.
+    Writes(u64),
+    /// The lease that it is bound to.
+    Lease(Option<LeaseId>),
+}
+
+encode_enum!(Operand {
+    1 => Value(value),
+    2 => Version(version),
+    3 => Created(revision),
+    4 => Writes(writes),
+    5 => Lease(lease),
+});
+
+/// One operation in a branch of a transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TxnOp {
+    /// Reads rows.
+    Read(RangeRead),
+    /// Writes a row.
+    Write {
+        /// An unconditional put, an append or an increment.
+        operation: Operation,
+        /// How long the row lives.
+        lifetime: Lifetime,
+        /// Whether the result includes the row as it was before.
+        previous: bool,
+    },
+    /// Deletes rows.
+    Delete {
+        /// The rows.
+        range: KeyRange,
+        /// Whether the result includes the deleted rows.
+        previous: bool,
+    },
+    /// Runs a nested transaction.
+    Txn(Txn),
+}
+
+encode_enum!(TxnOp {
+    1 => Read(read),
+    2 => Write { operation, lifetime, previous },
+    3 => Delete { range, previous },
+    4 => Txn(txn),
+});
+
+/// A read of one page of an ordered collection, in key order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RangeRead {
+    /// The keys.
+    pub range: KeyRange,
+    /// A past revision to read at, instead of the current state.
+    pub revision: Option<u64>,
+    /// The most rows. A page also ends at [`RANGE_BYTES_MAX`](crate::limits::RANGE_BYTES_MAX).
+    pub limit: u32,
+    /// Whether the values are left out.
+    pub keys_only: bool,
+}
+
+encode_struct!(RangeRead { range, revision, limit, keys_only });
+
+impl RangeRead {
+    /// Reads the current row under `key`.
+    #[must_use]
+    pub fn key(key: Bytes) -> Self {
+        Self { range: KeyRange::key(key), revision: None, limit: 1, keys_only: false }
+    }
+}
+
+impl Txn {
+    /// The operations of the branch that runs if the compares hold, or of the other.
+    #[must_use]
+    pub fn branch(&self, succeeded: bool) -> &[TxnOp] {
+        if succeeded { &self.then } else { &self.otherwise }
+    }
+
+    /// This transaction and all that are nested in either of its branches.
+    #[must_use]
+    pub fn with_nested(&self) -> Vec<&Self> {
+        let (mut all, mut next) = (vec![self], 0);
+        while let Some(&txn) = all.get(next) {
+            let ops = txn.then.iter().chain(&txn.otherwise);
+            all.extend(ops.filter_map(|op| if let TxnOp::Txn(it) = op { Some(it) } else { None }));
+            next += 1;
+        }
+        all
+    }
+
+    /// The operations of both branches, at any depth.
+    pub fn all_ops(&self) -> impl Iterator<Item = &TxnOp> {
+        self.with_nested().into_iter().flat_map(|txn| txn.then.iter().chain(&txn.otherwise))
+    }
+
+    /// The compares, at any depth.
+    pub fn all_compares(&self) -> impl Iterator<Item = &Compare> {
+        self.with_nested().into_iter().flat_map(|txn| &txn.compare)
+    }
+
+    /// The keys that its compares and operations name singly, not as part of a range.
+    pub fn single_keys(&self) -> impl Iterator<Item = &Bytes> {
+        let in_ops = self.all_ops().filter_map(|op| match op {
+            TxnOp::Read(RangeRead { range, .. }) | TxnOp::Delete { range, .. } => range.as_key(),
+            TxnOp::Write { operation, .. } => Some(operation.key()),
+            TxnOp::Txn(_) => None,
+        });
+        self.all_compares().filter_map(|compare| compare.range.as_key()).chain(in_ops)
+    }
+
+    /// Whether neither branch can change a row.
+    #[must_use]
+    pub fn is_read_only(&self) -> bool {
+        self.all_ops().all(|op| matches!(op, TxnOp::Read(_) | TxnOp::Txn(_)))
+    }
+
+    /// Whether either branch writes a row.
+    #[must_use]
+    pub fn grows_state(&self) -> bool {
+        self.all_ops().any(|op| matches!(op, TxnOp::Write { .. }))
+    }
+
+    /// The length of all its keys and values.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        let compares = self.all_compares().map(|Compare { range, operand, .. }| match operand {
+            Operand::Value(value) => range.bytes() + value.len(),
+            _ => range.bytes(),
+        });
+        let ops = self.all_ops().map(|op| match op {
+            TxnOp::Read(RangeRead { range, .. }) | TxnOp::Delete { range, .. } => range.bytes(),
+            TxnOp::Write { operation, .. } => operation.size(),
+            TxnOp::Txn(_) => 0,
+        });
+        compares.chain(ops).sum()
+    }
+
+    /// Sets the limit on the result of every append.
+    #[must_use]
+    pub(crate) fn with_append_limit(mut self, limit: u32) -> Self {
+        for op in self.then.iter_mut().chain(&mut self.otherwise) {
+            match op {
+                TxnOp::Write { operation: Operation::Append { bytes_max, .. }, .. } => {
+                    *bytes_max = limit;
+                }
+                TxnOp::Txn(nested) => *nested = std::mem::take(nested).with_append_limit(limit),
+                _ => {}
+            }
+        }
+        self
+    }
+}

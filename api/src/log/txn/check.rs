@@ -1,0 +1,206 @@
+//! Validates a transaction by itself, without looking at any row.
+
+use bytes::Bytes;
+
+use super::{Operand, RangeRead, Txn, TxnOp};
+use crate::command::{Condition, Operation};
+use crate::limits::{
+    KEY_BYTES_MAX, RANGE_ROWS_MAX, TTL_MS_MAX, TXN_BYTES_MAX, TXN_DEPTH_MAX, TXN_OPS_MAX,
+};
+use crate::row::{KeyRange, Lifetime};
+
+/// Why a transaction cannot run in any state.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidTxn {
+    /// It has too many operations or compares.
+    #[error("a transaction has at most {TXN_OPS_MAX} operations and {TXN_OPS_MAX} compares")]
+    TooManyOps,
+    /// It is nested too deeply.
+    #[error("transactions nest at most {TXN_DEPTH_MAX} deep")]
+    TooDeep,
+    /// Its keys and values are too large in total.
+    #[error("a transaction has at most {TXN_BYTES_MAX} bytes of keys and values")]
+    TooLarge,
+    /// One of its branches could write a key twice, or write and delete it.
+    #[error("the transaction changes the key {:?} twice in one branch", String::from_utf8_lossy(.0))]
+    DuplicateKey(Bytes),
+    /// A key is empty or too long.
+    #[error("a key has 1 to {KEY_BYTES_MAX} bytes")]
+    Key,
+    /// A value is longer than the node allows.
+    #[error("a value is too large: at most {0} bytes")]
+    Value(usize),
+    /// A read asks for no rows, or for too many.
+    #[error("the limit of a range must be in 1..={RANGE_ROWS_MAX}")]
+    Limit,
+    /// A TTL is zero or too long.
+    #[error("ttl_ms must be in 1..={TTL_MS_MAX}")]
+    Ttl,
+    /// A write has a condition of its own, or addresses its row by value.
+    #[error("a write in a transaction is a put, an append or an increment, without a condition")]
+    Operation,
+}
+
+/// What a list of operations may change.
+#[derive(Default)]
+struct Changes<'t> {
+    writes: Vec<&'t Bytes>,
+    deletes: Vec<&'t KeyRange>,
+}
+
+impl Txn {
+    /// Checks the rules that are part of the log format.
+    pub(crate) fn check(&self) -> Result<(), InvalidTxn> {
+        if self.all_ops().count().max(self.all_compares().count()) > TXN_OPS_MAX {
+            return Err(InvalidTxn::TooManyOps);
+        }
+        if self.bytes() > TXN_BYTES_MAX {
+            return Err(InvalidTxn::TooLarge);
+        }
+        self.all_compares().try_for_each(|compare| check_range(&compare.range))?;
+        self.all_ops().try_for_each(check_op)?;
+        self.changes(1).map(drop)
+    }
+
+    /// Checks the transaction, and applies the node's limit on values.
+    pub(crate) fn validated(self, value_bytes_max: usize) -> Result<Self, InvalidTxn> {
+        self.check()?;
+        let compared = self.all_compares().filter_map(|compare| match &compare.operand {
+            Operand::Value(value) => Some(value),
+            _ => None,
+        });
+        let written = self.all_ops().filter_map(|op| match op {
+            TxnOp::Write { operation, .. } => operation.value(),
+            _ => None,
+        });
+        if compared.chain(written).any(|value| value.len() > value_bytes_max) {
+            return Err(InvalidTxn::Value(value_bytes_max));
+        }
+        Ok(self.with_append_limit(u32::try_from(value_bytes_max).unwrap_or(u32::MAX)))
+    }
+
+    /// Returns what either branch may change. Only one of them runs, so they may overlap.
+    fn changes(&self, depth: usize) -> Result<Changes<'_>, InvalidTxn> {
+        if depth > TXN_DEPTH_MAX {
+            return Err(InvalidTxn::TooDeep);
+        }
+        let mut either = branch_changes(&self.then, depth)?;
+        either.extend(branch_changes(&self.otherwise, depth)?);
+        Ok(either)
+    }
+}
+
+fn branch_changes(ops: &[TxnOp], depth: usize) -> Result<Changes<'_>, InvalidTxn> {
+    let mut all = Changes::default();
+    for op in ops {
+        let next = match op {
+            TxnOp::Read(_) => continue,
+            TxnOp::Write { operation, .. } => {
+                Changes { writes: vec![operation.key()], deletes: Vec::new() }
+            }
+            TxnOp::Delete { range, .. } => Changes { writes: Vec::new(), deletes: vec![range] },
+            TxnOp::Txn(nested) => nested.changes(depth + 1)?,
+        };
+        if let Some(key) = all.conflict(&next).or_else(|| next.conflict(&all)) {
+            return Err(InvalidTxn::DuplicateKey(key.clone()));
+        }
+        all.extend(next);
+    }
+    Ok(all)
+}
+
+impl<'t> Changes<'t> {
+    fn extend(&mut self, other: Self) {
+        self.writes.extend(other.writes);
+        self.deletes.extend(other.deletes);
+    }
+
+    /// Returns a key that these changes write, and that `other` writes or deletes.
+    fn conflict(&self, other: &Self) -> Option<&'t Bytes> {
+        let is_changed = |key: &&Bytes| {
+            other.writes.contains(key) || other.deletes.iter().any(|range| range.contains(key))
+        };
+        self.writes.iter().copied().find(is_changed)
+    }
+}
+
+fn check_op(op: &TxnOp) -> Result<(), InvalidTxn> {
+    match op {
+        TxnOp::Read(RangeRead { limit, .. })
+            if !(1..=RANGE_ROWS_MAX).contains(&(*limit as usize)) =>
+        {
+            Err(InvalidTxn::Limit)
+        }
+        TxnOp::Read(RangeRead { range, .. }) | TxnOp::Delete { range, .. } => check_range(range),
+        TxnOp::Write { lifetime: Lifetime::Ttl(ms), .. } if !(1..=TTL_MS_MAX).contains(ms) => {
+            Err(InvalidTxn::Ttl)
+        }
+        TxnOp::Write { operation, .. } => match operation {
+            _ if !(1..=KEY_BYTES_MAX).contains(&operation.key().len()) => Err(InvalidTxn::Key),
+            Operation::Put { condition: Condition::Always, .. }
+            | Operation::Append { .. }
+            | Operation::Increment { .. } => Ok(()),
+            _ => Err(InvalidTxn::Operation),
+        },
+        TxnOp::Txn(_) => Ok(()),
+    }
+}
+
+/// A bound may be one byte longer than a key, so that a range can start or end right after any key.
+fn check_range(range: &KeyRange) -> Result<(), InvalidTxn> {
+    let longest = range.start.len().max(range.end.as_ref().map_or(0, Bytes::len));
+    if longest > KEY_BYTES_MAX + 1 { Err(InvalidTxn::Key) } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn put(key: &'static str) -> TxnOp {
+        let operation =
+            Operation::Put { key: key.into(), value: "v".into(), condition: Condition::Always };
+        TxnOp::Write { operation, lifetime: Lifetime::Forever, previous: false }
+    }
+
+    fn delete(prefix: &'static str) -> TxnOp {
+        TxnOp::Delete { range: KeyRange::prefix(prefix.into()), previous: false }
+    }
+
+    fn txn(then: Vec<TxnOp>, otherwise: Vec<TxnOp>) -> Txn {
+        Txn { compare: Vec::new(), then, otherwise }
+    }
+
+    #[test]
+    fn a_key_changes_at_most_once_in_whichever_branch_runs() {
+        let either = || TxnOp::Txn(txn(vec![put("a")], vec![put("a")]));
+        for valid in [
+            txn(vec![put("a")], vec![put("a")]),
+            txn(vec![delete("a"), delete("ab"), put("b")], vec![]),
+            txn(vec![either(), put("b")], vec![either()]),
+        ] {
+            assert_eq!(valid.check(), Ok(()));
+        }
+        for invalid in [
+            txn(vec![], vec![put("a"), put("a")]),
+            txn(vec![put("a"), delete("")], vec![]),
+            txn(vec![delete("a"), either()], vec![]),
+            txn(vec![either(), either()], vec![]),
+        ] {
+            assert_eq!(invalid.check(), Err(InvalidTxn::DuplicateKey("a".into())));
+        }
+    }
+
+    #[test]
+    fn the_size_and_depth_of_a_transaction_are_limited() {
+        let wide = |ops| txn(vec![delete("a"); ops], vec![]).check();
+        assert_eq!(
+            (wide(TXN_OPS_MAX), wide(TXN_OPS_MAX + 1)),
+            (Ok(()), Err(InvalidTxn::TooManyOps))
+        );
+        let deep =
+            |depth| (1..depth).fold(Txn::default(), |it, _| txn(vec![TxnOp::Txn(it)], vec![]));
+        assert_eq!(deep(TXN_DEPTH_MAX).check(), Ok(()));
+        assert_eq!(deep(TXN_DEPTH_MAX + 1).check(), Err(InvalidTxn::TooDeep));
+        assert_eq!(txn(vec![put("a")], vec![]).validated(0), Err(InvalidTxn::Value(0)));
+    }
+}

@@ -1,0 +1,210 @@
+//! Reads that one replica serves from a single view of its state, and their encoding between nodes.
+//!
+//! Plain gets and scans have an older encoding, which nodes of every release understand. All of the
+//! queries here require [`version::COORDINATION`](crate::version::COORDINATION).
+
+use bytes::Bytes;
+
+use crate::row::{KeyRange, LeaseId, Row};
+use crate::txn::{RangeRead, Txn, TxnOutcome, TxnResults};
+use crate::watch::{Event, Positions};
+use crate::{CollectionId, ShardSet, encode_enum, encode_struct};
+
+/// A read of one collection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Query {
+    /// The collection.
+    pub collection: CollectionId,
+    /// The shards to read. A replica reads those that it serves.
+    pub shards: ShardSet,
+    /// What to read.
+    pub read: Read,
+}
+
+encode_struct!(Query { collection, shards, read });
+
+/// What a [`Query`] reads. Each variant has the [`Found`] variant of the same name as its result.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Read {
+    /// The size of the collection and of its history.
+    Stats,
+    /// The number of rows in a range. Only an ordered collection has past revisions.
+    Count {
+        /// The keys.
+        range: KeyRange,
+        /// The revision to count at, or `None` for the current one.
+        revision: Option<u64>,
+    },
+    /// A page of an ordered collection.
+    Rows(RangeRead),
+    /// The results of a transaction.
+    Txn {
+        /// The transaction.
+        txn: Txn,
+        /// How it ran. Without an outcome, it is read-only and is evaluated now.
+        outcome: Option<TxnOutcome>,
+    },
+    /// A page of the leases, in the order of their ids.
+    Leases {
+        /// The last lease of the previous page.
+        after: Option<LeaseId>,
+    },
+    /// One lease.
+    Lease {
+        /// The lease.
+        id: LeaseId,
+        /// Whether to list the keys that are bound to it.
+        keys: bool,
+    },
+    /// The next changes, oldest first.
+    Changes {
+        /// The keys whose changes are wanted.
+        range: KeyRange,
+        /// Where to start. Without positions, the result has no events, only the current position.
+        after: Option<Positions>,
+        /// Whether events include the previous row.
+        previous: bool,
+    },
+}
+
+encode_enum!(Read {
+    1 => Stats,
+    2 => Count { range, revision },
+    3 => Rows(read),
+    4 => Txn { txn, outcome },
+    5 => Leases { after },
+    6 => Lease { id, keys },
+    7 => Changes { range, after, previous },
+});
+
+/// A replica's response to a [`Query`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reply {
+    /// The requested shards that the replica serves, which is never none.
+    pub served: ShardSet,
+    /// The last log entry that the replica had applied.
+    pub applied: u64,
+    /// The current revision of an ordered collection, and 0 for a hashed one.
+    pub revision: u64,
+    /// The result.
+    pub found: Found,
+}
+
+encode_struct!(Reply { served, applied, revision, found });
+
+/// The result of a [`Read`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Found {
+    /// The sizes.
+    Stats(Stats),
+    /// The number of rows.
+    Count(u64),
+    /// A page of rows.
+    Rows {
+        /// The rows, in key order.
+        rows: Vec<Row>,
+        /// Whether the range has rows after these.
+        more: bool,
+    },
+    /// The results of the transaction.
+    Txn(TxnResults),
+    /// A page of leases.
+    Leases {
+        /// The leases, without their keys.
+        leases: Vec<Lease>,
+        /// Whether there are leases after these.
+        more: bool,
+    },
+    /// The lease, if it exists.
+    Lease(Option<Lease>),
+    /// A page of changes. It never ends within a version.
+    Changes {
+        /// The changes, in the order of their versions.
+        events: Vec<Event>,
+        /// The served shards have no other changes up to this version.
+        position: u64,
+        /// Whether the replica has changes after the position.
+        more: bool,
+    },
+}
+
+encode_enum!(Found {
+    1 => Stats(stats),
+    2 => Count(count),
+    3 => Rows { rows, more },
+    4 => Txn(results),
+    5 => Leases { leases, more },
+    6 => Lease(lease),
+    7 => Changes { events, position, more },
+});
+
+/// The size of a collection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stats {
+    /// The number of rows.
+    pub rows: u64,
+    /// The length of their keys and values.
+    pub bytes: u64,
+    /// The size of the history.
+    pub history_bytes: u64,
+    /// The number of leases.
+    pub leases: u64,
+    /// The oldest revision of an ordered collection that can be read, and 0 for a hashed one.
+    pub oldest_revision: u64,
+}
+
+encode_struct!(Stats { rows, bytes, history_bytes, leases, oldest_revision });
+
+/// A lease.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lease {
+    /// Its id.
+    pub id: LeaseId,
+    /// How long it lasts after each renewal.
+    pub ttl_ms: u64,
+    /// An estimate of the time left. A lease may last longer, for example after a restart.
+    pub remaining_ms: u64,
+    /// The role that granted it. Empty if auth was disabled.
+    pub owner: String,
+    /// The number of rows that are bound to it.
+    pub rows: u64,
+    /// The keys of those rows, if they were asked for.
+    pub keys: Vec<Bytes>,
+}
+
+encode_struct!(Lease { id, ttl_ms, remaining_ms, owner, rows, keys });
+
+/// Why a replica has no result for a [`Query`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QueryError {
+    /// It serves none of the shards.
+    NotOwner,
+    /// The collection is being dropped, or was dropped.
+    Dropping,
+    /// One of the shards does not record the collection's history, or not yet.
+    NoHistory,
+    /// The requested history is gone.
+    Compacted {
+        /// The oldest revision of an ordered collection that can be read.
+        oldest: u64,
+    },
+    /// The requested revision does not exist yet.
+    FutureRevision {
+        /// The current revision.
+        current: u64,
+    },
+    /// The transaction compares or returns too much.
+    TooLarge,
+    /// The transaction names a row that is due to expire, so it must run through the log.
+    Due,
+}
+
+encode_enum!(QueryError {
+    1 => NotOwner,
+    2 => Dropping,
+    3 => NoHistory,
+    4 => Compacted { oldest },
+    5 => FutureRevision { current },
+    6 => TooLarge,
+    7 => Due,
+});

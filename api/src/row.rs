@@ -1,0 +1,267 @@
+//! Rows, their lifetimes, and ranges of their keys.
+
+use std::fmt;
+use std::str::FromStr;
+
+use bytes::{Bytes, BytesMut};
+use serde::{Deserialize, Serialize};
+
+use crate::codec::{Malformed, Reader};
+use crate::encode::Encode;
+use crate::{encode_enum, encode_struct};
+
+/// A row as a read returns it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Row {
+    /// The key.
+    pub key: Bytes,
+    /// The value.
+    pub value: Bytes,
+    /// The version of its last write. In an ordered collection, that is a revision.
+    pub version: u64,
+    /// The time until it expires, in milliseconds, if it has a TTL.
+    pub ttl_ms: Option<u64>,
+    /// What an ordered collection records about it. `None` in a hashed collection.
+    pub lineage: Option<Lineage>,
+}
+
+encode_struct!(Row { key, value, version, ttl_ms, lineage });
+
+impl Row {
+    /// The lease that the row is bound to.
+    #[must_use]
+    pub fn lease(&self) -> Option<LeaseId> {
+        self.lineage?.lease
+    }
+
+    /// The length of its key and value, which is what size limits count.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.key.len() + self.value.len()
+    }
+}
+
+/// The additional fields of a row in an ordered collection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Lineage {
+    /// The revision that created the row. A delete resets it.
+    pub created: u64,
+    /// How often the row was written since then, starting at 1.
+    pub writes: u64,
+    /// The lease that the row is bound to.
+    pub lease: Option<LeaseId>,
+}
+
+encode_struct!(Lineage { created, writes, lease });
+
+/// What is stored with a row besides its version and value.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Attributes {
+    /// When the row expires, in group time.
+    pub expiry_ms: Option<u64>,
+    /// Present in ordered collections.
+    pub lineage: Option<Lineage>,
+}
+
+encode_struct!(Attributes { expiry_ms, lineage });
+
+impl Attributes {
+    /// The lease that the row is bound to.
+    #[must_use]
+    pub fn lease(&self) -> Option<LeaseId> {
+        self.lineage?.lease
+    }
+}
+
+/// How long a written row lives.
+///
+/// A put replaces the row's lifetime. An append or an increment keeps it, and applies its own only
+/// if it creates the row.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Lifetime {
+    /// Until it is deleted.
+    #[default]
+    Forever,
+    /// For this many milliseconds.
+    Ttl(u64),
+    /// Until this lease ends.
+    Lease(LeaseId),
+}
+
+encode_enum!(Lifetime { 0 => Forever, 1 => Ttl(ms), 2 => Lease(id) });
+
+/// Identifies a lease within its collection. It is never 0, and is shown as 16 hex digits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct LeaseId(u64);
+
+/// The text is not a lease id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a lease id has up to 16 hex digits, and is not 0")]
+pub struct BadLeaseId;
+
+impl LeaseId {
+    /// Returns the id with this number, or `None` for 0, which stands for no lease.
+    #[must_use]
+    pub fn new(number: u64) -> Option<Self> {
+        (number != 0).then_some(Self(number))
+    }
+
+    /// The id's number.
+    #[must_use]
+    pub fn get(self) -> u64 {
+        self.0
+    }
+}
+
+impl Encode for LeaseId {
+    fn put(&self, to: &mut BytesMut) {
+        self.0.put(to);
+    }
+
+    fn take(reader: &mut Reader) -> Result<Self, Malformed> {
+        Self::new(reader.u64("lease")?).ok_or(Malformed::UnknownTag { field: "lease", tag: 0 })
+    }
+}
+
+impl fmt::Display for LeaseId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+impl FromStr for LeaseId {
+    type Err = BadLeaseId;
+
+    fn from_str(text: &str) -> Result<Self, BadLeaseId> {
+        let is_hex = text.len() <= 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        u64::from_str_radix(text, 16).ok().filter(|_| is_hex).and_then(Self::new).ok_or(BadLeaseId)
+    }
+}
+
+impl TryFrom<String> for LeaseId {
+    type Error = BadLeaseId;
+
+    fn try_from(text: String) -> Result<Self, BadLeaseId> {
+        text.parse()
+    }
+}
+
+impl From<LeaseId> for String {
+    fn from(id: LeaseId) -> Self {
+        id.to_string()
+    }
+}
+
+/// The keys from `start` up to, but not including, `end`. The default is all keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeyRange {
+    /// The first key.
+    pub start: Bytes,
+    /// The first key past the range, or `None` if it has no end.
+    pub end: Option<Bytes>,
+}
+
+encode_struct!(KeyRange { start, end });
+
+impl KeyRange {
+    /// The range that holds only `key`.
+    #[must_use]
+    pub fn key(key: Bytes) -> Self {
+        Self { end: Some(successor(&key)), start: key }
+    }
+
+    /// The range of all keys that start with `prefix`.
+    #[must_use]
+    pub fn prefix(prefix: Bytes) -> Self {
+        Self { end: past_prefix(&prefix).map(Bytes::from), start: prefix }
+    }
+
+    /// The range's only key, if it is such a range.
+    #[must_use]
+    pub fn as_key(&self) -> Option<&Bytes> {
+        let (last, rest) = self.end.as_ref()?.split_last()?;
+        (*last == 0 && rest == self.start).then_some(&self.start)
+    }
+
+    /// The prefix whose keys make up the range, if it is such a range.
+    #[must_use]
+    pub fn as_prefix(&self) -> Option<&Bytes> {
+        (past_prefix(&self.start).as_deref() == self.end.as_deref()).then_some(&self.start)
+    }
+
+    /// Whether `key` is in the range.
+    #[must_use]
+    pub fn contains(&self, key: &[u8]) -> bool {
+        *key >= *self.start && self.end.as_ref().is_none_or(|end| *key < **end)
+    }
+
+    /// Whether the range can hold no key.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.end.as_ref().is_some_and(|end| *end <= self.start)
+    }
+
+    /// The keys that are in both ranges.
+    #[must_use]
+    pub fn intersect(self, other: Self) -> Self {
+        Self {
+            start: self.start.max(other.start),
+            end: self.end.into_iter().chain(other.end).min(),
+        }
+    }
+
+    /// The part of the range that follows `key`.
+    #[must_use]
+    pub fn after(self, key: &[u8]) -> Self {
+        Self { start: self.start.max(successor(key)), ..self }
+    }
+
+    /// The length of its bounds.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.start.len() + self.end.as_ref().map_or(0, Bytes::len)
+    }
+}
+
+fn successor(key: &[u8]) -> Bytes {
+    [key, &[0]].concat().into()
+}
+
+/// The first byte string that follows everything with this prefix. There is none if the prefix is
+/// empty or has only `ff` bytes.
+#[must_use]
+pub fn past_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
+    let mut past = prefix.to_vec();
+    while let Some(last) = past.pop() {
+        if let Some(next) = last.checked_add(1) {
+            past.push(next);
+            return Some(past);
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lease_ids_are_hex_and_never_zero() {
+        let id: LeaseId = "Ff".parse().unwrap();
+        assert_eq!((id.get(), id.to_string().as_str()), (255, "00000000000000ff"));
+        for text in ["", "0", "+1", "0x1", "g", "00000000000000001"] {
+            assert_eq!(text.parse::<LeaseId>(), Err(BadLeaseId), "{text}");
+        }
+    }
+
+    #[test]
+    fn keys_and_prefixes_are_recognized_in_ranges() {
+        let (key, prefix) = (KeyRange::key("a".into()), KeyRange::prefix("a".into()));
+        assert_eq!((key.as_key(), key.as_prefix()), (Some(&"a".into()), None));
+        assert_eq!((prefix.as_key(), prefix.as_prefix()), (None, Some(&"a".into())));
+        assert_eq!(KeyRange::default().as_prefix(), Some(&Bytes::new()));
+        assert!(prefix.contains(b"a\xff") && !prefix.contains(b"b") && !key.contains(b"a\0"));
+        assert!(key.after(b"a").is_empty());
+    }
+}

@@ -1,0 +1,58 @@
+//! A transaction as a request to a node, and its response.
+
+use super::Route;
+use crate::row::{LeaseId, Lifetime};
+use crate::txn::{InvalidTxn, OpResult, Txn, TxnOp};
+
+/// A transaction that is within all limits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Transaction {
+    collection: String,
+    txn: Txn,
+}
+
+impl Transaction {
+    /// Validates a transaction on a collection whose name is valid. `value_bytes_max` is the node's
+    /// limit on values, which also bounds the result of an append.
+    pub fn new(collection: String, txn: Txn, value_bytes_max: usize) -> Result<Self, InvalidTxn> {
+        Ok(Self { collection, txn: txn.validated(value_bytes_max)? })
+    }
+
+    /// The collection's name.
+    #[must_use]
+    pub fn collection(&self) -> &str {
+        &self.collection
+    }
+
+    /// The compares and operations.
+    #[must_use]
+    pub fn txn(&self) -> &Txn {
+        &self.txn
+    }
+
+    /// The leases that either branch binds rows to.
+    pub fn leases(&self) -> impl Iterator<Item = LeaseId> {
+        self.txn.all_ops().filter_map(|op| match op {
+            TxnOp::Write { lifetime: Lifetime::Lease(id), .. } => Some(*id),
+            _ => None,
+        })
+    }
+}
+
+/// The response to a transaction that ran, whichever branch it took.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Transacted {
+    /// Whether the compares held.
+    pub succeeded: bool,
+    /// The collection's revision afterwards; 0 if the collection does not exist.
+    pub revision: u64,
+    /// One result for each operation of the branch that ran.
+    ///
+    /// `None` if the transaction committed, but its results could not be read: they were too large,
+    /// time ran out, or their history was gone. This must never be shown as empty results.
+    pub results: Option<Vec<OpResult>>,
+    /// Whether the request had run before, so that this is the result of that run.
+    pub replay: bool,
+    /// Where the transaction ran, if it went through the log.
+    pub route: Option<Route>,
+}

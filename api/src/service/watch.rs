@@ -1,0 +1,50 @@
+//! The role of a node that streams changes.
+
+use std::sync::Arc;
+
+use futures::stream::BoxStream;
+
+use super::{Call, RequestError, Response};
+use crate::ShardSet;
+use crate::row::KeyRange;
+use crate::watch::Event;
+
+/// Streams the changes of a collection.
+///
+/// Every change arrives exactly once. In an ordered collection, changes arrive in the order of their
+/// revisions, and in a hashed one in order for each key.
+pub trait Watch {
+    /// Opens a watch. The call's timeout applies only to opening it.
+    fn watch(&self, call: Call, request: WatchRequest) -> impl Response<WatchStream>;
+}
+
+/// The messages of a watch. The first one has no events and arrives at once. The stream ends only
+/// after an error. It reads nothing ahead of a slow consumer beyond a small buffer.
+pub type WatchStream = BoxStream<'static, Result<WatchMessage, RequestError>>;
+
+/// What to watch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WatchRequest {
+    /// The collection's name.
+    pub collection: String,
+    /// The keys.
+    pub range: KeyRange,
+    /// The cursor of the last message that was processed. Without one, the watch starts now.
+    pub cursor: Option<String>,
+    /// Whether events must include the previous row. They may include it anyway.
+    pub previous: bool,
+    /// Whether the caller may turn on the history of a hashed collection whose setting is unset.
+    pub may_enable_history: bool,
+}
+
+/// Some changes, or progress if it has none. A version is never split over two messages.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WatchMessage {
+    /// Resumes the watch after this message. For an ordered collection it is a revision.
+    pub cursor: String,
+    /// The changes.
+    pub events: Vec<Arc<Event>>,
+    /// The shards of a hashed collection whose group has had no confirmed leader for some seconds.
+    /// Their changes arrive once it has one again.
+    pub stalled: ShardSet,
+}
