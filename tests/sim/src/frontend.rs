@@ -87,7 +87,7 @@ async fn perform(service: &impl Service, request: Request) -> Reply {
         Action::Get | Action::GetStale => {
             let stale = request.action == Action::GetStale;
             let consistency = if stale { Consistency::Stale } else { Consistency::Linearizable };
-            let get = Get { collection: COLLECTION.to_owned(), key, consistency };
+            let get = Get { collection: COLLECTION.to_owned(), key, revision: None, consistency };
             return match service.get(call, get).await {
                 Ok(found) => Reply::Done {
                     row: found

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::service::{Bounds, Kv, Range, WriteResult};
+use api::service::{Bounds, Collections, Kv, Range, WriteResult};
 use api::shard::key_of_value;
 use api::{Condition, GroupId, Operation};
 use bytes::Bytes;
@@ -88,7 +88,7 @@ fn drop_in_a_move(scene: &mut Scene<'_, '_>) -> Checked {
         for (n, row) in rows.iter().enumerate() {
             same("a dropped row", scene.read(n, LONG_CALL, get(OTHER, row))??, None)?;
         }
-        scene.call(1, async |it| it.create_collection(LONG_CALL, OTHER.into()).await)??;
+        scene.call(1, async |it| it.create_collection(LONG_CALL, OTHER.into(), None).await)??;
         same("rows", scene.scan(2, LONG_CALL, OTHER, Range::Keys(Bounds::default()))??, vec![])?;
         scene.quiesce()?;
         scene.until(COMMIT_MAX, "the rows are swept", |scene| {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::GroupId;
-use api::service::Kv;
+use api::service::Collections;
 
 use crate::frontend::COLLECTION;
 use crate::scenario::Scenario;
@@ -148,8 +148,8 @@ fn move_without_meta(scene: &mut Scene<'_, '_>) -> Checked {
     same("entries of the source", applied(scene), before)?;
     let probes = [scene.staying_row(trip.from)?, scene.staying_row(trip.to)?];
     let probes = probes.map(|row| scene.probe(source, row));
-    let made =
-        scene.call(source, async |it| it.create_collection(SHORT_CALL, "new".into()).await)?;
+    let made = scene
+        .call(source, async |it| it.create_collection(SHORT_CALL, "new".into(), None).await)?;
     let dropped = scene.drop_collection(source, SHORT_CALL, COLLECTION)?;
     ensure(made.is_err() && dropped.is_err(), || format!("{made:?} and {dropped:?}"))?;
     probes.into_iter().try_for_each(|probe| probe.end(scene, WAIT_MAX).map(drop))?;

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use api::service::{Call, Consistency, Get, Kv, Range, RequestError, Row, Scan, Write, Written};
+use api::service::{
+    Call, Collections, Consistency, Get, Kv, Range, RequestError, Row, Scan, Write, Written,
+};
 use api::{Condition, Operation};
 use rand::distr::{Alphanumeric, SampleString};
 use tokio::sync::oneshot::Receiver;
@@ -33,7 +35,7 @@ pub fn put(collection: &str, key: &str, value: &str, condition: Condition) -> Wr
 #[must_use]
 pub fn get(collection: &str, key: &str) -> Get {
     let (collection, key) = (collection.to_owned(), key.to_owned().into());
-    Get { collection, key, consistency: Consistency::Linearizable }
+    Get { collection, key, revision: None, consistency: Consistency::Linearizable }
 }
 
 impl Scene<'_, '_> {
@@ -89,7 +91,8 @@ impl Scene<'_, '_> {
         range: Range,
     ) -> CallResult<Vec<Row>> {
         let (collection, consistency) = (collection.to_owned(), Consistency::Linearizable);
-        let mut scan = Scan { collection, range, limit: PAGE_ROWS, cursor: None, consistency };
+        let mut scan =
+            Scan { collection, range, limit: PAGE_ROWS, cursor: None, revision: None, consistency };
         self.call(n, async move |it| {
             let mut rows = Vec::new();
             loop {
