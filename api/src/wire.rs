@@ -42,8 +42,11 @@ mod generated {
     pub mod kv {
         tonic::include_proto!("rdb.v1");
 
-        /// The path prefix of its methods.
+        /// The path prefix of the methods of `Kv`.
         pub const PATH: &str = "/rdb.v1.Kv/";
+
+        /// The path prefix of the methods of all its services.
+        pub const PACKAGE_PATH: &str = "/rdb.v1.";
 
         /// The encoded descriptors of `kv.proto` and `dkv.proto`, for gRPC reflection.
         pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/kv.bin"));

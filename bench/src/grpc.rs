@@ -179,13 +179,13 @@ impl ToNode {
         match operation.action {
             Action::Put => {
                 let value = operation.value().into();
-                let put = kv::PutRequest { collection, key, value, condition: None };
+                let put = kv::PutRequest { collection, key, value, ..Default::default() };
                 let response = connection.call::<kv::WriteResponse>("/rdb.v1.Kv/Put", &put).await?;
                 self.remember_leader(node, &response.headers);
                 Ok(response.headers)
             }
             Action::Get => {
-                let get = kv::GetRequest { collection, key, stale: false };
+                let get = kv::GetRequest { collection, key, ..Default::default() };
                 let response = connection.call::<kv::GetResponse>("/rdb.v1.Kv/Get", &get).await?;
                 self.remember_leader(node, &response.headers);
                 checked(operation, response.message.row.map(|row| row.value))

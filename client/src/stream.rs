@@ -172,7 +172,12 @@ impl Stream {
         value: impl Into<Bytes>,
     ) -> Result<Written, Error> {
         let (collection, key, value) = (collection.to_owned(), key.into(), value.into());
-        let action = Action::Append(kv::AppendRequest { collection, key: key.clone(), value });
+        let action = Action::Append(kv::AppendRequest {
+            collection,
+            key: key.clone(),
+            value,
+            ..Default::default()
+        });
         written(&key, self.call(action).await?)
     }
 
@@ -191,7 +196,12 @@ impl Stream {
         by: i64,
     ) -> Result<Written, Error> {
         let (collection, key, by) = (collection.to_owned(), key.into(), Some(by));
-        let action = Action::Increment(kv::IncrementRequest { collection, key: key.clone(), by });
+        let action = Action::Increment(kv::IncrementRequest {
+            collection,
+            key: key.clone(),
+            by,
+            ..Default::default()
+        });
         written(&key, self.call(action).await?)
     }
 
@@ -222,9 +232,9 @@ impl Stream {
     /// The read is linearizable.
     pub async fn get(&self, collection: &str, key: impl Into<Bytes>) -> Result<Option<Row>, Error> {
         let (collection, key) = (collection.to_owned(), key.into());
-        let action = Action::Get(kv::GetRequest { collection, key, stale: false });
+        let action = Action::Get(kv::GetRequest { collection, key, ..Default::default() });
         match self.call(action).await? {
-            StreamResult::Found(kv::GetResponse { row }) => {
+            StreamResult::Found(kv::GetResponse { row, .. }) => {
                 Ok(row.map(|kv::Row { value, version, .. }| Row { value, version }))
             }
             _ => Err(unexpected_response()),
@@ -239,7 +249,8 @@ impl Stream {
         condition: Option<PutCondition>,
     ) -> Result<Written, Error> {
         let (collection, row) = (collection.to_owned(), key.clone());
-        let action = Action::Put(kv::PutRequest { collection, key, value, condition });
+        let action =
+            Action::Put(kv::PutRequest { collection, key, value, condition, ..Default::default() });
         written(&row, self.call(action).await?)
     }
 

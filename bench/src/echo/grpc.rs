@@ -52,8 +52,8 @@ impl Kv for Echo {
         request: Request<kv::GetRequest>,
     ) -> Result<Response<kv::GetResponse>, Status> {
         let key = request.into_inner().key;
-        let row = kv::Row { value: value(&key).into(), key, version: 1 };
-        Ok(Response::new(kv::GetResponse { row: Some(row) }))
+        let row = kv::Row { value: value(&key).into(), key, version: 1, ..Default::default() };
+        Ok(Response::new(kv::GetResponse { row: Some(row), revision: None }))
     }
 
     async fn delete(
@@ -81,6 +81,17 @@ impl Kv for Echo {
         &self,
         _: Request<kv::RangeRequest>,
     ) -> Result<Response<kv::RangeResponse>, Status> {
+        Err(not_echoed())
+    }
+
+    async fn count(
+        &self,
+        _: Request<kv::CountRequest>,
+    ) -> Result<Response<kv::CountResponse>, Status> {
+        Err(not_echoed())
+    }
+
+    async fn txn(&self, _: Request<kv::TxnRequest>) -> Result<Response<kv::TxnResponse>, Status> {
         Err(not_echoed())
     }
 

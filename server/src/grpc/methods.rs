@@ -1,11 +1,12 @@
-//! Implements the methods of `rdb.v1`: validates each message, calls the service, and converts
+//! Implements the methods of `rdb.v1.Kv`: validates each message, calls the service, and converts
 //! the result.
 //!
 //! Every request that reaches the service is within all limits (H1).
 
 use api::outcome::Value;
+use api::row::{KeyRange, Lifetime};
 use api::service::{
-    Bounds, Call, Consistency, Get, Range, Route, Row, Scan, Service, Write, WriteResult, Written,
+    Bounds, Call, Count, Get, Range, Route, Scan, Service, Transaction, Write, WriteResult, Written,
 };
 use api::wire::kv;
 use api::wire::kv::kv_server::Kv;
@@ -13,12 +14,14 @@ use api::wire::kv::put_request::Condition as Given;
 use api::wire::kv::stream_request::Action;
 use api::wire::kv::write_response::Result as Done;
 use api::{Condition, Operation};
+use bytes::Bytes;
 use futures::future::Either;
 use tonic::{Request, Response, Streaming};
 
 use crate::auth::Guard;
 use crate::bounds;
-use crate::grpc::{Calls, Reply, ResponseStream, status};
+use crate::grpc::fields::{self, consistency, lifetime};
+use crate::grpc::{Calls, Reply, ResponseStream, status, txn};
 use crate::http::error::HttpError;
 use crate::metrics::requests::{MISMATCH, OK};
 use crate::options::Options;
@@ -27,7 +30,7 @@ use crate::options::Options;
 pub(crate) type Checked<A> = (&'static str, Result<A, HttpError>);
 
 /// A response, and where its row was served.
-type Routed<A> = Result<(A, Option<Route>), HttpError>;
+pub(super) type Routed<A> = Result<(A, Option<Route>), HttpError>;
 
 #[tonic::async_trait]
 impl<S: Service> Kv for Calls<S> {
@@ -57,6 +60,15 @@ impl<S: Service> Kv for Calls<S> {
         self.unary(request.map(|message| ("range", range(message)))).await
     }
 
+    async fn count(&self, request: Request<kv::CountRequest>) -> Reply<kv::CountResponse> {
+        self.unary(request.map(|message| ("count", count(message)))).await
+    }
+
+    async fn txn(&self, request: Request<kv::TxnRequest>) -> Reply<kv::TxnResponse> {
+        let value_bytes_max = self.0.options.value_bytes_max;
+        self.unary(request.map(|message| ("txn", txn::request(message, value_bytes_max)))).await
+    }
+
     async fn stream(
         &self,
         request: Request<Streaming<kv::StreamRequests>>,
@@ -77,50 +89,72 @@ pub(super) fn streamed(action: Action, options: &Options) -> Either<Checked<Writ
 }
 
 fn put(message: kv::PutRequest, options: &Options) -> Result<Write, HttpError> {
-    let kv::PutRequest { collection, key, value, condition } = message;
+    let kv::PutRequest { collection, key, value, condition, ttl_ms, lease } = message;
     let condition = match condition {
         None => Condition::Always,
         Some(Given::IfVersion(version)) => Condition::version(version),
         Some(Given::IfValue(expected)) => Condition::Value(expected),
     };
-    write(collection, Operation::Put { key, value, condition }, options)
+    write(collection, Operation::Put { key, value, condition }, lifetime(ttl_ms, lease)?, options)
 }
 
 fn delete(message: kv::DeleteRequest, options: &Options) -> Result<Write, HttpError> {
     let condition = bounds::delete_condition(message.if_version, "if_version")?;
-    write(message.collection, Operation::Delete { key: message.key, condition }, options)
+    let operation = Operation::Delete { key: message.key, condition };
+    write(message.collection, operation, Lifetime::Forever, options)
 }
 
 fn append(message: kv::AppendRequest, options: &Options) -> Result<Write, HttpError> {
-    write(message.collection, Operation::append(message.key, message.value), options)
+    let kv::AppendRequest { collection, key, value, ttl_ms, lease } = message;
+    write(collection, Operation::append(key, value), lifetime(ttl_ms, lease)?, options)
 }
 
 fn increment(message: kv::IncrementRequest, options: &Options) -> Result<Write, HttpError> {
-    let operation = Operation::Increment { key: message.key, by: message.by.unwrap_or(1) };
-    write(message.collection, operation, options)
+    let kv::IncrementRequest { collection, key, by, ttl_ms, lease } = message;
+    let operation = Operation::Increment { key, by: by.unwrap_or(1) };
+    write(collection, operation, lifetime(ttl_ms, lease)?, options)
 }
 
-fn write(collection: String, operation: Operation, options: &Options) -> Result<Write, HttpError> {
-    bounds::write(collection, operation, options.value_bytes_max, &bounds::PLAIN)
+fn write(
+    collection: String,
+    operation: Operation,
+    lifetime: Lifetime,
+    options: &Options,
+) -> Result<Write, HttpError> {
+    let write = bounds::write(collection, operation, options.value_bytes_max, &bounds::PLAIN)?;
+    bounds::with_lifetime(write, lifetime)
 }
 
 fn get(message: kv::GetRequest) -> Result<Get, HttpError> {
     bounds::collection(&message.collection, "collection")?;
     bounds::row_key(&message.key, "key")?;
     let (key, consistency) = (message.key, consistency(message.stale));
-    Ok(Get { collection: message.collection, key, consistency })
+    Ok(Get { collection: message.collection, key, revision: message.revision, consistency })
 }
 
 fn range(message: kv::RangeRequest) -> Result<Scan, HttpError> {
-    let kv::RangeRequest { collection, start, end, prefix, limit, cursor, stale } = message;
+    let kv::RangeRequest { collection, start, end, prefix, limit, cursor, stale, revision } =
+        message;
     bounds::collection(&collection, "collection")?;
-    for (bound, field) in [(&start, "start"), (&end, "end"), (&prefix, "prefix")] {
-        bounds::key(bound.len(), field)?;
-    }
-    let range = Range::Keys(Bounds { start, end: (!end.is_empty()).then_some(end), prefix });
+    let range = Range::Keys(key_bounds(start, end, prefix)?);
     let limit = bounds::rows((limit != 0).then_some(limit.into()), "limit")?;
     let cursor = (!cursor.is_empty()).then_some(cursor);
-    Ok(Scan { collection, range, limit, cursor, consistency: consistency(stale) })
+    Ok(Scan { collection, range, limit, cursor, revision, consistency: consistency(stale) })
+}
+
+fn count(message: kv::CountRequest) -> Result<Count, HttpError> {
+    let kv::CountRequest { collection, start, end, prefix, stale, revision } = message;
+    bounds::collection(&collection, "collection")?;
+    let range = KeyRange::from(&key_bounds(start, end, prefix)?);
+    Ok(Count { collection, range, revision, consistency: consistency(stale) })
+}
+
+fn key_bounds(start: Bytes, end: Bytes, prefix: Bytes) -> Result<Bounds, HttpError> {
+    Ok(Bounds {
+        start: fields::bound(start, "start")?,
+        end: fields::upper_bound(end)?,
+        prefix: fields::bound(prefix, "prefix")?,
+    })
 }
 
 /// A validated request to the service.
@@ -148,7 +182,8 @@ impl KvRequest for Write {
     const WRITES: bool = true;
 
     async fn execute(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Response> {
-        Ok(write_response(guard.write(call, self).await?.0))
+        let lifetime = self.lifetime();
+        Ok(write_response(guard.write(call, self).await?.0, lifetime))
     }
 
     fn code(response: &Self::Response) -> &'static str {
@@ -160,8 +195,9 @@ impl KvRequest for Get {
     type Response = kv::GetResponse;
 
     async fn execute(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Response> {
+        let revision = self.revision;
         let found = guard.get(call, self).await?;
-        Ok((kv::GetResponse { row: found.row.map(row) }, found.route))
+        Ok((kv::GetResponse { row: found.row.map(fields::row), revision }, found.route))
     }
 }
 
@@ -170,13 +206,36 @@ impl KvRequest for Scan {
 
     async fn execute(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Response> {
         let page = guard.scan(call, self).await?;
-        let rows = page.rows.into_iter().map(row).collect();
-        Ok((kv::RangeResponse { rows, cursor: page.cursor.unwrap_or_default() }, None))
+        let (rows, cursor) = (fields::rows(page.rows), page.cursor.unwrap_or_default());
+        Ok((kv::RangeResponse { rows, cursor, revision: page.revision }, None))
+    }
+}
+
+impl KvRequest for Count {
+    type Response = kv::CountResponse;
+
+    async fn execute(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Response> {
+        let counted = guard.count(call, self).await?;
+        Ok((kv::CountResponse { count: counted.rows, revision: counted.revision }, None))
+    }
+}
+
+impl KvRequest for Transaction {
+    type Response = kv::TxnResponse;
+    const WRITES: bool = true;
+
+    async fn execute(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Response> {
+        txn::run(guard, call, self).await
+    }
+
+    fn code(response: &Self::Response) -> &'static str {
+        if response.succeeded { OK } else { MISMATCH }
     }
 }
 
 fn write_response(
     Written { result, replay, route }: Written,
+    lifetime: Lifetime,
 ) -> (kv::WriteResponse, Option<Route>) {
     let (version, value_left_out) = (result.version(), *result.value() == Value::Omitted);
     let value = match result.value() {
@@ -190,14 +249,11 @@ fn write_response(
         WriteResult::NotFound => Done::NotFound,
         WriteResult::Mismatch { .. } => Done::Mismatch,
     };
-    (kv::WriteResponse { result: result.into(), version, value, value_left_out, replay }, route)
-}
-
-fn consistency(stale: bool) -> Consistency {
-    if stale { Consistency::Stale } else { Consistency::Linearizable }
-}
-
-fn row(row: Row) -> kv::Row {
-    let Row { key, value, version } = row;
-    kv::Row { key, value, version }
+    let (ttl_ms, lease) = match (result, lifetime) {
+        (Done::Done, Lifetime::Ttl(ms)) => (Some(ms), None),
+        (Done::Done, Lifetime::Lease(id)) => (None, Some(id.get())),
+        _ => (None, None),
+    };
+    let result = result.into();
+    (kv::WriteResponse { result, version, value, value_left_out, replay, ttl_ms, lease }, route)
 }

@@ -3,18 +3,28 @@
 //! It calls the same service as `/command`, within the same limits. The messages are in
 //! `api/proto/kv.proto`.
 //!
-//! * [`methods`] validates and executes each method.
+//! * [`methods`] validates and executes the methods of `Kv`. [`txn`] converts transactions, and
+//!   [`txn_codec`] bounds their decoding.
+//! * [`collections`], [`watch`] and [`leases`] implement the other services.
+//! * [`fields`] converts the fields that several messages share.
 //! * [`intake`] bounds the memory and time of incoming messages.
 //! * [`stream`] runs many concurrent requests on one stream.
 //! * [`status`] converts errors to gRPC statuses.
 //! * [`standard`] serves health checks and reflection.
 
+mod collections;
+mod fields;
 mod intake;
+mod leases;
 pub(crate) mod methods;
 pub(crate) mod standard;
 pub(crate) mod status;
 mod stream;
+mod txn;
+mod txn_codec;
+mod watch;
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,12 +34,19 @@ use api::service::{Call, OutsideId, Service};
 use api::wire::dkv::cluster_service_server::ClusterServiceServer;
 use api::wire::dkv::kv_store_server::KvStoreServer;
 use api::wire::kv;
-use api::wire::kv::kv_server::KvServer;
+use api::wire::kv::collections_server::{self, CollectionsServer};
+use api::wire::kv::kv_server::{self, Kv, KvServer};
+use api::wire::kv::lease_server::{self, LeaseServer};
+use api::wire::kv::lock_server::{self, LockServer};
+use api::wire::kv::watch_server::{self, WatchServer};
 use axum::http::{HeaderMap, HeaderName, Request as HttpRequest, Response as HttpResponse};
+use futures::TryFutureExt;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::codegen::BoxFuture;
+use tonic::server::Grpc;
 use tonic::{Extensions, Request, Response, Status, Streaming};
-use tower::Service as _;
+use tower::{Service as _, service_fn};
 
 use crate::auth::Guard;
 use crate::clock::now_ms;
@@ -38,11 +55,29 @@ use crate::http::error::HttpError;
 use crate::http::header;
 use crate::http::proxy::Caller;
 use crate::http::route::DKV_STATUS;
+use crate::metrics::requests::OK;
 use crate::options::GRPC_STREAMS_MAX;
 use crate::state::ServerState;
-use intake::Intake;
-use methods::{Checked, KvRequest};
+use intake::{Counted, Intake};
+use methods::{Checked, KvRequest, Routed};
 use stream::RequestStream;
+use txn_codec::TxnCodec;
+
+/// The `op` labels of gRPC requests in metrics.
+pub(crate) const OPS: [&str; 12] = [
+    "put",
+    "delete",
+    "append",
+    "increment",
+    "get",
+    "range",
+    "count",
+    "txn",
+    "collection",
+    "watch",
+    "lease",
+    "lock",
+];
 
 /// Names a stream's client: 1 to 255 visible ASCII characters.
 const CLIENT: HeaderName = HeaderName::from_static("rdb-client");
@@ -69,21 +104,53 @@ pub(crate) async fn handle<S: Service>(
             return status::of(&if is_repeat { error.unknown() } else { error }).into_http();
         }
     };
-    // A conditional write has two values.
-    let message_bytes_max = 2 * state.options.value_bytes_max + BODY_BYTES_FRAME;
     let mut request = intake::counted(request, guard.body_budget(), state.options.timeouts.body);
     request.extensions_mut().insert(Admitted { caller: caller.clone(), guard });
-    let (calls, path) = (Arc::clone(calls), request.uri().path());
-    let result = if path.starts_with(kv::PATH) {
-        KvServer::from_arc(calls).max_decoding_message_size(message_bytes_max).call(request)
-    } else if path.starts_with(DKV_STATUS) {
-        ClusterServiceServer::from_arc(calls).call(request)
-    } else {
-        KvStoreServer::from_arc(calls).max_decoding_message_size(message_bytes_max).call(request)
-    };
-    let mut response = result.await.unwrap_or_else(|never| match never {});
+    let mut response = dispatch(Arc::clone(calls), request).await;
     status::complete(response.headers_mut(), is_repeat);
     response
+}
+
+/// Passes a request to the service that its path names.
+async fn dispatch<S: Service>(
+    calls: Arc<Calls<S>>,
+    request: HttpRequest<Counted>,
+) -> HttpResponse<tonic::body::Body> {
+    // A conditional write has two values.
+    let max = 2 * calls.0.options.value_bytes_max + BODY_BYTES_FRAME;
+    let path = request.uri().path();
+    let result: BoxFuture<_, Infallible> =
+        match path.trim_start_matches('/').split_once('/').unwrap_or_default() {
+            (kv_server::SERVICE_NAME, "Txn") => {
+                let txn = service_fn(move |request| {
+                    let calls = Arc::clone(&calls);
+                    async move { calls.txn(request).await }
+                });
+                let max = txn_codec::MESSAGE_BYTES_MAX;
+                let mut server = Grpc::new(TxnCodec).max_decoding_message_size(max);
+                Box::pin(async move { Ok(server.unary(txn, request).await) })
+            }
+            (collections_server::SERVICE_NAME, _) => {
+                CollectionsServer::from_arc(calls).max_decoding_message_size(max).call(request)
+            }
+            (watch_server::SERVICE_NAME, _) => {
+                WatchServer::from_arc(calls).max_decoding_message_size(max).call(request)
+            }
+            (lease_server::SERVICE_NAME, _) => {
+                LeaseServer::from_arc(calls).max_decoding_message_size(max).call(request)
+            }
+            (lock_server::SERVICE_NAME, _) => {
+                LockServer::from_arc(calls).max_decoding_message_size(max).call(request)
+            }
+            _ if path.starts_with(kv::PACKAGE_PATH) => {
+                KvServer::from_arc(calls).max_decoding_message_size(max).call(request)
+            }
+            _ if path.starts_with(DKV_STATUS) => {
+                ClusterServiceServer::from_arc(calls).call(request)
+            }
+            _ => KvStoreServer::from_arc(calls).max_decoding_message_size(max).call(request),
+        };
+    result.await.unwrap_or_else(|never| match never {})
 }
 
 /// The caller and its guard, which reach a method through the request's extensions.
@@ -106,6 +173,21 @@ impl<S: Service> Admitted<S> {
 
 /// The result of a call.
 pub(crate) type Reply<T> = Result<Response<T>, Status>;
+
+/// The future of a call that is being executed.
+trait Executing<R>: Future<Output = Result<R, HttpError>> + Send + 'static {}
+
+impl<R, F: Future<Output = Result<R, HttpError>> + Send + 'static> Executing<R> for F {}
+
+/// How a method with the response `R` is executed and counted.
+struct Method<R> {
+    /// Its label `op` in metrics.
+    op: &'static str,
+    /// Whether it may change anything.
+    writes: bool,
+    /// Returns a response's label `code` in metrics.
+    code: fn(&R) -> &'static str,
+}
 
 /// The responses on a stream.
 type ResponseStream = ReceiverStream<Result<kv::StreamAnswers, Status>>;
@@ -140,12 +222,48 @@ impl<S: Service> Calls<S> {
         Ok(ReceiverStream::new(responses))
     }
 
-    /// Executes one unary call.
+    /// Executes one unary call of `Kv`.
     pub(crate) async fn unary<A: KvRequest>(
         &self,
         request: Request<Checked<A>>,
     ) -> Reply<A::Response> {
-        let (metadata, mut extensions, (op, checked)) = request.into_parts();
+        let method = Method { op: request.get_ref().0, writes: A::WRITES, code: A::code };
+        self.run(method, request, |guard, call, (_, checked)| async move {
+            checked?.execute(&guard, call).await
+        })
+        .await
+    }
+
+    /// Executes a unary call that changes nothing.
+    async fn read<M, R: Send + 'static, F: Executing<R>>(
+        &self,
+        op: &'static str,
+        request: Request<M>,
+        execute: impl FnOnce(Arc<Guard<S>>, Call, M) -> F,
+    ) -> Reply<R> {
+        let execute = |guard, call, message| execute(guard, call, message).map_ok(|it| (it, None));
+        self.run(Method { op, writes: false, code: |_| OK }, request, execute).await
+    }
+
+    /// Executes a unary call that may change something.
+    async fn change<M, R: Send + 'static, F: Executing<R>>(
+        &self,
+        op: &'static str,
+        request: Request<M>,
+        execute: impl FnOnce(Arc<Guard<S>>, Call, M) -> F,
+    ) -> Reply<R> {
+        let execute = |guard, call, message| execute(guard, call, message).map_ok(|it| (it, None));
+        self.run(Method { op, writes: true, code: |_| OK }, request, execute).await
+    }
+
+    /// Executes a call within its timeout and the node's limits, and records its result.
+    async fn run<M, R: Send + 'static, F: Future<Output = Routed<R>> + Send + 'static>(
+        &self,
+        Method { op, writes, code }: Method<R>,
+        request: Request<M>,
+        execute: impl FnOnce(Arc<Guard<S>>, Call, M) -> F,
+    ) -> Reply<R> {
+        let (metadata, mut extensions, message) = request.into_parts();
         let mut timer = self.0.grpc_requests.begin();
         timer.set_op(op);
         let reservation = extensions.get::<Intake>().map(Intake::take).unwrap_or_default();
@@ -155,15 +273,14 @@ impl<S: Service> Calls<S> {
             let request_id = caller.outside_id(headers)?;
             let timeout = self.timeout(headers)?;
             let call = Call { request_id, ..Call::within(timeout) };
-            let executed = async move { checked?.execute(&guard, call).await };
-            self.0.execute(timeout, A::WRITES, reservation, executed).await
+            self.0.execute(timeout, writes, reservation, execute(guard, call, message)).await
         };
         let mut result = result.await;
         // If the proxy repeats a write, another node may have applied it already (H4).
-        if A::WRITES && caller.repeats(headers) {
+        if writes && caller.repeats(headers) {
             result = result.map_err(HttpError::unknown);
         }
-        self.0.record(timer, result.as_ref().map(|(response, _)| A::code(response)));
+        self.0.record(timer, result.as_ref().map(|(response, _)| code(response)));
         let (message, route) = result.map_err(|error| status::of(&error))?;
         let mut response = Response::new(message);
         if let Some(route) = route {

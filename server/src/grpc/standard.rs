@@ -25,8 +25,12 @@ use crate::state::ServerState;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Every service that clients can call.
-const SERVICES: [&str; 6] = [
+const SERVICES: [&str; 10] = [
     kv::kv_server::SERVICE_NAME,
+    kv::collections_server::SERVICE_NAME,
+    kv::watch_server::SERVICE_NAME,
+    kv::lease_server::SERVICE_NAME,
+    kv::lock_server::SERVICE_NAME,
     dkv::kv_store_server::SERVICE_NAME,
     dkv::cluster_service_server::SERVICE_NAME,
     tonic_health::pb::health_server::SERVICE_NAME,

@@ -21,6 +21,9 @@ const CODE: HeaderName = HeaderName::from_static("rdb-code");
 /// Milliseconds to wait before a retry, which gRPC's own retry policies obey.
 const PUSHBACK: HeaderName = HeaderName::from_static("grpc-retry-pushback-ms");
 
+/// The oldest revision that can be read, in the error `compacted`.
+const OLDEST_REVISION: HeaderName = HeaderName::from_static("rdb-oldest-revision");
+
 /// Returns the status of a failed call.
 pub(crate) fn of(error: &HttpError) -> Status {
     let mut trailers = HeaderMap::new();
@@ -28,6 +31,9 @@ pub(crate) fn of(error: &HttpError) -> Status {
     trailers.insert(header::APPLIED, HeaderValue::from_static(error.applied_text()));
     if error.retry_after_ms > 0 {
         trailers.insert(PUSHBACK, error.retry_after_ms.into());
+    }
+    if let Some(oldest) = error.oldest_revision {
+        trailers.insert(OLDEST_REVISION, oldest.into());
     }
     let trailers = MetadataMap::from_headers(trailers);
     Status::with_metadata(code(error), error.text.clone(), trailers)
@@ -67,7 +73,9 @@ pub(crate) fn code(error: &HttpError) -> Code {
         StatusCode::NOT_FOUND => Code::NotFound,
         StatusCode::METHOD_NOT_ALLOWED => Code::Unimplemented,
         StatusCode::TOO_MANY_REQUESTS | StatusCode::INSUFFICIENT_STORAGE => Code::ResourceExhausted,
-        StatusCode::CONFLICT | StatusCode::UNPROCESSABLE_ENTITY => Code::FailedPrecondition,
+        StatusCode::CONFLICT | StatusCode::GONE | StatusCode::UNPROCESSABLE_ENTITY => {
+            Code::FailedPrecondition
+        }
         StatusCode::UNAUTHORIZED => Code::Unauthenticated,
         StatusCode::FORBIDDEN => Code::PermissionDenied,
         StatusCode::INTERNAL_SERVER_ERROR => Code::Internal,

@@ -26,7 +26,7 @@ pub(crate) async fn client(node: &Node) -> KvClient<Channel> {
 
 fn put(key: &str, value: &str) -> kv::PutRequest {
     let (collection, key, value) = ("c".into(), key.to_owned().into(), value.to_owned().into());
-    kv::PutRequest { collection, key, value, condition: None }
+    kv::PutRequest { collection, key, value, ..Default::default() }
 }
 
 fn status_and_code(status: &Status) -> (Code, &str, &str) {
@@ -52,7 +52,8 @@ async fn open_stream(
 
 pub(crate) fn append(sequence: u64, sent_at_ms: u64) -> kv::StreamRequests {
     let (collection, key, value) = ("c".into(), "k".into(), "x".into());
-    let action = Some(Action::Append(kv::AppendRequest { collection, key, value }));
+    let action =
+        Some(Action::Append(kv::AppendRequest { collection, key, value, ..Default::default() }));
     kv::StreamRequests { requests: vec![kv::StreamRequest { sequence, sent_at_ms, action }] }
 }
 
@@ -80,7 +81,12 @@ async fn unary_calls_return_their_results() {
     let counted = r#"rdb_requests_total{api="grpc",op="put",code="mismatch"} 1"#;
     assert!(node.get("/metrics").await.text.contains(counted));
     client.put(put("l", "7")).await.unwrap();
-    let increment = kv::IncrementRequest { collection: "c".into(), key: "l".into(), by: Some(-9) };
+    let increment = kv::IncrementRequest {
+        collection: "c".into(),
+        key: "l".into(),
+        by: Some(-9),
+        ..Default::default()
+    };
     assert_eq!(client.increment(increment).await.unwrap().get_ref().value(), b"-2");
     let (collection, limit) = ("c".to_owned(), 1);
     let range = kv::RangeRequest { collection, limit, ..Default::default() };

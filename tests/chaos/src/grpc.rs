@@ -76,7 +76,10 @@ impl GrpcClient {
         let (value, condition) = match action {
             Action::Get | Action::GetStale => {
                 let stale = *action == Action::GetStale;
-                let found = client.get(GetRequest { collection, key, stale }).await?.into_inner();
+                let found = client
+                    .get(GetRequest { collection, key, stale, revision: None })
+                    .await?
+                    .into_inner();
                 let row = found.row.map(|row| shown(Some(&row.value), row.version));
                 return Ok(Reply::Done { row, mismatch: false });
             }
@@ -86,7 +89,8 @@ impl GrpcClient {
             }
             Action::Append(value) => {
                 let value = value.clone().into();
-                let request = named(AppendRequest { collection, key, value }, id);
+                let request =
+                    named(AppendRequest { collection, key, value, ..Default::default() }, id);
                 return Ok(written(client.append(request).await?.into_inner(), None));
             }
             Action::Put(value) => (value, None),
@@ -95,7 +99,13 @@ impl GrpcClient {
                 (value, Some(Condition::IfValue(expected.clone().into())))
             }
         };
-        let put = PutRequest { collection, key, value: value.clone().into(), condition };
+        let put = PutRequest {
+            collection,
+            key,
+            value: value.clone().into(),
+            condition,
+            ..Default::default()
+        };
         Ok(written(client.put(named(put, id)).await?.into_inner(), Some(value)))
     }
 }

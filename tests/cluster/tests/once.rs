@@ -127,7 +127,12 @@ async fn write(
         }
         "grpc" => {
             // With an empty value, the message also decodes as an `IncrementRequest`.
-            let message = kv::AppendRequest { collection, key: key.into(), value: value.into() };
+            let message = kv::AppendRequest {
+                collection,
+                key: key.into(),
+                value: value.into(),
+                ..Default::default()
+            };
             let method = if op == "append" { "rdb.v1.Kv/Append" } else { "rdb.v1.Kv/Increment" };
             client.call(method, &message.encode_to_vec()).await
         }

@@ -80,7 +80,8 @@ async fn an_unnamed_stream_alternates_requests_and_responses_through_the_proxy()
     assert!(greeting.now_ms > 0);
     for sequence in 1..4 {
         let (collection, key, value) = ("streams".to_owned(), "turns".into(), "turn;".into());
-        let action = Some(Action::Append(AppendRequest { collection, key, value }));
+        let action =
+            Some(Action::Append(AppendRequest { collection, key, value, ..Default::default() }));
         let requests = vec![StreamRequest { sequence, sent_at_ms: 0, action }];
         outbox.unbounded_send(StreamRequests { requests }).unwrap();
         let responses = inbox.message().await.unwrap().unwrap().answers;

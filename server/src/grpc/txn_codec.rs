@@ -1,0 +1,140 @@
+//! Decodes the request of `Kv.Txn` within a bounded amount of memory.
+//!
+//! An empty operation takes two bytes in a message, and about a hundred times that once it is
+//! decoded. So the parts of a transaction are counted first.
+
+use api::limits::{BODY_BYTES_FRAME, TXN_BYTES_MAX, TXN_DEPTH_MAX, TXN_OPS_MAX};
+use api::txn::InvalidTxn;
+use api::wire::kv;
+use bytes::Buf;
+use prost::Message;
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use tonic::Status;
+use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+
+use crate::grpc::status;
+use crate::http::error::HttpError;
+
+/// The longest request: its keys and values, and the other fields of its compares and operations.
+pub(super) const MESSAGE_BYTES_MAX: usize = TXN_BYTES_MAX + 128 * TXN_OPS_MAX + BODY_BYTES_FRAME;
+
+/// The numbers of the fields that hold a transaction or its parts.
+const REQUEST_TXN: u32 = 2;
+const TXN_COMPARE: u32 = 1;
+const TXN_THEN: u32 = 2;
+const TXN_OTHERWISE: u32 = 3;
+const OP_TXN: u32 = 7;
+
+/// The protobuf codec of `Kv.Txn`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TxnCodec;
+
+impl Codec for TxnCodec {
+    type Encode = kv::TxnResponse;
+    type Decode = kv::TxnRequest;
+    type Encoder = Self;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self {
+        Self
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self
+    }
+}
+
+impl Encoder for TxnCodec {
+    type Item = kv::TxnResponse;
+    type Error = Status;
+
+    fn encode(&mut self, item: Self::Item, to: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        item.encode(to).map_err(|error| Status::internal(error.to_string()))
+    }
+}
+
+impl Decoder for TxnCodec {
+    type Item = kv::TxnRequest;
+    type Error = Status;
+
+    fn decode(&mut self, from: &mut DecodeBuf<'_>) -> Result<Option<Self::Item>, Status> {
+        let message = from.copy_to_bytes(from.remaining());
+        let reject = |text: String| status::of(&HttpError::bad_request(text));
+        check_counts(&message).map_err(|invalid| reject(invalid.to_string()))?;
+        kv::TxnRequest::decode(message).map(Some).map_err(|error| reject(error.to_string()))
+    }
+}
+
+/// Checks the number of compares and operations in an encoded request, and their depth.
+fn check_counts(request: &[u8]) -> Result<(), InvalidTxn> {
+    let mut counts = Counts::default();
+    fields(request, &[REQUEST_TXN]).try_for_each(|txn| counts.add(txn, 1))
+}
+
+#[derive(Default)]
+struct Counts {
+    compares: usize,
+    ops: usize,
+}
+
+impl Counts {
+    fn add(&mut self, txn: &[u8], depth: usize) -> Result<(), InvalidTxn> {
+        if depth > TXN_DEPTH_MAX {
+            return Err(InvalidTxn::TooDeep);
+        }
+        let ops = || fields(txn, &[TXN_THEN, TXN_OTHERWISE]);
+        self.compares += fields(txn, &[TXN_COMPARE]).count();
+        self.ops += ops().count();
+        if self.compares.max(self.ops) > TXN_OPS_MAX {
+            return Err(InvalidTxn::TooManyOps);
+        }
+        ops().flat_map(|op| fields(op, &[OP_TXN])).try_for_each(|txn| self.add(txn, depth + 1))
+    }
+}
+
+/// Returns the contents of the embedded messages with these field numbers. It ends at a malformed
+/// field, where decoding fails too.
+fn fields<'m>(mut message: &'m [u8], numbers: &'static [u32]) -> impl Iterator<Item = &'m [u8]> {
+    std::iter::from_fn(move || {
+        while !message.is_empty() {
+            let (number, wire_type) = decode_key(&mut message).ok()?;
+            if wire_type == WireType::LengthDelimited && numbers.contains(&number) {
+                let length = usize::try_from(decode_varint(&mut message).ok()?).ok()?;
+                return message.split_off(..length);
+            }
+            skip_field(wire_type, number, &mut message, DecodeContext::default()).ok()?;
+        }
+        None
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use api::wire::kv::txn_op::Op;
+
+    use super::*;
+
+    fn checked(txn: kv::Transaction) -> Result<(), InvalidTxn> {
+        check_counts(&kv::TxnRequest { collection: "c".into(), txn: Some(txn) }.encode_to_vec())
+    }
+
+    fn nested(txn: kv::Transaction) -> kv::Transaction {
+        let otherwise = vec![kv::TxnOp { op: Some(Op::Txn(txn)) }];
+        kv::Transaction { otherwise, ..Default::default() }
+    }
+
+    #[test]
+    fn parts_are_counted_at_every_depth() {
+        let flat = |compares, ops| kv::Transaction {
+            compare: vec![kv::Compare::default(); compares],
+            then: vec![kv::TxnOp::default(); ops],
+            otherwise: Vec::new(),
+        };
+        assert_eq!(checked(flat(TXN_OPS_MAX, TXN_OPS_MAX)), Ok(()));
+        assert_eq!(checked(nested(flat(TXN_OPS_MAX + 1, 0))), Err(InvalidTxn::TooManyOps));
+        assert_eq!(checked(nested(flat(0, TXN_OPS_MAX))), Err(InvalidTxn::TooManyOps));
+        let deepest = (1..TXN_DEPTH_MAX).fold(flat(0, 0), |txn, _| nested(txn));
+        assert_eq!(checked(deepest.clone()), Ok(()));
+        assert_eq!(checked(nested(deepest)), Err(InvalidTxn::TooDeep));
+    }
+}

@@ -1,0 +1,94 @@
+//! Implements the service `rdb.v1.Watch`, and opens the streams that `Lock.Observe` shares with it.
+//!
+//! A stream has no task of its own. Its connection polls it, so a slow client is never read ahead.
+
+use std::sync::Arc;
+
+use api::service::{Call, Service, WatchMessage, WatchRequest};
+use api::watch::{Cause, Event, EventKind};
+use api::wire::kv;
+use api::wire::kv::event;
+use api::wire::kv::watch_server::Watch;
+use futures::stream::BoxStream;
+use futures::{Stream, StreamExt, TryStreamExt};
+use tonic::{Request, Status};
+
+use crate::auth::Guard;
+use crate::grpc::{Calls, Executing, Reply, fields, status};
+use crate::http::error::HttpError;
+
+/// The responses of a streaming method. The last item is an error.
+pub(super) type Messages<T> = BoxStream<'static, Result<T, Status>>;
+
+#[tonic::async_trait]
+impl<S: Service> Watch for Calls<S> {
+    type WatchStream = Messages<kv::WatchResponse>;
+
+    async fn watch(&self, request: Request<kv::WatchRequest>) -> Reply<Self::WatchStream> {
+        self.follow("watch", request, |guard, call, message| async move {
+            let kv::WatchRequest { collection, keys, cursor, previous } = message;
+            let request = WatchRequest {
+                collection: fields::collection(collection)?,
+                range: fields::keys(keys)?.unwrap_or_default(),
+                cursor: (!cursor.is_empty()).then_some(cursor),
+                previous,
+                // The guard decides this.
+                may_enable_history: false,
+            };
+            Ok(guard.watch(call, request).await?.map_ok(move |it| response(it, previous)))
+        })
+        .await
+    }
+}
+
+impl<S: Service> Calls<S> {
+    /// Opens a stream of responses. Opening counts as a request, and the stream as a watch.
+    pub(super) async fn follow<M, T, R, F>(
+        &self,
+        op: &'static str,
+        request: Request<M>,
+        open: impl FnOnce(Arc<Guard<S>>, Call, M) -> F,
+    ) -> Reply<Messages<T>>
+    where
+        T: 'static,
+        R: Stream<Item = Result<T, HttpError>> + Send + 'static,
+        F: Executing<R>,
+    {
+        self.read(op, request, |guard, call, message| {
+            let permit = guard.state.admit_watch();
+            let opening = open(guard, call, message);
+            async move {
+                let permit = permit?;
+                let messages = opening.await?.map_err(move |error| {
+                    let _held = &permit;
+                    status::of(&error)
+                });
+                Ok(messages.boxed())
+            }
+        })
+        .await
+    }
+}
+
+fn response(message: WatchMessage, with_previous: bool) -> kv::WatchResponse {
+    kv::WatchResponse {
+        cursor: message.cursor,
+        events: message.events.iter().map(|it| event(it, with_previous)).collect(),
+        stalled: message.stalled.iter().map(|shard| shard.0.into()).collect(),
+    }
+}
+
+fn event(change: &Event, with_previous: bool) -> kv::Event {
+    let (kind, cause) = match change.kind {
+        EventKind::Put => (event::Type::Put, event::Cause::Unspecified),
+        EventKind::Delete(Cause::Client) => (event::Type::Delete, event::Cause::Client),
+        EventKind::Delete(Cause::Ttl) => (event::Type::Delete, event::Cause::Ttl),
+        EventKind::Delete(Cause::Lease) => (event::Type::Delete, event::Cause::Lease),
+    };
+    kv::Event {
+        r#type: kind.into(),
+        row: Some(fields::row(change.row.clone())),
+        previous: change.previous.as_ref().filter(|_| with_previous).cloned().map(fields::row),
+        cause: cause.into(),
+    }
+}
