@@ -42,7 +42,7 @@ impl Row {
 }
 
 /// The additional fields of a row in an ordered collection.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Lineage {
     /// The revision that created the row. A delete resets it.
     pub created: u64,
@@ -55,7 +55,7 @@ pub struct Lineage {
 encode_struct!(Lineage { created, writes, lease });
 
 /// What is stored with a row besides its version and value.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Attributes {
     /// When the row expires, in group time.
     pub expiry_ms: Option<u64>,

@@ -7,6 +7,7 @@
 use std::ops::Bound;
 
 use api::limits::KEY_BYTES_MAX;
+pub(crate) use api::row::past_prefix;
 use api::{CollectionId, ShardId};
 
 /// The rows of one collection in one shard.
@@ -19,7 +20,7 @@ pub(crate) type KeyBounds<'k> = (Bound<&'k [u8]>, Bound<&'k [u8]>);
 pub(crate) const PREFIX_BYTES: usize = 2 + 4;
 
 /// The longest key that LMDB accepts.
-pub(crate) const LMDB_KEY_BYTES_MAX: usize = 511;
+pub(crate) const LMDB_KEY_BYTES_MAX: usize = api::moves::STORAGE_KEY_BYTES_MAX;
 
 const _: () = assert!(PREFIX_BYTES + KEY_BYTES_MAX <= LMDB_KEY_BYTES_MAX);
 
@@ -41,19 +42,6 @@ pub(crate) fn split(key: &[u8]) -> Option<(ShardId, CollectionId, &[u8])> {
     let (collection, rest) = rest.split_first_chunk::<4>()?;
     let shard = ShardId(u16::from_be_bytes(*shard));
     Some((shard, CollectionId(u32::from_be_bytes(*collection)), rest))
-}
-
-/// Returns the smallest byte string that sorts after everything with this prefix, or `None` if the
-/// prefix is empty or all `ff`.
-pub(crate) fn past_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
-    let mut past = prefix.to_vec();
-    while let Some(last) = past.pop() {
-        if let Some(next) = last.checked_add(1) {
-            past.push(next);
-            return Some(past);
-        }
-    }
-    None
 }
 
 #[cfg(test)]

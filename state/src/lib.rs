@@ -20,7 +20,7 @@
 //!
 //! The caller names the index that it needs with [`Store::want`], waits until that is applied,
 //! and takes a [`View`]: one read transaction, in which rows, shard ownership and position belong
-//! to the same instant. [`read`] and [`scan`] work on views, and do not block applying.
+//! to the same instant. [`read`], [`scan`] and `query` work on views, and do not block applying.
 //!
 //! # A crash
 //!
@@ -48,6 +48,7 @@ mod machine;
 pub mod membership;
 mod memtable;
 pub mod meta;
+mod query;
 pub mod raft_machine;
 pub mod read;
 pub mod recovery;
@@ -59,6 +60,7 @@ mod seal;
 pub mod snapshot;
 mod step;
 pub mod store;
+pub mod summary;
 mod system;
 mod tables;
 #[cfg(test)]
@@ -66,9 +68,10 @@ mod tests;
 mod time;
 pub mod view;
 
+pub use data::history::Metadata;
 pub use flush::{Flush, LmdbFlush};
 pub use meta::{MetaState, MetaView};
 pub use recovery::OpenError;
 pub use snapshot::{BadSnapshot, SnapshotFile};
 pub use store::{Applied, Driver, LogWatermark, OpenOptions, Store};
-pub use view::View;
+pub use view::{GroupClock, View};

@@ -66,7 +66,7 @@ impl Machine {
         match content {
             Content::Commands(commands) => {
                 results.reserve_exact(commands.len());
-                let mut batch = Batch::new(index);
+                let mut batch = Batch::new(rows, index, now_ms);
                 for encoded in commands {
                     results.push(if let Some(meta) = &mut self.meta {
                         let command = MetaCommand::decode(encoded).map_err(malformed)?;

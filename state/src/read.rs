@@ -7,7 +7,6 @@ use api::limits::KEY_BYTES_MAX;
 use api::reshard::Size;
 use api::service;
 use api::{CollectionId, Epoch, ShardId, ShardSet};
-use bytes::Bytes;
 use disk::Fault;
 
 use crate::data::counts::{self, Counts};
@@ -56,11 +55,12 @@ impl View {
             return Ok(Ok(None));
         }
         let row = self.rows.get(&self.txn, &key::row(shard, collection, key))?;
-        Ok(Ok(row.map(|row| service::Row {
-            key: Bytes::copy_from_slice(key),
-            value: Bytes::copy_from_slice(row.value),
-            version: row.version,
-        })))
+        Ok(Ok(row.map(|row| row.to_api(key, &|| self.now_ms()))))
+    }
+
+    /// Whether the group serves the shard.
+    pub fn serves(&self, shard: ShardId) -> Result<bool, Fault> {
+        Ok(Shard::read(&self.tables, &self.txn, shard)?.is_some_and(|record| record.is_served()))
     }
 
     /// The index of the last applied entry; 0 before the first.

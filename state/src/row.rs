@@ -1,13 +1,13 @@
 //! The encoding of a stored row.
 //!
-//! `version:8 | flags:1 | expiry_ms:8 | check:16 | value`
+//! `version:8 | flags:1 | expiry_ms:8 | check:16 | [created:8 | writes:8 | lease:8] | value`
 //!
-//! * version: the shard's sequence when the row was written. It moves with the shard.
-//! * flags: always 0, for plain bytes. Reserved for future value types.
-//! * expiry: always 0, for never. Reserved for the row's expiry, in group time.
-//! * check: the checksum, which is the xxh3_128 of
-//!   `cid:4 | key length:2 | key | version:8 | flags:1 | expiry_ms:8 | value`. It excludes the
-//!   shard, so it does not depend on where the row is stored.
+//! * version: the shard's sequence when the row was written, or the revision in an ordered
+//!   collection. It moves with the shard.
+//! * flags: 1 if the three fields of an ordered collection follow the checksum, and otherwise 0.
+//! * expiry: when the row expires, in group time, or 0 for never.
+//! * check: the checksum, which is the xxh3_128 of `cid:4 | key length:2 | key` and all other
+//!   fields in order. It excludes the shard, so it does not depend on where the row is stored.
 //!
 //! # Invariants
 //!
@@ -17,6 +17,8 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use api::CollectionId;
+use api::row::{Attributes, LeaseId, Lineage};
+use bytes::Bytes;
 use disk::Fault;
 use failpoints::InjectedBug;
 use xxhash_rust::xxh3::Xxh3Default;
@@ -24,29 +26,56 @@ use xxhash_rust::xxh3::Xxh3Default;
 /// The size of the header that precedes the value.
 const HEAD_BYTES: usize = 8 + 1 + 8 + 16;
 
+/// The size of a row's [`Lineage`].
+const LINEAGE_BYTES: usize = 3 * 8;
+
 const FLAGS_PLAIN: u8 = 0;
-const EXPIRY_NEVER: u64 = 0;
+const FLAGS_ORDERED: u8 = 1;
 
 /// A row as it is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Row<'t> {
-    /// The shard's sequence when the row was written.
+    /// The version of the row's last write.
     pub version: u64,
     /// The row's checksum, which is also its contribution to the collection's digest.
     pub check: u128,
+    /// The row's expiry and lineage.
+    pub attributes: Attributes,
     /// The value.
     pub value: &'t [u8],
 }
 
 impl<'t> Row<'t> {
-    /// Creates a row to be written, and computes its checksum.
+    /// Creates a row without attributes, and computes its checksum.
     pub(crate) fn new(
         collection: CollectionId,
         user_key: &[u8],
         version: u64,
         value: &'t [u8],
     ) -> Self {
-        Self { version, check: check(collection, user_key, version, value), value }
+        Self::with(collection, user_key, version, Attributes::default(), value)
+    }
+
+    /// Creates a row to be written, and computes its checksum.
+    pub(crate) fn with(
+        collection: CollectionId,
+        user_key: &[u8],
+        version: u64,
+        attributes: Attributes,
+        value: &'t [u8],
+    ) -> Self {
+        let row = Self { version, check: 0, attributes, value };
+        let key_bytes = u16::try_from(user_key.len()).expect("keys are short");
+        let mut hasher = Xxh3Default::new();
+        hasher.update(&collection.0.to_be_bytes());
+        hasher.update(&key_bytes.to_be_bytes());
+        hasher.update(user_key);
+        hasher.update(&version.to_be_bytes());
+        hasher.update(&[row.flags()]);
+        hasher.update(&row.expiry());
+        row.lineage().iter().for_each(|lineage| hasher.update(lineage.as_flattened()));
+        hasher.update(value);
+        Self { check: hasher.digest128(), ..row }
     }
 
     /// Decodes a stored row and verifies its checksum (K1). An `Err` describes the corruption.
@@ -56,22 +85,46 @@ impl<'t> Row<'t> {
         stored: &'t [u8],
     ) -> Result<Self, &'static str> {
         let short = "row is too short";
-        let (version, rest) = stored.split_first_chunk().ok_or(short)?;
+        let number = |bytes: &'t [u8]| {
+            bytes.split_first_chunk().map(|(it, rest)| (u64::from_be_bytes(*it), rest)).ok_or(short)
+        };
+        let (version, rest) = number(stored)?;
         let (flags, rest) = rest.split_first().ok_or(short)?;
-        let (expiry, rest) = rest.split_first_chunk().ok_or(short)?;
-        let (stored_check, value) = rest.split_first_chunk().ok_or(short)?;
-        if *flags != FLAGS_PLAIN {
-            return Err("row has unknown flags");
-        }
-        if u64::from_be_bytes(*expiry) != EXPIRY_NEVER {
-            return Err("row has an expiry, which this release does not support");
-        }
-        let row = Self::new(collection, user_key, u64::from_be_bytes(*version), value);
+        let (expiry_ms, rest) = number(rest)?;
+        let (stored_check, rest) = rest.split_first_chunk().ok_or(short)?;
+        let (lineage, value) = match *flags {
+            FLAGS_PLAIN => (None, rest),
+            FLAGS_ORDERED => {
+                let (created, rest) = number(rest)?;
+                let (writes, rest) = number(rest)?;
+                let (lease, rest) = number(rest)?;
+                (Some(Lineage { created, writes, lease: LeaseId::new(lease) }), rest)
+            }
+            _ => return Err("row has unknown flags"),
+        };
+        let attributes = Attributes { expiry_ms: (expiry_ms > 0).then_some(expiry_ms), lineage };
+        let row = Self::with(collection, user_key, version, attributes, value);
         let passes = row.check == u128::from_be_bytes(*stored_check);
         if !passes && !InjectedBug::ChecksumUnread.is_active() {
             return Err("row checksum does not match");
         }
         Ok(row)
+    }
+
+    /// Whether the row's TTL has passed at this group time.
+    pub(crate) fn is_due(&self, now_ms: u64) -> bool {
+        self.attributes.expiry_ms.is_some_and(|expiry_ms| expiry_ms <= now_ms)
+    }
+
+    /// Copies the row for a client. `now_ms` is called only if the row has a TTL.
+    pub(crate) fn to_api(self, user_key: &[u8], now_ms: &dyn Fn() -> u64) -> api::row::Row {
+        api::row::Row {
+            key: Bytes::copy_from_slice(user_key),
+            value: Bytes::copy_from_slice(self.value),
+            version: self.version,
+            ttl_ms: self.attributes.expiry_ms.map(|expiry_ms| expiry_ms.saturating_sub(now_ms())),
+            lineage: self.attributes.lineage,
+        }
     }
 
     /// The row's contribution to its collection's size in bytes.
@@ -81,35 +134,36 @@ impl<'t> Row<'t> {
 
     /// The encoded size of the row.
     pub(crate) fn stored_bytes(&self) -> usize {
-        HEAD_BYTES + self.value.len()
+        HEAD_BYTES + self.attributes.lineage.map_or(0, |_| LINEAGE_BYTES) + self.value.len()
     }
 
     /// Writes the encoded row.
     pub(crate) fn write_to(&self, mut to: impl Write) -> io::Result<()> {
         to.write_all(&self.version.to_be_bytes())?;
-        to.write_all(&[FLAGS_PLAIN])?;
-        to.write_all(&EXPIRY_NEVER.to_be_bytes())?;
+        to.write_all(&[self.flags()])?;
+        to.write_all(&self.expiry())?;
         to.write_all(&self.check.to_be_bytes())?;
+        self.lineage().iter().try_for_each(|lineage| to.write_all(lineage.as_flattened()))?;
         to.write_all(self.value)
+    }
+
+    fn flags(&self) -> u8 {
+        self.attributes.lineage.map_or(FLAGS_PLAIN, |_| FLAGS_ORDERED)
+    }
+
+    fn expiry(&self) -> [u8; 8] {
+        self.attributes.expiry_ms.unwrap_or(0).to_be_bytes()
+    }
+
+    fn lineage(&self) -> Option<[[u8; 8]; 3]> {
+        let Lineage { created, writes, lease } = self.attributes.lineage?;
+        Some([created, writes, lease.map_or(0, LeaseId::get)].map(u64::to_be_bytes))
     }
 }
 
 /// Returns the fault for a corrupt row.
 pub(crate) fn broken(row_key: &[u8], what: &str, path: &Path) -> Fault {
     Fault::corrupt("read row", path, format!("{}: {what}", hex::encode(row_key)))
-}
-
-fn check(collection: CollectionId, user_key: &[u8], version: u64, value: &[u8]) -> u128 {
-    let key_bytes = u16::try_from(user_key.len()).expect("keys are short");
-    let mut hasher = Xxh3Default::new();
-    hasher.update(&collection.0.to_be_bytes());
-    hasher.update(&key_bytes.to_be_bytes());
-    hasher.update(user_key);
-    hasher.update(&version.to_be_bytes());
-    hasher.update(&[FLAGS_PLAIN]);
-    hasher.update(&EXPIRY_NEVER.to_be_bytes());
-    hasher.update(value);
-    hasher.digest128()
 }
 
 #[cfg(test)]

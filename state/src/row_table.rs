@@ -1,7 +1,7 @@
-//! The only interface for reading or changing user rows.
+//! The only interface for reading or changing rows, both user rows and system rows.
 //!
 //! A row is stored in LMDB's `rows` or, if it changed recently, in the memtable. A change also
-//! updates the shard's sequence, the collection's counts and the value index. [`RowTable`] hides
+//! updates the collection's counts, the value index and the [`Summary`]. [`RowTable`] hides
 //! all of that. Every change of a row goes through `RowTable::replace`, in log order. The only
 //! exception is `bulk`, which removes rows that clients can no longer read.
 //!
@@ -10,8 +10,8 @@
 //!
 //! # Invariants
 //!
-//! * K2: a row's version is the shard's sequence at its write. Within a shard, no version is used
-//!   twice, even after a delete.
+//! * K2: a row's version is at most the shard's sequence, and each write of a key gets a higher
+//!   version than the last, even after a delete.
 //! * K3, K4: a row, its index entry and its counts change together.
 
 mod bulk;
@@ -20,20 +20,22 @@ mod cache;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use api::{CollectionId, ShardId};
+use api::row::Attributes;
+use api::{CollectionId, RowKind, ShardId};
 use disk::Fault;
 use disk::fault::OrFault;
 use heed::{RoTxn, RwTxn};
 
 use crate::data::counts::Counts;
-use crate::data::decision::Change;
 use crate::data::fences::Fence;
 use crate::data::index;
 use crate::data::indexed::Indexed;
+use crate::data::moves::ChangeRecorder;
 use crate::data::shards::Shard;
 use crate::key::{self, KeyBounds, Partition};
 use crate::memtable::{self, Memtable};
 use crate::row::{self, Row};
+use crate::summary::Summary;
 use crate::tables::Tables;
 use cache::Cache;
 
@@ -46,6 +48,11 @@ pub(crate) struct RowTable {
     pub(crate) fences: Cache<Fence>,
     pub(crate) indexed: Cache<Indexed>,
     pub(crate) counts: Cache<Counts>,
+    pub(crate) summary: Summary,
+    /// Records the rows that the current command changes, if its shard is being copied.
+    pub(crate) recorder: Option<ChangeRecorder>,
+    /// The work that history and transactions have caused since the last commit, in bytes.
+    pub(crate) work: u64,
     memtable: Memtable,
 }
 
@@ -63,10 +70,11 @@ struct Target<'k> {
 }
 
 /// What is needed to remove an overwritten or deleted row from the counts and the index.
-struct Old {
-    version: u64,
+pub(crate) struct Old {
+    pub(crate) version: u64,
+    pub(crate) attributes: Attributes,
+    pub(crate) counted_bytes: u64,
     check: u128,
-    counted_bytes: u64,
     is_long: bool,
     /// The key of the row's index entry.
     entry_key: Option<Vec<u8>>,
@@ -81,6 +89,7 @@ impl Target<'_> {
     fn old(&self, row: &Row<'_>) -> Old {
         Old {
             version: row.version,
+            attributes: row.attributes,
             check: row.check,
             counted_bytes: row.counted_bytes(self.user_key),
             is_long: memtable::is_long(row),
@@ -92,23 +101,35 @@ impl Target<'_> {
 impl RowTable {
     /// Loads the row table as of `txn`. Reads all of `recent`.
     pub(crate) fn load(tables: &Arc<Tables>, txn: &RoTxn<'_>) -> Result<Self, Fault> {
-        Ok(Self::new(tables, Memtable::load(tables, txn)?))
+        let rows = Self::load_without_summary(tables, txn)?;
+        Ok(Self { summary: Summary::load(&rows, txn)?, ..rows })
     }
 
-    fn new(tables: &Arc<Tables>, memtable: Memtable) -> Self {
+    /// Loads the row table of a state that may be damaged, to verify or copy its rows.
+    pub(crate) fn load_without_summary(
+        tables: &Arc<Tables>,
+        txn: &RoTxn<'_>,
+    ) -> Result<Self, Fault> {
+        Ok(Self::new(tables, Memtable::load(tables, txn)?, Summary::default()))
+    }
+
+    fn new(tables: &Arc<Tables>, memtable: Memtable, summary: Summary) -> Self {
         Self {
             tables: tables.clone(),
             shards: Cache::new(tables),
             fences: Cache::new(tables),
             indexed: Cache::new(tables),
             counts: Cache::new(tables),
+            summary,
+            recorder: None,
+            work: 0,
             memtable,
         }
     }
 
     /// Returns a copy for readers, which later changes do not affect. Takes constant time.
     pub(crate) fn frozen(&self) -> Arc<Self> {
-        Arc::new(Self::new(&self.tables, self.memtable.frozen()))
+        Arc::new(Self::new(&self.tables, self.memtable.frozen(), self.summary.clone()))
     }
 
     /// Reads the row under `row_key`, and verifies its checksum (K1).
@@ -168,30 +189,48 @@ impl RowTable {
         Ok(self.counts.get(txn, of)?.is_some_and(|counts| counts.rows > 0))
     }
 
-    /// Passes the current row to `decide`, and applies the change that it returns. Returns the new
-    /// version after a write, and otherwise the previous row's version, or 0 if there was no row.
-    pub(crate) fn update<T>(
+    /// Passes the row under `row_key` to `inspect`, and returns what [`Self::set`] needs to replace
+    /// it.
+    pub(crate) fn find<T>(
         &mut self,
-        txn: &mut RwTxn<'_>,
+        txn: &RoTxn<'_>,
         row_key: &[u8],
-        decide: impl FnOnce(Option<&Row<'_>>) -> (Change, T),
-    ) -> Result<(u64, T), Fault> {
-        let target = self.target(txn, row_key)?;
+        inspect: impl FnOnce(Option<&Row<'_>>) -> T,
+    ) -> Result<(Option<Old>, T), Fault> {
         // LMDB rejects a lookup of a key that is too long to store.
         let fits = row_key.len() <= key::LMDB_KEY_BYTES_MAX;
         let present = if fits { self.get(txn, row_key)? } else { None };
-        let present_version = present.map_or(0, |row| row.version);
-        let (change, decided) = decide(present.as_ref());
-        let value = match &change {
-            Change::Write(value) => Some(value),
-            Change::Remove if present.is_some() => None,
-            Change::Remove | Change::Keep => return Ok((present_version, decided)),
-        };
-        let old = present.map(|row| target.old(&row));
-        let version = self.next_version(txn, target.shard, old.as_ref())?;
-        let new = value.map(|value| Row::new(target.collection, target.user_key, version, value));
-        self.replace(txn, &target, old.as_ref(), new)?;
-        Ok((new.map_or(present_version, |row| row.version), decided))
+        let old = present.map(|row| self.target(txn, row_key).map(|target| target.old(&row)));
+        Ok((old.transpose()?, inspect(present.as_ref())))
+    }
+
+    /// Writes or removes the row that [`Self::find`] has just looked up.
+    pub(crate) fn set(
+        &mut self,
+        txn: &mut RwTxn<'_>,
+        row_key: &[u8],
+        old: Option<&Old>,
+        new: Option<Row<'_>>,
+    ) -> Result<(), Fault> {
+        if let Some(recorder) = &mut self.recorder {
+            let version = new.map(|row| row.version).or(old.map(|old| old.version));
+            recorder.record(&self.tables, txn, version.unwrap_or(0), row_key)?;
+        }
+        let target = self.target(txn, row_key)?;
+        self.replace(txn, &target, old, new)
+    }
+
+    /// Advances a shard's sequence by one, or to `at_least` if that is higher, and returns it.
+    pub(crate) fn advance_sequence(
+        &mut self,
+        txn: &RoTxn<'_>,
+        shard: ShardId,
+        at_least: u64,
+    ) -> Result<u64, Fault> {
+        let record = self.shards.get(txn, shard)?.as_mut().expect("only an owned shard is written");
+        record.sequence = at_least.max(record.sequence + 1);
+        self.summary.highest_sequence = self.summary.highest_sequence.max(record.sequence);
+        Ok(record.sequence)
     }
 
     /// Raises a shard's sequence, because another group has used the versions up to `sequence`
@@ -204,6 +243,7 @@ impl RowTable {
     ) -> Result<(), Fault> {
         let record = self.shards.get(txn, shard)?.get_or_insert_default();
         record.sequence = record.sequence.max(sequence);
+        self.summary.highest_sequence = self.summary.highest_sequence.max(record.sequence);
         Ok(())
     }
 
@@ -221,6 +261,12 @@ impl RowTable {
         self.fences.write_back(txn)?;
         self.indexed.write_back(txn)?;
         self.counts.write_back(txn)?;
+        self.work = 0;
+        if self.summary.needs_refresh() {
+            let mut summary = std::mem::take(&mut self.summary);
+            summary.refresh(self, txn)?;
+            self.summary = summary;
+        }
         self.memtable.write_back(&self.tables, txn)
     }
 
@@ -265,25 +311,12 @@ impl RowTable {
             counts.add(user_key, row);
         }
         *record = (counts.rows > 0).then_some(counts);
-        Ok(())
-    }
-
-    /// Allocates the next version of a shard, which must be above the old row's (K2).
-    fn next_version(
-        &mut self,
-        txn: &RoTxn<'_>,
-        shard: ShardId,
-        old: Option<&Old>,
-    ) -> Result<u64, Fault> {
-        let record = self.shards.get(txn, shard)?.as_mut().expect("only an owned shard is written");
-        record.sequence += 1;
-        let version = record.sequence;
-        if let Some(old) = old.filter(|old| old.version >= version) {
-            let what =
-                format!("K2: version {} in shard {shard} is not below {version}", old.version);
-            return Err(Fault::corrupt("assign row version", self.tables.path(), what));
+        if collection.kind() != Some(RowKind::User) {
+            let recorded =
+                self.summary.record((shard, collection), user_key, new.map(|it| it.value));
+            recorded.ok_or_else(|| row::broken(row_key, "malformed system row", tables.path()))?;
         }
-        Ok(version)
+        Ok(())
     }
 
     fn target<'k>(&mut self, txn: &RoTxn<'_>, row_key: &'k [u8]) -> Result<Target<'k>, Fault> {

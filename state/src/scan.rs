@@ -25,6 +25,7 @@ use std::collections::{BTreeSet, BinaryHeap};
 use std::ops::Bound;
 
 use api::limits::RANGE_BYTES_MAX;
+use api::row::Attributes;
 use api::service::{self, Range};
 use api::{CollectionId, Epoch, ShardId};
 use bytes::Bytes;
@@ -112,7 +113,7 @@ impl View {
                     sorting.add(candidate);
                 }
             })?;
-            page.append(sorting);
+            page.append(sorting, &|| self.now_ms());
         }
         Ok(Ok(ScanPart { rows: page.rows, served, more: page.more }))
     }
@@ -126,6 +127,7 @@ struct Candidate<'t> {
     key: &'t [u8],
     value: &'t [u8],
     version: u64,
+    attributes: Attributes,
 }
 
 impl Candidate<'_> {
@@ -359,6 +361,7 @@ impl<'v, 's> Merge<'v, 's> {
             key: entry.user_key,
             value: row.value,
             version: row.version,
+            attributes: row.attributes,
         })
     }
 }
@@ -423,7 +426,7 @@ impl<'t> Page<'t> {
     }
 
     /// Appends the rows of the next class, until one does not fit.
-    fn append(&mut self, sorting: Sorting<'t>) {
+    fn append(&mut self, sorting: Sorting<'t>, now_ms: &dyn Fn() -> u64) {
         let dropped = sorting.dropped;
         for row in sorting.heap.into_sorted_vec() {
             let bytes = self.bytes + row.bytes();
@@ -438,11 +441,8 @@ impl<'t> Page<'t> {
             debug_assert!(self.last.is_none_or(ascends), "K5: rows out of order");
             self.last = Some(row);
             self.bytes = bytes;
-            self.rows.push(service::Row {
-                key: Bytes::copy_from_slice(row.key),
-                value: Bytes::copy_from_slice(row.value),
-                version: row.version,
-            });
+            let Candidate { key, value, version, attributes, .. } = row;
+            self.rows.push(Row { version, check: 0, attributes, value }.to_api(key, now_ms));
         }
         if dropped {
             self.more = true;

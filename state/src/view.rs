@@ -6,14 +6,16 @@
 //! possible.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use disk::fault::OrFault;
 use disk::{Environment, Fault};
 use heed::{RoTxn, WithoutTls};
 
-use crate::key::KeyBounds;
+use crate::data::partition::PartitionReader;
+use crate::key::{KeyBounds, Partition};
 use crate::row_table::{RowTable, Rows};
+use crate::summary::Summary;
 use crate::tables::Tables;
 
 /// A read transaction that keeps its environment open.
@@ -25,18 +27,51 @@ pub struct View {
     pub(crate) tables: Arc<Tables>,
     /// The row table as of `txn`.
     pub(crate) rows: Arc<RowTable>,
+    clock: Option<Arc<dyn GroupClock>>,
+    now_ms: OnceLock<u64>,
+}
+
+/// Estimates a group's current time, from which a reader computes the time that a row has left. The
+/// stored group time would not do, because it stands still while the group is idle.
+pub trait GroupClock: Send + Sync {
+    /// The estimate, in milliseconds.
+    fn now_ms(&self) -> u64;
 }
 
 impl View {
     pub(crate) fn new(txn: ReadTxn, rows: Arc<RowTable>) -> Self {
-        Self { txn, tables: rows.tables.clone(), rows }
+        Self { txn, tables: rows.tables.clone(), rows, clock: None, now_ms: OnceLock::new() }
+    }
+
+    /// Makes the view compute TTLs by `clock`, instead of by the time of the last entry.
+    #[must_use]
+    pub fn with_clock(self, clock: Arc<dyn GroupClock>) -> Self {
+        Self { clock: Some(clock), ..self }
+    }
+
+    /// The summary of the system rows.
+    #[must_use]
+    pub fn summary(&self) -> &Summary {
+        &self.rows.summary
+    }
+
+    /// The group time at which this view reports TTLs.
+    pub(crate) fn now_ms(&self) -> u64 {
+        *self.now_ms.get_or_init(|| {
+            let estimate = self.clock.as_ref().map_or(0, |clock| clock.now_ms());
+            estimate.max(self.group_time_ms().unwrap_or(0))
+        })
+    }
+
+    pub(crate) fn reader(&self, partition: Partition) -> PartitionReader<'_> {
+        PartitionReader { rows: &self.rows, txn: &self.txn, partition }
     }
 
     /// Opens a view of an environment that no store has open. Returns `None` if it has no tables.
     pub(crate) fn load(environment: &Environment) -> Result<Option<Self>, Fault> {
         let txn = begin_read(environment)?;
         let Some(tables) = Tables::open(environment, &txn)? else { return Ok(None) };
-        let rows = RowTable::load(&tables, &txn)?;
+        let rows = RowTable::load_without_summary(&tables, &txn)?;
         Ok(Some(Self::new(txn, rows.frozen())))
     }
 

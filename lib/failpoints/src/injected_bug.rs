@@ -82,6 +82,20 @@ bugs! {
     /// A stored value's checksum is not verified on read (K1). NATS JetStream 2.12 lost most of a
     /// stream's messages to one flipped bit.
     ChecksumUnread = "checksum-unread",
+    /// Rows expire a second before their TTL has passed (TTL-2).
+    ExpiresEarly = "expires-early",
+    /// A lease's timer still counts after the lease was renewed (LEASE-2).
+    RenewalIgnored = "renewal-ignored",
+    /// A re-created ordered collection continues right after its predecessor's last revision, so a
+    /// watcher resumes in it and keeps the dropped rows.
+    RevisionWithoutGap = "revision-without-gap",
+    /// Stopping a history leaves the shard's sequence alone, so a watcher can miss the gap.
+    HistoryStopsSilently = "history-stops-silently",
+    /// A waiter takes a lock without checking that its own row still exists (LOCK-1).
+    LockWithoutOwnRow = "lock-without-own-row",
+    /// A moving shard keeps its sequence, so its new owner assigns versions that watchers have
+    /// already passed (WATCH-1).
+    FreezeKeepsSequence = "freeze-keeps-sequence",
 }
 
 impl InjectedBug {

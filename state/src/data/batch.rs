@@ -4,78 +4,156 @@
 //!
 //! * K7: every command sees the rows and counts as all earlier commands left them.
 
+use api::action::{Action, Maintenance};
 use api::limits::RESULT_VALUES_BYTES_MAX;
-use api::outcome::Value;
-use api::{ApplyError, Command, CommandResult, MoveId, Outcome, Verdict};
-use bytes::Bytes;
+use api::{ApplyError, Command, CommandResult, Header, MoveId, Outcome, RowKind, Verdict};
 use disk::Fault;
 use failpoints::InjectedBug;
 use heed::RwTxn;
 
-use super::decision::{Change, Decision, Reply, decide};
-use super::moves;
+use super::moves::ChangeRecorder;
+use super::mutation::Mutation;
 use super::shards::Ownership;
+use super::write::ValueBudget;
 use crate::dedup::Dedup;
-use crate::key;
 use crate::row_table::RowTable;
+
+/// Once an entry has caused this much [`work`], its further commands that write history are
+/// rejected. Otherwise 1,024 small appends to a large value would add a gigabyte of undo rows.
+const ENTRY_WORK_MAX: u64 = 64 << 20;
+
+/// The rows that all maintenance commands of one entry may delete together, and their size.
+const STEP_ROWS_MAX: usize = 2_000;
+const STEP_BYTES_MAX: u64 = 4 << 20;
+
+/// The cost of handling rows of this total size, in bytes.
+pub(super) fn work(rows: u64, bytes: u64) -> u64 {
+    256 * rows + bytes
+}
+
+/// What the maintenance commands of one entry may still delete.
+pub(super) struct StepBudget {
+    rows: usize,
+    bytes: u64,
+}
+
+impl StepBudget {
+    /// The number of rows left.
+    pub(super) fn rows(&self) -> usize {
+        if self.bytes == 0 { 0 } else { self.rows }
+    }
+
+    /// Counts one row of this size.
+    pub(super) fn spend(&mut self, bytes: u64) {
+        (self.rows, self.bytes) = (self.rows.saturating_sub(1), self.bytes.saturating_sub(bytes));
+    }
+}
 
 /// The state shared by the commands of one entry.
 pub(crate) struct Batch {
-    /// How many more bytes of values the entry's results may include.
-    value_bytes_left: usize,
+    /// The entry's group time.
+    now_ms: u64,
+    values: ValueBudget,
+    steps: StepBudget,
+    /// The row table's work before the entry.
+    work_before: u64,
     /// The index of the entry, and the number of the current command within it.
     place: (u64, u16),
 }
 
 impl Batch {
-    pub(crate) fn new(index: u64) -> Self {
-        Self { value_bytes_left: RESULT_VALUES_BYTES_MAX, place: (index, 0) }
+    pub(crate) fn new(rows: &RowTable, index: u64, now_ms: u64) -> Self {
+        Self {
+            now_ms,
+            values: ValueBudget(RESULT_VALUES_BYTES_MAX),
+            steps: StepBudget { rows: STEP_ROWS_MAX, bytes: STEP_BYTES_MAX },
+            work_before: rows.work,
+            place: (index, 0),
+        }
     }
 
-    /// Checks that a command may run, and executes it on its row if so.
+    /// Checks that a command may run, and executes it if so.
     pub(crate) fn run(
         &mut self,
         rows: &mut RowTable,
         txn: &mut RwTxn<'_>,
         dedup: &mut Dedup,
-        Command { header, operation }: &Command,
+        Command { header, action }: &Command,
     ) -> Result<CommandResult, Fault> {
         self.place.1 += 1;
+        let rejected = |error| Ok(CommandResult::Rejected(error));
         let shard = rows.shards.get(txn, header.shard)?.unwrap_or_default();
         if !shard.is_served() && !InjectedBug::OwnerUnchecked.is_active() {
-            return Ok(CommandResult::Rejected(ApplyError::NotOwner { epoch: shard.epoch }));
+            return rejected(ApplyError::NotOwner { epoch: shard.epoch });
         }
-        let dropping = rows.fences.get(txn, header.collection)?.is_some();
-        if let Some(result) = dedup.check(&rows.tables, txn, header, dropping)? {
-            return Ok(result);
+        let dropping = header.collection.kind() != Some(RowKind::User)
+            || rows.fences.get(txn, header.collection)?.is_some();
+        let is_lease = matches!(action, Action::Lease(_));
+        if action.is_deduplicated() {
+            if let Some(result) = dedup.check(&rows.tables, txn, header, dropping)? {
+                return Ok(result);
+            }
+        } else if dropping {
+            return rejected(ApplyError::Dropping);
+        } else if is_lease && header.issued_at_ms == 0 {
+            // The router counts on an attempt without an issue time having no effect.
+            return rejected(ApplyError::Stale { group_time_ms: self.now_ms });
         }
-        let row_key = key::row(header.shard, header.collection, operation.key());
-        let (version, (verdict, value)) = rows.update(txn, &row_key, |present| {
-            let Decision { change, verdict, reply } = decide(operation, present);
-            let value = match (reply, present, &change) {
-                (Reply::Present, Some(row), _) => {
-                    self.carry(row.value.len(), || Bytes::copy_from_slice(row.value))
-                }
-                (Reply::Written, _, Change::Write(value)) => {
-                    self.carry(value.len(), || value.clone())
-                }
-                (Reply::Nothing | Reply::Present | Reply::Written, ..) => Value::None,
-            };
-            (change, (verdict, value))
-        })?;
-        if shard.state == Ownership::Sending && verdict == Verdict::Done {
-            let id = MoveId(shard.last_migration);
-            moves::record_change(&rows.tables, txn, id, self.place, version, &row_key)?;
+        let partition = (header.shard, header.collection);
+        // A renewal is cheap, and must not wait.
+        let is_renewal = is_lease && !action.is_deduplicated();
+        if rows.work - self.work_before >= ENTRY_WORK_MAX
+            && !is_renewal
+            && rows.summary.metadata(partition).is_some()
+        {
+            return rejected(ApplyError::Overloaded);
         }
-        Ok(dedup.record(header, Outcome { verdict, number: version, value }))
+        rows.recorder = (shard.state == Ownership::Sending)
+            .then(|| ChangeRecorder::new(MoveId(shard.last_migration), self.place));
+        let mutation = &mut Mutation::begin(rows, txn, partition, self.now_ms);
+        let outcome = self.execute(mutation, header, action)?;
+        Ok(match action.is_deduplicated() {
+            true => dedup.record(header, outcome),
+            false => CommandResult::Executed { outcome, replay: false },
+        })
     }
 
-    /// Returns the value to include in a result, or `Omitted` if it exceeds the entry's remaining
-    /// budget. Without the budget, many small commands whose conditions fail on large rows could
-    /// exhaust the memory of every replica.
-    fn carry(&mut self, bytes: usize, value: impl FnOnce() -> Bytes) -> Value {
-        let Some(left) = self.value_bytes_left.checked_sub(bytes) else { return Value::Omitted };
-        self.value_bytes_left = left;
-        Value::Bytes(value())
+    fn execute(
+        &mut self,
+        mutation: &mut Mutation<'_, '_>,
+        header: &Header,
+        action: &Action,
+    ) -> Result<Outcome, Fault> {
+        if action.needs_ordered() || matches!(action, Action::Write { ordered: true, .. }) {
+            mutation.start_history(true)?;
+        }
+        match action {
+            Action::Write { operation, lifetime, .. } => {
+                mutation.write(operation, *lifetime, &mut self.values)
+            }
+            Action::Txn(txn) => mutation.transact(txn),
+            Action::Lease(operation) => mutation.lease_op(operation, header.id),
+            Action::Compact(revision) => mutation.compact(*revision),
+            Action::Maintain(step) => {
+                self.maintain(mutation, step).map(|()| Outcome::bare(Verdict::Done, 0))
+            }
+        }
+    }
+
+    fn maintain(
+        &mut self,
+        mutation: &mut Mutation<'_, '_>,
+        step: &Maintenance,
+    ) -> Result<(), Fault> {
+        match *step {
+            Maintenance::Expire => mutation.expire(&mut self.steps),
+            Maintenance::ExpireKey(ref key) => mutation.expire_keys([&key[..]]),
+            Maintenance::Elapse { lease, renewal, ms } => mutation.elapse(lease, renewal, ms),
+            Maintenance::StartHistory { ordered } => mutation.start_history(ordered),
+            Maintenance::StopHistory => mutation.stop_history(),
+            Maintenance::Trim { before_ms, through } => {
+                mutation.trim(before_ms, through, &mut self.steps)
+            }
+        }
     }
 }

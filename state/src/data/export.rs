@@ -60,9 +60,10 @@ impl PartBuilder {
 
     fn push(&mut self, row_key: &[u8], row: Option<Row<'_>>) {
         let (version, value) = row.map_or((0, &[][..]), |row| (row.version, row.value));
+        let attributes = row.map(|row| row.attributes).unwrap_or_default();
         self.spend(row_key.len() + value.len());
         let (key, value) = (Bytes::copy_from_slice(row_key), Bytes::copy_from_slice(value));
-        self.part.rows.push(moves::Row { key, version, value });
+        self.part.rows.push(moves::Row { key, version, value, attributes });
     }
 }
 

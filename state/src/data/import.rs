@@ -10,14 +10,13 @@
 //!   floors.
 
 use api::ShardSet;
-use api::limits::KEY_BYTES_MAX;
 use api::moves::{End, Part};
 use disk::Fault;
 use failpoints::InjectedBug;
 use heed::RwTxn;
 
-use super::counts;
 use super::moves::Stage;
+use super::{counts, verify_system};
 use crate::dedup::Dedup;
 use crate::key;
 use crate::row_table::RowTable;
@@ -32,11 +31,11 @@ pub(super) fn part(
 ) -> Result<Stage, Fault> {
     let mut wanted = Vec::with_capacity(part.rows.len());
     for row in &part.rows {
-        let belongs = |it: &(_, _, &[u8])| shards.contains(it.0) && it.2.len() <= KEY_BYTES_MAX;
+        let belongs = |it: &(_, _, _)| shards.contains(it.0) && verify_system::is_well_formed(row);
         let Some((_, collection, _)) = key::split(&row.key).filter(belongs) else {
             return Ok(Stage::Failed);
         };
-        if rows.fences.get(txn, collection)?.is_none() {
+        if rows.fences.get(txn, collection.base())?.is_none() {
             wanted.push(row);
         }
     }
@@ -70,7 +69,7 @@ fn adds_up(
         for counts in one {
             let found = other.binary_search_by_key(&counts.0, |its| its.0);
             let is_same = found.is_ok_and(|at| other.get(at) == Some(counts));
-            if !is_same && rows.fences.get(txn, counts.0)?.is_none() {
+            if !is_same && rows.fences.get(txn, counts.0.base())?.is_none() {
                 return Ok(false);
             }
         }

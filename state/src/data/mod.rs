@@ -7,12 +7,15 @@
 //! 2. The request has not run before. If it has, the result is its first outcome.
 //! 3. The collection is not fenced.
 //! 4. The request's issue time is within bounds.
+//! 5. If the command writes history, its entry has not used up its share of work.
 //!
 //! The command then runs, and its outcome is recorded. A rejected command changes nothing, is not
 //! recorded, and does not affect the other commands in its entry.
 //!
 //! * `decision`: the effect of an operation on a row, as a pure function.
 //! * `batch`: executes the commands of an entry.
+//! * `mutation`: changes user rows, and derives their system rows. `write`, `txn`, `lease`,
+//!   `expiry` and `history` build on it, and read through `partition`.
 //! * `sweep`: deletes the rows of dropped collections.
 //! * `indexing`: builds the value index.
 //! * [`moves`], [`export`], `import`: move shards to another group.
@@ -30,17 +33,25 @@ pub mod backup;
 pub(crate) mod batch;
 pub mod counts;
 pub(crate) mod decision;
+mod expiry;
 pub mod export;
 pub mod fences;
+pub(crate) mod history;
 mod import;
 pub(crate) mod index;
 pub(crate) mod indexed;
 pub(crate) mod indexing;
+pub(crate) mod lease;
 pub(crate) mod lifecycle;
 pub mod moves;
+mod mutation;
+pub(crate) mod partition;
 pub(crate) mod shards;
 pub(crate) mod sweep;
+pub(crate) mod txn;
 pub mod verify;
+mod verify_system;
+mod write;
 
 #[cfg(test)]
 mod tests;

@@ -6,8 +6,8 @@
 //! The table `meta` holds these sealed records:
 //!
 //! * `1 | move:8` -> `stage:1 | shards:128 | cursor`
-//! * `2 | move:8 | log index:8 | command:2` -> `version:8 | row key`: a change record, for a row
-//!   that changed during the move
+//! * `2 | move:8 | log index:8 | command:2 | [number:4]` -> `version:8 | row key`: a change record,
+//!   for a row that changed during the move
 //!
 //! # Invariants
 //!
@@ -106,7 +106,10 @@ pub(crate) fn step(
             cursor = part.next.clone();
             (Some(import::part(rows, txn, dedup, shards, part)?), None)
         }
-        (Some(Stage::Sending), Step::Freeze) => (Some(Stage::Frozen), Some(Frozen)),
+        (Some(Stage::Sending), Step::Freeze) => {
+            pass_watchers(rows, txn, shards)?;
+            (Some(Stage::Frozen), Some(Frozen))
+        }
         (Some(Stage::Complete), Step::Activate(_)) => (None, Some(Serving)),
         (Some(Stage::Frozen), Step::Release(_)) if InjectedBug::BothGroupsActive.is_active() => {
             (Some(Stage::Clearing), Some(Serving))
@@ -134,6 +137,17 @@ pub(crate) fn step(
     }
     Side::write(&rows.tables, txn, id, stage.map(|stage| Side { stage, shards, cursor }).as_ref())?;
     Ok(if stage == Some(Stage::Failed) { Verdict::Conflict } else { Verdict::Done })
+}
+
+/// Raises the sequence of shards with history to the highest position that this group may have
+/// given to a watcher, so that the next owner assigns only higher versions (WATCH-1).
+fn pass_watchers(rows: &mut RowTable, txn: &RoTxn<'_>, shards: ShardSet) -> Result<(), Fault> {
+    for shard in shards.iter() {
+        if rows.summary.has_history(shard) && !InjectedBug::FreezeKeepsSequence.is_active() {
+            rows.raise_sequence(txn, shard, rows.summary.highest_sequence)?;
+        }
+    }
+    Ok(())
 }
 
 /// Whether all `shards` are in `state`, and have only been part of moves before `id`.
@@ -196,18 +210,37 @@ pub(super) fn changes_prefix(id: MoveId) -> Vec<u8> {
     [&[KIND_CHANGE][..], &id.0.to_be_bytes()].concat()
 }
 
-/// Records that a command of the entry at `index` wrote or deleted this version of a row.
-pub(super) fn record_change(
-    tables: &Tables,
-    txn: &mut RwTxn<'_>,
-    id: MoveId,
-    (index, command): (u64, u16),
-    version: u64,
-    row_key: &[u8],
-) -> Result<(), Fault> {
-    let key = [&changes_prefix(id)[..], &index.to_be_bytes(), &command.to_be_bytes()].concat();
-    let value = seal::seal(&key, [&version.to_be_bytes(), row_key].concat());
-    tables.meta.put(txn, &key, &value).or_fault("record changed row", tables.path())
+/// Writes the change records of one command.
+pub(crate) struct ChangeRecorder {
+    /// The key of the first record.
+    key: Vec<u8>,
+    recorded: u32,
+}
+
+impl ChangeRecorder {
+    /// Creates the recorder for a command of the entry at `index`.
+    pub(super) fn new(id: MoveId, (index, command): (u64, u16)) -> Self {
+        let key = [&changes_prefix(id)[..], &index.to_be_bytes(), &command.to_be_bytes()].concat();
+        Self { key, recorded: 0 }
+    }
+
+    /// Records that the command wrote or deleted this version of a row.
+    pub(crate) fn record(
+        &mut self,
+        tables: &Tables,
+        txn: &mut RwTxn<'_>,
+        version: u64,
+        row_key: &[u8],
+    ) -> Result<(), Fault> {
+        let mut key = self.key.clone();
+        // The first record has no number, as in releases whose commands change only one row.
+        if self.recorded > 0 {
+            key.extend(self.recorded.to_be_bytes());
+        }
+        self.recorded += 1;
+        let value = seal::seal(&key, [&version.to_be_bytes(), row_key].concat());
+        tables.meta.put(txn, &key, &value).or_fault("record changed row", tables.path())
+    }
 }
 
 /// Decodes all shard and move records, and checks that every moving shard has a move record.

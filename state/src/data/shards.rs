@@ -127,6 +127,7 @@ pub(crate) fn assign(
         let after = shard.assigned(epoch);
         assert!(after.epoch >= shard.epoch, "the epoch of shard {number} decreased");
         *shard = after;
+        rows.raise_sequence(txn, *number, 0)?;
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 //! The sweep runs in steps, one log entry each, so that client entries are never delayed for long.
 //! It needs no cursor, because the counts show which shards still have rows.
 
-use api::CollectionId;
+use api::{CollectionId, RowKind};
 use disk::Fault;
 use heed::RwTxn;
 
@@ -14,7 +14,7 @@ use crate::key;
 use crate::row_table::RowTable;
 use crate::seal::Record;
 
-/// Deletes up to `rows_max` rows of a fenced collection, and marks it as swept when no rows remain.
+/// Deletes up to `rows_max` user and system rows of a fenced collection, and marks it as swept when no rows remain.
 /// Does nothing if the collection is not fenced.
 pub(crate) fn step(
     rows: &mut RowTable,
@@ -27,12 +27,14 @@ pub(crate) fn step(
     let mut left = rows_max as usize;
     // Earlier entries of this transaction may have assigned shards.
     rows.shards.write_back(txn)?;
-    for (shard, _) in Shard::read_all(&rows.tables, txn)? {
-        while rows.has_rows(txn, (shard, collection))? {
+    let shards = Shard::read_all(&rows.tables, txn)?;
+    let of_kind = |kind| shards.iter().map(move |(shard, _)| (*shard, collection.with_kind(kind)));
+    for (shard, id) in RowKind::ALL.into_iter().flat_map(of_kind) {
+        while rows.has_rows(txn, (shard, id))? {
             if left == 0 {
                 return Ok(());
             }
-            let swept = rows.sweep(txn, &key::prefix(shard, collection), SLICE_ROWS.min(left))?;
+            let swept = rows.sweep(txn, &key::prefix(shard, id), SLICE_ROWS.min(left))?;
             if swept == 0 {
                 let what = format!("K3: collection {collection} has counts but no rows");
                 return Err(Fault::corrupt("sweep collection", rows.tables.path(), what));

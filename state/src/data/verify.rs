@@ -9,7 +9,8 @@ use std::ops::Bound;
 use std::path::Path;
 
 use api::limits::SHARDS;
-use api::{CollectionId, ShardId};
+use api::row::Attributes;
+use api::{CollectionId, RowKind, ShardId};
 use disk::Fault;
 use disk::fault::OrFault;
 
@@ -18,6 +19,7 @@ use super::index;
 use super::indexed::Indexed;
 use super::moves;
 use super::shards::{Ownership, Shard};
+use super::verify_system;
 use crate::dedup::{self, RowReader};
 use crate::key::{self, KeyBounds, Partition};
 use crate::row::Row;
@@ -168,7 +170,11 @@ fn verify_rows(view: &View, keys: &KeyBounds<'_>, report: &mut Report) -> Result
         };
         known = Some((shard, its));
         if let Some(record) = its {
-            verify_version(record.unwrap_or_default(), &row, row_key, report);
+            let record = record.unwrap_or_default();
+            verify_version(record, &row, row_key, report);
+            if record.is_served() {
+                verify_system(view, partition, (user_key, &row), report)?;
+            }
         }
     }
     close_partition(view, current, report)?;
@@ -204,6 +210,25 @@ fn readable<T>(read: Result<T, Fault>) -> Result<Option<T>, Fault> {
         Err(fault) if fault.is_corruption() => Ok(None),
         read => read.map(Some),
     }
+}
+
+/// Checks a system row, or a user row that has some, against the rows that it depends on.
+fn verify_system(
+    view: &View,
+    (shard, id): Partition,
+    (user_key, row): (&[u8], &Row<'_>),
+    report: &mut Report,
+) -> Result<(), Fault> {
+    let is_plain = id.kind() == Some(RowKind::User) && row.attributes == Attributes::default();
+    // A sweep deletes the kinds one after another.
+    if is_plain || readable(view.fence(id.base()))? != Some(None) {
+        return Ok(());
+    }
+    let found = verify_system::problem(view.reader((shard, id.base())), id.kind(), user_key, row);
+    if let Some(what) = readable(found)?.unwrap_or(Some("it, or a row that it names, is corrupt")) {
+        report.problem(|| format!("row {}: {what}", hex::encode(key::row(shard, id, user_key))));
+    }
+    Ok(())
 }
 
 fn verify_version(shard: Shard, row: &Row<'_>, row_key: &[u8], report: &mut Report) {

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use api::collection::{self, History, Layout, Settings};
 use api::limits::{COLLECTION_NAME_BYTES_MAX, COLLECTIONS_MAX, GROUPS_MAX, SHARDS};
 use api::meta::{AuthResult, CollectionResult, TopologyResult};
 use api::{
@@ -50,7 +51,8 @@ pub(super) enum Change {
 /// bootstrapped, or while a collection of the same name is being dropped.
 pub(super) fn is_blocked(state: &MetaState, operation: &MetaOperation) -> bool {
     match operation {
-        MetaOperation::CreateCollection { name } => {
+        MetaOperation::CreateCollection { name }
+        | MetaOperation::Collection(collection::Change::Create { name, .. }) => {
             state.bootstrap.is_none() || state.is_dropping(name)
         }
         MetaOperation::Bootstrap { .. }
@@ -61,6 +63,7 @@ pub(super) fn is_blocked(state: &MetaState, operation: &MetaOperation) -> bool {
         | MetaOperation::Change(_)
         | MetaOperation::Reshard(_)
         | MetaOperation::Auth(_)
+        | MetaOperation::Collection(_)
         | MetaOperation::Restore(_) => false,
     }
 }
@@ -73,7 +76,10 @@ pub(super) fn run(state: &mut MetaState, operation: &MetaOperation, now_ms: u64)
             let bootstrap = Bootstrap { cluster: *cluster, shards: *shards, groups: *groups };
             bootstrap_cluster(state, bootstrap, members)
         }
-        MetaOperation::CreateCollection { name } => create_collection(state, name),
+        MetaOperation::CreateCollection { name } => {
+            create_collection(state, name, Settings::default())
+        }
+        MetaOperation::Collection(change) => change_collection(state, change),
         MetaOperation::BeginDrop { name } => begin_drop(state, name),
         MetaOperation::AckFence { collection, group } => ack_fence(state, *collection, *group),
         MetaOperation::AckSwept { collection, group } => ack_swept(state, *collection, *group),
@@ -187,19 +193,43 @@ fn bootstrap_cluster(
 
 const NO_CLUSTER: ClusterId = ClusterId([0; 16]);
 
-fn create_collection(state: &mut MetaState, name: &str) -> Step {
+fn change_collection(state: &mut MetaState, change: &collection::Change) -> Step {
+    let (name, history, if_unset) = match change {
+        collection::Change::Create { name, settings } => {
+            return create_collection(state, name, *settings);
+        }
+        collection::Change::SetHistory { name, history, if_unset } => (name, *history, *if_unset),
+    };
+    let Some(mut collection) = state.collection(name).filter(|it| !it.dropping) else {
+        return bare(Verdict::NotFound);
+    };
+    let Settings { layout, history: before } = collection.settings;
+    if (layout, history) == (Layout::Ordered, History::Disabled) {
+        return unchanged(Verdict::Mismatch, collection.id);
+    }
+    if before == history || (if_unset && before != History::Unset) {
+        return unchanged(Verdict::Already, collection.id);
+    }
+    collection.settings.history = history;
+    let name: Arc<str> = name.as_str().into();
+    Arc::make_mut(&mut state.collections).insert(name.clone(), collection);
+    advance(state);
+    done(collection.id, vec![Change::Counters, Change::Collection(name)])
+}
+
+fn create_collection(state: &mut MetaState, name: &str, settings: Settings) -> Step {
     if let Some(collection) = state.collection(name) {
         return unchanged(Verdict::Already, collection.id);
     }
     let kept = state.collections.len() + state.dropped_unswept().count();
     let name_fits = (1..=COLLECTION_NAME_BYTES_MAX).contains(&name.len());
-    let next = state.next_collection.0.checked_add(1);
+    let next = (state.next_collection <= CollectionId::MAX).then(|| state.next_collection.0 + 1);
     let (true, true, Some(next)) = (name_fits, kept < COLLECTIONS_MAX, next) else {
         return bare(Verdict::TooLarge);
     };
     let id = std::mem::replace(&mut state.next_collection, CollectionId(next));
     let name: Arc<str> = name.into();
-    let collection = Collection { id, dropping: false, indexed: false };
+    let collection = Collection { id, dropping: false, indexed: false, settings };
     let before = Arc::make_mut(&mut state.collections).insert(name.clone(), collection);
     assert_eq!(before, None, "collection names are unique");
     advance(state);
@@ -210,12 +240,12 @@ fn begin_drop(state: &mut MetaState, name: &str) -> Step {
     let Some((name, collection)) = state.collections.get_key_value(name) else {
         return bare(Verdict::NotFound);
     };
-    let (name, id) = (name.clone(), collection.id);
+    let (name, id, settings) = (name.clone(), collection.id, collection.settings);
     if collection.dropping {
         return done(id, vec![]);
     }
     advance(state);
-    let dropping = Collection { id, dropping: true, indexed: false };
+    let dropping = Collection { id, dropping: true, indexed: false, settings };
     Arc::make_mut(&mut state.collections).insert(name.clone(), dropping);
     let drop = Drop { config: state.config, ..Drop::default() };
     Arc::make_mut(&mut state.drops).insert(id, drop);

@@ -28,6 +28,7 @@ use std::sync::Arc;
 
 use api::auth::{AuthStore, Part, TokenId};
 use api::codec::{Malformed, Reader, put_bytes};
+use api::collection::Settings;
 use api::topology::{self, Topology};
 use api::{
     ClusterId, CollectionId, ConfigVersion, Epoch, GroupId, Incarnation, Member, NodeId, ShardId,
@@ -312,7 +313,10 @@ fn collection_body(collection: &Collection) -> Vec<u8> {
         Collection { indexed: true, .. } => COLLECTION_INDEXED,
         Collection { .. } => COLLECTION_ACTIVE,
     };
-    [collection.id.0.to_be_bytes().as_slice(), &[state]].concat()
+    // Without settings, the row is as releases before cluster version 4 wrote it.
+    let has_settings = collection.settings != Settings::default();
+    let settings = if has_settings { json_body(&collection.settings) } else { Vec::new() };
+    [collection.id.0.to_be_bytes().as_slice(), &[state], &settings].concat()
 }
 
 fn read_collection(body: &mut Reader) -> Result<Collection, Malformed> {
@@ -325,7 +329,8 @@ fn read_collection(body: &mut Reader) -> Result<Collection, Malformed> {
             return Err(Malformed::UnknownTag { field: "collection state", tag: tag.into() });
         }
     };
-    Ok(Collection { id, dropping, indexed })
+    let settings = (!body.is_empty()).then(|| topology::decode(&body.bytes("settings")?));
+    Ok(Collection { id, dropping, indexed, settings: settings.transpose()?.unwrap_or_default() })
 }
 
 fn drop_body(drop: &Drop) -> Vec<u8> {
@@ -376,7 +381,12 @@ mod tests {
         let (cluster, groups) = (ClusterId([1; 16]), BTreeSet::from([GroupId(1), GroupId(2)]));
         let member = Member { name: "n0".into(), peer: "n0:7402".into(), ..Member::default() };
         let owner = ShardOwner { group: Some(GroupId(2)), epoch: Epoch(7) };
-        let collection = |dropping, indexed| Collection { id: CollectionId(3), dropping, indexed };
+        let collection = |dropping, indexed| Collection {
+            id: CollectionId(3),
+            dropping,
+            indexed,
+            settings: Settings::default(),
+        };
         let drop = Drop { config: ConfigVersion(9), fenced: groups.clone(), swept: groups };
         let sharding: Sharding = topology::decode(crate::meta::tests::SHARDING.as_bytes()).unwrap();
         vec![

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api::auth::AuthStore;
+use api::collection::Settings;
 use api::topology::Topology;
 use api::{ClusterId, CollectionId, ConfigVersion, Epoch, GroupId, ShardId, ShardSet};
 
@@ -68,6 +69,8 @@ pub struct Collection {
     /// Whether the collection is searched by value, so that every group keeps an index of its
     /// values.
     pub indexed: bool,
+    /// The collection's layout and history setting.
+    pub settings: Settings,
 }
 
 /// The progress of dropping a collection.
@@ -180,8 +183,14 @@ impl MetaState {
     /// The shards of each group that owns any.
     #[must_use]
     pub fn owners(&self) -> BTreeMap<GroupId, ShardSet> {
+        self.owners_of(ShardSet::ALL)
+    }
+
+    /// Splits `shards` by the group that owns them. Shards without an owner are left out.
+    #[must_use]
+    pub fn owners_of(&self, shards: ShardSet) -> BTreeMap<GroupId, ShardSet> {
         let mut owners = BTreeMap::<_, ShardSet>::new();
-        for shard in ShardSet::ALL.iter() {
+        for shard in shards.iter() {
             if let Some(group) = self.owner(shard) {
                 owners.entry(group).or_default().insert(shard);
             }

@@ -30,12 +30,13 @@ impl RowTable {
                 .or_fault("import rows", self.tables.path())?
                 .next()
                 .is_none();
-            for moves::Row { key, version, value } in run {
+            for moves::Row { key, version, value, attributes } in run {
                 let target = Target { in_order: true, ..self.target(txn, key)? };
                 let old = if are_new { None } else { self.get(txn, key)? };
                 let old = old.map(|row| target.old(&row));
-                let new = (*version > 0)
-                    .then(|| Row::new(target.collection, target.user_key, *version, value));
+                let new = (*version > 0).then(|| {
+                    Row::with(target.collection, target.user_key, *version, *attributes, value)
+                });
                 if old.is_some() || new.is_some() {
                     self.raise_sequence(txn, target.shard, *version)?;
                     self.replace(txn, &target, old.as_ref(), new)?;
@@ -52,7 +53,7 @@ impl RowTable {
         prefix: &[u8],
         rows_max: usize,
     ) -> Result<usize, Fault> {
-        let Self { tables, indexed, counts, memtable, .. } = self;
+        let Self { tables, indexed, counts, memtable, summary, .. } = self;
         let (past, path) = (key::past_prefix(prefix), tables.path());
         let bounds =
             (Bound::Included(prefix), past.as_deref().map_or(Bound::Unbounded, Bound::Excluded));
@@ -73,6 +74,7 @@ impl RowTable {
                 record.as_mut().and_then(|it| it.subtract(row.counted_bytes(user_key), row.check));
             counted.ok_or_else(|| broken("K3: row was never counted"))?;
             record.take_if(|counts| counts.rows == 0);
+            summary.record((shard, collection), user_key, None);
             keys.push(row_key.into());
         }
         entries.iter().try_for_each(|entry| index::remove(tables, txn, entry))?;

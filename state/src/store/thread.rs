@@ -25,6 +25,10 @@ use crate::view::begin_read;
 /// How long the thread waits for the log before it checks whether to stop, and logs a warning.
 const LOG_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A transaction is committed early once it has written this much history. The backlog counts only
+/// the bytes of commands, and a small command can replace a large row.
+const UNCOMMITTED_WORK_MAX: u64 = 16 << 20;
+
 /// A callback that receives one list of results per entry.
 pub(crate) type ResultsCallback = Box<dyn FnOnce(Vec<CommandResults>) + Send>;
 
@@ -194,7 +198,8 @@ impl StateWorker {
             if let Some(on_results) = message.on_results.take() {
                 on_results(results);
             }
-            let Some(inbox) = inbox.as_deref_mut().filter(|_| !message.commit) else {
+            let stays_open = !message.commit && self.rows.work < UNCOMMITTED_WORK_MAX;
+            let Some(inbox) = inbox.as_deref_mut().filter(|_| stays_open) else {
                 break Vec::new();
             };
             message.done.send(Ok(()));

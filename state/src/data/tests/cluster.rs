@@ -134,11 +134,11 @@ impl Cluster {
             shard: ShardId(shard),
             collection: CollectionId(collection),
         };
-        Command { header, operation }
+        Command { header, action: operation.into() }
     }
 
     pub(super) fn send_to(&mut self, gid: u32, command: &Command) -> CommandResult {
-        self.group(gid).command(command.header, command.operation.clone())
+        self.group(gid).command(command.header, command.action.operation().unwrap().clone())
     }
 
     /// Sends a command to the owner of its shard.

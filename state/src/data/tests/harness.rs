@@ -165,7 +165,7 @@ impl Harness {
 
     /// Runs one command in an entry of its own.
     pub(super) fn command(&mut self, header: Header, operation: Operation) -> CommandResult {
-        let mut results = self.apply(&commands(&[Command { header, operation }]));
+        let mut results = self.apply(&commands(&[Command { header, action: operation.into() }]));
         assert_eq!(results.len(), 1);
         results.remove(0)
     }

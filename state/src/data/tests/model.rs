@@ -57,7 +57,7 @@ fn shard_of(key: &[u8]) -> u16 {
 
 impl Model {
     fn execute(&mut self, command: &Command) -> CommandResult {
-        let Command { header, operation } = command;
+        let (header, operation) = (&command.header, command.action.operation().unwrap());
         let shard = header.shard.0;
         let Some(_) = self.owned.get(&shard) else {
             return CommandResult::Rejected(ApplyError::NotOwner { epoch: Epoch(0) });
@@ -154,6 +154,7 @@ impl Model {
             key: key.clone(),
             value: value.clone(),
             version: *version,
+            ..Row::default()
         })
     }
 
@@ -224,7 +225,7 @@ impl Pair {
                     let operation = operation.clone();
                     let shard = shard_of(operation.key());
                     let header = self.harness.header(shard, *collection, &operation);
-                    Command { header, operation }
+                    Command { header, action: operation.into() }
                 }
                 Work::Again(_) | Work::Misuse(..) if self.sent.is_empty() => continue,
                 Work::Again(which) => which.get(&self.sent).clone(),
@@ -233,7 +234,7 @@ impl Pair {
                     header.shard = api::ShardId(shard_of(operation.key()));
                     header.collection = CollectionId(*collection);
                     header.fingerprint = fingerprint(*collection, operation);
-                    Command { header, operation: operation.clone() }
+                    Command { header, action: operation.clone().into() }
                 }
             };
             self.sent.push(command);
@@ -315,7 +316,12 @@ impl Pair {
             if self.model.fences.contains_key(collection) {
                 assert_eq!(found, Err(ReadError::Dropping));
             } else {
-                let row = Row { key: key.clone(), value: value.clone(), version: *version };
+                let row = Row {
+                    key: key.clone(),
+                    value: value.clone(),
+                    version: *version,
+                    ..Row::default()
+                };
                 assert_eq!(found, Ok(Some(row)));
             }
         }

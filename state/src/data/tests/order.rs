@@ -24,7 +24,7 @@ fn fill(harness: &mut Harness, rows: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -
     for (number, (key, value)) in rows.enumerate() {
         let shard = u16::try_from(number % 3).unwrap();
         let version = harness.put(shard, 1, &key, &value);
-        written.push(Row { key: key.into(), value: value.into(), version });
+        written.push(Row { key: key.into(), value: value.into(), version, ..Row::default() });
     }
     written
 }

@@ -92,11 +92,11 @@ impl Run {
         assert_eq!(first.replace(outcome.clone()), None, "it ran twice");
         assert_eq!(self.cluster.owner(shard), gid, "O1");
         assert!(self.cluster.meta.state().collections.values().any(|it| it.id == collection), "O6");
-        let key = (shard, collection.0, Bytes::copy_from_slice(command.operation.key()));
+        let key = (shard, collection.0, Bytes::copy_from_slice(command.action.key()));
         let (old, sequence) = (self.rows.remove(&key), self.sequences.entry(shard).or_default());
         let (mut version, length) = old.unwrap_or_default();
         *sequence += u64::from(outcome.verdict == Verdict::Done);
-        if let Operation::Append { .. } = command.operation {
+        if let Some(Operation::Append { .. }) = command.action.operation() {
             version = *sequence;
             self.rows.insert(key, (version, length + 1));
         }

@@ -303,7 +303,7 @@ impl Arguments {
         if self.named.contains_key("fingerprint") {
             header.fingerprint = Fingerprint(self.number("fingerprint"));
         }
-        Command { header, operation }
+        Command { header, action: operation.into() }
     }
 
     fn operation(&self) -> Operation {

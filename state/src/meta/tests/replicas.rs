@@ -108,7 +108,15 @@ fn a_full_catalogue_takes_no_more_and_forgets_what_is_swept() {
     let name = |number: usize| Arc::<str>::from(format!("c{number}").as_str());
     let id = |number: usize| CollectionId(u32::try_from(number).unwrap());
     let full = (1..=COLLECTIONS_MAX).map(|number| {
-        (name(number), Collection { id: id(number), dropping: false, indexed: false })
+        (
+            name(number),
+            Collection {
+                id: id(number),
+                dropping: false,
+                indexed: false,
+                settings: Default::default(),
+            },
+        )
     });
     state.collections = Arc::new(full.collect());
     state.next_collection = id(COLLECTIONS_MAX + 1);

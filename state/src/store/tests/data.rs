@@ -56,7 +56,7 @@ fn put(index: u64) -> Command {
         shard: ShardId(5),
         collection: CollectionId(1),
     };
-    Command { header, operation }
+    Command { header, action: operation.into() }
 }
 
 pub(super) fn log_to(last: u64) -> Vec<Entry> {

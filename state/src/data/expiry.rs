@@ -1,0 +1,59 @@
+//! Deletes rows whose TTL has passed.
+//!
+//! The expiry index has a row `expiry:8 | user key` for each row with a TTL. Only a log entry
+//! deletes a row, and no reader filters by a clock. So reads, counts, watches and replicas agree,
+//! and an expired row never reappears.
+//!
+//! # Invariants
+//!
+//! * TTL-2: a row never expires before its TTL has passed in group time, and no command that names
+//!   its key sees it after that.
+
+use api::RowKind;
+use api::watch::Cause;
+use disk::Fault;
+use failpoints::InjectedBug;
+
+use super::batch::StepBudget;
+use super::mutation::{Edit, Mutation};
+use super::partition::numbered;
+
+impl Mutation<'_, '_> {
+    /// Deletes the rows that are due, earliest first, as far as the budget allows.
+    pub(super) fn expire(&mut self, budget: &mut StepBudget) -> Result<(), Fault> {
+        let early_ms = if InjectedBug::ExpiresEarly.is_active() { 1_000 } else { 0 };
+        let (reader, past) = (self.reader(), numbered(self.now_ms + early_ms + 1, b""));
+        let due = reader.range(RowKind::Expiry, b"", Some(&past))?.take(budget.rows());
+        let due = due.map(|found| Ok(reader.split_number(found?.0)?.1.to_vec()));
+        for key in due.collect::<Result<Vec<_>, Fault>>()? {
+            if budget.rows() == 0 {
+                break;
+            }
+            let (slot, ()) = self.find(&key, |_| ())?;
+            if slot.attributes().expiry_ms.is_none() {
+                return Err(self.reader().corrupt("TTL-1: an expiry entry has no row"));
+            }
+            budget.spend(slot.bytes());
+            self.edit(&slot, &Edit::Delete(Cause::Ttl), 0)?;
+        }
+        self.finish().map(drop)
+    }
+
+    /// Deletes those of these rows that are due, under one version.
+    pub(super) fn expire_keys<'k>(
+        &mut self,
+        keys: impl IntoIterator<Item = &'k [u8]>,
+    ) -> Result<(), Fault> {
+        let now_ms = self.now_ms;
+        if self.reader().first(RowKind::Expiry, b"")?.is_none() {
+            return Ok(());
+        }
+        for key in keys {
+            let (slot, is_due) = self.find(key, |row| row.is_some_and(|row| row.is_due(now_ms)))?;
+            if is_due {
+                self.edit(&slot, &Edit::Delete(Cause::Ttl), 0)?;
+            }
+        }
+        self.finish().map(drop)
+    }
+}

@@ -1,0 +1,112 @@
+//! Reads the events of a watch from the change logs of one or many shards.
+//!
+//! # Invariants
+//!
+//! * WATCH-1: a page has every change in its range between the requested positions and the position
+//!   that it reports. Every later change of its shards gets a higher version, in whichever group.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
+use api::limits::RANGE_BYTES_MAX;
+use api::query::{Found, QueryError};
+use api::row::{self, KeyRange};
+use api::watch::{Event, EventKind, Positions};
+use api::{CollectionId, RowKind, ShardId};
+use bytes::Bytes;
+use disk::Fault;
+
+use super::past::end_of;
+use super::{ChangeKey, ChangeRecord, after_version};
+use crate::data::partition::PartitionReader;
+use crate::row::Row;
+use crate::view::View;
+
+/// A page ends after this many changes, even if few of them are in the watched range.
+const SCANNED_MAX: usize = 20_000;
+
+/// What a watcher asks for.
+pub(crate) struct ChangeRequest<'r> {
+    pub(crate) collection: CollectionId,
+    pub(crate) range: &'r KeyRange,
+    pub(crate) after: Option<&'r Positions>,
+    pub(crate) previous: bool,
+}
+
+impl View {
+    /// Reads the next page of changes of `shards`, which are served and come with their sequences.
+    pub(crate) fn changes(
+        &self,
+        request: &ChangeRequest<'_>,
+        shards: &[(ShardId, u64)],
+    ) -> Result<Result<Found, QueryError>, Fault> {
+        let (mut logs, mut newest) = (Vec::new(), self.rows.summary.highest_sequence);
+        for &(shard, sequence) in shards {
+            let reader = self.reader((shard, request.collection));
+            let Some(metadata) = self.rows.summary.metadata(reader.partition) else {
+                return Ok(Err(QueryError::NoHistory));
+            };
+            if metadata.ordered {
+                newest = metadata.revision;
+            }
+            let Some(position) = request.after.and_then(|after| after.get(shard)) else { continue };
+            if position < metadata.oldest_position() {
+                return Ok(Err(QueryError::Compacted { oldest: metadata.oldest_revision() }));
+            }
+            if position < sequence && !request.range.is_empty() {
+                let log = reader.range(RowKind::Change, &after_version(position), None)?;
+                let log =
+                    log.map(move |it| it.and_then(|it| Ok((reader.split_change_key(it.0)?, it.1))));
+                logs.push((reader, log.peekable()));
+            }
+        }
+        // Holds each log under the version of its next change. They all start at 0, to be read first.
+        let mut heap = BinaryHeap::from_iter((0..logs.len()).map(|log| Reverse((0, log))));
+        let (mut events, mut bytes, mut scanned, mut position) = (Vec::new(), 0, 0, 0);
+        while let Some(Reverse((version, number))) = heap.pop() {
+            if version > position && (bytes >= RANGE_BYTES_MAX || scanned >= SCANNED_MAX) {
+                return Ok(Ok(Found::Changes { events, position, more: true }));
+            }
+            position = version;
+            let (reader, log) = logs.get_mut(number).expect("the heap holds indexes of logs");
+            let is_next = |it: &Result<(ChangeKey<'_>, _), _>| {
+                it.as_ref().map_or(true, |(change, _)| change.version == version)
+            };
+            while let Some((change, row)) = log.next_if(is_next).transpose()? {
+                scanned += 1;
+                if request.range.contains(change.key) {
+                    let event = self.event(*reader, change, &row, request.previous)?;
+                    bytes += event.bytes();
+                    events.push(event);
+                }
+            }
+            if let Some(Ok((next, _))) = log.peek() {
+                heap.push(Reverse((next.version, number)));
+            }
+        }
+        Ok(Ok(Found::Changes { events, position: newest, more: false }))
+    }
+
+    fn event(
+        &self,
+        reader: PartitionReader<'_>,
+        ChangeKey { version, key }: ChangeKey<'_>,
+        record: &Row<'_>,
+        with_previous: bool,
+    ) -> Result<Event, Fault> {
+        let kind = reader.decode::<ChangeRecord>(record)?.kind;
+        let owned = |row: Row<'_>| row.to_api(key, &|| self.now_ms());
+        let row = match kind {
+            EventKind::Put => {
+                let written =
+                    reader.row_at(key, end_of(version))?.filter(|it| it.version == version);
+                owned(written.ok_or_else(|| reader.corrupt("HISTORY-1: a put has no value"))?)
+            }
+            EventKind::Delete(_) => {
+                row::Row { key: Bytes::copy_from_slice(key), version, ..row::Row::default() }
+            }
+        };
+        let previous = if with_previous { reader.row_at(key, Some((version, 0)))? } else { None };
+        Ok(Event { shard: reader.partition.0, kind, row, previous: previous.map(owned) })
+    }
+}

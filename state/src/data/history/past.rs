@@ -1,0 +1,96 @@
+//! Reads an ordered collection as it was at an earlier point.
+//!
+//! A key's state at a point is in its first undo row at or after that point. If it has none, the
+//! live row has not changed since. A read therefore costs two lookups for each key in its range,
+//! however much was written afterwards.
+
+use api::limits::RANGE_BYTES_MAX;
+use api::row::{self, KeyRange};
+use api::txn::RangeRead;
+use disk::Fault;
+
+use crate::data::partition::PartitionReader;
+use crate::row::Row;
+
+/// The instant just before an operation of a revision. `None` stands for now.
+pub(crate) type Point = Option<(u64, u16)>;
+
+/// The point at which `revision` is complete.
+pub(crate) fn end_of(revision: u64) -> Point {
+    Some((revision.saturating_add(1), 0))
+}
+
+impl<'t> PartitionReader<'t> {
+    /// The row under `key` at `point`.
+    pub(crate) fn row_at(self, key: &[u8], point: Point) -> Result<Option<Row<'t>>, Fault> {
+        match self.undone(key, point)? {
+            Some(previous) => Ok(previous),
+            None => self.get(api::RowKind::User, key),
+        }
+    }
+
+    /// Passes the rows in `range` at `point` to `visit`, in order, until it returns false.
+    pub(crate) fn visit_at(
+        self,
+        range: &KeyRange,
+        point: Point,
+        mut visit: impl FnMut(&[u8], Row<'t>) -> bool,
+    ) -> Result<(), Fault> {
+        let revision = self.rows.summary.metadata(self.partition).map_or(0, |it| it.revision);
+        let point = point.filter(|(version, _)| *version <= revision);
+        let next_undone = |start: &[u8]| -> Result<_, Fault> {
+            let key = if point.is_some() { self.next_undone_key(start)? } else { None };
+            Ok(key.filter(|key| range.contains(key)))
+        };
+        let mut live_rows = self.user_rows(range)?;
+        let (mut live, mut undone) = (live_rows.next().transpose()?, next_undone(&range.start)?);
+        loop {
+            let is_first = |key: &mut Vec<u8>| live.is_none_or(|(live_key, _)| **key <= *live_key);
+            let goes_on = if let Some(key) = undone.take_if(is_first) {
+                let current = live.take_if(|(live_key, _)| **live_key == *key).map(|it| it.1);
+                undone = next_undone(&[&key[..], &[0]].concat())?;
+                self.undone(&key, point)?.unwrap_or(current).is_none_or(|row| visit(&key, row))
+            } else {
+                live.take().is_some_and(|(key, row)| visit(key, row))
+            };
+            if !goes_on {
+                return Ok(());
+            }
+            if live.is_none() {
+                live = live_rows.next().transpose()?;
+            }
+        }
+    }
+
+    /// Reads a page at `point`, and returns whether more rows follow.
+    pub(crate) fn page_at(
+        self,
+        read: &RangeRead,
+        point: Point,
+        now_ms: &dyn Fn() -> u64,
+    ) -> Result<(Vec<row::Row>, bool), Fault> {
+        let (mut rows, mut bytes, mut more) = (Vec::new(), 0, false);
+        self.visit_at(&read.range, point, |key, row| {
+            more = rows.len() >= read.limit as usize || bytes >= RANGE_BYTES_MAX;
+            if !more {
+                let row = if read.keys_only { Row { value: &[], ..row } } else { row };
+                bytes += key.len() + row.value.len();
+                rows.push(row.to_api(key, now_ms));
+            }
+            !more
+        })?;
+        Ok((rows, more))
+    }
+
+    /// The key's state at `point`, if it has changed since.
+    fn undone(self, key: &[u8], point: Point) -> Result<Option<Option<Row<'t>>>, Fault> {
+        let Some(point) = point else { return Ok(None) };
+        for undo in self.undo_rows(key, point.0)? {
+            let undo = undo?;
+            if undo.point >= point {
+                return Ok(Some(undo.previous));
+            }
+        }
+        Ok(None)
+    }
+}

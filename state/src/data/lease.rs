@@ -1,0 +1,233 @@
+//! Grants, renews and ends leases, and tracks the rows that are bound to them.
+//!
+//! * Lease rows: `id:8` -> [`LeaseRecord`].
+//! * Bindings: `id:8 | user key` -> nothing.
+//!
+//! No clock is read here. Replicas time each renewal with their own monotonic clocks, and the leader
+//! proposes how much time has passed since it.
+//!
+//! # Invariants
+//!
+//! * LEASE-2: time is subtracted from a lease only for the renewal that it was measured from, and
+//!   only once. So a lease never ends before its TTL has passed since its last renewal.
+
+use std::collections::BTreeMap;
+
+use api::action::LeaseOp;
+use api::encode::Encode;
+use api::limits::{LEASES_MAX, TXN_CHANGED_BYTES_MAX, TXN_ROWS_MAX};
+use api::outcome::Value;
+use api::query::Lease;
+use api::row::LeaseId;
+use api::watch::Cause;
+use api::{Outcome, RequestId, RowKind, Verdict, encode_struct};
+use bytes::Bytes;
+use disk::Fault;
+use failpoints::InjectedBug;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::mutation::{Edit, Mutation, NewRow};
+use super::partition::{PartitionReader, numbered};
+
+/// The leases in one page of a list.
+const PAGE_LEASES: usize = 10_000;
+
+/// A stored lease.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct LeaseRecord {
+    ttl_ms: u64,
+    /// The time left as of this renewal id.
+    pub(crate) remaining_ms: u64,
+    /// The shard's sequence when the time left was last set.
+    pub(crate) renewal: u64,
+    /// The group time at that point. It is used for estimates only.
+    renewed_ms: u64,
+    owner: String,
+    /// The bound rows, and the length of their keys and values.
+    pub(super) rows: u64,
+    pub(super) bytes: u64,
+}
+
+encode_struct!(LeaseRecord { ttl_ms, remaining_ms, renewal, renewed_ms, owner, rows, bytes });
+
+/// A row's lease, and the bytes that the row adds to it.
+type Binding = Option<(LeaseId, u64)>;
+
+/// The sizes that leases will have after the writes that were planned so far.
+#[derive(Default)]
+pub(super) struct Bindings(BTreeMap<LeaseId, (u64, u64)>);
+
+impl Bindings {
+    /// Checks that a row can be bound to its new lease. A lease must stay small enough to be revoked
+    /// in one revision.
+    pub(super) fn add(
+        &mut self,
+        reader: PartitionReader<'_>,
+        key: &[u8],
+        before: Binding,
+        new: &NewRow,
+    ) -> Result<Result<(), Verdict>, Fault> {
+        let Some(id) = new.lease else { return Ok(Ok(())) };
+        let stored = || Ok(reader.lease(id)?.map(|lease| (lease.rows, lease.bytes)));
+        let known: Result<_, Fault> = self.0.get(&id).map_or_else(stored, |size| Ok(Some(*size)));
+        let Some((mut rows, mut bytes)) = known? else { return Ok(Err(Verdict::NoSuchLease)) };
+        match before {
+            Some((same, old_bytes)) if same == id => bytes = bytes.saturating_sub(old_bytes),
+            _ => rows += 1,
+        }
+        bytes += (key.len() + new.value.len()) as u64;
+        self.0.insert(id, (rows, bytes));
+        let fits = rows <= TXN_ROWS_MAX && bytes <= TXN_CHANGED_BYTES_MAX;
+        Ok(fits.then_some(()).ok_or(Verdict::LeaseFull))
+    }
+}
+
+impl Mutation<'_, '_> {
+    /// Runs a client's operation. The outcome has the lease's id, and its TTL as the value.
+    pub(super) fn lease_op(&mut self, op: &LeaseOp, request: RequestId) -> Result<Outcome, Fault> {
+        let (id, lease) = match op {
+            LeaseOp::Grant { id, ttl_ms, owner } => {
+                let id = id.map_or_else(|| self.unused_lease_id(request), Ok)?;
+                if self.reader().lease(id)?.is_some() {
+                    return Ok(Outcome::bare(Verdict::Conflict, id.get()));
+                }
+                if self.count(RowKind::Lease)? >= LEASES_MAX {
+                    return Ok(Outcome::bare(Verdict::TooLarge, 0));
+                }
+                let (ttl_ms, owner) = (*ttl_ms, owner.clone());
+                let [remaining_ms, renewal, renewed_ms, rows, bytes] = [0; 5];
+                let new =
+                    LeaseRecord { ttl_ms, remaining_ms, renewal, renewed_ms, owner, rows, bytes };
+                (id, Some(new))
+            }
+            LeaseOp::Renew(id) | LeaseOp::Revoke(id) => (*id, self.reader().lease(*id)?),
+        };
+        let Some(lease) = lease else { return Ok(Outcome::bare(Verdict::NoSuchLease, id.get())) };
+        let ttl_ms = lease.ttl_ms;
+        self.set_remaining(id, lease, if let LeaseOp::Revoke(_) = op { 0 } else { ttl_ms })?;
+        Ok(Outcome {
+            verdict: Verdict::Done,
+            number: id.get(),
+            value: Value::Bytes(ttl_ms.to_bytes()),
+        })
+    }
+
+    /// Subtracts `ms` from a lease, unless it was renewed since the timer started (LEASE-2).
+    pub(super) fn elapse(&mut self, id: LeaseId, renewal: u64, ms: u64) -> Result<(), Fault> {
+        let is_current = |lease: &LeaseRecord| {
+            lease.renewal == renewal || InjectedBug::RenewalIgnored.is_active()
+        };
+        let Some(lease) = self.reader().lease(id)?.filter(is_current) else { return Ok(()) };
+        let remaining_ms = lease.remaining_ms.saturating_sub(ms);
+        self.set_remaining(id, lease, remaining_ms)
+    }
+
+    /// Moves a row from one lease to another. Either may be absent, and both may be the same.
+    pub(super) fn rebind(
+        &mut self,
+        key: &[u8],
+        before: Binding,
+        after: Binding,
+    ) -> Result<(), Fault> {
+        let stays = before.map(|it| it.0) == after.map(|it| it.0);
+        for (binding, is_added) in [(before, false), (after, true)] {
+            let Some((id, bytes)) = binding else { continue };
+            if !stays {
+                let value = is_added.then_some(&[][..]);
+                self.set_system(RowKind::LeaseKey, &numbered(id.get(), key), value)?;
+            }
+            // A lease that is being revoked is deleted before its rows.
+            let Some(mut lease) = self.reader().lease(id)? else { continue };
+            (lease.rows, lease.bytes) = match is_added {
+                true => (lease.rows + 1, lease.bytes + bytes),
+                false => (lease.rows.saturating_sub(1), lease.bytes.saturating_sub(bytes)),
+            };
+            self.set_system(RowKind::Lease, &numbered(id.get(), b""), Some(&lease.to_bytes()))?;
+        }
+        Ok(())
+    }
+
+    /// Sets the time left under a new renewal id. At zero, the lease and its rows are deleted.
+    fn set_remaining(
+        &mut self,
+        id: LeaseId,
+        lease: LeaseRecord,
+        remaining_ms: u64,
+    ) -> Result<(), Fault> {
+        let (renewal, renewed_ms) = (self.sequence()?, self.now_ms);
+        let value = LeaseRecord { remaining_ms, renewal, renewed_ms, ..lease }.to_bytes();
+        let value = (remaining_ms > 0).then_some(&value[..]);
+        self.set_system(RowKind::Lease, &numbered(id.get(), b""), value)?;
+        if value.is_none() {
+            for key in self.reader().lease_keys(id)? {
+                self.edit_key(&key, &Edit::Delete(Cause::Lease), 0)?;
+            }
+        }
+        self.finish().map(drop)
+    }
+
+    /// Derives an id from the request id. It is positive as a signed number, which etcd's API needs.
+    fn unused_lease_id(&self, request: RequestId) -> Result<LeaseId, Fault> {
+        let mut number = xxh3_64(&request.0);
+        loop {
+            match LeaseId::new(number >> 1) {
+                Some(id) if self.reader().lease(id)?.is_none() => return Ok(id),
+                _ => number = number.wrapping_add(2),
+            }
+        }
+    }
+}
+
+impl PartitionReader<'_> {
+    pub(super) fn lease(self, id: LeaseId) -> Result<Option<LeaseRecord>, Fault> {
+        let row = self.get(RowKind::Lease, &numbered(id.get(), b""))?;
+        row.map(|row| self.decode(&row)).transpose()
+    }
+
+    /// The keys that are bound to a lease, in order.
+    pub(super) fn lease_keys(self, id: LeaseId) -> Result<Vec<Bytes>, Fault> {
+        let past = id.get().checked_add(1).map(|next| numbered(next, b""));
+        let bound = self.range(RowKind::LeaseKey, &numbered(id.get(), b""), past.as_deref())?;
+        bound.map(|found| Ok(Bytes::copy_from_slice(self.split_number(found?.0)?.1))).collect()
+    }
+
+    /// Describes one lease at group time `now_ms`.
+    pub(crate) fn describe_lease(
+        self,
+        id: LeaseId,
+        with_keys: bool,
+        now_ms: u64,
+    ) -> Result<Option<Lease>, Fault> {
+        let Some(lease) = self.lease(id)? else { return Ok(None) };
+        let keys = if with_keys { self.lease_keys(id)? } else { Vec::new() };
+        Ok(Some(Lease { keys, ..lease.describe(id, now_ms) }))
+    }
+
+    /// Describes a page of the leases after `after`, and returns whether more follow.
+    pub(crate) fn list_leases(
+        self,
+        after: Option<LeaseId>,
+        now_ms: u64,
+    ) -> Result<(Vec<Lease>, bool), Fault> {
+        let start = numbered(after.map_or(0, LeaseId::get), &[0]);
+        let mut leases = Vec::new();
+        for found in self.range(RowKind::Lease, &start, None)? {
+            if leases.len() == PAGE_LEASES {
+                return Ok((leases, true));
+            }
+            let (key, row) = found?;
+            let id =
+                LeaseId::new(self.split_number(key)?.0).ok_or_else(|| self.corrupt("lease 0"))?;
+            leases.push(self.decode::<LeaseRecord>(&row)?.describe(id, now_ms));
+        }
+        Ok((leases, false))
+    }
+}
+
+impl LeaseRecord {
+    fn describe(self, id: LeaseId, now_ms: u64) -> Lease {
+        let Self { ttl_ms, owner, rows, .. } = self;
+        let remaining_ms = self.remaining_ms.saturating_sub(now_ms.saturating_sub(self.renewed_ms));
+        Lease { id, ttl_ms, remaining_ms, owner, rows, keys: Vec::new() }
+    }
+}

@@ -1,0 +1,266 @@
+//! Changes user rows, and derives the system rows that go with each change.
+//!
+//! A [`Mutation`] is one atomic step in one partition. All user rows that it changes get the same
+//! version, which is chosen as follows:
+//!
+//! * In an ordered collection, it is the next revision.
+//! * In a hashed collection with history, it is above the sequence of every shard that the group
+//!   knows. One number can then be a watcher's position in all of them.
+//! * Otherwise it is the shard's next sequence number.
+//!
+//! # Invariants
+//!
+//! * HISTORY-1: while a partition has a metadata row, every change of a user row writes a change
+//!   log row and an undo row with it.
+//! * TTL-1: a row has an entry in the expiry index if and only if it has a TTL.
+//! * LEASE-1: a row that names a lease is listed under that lease, which exists.
+
+use api::encode::Encode;
+use api::row::{Attributes, LeaseId, Lineage};
+use api::watch::{Cause, EventKind};
+use api::{CollectionId, RowKind};
+use bytes::Bytes;
+use disk::Fault;
+use heed::RwTxn;
+
+use super::history::{self, ChangeRecord, Metadata};
+use super::partition::{PartitionReader, numbered};
+use crate::key::{self, PREFIX_BYTES, Partition};
+use crate::row::Row;
+use crate::row_table::{Old, RowTable};
+
+/// One atomic step in one partition. It must end with [`Mutation::finish`].
+pub(crate) struct Mutation<'a, 't> {
+    rows: &'a mut RowTable,
+    txn: &'a mut RwTxn<'t>,
+    partition: Partition,
+    /// The group time of the log entry.
+    pub(super) now_ms: u64,
+    /// The partition's metadata, which [`Self::finish`] stores if it has changed.
+    pub(super) metadata: Option<Metadata>,
+    /// The version of the user rows that this step changes, once there is one.
+    version: Option<u64>,
+    /// The shard's sequence, once this step has advanced it. System rows have it as their version.
+    sequence: Option<u64>,
+}
+
+/// A user row that was looked up, and may now be changed.
+pub(super) struct Slot {
+    row_key: Vec<u8>,
+    old: Option<Old>,
+}
+
+/// The new content of a user row.
+#[derive(Clone, Debug)]
+pub(super) struct NewRow {
+    pub(super) value: Bytes,
+    pub(super) expiry_ms: Option<u64>,
+    pub(super) lease: Option<LeaseId>,
+}
+
+/// What happens to a user row.
+#[derive(Clone, Debug)]
+pub(super) enum Edit {
+    Put(NewRow),
+    Delete(Cause),
+}
+
+impl Slot {
+    pub(super) fn key(&self) -> &[u8] {
+        self.row_key.get(PREFIX_BYTES..).unwrap_or_default()
+    }
+
+    /// The version of the row that is there, or 0.
+    pub(super) fn version(&self) -> u64 {
+        self.old.as_ref().map_or(0, |old| old.version)
+    }
+
+    /// The length of the key and value of the row that is there, or 0.
+    pub(super) fn bytes(&self) -> u64 {
+        self.old.as_ref().map_or(0, |old| old.counted_bytes)
+    }
+
+    pub(super) fn attributes(&self) -> Attributes {
+        self.old.as_ref().map(|old| old.attributes).unwrap_or_default()
+    }
+}
+
+impl<'a, 't> Mutation<'a, 't> {
+    pub(super) fn begin(
+        rows: &'a mut RowTable,
+        txn: &'a mut RwTxn<'t>,
+        partition: Partition,
+        now_ms: u64,
+    ) -> Self {
+        let metadata = rows.summary.metadata(partition);
+        Self { rows, txn, partition, now_ms, metadata, version: None, sequence: None }
+    }
+
+    pub(super) fn reader(&self) -> PartitionReader<'_> {
+        PartitionReader { rows: self.rows, txn: self.txn, partition: self.partition }
+    }
+
+    /// Looks up a user row, and passes it to `inspect`.
+    pub(super) fn find<T>(
+        &mut self,
+        key: &[u8],
+        inspect: impl FnOnce(Option<&Row<'_>>) -> T,
+    ) -> Result<(Slot, T), Fault> {
+        let row_key = key::row(self.partition.0, self.partition.1, key);
+        let (old, inspected) = self.rows.find(self.txn, &row_key, inspect)?;
+        Ok((Slot { row_key, old }, inspected))
+    }
+
+    /// Changes the row under `key`. A delete of a missing row does nothing.
+    pub(super) fn edit_key(
+        &mut self,
+        key: &[u8],
+        edit: &Edit,
+        operation: u16,
+    ) -> Result<(), Fault> {
+        let (slot, ()) = self.find(key, |_| ())?;
+        if slot.old.is_some() || matches!(edit, Edit::Put(_)) {
+            self.edit(&slot, edit, operation)?;
+        }
+        Ok(())
+    }
+
+    /// Changes a row, at most once per step. `operation` orders the changes within a transaction.
+    /// Returns the version of the change.
+    pub(super) fn edit(&mut self, slot: &Slot, edit: &Edit, operation: u16) -> Result<u64, Fault> {
+        let (version, key, before) = (self.version()?, slot.key(), slot.attributes());
+        if slot.version() >= version {
+            let what = format!("K2: version {} is not below {version}", slot.version());
+            return Err(self.reader().corrupt(&what));
+        }
+        if self.metadata.is_some() {
+            self.record(slot, edit, (version, operation))?;
+        }
+        let new = match edit {
+            Edit::Put(NewRow { value, expiry_ms, lease }) => {
+                let lineage = self.is_ordered().then(|| Lineage {
+                    created: before.lineage.map_or(version, |it| it.created),
+                    writes: before.lineage.map_or(0, |it| it.writes) + 1,
+                    lease: *lease,
+                });
+                let attributes = Attributes { expiry_ms: *expiry_ms, lineage };
+                Some(Row::with(self.partition.1, key, version, attributes, value))
+            }
+            Edit::Delete(_) => None,
+        };
+        self.rows.set(self.txn, &slot.row_key, slot.old.as_ref(), new)?;
+        let after = new.map(|row| row.attributes).unwrap_or_default();
+        if before.expiry_ms != after.expiry_ms {
+            for (expiry_ms, value) in [(before.expiry_ms, None), (after.expiry_ms, Some(&[][..]))] {
+                if let Some(expiry_ms) = expiry_ms {
+                    self.set_system(RowKind::Expiry, &numbered(expiry_ms, key), value)?;
+                }
+            }
+        }
+        if before.lease().is_some() || after.lease().is_some() {
+            let bound = new.and_then(|row| Some((after.lease()?, row.counted_bytes(key))));
+            self.rebind(key, before.lease().map(|lease| (lease, slot.bytes())), bound)?;
+        }
+        Ok(version)
+    }
+
+    /// Writes or deletes a system row.
+    pub(super) fn set_system(
+        &mut self,
+        kind: RowKind,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<(), Fault> {
+        let id: CollectionId = self.partition.1.with_kind(kind);
+        let (version, row_key) = (self.sequence()?, key::row(self.partition.0, id, key));
+        let (old, ()) = self.rows.find(self.txn, &row_key, |_| ())?;
+        let new = value.map(|value| Row::new(id, key, version, value));
+        if old.is_none() && new.is_none() {
+            return Err(self.reader().corrupt(&format!("a row of kind {kind:?} is missing")));
+        }
+        self.rows.set(self.txn, &row_key, old.as_ref(), new)
+    }
+
+    /// Ends the step. The next change belongs to a new one, with a new version. Returns whether a
+    /// user row changed.
+    pub(super) fn finish(&mut self) -> Result<bool, Fault> {
+        if self.metadata != self.rows.summary.metadata(self.partition) {
+            let value = self.metadata.as_ref().map(Encode::to_bytes);
+            self.set_system(RowKind::Metadata, b"", value.as_deref())?;
+        }
+        self.sequence = None;
+        Ok(self.version.take().is_some())
+    }
+
+    /// The current revision of an ordered collection.
+    pub(super) fn revision(&self) -> u64 {
+        self.metadata.map_or(0, |metadata| metadata.revision)
+    }
+
+    pub(super) fn is_ordered(&self) -> bool {
+        self.metadata.is_some_and(|metadata| metadata.ordered)
+    }
+
+    /// Advances the shard's sequence once per step, and returns it.
+    pub(super) fn sequence(&mut self) -> Result<u64, Fault> {
+        self.sequence.map_or_else(|| self.advance_sequence(0), Ok)
+    }
+
+    /// Advances the shard's sequence by one, or to `at_least` if that is higher.
+    pub(super) fn advance_sequence(&mut self, at_least: u64) -> Result<u64, Fault> {
+        let sequence = self.rows.advance_sequence(self.txn, self.partition.0, at_least)?;
+        Ok(*self.sequence.insert(sequence))
+    }
+
+    /// Advances the shard's sequence beyond that of every shard that the group knows.
+    pub(super) fn advance_past_group(&mut self) -> Result<u64, Fault> {
+        self.advance_sequence(self.rows.summary.highest_sequence + 1)
+    }
+
+    fn version(&mut self) -> Result<u64, Fault> {
+        let version = match (self.version, &mut self.metadata) {
+            (Some(version), _) => version,
+            (None, Some(metadata)) if metadata.ordered => {
+                metadata.revision += 1;
+                let revision = metadata.revision;
+                self.advance_sequence(revision).map(|_| revision)?
+            }
+            (None, Some(_)) => self.advance_past_group()?,
+            (None, None) => self.advance_sequence(0)?,
+        };
+        Ok(*self.version.insert(version))
+    }
+
+    /// Writes the change log row and the undo row of a change that is about to be made (HISTORY-1).
+    fn record(&mut self, slot: &Slot, edit: &Edit, point: (u64, u16)) -> Result<(), Fault> {
+        let (version, operation) = point;
+        let kind = match edit {
+            Edit::Put(_) => EventKind::Put,
+            Edit::Delete(cause) => EventKind::Delete(*cause),
+        };
+        let change = ChangeRecord { time_ms: self.now_ms, kind }.to_bytes();
+        let undo = history::undo_value(operation, self.rows.get(self.txn, &slot.row_key)?);
+        let change_key = history::change_key(version, operation, slot.key());
+        self.set_system(RowKind::Change, &change_key, Some(&change))?;
+        self.set_system(RowKind::Undo, &history::undo_key(slot.key(), version), Some(&undo))?;
+        self.rows.work += super::batch::work(1, (change_key.len() + undo.len()) as u64);
+        Ok(())
+    }
+
+    /// Counts rows that were read towards the work of this log entry.
+    pub(super) fn add_work(&mut self, work: u64) {
+        self.rows.work += work;
+    }
+
+    /// The number of rows of one kind.
+    pub(super) fn count(&mut self, kind: RowKind) -> Result<u64, Fault> {
+        let (shard, collection) = self.partition;
+        let counts = self.rows.counts.get(self.txn, (shard, collection.with_kind(kind)))?;
+        Ok(counts.map_or(0, |counts| counts.rows))
+    }
+
+    /// The shard's sequence before this step.
+    pub(super) fn last_sequence(&mut self) -> Result<u64, Fault> {
+        Ok(self.rows.shards.get(self.txn, self.partition.0)?.map_or(0, |shard| shard.sequence))
+    }
+}

@@ -1,0 +1,193 @@
+//! Runs transactions in ordered collections.
+//!
+//! Many log entries share one LMDB transaction, so there is no rollback. A transaction is therefore
+//! planned first, which reads rows and may reject it, and then written, which cannot fail. Its reads
+//! are not evaluated here: [`results`] gets them from history later, on one replica.
+//!
+//! # Invariants
+//!
+//! * TXN-1: a transaction makes all of its changes under one revision, or none.
+
+pub(crate) mod results;
+
+use std::collections::BTreeSet;
+
+use api::limits::{TXN_CHANGED_BYTES_MAX, TXN_ROWS_MAX};
+use api::row::{KeyRange, LeaseId, Lifetime, Lineage};
+use api::txn::{Compare, Operand, RangeRead, Txn, TxnOp, TxnOutcome};
+use api::watch::Cause;
+use api::{Operation, Outcome, RowKind, Verdict};
+use disk::Fault;
+
+use super::history::Metadata;
+use super::lease::Bindings;
+use super::mutation::{Edit, Mutation};
+use super::partition::PartitionReader;
+use super::write;
+use crate::row::Row;
+
+/// Why planning stopped.
+pub(crate) enum Stop {
+    /// The transaction has no effect. The number is the outcome's.
+    Rejected(Verdict, u64),
+    Fault(Fault),
+}
+
+impl From<Fault> for Stop {
+    fn from(fault: Fault) -> Self {
+        Self::Fault(fault)
+    }
+}
+
+/// Works out what a transaction does, without changing anything.
+pub(crate) struct Planner<'t> {
+    reader: PartitionReader<'t>,
+    metadata: Metadata,
+    now_ms: u64,
+    /// Whether the compares held, for each transaction that runs.
+    pub(crate) branches: Vec<bool>,
+    /// The changes, each with its key and the number of its operation.
+    edits: Vec<(Vec<u8>, Edit, u16)>,
+    next_operation: u16,
+    deleted: BTreeSet<&'t [u8]>,
+    bindings: Bindings,
+    /// The rows that were compared or will change, and their size.
+    rows: u64,
+    bytes: u64,
+}
+
+impl Mutation<'_, '_> {
+    pub(super) fn transact(&mut self, txn: &Txn) -> Result<Outcome, Fault> {
+        self.expire_keys(txn.single_keys().map(|key| &key[..]))?;
+        let mut planner = Planner::new(self.reader(), self.now_ms);
+        let planned = planner.plan(txn);
+        let Planner { branches, edits, rows, bytes, .. } = planner;
+        self.add_work(super::batch::work(rows, bytes));
+        match planned {
+            Ok(()) => {}
+            Err(Stop::Rejected(verdict, number)) => return Ok(Outcome::bare(verdict, number)),
+            Err(Stop::Fault(fault)) => return Err(fault),
+        }
+        for (key, edit, operation) in &edits {
+            self.edit_key(key, edit, *operation)?;
+        }
+        let changed = self.finish()?;
+        Ok(TxnOutcome { revision: self.revision(), changed, branches }.into())
+    }
+}
+
+impl<'t> Planner<'t> {
+    pub(crate) fn new(reader: PartitionReader<'t>, now_ms: u64) -> Self {
+        Self {
+            reader,
+            metadata: reader.rows.summary.metadata(reader.partition).unwrap_or_default(),
+            now_ms,
+            branches: Vec::new(),
+            edits: Vec::new(),
+            next_operation: 0,
+            deleted: BTreeSet::new(),
+            bindings: Bindings::default(),
+            rows: 0,
+            bytes: 0,
+        }
+    }
+
+    pub(crate) fn plan(&mut self, txn: &Txn) -> Result<(), Stop> {
+        let mut succeeded = true;
+        for compare in &txn.compare {
+            succeeded = succeeded && self.holds(compare)?;
+        }
+        self.branches.push(succeeded);
+        for op in txn.branch(succeeded) {
+            match op {
+                TxnOp::Txn(nested) => {
+                    self.plan(nested)?;
+                    continue;
+                }
+                TxnOp::Read(read) => self.check_revision(read)?,
+                TxnOp::Write { operation, lifetime, .. } => self.write(operation, *lifetime)?,
+                TxnOp::Delete { range, .. } => self.delete(range)?,
+            }
+            self.next_operation += 1;
+        }
+        Ok(())
+    }
+
+    fn holds(&mut self, compare: &Compare) -> Result<bool, Stop> {
+        let mut is_empty = true;
+        for found in self.reader.user_rows(&compare.range)? {
+            let (key, row) = found?;
+            self.charge(row.counted_bytes(key))?;
+            if !holds_for(compare, Some(&row)) {
+                return Ok(false);
+            }
+            is_empty = false;
+        }
+        Ok(!is_empty || holds_for(compare, None))
+    }
+
+    fn check_revision(&self, read: &RangeRead) -> Result<(), Stop> {
+        let (oldest, current) = (self.metadata.oldest_revision(), self.metadata.revision);
+        match read.revision {
+            Some(revision) if revision > current => {
+                Err(Stop::Rejected(Verdict::FutureRevision, current))
+            }
+            Some(revision) if revision < oldest => Err(Stop::Rejected(Verdict::Compacted, oldest)),
+            _ => Ok(()),
+        }
+    }
+
+    fn write(&mut self, operation: &Operation, lifetime: Lifetime) -> Result<(), Stop> {
+        let key = operation.key();
+        let present = self.reader.get(RowKind::User, key)?;
+        let new = match (write::plan(operation, lifetime, present.as_ref(), self.now_ms), operation)
+        {
+            ((Some(Edit::Put(new)), ..), _) => new,
+            ((_, Verdict::Conflict, _), _) => return Err(Stop::Rejected(Verdict::NotANumber, 0)),
+            (_, Operation::Increment { .. }) => return Err(Stop::Rejected(Verdict::Overflow, 0)),
+            (_, Operation::Append { bytes_max, .. }) => {
+                return Err(Stop::Rejected(Verdict::TooLarge, u64::from(*bytes_max)));
+            }
+            _ => return Err(Stop::Rejected(Verdict::TooLarge, 0)),
+        };
+        let old_bytes = present.map_or(0, |row| row.value.len());
+        self.charge((key.len() + new.value.len().max(old_bytes)) as u64)?;
+        let before =
+            present.and_then(|row| Some((row.attributes.lease()?, row.counted_bytes(key))));
+        let bound = self.bindings.add(self.reader, key, before, &new)?;
+        bound.map_err(|verdict| Stop::Rejected(verdict, new.lease.map_or(0, LeaseId::get)))?;
+        self.edits.push((key.to_vec(), Edit::Put(new), self.next_operation));
+        Ok(())
+    }
+
+    fn delete(&mut self, range: &KeyRange) -> Result<(), Stop> {
+        for found in self.reader.user_rows(range)? {
+            let (key, row) = found?;
+            self.charge(row.counted_bytes(key))?;
+            if self.deleted.insert(key) {
+                self.edits.push((key.to_vec(), Edit::Delete(Cause::Client), self.next_operation));
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts one row towards the limits of a transaction.
+    fn charge(&mut self, bytes: u64) -> Result<(), Stop> {
+        (self.rows, self.bytes) = (self.rows + 1, self.bytes + bytes);
+        let fits = self.rows <= TXN_ROWS_MAX && self.bytes <= TXN_CHANGED_BYTES_MAX;
+        fits.then_some(()).ok_or(Stop::Rejected(Verdict::TooLarge, 0))
+    }
+}
+
+/// Whether a compare holds for one row, or for a missing one.
+fn holds_for(Compare { relation, operand, .. }: &Compare, row: Option<&Row<'_>>) -> bool {
+    let Lineage { created, writes, lease } =
+        row.and_then(|it| it.attributes.lineage).unwrap_or_default();
+    match operand {
+        Operand::Value(value) => row.is_some_and(|row| relation.holds(row.value, value)),
+        Operand::Version(version) => relation.holds(&row.map_or(0, |row| row.version), version),
+        Operand::Created(revision) => relation.holds(&created, revision),
+        Operand::Writes(count) => relation.holds(&writes, count),
+        Operand::Lease(id) => relation.holds(&lease, id),
+    }
+}

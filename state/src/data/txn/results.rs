@@ -1,0 +1,134 @@
+//! Reads the results of a transaction from history, as of each of its operations.
+//!
+//! A first response and a replay take this same path, so they are equal. It ignores compactions,
+//! because the transaction was valid when it ran.
+
+use api::limits::TXN_RESULT_BYTES_MAX;
+use api::query::QueryError;
+use api::row::Row;
+use api::txn::{OpResult, Txn, TxnOp, TxnOutcome, TxnResults};
+use api::{Operation, RowKind, Verdict};
+use disk::Fault;
+
+use super::{Planner, Stop};
+use crate::data::history::change_key;
+use crate::data::history::past::{Point, end_of};
+use crate::data::partition::PartitionReader;
+
+/// Why there are no results.
+pub(crate) enum Failed {
+    Query(QueryError),
+    Fault(Fault),
+}
+
+impl From<Fault> for Failed {
+    fn from(fault: Fault) -> Self {
+        Self::Fault(fault)
+    }
+}
+
+/// Reads results from one view.
+pub(crate) struct ResultReader<'t> {
+    pub(crate) reader: PartitionReader<'t>,
+    pub(crate) now_ms: &'t dyn Fn() -> u64,
+}
+
+impl ResultReader<'_> {
+    /// Evaluates a read-only transaction on the current state.
+    pub(crate) fn evaluate(&self, txn: &Txn) -> Result<TxnResults, Failed> {
+        for key in txn.single_keys() {
+            let row = self.reader.get(RowKind::User, key)?;
+            if row.is_some_and(|row| {
+                row.attributes.expiry_ms.is_some() && row.is_due((self.now_ms)())
+            }) {
+                return Err(Failed::Query(QueryError::Due));
+            }
+        }
+        let mut planner = Planner::new(self.reader, 0);
+        planner.plan(txn).map_err(|stop| match stop {
+            Stop::Rejected(Verdict::Compacted, oldest) => {
+                Failed::Query(QueryError::Compacted { oldest })
+            }
+            Stop::Rejected(Verdict::FutureRevision, current) => {
+                Failed::Query(QueryError::FutureRevision { current })
+            }
+            Stop::Rejected(..) => Failed::Query(QueryError::TooLarge),
+            Stop::Fault(fault) => Failed::Fault(fault),
+        })?;
+        let (revision, branches) = (planner.metadata.revision, planner.branches);
+        self.read(txn, &TxnOutcome { revision, changed: false, branches })
+    }
+
+    /// Reads the results of a transaction that ran with this outcome.
+    pub(crate) fn read(&self, txn: &Txn, outcome: &TxnOutcome) -> Result<TxnResults, Failed> {
+        let metadata = self.reader.rows.summary.metadata(self.reader.partition).unwrap_or_default();
+        if outcome.revision > metadata.revision {
+            return Err(Failed::Query(QueryError::FutureRevision { current: metadata.revision }));
+        }
+        let before = |operation| match outcome.changed {
+            true => Some((outcome.revision, operation)),
+            false => end_of(outcome.revision),
+        };
+        let mut bytes = 0;
+        TxnResults::collect(txn, &outcome.branches, |number, op| {
+            let point = match op {
+                TxnOp::Read(read) => read.revision.map_or(before(number), end_of),
+                _ => before(number),
+            };
+            if point.is_some_and(|(version, _)| version <= metadata.trimmed) {
+                return Err(Failed::Query(QueryError::Compacted { oldest: metadata.trimmed }));
+            }
+            let result = self.result(op, point, outcome.changed)?;
+            bytes += size(&result);
+            (bytes <= TXN_RESULT_BYTES_MAX)
+                .then_some(result)
+                .ok_or(Failed::Query(QueryError::TooLarge))
+        })
+    }
+
+    /// The result of one operation, which ran at `point`.
+    fn result(&self, op: &TxnOp, point: Point, changed: bool) -> Result<OpResult, Fault> {
+        let row_at = |key: &[u8], point| -> Result<_, Fault> {
+            Ok(self.reader.row_at(key, point)?.map(|row| row.to_api(key, self.now_ms)))
+        };
+        let (revision, number) = point.unwrap_or_default();
+        Ok(match op {
+            TxnOp::Read(read) => {
+                let (rows, more) = self.reader.page_at(read, point, self.now_ms)?;
+                OpResult::Read { rows, more }
+            }
+            TxnOp::Write { operation, previous, .. } => {
+                let (key, is_put) = (operation.key(), matches!(operation, Operation::Put { .. }));
+                let written = if is_put { None } else { row_at(key, end_of(revision))? };
+                let previous = if *previous { row_at(key, point)? } else { None };
+                OpResult::Written { value: written.map(|row| row.value), previous }
+            }
+            TxnOp::Delete { previous: with_previous, .. } => {
+                let (mut count, mut previous) = (0, Vec::new());
+                let [first, past] = [number, number + 1].map(|it| change_key(revision, it, b""));
+                // Without a change, the point is in a later revision, whose changes are not ours.
+                let log = self.reader.range(RowKind::Change, &first, Some(&past))?;
+                for found in log.take_while(|_| changed) {
+                    let key = self.reader.split_change_key(found?.0)?.key;
+                    count += 1;
+                    previous.extend(if *with_previous { row_at(key, point)? } else { None });
+                }
+                OpResult::Deleted { count, previous }
+            }
+            TxnOp::Txn(_) => unreachable!("`TxnResults::collect` descends into transactions"),
+        })
+    }
+}
+
+fn size(result: &OpResult) -> usize {
+    let of_row = |row: &Row| size_of::<Row>() + row.bytes();
+    match result {
+        OpResult::Read { rows, .. } | OpResult::Deleted { previous: rows, .. } => {
+            rows.iter().map(of_row).sum()
+        }
+        OpResult::Written { value, previous } => {
+            value.as_ref().map_or(0, |value| value.len()) + previous.as_ref().map_or(0, of_row)
+        }
+        OpResult::Txn(_) => 0,
+    }
+}

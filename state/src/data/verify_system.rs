@@ -1,0 +1,96 @@
+//! Checks that system rows and user rows agree (HISTORY-1, HISTORY-3, TTL-1 and LEASE-1).
+
+use api::encode::Encode;
+use api::limits::KEY_BYTES_MAX;
+use api::row::LeaseId;
+use api::{RowKind, moves};
+use bytes::Bytes;
+use disk::Fault;
+
+use super::history::{ChangeRecord, Metadata, undo_key};
+use super::lease::LeaseRecord;
+use super::partition::{PartitionReader, numbered};
+use crate::key::LMDB_KEY_BYTES_MAX;
+use crate::row::Row;
+
+/// Whether a row from another group or from a backup can be stored and summarized.
+pub(super) fn is_well_formed(row: &moves::Row) -> bool {
+    let Some((_, id, key)) = row.place() else { return false };
+    let (is_deleted, value) = (row.version == 0, row.value.clone());
+    let fits = match id.kind() {
+        None => false,
+        Some(RowKind::User) => key.len() <= KEY_BYTES_MAX,
+        Some(RowKind::Metadata) => is_deleted || Metadata::from_bytes(value).is_ok(),
+        Some(RowKind::Change) => {
+            key.len() >= 10 && (is_deleted || ChangeRecord::from_bytes(value).is_ok())
+        }
+        Some(RowKind::Lease) => {
+            let has_id = key.len() == 8 && key != [0; 8];
+            has_id && (is_deleted || LeaseRecord::from_bytes(value).is_ok())
+        }
+        Some(RowKind::Undo | RowKind::Expiry | RowKind::LeaseKey) => key.len() >= 8,
+    };
+    fits && row.key.len() <= LMDB_KEY_BYTES_MAX
+}
+
+/// Returns what is wrong with one row of a shard whose rows are complete, if anything.
+pub(super) fn problem(
+    reader: PartitionReader<'_>,
+    kind: Option<RowKind>,
+    key: &[u8],
+    row: &Row<'_>,
+) -> Result<Option<&'static str>, Fault> {
+    let exists = |kind, key: &[u8]| reader.get(kind, key).map(|row| row.is_some());
+    let user_row = || -> Result<_, Fault> {
+        let (number, key) = reader.split_number(key)?;
+        Ok((number, reader.get(RowKind::User, key)?.map(|row| row.attributes).unwrap_or_default()))
+    };
+    let (holds, otherwise) = match kind {
+        None => (false, "its kind is unknown"),
+        Some(RowKind::User) => {
+            let (expiry, lease) =
+                (row.attributes.expiry_ms, row.attributes.lease().map(LeaseId::get));
+            let indexed =
+                expiry.map_or(Ok(true), |at| exists(RowKind::Expiry, &numbered(at, key)))?;
+            let listed =
+                lease.map_or(Ok(true), |id| exists(RowKind::LeaseKey, &numbered(id, key)))?;
+            (
+                indexed && listed,
+                "TTL-1, LEASE-1: it has no expiry entry, or its lease does not list it",
+            )
+        }
+        Some(RowKind::Metadata) => {
+            let metadata = Metadata::from_bytes(Bytes::copy_from_slice(row.value));
+            let fits = |it: Metadata| it.revision.max(it.compacted).max(it.trimmed) <= row.version;
+            (metadata.is_ok_and(fits), "HISTORY-3: its revision is above the shard's sequence")
+        }
+        Some(RowKind::Change) => {
+            let change = reader.split_change_key(key)?;
+            reader.decode::<ChangeRecord>(row)?;
+            let undone = exists(RowKind::Undo, &undo_key(change.key, change.version))?;
+            (undone, "HISTORY-1: it has no undo row")
+        }
+        Some(RowKind::Undo) => (true, ""),
+        Some(RowKind::Expiry) => {
+            let (expiry_ms, attributes) = user_row()?;
+            (attributes.expiry_ms == Some(expiry_ms), "TTL-1: no row expires at that time")
+        }
+        Some(RowKind::Lease) => {
+            let (lease, id) = (reader.decode::<LeaseRecord>(row)?, reader.split_number(key)?.0);
+            let keys = LeaseId::new(id).map(|id| reader.lease_keys(id)).transpose()?;
+            (
+                keys.is_some_and(|keys| keys.len() as u64 == lease.rows),
+                "LEASE-1: it miscounts its rows",
+            )
+        }
+        Some(RowKind::LeaseKey) => {
+            let (id, attributes) = user_row()?;
+            let is_bound = attributes.lease().is_some() && attributes.lease() == LeaseId::new(id);
+            (
+                is_bound && exists(RowKind::Lease, &numbered(id, b""))?,
+                "LEASE-1: its row or lease is gone",
+            )
+        }
+    };
+    Ok((!holds).then_some(otherwise))
+}

@@ -1,0 +1,133 @@
+//! Serves a [`Query`] from one view.
+
+use api::query::{Found, Query, QueryError, Read, Reply, Stats};
+use api::row::KeyRange;
+use api::{CollectionId, RowKind, ShardId};
+use disk::Fault;
+
+use crate::data::history::Metadata;
+use crate::data::history::changes::ChangeRequest;
+use crate::data::history::past::{Point, end_of};
+use crate::data::shards::Shard;
+use crate::data::txn::results::{Failed, ResultReader};
+use crate::seal::Record;
+use crate::view::View;
+
+impl From<QueryError> for Failed {
+    fn from(error: QueryError) -> Self {
+        Self::Query(error)
+    }
+}
+
+impl View {
+    /// Reads the requested shards that this group serves. It may block on the disk.
+    pub fn query(&self, query: &Query) -> Result<Result<Reply, QueryError>, Fault> {
+        match self.serve(query) {
+            Ok(reply) => Ok(Ok(reply)),
+            Err(Failed::Query(error)) => Ok(Err(error)),
+            Err(Failed::Fault(fault)) => Err(fault),
+        }
+    }
+
+    fn serve(&self, Query { collection, shards, read }: &Query) -> Result<Reply, Failed> {
+        let mut served = Vec::new();
+        for shard in shards.iter() {
+            let record = Shard::read(&self.tables, &self.txn, shard)?.filter(Shard::is_served);
+            served.extend(record.map(|record| (shard, record.sequence)));
+        }
+        let &(first, _) = served.first().ok_or(QueryError::NotOwner)?;
+        if self.fence(*collection)?.is_some() {
+            return Err(QueryError::Dropping.into());
+        }
+        // An ordered collection has only this one shard.
+        let reader = self.reader((first, *collection));
+        let metadata = self.rows.summary.metadata(reader.partition).filter(|it| it.ordered);
+        let now_ms = &|| self.now_ms();
+        let found = match read {
+            Read::Stats => {
+                let oldest_revision = metadata.map_or(0, |metadata| metadata.oldest_revision());
+                Found::Stats(Stats { oldest_revision, ..self.stats(*collection, &served)? })
+            }
+            Read::Count { range, revision } => Found::Count(self.count(
+                *collection,
+                &served,
+                range,
+                point(metadata, *revision)?,
+            )?),
+            Read::Rows(read) => {
+                let (rows, more) = reader.page_at(read, point(metadata, read.revision)?, now_ms)?;
+                Found::Rows { rows, more }
+            }
+            Read::Txn { txn, outcome } => {
+                let results = ResultReader { reader, now_ms };
+                Found::Txn(
+                    outcome
+                        .as_ref()
+                        .map_or_else(|| results.evaluate(txn), |it| results.read(txn, it))?,
+                )
+            }
+            Read::Leases { after } => {
+                let (leases, more) = reader.list_leases(*after, now_ms())?;
+                Found::Leases { leases, more }
+            }
+            Read::Lease { id, keys } => {
+                Found::Lease(reader.describe_lease(*id, *keys, now_ms())?)
+            }
+            Read::Changes { range, after, previous } => {
+                let (collection, after, previous) = (*collection, after.as_ref(), *previous);
+                self.changes(&ChangeRequest { collection, range, after, previous }, &served)??
+            }
+        };
+        Ok(Reply {
+            served: served.iter().map(|(shard, _)| *shard).collect(),
+            applied: self.applied_index()?,
+            revision: metadata.map_or(0, |metadata| metadata.revision),
+            found,
+        })
+    }
+
+    fn stats(&self, collection: CollectionId, shards: &[(ShardId, u64)]) -> Result<Stats, Fault> {
+        let mut stats = Stats::default();
+        for &(shard, _) in shards {
+            let of = |kind| self.shard_counts(shard, collection.with_kind(kind));
+            let user = of(RowKind::User)?;
+            stats.rows += user.rows;
+            stats.bytes += user.bytes;
+            stats.history_bytes += of(RowKind::Change)?.bytes + of(RowKind::Undo)?.bytes;
+            stats.leases += of(RowKind::Lease)?.rows;
+        }
+        Ok(stats)
+    }
+
+    fn count(
+        &self,
+        collection: CollectionId,
+        shards: &[(ShardId, u64)],
+        range: &KeyRange,
+        point: Point,
+    ) -> Result<u64, Fault> {
+        let mut count = 0;
+        for &(shard, _) in shards {
+            if point.is_none() && *range == KeyRange::default() {
+                count += self.shard_counts(shard, collection)?.rows;
+                continue;
+            }
+            self.reader((shard, collection)).visit_at(range, point, |_, _| {
+                count += 1;
+                true
+            })?;
+        }
+        Ok(count)
+    }
+}
+
+/// The point at which a client's `revision` is read, if it may be.
+fn point(metadata: Option<Metadata>, revision: Option<u64>) -> Result<Point, QueryError> {
+    let Some(revision) = revision else { return Ok(None) };
+    let metadata = metadata.ok_or(QueryError::NoHistory)?;
+    match (metadata.oldest_revision(), metadata.revision) {
+        (oldest, _) if revision < oldest => Err(QueryError::Compacted { oldest }),
+        (_, current) if revision > current => Err(QueryError::FutureRevision { current }),
+        (_, current) => Ok(end_of(revision).filter(|_| revision < current)),
+    }
+}
