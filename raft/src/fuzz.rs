@@ -284,7 +284,8 @@ fn fuzz_other_messages() {
 fn fuzz_reads_of_other_nodes() {
     use peer::read_request::{Get, Rows, Scan, scan};
     let bounds = peer::Bounds { start: "a".into(), end: Some(Bytes::new()), prefix: "b".into() };
-    let after = Some(peer::Row { key: "k".into(), value: "v".into(), version: 0 });
+    let after =
+        Some(peer::Row { key: "k".into(), value: "v".into(), version: 0, ..peer::Row::default() });
     let page = Scan {
         range: Some(scan::Range::Values(bounds)),
         after,
@@ -297,7 +298,7 @@ fn fuzz_reads_of_other_nodes() {
     Target::new("reads", seeds).memory(MESSAGE_MEMORY).run(|input| {
         converted(input, |read| Query::decode(read).ok_or("no read"), |it| it.encode(route(), 1))
     });
-    let rows = vec![Row { key: "k".into(), value: "v".into(), version: 2 }];
+    let rows = vec![Row { key: "k".into(), value: "v".into(), version: 2, ..Row::default() }];
     let part = ScanPart { rows, served: vec![(7.into(), 1.into())], more: true };
     let seeds = [query::encode_reply(Ok(Ok(part))).encode_to_vec()];
     Target::new("replies", seeds).memory(MESSAGE_MEMORY).run(|input| {
@@ -318,7 +319,12 @@ fn fuzz_pulls_and_parts_of_moves() {
     let pulls = Target::new("pulls", [write(&next).encode_to_vec()]);
     pulls.memory(MESSAGE_MEMORY).run(|input| converted(input, read, write));
 
-    let rows = vec![moves::Row { key: next.row.clone(), version: 3, value: "v".into() }];
+    let rows = vec![moves::Row {
+        key: next.row.clone(),
+        version: 3,
+        value: "v".into(),
+        ..moves::Row::default()
+    }];
     let end = Some(End { sequences: vec![(7.into(), 3)], ..End::default() });
     let write = |part: &Part| {
         let mut encoded = BytesMut::new();
@@ -407,7 +413,7 @@ fn fuzz_cursors() {
     let collection = CollectionId(4);
     let range = Range::Values(Bounds { start: "a".into(), ..Bounds::default() });
     let write = |value: Bytes, key: Bytes, version| {
-        cursor::write(collection, &range, &Row { key, value, version })
+        cursor::write(collection, &range, &Row { key, value, version, ..Row::default() })
     };
     let seeds = [&b"value"[..], &[7; 5_000], b""];
     let seeds = seeds.map(|value| write(Bytes::from_static(value), "k".into(), 7));

@@ -36,4 +36,4 @@ pub use host::storage::{SnapshotTrigger, StorageOptions};
 pub use node::Node;
 pub use node::claim::{Claim, StartError};
 pub use node::options::{Fatal, Options, World};
-pub use request::router::Router;
+pub use request::router::{Router, Target};

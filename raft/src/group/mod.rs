@@ -186,7 +186,8 @@ impl Group {
     /// Returns a read view of the state, or `None` if the replica is closed.
     pub fn state(&self) -> Result<Option<state::View>, disk::Fault> {
         let state = self.store.view();
-        if self.is_closed() { Ok(None) } else { state.map(Some) }
+        let clock = Arc::clone(&self.shared);
+        if self.is_closed() { Ok(None) } else { Ok(Some(state?.with_clock(clock))) }
     }
 
     /// Whether this node's last vote is for `leader`.
@@ -318,17 +319,27 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn stamp_ms(&self, earliest_ms: u64) -> u64 {
         let term = self.leadership.borrow().term;
+        self.time.stamp(term, self.clock_ms().max(earliest_ms))
+    }
+
+    /// The wall time that this node's clock and those of a majority support.
+    fn clock_ms(&self) -> u64 {
         // Group time moves with shards to other groups, so a small group must not rely on its own
         // few clocks.
         let view = self.cluster.view();
         let (own, meta) = (view.voters(self.gid), view.voters(GroupId::META));
         let voters = std::cmp::max_by_key(meta, own, |voters| voters.first().map(|it| it.len()));
-        let clock_ms = self.clock.stamp_ms(self.cluster.me, voters);
-        self.time.stamp(term, clock_ms.max(earliest_ms))
+        self.clock.stamp_ms(self.cluster.me, voters)
     }
 
     pub(crate) fn admit_bytes(&self, bytes: u64) -> Result<(), Unavailable> {
         self.space.admit(bytes, self.cluster.me, self.cluster.view().voters(self.gid))
+    }
+}
+
+impl state::GroupClock for Shared {
+    fn now_ms(&self) -> u64 {
+        self.clock_ms().max(self.time.continued_ms())
     }
 }
 

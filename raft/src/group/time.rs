@@ -79,6 +79,11 @@ impl GroupTime {
         stamp_ms
     }
 
+    /// Returns the timestamp of the last applied entry, plus the time since then.
+    pub(crate) fn continued_ms(&self) -> u64 {
+        self.last.lock().applied.map_or(UNKNOWN_MS, since)
+    }
+
     /// Records that an entry was applied. Its timestamp `stamp_ms` may be old.
     pub(crate) fn applied(&self, stamp_ms: u64) {
         self.last.lock().applied = Some((stamp_ms, Instant::now()));

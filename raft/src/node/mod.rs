@@ -79,6 +79,8 @@ pub struct Node {
     pub scans: Arc<Semaphore>,
     /// Limits concurrent scans on behalf of other nodes, which wait for a permit.
     pub(crate) scans_for_peers: Arc<Semaphore>,
+    /// Limits concurrent queries of history, leases and ordered collections, which wait for a permit.
+    pub(crate) queries: Arc<Semaphore>,
     pub(crate) stop: CancellationToken,
     pub(crate) tasks: TaskTracker,
     pub(crate) opened: OnceLock<Opened>,
@@ -114,6 +116,7 @@ impl Node {
             behind: Mutex::default(),
             draining: AtomicBool::new(false),
             scans: Arc::new(Semaphore::new(SCANS_MAX)),
+            queries: Arc::new(Semaphore::new(SCANS_MAX)),
             scans_for_peers: Arc::new(Semaphore::new(SCANS_MAX)),
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),

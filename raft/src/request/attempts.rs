@@ -350,6 +350,7 @@ fn rejected(
     match rejection {
         ApplyError::NotOwner { .. } => Ok(AttemptResult::Elsewhere),
         ApplyError::Dropping => Ok(AttemptResult::Dropping),
+        ApplyError::Overloaded => Ok(AttemptResult::Again),
         ApplyError::IdReused => Err(RequestError::IdReused),
         // The group no longer remembers whether an earlier attempt ran, from this node or from
         // another that had the request before (U5).

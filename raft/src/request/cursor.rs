@@ -113,7 +113,7 @@ mod tests {
     }
 
     fn row(value: impl Into<Bytes>) -> Row {
-        Row { key: "k".into(), value: value.into(), version: 7 }
+        Row { key: "k".into(), value: value.into(), version: 7, ..Row::default() }
     }
 
     fn place(value: impl Into<Bytes>, version: Option<u64>) -> Option<Place> {

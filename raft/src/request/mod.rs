@@ -5,11 +5,13 @@
 //!   hop, and [`RequestService`] receives it.
 //! * [`confirmations`] checks with a [`quorum`] that this node still leads.
 //! * `remote` serves a group that has no replica here, by sending a `query` to a node that has one.
+//! * [`lookup`] runs the queries of cluster version 4 on a replica, here or on another node.
 
 mod attempts;
 pub mod confirmations;
 pub mod cursor;
 pub mod forward;
+pub mod lookup;
 pub(crate) mod proposer;
 pub(crate) mod query;
 pub mod quorum;
@@ -145,7 +147,7 @@ mod tests {
             collection: CollectionId(4),
         };
         let operation = Operation::PutValue { key: "k".into(), value: "v".into() };
-        Command { header, operation }.encode()
+        Command { header, action: operation.into() }.encode()
     }
 
     #[test]
@@ -167,6 +169,6 @@ mod tests {
         assert!(admit(GroupId(1), &vec![good; BATCH_COMMANDS_MAX + 1]).is_err());
         let large = Operation::PutValue { key: "k".into(), value: vec![0; ENTRY_BYTES_MAX].into() };
         let header = Command::decode(data_command()).unwrap().header;
-        assert!(admit(GroupId(1), &[Command { header, operation: large }.encode()]).is_err());
+        assert!(admit(GroupId(1), &[Command { header, action: large.into() }.encode()]).is_err());
     }
 }

@@ -10,6 +10,7 @@ use disk::Fault;
 use tokio::time::{Instant, timeout_at};
 
 use api::limits::{RANGE_ROWS_MAX, SHARDS};
+use api::row::{LeaseId, Lineage};
 use api::service::{Bounds, Range, Row};
 use api::wire::peer;
 use api::wire::peer::read_request::{self, scan};
@@ -103,7 +104,7 @@ impl Query {
                     after: after.map(|Position { value, key }| peer::Row {
                         key,
                         value,
-                        version: 0,
+                        ..peer::Row::default()
                     }),
                     limit: limit as u64,
                     shards: Some(ShardSet::from_iter(shards).to_string()),
@@ -144,7 +145,14 @@ fn shard(number: u32) -> Option<ShardId> {
 }
 
 pub(crate) fn encode_reply(reply: Result<Reply, Unavailable>) -> peer::ReadResponse {
-    let row = |Row { key, value, version }| peer::Row { key, value, version };
+    let row = |Row { key, value, version, ttl_ms, lineage }| {
+        let lineage = lineage.map(|Lineage { created, writes, lease }| peer::row::Lineage {
+            created,
+            writes,
+            lease: lease.map_or(0, LeaseId::get),
+        });
+        peer::Row { key, value, version, ttl_ms, lineage }
+    };
     let served = |(shard, epoch): (ShardId, Epoch)| read_response::Served {
         shard: shard.0.into(),
         epoch: epoch.0,
@@ -165,7 +173,14 @@ pub(crate) fn encode_reply(reply: Result<Reply, Unavailable>) -> peer::ReadRespo
 
 /// Decodes a reply. Returns `None` if it is malformed.
 pub(crate) fn decode_reply(message: peer::ReadResponse) -> Option<Result<Reply, Unavailable>> {
-    let row = |peer::Row { key, value, version }| Row { key, value, version };
+    let row = |peer::Row { key, value, version, ttl_ms, lineage }| {
+        let lineage = lineage.map(|peer::row::Lineage { created, writes, lease }| Lineage {
+            created,
+            writes,
+            lease: LeaseId::new(lease),
+        });
+        Row { key, value, version, ttl_ms, lineage }
+    };
     let served = |it: read_response::Served| Some((shard(it.shard)?, Epoch(it.epoch)));
     Some(match message.result? {
         Outcome::Found(part) => Ok(Ok(ScanPart {

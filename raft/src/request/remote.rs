@@ -131,16 +131,28 @@ impl Remote {
         query: &Query,
         deadline: Instant,
     ) -> Result<Reply, Unavailable> {
+        let send = |to, timeout| forward::read(cluster, self.gid, to, query, timeout);
+        self.call(cluster, query.stale, deadline, send).await
+    }
+
+    /// Sends a read to the leader or, if it may be `stale`, to one voter after another. `send` gets
+    /// the node and the timeout.
+    pub(super) async fn call<T, F: Future<Output = Result<T, Unavailable>>>(
+        &self,
+        cluster: &Cluster,
+        stale: bool,
+        deadline: Instant,
+        send: impl Fn(NodeId, Duration) -> F,
+    ) -> Result<T, Unavailable> {
         let (group, leader) = (self.gid, self.leadership.borrow().leader);
         let left = || deadline.saturating_duration_since(Instant::now());
         let no_leader = Unavailable::NoLeader { group };
-        if query.stale {
+        if stale {
             let mut voters = Vec::from_iter(cluster.view().holders(group));
             voters.sort_by_cached_key(|id| (!cluster.is_reachable(*id), Some(*id) != leader));
             let limit = STALE_READ_TIMEOUT + 3 * cluster.round_trip();
             for voter in voters {
-                let read = forward::read(cluster, group, voter, query, left().min(limit));
-                if let Ok(reply) = read.await {
+                if let Ok(reply) = send(voter, left().min(limit)).await {
                     return Ok(reply);
                 }
             }
@@ -151,7 +163,7 @@ impl Remote {
         };
         tokio::select! {
             biased;
-            reply = forward::read(cluster, group, leader, query, left()) => reply,
+            reply = send(leader, left()) => reply,
             _ = leadership.wait_for(|now| now.leader != Some(leader)) => Err(no_leader),
         }
     }

@@ -1,7 +1,7 @@
 //! Routes a request to the group that owns its key, and retries it.
 //!
 //! Any node can route any request. It resolves the collection name in its local view of the meta
-//! group, hashes the key to a shard, looks up the shard's group, and reaches that group's leader in
+//! group, finds the key's shard, looks up the shard's group, and reaches that group's leader in
 //! one hop. A request is retried until it has a result or its deadline passes. Every attempt
 //! carries the same request id, so an attempt with an unknown outcome is safe to repeat.
 //!
@@ -20,11 +20,15 @@
 
 mod calls;
 mod execute;
+mod ordered;
+mod queries;
+mod target;
 mod topology;
 mod write;
 
 use std::sync::Arc;
 
+use api::action::Maintenance;
 use api::service::{Call, Consistency, Found, Get, RequestError, Route};
 use api::{CollectionId, GroupId, MetaOperation, ShardId, Verdict};
 use state::MetaView;
@@ -35,6 +39,9 @@ use crate::group::view::Cluster;
 use crate::node::Node;
 use crate::request::attempts::{Attempts, RequestIds};
 use crate::request::query::{Query, Rows};
+
+pub use execute::Executed;
+pub use target::Target;
 
 /// Serves requests on one node.
 pub struct Router {
@@ -129,46 +136,46 @@ impl Router {
         Ok(())
     }
 
-    /// Returns the collection's id, or `None` if it does not exist.
-    async fn collection(
+    /// Looks up a collection. Unless the read may be stale, `None` means that it does not exist.
+    async fn collection<'n>(
         &self,
         cluster: &Cluster,
-        name: &str,
+        name: &'n str,
+        consistency: Consistency,
         attempts: &mut Attempts,
-    ) -> Result<Option<CollectionId>, RequestError> {
-        if let Some(found) = cluster.meta()?.active(name) {
-            return Ok(Some(found));
+    ) -> Result<Option<Target<'n>>, RequestError> {
+        let known = Target::of(&*cluster.meta()?, name);
+        if known.is_some() || consistency == Consistency::Stale {
+            return Ok(known);
         }
         self.existing(cluster, name, attempts).await
     }
 
-    /// Looks up the collection's id linearizably, and waits for a drop in progress to finish.
-    async fn existing(
+    /// Looks up a collection linearizably, and waits for a drop in progress to finish.
+    async fn existing<'n>(
         &self,
         cluster: &Cluster,
-        name: &str,
+        name: &'n str,
         attempts: &mut Attempts,
-    ) -> Result<Option<CollectionId>, RequestError> {
+    ) -> Result<Option<Target<'n>>, RequestError> {
         loop {
             let view = self.fresh_meta_view(cluster, attempts).await?;
             if !view.is_dropping(name) {
-                return Ok(view.active(name));
+                return Ok(Target::of(&view, name));
             }
             attempts.pause(&cluster.access(GroupId::META)?).await?;
         }
     }
 
-    /// Returns the owner of `key` according to the newest view, and waits until one is known.
+    /// Returns the owner of `shard` according to the newest view, and waits until one is known.
     /// Returns `None` if the last group was removed.
     async fn place(
         &self,
         cluster: &Cluster,
-        name: &str,
-        key: &[u8],
+        shard: ShardId,
         stale: bool,
         attempts: &mut Attempts,
     ) -> Result<Option<Owner>, RequestError> {
-        let shard = api::shard::of_key(name, key);
         loop {
             let mut map = cluster.meta()?;
             if map.owner(shard).is_none() && !stale {
@@ -214,17 +221,15 @@ impl Router {
         attempts: &mut Attempts,
     ) -> Result<Found, RequestError> {
         let stale = get.consistency == Consistency::Stale;
+        let mut may_expire = !stale;
         loop {
-            let collection = if stale {
-                cluster.meta()?.active(&get.collection)
-            } else {
-                self.collection(cluster, &get.collection, attempts).await?
-            };
-            let Some(collection) = collection else { return Ok(Found { row: None, route: None }) };
-            let place = self.place(cluster, &get.collection, &get.key, stale, attempts).await?;
+            let target =
+                self.collection(cluster, &get.collection, get.consistency, attempts).await?;
+            let Some(target) = target else { return Ok(Found { row: None, route: None }) };
+            let place = self.place(cluster, target.shard(&get.key), stale, attempts).await?;
             let Some(place) = place else { return Ok(Found { row: None, route: None }) };
             let rows = Rows::One { shard: place.shard, key: get.key.clone() };
-            let query = Query { collection, stale, rows };
+            let query = Query { collection: target.id, stale, rows };
             self.prepare(&place.group, stale, attempts.clone()).await?;
             let reply = match &place.group {
                 Access::Local(group) => {
@@ -235,6 +240,12 @@ impl Router {
                 }
             };
             match reply {
+                // Only the log deletes a row, and the leader's time decides whether it is due.
+                Some(Ok(part)) if may_expire && part.rows.iter().any(|it| it.ttl_ms == Some(0)) => {
+                    let expire = Maintenance::ExpireKey(get.key.clone());
+                    Box::pin(self.maintain(cluster, target, expire, attempts)).await?;
+                    may_expire = false;
+                }
                 Some(Ok(mut part)) => {
                     return Ok(Found { row: part.rows.pop(), route: Some(place.route(cluster)) });
                 }

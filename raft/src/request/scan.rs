@@ -98,7 +98,7 @@ impl Router {
         let mut now = None;
         if place.version.is_some() {
             let (collection, key) = (scan.collection.clone(), place.position.key.clone());
-            let get = Get { collection, key, consistency: scan.consistency };
+            let get = Get { collection, key, revision: None, consistency: scan.consistency };
             now = self.read_row(cluster, &get, attempts).await?.row;
         }
         Ok(Begin::behind(place, now))
@@ -276,6 +276,7 @@ mod tests {
 
     fn scan(limit: usize) -> Scan {
         Scan {
+            revision: None,
             collection: "c".into(),
             range: Range::Keys(Bounds::default()),
             limit,
@@ -285,7 +286,12 @@ mod tests {
     }
 
     fn part(keys: &[&'static str], more: bool) -> ScanPart {
-        let row = |key: &&'static str| Row { key: (*key).into(), value: "v".into(), version: 1 };
+        let row = |key: &&'static str| Row {
+            key: (*key).into(),
+            value: "v".into(),
+            version: 1,
+            ..Row::default()
+        };
         ScanPart { rows: keys.iter().map(row).collect(), served: vec![], more }
     }
 
@@ -323,9 +329,14 @@ mod tests {
             value: value.into(),
             key: key.into(),
         };
-        let row =
-            |value: &'static str, version| Row { key: "k".into(), value: value.into(), version };
+        let row = |value: &'static str, version| Row {
+            key: "k".into(),
+            value: value.into(),
+            version,
+            ..Row::default()
+        };
         let page = |values: &[&'static str]| Page {
+            revision: None,
             rows: values.iter().map(|value| row(value, 1)).collect(),
             cursor: None,
         };

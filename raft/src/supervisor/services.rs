@@ -7,6 +7,7 @@ use tonic::service::Routes;
 use api::throttle::Throttle;
 use api::wire::peer::campaign_server::CampaignServer;
 use api::wire::peer::founding_server::FoundingServer;
+use api::wire::peer::lookup_server::LookupServer;
 use api::wire::peer::replication_server::ReplicationServer;
 use api::wire::peer::request_server::RequestServer;
 use api::wire::peer::snapshot_server::SnapshotServer;
@@ -15,6 +16,7 @@ use crate::campaign::CampaignService;
 use crate::membership::hello::MembershipService;
 use crate::replication::ReplicationService;
 use crate::request::RequestService;
+use crate::request::lookup::LookupService;
 use crate::request::router::Router;
 use crate::snapshot::{CHUNK_BYTES, SnapshotService};
 use crate::transport::peers::{MESSAGE_BYTES_MAX, READ_BYTES_MAX};
@@ -28,6 +30,8 @@ pub(super) fn add_to(routes: Routes, router: Arc<Router>) -> Routes {
     let request = RequestServer::new(RequestService(Arc::clone(&router.node)))
         .max_decoding_message_size(READ_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
+    let lookup = LookupServer::new(LookupService(Arc::clone(&router.node)))
+        .max_decoding_message_size(MESSAGE_BYTES_MAX);
     let snapshot = SnapshotServer::new(SnapshotService(groups()))
         .max_decoding_message_size(4 * CHUNK_BYTES)
         .max_encoding_message_size(4 * CHUNK_BYTES);
@@ -35,6 +39,7 @@ pub(super) fn add_to(routes: Routes, router: Arc<Router>) -> Routes {
         .add_service(CampaignServer::new(CampaignService(groups())))
         .add_service(replication)
         .add_service(request)
+        .add_service(lookup)
         .add_service(snapshot)
         .add_service(FoundingServer::new(MembershipService { router, log: Throttle::default() }))
 }

@@ -2,62 +2,75 @@
 
 use tokio::time::Instant;
 
-use api::meta::{BeginDrop, CreateCollection};
+use api::collection::Layout;
+use api::limits::KEY_BYTES_MAX_V3;
+use api::meta::BeginDrop;
 use api::service::{
-    Ack, Call, Consistency, Found, Get, Kv, Page, RequestError, Scan, Write, Written,
+    Ack, Call, Found, Get, Page, Range, RequestError, Scan, Write, WriteResult, Written,
 };
-use api::{GroupId, Unavailable, Verdict};
+use api::{GroupId, Unavailable, Verdict, version};
 
-use super::{Router, too_many_collections};
+use super::{Executed, Router};
 
-impl Kv for Router {
-    async fn write(&self, call: Call, write: Write) -> Result<Written, RequestError> {
-        let cluster = self.node.cluster()?;
-        let mut attempts = self.attempts(call);
-        let version = write.operation().cluster_version();
-        if version > 0 {
-            Box::pin(self.require_version(&cluster, version, attempts.left())).await?;
+impl Router {
+    /// Changes one row.
+    pub async fn write(&self, call: Call, write: Write) -> Result<Written, RequestError> {
+        let (executed, _) = self.submit(call, write.collection(), write.action()).await?;
+        let Executed { outcome, replay, route } = executed;
+        let result = WriteResult::decode(write.operation(), outcome)?;
+        Ok(Written { result, replay, route: Some(route) })
+    }
+
+    /// Reads one row.
+    pub async fn get(&self, call: Call, get: Get) -> Result<Found, RequestError> {
+        let (cluster, attempts) = (&self.node.cluster()?, &mut self.attempts(call));
+        match get.revision {
+            None => self.read_row(cluster, &get, attempts).await,
+            Some(_) => Box::pin(self.read_past_row(cluster, &get, attempts)).await,
         }
-        self.run(&cluster, &write, &mut attempts).await
     }
 
-    async fn get(&self, call: Call, get: Get) -> Result<Found, RequestError> {
-        let cluster = self.node.cluster()?;
-        self.read_row(&cluster, &get, &mut self.attempts(call)).await
-    }
-
-    async fn scan(&self, call: Call, scan: Scan) -> Result<Page, RequestError> {
-        let cluster = self.node.cluster()?;
-        let mut attempts = self.attempts(call);
+    /// Reads one page of rows.
+    pub async fn scan(&self, call: Call, scan: Scan) -> Result<Page, RequestError> {
+        let (cluster, attempts) = (&self.node.cluster()?, &mut self.attempts(call));
+        // LMDB in an older release fails on a bound that is longer than its keys.
+        if let Range::Keys(it) = &scan.range
+            && it.end.iter().chain([&it.start, &it.prefix]).any(|it| it.len() > KEY_BYTES_MAX_V3)
+        {
+            Box::pin(self.require_version(cluster, version::LONG_KEYS, attempts.left())).await?;
+        }
+        let name = &scan.collection;
         loop {
-            let stale = scan.consistency == Consistency::Stale;
-            let collection = if stale {
-                cluster.meta()?.active(&scan.collection)
-            } else {
-                self.collection(&cluster, &scan.collection, &mut attempts).await?
+            let target = match scan.revision {
+                None => self.collection(cluster, name, scan.consistency, attempts).await?,
+                Some(_) => self.existing_ordered_or_fresh(cluster, name, attempts).await?,
             };
-            let Some(collection) = collection else { return Ok(Page::default()) };
-            if scan.range.is_by_value() {
-                self.index_values(&cluster, &scan.collection, collection, &mut attempts).await?;
-            }
-            if let Some(page) = self.page(&cluster, collection, &scan, &mut attempts).await? {
+            let Some(target) = target else { return Ok(Page::default()) };
+            let page = match (&scan.range, target.layout(), scan.revision) {
+                (Range::Keys(bounds), Layout::Ordered, _) => {
+                    Box::pin(self.ordered_page(cluster, target, (&scan, bounds), attempts)).await?
+                }
+                (_, Layout::Hashed, Some(_)) => return Err(target.needs_ordered()),
+                (_, Layout::Ordered, Some(_)) => {
+                    let why = "only a list by key can read a past revision";
+                    return Err(RequestError::ChangeRefused(why.to_owned()));
+                }
+                (range, _, None) => {
+                    if range.is_by_value() {
+                        self.index_values(cluster, name, target.id, attempts).await?;
+                    }
+                    self.page(cluster, target.id, &scan, attempts).await?
+                }
+            };
+            if let Some(page) = page {
                 return Ok(page);
             }
             attempts.pause(&cluster.access(GroupId::META)?).await?;
         }
     }
 
-    async fn create_collection(&self, call: Call, name: String) -> Result<Ack, RequestError> {
-        let cluster = self.node.cluster()?;
-        let operation = CreateCollection(name);
-        let (outcome, replay) = self.meta_write(&cluster, call, operation).await?;
-        match outcome.verdict {
-            Verdict::TooLarge => Err(too_many_collections()),
-            _ => Ok(Ack { replay }),
-        }
-    }
-
-    async fn drop_collection(&self, call: Call, name: String) -> Result<Ack, RequestError> {
+    /// Drops a collection, and waits until no group serves it.
+    pub async fn drop_collection(&self, call: Call, name: String) -> Result<Ack, RequestError> {
         let cluster = self.node.cluster()?;
         let (started, timeout) = (Instant::now(), call.timeout);
         let operation = BeginDrop(name);
@@ -87,13 +100,9 @@ impl Kv for Router {
         }
     }
 
-    async fn list_collections(&self, call: Call) -> Result<Vec<String>, RequestError> {
-        let cluster = self.node.cluster()?;
-        let view = self.fresh_meta_view(&cluster, &mut self.attempts(call)).await?;
-        Ok(view.collection_names())
-    }
-
-    fn has_groups(&self) -> bool {
+    /// Whether the cluster has a data group, as far as this node knows.
+    #[must_use]
+    pub fn has_groups(&self) -> bool {
         self.node.cluster().and_then(|it| it.meta()).is_ok_and(|meta| !meta.groups.is_empty())
     }
 }

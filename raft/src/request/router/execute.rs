@@ -31,6 +31,11 @@ pub(super) trait Proposal {
 
     /// Called when a probe has shown that the group does not know the request's id.
     fn probe_passed(&mut self) {}
+
+    /// Whether the command is for one incarnation of its collection, and ends if that is dropped.
+    fn is_pinned(&self) -> bool {
+        false
+    }
 }
 
 /// Where one attempt goes.
@@ -42,10 +47,13 @@ pub(super) struct Destination {
 }
 
 /// A command that has run.
-pub(super) struct Executed {
-    pub(super) outcome: Outcome,
-    pub(super) replay: bool,
-    pub(super) route: Route,
+pub struct Executed {
+    /// Its outcome.
+    pub outcome: Outcome,
+    /// Whether it had run before, so that this is the outcome of that run.
+    pub replay: bool,
+    /// Where it ran.
+    pub route: Route,
 }
 
 impl Router {
@@ -102,6 +110,9 @@ impl Router {
                     if issued == UNKNOWN_MS {
                         continue;
                     }
+                }
+                AttemptResult::Dropping if proposal.is_pinned() => {
+                    return Err(RequestError::Dropped);
                 }
                 // A write that may have run must not reach a re-created collection (U2). In the
                 // meta group, this only means that a drop has to finish first.

@@ -1,68 +1,111 @@
-//! Routes a write to the group of its shard, and creates its collection if it needs one.
+//! Routes a command to the group of its shard, and creates its collection if it needs one.
 //!
 //! A key's shard depends on the collection's name, not on its id, so the group that remembers a
-//! request is known even while the collection does not exist. Such a write is sent with
+//! request is known even while the collection does not exist. Such a command is sent with
 //! [`CollectionId::NONE`], which never has rows:
 //!
 //! * A write that leaves an absent row absent runs there, and its outcome is remembered (U6). It
 //!   takes effect at the meta read that found no collection.
-//! * Any other is sent as a probe, without an issue time. The group replays or rejects a known id,
-//!   and never runs the probe. The collection is created only for a new id (U7).
+//! * A command that would create the collection is sent as a probe, without an issue time. The group
+//!   replays or rejects a known id, and never runs the probe. The collection is created only for a
+//!   new id (U7).
 
 use bytes::Bytes;
 
+use api::action::{Action, LeaseOp, Maintenance};
+use api::collection::{self, Layout, Settings};
 use api::meta::CreateCollection;
-use api::service::{Call, RequestError, Write, WriteResult, Written};
-use api::{Applied, CollectionId, Command, Fingerprint, GroupId, Header, Verdict};
+use api::row::Lifetime;
+use api::service::{Call, Consistency, RequestError};
+use api::{Applied, CollectionId, Command, Fingerprint, GroupId, Header, Unavailable, Verdict};
 
 use super::execute::{Destination, Executed, Proposal};
-use super::{Router, too_many_collections};
+use super::{Router, Target, too_many_collections};
 use crate::group::view::Cluster;
 use crate::request::attempts::Attempts;
 
-/// A write's progress in creating its collection.
+/// How far a command has come with creating its collection.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Creation {
-    /// The write may be a retry, which must not create the collection.
+    /// The command may be a retry, which must not create it.
     Unprobed,
     /// The group accepts writes, and does not know the request's id.
     Allowed,
-    /// This request created the collection.
+    /// This request created it.
     Done,
 }
 
-/// A write on its way to the group of its shard.
-struct RowWrite<'a> {
-    write: &'a Write,
+/// A command on its way to the group of its shard.
+struct Submission<'a> {
+    name: &'a str,
+    action: Action,
     creation: Creation,
-    /// The collection of the last attempt that could run.
-    sent_to: Option<CollectionId>,
+    /// The collection of the last attempt.
+    target: Option<Target<'a>>,
+    /// Whether further attempts must go to that same incarnation of the collection.
+    is_pinned: bool,
 }
 
 impl Router {
-    /// Runs a write until it has a result or fails.
-    pub(super) async fn run(
+    /// Runs a command on the collection `name` until it has an outcome or fails. Also returns the
+    /// incarnation of the collection that the last attempt went to.
+    pub async fn submit<'n>(
+        &self,
+        call: Call,
+        name: &'n str,
+        action: Action,
+    ) -> Result<(Executed, Target<'n>), RequestError> {
+        let (cluster, attempts) = (&self.node.cluster()?, &mut self.attempts(call));
+        let version = action.cluster_version();
+        if version > 0 {
+            Box::pin(self.require_version(cluster, version, attempts.left())).await?;
+        }
+        let mut submission = Submission {
+            name,
+            action,
+            creation: Creation::Unprobed,
+            target: None,
+            is_pinned: false,
+        };
+        match self.execute(cluster, &mut submission, attempts).await {
+            Ok(executed) => Ok((executed, submission.target.expect("an attempt was routed"))),
+            // No row has changed, but the collection stays (U7).
+            Err(error)
+                if submission.creation == Creation::Done && error.applied() == Applied::No =>
+            {
+                Err(attempts.unknown(GroupId::META))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Runs a step of maintenance that a read has to wait for. If the collection is being dropped,
+    /// nothing happens, and the read will find that out.
+    pub(super) async fn maintain(
         &self,
         cluster: &Cluster,
-        write: &Write,
-        attempts: &mut Attempts,
-    ) -> Result<Written, RequestError> {
-        let mut proposal = RowWrite { write, creation: Creation::Unprobed, sent_to: None };
-        let executed = self.execute(cluster, &mut proposal, attempts).await;
-        let Executed { outcome, replay, route } =
-            executed.map_err(|error| match (proposal.creation, error.applied()) {
-                // The row is unchanged, but the collection stays (U7).
-                (Creation::Done, Applied::No) => attempts.unknown(GroupId::META),
-                _ => error,
-            })?;
-        let result = WriteResult::decode(write.operation(), outcome)?;
-        Ok(Written { result, replay, route: Some(route) })
+        target: Target<'_>,
+        step: Maintenance,
+        read: &Attempts,
+    ) -> Result<(), RequestError> {
+        let (name, action, creation) = (target.name, Action::Maintain(step), Creation::Unprobed);
+        let mut submission =
+            Submission { name, action, creation, target: Some(target), is_pinned: true };
+        let attempts = &mut self.attempts(Call::within(read.left()));
+        match self.execute(cluster, &mut submission, attempts).await {
+            Ok(_) | Err(RequestError::Dropped) => Ok(()),
+            // The step is harmless whether it ran or not, and the read itself has no effect.
+            Err(RequestError::Unavailable(Unavailable::Unknown { group, waited })) => {
+                Err(Unavailable::Expired { group, waited }.into())
+            }
+            Err(error) => Err(error),
+        }
     }
 }
 
-impl Proposal for RowWrite<'_> {
+impl Proposal for Submission<'_> {
     fn fingerprint(&self) -> Fingerprint {
-        self.write.operation().fingerprint(self.write.collection())
+        self.action.fingerprint(self.name)
     }
 
     async fn route(
@@ -73,53 +116,105 @@ impl Proposal for RowWrite<'_> {
     ) -> Result<Destination, RequestError> {
         // Once an attempt may have run, the lookup must neither fail the request nor send it to
         // another incarnation of the collection (U2).
-        let collection = match self.sent_to {
-            Some(collection) if attempts.ambiguous => collection,
+        let target = match self.target {
+            Some(target) if self.is_pinned || (attempts.ambiguous && !self.is_probe(target)) => {
+                target
+            }
             _ => self.collection(router, cluster, attempts).await?,
         };
-        let (name, operation) = (self.write.collection(), self.write.operation());
-        let is_probe = collection == CollectionId::NONE && operation.creates_row();
-        self.sent_to = (!is_probe).then_some(collection);
-        let owner = router.place(cluster, name, operation.key(), false, attempts).await?;
+        self.target = Some(target);
+        if let Action::Write { ordered, .. } = &mut self.action {
+            *ordered = target.layout() == Layout::Ordered;
+        }
+        let is_probe = self.is_probe(target);
+        let owner = router.place(cluster, target.shard(self.action.key()), false, attempts).await?;
         let owner = owner.ok_or_else(|| attempts.give_up(GroupId::META, RequestError::NoGroups))?;
-        Ok(Destination { owner, collection, is_probe })
+        Ok(Destination { owner, collection: target.id, is_probe })
     }
 
     fn encode(&self, header: Header, _: &Attempts) -> Bytes {
-        Command { header, operation: self.write.operation().clone() }.encode()
+        Command { header, action: self.action.clone() }.encode()
     }
 
     fn probe_passed(&mut self) {
         self.creation = Creation::Allowed;
     }
+
+    fn is_pinned(&self) -> bool {
+        self.is_pinned
+    }
 }
 
-impl RowWrite<'_> {
+impl<'a> Submission<'a> {
+    /// Whether an attempt on `target` only checks if the request has run before.
+    fn is_probe(&self, target: Target<'_>) -> bool {
+        target.id == CollectionId::NONE && self.action.creates().is_some()
+    }
+
     /// Looks up the collection for the next attempt, and creates it if that is allowed.
     async fn collection(
         &mut self,
         router: &Router,
         cluster: &Cluster,
         attempts: &mut Attempts,
-    ) -> Result<CollectionId, RequestError> {
-        let name = self.write.collection();
-        if !self.write.operation().creates_row() {
-            let found = router.collection(cluster, name, attempts).await?;
-            return Ok(found.unwrap_or(CollectionId::NONE));
+    ) -> Result<Target<'a>, RequestError> {
+        let (name, needs_ordered) = (self.name, self.action.needs_ordered());
+        let found = match (Target::of(&*cluster.meta()?, name), self.action.creates()) {
+            (Some(target), _) if !needs_ordered || target.layout() == Layout::Ordered => {
+                Some(target)
+            }
+            (None, Some(layout)) if self.creation == Creation::Unprobed => {
+                return Ok(Target::missing(name, layout));
+            }
+            (None, Some(layout)) => {
+                Some(Box::pin(self.create(router, cluster, layout, attempts)).await?)
+            }
+            // This node's view may be old (U1).
+            _ => Box::pin(router.existing(cluster, name, attempts)).await?,
+        };
+        match (found, self.action.creates(), &self.action) {
+            (Some(target), ..) if needs_ordered => target.ordered(),
+            (Some(target), ..) => Ok(target),
+            (None, Some(layout), _) => Ok(Target::missing(name, layout)),
+            (None, _, Action::Lease(LeaseOp::Renew(id) | LeaseOp::Revoke(id)))
+            | (None, _, Action::Write { lifetime: Lifetime::Lease(id), .. }) => {
+                Err(RequestError::NoSuchLease { id: *id })
+            }
+            (None, _, Action::Write { .. }) => Ok(Target::missing(name, Layout::Hashed)),
+            (None, ..) => Err(RequestError::NoSuchCollection { name: name.to_owned() }),
         }
-        let known = cluster.meta()?.active(name);
-        if known.is_some() || self.creation == Creation::Unprobed {
-            return Ok(known.unwrap_or(CollectionId::NONE));
-        }
+    }
+
+    async fn create(
+        &mut self,
+        router: &Router,
+        cluster: &Cluster,
+        layout: Layout,
+        attempts: &mut Attempts,
+    ) -> Result<Target<'a>, RequestError> {
         // The inner request has an id of its own, because creating a collection is idempotent.
         let call = Call { actor: attempts.actor.clone(), ..Call::within(attempts.left()) };
-        let create = router.meta_write(cluster, call, CreateCollection(name.to_owned()));
-        let (created, _) = Box::pin(create).await?;
+        let (name, settings) = (self.name, Settings { layout, ..Settings::default() });
+        let (created, _) = match layout {
+            Layout::Hashed => {
+                router.meta_write(cluster, call, CreateCollection(name.to_owned())).await?
+            }
+            Layout::Ordered => {
+                let create = collection::Change::Create { name: name.to_owned(), settings };
+                router.meta_write(cluster, call, create).await?
+            }
+        };
         match created.verdict {
-            Verdict::TooLarge => return Err(too_many_collections()),
-            Verdict::Done => self.creation = Creation::Done,
-            _ => {}
+            Verdict::TooLarge => Err(too_many_collections()),
+            Verdict::Done => {
+                self.creation = Creation::Done;
+                Ok(Target { name, id: created.collection, settings })
+            }
+            // Another request was first, and may have chosen the other layout.
+            _ => {
+                let found = router.collection(cluster, name, Consistency::Linearizable, attempts);
+                Ok(found.await?.unwrap_or(Target::missing(name, layout)))
+            }
         }
-        Ok(created.collection)
     }
 }

@@ -1,0 +1,159 @@
+//! Sends a [`Query`] to one replica of a group, and serves the queries of other nodes.
+//!
+//! The replica that responds also does the waiting: for a read round, or for the next log entry.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout_at};
+use tonic::{Request, Response, Status};
+
+use api::encode::Encode;
+use api::limits::TXN_CHANGED_BYTES_MAX;
+use api::query::{Query, QueryError, Reply};
+use api::wire::peer;
+use api::wire::peer::lookup_client::LookupClient;
+use api::wire::peer::lookup_response::Result as Wire;
+use api::wire::peer::lookup_server::Lookup;
+use api::{GroupId, NodeId, Unavailable};
+
+use crate::group::Group;
+use crate::group::access::Access;
+use crate::group::view::Cluster;
+use crate::node::Node;
+
+/// The largest reply. It holds the events of the largest revision, with old and new values.
+const REPLY_BYTES_MAX: usize = 3 * TXN_CHANGED_BYTES_MAX as usize;
+
+/// How long a replica waits for the next log entry before it responds anyway.
+const LONG_POLL: Duration = Duration::from_millis(500);
+
+/// How current a replica must be before it serves a query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Freshness {
+    /// It has every write that was acknowledged before the query was sent.
+    Linearizable,
+    /// It has whatever it knows to be committed.
+    Stale,
+    /// It has applied an entry after this index, or has waited briefly for one.
+    After(u64),
+}
+
+/// What a replica made of a query.
+pub type QueryResult = Result<Reply, QueryError>;
+
+/// Sends one attempt of a query to a group.
+pub async fn send(
+    node: &Node,
+    gid: GroupId,
+    query: Query,
+    freshness: Freshness,
+    deadline: Instant,
+) -> Result<QueryResult, Unavailable> {
+    let cluster = &*node.cluster()?;
+    match cluster.access(gid)? {
+        Access::Local(group) => serve(node, group, query, freshness, deadline).await,
+        Access::Remote(remote) => {
+            let query = query.to_bytes();
+            let call = |to, timeout| forward(cluster, (gid, to), query.clone(), freshness, timeout);
+            remote.call(cluster, freshness != Freshness::Linearizable, deadline, call).await
+        }
+    }
+}
+
+async fn serve(
+    node: &Node,
+    group: Arc<Group>,
+    query: Query,
+    freshness: Freshness,
+    deadline: Instant,
+) -> Result<QueryResult, Unavailable> {
+    let (gid, waited) = (group.gid, deadline.saturating_duration_since(Instant::now()));
+    let waiting = async {
+        match freshness {
+            Freshness::Linearizable => return group.catch_up(waited).await,
+            Freshness::Stale => group.fresh().await,
+            Freshness::After(index) => {
+                group.store.want(index + 1);
+                let mut applied = group.applied.clone();
+                let next = applied.wait_for(|applied| applied.covers(index + 1));
+                drop(tokio::time::timeout(LONG_POLL, next).await);
+            }
+        }
+        Ok(())
+    };
+    // A replica that closes leaves the request to another one.
+    let gone = Unavailable::NoLeader { group: gid };
+    waiting.await.map_err(|error| if group.is_closed() { gone.clone() } else { error })?;
+    let permit = timeout_at(deadline, Arc::clone(&node.queries).acquire_owned()).await;
+    let permit = permit.map_err(|_| Unavailable::Busy { group: gid })?;
+    let read = disk::blocking::run(move || {
+        let _permit = permit;
+        group.state()?.map(|view| view.query(&query)).transpose()
+    });
+    let read = timeout_at(deadline, read).await;
+    let read = read.map_err(|_| Unavailable::Expired { group: gid, waited })?;
+    read.map_err(|_| Unavailable::Stopping)?.map_err(|fault| node.fault(&fault))?.ok_or(gone)
+}
+
+async fn forward(
+    cluster: &Cluster,
+    (group, to): (GroupId, NodeId),
+    query: bytes::Bytes,
+    freshness: Freshness,
+    timeout: Duration,
+) -> Result<QueryResult, Unavailable> {
+    let no_leader = || Unavailable::NoLeader { group };
+    let request = peer::LookupRequest {
+        route: Some(cluster.route(group, to)),
+        timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
+        query,
+        stale: freshness != Freshness::Linearizable,
+        after_index: if let Freshness::After(index) = freshness { Some(index) } else { None },
+    };
+    let mut client = LookupClient::new(cluster.peer(to).ok_or_else(no_leader)?.read.clone())
+        .max_decoding_message_size(REPLY_BYTES_MAX);
+    let response = tokio::time::timeout(timeout, client.query(request)).await;
+    match response.ok().and_then(Result::ok).and_then(|it| it.into_inner().result) {
+        Some(Wire::Reply(reply)) => Reply::from_bytes(reply).map(Ok).map_err(|_| no_leader()),
+        Some(Wire::Error(error)) => QueryError::from_bytes(error).map(Err).map_err(|_| no_leader()),
+        Some(Wire::Refused(refused)) => match refused.into() {
+            busy @ Unavailable::Busy { .. } => Err(busy),
+            // The other node's trouble is not this node's, and another replica may do better.
+            _ => Err(no_leader()),
+        },
+        None => Err(no_leader()),
+    }
+}
+
+/// Serves the queries of nodes that have no replica of a group.
+pub(crate) struct LookupService(pub(crate) Arc<Node>);
+
+#[tonic::async_trait]
+impl Lookup for LookupService {
+    async fn query(
+        &self,
+        request: Request<peer::LookupRequest>,
+    ) -> Result<Response<peer::LookupResponse>, Status> {
+        let group = self.0.groups.group(&request, |message| message.route.as_ref())?;
+        if group.gid == GroupId::META || !group.has_caught_up() {
+            return Err(Status::failed_precondition("this replica has no rows to read"));
+        }
+        let peer::LookupRequest { timeout_ms, query, stale, after_index, .. } =
+            request.into_inner();
+        let query =
+            Query::from_bytes(query).map_err(|it| Status::invalid_argument(it.to_string()))?;
+        let freshness = match (stale, after_index) {
+            (false, _) => Freshness::Linearizable,
+            (true, None) => Freshness::Stale,
+            (true, Some(index)) => Freshness::After(index.min(u64::MAX - 1)),
+        };
+        let deadline = Instant::now() + super::timeout(timeout_ms);
+        let result = match serve(&self.0, group, query, freshness, deadline).await {
+            Ok(Ok(reply)) => Wire::Reply(reply.to_bytes()),
+            Ok(Err(error)) => Wire::Error(error.to_bytes()),
+            Err(error) => Wire::Refused((&error).into()),
+        };
+        Ok(Response::new(peer::LookupResponse { result: Some(result) }))
+    }
+}

@@ -1,0 +1,152 @@
+//! Runs a query on all shards of a collection, wherever they are, retrying until its deadline.
+
+use futures::future::join_all;
+
+use api::action::Maintenance;
+use api::collection::Layout;
+use api::query::{Query, QueryError, Read, Reply};
+use api::service::{Call, Consistency, RequestError};
+use api::{CollectionId, GroupId, ShardSet, version};
+
+use super::{Router, Target};
+use crate::group::view::Cluster;
+use crate::request::attempts::Attempts;
+use crate::request::lookup::{self, Freshness};
+
+impl Router {
+    /// Looks up a collection for a request that needs the coordination features. `None` means that
+    /// it did not exist at some point during the call.
+    pub async fn resolve<'n>(
+        &self,
+        call: Call,
+        name: &'n str,
+    ) -> Result<Option<Target<'n>>, RequestError> {
+        let (cluster, attempts) = (&self.node.cluster()?, &mut self.attempts(call));
+        self.require_version(cluster, version::COORDINATION, attempts.left()).await?;
+        self.existing_ordered_or_fresh(cluster, name, attempts).await
+    }
+
+    /// Reads `shards` of one incarnation of a collection. There is one reply for each group that
+    /// served some of them, and none for shards without a group.
+    pub async fn query(
+        &self,
+        call: Call,
+        target: Target<'_>,
+        shards: ShardSet,
+        read: Read,
+        consistency: Consistency,
+    ) -> Result<Result<Vec<Reply>, QueryError>, RequestError> {
+        let (cluster, attempts) = (&self.node.cluster()?, &mut self.attempts(call));
+        self.gather(cluster, target, shards, &read, consistency, attempts).await
+    }
+
+    /// Reads all shards of the collection `name`, following it if it is dropped and created again.
+    /// `read` gives the query for the collection's layout, or `None` if that must be ordered. The
+    /// result is `None` if the collection does not exist.
+    pub async fn read_collection<'n>(
+        &self,
+        call: Call,
+        name: &'n str,
+        consistency: Consistency,
+        read: impl Fn(Layout) -> Option<Read>,
+    ) -> Result<Option<(Target<'n>, Vec<Reply>)>, RequestError> {
+        let (cluster, attempts) = (&self.node.cluster()?, &mut self.attempts(call));
+        self.require_version(cluster, version::COORDINATION, attempts.left()).await?;
+        loop {
+            let mut target = self.collection(cluster, name, consistency, attempts).await?;
+            if target.is_some_and(|it| read(it.layout()).is_none()) {
+                target = self.existing(cluster, name, attempts).await?;
+            }
+            let Some(target) = target else { return Ok(None) };
+            let read = read(target.layout()).ok_or_else(|| target.needs_ordered())?;
+            match self
+                .gather(cluster, target, target.shards(), &read, consistency, attempts)
+                .await?
+            {
+                Ok(replies) => return Ok(Some((target, replies))),
+                Err(QueryError::Dropping) if consistency == Consistency::Stale => return Ok(None),
+                Err(QueryError::Dropping) => {
+                    attempts.pause(&cluster.access(GroupId::META)?).await?
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Looks up a collection whose layout matters. A hashed one in this node's view may have been
+    /// replaced by an ordered one, or have new settings, so only an ordered one is trusted.
+    pub(super) async fn existing_ordered_or_fresh<'n>(
+        &self,
+        cluster: &Cluster,
+        name: &'n str,
+        attempts: &mut Attempts,
+    ) -> Result<Option<Target<'n>>, RequestError> {
+        match Target::of(&*cluster.meta()?, name) {
+            Some(target) if target.layout() == Layout::Ordered => Ok(Some(target)),
+            _ => self.existing(cluster, name, attempts).await,
+        }
+    }
+
+    pub(super) async fn gather(
+        &self,
+        cluster: &Cluster,
+        target: Target<'_>,
+        mut missing: ShardSet,
+        read: &Read,
+        consistency: Consistency,
+        attempts: &mut Attempts,
+    ) -> Result<Result<Vec<Reply>, QueryError>, RequestError> {
+        let is_stale = consistency == Consistency::Stale;
+        let mut freshness = if is_stale { Freshness::Stale } else { Freshness::Linearizable };
+        let has_revisions = target.layout() == Layout::Ordered && target.id != CollectionId::NONE;
+        let mut replies = Vec::new();
+        loop {
+            let mut map = cluster.meta()?;
+            if !is_stale && missing.iter().any(|shard| map.owner(shard).is_none()) {
+                map = self.fresh_meta_view(cluster, attempts).await?;
+            }
+            let owners = map.owners_of(missing);
+            missing = owners.values().fold(ShardSet::default(), |all, shards| all | *shards);
+            let deadline = attempts.deadline;
+            let send = |(&gid, &shards): (&GroupId, &ShardSet)| {
+                let query = Query { collection: target.id, shards, read: read.clone() };
+                async move { (gid, lookup::send(&self.node, gid, query, freshness, deadline).await) }
+            };
+            let (mut failed, mut is_unopened) = (None, false);
+            for (gid, result) in join_all(Vec::from_iter(owners.iter().map(send))).await {
+                match result {
+                    Ok(Ok(Reply { revision: 0, .. }))
+                    | Ok(Err(QueryError::NoHistory | QueryError::FutureRevision { current: 0 }))
+                        if has_revisions =>
+                    {
+                        is_unopened = true;
+                    }
+                    Ok(Ok(reply)) => {
+                        missing = missing - reply.served;
+                        replies.push(reply);
+                    }
+                    Ok(Err(QueryError::NotOwner)) => {}
+                    // This replica may only be behind.
+                    Ok(Err(QueryError::FutureRevision { .. })) if freshness == Freshness::Stale => {
+                        freshness = Freshness::Linearizable;
+                    }
+                    Ok(Err(error)) => return Ok(Err(error)),
+                    Err(error) => failed = attempts.handle_error(gid, error).map(|()| Some(gid))?,
+                }
+            }
+            let Some(shard) = missing.iter().next() else { return Ok(Ok(replies)) };
+            if is_unopened {
+                // A revision that is reported must be stored, so the first reader stores it.
+                let start = Maintenance::StartHistory { ordered: true };
+                Box::pin(self.maintain(cluster, target, start, attempts)).await?;
+                freshness = Freshness::Linearizable;
+            } else if let Some(gid) = failed {
+                let access = cluster.access(gid).or_else(|_| cluster.access(GroupId::META))?;
+                attempts.pause(&access).await?;
+            } else {
+                let owner = map.owner(shard).unwrap_or_default();
+                attempts.wait_for_shard(cluster.watch_meta()?, owner, shard).await?;
+            }
+        }
+    }
+}
