@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use api::service::RequestError;
 use api::{GroupId, NodeId};
-use state::MetaView;
+use state::{Applied, MetaView};
 
 use raft::group::view::{Cluster, View};
 use raft::group::{Group, Leadership};
@@ -74,6 +74,12 @@ enum Events {
     },
     /// Changes of this node's view of the cluster.
     View(watch::Receiver<Arc<View>>),
+    /// Entries that a replica applies, and changes of its leader. They wake only a parked loop.
+    Applied {
+        applied: watch::Receiver<Applied>,
+        leadership: watch::Receiver<Leadership>,
+        spacing: Duration,
+    },
     /// No events: the loop runs only at its interval.
     Timer,
 }
@@ -89,6 +95,16 @@ impl ControlLoop {
     /// A loop that runs whenever this node's view changes.
     pub(crate) fn on_view(cluster: &Cluster) -> Self {
         Self { events: Events::View(cluster.subscribe()), ..Self::every(NODE_POLL_INTERVAL) }
+    }
+
+    /// A loop that runs on every replica at this interval, and ends when the group stops. While it is
+    /// parked, it runs only after the state or the leader has changed.
+    pub(crate) fn on_apply(group: &Group, interval: Duration) -> Self {
+        let (applied, leadership) = (group.applied.clone(), group.leadership.clone());
+        Self {
+            events: Events::Applied { applied, leadership, spacing: interval },
+            ..Self::every(interval)
+        }
     }
 
     /// A loop that runs at this interval.
@@ -144,6 +160,11 @@ impl Events {
                 views.mark_unchanged();
                 true
             }
+            Self::Applied { applied, leadership, .. } => {
+                applied.mark_unchanged();
+                leadership.mark_unchanged();
+                leadership.has_changed().is_ok()
+            }
             Self::Timer => true,
         }
     }
@@ -159,6 +180,17 @@ impl Events {
             },
             Self::View(views) => {
                 let _changed_or_due = tokio::time::timeout(timeout, views.changed()).await;
+                false
+            }
+            Self::Applied { applied, leadership, spacing } => {
+                sleep(*spacing).await;
+                if timeout > *spacing {
+                    tokio::select! {
+                        biased;
+                        Ok(()) = applied.changed() => {}
+                        _ = leadership.changed() => {}
+                    }
+                }
                 false
             }
             Self::Leader { meta: None, .. } | Self::Timer => {

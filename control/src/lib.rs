@@ -1,12 +1,16 @@
 //! The control plane: decides the cluster's desired state, and drives the cluster towards it.
 //!
 //! [`Control`] wraps a [`raft::Node`], and is the [`Service`](api::service::Service) that the
-//! server calls. Requests for rows pass straight through to the node's router. All other work is
-//! done by control loops, which read replicated state and take the next missing step:
+//! server calls. Requests for rows pass straight through to the node's router. `coordination`
+//! builds transactions, leases and locks on the router, and `watch` streams changes.
+//!
+//! All other work is done by control loops, which read replicated state and take the next missing
+//! step:
 //!
 //! * `placement` chooses the nodes that hold each group, and moves replicas.
 //! * `sharding` chooses the group that owns each shard, and moves shards.
 //! * `reconciler` applies the meta group's decisions about shards and collections in each group.
+//! * `maintenance` expires rows and leases, and trims history.
 //! * `bootstrap` writes a new cluster's first state.
 //! * `backup` copies the whole cluster as of one instant, and restores such a copy.
 //! * `auth` keeps this node's copy of the roles and tokens fresh.
@@ -15,18 +19,23 @@ mod auth;
 mod backup;
 mod bootstrap;
 mod control_loop;
+mod coordination;
+mod maintenance;
 mod placement;
 mod reconciler;
 mod service;
 mod sharding;
 mod tasks;
+mod watch;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use raft::{Node, Router};
 
 use crate::auth::AuthState;
 use crate::backup::spool::Spools;
+use crate::maintenance::ShortHistories;
+use crate::watch::Feeds;
 
 /// A node with its control plane.
 pub struct Control {
@@ -34,6 +43,9 @@ pub struct Control {
     router: Arc<Router>,
     auth: AuthState,
     spools: Arc<Spools>,
+    feeds: Arc<Feeds>,
+    short_histories: ShortHistories,
+    this: Weak<Self>,
 }
 
 impl Control {
@@ -43,7 +55,21 @@ impl Control {
     pub fn new(node: Arc<Node>, nonce: u64) -> Arc<Self> {
         let router = Arc::new(Router::new(Arc::clone(&node), nonce));
         let spools = Arc::new(Spools::new(Arc::clone(&node)));
-        Arc::new(Self { node, router, auth: AuthState::default(), spools })
+        let (auth, feeds, short_histories) = Default::default();
+        Arc::new_cyclic(|this| Self {
+            node,
+            router,
+            auth,
+            spools,
+            feeds,
+            short_histories,
+            this: this.clone(),
+        })
+    }
+
+    /// Returns a handle for a stream that outlives its call.
+    fn shared(&self) -> Arc<Self> {
+        self.this.upgrade().expect("a borrowed `Control` has an owner")
     }
 
     /// Returns the wrapped node.

@@ -1,4 +1,5 @@
 //! Implements the roles of [`api::service`] by delegating each call to the module that owns it.
+//! `coordination` and `watch` implement their roles themselves.
 
 use std::sync::Arc;
 
@@ -6,17 +7,17 @@ use bytes::Bytes;
 
 use api::auth::audit::Record;
 use api::auth::{self, AuthStore, Changed, Enforcement, TokenId};
-use api::backup::{BackupId, Cut, Spool};
+use api::backup::{Backup, BackupId, Spool};
 use api::cluster::{AdminOp, Map, Moves, Plan};
 use api::metrics::Metrics;
 use api::service::{
-    Ack, Admin, Auth, Call, Check, Found, Get, Kv, Monitor, Page, RequestError, Response, Scan,
-    Write, Written,
+    Admin, Auth, Call, Check, Count, Counted, Found, Get, Kv, Monitor, Page, RequestError,
+    Response, Scan, Transacted, Transaction, Write, Written,
 };
 use api::snapshot::SnapshotRequested;
 use api::status::{Diagnostics, Status};
 
-use crate::{Control, backup, placement, sharding};
+use crate::{Control, backup, coordination, placement, sharding};
 
 impl Kv for Control {
     fn write(&self, call: Call, write: Write) -> impl Response<Written> {
@@ -31,16 +32,12 @@ impl Kv for Control {
         self.router.scan(call, scan)
     }
 
-    fn create_collection(&self, call: Call, name: String) -> impl Response<Ack> {
-        self.router.create_collection(call, name)
+    fn count(&self, call: Call, count: Count) -> impl Response<Counted> {
+        coordination::count::count(&self.router, call, count)
     }
 
-    fn drop_collection(&self, call: Call, name: String) -> impl Response<Ack> {
-        self.router.drop_collection(call, name)
-    }
-
-    fn list_collections(&self, call: Call) -> impl Response<Vec<String>> {
-        self.router.list_collections(call)
+    async fn txn(&self, call: Call, transaction: Transaction) -> Result<Transacted, RequestError> {
+        coordination::transaction::run(&self.router, call, &transaction).await
     }
 
     fn has_groups(&self) -> bool {
@@ -70,8 +67,8 @@ impl Admin for Control {
         Ok(self.node.request_snapshots()?)
     }
 
-    fn start_backup(&self, call: Call) -> impl Response<Cut> {
-        self.take_cut(call)
+    fn start_backup(&self, call: Call, format_max: u8) -> impl Response<Backup> {
+        self.take_cut(call, format_max)
     }
 
     fn read_backup(&self, id: BackupId, spool: Spool, offset: u64) -> impl Response<Bytes> {

@@ -16,6 +16,7 @@ use raft::transport::peers::MESSAGE_BYTES_MAX;
 
 use crate::backup::BackupService;
 use crate::bootstrap::Bootstrap;
+use crate::maintenance::Maintainer;
 use crate::placement::driver::Driver;
 use crate::placement::replica::ReplicaReconciler;
 use crate::placement::{controller, leaders, overview, planner};
@@ -91,7 +92,9 @@ impl Control {
             }
             // During a restore, the restore itself gives the data groups their shards.
             drop(cluster.subscribe().wait_for(|view| view.topology.restoring.is_none()).await);
-            tokio::join!(biased; Reconciler { router, cluster, group }.run(), mover);
+            let (node, short_histories) = (&*self.node, &self.short_histories);
+            let maintainer = Box::pin(Maintainer { node, cluster, group, short_histories }.run());
+            tokio::join!(biased; Reconciler { router, cluster, group }.run(), mover, maintainer);
         };
         let driver = Box::pin(Driver { router, cluster, group }.run());
         tokio::join!(biased; reconcile, driver, self.catch_up(cluster, group, adopted));

@@ -165,8 +165,6 @@ fn check_outcome(
         (Verdict::Mismatch, AdminOp::KeepGroup(_)) => {
             format!("group {gid} is closing, and its rows are being deleted; add a group instead")
         }
-        (Verdict::Mismatch, _) => {
-            "too few nodes are reachable and have free space; see `rdbctl status`".to_owned()
-        }
+        _ => "too few nodes are reachable and have free space; see `rdbctl status`".to_owned(),
     }))
 }

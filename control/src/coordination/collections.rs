@@ -1,0 +1,129 @@
+//! Creates, describes, configures and compacts collections.
+
+use api::action::Action;
+use api::collection::{Change, History, Layout, Settings};
+use api::limits::COLLECTIONS_MAX;
+use api::meta::CreateCollection;
+use api::query::{Found, Read, Stats};
+use api::service::{
+    Ack, Call, Collections, Consistency, Created, Description, RequestError, Response,
+};
+use api::{Verdict, version};
+
+use super::Steps;
+use crate::Control;
+
+impl Collections for Control {
+    async fn create_collection(
+        &self,
+        call: Call,
+        name: String,
+        settings: Option<Settings>,
+    ) -> Result<Created, RequestError> {
+        let (router, cluster, steps) = (&self.router, &self.node.cluster()?, Steps::new(call));
+        let (created, replay) = match settings.filter(|settings| *settings != Settings::default()) {
+            None => {
+                router.meta_write(cluster, steps.write(), CreateCollection(name.clone())).await?
+            }
+            Some(settings) => {
+                router
+                    .require_version(cluster, version::COORDINATION, steps.read().timeout)
+                    .await?;
+                let create = Change::Create { name: name.clone(), settings };
+                router.meta_write(cluster, steps.write(), create).await?
+            }
+        };
+        match (created.verdict, settings) {
+            (Verdict::TooLarge, _) => {
+                Err(RequestError::TooManyCollections { limit: COLLECTIONS_MAX })
+            }
+            (Verdict::Already, Some(Settings { layout: wanted, .. })) => {
+                router.catch_up_with_meta(cluster, steps.read()).await?;
+                let found =
+                    cluster.meta()?.collection(&name).filter(|it| it.id == created.collection);
+                match found.map(|it| it.settings.layout).filter(|layout| *layout != wanted) {
+                    Some(layout) => Err(RequestError::LayoutMismatch { collection: name, layout }),
+                    None => Ok(Created { is_new: false, replay }),
+                }
+            }
+            (verdict, _) => Ok(Created { is_new: verdict == Verdict::Done, replay }),
+        }
+    }
+
+    fn drop_collection(&self, call: Call, name: String) -> impl Response<Ack> {
+        self.router.drop_collection(call, name)
+    }
+
+    async fn list_collections(&self, call: Call) -> Result<Vec<(String, Layout)>, RequestError> {
+        let cluster = self.node.cluster()?;
+        self.router.catch_up_with_meta(&cluster, call).await?;
+        let meta = cluster.meta()?;
+        Ok(meta
+            .collections
+            .iter()
+            .map(|(name, it)| (name.to_string(), it.settings.layout))
+            .collect())
+    }
+
+    async fn collection_settings(
+        &self,
+        call: Call,
+        name: String,
+    ) -> Result<Settings, RequestError> {
+        let cluster = self.node.cluster()?;
+        self.router.catch_up_with_meta(&cluster, call).await?;
+        let found = cluster.meta()?.collection(&name).filter(|collection| !collection.dropping);
+        found.map(|collection| collection.settings).ok_or(RequestError::NoSuchCollection { name })
+    }
+
+    async fn describe_collection(
+        &self,
+        call: Call,
+        name: String,
+    ) -> Result<Description, RequestError> {
+        let steps = Steps::new(call);
+        // The settings must be current even if this node's view has the collection.
+        self.router.catch_up_with_meta(&*self.node.cluster()?, steps.read()).await?;
+        let stats = |_| Some(Read::Stats);
+        let read =
+            self.router.read_collection(steps.read(), &name, Consistency::Linearizable, stats);
+        let Some((target, replies)) = read.await? else {
+            return Err(RequestError::NoSuchCollection { name });
+        };
+        let (mut stats, mut revision) = (Stats::default(), None);
+        for reply in replies {
+            let Found::Stats(part) = reply.found else { continue };
+            stats.rows += part.rows;
+            stats.bytes += part.bytes;
+            stats.history_bytes += part.history_bytes;
+            (stats.leases, stats.oldest_revision) = (part.leases, part.oldest_revision);
+            revision = (target.layout() == Layout::Ordered).then_some(reply.revision);
+        }
+        Ok(Description { settings: target.settings, stats, revision })
+    }
+
+    async fn set_history(
+        &self,
+        call: Call,
+        name: String,
+        history: History,
+    ) -> Result<Ack, RequestError> {
+        let (cluster, steps) = (&self.node.cluster()?, Steps::new(call));
+        self.router.require_version(cluster, version::COORDINATION, steps.read().timeout).await?;
+        let change = Change::SetHistory { name: name.clone(), history, if_unset: false };
+        let (result, replay) = self.router.meta_write(cluster, steps.write(), change).await?;
+        match result.verdict {
+            Verdict::NotFound => Err(RequestError::NoSuchCollection { name }),
+            Verdict::Mismatch => Err(RequestError::HistoryRequired { collection: name }),
+            _ => Ok(Ack { replay }),
+        }
+    }
+
+    async fn compact(&self, call: Call, name: String, revision: u64) -> Result<Ack, RequestError> {
+        let (executed, _) = self.router.submit(call, &name, Action::Compact(revision)).await?;
+        match executed.outcome.verdict {
+            Verdict::Done => Ok(Ack { replay: executed.replay }),
+            _ => Err(RequestError::from_outcome(&executed.outcome)),
+        }
+    }
+}

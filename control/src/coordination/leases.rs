@@ -1,0 +1,114 @@
+//! Grants, renews, revokes and reads leases. [`maintenance`](crate::maintenance) expires them.
+
+use api::Verdict;
+use api::action::{Action, LeaseOp};
+use api::collection::Layout;
+use api::encode::Encode;
+use api::outcome::Value;
+use api::query::{Found, Lease, Read};
+use api::row::LeaseId;
+use api::service::{Ack, Call, Consistency, Grant, Granted, Leases, RequestError};
+
+use super::Steps;
+use crate::Control;
+
+impl Leases for Control {
+    async fn grant_lease(
+        &self,
+        call: Call,
+        collection: String,
+        grant: Grant,
+    ) -> Result<Granted, RequestError> {
+        let Grant { id, ttl_ms, owner } = grant;
+        self.change_lease(call, &collection, LeaseOp::Grant { id, ttl_ms, owner }).await
+    }
+
+    async fn renew_lease(
+        &self,
+        call: Call,
+        collection: String,
+        id: LeaseId,
+    ) -> Result<Granted, RequestError> {
+        self.change_lease(call, &collection, LeaseOp::Renew(id)).await
+    }
+
+    async fn revoke_lease(
+        &self,
+        call: Call,
+        collection: String,
+        id: LeaseId,
+    ) -> Result<Ack, RequestError> {
+        let revoked = self.change_lease(call, &collection, LeaseOp::Revoke(id)).await?;
+        Ok(Ack { replay: revoked.replay })
+    }
+
+    async fn lease(
+        &self,
+        call: Call,
+        collection: String,
+        id: LeaseId,
+        keys: bool,
+    ) -> Result<Lease, RequestError> {
+        match self.read_ordered(call, &collection, Read::Lease { id, keys }).await? {
+            Some((Found::Lease(Some(lease)), _)) => Ok(lease),
+            _ => Err(RequestError::NoSuchLease { id }),
+        }
+    }
+
+    async fn list_leases(
+        &self,
+        call: Call,
+        collection: String,
+    ) -> Result<Vec<Lease>, RequestError> {
+        let (steps, mut all) = (Steps::new(call), Vec::<Lease>::new());
+        loop {
+            let read = Read::Leases { after: all.last().map(|lease| lease.id) };
+            let page = self.read_ordered(steps.read(), &collection, read).await?;
+            let Some((Found::Leases { leases, more }, _)) = page else { return Ok(all) };
+            all.extend(leases);
+            if !more {
+                return Ok(all);
+            }
+        }
+    }
+}
+
+impl Control {
+    async fn change_lease(
+        &self,
+        call: Call,
+        collection: &str,
+        op: LeaseOp,
+    ) -> Result<Granted, RequestError> {
+        let (executed, _) = self.router.submit(call, collection, Action::Lease(op)).await?;
+        let outcome = &executed.outcome;
+        match (outcome.verdict, LeaseId::new(outcome.number), &outcome.value) {
+            (Verdict::Done, Some(id), value) => {
+                let ttl =
+                    if let Value::Bytes(ttl) = value { ttl.clone() } else { bytes::Bytes::new() };
+                Ok(Granted {
+                    id,
+                    ttl_ms: u64::from_bytes(ttl).unwrap_or(0),
+                    replay: executed.replay,
+                })
+            }
+            (Verdict::Conflict, Some(id), _) => Err(RequestError::LeaseExists { id }),
+            (Verdict::TooLarge, ..) => Err(RequestError::TooManyLeases),
+            _ => Err(RequestError::from_outcome(outcome)),
+        }
+    }
+
+    /// Reads an ordered collection linearizably. Returns the result with the current revision, or
+    /// `None` if the collection does not exist.
+    pub(super) async fn read_ordered(
+        &self,
+        call: Call,
+        collection: &str,
+        read: Read,
+    ) -> Result<Option<(Found, u64)>, RequestError> {
+        let read = |layout| (layout == Layout::Ordered).then(|| read.clone());
+        let found = self.router.read_collection(call, collection, Consistency::Linearizable, read);
+        let reply = found.await?.and_then(|(_, mut replies)| replies.pop());
+        Ok(reply.map(|reply| (reply.found, reply.revision)))
+    }
+}

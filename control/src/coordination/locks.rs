@@ -1,0 +1,246 @@
+//! Fair locks, built from a lease, a transaction and a watch.
+//!
+//! A contender writes the row `name/<lease>` under its lease. The row with the lowest creation
+//! revision holds the lock, and that revision is its fencing token. Each waiter watches only its
+//! predecessor, so a release wakes one of them.
+//!
+//! # Invariants
+//!
+//! * LOCK-1: a contender is told that it holds the lock only by a read that shows its own row first
+//!   in the queue. Its lease may have expired while it waited.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use failpoints::InjectedBug;
+use futures::StreamExt;
+use tokio::time::{sleep, timeout_at};
+
+use api::query::{Found, Read};
+use api::row::{KeyRange, LeaseId, Lifetime, Row};
+use api::service::{
+    Ack, Applied, Call, Granted, Holder, Holders, Leases, LockLease, LockName, LockRequest,
+    LockState, Locks, RequestError, Response, Transaction, Watch, WatchRequest,
+};
+use api::txn::{Compare, Operand, RangeRead, Relation, Txn, TxnOp};
+use api::watch::EventKind;
+use api::{Condition, GroupId, Operation, Unavailable, limits};
+
+use super::{Steps, observe, transaction};
+use crate::Control;
+
+/// The pause before the queue is read again after a watch has failed.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// The contenders for a lock at one revision, in order: each one's token and key.
+pub(super) struct Queue {
+    pub(super) contenders: BTreeSet<(u64, Bytes)>,
+    pub(super) revision: u64,
+}
+
+impl Locks for Control {
+    async fn lock(&self, call: Call, request: LockRequest) -> Result<LockState, RequestError> {
+        let (collection, steps) = (request.lock.collection.clone(), Steps::new(call));
+        let is_new = matches!(request.lease, LockLease::New(_));
+        let lease = match request.lease.clone() {
+            LockLease::New(grant) => {
+                self.grant_lease(steps.write_step("grant"), collection, grant).await?
+            }
+            LockLease::Existing(id) => self.renew_lease(steps.read(), collection, id).await?,
+        };
+        // After the first write, only a failure that leaves nothing behind is "not applied".
+        let unknown = |error: RequestError| match error {
+            RequestError::Locked | RequestError::NoSuchLease { .. } => error,
+            _ if error.applied() == Applied::Unknown => error,
+            _ => Unavailable::Unknown { group: GroupId::META, waited: steps.started.elapsed() }
+                .into(),
+        };
+        let joined = self.join(&steps, &request, lease.id).await;
+        let joined = if is_new { joined.map_err(unknown)? } else { joined? };
+        self.acquire(&steps, &request, lease, joined).await.map_err(unknown)
+    }
+
+    async fn unlock(
+        &self,
+        call: Call,
+        lock: LockName,
+        lease: LeaseId,
+    ) -> Result<Ack, RequestError> {
+        let steps = Steps::new(call);
+        if self.router.resolve(steps.read(), &lock.collection).await?.is_none() {
+            return Ok(Ack { replay: false });
+        }
+        let delete = TxnOp::Delete { range: KeyRange::key(lock.key(lease)), previous: false };
+        let txn = valid(&lock, Txn { then: vec![delete], ..Txn::default() });
+        let deleted = transaction::run(&self.router, steps.write(), &txn).await?;
+        Ok(Ack { replay: deleted.replay })
+    }
+
+    async fn lock_holder(
+        &self,
+        call: Call,
+        lock: LockName,
+    ) -> Result<Option<Holder>, RequestError> {
+        let steps = Steps::new(call);
+        let Some(queue) = self.read_queue(&steps, &lock).await? else { return Ok(None) };
+        self.read_holder(steps.read(), &lock, &queue).await
+    }
+
+    fn observe_lock(&self, call: Call, lock: LockName) -> impl Response<Holders> {
+        observe::open(self.shared(), call, lock)
+    }
+}
+
+impl Control {
+    /// Writes the contender's row unless it exists. Returns whether this request wrote it.
+    async fn join(
+        &self,
+        steps: &Steps,
+        request: &LockRequest,
+        lease: LeaseId,
+    ) -> Result<bool, RequestError> {
+        let (key, value) = (request.lock.key(lease), request.value.clone());
+        let (range, relation) = (KeyRange::key(key.clone()), Relation::Equal);
+        let operation = Operation::Put { key, value, condition: Condition::Always };
+        let txn = Txn {
+            compare: vec![Compare { range, relation, operand: Operand::Created(0) }],
+            then: vec![TxnOp::Write {
+                operation,
+                lifetime: Lifetime::Lease(lease),
+                previous: false,
+            }],
+            otherwise: Vec::new(),
+        };
+        let txn = valid(&request.lock, txn);
+        Ok(transaction::run(&self.router, steps.write_step("join"), &txn).await?.succeeded)
+    }
+
+    /// Waits for the contender's turn, or leaves the queue if it is not to wait.
+    async fn acquire(
+        &self,
+        steps: &Steps,
+        request: &LockRequest,
+        lease: Granted,
+        joined: bool,
+    ) -> Result<LockState, RequestError> {
+        let (lock, key) = (&request.lock, request.lock.key(lease.id));
+        let state =
+            |token| LockState { lease: lease.id, ttl_ms: lease.ttl_ms, key: key.clone(), token };
+        // The caller needs time to receive the response, and to renew its lease with the next call.
+        let deadline = steps.started
+            + (steps.call.timeout * 3 / 4).min(Duration::from_millis(lease.ttl_ms / 3));
+        let mut token = None;
+        loop {
+            let queue = self
+                .read_queue(steps, lock)
+                .await?
+                .ok_or(RequestError::NoSuchLease { id: lease.id })?;
+            let own = queue.contenders.iter().find(|(_, its)| *its == key).map(|(token, _)| *token);
+            token = own.or(token.filter(|_| InjectedBug::LockWithoutOwnRow.is_active()));
+            let ahead =
+                token.map(|token| queue.contenders.range(..(token, key.clone())).next_back());
+            match ahead {
+                Some(None) => return Ok(state(token)),
+                Some(Some((_, predecessor))) if request.wait => {
+                    let deleted = self.wait_for_delete(steps, lock, predecessor, queue.revision);
+                    if timeout_at(deadline, deleted).await.is_err() {
+                        return Ok(state(None));
+                    }
+                }
+                // The lease has ended, or the row was deleted. The caller's next request finds out.
+                None if request.wait => return Ok(state(None)),
+                _ => break,
+            }
+        }
+        let left = match request.lease {
+            LockLease::New(_) => {
+                self.revoke_lease(steps.write_step("leave"), lock.collection.clone(), lease.id)
+                    .await
+            }
+            LockLease::Existing(_) if joined => {
+                self.unlock(steps.write_step("leave"), lock.clone(), lease.id).await
+            }
+            LockLease::Existing(_) => return Err(RequestError::Locked),
+        };
+        match left {
+            Ok(_) | Err(RequestError::NoSuchLease { .. }) => Err(RequestError::Locked),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns once `key` was deleted after `revision`, or the watch has failed.
+    async fn wait_for_delete(&self, steps: &Steps, lock: &LockName, key: &Bytes, revision: u64) {
+        let request = watch_request(lock, KeyRange::key(key.clone()), revision);
+        if let Ok(mut messages) = self.watch(steps.read(), request).await {
+            while let Some(Ok(message)) = messages.next().await {
+                if message.events.iter().any(|event| event.kind != EventKind::Put) {
+                    return;
+                }
+            }
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+
+    /// Reads a lock's queue. Returns `None` if the collection does not exist.
+    pub(super) async fn read_queue(
+        &self,
+        steps: &Steps,
+        lock: &LockName,
+    ) -> Result<Option<Queue>, RequestError> {
+        let (mut range, mut revision) = (KeyRange::prefix(lock.prefix()), None);
+        let (mut contenders, limit) =
+            (BTreeSet::new(), limits::RANGE_ROWS_MAX.try_into().unwrap_or(u32::MAX));
+        loop {
+            let read =
+                Read::Rows(RangeRead { range: range.clone(), revision, limit, keys_only: true });
+            let page = self.read_ordered(steps.read(), &lock.collection, read).await?;
+            let Some((Found::Rows { rows, more }, current)) = page else { return Ok(None) };
+            let revision = *revision.get_or_insert(current);
+            contenders.extend(rows.iter().filter_map(|row| contender(lock, row)));
+            match rows.last().filter(|_| more) {
+                Some(last) => range = range.after(&last.key),
+                None => return Ok(Some(Queue { contenders, revision })),
+            }
+        }
+    }
+
+    /// Reads the row of the first contender, at the queue's revision.
+    pub(super) async fn read_holder(
+        &self,
+        call: Call,
+        lock: &LockName,
+        queue: &Queue,
+    ) -> Result<Option<Holder>, RequestError> {
+        let Some((token, key)) = queue.contenders.first().cloned() else { return Ok(None) };
+        let read = Read::Rows(RangeRead { revision: Some(queue.revision), ..RangeRead::key(key) });
+        let Some((Found::Rows { mut rows, .. }, _)) =
+            self.read_ordered(call, &lock.collection, read).await?
+        else {
+            return Ok(None);
+        };
+        Ok(rows.pop().map(|row| Holder {
+            lease: row.lease(),
+            key: row.key,
+            value: row.value,
+            token,
+        }))
+    }
+}
+
+/// The token and key of a row below the lock's prefix. A key with a further `/` belongs to another
+/// lock, or lock `a/b` would block lock `a`.
+pub(super) fn contender(lock: &LockName, row: &Row) -> Option<(u64, Bytes)> {
+    let is_direct = !row.key.get(lock.name.len() + 1..)?.contains(&b'/');
+    is_direct.then_some((row.lineage?.created, row.key.clone()))
+}
+
+pub(super) fn watch_request(lock: &LockName, range: KeyRange, revision: u64) -> WatchRequest {
+    let (collection, cursor) = (lock.collection.clone(), Some(revision.to_string()));
+    WatchRequest { collection, range, cursor, previous: true, may_enable_history: false }
+}
+
+fn valid(lock: &LockName, txn: Txn) -> Transaction {
+    Transaction::new(lock.collection.clone(), txn, limits::VALUE_BYTES_HARD_MAX)
+        .expect("the server has checked the lock's name and value")
+}

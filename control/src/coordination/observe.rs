@@ -1,0 +1,78 @@
+//! Streams the successive holders of a lock, by applying a watch's events to its queue.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use futures::StreamExt;
+
+use api::row::KeyRange;
+use api::service::{Call, Holder, Holders, LockName, RequestError, Watch, WatchStream};
+use api::watch::{Event, EventKind};
+use raft::request::INTERNAL_CALL;
+
+use super::Steps;
+use super::locks::{Queue, contender, watch_request};
+use crate::Control;
+
+struct Observer {
+    control: Arc<Control>,
+    lock: LockName,
+    queue: Queue,
+    holder: Option<Holder>,
+    messages: WatchStream,
+    /// Events that were received, but not applied yet.
+    events: VecDeque<Arc<Event>>,
+}
+
+pub(super) async fn open(
+    control: Arc<Control>,
+    call: Call,
+    lock: LockName,
+) -> Result<Holders, RequestError> {
+    let steps = Steps::new(call);
+    let missing = || RequestError::NoSuchCollection { name: lock.collection.clone() };
+    let queue = control.read_queue(&steps, &lock).await?.ok_or_else(missing)?;
+    let holder = control.read_holder(steps.read(), &lock, &queue).await?;
+    let request = watch_request(&lock, KeyRange::prefix(lock.prefix()), queue.revision);
+    let messages = control.watch(steps.read(), request).await?;
+    let observer = Observer { control, lock, queue, holder, messages, events: VecDeque::new() };
+    let holders = futures::stream::try_unfold(observer, |mut observer| async move {
+        observer.next().await.map(|holder| Some((holder, observer)))
+    });
+    Ok(holders.boxed())
+}
+
+impl Observer {
+    /// Returns the holder after the next revision that changes it, or at the watch's next progress
+    /// message. The watch starts with one of those.
+    async fn next(&mut self) -> Result<Option<Holder>, RequestError> {
+        loop {
+            let Some(revision) = self.events.front().map(|event| event.row.version) else {
+                let message = self.messages.next().await.ok_or(api::Unavailable::Stopping)??;
+                if message.events.is_empty() {
+                    return Ok(self.holder.clone());
+                }
+                self.events.extend(message.events);
+                continue;
+            };
+            let (first, mut is_rewritten) = (self.queue.contenders.first().cloned(), false);
+            while let Some(event) = self.events.pop_front_if(|event| event.row.version == revision)
+            {
+                if event.kind == EventKind::Put {
+                    is_rewritten |= first.as_ref().is_some_and(|(_, key)| *key == event.row.key);
+                    self.queue.contenders.extend(contender(&self.lock, &event.row));
+                } else if let Some(gone) =
+                    event.previous.as_ref().and_then(|row| contender(&self.lock, row))
+                {
+                    self.queue.contenders.remove(&gone);
+                }
+            }
+            self.queue.revision = revision;
+            if is_rewritten || first.as_ref() != self.queue.contenders.first() {
+                self.holder =
+                    self.control.read_holder(INTERNAL_CALL, &self.lock, &self.queue).await?;
+                return Ok(self.holder.clone());
+            }
+        }
+    }
+}

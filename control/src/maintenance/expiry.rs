@@ -1,0 +1,69 @@
+//! Proposes the expiry of rows and leases when they are due.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use api::action::Maintenance;
+use disk::Fault;
+use state::View;
+
+use super::timers::Timers;
+use super::{COMMANDS_MAX, Maintainer, Partition, Served};
+use crate::control_loop::{ControlLoop, Step, StepResult};
+
+/// How often the leader checks while its group has TTLs or leases.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// While it works off a backlog, the loop leaves as much time to clients as it takes itself.
+const THROTTLE_PERCENT: u32 = 100;
+
+impl Maintainer<'_> {
+    /// Runs on every replica, because followers time leases too. Only the leader proposes.
+    pub(super) async fn run_expiry(self) {
+        let timers = Mutex::new(Timers::default());
+        let control_loop = ControlLoop::on_apply(self.group, POLL_INTERVAL);
+        control_loop.throttled(THROTTLE_PERCENT).run(|| self.expire(&timers)).await;
+    }
+
+    async fn expire(&self, timers: &Mutex<Timers>) -> StepResult {
+        let (group, now) = (self.group, Instant::now());
+        let summary = group.read(|view| Ok(view.summary().clone()))?;
+        timers.lock().observe(&summary);
+        let has_work = summary.lease_count() > 0 || summary.expiries().next().is_some();
+        if !has_work || group.leader() != Some(self.cluster.me) {
+            return Ok(Step::Parked);
+        }
+        let now_ms = group.stamp_ms(0);
+        let due = || group.read(|view| due(view, &timers.lock(), now, now_ms));
+        // What becomes due meanwhile waits for the next poll, so that steps stay large.
+        Ok(Step::after(self.propose(due()?).await? && !due()?.is_empty()))
+    }
+}
+
+/// The steps that are due at `now`, which is `now_ms` in group time.
+fn due(
+    view: &View,
+    timers: &Timers,
+    now: Instant,
+    now_ms: u64,
+) -> Result<Vec<(Partition, Maintenance)>, Fault> {
+    let (summary, mut served, mut steps) = (view.summary(), Served::new(view), Vec::new());
+    for (key @ (shard, collection, lease), renewal, ms) in timers.fired(now) {
+        let is_current = summary.lease(key).is_some_and(|it| it.id == renewal);
+        if steps.len() == COMMANDS_MAX {
+            break;
+        } else if is_current && served.contains((shard, collection))? {
+            steps.push(((shard, collection), Maintenance::Elapse { lease, renewal, ms }));
+        }
+    }
+    for (_, partition) in summary.expiries().take_while(|(expiry_ms, _)| *expiry_ms <= now_ms) {
+        if steps.len() == 2 * COMMANDS_MAX {
+            break;
+        } else if served.contains(partition)? {
+            steps.push((partition, Maintenance::Expire));
+        }
+    }
+    Ok(steps)
+}

@@ -1,0 +1,88 @@
+//! Background work in data groups: expires rows and leases, and starts, stops and trims history.
+//!
+//! The leader decides from its view what is due, and proposes it as ordinary commands. They queue
+//! with clients' commands, and ownership and fences are checked when they are applied. Each command
+//! is harmless if it is repeated or late, so a former leader can do no damage.
+
+mod expiry;
+mod history;
+mod timers;
+
+use std::collections::BTreeMap;
+
+use api::action::{Action, Maintenance};
+use api::{
+    CollectionId, Command, CommandResult, Fingerprint, Header, RequestClass, RequestId, ShardId,
+    Unavailable,
+};
+use disk::Fault;
+use raft::Node;
+use raft::group::Group;
+use raft::group::view::Cluster;
+use raft::group::writer::Origin;
+use raft::request::INTERNAL_CALL;
+use state::View;
+
+pub(crate) use history::ShortHistories;
+
+/// The most commands of one kind in one step. Their log entry has a budget of rows as well.
+const COMMANDS_MAX: usize = 256;
+
+/// One collection in one shard.
+type Partition = (ShardId, CollectionId);
+
+/// The maintenance of one data group on one node.
+#[derive(Clone, Copy)]
+pub(crate) struct Maintainer<'a> {
+    pub(crate) node: &'a Node,
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) group: &'a Group,
+    pub(crate) short_histories: &'a ShortHistories,
+}
+
+impl Maintainer<'_> {
+    /// Runs until the group stops.
+    pub(crate) async fn run(self) {
+        tokio::join!(biased; self.run_expiry(), self.run_history());
+    }
+
+    /// Proposes the steps, and waits until this node's view shows their effect. Returns whether any
+    /// of them ran.
+    async fn propose(&self, steps: Vec<(Partition, Maintenance)>) -> Result<bool, Unavailable> {
+        if steps.is_empty() {
+            return Ok(false);
+        }
+        let encode = |((shard, collection), step)| {
+            // Maintenance is not deduplicated, so the id and the time are never read.
+            let (id, class, fingerprint) =
+                (RequestId([0; 16]), RequestClass::Internal, Fingerprint(0));
+            let header = Header { id, class, issued_at_ms: 0, fingerprint, shard, collection };
+            Command { header, action: Action::Maintain(step) }.encode()
+        };
+        let commands = steps.into_iter().map(encode).collect();
+        let results =
+            self.group.writer.write(commands, Origin::Peer, INTERNAL_CALL.timeout).await?;
+        self.group.store.settle().await.map_err(|_| Unavailable::Stopping)?;
+        Ok(results.iter().any(|result| matches!(result, CommandResult::Executed { .. })))
+    }
+}
+
+/// Remembers for one view which partitions accept commands.
+struct Served<'v> {
+    view: &'v View,
+    known: BTreeMap<Partition, bool>,
+}
+
+impl<'v> Served<'v> {
+    fn new(view: &'v View) -> Self {
+        Self { view, known: BTreeMap::new() }
+    }
+
+    fn contains(&mut self, partition: Partition) -> Result<bool, Fault> {
+        if let Some(known) = self.known.get(&partition) {
+            return Ok(*known);
+        }
+        let is_served = self.view.serves(partition.0)? && self.view.fence(partition.1)?.is_none();
+        Ok(*self.known.entry(partition).or_insert(is_served))
+    }
+}

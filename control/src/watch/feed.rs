@@ -1,0 +1,185 @@
+//! Reads the new changes of one collection in one group once, for all watchers on this node.
+//!
+//! A feed exists while it has subscribers, and follows the shards that they have brought. Each read
+//! makes the group's state commit, so reads are spaced out. It lets go of a subscriber that is slow
+//! or whose shard has left, and of all of them after an error. They then read for themselves.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until};
+
+use api::query::{Found, Query, QueryError, Read, Reply};
+use api::row::KeyRange;
+use api::watch::{Event, Positions};
+use api::{CollectionId, GroupId, ShardSet};
+use raft::Node;
+use raft::request::lookup::{self, Freshness};
+
+use super::Subject;
+use super::subscribers::Subscribers;
+
+/// The shortest time between the starts of two reads, unless the first was a full page.
+const READ_INTERVAL: Duration = Duration::from_millis(10);
+
+/// How often a feed confirms that the group has a leader, and that its replica is current.
+const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The pause after a read that failed.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// The timeout of one read on a local network.
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The feeds of one node. The map's lock is taken before a feed's.
+#[derive(Default)]
+pub(crate) struct Feeds(Mutex<BTreeMap<(GroupId, CollectionId), Arc<Mutex<Feed>>>>);
+
+struct Feed {
+    /// How far it has read.
+    positions: Positions,
+    confirmed_at: Instant,
+    subscribers: Subscribers,
+}
+
+/// A lane's place in a feed.
+pub(super) struct Subscription {
+    feed: Arc<Mutex<Feed>>,
+    id: u64,
+    wake: Arc<Notify>,
+}
+
+/// What a feed had queued for a subscriber.
+pub(super) struct Delivery {
+    pub(super) events: Vec<Arc<Event>>,
+    /// The subscriber's positions after those events.
+    pub(super) positions: Positions,
+    /// When the feed last confirmed the leader, or `None` if it has let the subscriber go.
+    pub(super) confirmed_at: Option<Instant>,
+}
+
+/// Subscribes a lane that has just read all of its shards up to `position`. Fails if the feed has
+/// moved past that meanwhile.
+pub(super) fn subscribe(
+    subject: &Subject,
+    gid: GroupId,
+    positions: &Positions,
+    position: u64,
+) -> Option<Subscription> {
+    let (key, shards, mut feeds) =
+        ((gid, subject.collection), positions.shards(), subject.feeds.0.lock());
+    let feed = Arc::clone(feeds.entry(key).or_insert_with(|| {
+        let (positions, subscribers) = Default::default();
+        let feed =
+            Arc::new(Mutex::new(Feed { positions, confirmed_at: Instant::now(), subscribers }));
+        let (node, feeds) = (Arc::clone(&subject.node), Arc::clone(&subject.feeds));
+        subject.node.spawn(run(node, feeds, key, Arc::clone(&feed)));
+        feed
+    }));
+    let mut state = feed.lock();
+    if state.positions.of(shards).highest() > Some(position) {
+        return None;
+    }
+    let new = shards - state.positions.shards();
+    state.positions.advance(new, position);
+    let (id, wake) = state.subscribers.add(subject.range.clone(), positions.clone());
+    drop(state);
+    Some(Subscription { feed, id, wake })
+}
+
+impl Subscription {
+    /// Waits up to `timeout` for events, and takes all that are queued.
+    pub(super) async fn receive(&self, timeout: Duration) -> Delivery {
+        let _woken_or_due = tokio::time::timeout(timeout, self.wake.notified()).await;
+        let Feed { positions, confirmed_at, subscribers } = &mut *self.feed.lock();
+        let (events, positions, is_attached) = subscribers.take(self.id, positions);
+        Delivery { events, positions, confirmed_at: is_attached.then_some(*confirmed_at) }
+    }
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        self.feed.lock().subscribers.remove(self.id);
+    }
+}
+
+/// The deadline of a read that starts now.
+pub(super) fn read_deadline(node: &Node) -> Instant {
+    Instant::now() + READ_TIMEOUT + 6 * node.peers.round_trips().cluster
+}
+
+async fn run(
+    node: Arc<Node>,
+    feeds: Arc<Feeds>,
+    key: (GroupId, CollectionId),
+    feed: Arc<Mutex<Feed>>,
+) {
+    let (gid, collection) = key;
+    let mut applied = None;
+    loop {
+        let (after, confirmed_at) = {
+            let (mut feeds, feed) = (feeds.0.lock(), feed.lock());
+            if !feed.subscribers.any_attached() {
+                feeds.remove(&key);
+                return;
+            }
+            (feed.positions.clone(), feed.confirmed_at)
+        };
+        let (started, shards) = (Instant::now(), after.shards());
+        let freshness = match applied.take().filter(|_| started < confirmed_at + CONFIRM_INTERVAL) {
+            Some(index) => Freshness::After(index),
+            None => Freshness::Linearizable,
+        };
+        let read = Read::Changes { range: KeyRange::default(), after: Some(after), previous: true };
+        let query = Query { collection, shards, read };
+        let next = match lookup::send(&node, gid, query, freshness, read_deadline(&node)).await {
+            Ok(Ok(Reply {
+                served,
+                applied: index,
+                found: Found::Changes { events, position, more },
+                ..
+            })) => {
+                let mut feed = feed.lock();
+                if freshness == Freshness::Linearizable {
+                    feed.confirmed_at = Instant::now();
+                }
+                feed.release(shards - served);
+                feed.publish(events, served, position);
+                applied = Some(if more { 0 } else { index });
+                if more { started } else { started + READ_INTERVAL }
+            }
+            // A replica that is behind proves nothing. The next read is linearizable.
+            Ok(Err(_)) if freshness != Freshness::Linearizable => started,
+            Ok(Err(QueryError::NotOwner)) => {
+                feed.lock().release(shards);
+                started
+            }
+            Ok(_) => {
+                feed.lock().release(ShardSet::ALL);
+                started
+            }
+            Err(_) => Instant::now() + RETRY_PAUSE,
+        };
+        sleep_until(next).await;
+    }
+}
+
+impl Feed {
+    fn publish(&mut self, events: Vec<Event>, served: ShardSet, position: u64) {
+        for event in events {
+            self.subscribers.deliver(&Arc::new(event), &self.positions, served);
+        }
+        self.positions.advance(served, position);
+    }
+
+    /// Stops following `shards`, and lets go of their subscribers.
+    fn release(&mut self, shards: ShardSet) {
+        if !shards.is_empty() {
+            self.subscribers.detach_from(shards, &self.positions);
+            self.positions = self.positions.of(ShardSet::ALL - shards);
+        }
+    }
+}

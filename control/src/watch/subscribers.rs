@@ -1,0 +1,215 @@
+//! Queues a feed's events for the subscribers whose keys they concern.
+//!
+//! Subscribers of a key or a prefix are found by lookups, so an event costs little however many
+//! others there are. Only those of other ranges are checked one by one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::Notify;
+
+use api::ShardSet;
+use api::row::KeyRange;
+use api::watch::{Event, Positions};
+
+/// A subscriber with this much queued is detached at the end of the current version.
+const QUEUE_BYTES_MAX: usize = 256 << 10;
+
+/// The subscribers of one feed.
+#[derive(Default)]
+pub(super) struct Subscribers {
+    all: BTreeMap<u64, Subscriber>,
+    next_id: u64,
+    /// The attached subscribers.
+    index: Index,
+}
+
+struct Subscriber {
+    range: KeyRange,
+    /// Where it joined. Events up to there are not for it.
+    joined: Positions,
+    events: Vec<Arc<Event>>,
+    bytes: usize,
+    wake: Arc<Notify>,
+    /// Its positions after the queued events, once it is detached.
+    detached_at: Option<Positions>,
+}
+
+#[derive(Default)]
+struct Index {
+    keys: BTreeMap<Bytes, BTreeSet<u64>>,
+    /// By the length of the prefix.
+    prefixes: BTreeMap<usize, BTreeMap<Bytes, BTreeSet<u64>>>,
+    ranges: BTreeMap<u64, KeyRange>,
+}
+
+impl Subscribers {
+    pub(super) fn add(&mut self, range: KeyRange, joined: Positions) -> (u64, Arc<Notify>) {
+        let (id, wake) = (self.next_id, Arc::new(Notify::new()));
+        self.next_id += 1;
+        self.index.insert(id, &range);
+        let (events, bytes, detached_at) = Default::default();
+        self.all.insert(
+            id,
+            Subscriber { range, joined, events, bytes, wake: Arc::clone(&wake), detached_at },
+        );
+        (id, wake)
+    }
+
+    pub(super) fn remove(&mut self, id: u64) {
+        if let Some(subscriber) = self.all.remove(&id) {
+            self.index.remove(id, &subscriber.range);
+        }
+    }
+
+    pub(super) fn any_attached(&self) -> bool {
+        let Index { keys, prefixes, ranges } = &self.index;
+        !(keys.is_empty() && prefixes.is_empty() && ranges.is_empty())
+    }
+
+    /// Takes a subscriber's events. Returns them with its positions after them, and whether it is
+    /// still attached. `feed` is how far the feed has read.
+    pub(super) fn take(&mut self, id: u64, feed: &Positions) -> (Vec<Arc<Event>>, Positions, bool) {
+        let subscriber = self.all.get_mut(&id).expect("a subscription outlives its subscriber");
+        subscriber.bytes = 0;
+        let events = std::mem::take(&mut subscriber.events);
+        match &subscriber.detached_at {
+            Some(positions) => (events, positions.clone(), false),
+            None => (events, feed.of(subscriber.joined.shards()), true),
+        }
+    }
+
+    /// Queues the next event of a page. `feed` is how far the feed had read before that page, which
+    /// covers the shards `served`.
+    pub(super) fn deliver(&mut self, event: &Arc<Event>, feed: &Positions, served: ShardSet) {
+        let (version, mut slow) = (event.row.version, Vec::new());
+        for id in self.index.matching(&event.row.key) {
+            let Some(subscriber) = self.all.get_mut(&id) else { continue };
+            if subscriber.joined.get(event.shard).is_none_or(|joined| version <= joined) {
+                continue;
+            }
+            let is_new_version =
+                subscriber.events.last().is_some_and(|it| it.row.version != version);
+            if is_new_version && subscriber.bytes >= QUEUE_BYTES_MAX {
+                slow.push(id);
+                continue;
+            }
+            if subscriber.events.is_empty() {
+                subscriber.wake.notify_one();
+            }
+            subscriber.bytes += event.bytes();
+            subscriber.events.push(Arc::clone(event));
+        }
+        for id in slow {
+            let mut positions = feed.clone();
+            positions.advance(served, version - 1);
+            self.detach(id, &positions);
+        }
+    }
+
+    /// Detaches the subscribers of any of `shards`.
+    pub(super) fn detach_from(&mut self, shards: ShardSet, feed: &Positions) {
+        let affected = self.all.iter().filter(|(_, it)| it.joined.shards().overlaps(shards));
+        for id in Vec::from_iter(affected.map(|(id, _)| *id)) {
+            self.detach(id, feed);
+        }
+    }
+
+    fn detach(&mut self, id: u64, feed: &Positions) {
+        let Some(subscriber) = self.all.get_mut(&id).filter(|it| it.detached_at.is_none()) else {
+            return;
+        };
+        subscriber.detached_at = Some(feed.of(subscriber.joined.shards()));
+        subscriber.wake.notify_one();
+        self.index.remove(id, &subscriber.range);
+    }
+}
+
+impl Index {
+    fn insert(&mut self, id: u64, range: &KeyRange) {
+        if let Some(key) = range.as_key() {
+            self.keys.entry(key.clone()).or_default().insert(id);
+        } else if let Some(prefix) = range.as_prefix() {
+            self.prefixes
+                .entry(prefix.len())
+                .or_default()
+                .entry(prefix.clone())
+                .or_default()
+                .insert(id);
+        } else {
+            self.ranges.insert(id, range.clone());
+        }
+    }
+
+    fn remove(&mut self, id: u64, range: &KeyRange) {
+        let remove_from = |map: &mut BTreeMap<Bytes, BTreeSet<u64>>| {
+            if map.get_mut(&range.start).is_some_and(|ids| ids.remove(&id) && ids.is_empty()) {
+                map.remove(&range.start);
+            }
+            map.is_empty()
+        };
+        remove_from(&mut self.keys);
+        if self.prefixes.get_mut(&range.start.len()).is_some_and(remove_from) {
+            self.prefixes.remove(&range.start.len());
+        }
+        self.ranges.remove(&id);
+    }
+
+    fn matching(&self, key: &[u8]) -> impl Iterator<Item = u64> {
+        let prefixes = self
+            .prefixes
+            .range(..=key.len())
+            .filter_map(|(length, it)| it.get(key.get(..*length)?));
+        let ranges = self.ranges.iter().filter(|(_, range)| range.contains(key)).map(|(id, _)| id);
+        self.keys.get(key).into_iter().chain(prefixes).flatten().chain(ranges).copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::ShardId;
+    use api::row::Row;
+    use api::watch::EventKind;
+
+    use super::*;
+
+    fn event(key: &'static str, version: u64, bytes: usize) -> Arc<Event> {
+        let row = Row { key: key.into(), value: vec![0; bytes].into(), version, ..Row::default() };
+        Arc::new(Event { shard: ShardId(0), kind: EventKind::Put, row, previous: None })
+    }
+
+    fn at(position: u64) -> Positions {
+        Positions::uniform(ShardSet::ALL, position)
+    }
+
+    #[test]
+    fn an_event_reaches_the_subscribers_of_its_key_that_joined_before_it() {
+        let mut subscribers = Subscribers::default();
+        let between = KeyRange { start: "aa".into(), end: Some("c".into()) };
+        let ranges =
+            [KeyRange::key("a".into()), KeyRange::prefix("a".into()), between, KeyRange::default()];
+        let ids = ranges.map(|range| subscribers.add(range, at(1)).0);
+        for (key, version) in [("a", 1), ("a", 2), ("ab", 3), ("b", 4), ("c", 5)] {
+            subscribers.deliver(&event(key, version, 0), &at(0), ShardSet::ALL);
+        }
+        let versions = ids.map(|id| {
+            Vec::from_iter(subscribers.take(id, &at(5)).0.iter().map(|it| it.row.version))
+        });
+        assert_eq!(versions, [vec![2], vec![2, 3], vec![3, 4], vec![2, 3, 4, 5]]);
+        ids.into_iter().for_each(|id| subscribers.remove(id));
+        assert!(!subscribers.any_attached());
+    }
+
+    #[test]
+    fn a_slow_subscriber_is_detached_after_a_whole_version() {
+        let mut subscribers = Subscribers::default();
+        let (id, _) = subscribers.add(KeyRange::default(), at(0));
+        for (key, version) in [("a", 1), ("b", 1), ("a", 4), ("a", 5)] {
+            subscribers.deliver(&event(key, version, QUEUE_BYTES_MAX), &at(0), ShardSet::ALL);
+        }
+        let (events, positions, is_attached) = subscribers.take(id, &at(5));
+        assert_eq!((events.len(), positions, is_attached), (2, at(3), false));
+        assert!(!subscribers.any_attached());
+    }
+}
