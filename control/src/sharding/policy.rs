@@ -2,10 +2,12 @@
 //!
 //! A pinned shard goes to its group. The other shards are spread over the groups that are not
 //! leaving, with as few moves as possible, until the groups' shard counts differ by at most one.
+//! The shard of an ordered collection may be far larger than the others, so it moves last and alone.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use api::collection::Layout;
 use api::reshard::Reshard;
 use api::topology::GroupState;
 use api::{GroupId, ShardSet};
@@ -52,8 +54,13 @@ pub(super) fn wanted(meta: &MetaState) -> Wanted {
     let (free, groups) = (held.keys().map(count).sum::<usize>(), staying.len());
     let share = |(rank, gid)| (gid, free / groups + usize::from(rank < free % groups));
     let shares = BTreeMap::from_iter(staying.into_iter().enumerate().map(share));
-    let surplus = held.iter().flat_map(|(&from, shards)| {
-        shards.iter().skip(shares.get(&from).copied().unwrap_or(0)).map(move |shard| (from, shard))
+    let ordered = ordered_shards(meta);
+    let surplus = held.iter().flat_map(|(&from, &shards)| {
+        let kept_first = Vec::from_iter((shards & ordered).iter().chain((shards - ordered).iter()));
+        kept_first
+            .into_iter()
+            .skip(shares.get(&from).copied().unwrap_or(0))
+            .map(move |shard| (from, shard))
     });
     let vacant = shares.iter().flat_map(|(to, share)| (count(to)..*share).map(|_| *to));
     for ((from, shard), to) in surplus.zip(vacant) {
@@ -87,6 +94,7 @@ pub(super) fn next(
             meta.groups.iter().filter(|to| is(**to, GroupState::Active) && can(from, **to));
         Some(((from, *others.min_by_key(|to| meta.owned_by(**to).len())?), shards - pinned))
     }));
+    let ordered = ordered_shards(meta);
     wanted.into_iter().chain(detours).find_map(|((from, to), shards)| {
         let is_free = !sends(from) && !receives(to) && meta.groups.contains(&to) && can(from, to);
         let owned = is_free.then(|| meta.owned_by(from))?;
@@ -94,12 +102,22 @@ pub(super) fn next(
         let busy = sharding.moves.values().filter(|it| it.occupies(from) || it.occupies(to));
         let shards = busy.fold(shards & owned, |shards, it| shards - it.shards);
         let shards = if shards.overlaps(pinned) { shards & pinned } else { shards };
+        let (shards, shards_max) = match shards - ordered {
+            small if small.is_empty() => (shards, 1),
+            small => (small, SHARDS_MAX),
+        };
         let each = bytes.get(&from).copied().unwrap_or(0) / owned.len().max(1) as u64;
-        let fit = usize::try_from(MOVE_BYTES / each.max(1)).unwrap_or(usize::MAX).min(SHARDS_MAX);
+        let fit = usize::try_from(MOVE_BYTES / each.max(1)).unwrap_or(usize::MAX).min(shards_max);
         // Halve the move after each abort. A smaller one may fit the target, or catch up with the
         // writers.
         let most = fit.unbounded_shr(sharding.abort(from, to).map_or(0, |it| it.times)).max(1);
         let shards = ShardSet::from_iter(shards.iter().take(most));
         (!shards.is_empty()).then_some(Reshard::Begin { from, to, shards })
     })
+}
+
+/// The shards that hold an ordered collection.
+fn ordered_shards(meta: &MetaState) -> ShardSet {
+    let ordered = meta.collections.iter().filter(|(_, it)| it.settings.layout == Layout::Ordered);
+    ordered.map(|(name, _)| Layout::Ordered.shard(name, b"")).collect()
 }

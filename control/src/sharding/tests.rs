@@ -7,13 +7,14 @@ use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
 
+use api::collection::{Layout, Settings};
 use api::limits::SHARDS;
 use api::reshard::{Reshard, Size};
 use api::topology::{GroupState, Topology};
 use api::version;
 use api::{ClusterId, Epoch, GroupId, Member, NodeId, ShardId, ShardSet, Verdict};
 use state::MetaState;
-use state::meta::{Bootstrap, ShardOwner};
+use state::meta::{Bootstrap, Collection, ShardOwner};
 
 use super::policy::{self, MOVES_MAX, SHARDS_MAX};
 
@@ -301,4 +302,30 @@ fn a_dead_group_holds_up_only_what_it_gives_or_takes() {
         model.dead = None;
         model.converge();
     }
+}
+
+#[test]
+fn the_shards_of_ordered_collections_move_last_and_alone() {
+    let mut model = Model::new(1, 0);
+    let names = ["a", "b", "c"];
+    for (id, name) in (1..).zip(names) {
+        let (id, settings) = (api::CollectionId(id), Settings::ORDERED);
+        let collection = Collection { id, dropping: false, indexed: false, settings };
+        Arc::make_mut(&mut model.meta.collections).insert(name.into(), collection);
+    }
+    let ordered = ShardSet::from_iter(names.map(|name| Layout::Ordered.shard(name, b"")));
+    model.resize(1, &[]);
+    model.converge_minimally();
+    assert_eq!(model.meta.owned_by(GroupId(1)) & ordered, ordered, "others moved instead");
+
+    model.resize(0, &[1]);
+    let mut alone = ShardSet::default();
+    while model.step() {
+        for (_, it) in model.meta.sharding.undecided().filter(|(_, it)| it.shards.overlaps(ordered))
+        {
+            assert_eq!(it.shards.len(), 1);
+            alone = alone | it.shards;
+        }
+    }
+    assert_eq!(alone, ordered);
 }
