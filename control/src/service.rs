@@ -110,7 +110,9 @@ impl Monitor for Control {
     }
 
     fn diagnostics(&self) -> Diagnostics {
-        self.node.diagnostics()
+        let mut diagnostics = self.node.diagnostics();
+        diagnostics.short_histories = self.short_histories.names();
+        diagnostics
     }
 
     fn readiness(&self) -> Vec<Check> {

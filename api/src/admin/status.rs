@@ -58,6 +58,10 @@ pub struct Diagnostics {
     pub recent_elections: BTreeMap<u32, u32>,
     /// The names of the nodes that hold no data group, because they have `node.controller` set.
     pub controllers: BTreeSet<String>,
+    /// The collections whose size limit leaves them less than ten minutes of history, as far as
+    /// the groups that this node leads show.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub short_histories: BTreeSet<String>,
 }
 
 /// The period that [`Diagnostics::recent_elections`] covers.
