@@ -2,6 +2,9 @@
 //!
 //! Rows are transferred and stored as *frames*: `length:4 | part`, with the [`Part`] of a move. A
 //! frame of length 0 ends a sequence. The crate `backup` defines the file that contains them.
+//!
+//! Format 1 holds what cluster version 3 can store. Format 2 adds an [`Extension`] to the manifest,
+//! and its parts may have long keys, rows with attributes, and system rows other than history.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,15 +14,28 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use crate::ClusterId;
 use crate::auth::{Binding, Role, Switch, Token};
+use crate::collection::Settings;
 use crate::id::byte_id;
-use crate::moves::Part;
+use crate::limits::KEY_BYTES_MAX_V3;
+use crate::moves::{Part, Row};
 use crate::reshard::Watermark;
+use crate::row::Attributes;
+use crate::{ClusterId, RowKind, Verdict};
 
-/// The amount that a restore adds to each shard's last row version. It is more than the old cluster
-/// can have assigned after the backup.
+/// The newest backup format that this release reads and writes.
+pub const FORMAT: u8 = 2;
+
+/// The least amount that a restore adds to each shard's last row version. It is more than the old
+/// cluster can have assigned after the backup.
 pub const VERSION_JUMP: u64 = 1 << 40;
+
+/// What each millisecond of a backup's age adds to the jump. No shard assigns versions this fast.
+const JUMP_PER_MS: u64 = 1 << 10;
+
+/// The most age that counts, about 70 years. It keeps versions below 2^53 even if a clock is wrong,
+/// so that they stay exact as JSON numbers.
+const AGE_MAX_MS: u64 = 1 << 41;
 
 /// A backup that is not read for this long loses its slot to a waiting one, because its client may
 /// have been killed. This is half the default timeout, within which the waiting client retries.
@@ -74,12 +90,46 @@ pub struct Collection {
 
 /// The state of the whole cluster at one instant.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Cut {
     /// The state of the meta group.
     pub manifest: Manifest,
     /// Where the frames of each data group can be read.
     pub spools: Vec<Spool>,
+}
+
+/// A started backup: the state of the whole cluster at one instant.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Cut"))]
+#[non_exhaustive]
+pub struct Backup {
+    /// The state of the meta group.
+    pub manifest: Manifest,
+    /// What format 2 adds to the manifest. A backup without it has format 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub extension: Option<Extension>,
+    /// Where the frames of each data group can be read.
+    pub spools: Vec<Spool>,
+}
+
+impl Backup {
+    /// Describes a backup whose frames are in `spools`.
+    #[must_use]
+    pub fn new(manifest: Manifest, extension: Option<Extension>, spools: Vec<Spool>) -> Self {
+        Self { manifest, extension, spools }
+    }
+}
+
+/// What backup format 2 adds to the manifest.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "BackupExtension"))]
+#[non_exhaustive]
+pub struct Extension {
+    /// The layout and history setting of each collection that does not have the defaults, by name.
+    #[cfg_attr(
+        feature = "schema",
+        schemars(with = "BTreeMap<String, serde_json::Map<String, serde_json::Value>>")
+    )]
+    pub settings: BTreeMap<String, Settings>,
 }
 
 /// The frames of one group, on the disk of one node.
@@ -105,6 +155,11 @@ pub enum Restore {
         /// Some of [`Manifest::collections`].
         collections: Vec<Collection>,
     },
+    /// Gives collections their settings. Requires cluster version 4.
+    Settings(Vec<(String, Settings)>),
+    /// Records the version that all shards jump to at least, unless an earlier run of this restore
+    /// has recorded one. Requires cluster version 4.
+    Jump(u64),
     /// Adds roles.
     Roles(Vec<(String, Role)>),
     /// Adds tokens.
@@ -113,6 +168,29 @@ pub enum Restore {
     Certificates(Vec<(String, Binding)>),
     /// Starts serving, with auth enabled if there is a [`Switch`].
     Finish(Option<Switch>),
+}
+
+/// The amount that a restore adds to each shard's last row version, if the backup is `age_ms` old.
+///
+/// It grows with the age, so a second restore of one file starts above the versions, and therefore
+/// the fencing tokens, that the cluster from the first restore has assigned.
+#[must_use]
+pub fn version_jump(age_ms: u64) -> u64 {
+    VERSION_JUMP + JUMP_PER_MS * age_ms.min(AGE_MAX_MS)
+}
+
+/// Whether a backup of format 1 can hold this part.
+#[must_use]
+pub fn fits_format_1(part: &Part) -> bool {
+    let is_plain = |row: &Row| {
+        let is_short_user_key = row.place().is_some_and(|(_, collection, key)| {
+            collection.kind() == Some(RowKind::User) && key.len() <= KEY_BYTES_MAX_V3
+        });
+        is_short_user_key && row.attributes == Attributes::default()
+    };
+    // The verdicts after this one came with cluster version 4.
+    let is_known = |verdict: Verdict| verdict.tag() <= Verdict::TooLarge.tag();
+    part.rows.iter().all(is_plain) && part.requests.iter().all(|(_, it)| is_known(it.verdict))
 }
 
 /// Encodes a part as a frame.
@@ -128,4 +206,15 @@ pub fn frame(part: &Part) -> Bytes {
     frame.put_u32(u32::try_from(encoded.len()).expect("parts are bounded"));
     frame.put(encoded);
     frame.freeze()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_jump_grows_with_the_age_and_keeps_versions_exact_in_json() {
+        assert_eq!((version_jump(0), version_jump(2)), (VERSION_JUMP, VERSION_JUMP + 2_048));
+        assert!(version_jump(u64::MAX) < 1 << 52);
+    }
 }

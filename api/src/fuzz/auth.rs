@@ -24,16 +24,18 @@ const CHANGES: [&str; 8] = [
     r#"{"used":["0707070707070707"]}"#,
 ];
 
-const RESTORE: [&str; 6] = [
+const RESTORE: [&str; 8] = [
     r#"{"begin":"07070707070707070707070707070707"}"#,
     r#"{"collections":{"next":3,"collections":[{"name":"c","id":2,"indexed":true}]}}"#,
+    r#"{"settings":[["c",{"layout":"ordered","history":"unset"}]]}"#,
+    r#"{"jump":5}"#,
     r#"{"roles":[]}"#,
     r#"{"tokens":[]}"#,
     r#"{"certificates":[]}"#,
     r#"{"finish":null}"#,
 ];
 
-pub(super) fn restore_commands() -> [Bytes; 6] {
+pub(super) fn restore_commands() -> [Bytes; 8] {
     RESTORE.map(|json| {
         let operation = MetaOperation::Restore(topology::decode(json.as_bytes()).unwrap());
         MetaCommand { header: Header::sample(), operation, actor: None }.encode()

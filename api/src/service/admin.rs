@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{Call, RequestError, Response};
-use crate::backup::{BackupId, Cut, Spool};
+use crate::backup::{Backup, BackupId, Spool};
 use crate::cluster::{AdminOp, Map, Moves, Plan};
 use crate::snapshot::SnapshotRequested;
 
@@ -26,7 +26,8 @@ pub trait Admin {
     fn request_snapshots(&self) -> Result<SnapshotRequested, RequestError>;
 
     /// Starts a backup: captures the state of all groups at one instant, and spools it to disk.
-    fn start_backup(&self, call: Call) -> impl Response<Cut>;
+    /// It fails if the cluster holds anything that needs a format above `format_max`.
+    fn start_backup(&self, call: Call, format_max: u8) -> impl Response<Backup>;
 
     /// Reads whole frames of a spool from byte `offset`. The result is empty if they have not been
     /// written yet.

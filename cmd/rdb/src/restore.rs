@@ -68,7 +68,7 @@ impl Restore {
     pub(crate) async fn execute(self, control: &Control) -> Result<(), Failure> {
         let Self { file, summary: Summary { id, rows, .. }, keep_tokens } = self;
         let reader = Reader::open(open(&file)?).map_err(|error| invalid_backup(&file, &error))?;
-        let mut manifest = reader.manifest.clone();
+        let (mut manifest, extension) = (reader.manifest.clone(), reader.extension.clone());
         if manifest.id != id {
             return Err(Failure::refused(format!(
                 "{} changed after it was verified",
@@ -80,7 +80,8 @@ impl Restore {
         manifest.tokens.extend(secret.as_deref().map(admin_token));
         let (sender, parts) = mpsc::channel(2);
         std::thread::spawn(move || read_parts(reader, rows, &sender));
-        control.restore(&manifest, parts).await.map_err(Failure::cannot("restore"))?;
+        let restored = control.restore(&manifest, extension.as_ref(), parts).await;
+        restored.map_err(Failure::cannot("restore"))?;
         let cluster = api::service::Monitor::status(control).cluster_id;
         output::progress(format_args!("restored {rows} rows into the new cluster {cluster}"));
         if let Some(secret) = secret {
@@ -96,14 +97,13 @@ fn read_parts(
     all: u64,
     to: &mpsc::Sender<Result<Part, String>>,
 ) {
-    let (mut rows, mut progress) = (0, output::progress_lines());
+    let mut progress = output::progress_lines();
     while let Some(part) = reader.part().transpose() {
-        rows += part.as_ref().map_or(0, |part| part.rows.len() as u64);
         let has_failed = part.is_err();
         if to.blocking_send(part.map_err(|error| error.to_string())).is_err() || has_failed {
             return;
         }
-        progress.count(|| format!("restored {rows} of {all} rows"));
+        progress.count(|| format!("restored {} of {all} rows", reader.rows()));
     }
 }
 

@@ -5,6 +5,9 @@
 //! cluster. The same file always yields the same parts, so a restarted restore skips those that
 //! were already imported.
 //!
+//! Every shard's sequence jumps by the same amount, which the meta group records in its watermark.
+//! A backup has no history, so each collection starts a new one above the jumped sequence.
+//!
 //! # Invariants
 //!
 //! * Y3: a cluster that is bootstrapped from a backup serves nothing until the restore is complete.
@@ -18,11 +21,13 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
-use api::backup::{Manifest, Restore, VERSION_JUMP};
+use api::backup::{Extension, Manifest, Restore, VERSION_JUMP, version_jump};
 use api::moves::{Cursor, End, Part, Step};
 use api::reshard::{Size, Watermark};
 use api::wire::peer;
-use api::{CollectionId, Content, GroupId, MetaOperation, MoveId, Payload, ShardId, ShardSet};
+use api::{
+    CollectionId, Content, GroupId, MetaOperation, MoveId, Payload, ShardId, ShardSet, version,
+};
 use state::MetaState;
 use state::data::moves::Stage;
 
@@ -70,6 +75,7 @@ impl Control {
     pub async fn restore(
         &self,
         manifest: &Manifest,
+        extension: Option<&Extension>,
         mut parts: mpsc::Receiver<Result<Part, String>>,
     ) -> Result<(), String> {
         let cluster = &*loop {
@@ -80,7 +86,8 @@ impl Control {
                 None => sleep(RETRY_PAUSE).await,
             }
         };
-        for step in meta_steps(manifest) {
+        let jump = self.choose_jump(cluster, manifest, extension.is_some()).await?;
+        for step in meta_steps(manifest, extension) {
             self.restore_meta(cluster, step).await?;
         }
         let mut meta = MetaState::clone(&*cluster.meta().map_err(|it| it.to_string())?);
@@ -97,7 +104,7 @@ impl Control {
             try_join_all(pieces.map(|(gid, step)| self.send(cluster, gid, step))).await?;
         }
         for load in &mut loads {
-            let end = Some(load.end(manifest.watermark));
+            let end = Some(load.end(manifest.watermark, jump));
             if let Some((gid, step)) = load.import(Part { time_ms, end, ..Part::default() }) {
                 self.send(cluster, gid, step).await?;
             }
@@ -108,6 +115,28 @@ impl Control {
             }
         }
         self.restore_meta(cluster, Restore::Finish(manifest.switch)).await
+    }
+
+    /// Returns the amount that is added to each shard's sequence. The first run of a restore
+    /// chooses it from the backup's age, and later runs read it from the meta group.
+    async fn choose_jump(
+        &self,
+        cluster: &Cluster,
+        manifest: &Manifest,
+        is_extended: bool,
+    ) -> Result<u64, String> {
+        let meta = || cluster.meta().map_err(|it| it.to_string());
+        // The version is lower if a node of an older release has bootstrapped the cluster.
+        if meta()?.topology.cluster_version < version::COORDINATION {
+            let outdated = "a node of the new cluster runs an older release, which cannot hold \
+                            this backup; upgrade all nodes, empty their data directories, and \
+                            restore again";
+            return if is_extended { Err(outdated.to_owned()) } else { Ok(VERSION_JUMP) };
+        }
+        let last = manifest.watermark.sequence;
+        let jump = version_jump(self.node.wall_ms().saturating_sub(manifest.taken_ms));
+        self.restore_meta(cluster, Restore::Jump(last.saturating_add(jump))).await?;
+        Ok(meta()?.sharding.watermark.sequence.saturating_sub(last))
     }
 
     async fn begin_load(
@@ -173,13 +202,15 @@ async fn retry<T>(gid: GroupId, call: impl AsyncFn() -> Result<T, Status>) -> Re
     }
 }
 
-fn meta_steps(manifest: &Manifest) -> Vec<Restore> {
+fn meta_steps(manifest: &Manifest, extension: Option<&Extension>) -> Vec<Restore> {
     let next = manifest.next_collection;
     let collections = |some: &[_]| Restore::Collections { next, collections: some.to_vec() };
+    let settings = Vec::from_iter(extension.into_iter().flat_map(|it| it.settings.clone()));
     let roles = Vec::from_iter(manifest.roles.clone());
     let certificates = Vec::from_iter(manifest.certificates.clone());
     let mut steps = vec![collections(&[])];
     steps.extend(manifest.collections.chunks(ITEMS_PER_ENTRY).map(collections));
+    steps.extend(settings.chunks(ITEMS_PER_ENTRY).map(|it| Restore::Settings(it.to_vec())));
     steps.extend(roles.chunks(ROLES_PER_ENTRY).map(|it| Restore::Roles(it.to_vec())));
     steps.extend(manifest.tokens.chunks(ITEMS_PER_ENTRY).map(|it| Restore::Tokens(it.to_vec())));
     steps.extend(certificates.chunks(ITEMS_PER_ENTRY).map(|it| Restore::Certificates(it.to_vec())));
@@ -222,8 +253,8 @@ impl Load {
         }
     }
 
-    fn end(&self, watermark: Watermark) -> End {
-        let jump = |last: u64| last.max(watermark.sequence).saturating_add(VERSION_JUMP);
+    fn end(&self, watermark: Watermark, by: u64) -> End {
+        let jump = |last: u64| last.max(watermark.sequence).saturating_add(by);
         End {
             floors_ms: self.floors_ms,
             sequences: self.sequences.iter().map(|(shard, last)| (*shard, jump(*last))).collect(),

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
-use api::backup::{ABANDONED_AFTER, BackupId, LAST_FRAME, frame};
+use api::backup::{ABANDONED_AFTER, BackupId, LAST_FRAME, fits_format_1, frame};
 use api::limits::{BACKUP_IDLE_MAX, BACKUPS_MAX};
 use api::wire::peer;
 use api::wire::peer::cut_request::Step;
@@ -28,7 +28,7 @@ use state::View;
 use state::data::backup::Selection;
 
 use super::cut::Timeouts;
-use super::unavailable;
+use super::{NEEDS_FORMAT_2, unavailable};
 use raft::group::Group;
 use raft::host::disks;
 use raft::node::Node;
@@ -118,7 +118,7 @@ pub(super) async fn take_step(
                 next_collection: CollectionId(request.next_collection),
                 dropped: request.dropped.into_iter().map(CollectionId).collect(),
             };
-            start(spools, group, key, held.view, selection).await
+            start(spools, group, key, held.view, selection, request.extended).await
         }
     }
 }
@@ -175,13 +175,15 @@ async fn hold(group: &Group, timeouts: &Timeouts) -> Result<Held, Status> {
     Ok(Held { view, hold })
 }
 
-/// Creates the spool, and starts the tasks that copy the view into it and that expire it.
+/// Creates the spool, and starts the tasks that copy the view into it and that expire it. The copy
+/// fails at a part that needs format 2, unless the backup is `extended`.
 async fn start(
     spools: &Arc<Spools>,
     group: Arc<Group>,
     key: Key,
     view: View,
     selection: Selection,
+    extended: bool,
 ) -> Result<(), Status> {
     let path = spools.node.options.data.join(format!("spool-{}-{}", key.0, key.1));
     let create = move || {
@@ -202,7 +204,13 @@ async fn start(
             progress.send_modify(|it| it.iter_mut().for_each(|bytes| *bytes += frame.len() as u64));
             Ok(())
         };
-        let copied = view.back_up(&selection, |part| write(&frame(part)));
+        let copied = view.back_up(&selection, |part| {
+            if extended || fits_format_1(part) {
+                write(&frame(part))
+            } else {
+                Err(NEEDS_FORMAT_2.into())
+            }
+        });
         if let Err(why) = copied.and_then(|()| write(&LAST_FRAME)) {
             progress.send_modify(|it| *it = Err(why.to_string()));
         }

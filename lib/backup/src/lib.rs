@@ -2,8 +2,9 @@
 //!
 //! A backup is one gzip stream of `rdb-backup | format:1 | manifest frame | part frames | last
 //! frame | SHA-256 of all preceding bytes`. [`api::backup`] defines the manifest and the frames.
-//! Parts of different shards may be interleaved. The last part of each shard carries the row and
-//! byte counts that its parts must add up to.
+//! In format 2, a frame with the manifest's extension precedes the parts. Parts of different shards
+//! may be interleaved. The last part of each shard carries the row and byte counts that its parts
+//! must add up to.
 //!
 //! Only one frame is held at a time, so memory use does not grow with the number of rows.
 //!
@@ -20,7 +21,7 @@ mod writer;
 use std::io;
 
 use api::ClusterId;
-use api::backup::BackupId;
+use api::backup::{BackupId, FORMAT};
 use serde::Serialize;
 
 pub use reader::{Reader, verify};
@@ -29,14 +30,13 @@ pub use writer::Writer;
 /// The first bytes of the decompressed stream.
 const MAGIC: &[u8; 10] = b"rdb-backup";
 
-/// The version of the file format.
-const FORMAT: u8 = 1;
-
 /// A summary of a backup's contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Summary {
     /// The id of the backup.
     pub id: BackupId,
+    /// The format of the file.
+    pub format: u8,
     /// The cluster that was backed up.
     pub cluster: ClusterId,
     /// When the backup was taken, in milliseconds since the Unix epoch.
@@ -45,10 +45,12 @@ pub struct Summary {
     pub rights: bool,
     /// The number of collections.
     pub collections: usize,
-    /// The number of rows.
+    /// The number of user rows.
     pub rows: u64,
-    /// The total size of all keys and values.
+    /// The total size of their keys and values.
     pub bytes: u64,
+    /// The number of leases.
+    pub leases: u64,
     /// The number of dedup records.
     pub requests: u64,
 }
@@ -60,7 +62,7 @@ pub enum Error {
     #[error("the file is not a backup made by rdb")]
     Foreign,
     /// A later release wrote the file.
-    #[error("the backup has format {0}, but this release only reads format {FORMAT}")]
+    #[error("the backup has format {0}, but this release only reads formats 1 to {FORMAT}")]
     Format(u8),
     /// The end of the file is missing.
     #[error("the backup is truncated")]

@@ -4,14 +4,14 @@
 
 use std::io::{self, BufRead, ErrorKind, Read};
 
-use api::backup::Manifest;
+use api::backup::{Extension, Manifest};
 use api::moves::Part;
 use bytes::Bytes;
 use flate2::bufread::GzDecoder;
 use sha2::{Digest, Sha256};
 
 use crate::tally::Tally;
-use crate::{Error, FORMAT, MAGIC, Summary, damaged};
+use crate::{Error, MAGIC, Summary, damaged};
 
 /// The largest frame accepted. A manifest with the most collections and roles allowed is smaller.
 const FRAME_BYTES_MAX: u64 = 256 << 20;
@@ -22,6 +22,8 @@ const GZIP: [u8; 2] = [0x1f, 0x8b];
 pub struct Reader<R> {
     /// Everything in the backup other than the shards' data.
     pub manifest: Manifest,
+    /// What format 2 adds to the manifest, or `None` in format 1.
+    pub extension: Option<Extension>,
     stream: Stream<R>,
     tally: Tally,
 }
@@ -35,7 +37,7 @@ struct Stream<R> {
 pub fn verify(from: impl BufRead, mut progress: impl FnMut(u64)) -> Result<Summary, Error> {
     let mut reader = Reader::open(from)?;
     while reader.part()?.is_some() {
-        progress(reader.tally.summary.rows);
+        progress(reader.rows());
     }
     reader.tally.finish()
 }
@@ -52,12 +54,22 @@ impl<R: BufRead> Reader<R> {
                 return Err(Error::Foreign);
             }
         }
-        match stream.array()? {
-            [FORMAT] => {}
+        let is_extended = match stream.array()? {
+            [1] => false,
+            [2] => true,
             [other] => return Err(Error::Format(other)),
-        }
+        };
         let manifest = serde_json::from_slice(&stream.frame()?).map_err(damaged)?;
-        Ok(Self { tally: Tally::new(&manifest), manifest, stream })
+        let extension =
+            is_extended.then(|| serde_json::from_slice(&stream.frame()?).map_err(damaged));
+        let extension = extension.transpose()?;
+        Ok(Self { tally: Tally::new(&manifest, extension.as_ref())?, manifest, extension, stream })
+    }
+
+    /// Returns the number of user rows read so far.
+    #[must_use]
+    pub fn rows(&self) -> u64 {
+        self.tally.summary.rows
     }
 
     /// Returns the next part, or `None` once the whole file has been read and verified.

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::backup::Manifest;
+use api::backup::{Extension, Manifest, fits_format_1};
 use api::codec::Reader;
 use api::moves::{End, Part, Row};
 use api::reshard::Size;
-use api::{ShardId, ShardSet};
+use api::{RowKind, ShardId, ShardSet};
 use bytes::Bytes;
 
 use crate::{Error, Summary, damaged};
@@ -14,21 +14,28 @@ use crate::{Error, Summary, damaged};
 pub(crate) struct Tally {
     pub(crate) summary: Summary,
     collections: BTreeSet<u32>,
-    /// The rows and bytes seen so far of each shard that has not ended.
+    /// The rows and bytes seen so far of each shard that has not ended, system rows included.
     open: BTreeMap<ShardId, Size>,
     unended: ShardSet,
 }
 
 impl Tally {
-    pub(crate) fn new(manifest: &Manifest) -> Self {
+    pub(crate) fn new(manifest: &Manifest, extension: Option<&Extension>) -> Result<Self, Error> {
+        let names = BTreeSet::from_iter(manifest.collections.iter().map(|it| &it.name));
+        let mut configured = extension.into_iter().flat_map(|it| it.settings.keys());
+        if let Some(name) = configured.find(|name| !names.contains(name)) {
+            return Err(damaged(format!("collection {name:?} is not in the manifest")));
+        }
         let Manifest { id, cluster, taken_ms, .. } = *manifest;
         let (rights, collections) = (manifest.switch.is_some(), manifest.collections.len());
-        Self {
-            summary: Summary { id, cluster, taken_ms, rights, collections, ..Summary::default() },
+        let format = if extension.is_some() { 2 } else { 1 };
+        let empty = Summary::default();
+        Ok(Self {
+            summary: Summary { id, format, cluster, taken_ms, rights, collections, ..empty },
             collections: manifest.collections.iter().map(|it| it.id).collect(),
             open: BTreeMap::new(),
             unended: ShardSet::ALL,
-        }
+        })
     }
 
     /// Decodes a part, and counts it.
@@ -37,6 +44,9 @@ impl Tally {
         let part = Part::decode(&mut reader).map_err(damaged)?;
         reader.end().map_err(damaged)?;
         part.rows.iter().try_for_each(|row| self.row(row))?;
+        if self.summary.format == 1 && !fits_format_1(&part) {
+            return Err(damaged("a file of format 1 has a part that needs format 2"));
+        }
         part.requests.iter().try_for_each(|(header, _)| self.is_open(header.shard))?;
         self.summary.requests += part.requests.len() as u64;
         part.end.iter().try_for_each(|end| self.end(end))?;
@@ -53,13 +63,21 @@ impl Tally {
     fn row(&mut self, row: &Row) -> Result<(), Error> {
         let (shard, collection, key) = row.place().ok_or_else(|| damaged("a key is too short"))?;
         self.is_open(shard)?;
+        let (kind, collection) = (collection.kind(), collection.base());
         if !self.collections.contains(&collection.0) {
             return Err(damaged(format!("collection {collection} is not in the manifest")));
         }
         let (size, bytes) = (self.open.entry(shard).or_default(), key.len() + row.value.len());
         (size.rows, size.bytes) = (size.rows + 1, size.bytes + bytes as u64);
-        self.summary.rows += 1;
-        self.summary.bytes += bytes as u64;
+        match kind {
+            Some(RowKind::User) => {
+                self.summary.rows += 1;
+                self.summary.bytes += bytes as u64;
+            }
+            Some(RowKind::Lease) => self.summary.leases += 1,
+            Some(kind) if !kind.is_history() => {}
+            _ => return Err(damaged(format!("collection {collection} has a row of a wrong kind"))),
+        }
         Ok(())
     }
 

@@ -2,10 +2,11 @@
 
 use std::io::{Read, Write};
 
-use api::backup::{Collection, Manifest, frame};
+use api::backup::{Collection, Extension, Manifest, frame};
+use api::collection::Settings;
 use api::moves::{End, Part, Row};
 use api::reshard::Size;
-use api::{CollectionId, ShardId, ShardSet};
+use api::{CollectionId, RowKind, ShardId, ShardSet};
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
@@ -13,26 +14,50 @@ use fuzz::{Taken, Target};
 
 use super::*;
 
+/// A row of 8 bytes in shard 7 and collection 1.
+fn row(kind: RowKind) -> Row {
+    let key = [b"\0\x07", &CollectionId(1).with_kind(kind).0.to_be_bytes()[..], b"key"].concat();
+    Row { key: key.into(), version: 3, value: "value".into(), ..Row::default() }
+}
+
 /// One row in shard 7, and the ends of all shards.
 fn parts() -> Vec<Part> {
-    let row =
-        Row { key: b"\0\x07\0\0\0\x01key".to_vec().into(), version: 3, value: "value".into() };
     let end = |shard| {
         let counts = [(CollectionId(1), Size { rows: 1, bytes: 8 }, 0)];
         let counts = counts.into_iter().filter(|_| shard == ShardId(7)).collect();
         let end = End { sequences: vec![(shard, 3)], counts, ..End::default() };
         Part { end: Some(end), ..Part::default() }
     };
-    [Part { rows: vec![row], ..Part::default() }]
+    [Part { rows: vec![row(RowKind::User)], ..Part::default() }]
         .into_iter()
         .chain(ShardSet::ALL.iter().map(end))
         .collect()
 }
 
+/// Like [`parts`], but the row has a TTL, and a system row of this kind follows it.
+fn parts_with(kind: RowKind) -> Vec<Part> {
+    let mut parts = parts();
+    parts[0].rows[0].attributes.expiry_ms = Some(9);
+    parts[0].rows.push(row(kind));
+    let counts = &mut parts[1 + 7].end.as_mut().unwrap().counts;
+    counts.push((CollectionId(1).with_kind(kind), Size { rows: 1, bytes: 8 }, 0));
+    parts
+}
+
+fn ordered(name: &str) -> Extension {
+    let mut extension = Extension::default();
+    extension.settings.insert(name.to_owned(), Settings::ORDERED);
+    extension
+}
+
 fn written(parts: &[Part]) -> Result<Vec<u8>, Error> {
+    written_with(parts, None)
+}
+
+fn written_with(parts: &[Part], extension: Option<&Extension>) -> Result<Vec<u8>, Error> {
     let collections = vec![Collection { name: "c".to_owned(), id: 1, indexed: false }];
-    let mut file = Vec::new();
-    let mut writer = Writer::begin(&mut file, &Manifest { collections, ..Manifest::default() })?;
+    let (manifest, mut file) = (Manifest { collections, ..Manifest::default() }, Vec::new());
+    let mut writer = Writer::begin(&mut file, &manifest, extension)?;
     parts.iter().try_for_each(|part| writer.add(frame(part)).map(drop))?;
     writer.finish()?;
     Ok(file)
@@ -40,7 +65,8 @@ fn written(parts: &[Part]) -> Result<Vec<u8>, Error> {
 
 fn unpacked() -> Vec<u8> {
     let mut bytes = Vec::new();
-    GzDecoder::new(&written(&parts()).unwrap()[..]).read_to_end(&mut bytes).unwrap();
+    let file = written_with(&parts_with(RowKind::Lease), Some(&ordered("c"))).unwrap();
+    GzDecoder::new(&file[..]).read_to_end(&mut bytes).unwrap();
     bytes
 }
 
@@ -61,6 +87,32 @@ fn a_file_gives_back_its_parts() {
     assert_eq!(Vec::from_iter(std::iter::from_fn(|| reader.part().unwrap())), parts());
     let Summary { rows, bytes, collections, .. } = verify(&file[..], |_| {}).unwrap();
     assert_eq!((rows, bytes, collections), (1, 8, 1));
+}
+
+#[test]
+fn format_2_keeps_settings_and_system_rows_but_reports_only_user_rows() {
+    let (parts, extension) = (parts_with(RowKind::Lease), ordered("c"));
+    let file = written_with(&parts, Some(&extension)).unwrap();
+    let mut reader = Reader::open(&file[..]).unwrap();
+    assert_eq!(reader.extension, Some(extension));
+    assert_eq!(Vec::from_iter(std::iter::from_fn(|| reader.part().unwrap())), parts);
+    let Summary { format, rows, bytes, leases, .. } = verify(&file[..], |_| {}).unwrap();
+    assert_eq!((format, rows, bytes, leases), (2, 1, 8, 1));
+}
+
+#[test]
+fn no_file_is_written_with_content_that_its_format_cannot_hold() {
+    let mut lacking = parts_with(RowKind::Expiry);
+    lacking[0].rows.pop();
+    for (parts, extension, words) in [
+        (parts_with(RowKind::Expiry), None, "needs format 2"),
+        (parts_with(RowKind::Undo), Some(ordered("c")), "a row of a wrong kind"),
+        (lacking, Some(ordered("c")), "shard 7 has too few"),
+        (parts(), Some(ordered("other")), "\"other\" is not in the manifest"),
+    ] {
+        let error = written_with(&parts, extension.as_ref()).unwrap_err().to_string();
+        assert!(error.contains(words), "{error}");
+    }
 }
 
 #[test]
@@ -87,10 +139,10 @@ fn each_fault_of_a_file_is_named() {
     let value = bytes.windows(5).position(|it| it == b"value").unwrap();
     bytes[value] ^= 1;
     assert!(why(&packed(&bytes)).contains("SHA-256"));
-    bytes[MAGIC.len()] = 2;
+    bytes[MAGIC.len()] = 3;
     assert_eq!(
         why(&packed(&bytes)),
-        "the backup has format 2, but this release only reads format 1"
+        "the backup has format 3, but this release only reads formats 1 to 2"
     );
 }
 

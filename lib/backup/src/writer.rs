@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use api::backup::{LAST_FRAME, Manifest};
+use api::backup::{Extension, LAST_FRAME, Manifest};
 use api::codec::Reader;
 use bytes::Bytes;
 use flate2::Compression;
@@ -10,7 +10,7 @@ use flate2::write::GzEncoder;
 use sha2::{Digest, Sha256};
 
 use crate::tally::Tally;
-use crate::{Error, FORMAT, MAGIC, Summary, damaged};
+use crate::{Error, MAGIC, Summary, damaged};
 
 /// A streaming writer of a backup file. Readers reject the file as truncated unless
 /// [`Writer::finish`] was called.
@@ -21,13 +21,17 @@ pub struct Writer<W: Write> {
 }
 
 impl<W: Write> Writer<W> {
-    /// Writes the header and the manifest.
-    pub fn begin(to: W, manifest: &Manifest) -> Result<Self, Error> {
+    /// Writes the header and the manifest. The file has format 2 if there is an extension.
+    pub fn begin(to: W, manifest: &Manifest, extension: Option<&Extension>) -> Result<Self, Error> {
         let packed = GzEncoder::new(to, Compression::fast());
-        let mut writer = Self { packed, hash: Sha256::new(), tally: Tally::new(manifest) };
+        let tally = Tally::new(manifest, extension)?;
+        let mut writer = Self { packed, hash: Sha256::new(), tally };
         writer.write(MAGIC)?;
-        writer.write(&[FORMAT])?;
+        writer.write(&[writer.tally.summary.format])?;
         writer.frame(&serde_json::to_vec(manifest).map_err(damaged)?)?;
+        if let Some(extension) = extension {
+            writer.frame(&serde_json::to_vec(extension).map_err(damaged)?)?;
+        }
         Ok(writer)
     }
 
@@ -45,7 +49,7 @@ impl<W: Write> Writer<W> {
         Ok(false)
     }
 
-    /// Returns the number of rows written so far.
+    /// Returns the number of user rows written so far.
     #[must_use]
     pub fn rows(&self) -> u64 {
         self.tally.summary.rows

@@ -20,7 +20,8 @@ use crate::http::reply::Reply;
 
 /// A parsed backup request.
 enum Action {
-    Cut,
+    /// Takes a cut for a client that can write backup formats up to this one.
+    Cut(u8),
     Read(BackupId, Spool, u64),
     Release(BackupId),
 }
@@ -37,7 +38,9 @@ pub(crate) async fn handle<S: Service>(
     let (service, timeout) = (Arc::clone(&state.service), call.timeout);
     let read = async move {
         let read = match action {
-            Action::Cut => service.start_backup(call).await.map(|cut| Reply::json(&cut)),
+            Action::Cut(format_max) => {
+                service.start_backup(call, format_max).await.map(|backup| Reply::json(&backup))
+            }
             Action::Read(id, spool, offset) => {
                 let frames = service.read_backup(id, spool, offset).await;
                 frames.map(|frames| Reply::of("application/octet-stream", frames))
@@ -54,7 +57,12 @@ pub(crate) async fn handle<S: Service>(
 }
 
 fn action(id: Option<&str>, head: &Parts) -> Result<Action, HttpError> {
-    let Some(id) = id else { return Query::parse(head.uri.query(), &[]).map(|_| Action::Cut) };
+    let Some(id) = id else {
+        let format = Query::parse(head.uri.query(), &["format"])?.number("format")?.unwrap_or(1);
+        let format = u8::try_from(format).ok().filter(|format| *format > 0);
+        let invalid = || HttpError::bad_request("format must be between 1 and 255");
+        return format.map(Action::Cut).ok_or_else(invalid);
+    };
     if head.method == Method::DELETE {
         Query::parse(head.uri.query(), &[])?;
         let invalid = |_| HttpError::bad_request("give the id that POST /v1/backups returned");

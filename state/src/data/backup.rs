@@ -1,15 +1,19 @@
 //! Exports shards from one view for a backup, in the same parts that a move uses.
+//!
+//! History is left out. The other system rows are exported and counted like user rows.
 
 use std::collections::BTreeSet;
 
 use api::moves::Part;
 use api::reshard::Size;
-use api::{CollectionId, ShardId, ShardSet};
+use api::{CollectionId, RowKind, ShardId, ShardSet};
+use bytes::Bytes;
 use disk::Fault;
 
 use super::export::PartBuilder;
 use super::moves::Stage;
 use super::shards::{Ownership, Shard};
+use crate::key;
 use crate::seal::Record;
 use crate::view::View;
 
@@ -36,27 +40,32 @@ impl View {
         mut emit: impl FnMut(&Part) -> Result<(), E>,
     ) -> Result<(), E> {
         let Selection { shards, next_collection, dropped } = selection;
-        let is_live = |id: CollectionId| id < *next_collection && !dropped.contains(&id);
+        let is_kept = |id: CollectionId| {
+            !is_history(id) && id.base() < *next_collection && !dropped.contains(&id.base())
+        };
         let mut empty = Part { time_ms: self.group_time_ms()?, ..Part::default() };
         let mut is_all = false;
         while !is_all {
             let mut builder = PartBuilder::new(empty.clone(), *shards, PART_BYTES);
             is_all = self.export_rows(&mut builder)? && self.export_requests(&mut builder)?;
             empty.next = std::mem::take(&mut builder.part.next);
-            builder.part.rows.retain(|row| row.place().is_some_and(|(_, id, _)| is_live(id)));
+            skip_history(&mut empty.next.row);
+            builder.part.rows.retain(|row| row.place().is_some_and(|(_, id, _)| is_kept(id)));
             emit(&builder.part)?;
         }
         for shard in shards.iter() {
             let mut end = self.end(ShardSet::from_iter([shard]))?;
-            end.counts.retain(|(id, ..)| is_live(*id));
+            end.counts.retain(|(id, ..)| is_kept(*id));
             emit(&Part { time_ms: empty.time_ms, end: Some(end), ..Part::default() })?;
         }
         Ok(())
     }
 
-    /// Returns the size of each collection in `shards`.
+    /// Returns the size of each collection's user rows in `shards`.
     pub fn sizes(&self, shards: ShardSet) -> Result<Vec<(CollectionId, Size)>, Fault> {
-        Ok(self.end(shards)?.counts.into_iter().map(|(id, size, _)| (id, size)).collect())
+        let counts = self.end(shards)?.counts.into_iter();
+        let user = counts.filter(|(id, ..)| id.kind() == Some(RowKind::User));
+        Ok(user.map(|(id, size, _)| (id, size)).collect())
     }
 
     /// Returns the shards for which this group has every row, whether or not it serves them, each
@@ -69,5 +78,18 @@ impl View {
             shard.is_served() || shard.state == Ownership::Frozen || arrived.contains(*number)
         });
         Ok(shards.into_iter().map(|(number, shard)| (number, shard.sequence)).collect())
+    }
+}
+
+fn is_history(id: CollectionId) -> bool {
+    id.kind().is_some_and(RowKind::is_history)
+}
+
+/// Moves a cursor that is within a shard's history to its end. The kinds of history are adjacent,
+/// and the expiry index follows them.
+fn skip_history(cursor: &mut Bytes) {
+    if let Some((shard, ..)) = key::split(cursor).filter(|(_, id, _)| is_history(*id)) {
+        let past = key::prefix(shard, CollectionId::NONE.with_kind(RowKind::Expiry));
+        *cursor = Bytes::copy_from_slice(&past);
     }
 }

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use api::auth::{Part, Role, Token};
-use api::backup::{self, BackupId, Manifest, Restore};
+use api::backup::{self, BackupId, Extension, Manifest, Restore};
+use api::collection::Settings;
 use api::{CollectionId, Outcome, Verdict};
 
 use super::apply::{Change, Step};
@@ -34,6 +35,16 @@ impl MetaState {
             certificates: auth.certificates.clone(),
         }
     }
+
+    /// Builds what backup format 2 adds to the manifest.
+    #[must_use]
+    pub fn backup_extension(&self) -> Extension {
+        let live = self.collections.iter().filter(|(_, it)| !it.dropping);
+        let changed = live.filter(|(_, it)| it.settings != Settings::default());
+        let mut extension = Extension::default();
+        extension.settings.extend(changed.map(|(name, it)| (name.to_string(), it.settings)));
+        extension
+    }
 }
 
 /// Applies one step of a restore. Returns `Done`, or `Mismatch` if the step is out of order.
@@ -59,11 +70,28 @@ pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
             state.config.0 += 1;
             changes.push(Change::Counters);
             for backup::Collection { name, id, indexed } in collections {
-                let it = Collection { id: CollectionId(*id), dropping: false, indexed: *indexed };
+                let (id, settings) = (CollectionId(*id), Settings::default());
+                let it = Collection { id, dropping: false, indexed: *indexed, settings };
                 Arc::make_mut(&mut state.collections).insert(name.as_str().into(), it);
                 changes.push(Change::Collection(name.as_str().into()));
             }
         }
+        Restore::Settings(all) => {
+            state.config.0 += 1;
+            changes.push(Change::Counters);
+            for (name, settings) in all {
+                if let Some(it) = Arc::make_mut(&mut state.collections).get_mut(name.as_str()) {
+                    it.settings = *settings;
+                    changes.push(Change::Collection(name.as_str().into()));
+                }
+            }
+        }
+        // A new cluster's watermark is 0 until the first run of the restore raises it.
+        Restore::Jump(sequence) if state.sharding.watermark.sequence == 0 => {
+            Arc::make_mut(&mut state.sharding).watermark.sequence = *sequence;
+            changes.push(Change::Sharding);
+        }
+        Restore::Jump(_) => {}
         Restore::Roles(roles) => {
             auth.roles.extend(roles.iter().cloned().map(|(name, it)| (name, Arc::new(it))));
             changes.extend(roles.iter().map(|it| Change::Auth(Part::Role(it.0.clone()))));

@@ -9,7 +9,7 @@ use std::error::Error;
 use std::io::Write;
 
 use api::auth::audit::time_text;
-use api::backup::{BackupId, Manifest, frame};
+use api::backup::{BackupId, Extension, Manifest, frame};
 use api::moves::{End, Part};
 use api::{CollectionId, GroupId, ShardSet};
 use serde::Serialize;
@@ -26,6 +26,9 @@ pub(super) struct Salvage {
     remains: Remains,
     meta: MetaView,
     manifest: Manifest,
+    /// The backup always has format 2, because a data group may be at a later cluster version than
+    /// the surviving meta group shows.
+    extension: Extension,
     groups: Vec<GroupReport>,
     /// Collections that are being dropped, or that any group has fenced even though the catalogue
     /// still lists them.
@@ -75,6 +78,10 @@ impl Salvage {
             }
         }
         manifest.collections.retain(|it| !dropped.contains(&CollectionId(it.id)));
+        let mut extension = meta.backup_extension();
+        let is_dropped =
+            |name: &str| meta.collections.get(name).is_none_or(|it| dropped.contains(&it.id));
+        extension.settings.retain(|name, _| !is_dropped(name));
         // A lost shard's versions are unknown. The highest surviving version is the best estimate.
         let lost = ShardSet::ALL - newest.keys().copied().collect();
         let highest = newest.values().map(|it| it.0).max().filter(|_| !lost.is_empty());
@@ -90,7 +97,7 @@ impl Salvage {
             let (node, time) = (replica.node.clone(), time_text(view.group_time_ms()?));
             groups.push(GroupReport { group, node, term, index, time, shards });
         }
-        Ok(Self { remains, meta, manifest, groups, dropped, lost, nameless_rows })
+        Ok(Self { remains, meta, manifest, extension, groups, dropped, lost, nameless_rows })
     }
 
     /// Returns the names of the members whose directories were not given.
@@ -130,7 +137,7 @@ impl Salvage {
     }
 
     pub(super) fn write(&self, to: impl Write) -> Result<(), Box<dyn Error>> {
-        let mut file = backup::Writer::begin(to, &self.manifest)?;
+        let mut file = backup::Writer::begin(to, &self.manifest, Some(&self.extension))?;
         let mut progress = output::progress_lines();
         let mut add = |part: &Part| -> Result<(), Box<dyn Error>> {
             file.add(frame(part))?;

@@ -11,7 +11,7 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use api::auth::audit::time_text;
-use api::backup::{BackupId, Cut, Manifest, Spool};
+use api::backup::{Backup, BackupId, Spool};
 use api::limits::BACKUP_IDLE_MAX;
 use backup::{Summary, Writer};
 use bytes::Bytes;
@@ -92,7 +92,7 @@ pub(super) fn run(context: Context, args: BackupArgs) -> Result<Output, CommandE
 async fn take(connection: &Connection, to: &Path) -> Result<Output, CommandError> {
     let (client, format) = (&connection.client, connection.format());
     let (stream, draft) = interruptible(destination::open(to)).await?;
-    let mut cutting = pin!(async { client.cut().await.map_err(read_error) });
+    let mut cutting = pin!(async { client.start_backup().await.map_err(read_error) });
     let cut = match interruptible(async { Ok(cutting.as_mut().await) }).await {
         Ok(cut) => cut?,
         Err(interrupted) => {
@@ -130,18 +130,18 @@ async fn release(client: &Client, id: BackupId) {
 
 async fn fetch(
     connection: &Connection,
-    Cut { manifest, spools }: Cut,
+    backup: Backup,
     to: impl Write + Send + 'static,
     name: &Path,
 ) -> Result<Summary, CommandError> {
     let download = Download {
         client: &connection.client,
-        id: manifest.id,
-        open: RefCell::new(spools.iter().map(|spool| (*spool, 0)).collect()),
+        id: backup.manifest.id,
+        open: RefCell::new(backup.spools.iter().map(|spool| (*spool, 0)).collect()),
         written_at: Cell::new(Instant::now()),
     };
     let (chunks, received) = mpsc::channel(1);
-    let writer = spawn_blocking(move || write(to, &manifest, spools.len(), received));
+    let writer = spawn_blocking(move || write(to, &backup, received));
     tokio::select! {
         read = download.read(chunks, output::progress(connection.verbosity)) => read?,
         never = download.keep_alive() => match never {},
@@ -152,11 +152,11 @@ async fn fetch(
 /// Writes the file. It runs on its own thread, because a pipe may stall.
 fn write(
     to: impl Write,
-    manifest: &Manifest,
-    mut spools: usize,
+    backup: &Backup,
     mut chunks: mpsc::Receiver<Chunk>,
 ) -> Result<Summary, backup::Error> {
-    let mut file = Writer::begin(BufWriter::new(to), manifest)?;
+    let mut file = Writer::begin(BufWriter::new(to), &backup.manifest, backup.extension.as_ref())?;
+    let mut spools = backup.spools.len();
     while spools > 0 {
         let cancelled = || backup::Error::Io(io::ErrorKind::Interrupted.into());
         let (frames, reply) = chunks.blocking_recv().ok_or_else(cancelled)?;
