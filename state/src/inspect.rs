@@ -7,13 +7,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{ClusterId, GroupId};
+use api::reshard::Size;
+use api::{ClusterId, CollectionId, GroupId, ShardSet};
 use disk::environment::DATA_FILE;
 use disk::fault::OrFault;
 use disk::{Environment, Fault, Options, Sync};
 use heed::RoTxn;
 
-use crate::data::verify;
+use crate::data::{counts, verify};
 use crate::folder::Folder;
 use crate::machine::Machine;
 use crate::membership::{LogId, StoredMembership};
@@ -65,6 +66,9 @@ pub struct EnvironmentReport {
     pub file_bytes: u64,
     /// The statistics of each table.
     pub tables: Vec<TableReport>,
+    /// The size of each collection's rows of each kind. `None` if the stored counts are damaged,
+    /// which [`Depth::Verify`] reports.
+    pub sizes: Option<Vec<(CollectionId, Size)>>,
     /// The result of checking every data row, with [`Depth::Verify`].
     pub scrub: Option<verify::Report>,
     /// The meta state, if this is the meta group.
@@ -144,6 +148,7 @@ fn describe(view: &View, depth: Depth, file_bytes: u64) -> Result<EnvironmentRep
         Depth::Verify => Some(view.verify()?),
         Depth::Summary => None,
     };
+    let counts = counts::by_collection(tables, txn, ShardSet::ALL).ok();
     Ok(EnvironmentReport {
         cluster: origin.map(|origin| origin.cluster),
         group,
@@ -153,6 +158,7 @@ fn describe(view: &View, depth: Depth, file_bytes: u64) -> Result<EnvironmentRep
         used_bytes: stats.iter().map(|table| table.bytes).sum(),
         file_bytes,
         tables: stats,
+        sizes: counts.map(|all| all.into_iter().map(|(id, size, _)| (id, size)).collect()),
         scrub,
         meta: meta.map(|meta| Arc::new(meta.state)),
     })

@@ -10,6 +10,7 @@
 //!
 //! Damaged data is listed as a problem. Any problem results in the exit code of a storage fault.
 
+mod action;
 pub mod directory;
 pub mod entry;
 pub mod log;

@@ -10,7 +10,7 @@ use api::{Command, Content, GroupId, MetaCommand, MetaOperation, NodeId, Payload
 use bytes::Bytes;
 use prost::Message;
 
-use crate::inspect::{sharding, topology};
+use crate::inspect::{action, sharding, topology};
 
 // At most this many commands are shown per entry. The `commands` column has the total.
 const COMMANDS_SHOWN: usize = 4;
@@ -110,11 +110,17 @@ fn command(group: GroupId, encoded: &Bytes) -> Result<String, Malformed> {
             }
             MetaOperation::Restore(Restore::Begin(id)) => format!("begin restoring backup {id}"),
             MetaOperation::Restore(Restore::Finish(_)) => "finish the restore".to_owned(),
-            MetaOperation::Restore(_) => "restore collections, roles or tokens".to_owned(),
+            MetaOperation::Restore(Restore::Jump(version)) => {
+                format!("restore with versions above {version}")
+            }
+            MetaOperation::Restore(_) => {
+                "restore collections, settings, roles or tokens".to_owned()
+            }
             MetaOperation::Bootstrap { cluster, groups, members, .. } => {
                 format!("bootstrap {cluster}, {groups} groups, {} members", members.len())
             }
             MetaOperation::CreateCollection { name } => format!("create collection {name:?}"),
+            MetaOperation::Collection(change) => action::collection_change(&change),
             MetaOperation::BeginDrop { name } => format!("drop collection {name:?}"),
             MetaOperation::AckFence { collection, group } => {
                 format!("collection {collection} fenced in group {group}")
@@ -127,11 +133,9 @@ fn command(group: GroupId, encoded: &Bytes) -> Result<String, Malformed> {
             }
         });
     }
-    let Command { header, operation } = Command::decode(encoded.clone())?;
-    let (verb, key) = (operation.name(), operation.key().escape_ascii());
-    let value = operation.value().map(|value| format!(" {} bytes", value.len()));
-    let (value, shard, collection) = (value.unwrap_or_default(), header.shard, header.collection);
-    Ok(format!("{verb} {key}{value} (shard {shard}, collection {collection})"))
+    let Command { header, action } = Command::decode(encoded.clone())?;
+    let (shard, collection) = (header.shard, header.collection);
+    Ok(format!("{} (shard {shard}, collection {collection})", action::describe(&action)))
 }
 
 #[cfg(test)]
@@ -159,7 +163,7 @@ mod tests {
         };
         let (key, value) = (Bytes::from_static(b"k\xff"), Bytes::from_static(b"secret"));
         let operation = Operation::Put { key, value, condition: Condition::Always };
-        let encoded = Command { header, operation }.encode();
+        let encoded = Command { header, action: operation.into() }.encode();
         let payload = Payload::encode(50, &Content::Commands(vec![encoded; 5]));
         let body = body(peer::entry::Content::Payload(payload.0));
         let described = describe(GroupId(1), &body).unwrap();

@@ -1,12 +1,13 @@
 //! Shows and verifies the groups' applied state and their snapshots.
 
-use api::GroupId;
+use api::reshard::Size;
+use api::{GroupId, RowKind};
 use serde_json::Value;
 use state::inspect::{Depth, EnvironmentReport, Report, SnapshotReport};
 
 use crate::inspect::directory::Directory;
 use crate::inspect::table::{Findings, Table};
-use crate::inspect::{entry, sharding, topology};
+use crate::inspect::{action, entry, sharding, topology};
 
 const PART: &str = "state";
 const SNAPSHOT: &str = "snapshot";
@@ -19,9 +20,7 @@ pub fn groups(directory: &Directory, findings: &mut Findings) {
     each(directory, Depth::Summary, findings, |gid, report, _| {
         let environment = report.environment.as_ref();
         let applied = environment.and_then(|environment| environment.applied.as_ref());
-        let rows = environment.and_then(|environment| {
-            environment.tables.iter().find(|table| table.name == "rows").map(|rows| rows.entries)
-        });
+        let rows = environment.and_then(user_rows).map(|size| size.rows);
         table.add([
             gid.0.into(),
             applied.map(|id| id.index).into(),
@@ -45,7 +44,9 @@ pub fn details(directory: &Directory, findings: &mut Findings) {
     );
     let mut members = Table::new("members", &["group", "id", "name", "peer"]);
     let mut tables = Table::new("tables", &["group", "table", "entries", "depth", "bytes"]);
-    let mut collections = Table::new("collections", &["name", "id", "dropping", "indexed"]);
+    let mut collections =
+        Table::new("collections", &["name", "id", "dropping", "indexed", "layout", "history"]);
+    let mut system = Table::new("system rows", &["group", "collection", "kind", "rows", "bytes"]);
     each(directory, Depth::Summary, findings, |gid, report, findings| {
         let Some(environment) = &report.environment else { return };
         if let Some(meta) = &environment.meta {
@@ -77,6 +78,7 @@ pub fn details(directory: &Directory, findings: &mut Findings) {
                 table.bytes.into(),
             ]);
         }
+        add_system_rows(&mut system, gid, environment);
         let catalogue = environment.meta.iter().flat_map(|meta| meta.collections.iter());
         for (name, collection) in catalogue {
             collections.add([
@@ -84,13 +86,38 @@ pub fn details(directory: &Directory, findings: &mut Findings) {
                 collection.id.0.into(),
                 collection.dropping.into(),
                 collection.indexed.into(),
+                collection.settings.layout.name().into(),
+                action::history(collection.settings.history).into(),
             ]);
         }
     });
-    [sizes, members, tables, collections].into_iter().for_each(|table| findings.add(table));
+    [sizes, members, tables, collections, system].into_iter().for_each(|table| findings.add(table));
 }
 
-/// Verifies every row and every snapshot.
+/// Adds one row for each kind of system row that a collection has in the group.
+fn add_system_rows(table: &mut Table, gid: GroupId, environment: &EnvironmentReport) {
+    for (id, Size { rows, bytes }) in environment.sizes.iter().flatten().copied() {
+        let kind = match id.kind() {
+            Some(RowKind::User) => continue,
+            Some(RowKind::Metadata) => "metadata",
+            Some(RowKind::Change) => "change",
+            Some(RowKind::Undo) => "undo",
+            Some(RowKind::Expiry) => "expiry",
+            Some(RowKind::Lease) => "lease",
+            Some(RowKind::LeaseKey) => "binding",
+            None => "unknown",
+        };
+        table.add([gid.0.into(), id.base().0.into(), kind.into(), rows.into(), bytes.into()]);
+    }
+}
+
+/// The size of the group's user rows, or `None` if its counts are damaged.
+fn user_rows(environment: &EnvironmentReport) -> Option<Size> {
+    let user = environment.sizes.as_ref()?.iter().filter(|it| it.0.kind() == Some(RowKind::User));
+    Some(user.map(|(_, size)| *size).sum())
+}
+
+/// Verifies every row and every snapshot. The digest covers system rows, but the sizes do not.
 pub fn verify(directory: &Directory, findings: &mut Findings) {
     let columns = &["group", "rows", "bytes", "digest", "dedup_items", "problems"];
     let mut table = Table::new("verified state", columns);
@@ -106,10 +133,11 @@ pub fn verify(directory: &Directory, findings: &mut Findings) {
         if unlisted > 0 {
             findings.problem(PART, Some(gid.0), format!("{unlisted} more problems are not listed"));
         }
+        let size = environment.and_then(user_rows);
         table.add([
             gid.0.into(),
-            scrub.total.rows.into(),
-            scrub.total.bytes.into(),
+            size.map(|size| size.rows).into(),
+            size.map(|size| size.bytes).into(),
             format!("{:032x}", scrub.total.digest).into(),
             scrub.dedup_items.into(),
             scrub.problems.into(),
