@@ -7,6 +7,7 @@ use crate::{ShardId, ShardSet, shard};
 
 /// How a collection's rows are spread over shards. It is fixed when the collection is created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Layout {
     /// Rows are spread over all shards by a hash of their keys, so the collection scales with the
@@ -59,6 +60,7 @@ impl Layout {
 
 /// How much history is kept. The oldest changes are trimmed once either limit is exceeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Retention {
     /// The size of the change log and of the previous values, over all shards.

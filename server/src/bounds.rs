@@ -2,9 +2,15 @@
 //!
 //! An error names the field as its API does, and states the limit.
 
-use api::limits::{COLLECTION_NAME_BYTES_MAX, KEY_BYTES_MAX, RANGE_ROWS_DEFAULT, RANGE_ROWS_MAX};
-use api::service::{Consistency, InvalidWrite, Write};
+use api::limits::{
+    COLLECTION_NAME_BYTES_MAX, KEY_BYTES_MAX, LEASE_TTL_MS, LOCK_NAME_BYTES_MAX,
+    RANGE_ROWS_DEFAULT, RANGE_ROWS_MAX, TTL_MS_MAX,
+};
+use api::row::{LeaseId, Lifetime};
+use api::service::{Consistency, InvalidWrite, Transaction, Write};
+use api::txn::{InvalidTxn, Txn};
 use api::{Condition, Operation};
+use axum::http::StatusCode;
 
 use crate::http::error::{HttpError, Limit};
 
@@ -27,14 +33,82 @@ pub(crate) fn write(
     value_bytes_max: usize,
     names: &FieldNames,
 ) -> Result<Write, HttpError> {
-    Write::new(collection, operation, value_bytes_max).map_err(|invalid| match invalid {
+    Write::new(collection, operation, value_bytes_max)
+        .map_err(|invalid| invalid_write(invalid, value_bytes_max, names))
+}
+
+/// Gives a write's row a TTL or a lease.
+pub(crate) fn with_lifetime(write: Write, lifetime: Lifetime) -> Result<Write, HttpError> {
+    write.with_lifetime(lifetime).map_err(|invalid| invalid_write(invalid, 0, &PLAIN))
+}
+
+fn invalid_write(invalid: InvalidWrite, value_bytes_max: usize, names: &FieldNames) -> HttpError {
+    match invalid {
         InvalidWrite::EmptyCollection => empty_collection(names.collection),
         InvalidWrite::LongCollection => too_long(names.collection, COLLECTION_NAME_BYTES_MAX),
         InvalidWrite::EmptyKey => empty_key(names.key),
         InvalidWrite::LongKey => too_long(names.key, KEY_BYTES_MAX),
         InvalidWrite::LongValue => too_large(names.value, value_bytes_max),
         InvalidWrite::LongExpectedValue => too_large(names.expected, value_bytes_max),
+        InvalidWrite::Ttl => HttpError::bad_request(format!("ttl_ms must be in 1..={TTL_MS_MAX}")),
+        InvalidWrite::LifetimeOfDelete => {
+            HttpError::bad_request("a delete takes neither ttl_ms nor lease: leave them out")
+        }
+    }
+}
+
+/// Builds a row's lifetime from the fields `ttl_ms` and `lease`, which exclude each other.
+pub(crate) fn lifetime(ttl_ms: Option<u64>, lease: Option<LeaseId>) -> Result<Lifetime, HttpError> {
+    match (ttl_ms, lease) {
+        (None, None) => Ok(Lifetime::Forever),
+        (Some(ms), None) => Ok(Lifetime::Ttl(ms)),
+        (None, Some(id)) => Ok(Lifetime::Lease(id)),
+        (Some(_), Some(_)) => {
+            Err(HttpError::bad_request("ttl_ms and lease are both given: give one"))
+        }
+    }
+}
+
+/// Builds a transaction, or the error that says which rule it breaks.
+pub(crate) fn transaction(
+    collection: String,
+    txn: Txn,
+    value_bytes_max: usize,
+) -> Result<Transaction, HttpError> {
+    Transaction::new(collection, txn, value_bytes_max).map_err(|invalid| {
+        let text = invalid.to_string();
+        match invalid {
+            InvalidTxn::Value(max) => HttpError::too_large(&text, max),
+            InvalidTxn::TooLarge => {
+                HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", text)
+            }
+            InvalidTxn::DuplicateKey(_) => {
+                HttpError::new(StatusCode::BAD_REQUEST, "duplicate_key", text)
+            }
+            _ => HttpError::bad_request(text),
+        }
     })
+}
+
+/// Parses a lease id.
+pub(crate) fn lease_id(text: &str, field: &str) -> Result<LeaseId, HttpError> {
+    text.parse().map_err(|bad| HttpError::bad_request(format!("{field} is invalid: {bad}")))
+}
+
+/// Checks the TTL of a lease.
+pub(crate) fn lease_ttl(ttl_ms: u64) -> Result<(), HttpError> {
+    if LEASE_TTL_MS.contains(&ttl_ms) {
+        return Ok(());
+    }
+    Err(HttpError::bad_request(format!("the ttl_ms of a lease must be in {LEASE_TTL_MS:?}")))
+}
+
+/// Checks the name of a lock.
+pub(crate) fn lock_name(name: &[u8]) -> Result<(), HttpError> {
+    if name.is_empty() {
+        return Err(HttpError::bad_request("the lock's name is missing or empty: name the lock"));
+    }
+    at_most(name.len(), LOCK_NAME_BYTES_MAX, "the lock's name")
 }
 
 /// Checks a collection's name.

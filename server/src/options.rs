@@ -21,6 +21,9 @@ pub const CONNECTIONS_PER_PEER_DEFAULT: usize = 5_000;
 /// The default limit on concurrent calls to the service. Further requests get `busy`.
 pub const REQUESTS_DEFAULT: usize = 8_192;
 
+/// The default limit on open watches. Further ones get `busy`. One principal may open half of them.
+pub const WATCHES_DEFAULT: usize = 50_000;
+
 /// The default time for which a stopping node lets requests finish.
 pub const DRAIN_TIME_DEFAULT: Duration = Duration::from_secs(10);
 
@@ -80,6 +83,8 @@ pub struct Options {
     pub request_timeout: Duration,
     /// The most concurrent calls to the service.
     pub requests_max: usize,
+    /// The most open watches, including those of a lock's holder.
+    pub watches_max: usize,
     /// The most open connections.
     pub connections_max: usize,
     /// The most open connections from one peer, which is an IPv4 address or an IPv6 /64.
@@ -114,7 +119,8 @@ pub struct Timeouts {
     /// How long a request may go without traffic in either direction, or a response without the
     /// peer reading any of it.
     pub stall: Duration,
-    /// The maximum age of a connection, so that an old certificate is not used forever.
+    /// The maximum age of a connection, so that an old certificate is not used forever. An older
+    /// connection takes no new requests, but its watches continue.
     pub age: Duration,
 }
 
@@ -151,6 +157,7 @@ impl Options {
             value_bytes_max: VALUE_BYTES_DEFAULT,
             request_timeout: REQUEST_TIMEOUT_DEFAULT,
             requests_max: REQUESTS_DEFAULT,
+            watches_max: WATCHES_DEFAULT,
             connections_max: CONNECTIONS_DEFAULT,
             connections_per_peer_max: CONNECTIONS_PER_PEER_DEFAULT,
             drain_notice: Duration::ZERO,
@@ -178,6 +185,7 @@ impl Options {
         check(short, "request_timeout", &format!("must be at most {REQUEST_TIMEOUT_MAX:?}"))?;
         for (name, count) in [
             ("requests_max", self.requests_max),
+            ("watches_max", self.watches_max),
             ("connections_max", self.connections_max),
             ("connections_per_peer_max", self.connections_per_peer_max),
         ] {

@@ -21,7 +21,7 @@ use crate::command;
 use crate::metrics::SCRAPES_MAX;
 use crate::metrics::counters::Counters;
 use crate::metrics::expiry::Expiries;
-use crate::metrics::requests::{ROW_OPS, Requests};
+use crate::metrics::requests::{OPS, Requests};
 use crate::options::{BODY_BYTES_IN_FLIGHT, GRPC_STREAMS_MAX, Options, RESPONSE_BYTES_IN_FLIGHT};
 
 /// The service, options, limits and counters of one server.
@@ -34,7 +34,7 @@ pub(crate) struct ServerState<S> {
     pub(crate) requests: Arc<Requests>,
     /// The request metrics of gRPC, streamed or not.
     pub(crate) grpc_requests: Arc<Requests>,
-    /// The request metrics of `/v1/kv`, and of the routes of Ravel and dkv.
+    /// The request metrics of the REST API, and of the routes of Ravel and dkv.
     pub(crate) rest_requests: Arc<Requests>,
     /// One counter for each code in [`AUTH_ERRORS`].
     pub(crate) auth_errors: [Counter; AUTH_ERRORS.len()],
@@ -53,6 +53,8 @@ pub(crate) struct ServerState<S> {
     pub(crate) permits: Arc<Semaphore>,
     /// Permits for gRPC streams.
     pub(crate) grpc_streams: Arc<Semaphore>,
+    /// Permits for watches.
+    pub(crate) watches: Arc<Semaphore>,
     pub(crate) body_bytes: MemoryBudget,
     pub(crate) response_bytes: MemoryBudget,
     /// The tasks of writes and gRPC streams. They outlive their connections, but not the node.
@@ -71,8 +73,8 @@ impl<S: Service> ServerState<S> {
             service,
             counters: Arc::default(),
             requests: Arc::new(Requests::new(command::VERBS.iter().map(|verb| verb.op))),
-            grpc_requests: Arc::new(Requests::new(ROW_OPS)),
-            rest_requests: Arc::new(Requests::new(ROW_OPS)),
+            grpc_requests: Arc::new(Requests::new(OPS)),
+            rest_requests: Arc::new(Requests::new(OPS)),
             auth_errors: Default::default(),
             quotas: Quotas::default(),
             auth_throttle: AuthThrottle::default(),
@@ -84,6 +86,7 @@ impl<S: Service> ServerState<S> {
             failures_log: Throttle::default(),
             permits: Arc::new(Semaphore::new(options.requests_max.min(Semaphore::MAX_PERMITS))),
             grpc_streams: Arc::new(Semaphore::new(GRPC_STREAMS_MAX)),
+            watches: Arc::new(Semaphore::new(options.watches_max.min(Semaphore::MAX_PERMITS))),
             body_bytes: MemoryBudget::new(BODY_BYTES_IN_FLIGHT),
             response_bytes: MemoryBudget::new(RESPONSE_BYTES_IN_FLIGHT),
             calls: TaskTracker::new(),

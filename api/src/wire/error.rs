@@ -50,6 +50,9 @@ pub struct Problem<'p> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<crate::auth::Permission>"))]
     pub missing: Option<&'static str>,
+    /// The oldest revision that can be read, if the requested one is compacted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub oldest_revision: Option<u64>,
 }
 
 /// An error as a problem document (RFC 9457).
@@ -89,7 +92,13 @@ impl Format {
     pub fn of(path: &str, request: &HeaderMap) -> Self {
         let mut segments = path.split('/').skip(1);
         match (segments.next(), segments.next()) {
-            (Some("v1"), Some("kv" | "auth" | "backups")) => Self::Problem,
+            (
+                Some("v1"),
+                Some(
+                    "kv" | "auth" | "backups" | "collections" | "txn" | "watch" | "leases"
+                    | "locks",
+                ),
+            ) => Self::Problem,
             (Some("put" | "get" | "delete"), None) => Self::Ravel,
             (Some("v0"), Some(_)) => Self::Dkv,
             _ if headers::quality(request, PROBLEM_JSON) > 0 => Self::Problem,

@@ -87,8 +87,17 @@ impl<S: Service> Guard<S> {
 
     /// Authorizes an admin call once its body has arrived, and attributes it to the principal.
     pub(crate) fn authorize(&self, call: Call, need: Need) -> Result<Call, HttpError> {
+        self.checked(call, |principal| principal.meets(need))
+    }
+
+    /// Runs `check` on the current principal, and signs the call. Passes if auth is disabled.
+    pub(super) fn checked(
+        &self,
+        call: Call,
+        check: impl FnOnce(&Principal) -> Result<(), HttpError>,
+    ) -> Result<Call, HttpError> {
         let Some(principal) = self.principal(Consistency::Linearizable)? else { return Ok(call) };
-        principal.meets(need)?;
+        check(&principal)?;
         Ok(self.sign(call, &principal))
     }
 

@@ -18,7 +18,7 @@ use crate::clock::now_ms;
 use crate::http::error::HttpError;
 
 /// The sender of one request.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Identity {
     pub(crate) credentials: Credentials,
     /// The principal at admission, and the store that it came from. While this `Arc` is held, the

@@ -5,10 +5,13 @@
 
 use api::auth::Permission;
 use api::outcome::Value;
+use api::row::Lifetime;
 use api::service::{
-    Ack, Call, Consistency, Found, Get, Page, Range, RequestError, Scan, Service, Write, Written,
+    Call, Consistency, Count, Counted, Found, Get, Page, Range, RequestError, Scan, Service, Write,
+    Written,
 };
 
+use super::principal::Principal;
 use super::{Guard, range};
 use crate::http::error::HttpError;
 
@@ -30,7 +33,13 @@ impl<S: Service> Guard<S> {
         let mut shown = Shown::Yes;
         if let Some(principal) = self.principal(Consistency::Linearizable)? {
             shown = if principal.may_write(&write)? { Shown::Yes } else { Shown::Withheld };
-            call = self.sign(call, &principal);
+            call = if let Lifetime::Lease(id) = write.lifetime() {
+                let check = |principal: &Principal| principal.may_write(&write).map(drop);
+                Box::pin(self.checked_with_leases(call, write.collection(), [id].into(), check))
+                    .await?
+            } else {
+                self.sign(call, &principal)
+            };
         }
         let bytes = write.operation().size();
         let _permit = self.allowance.take(|quota| &quota.writes, bytes)?;
@@ -106,48 +115,26 @@ impl<S: Service> Guard<S> {
         page.map_err(of_read).inspect(|page| self.spend_on_response(range::bytes(&page.rows)))
     }
 
-    /// Creates a collection, which requires `admin` on it.
-    pub(crate) async fn create_collection(
-        &self,
-        call: Call,
-        name: String,
-    ) -> Result<Ack, HttpError> {
-        let call = self.administer(call, &name)?;
-        self.state.service.create_collection(call, name).await.map_err(of_write)
+    /// Counts the rows in a range, which requires `read` on all of it.
+    pub(crate) async fn count(&self, call: Call, count: Count) -> Result<Counted, HttpError> {
+        if let Some(principal) = self.principal(count.consistency)? {
+            principal.may_range(Permission::Read, &count.collection, &count.range)?;
+        }
+        let _permit = self.allowance.take(|quota| &quota.scans, 1)?;
+        self.state.service.count(call, count).await.map_err(of_read)
     }
 
-    /// Drops a collection, which requires `admin` on it.
-    pub(crate) async fn drop_collection(&self, call: Call, name: String) -> Result<Ack, HttpError> {
-        let call = self.administer(call, &name)?;
-        self.state.service.drop_collection(call, name).await.map_err(of_write)
-    }
-
-    fn administer(&self, call: Call, collection: &str) -> Result<Call, HttpError> {
-        let Some(principal) = self.principal(Consistency::Linearizable)? else { return Ok(call) };
-        principal.may(Permission::Admin, collection, None)?;
-        Ok(self.sign(call, &principal))
-    }
-
-    /// Lists the collections in which the principal may read or write some row.
-    pub(crate) async fn list_collections(&self, call: Call) -> Result<Vec<String>, HttpError> {
-        let principal = self.principal(Consistency::Linearizable)?;
-        let mut names = self.state.service.list_collections(call).await.map_err(of_read)?;
-        names.retain(|name| principal.as_ref().is_none_or(|it| it.role.sees(name)));
-        self.allowance.spend(names.iter().map(String::len).sum());
-        Ok(names)
-    }
-
-    fn spend_on_response(&self, bytes: usize) {
+    pub(super) fn spend_on_response(&self, bytes: usize) {
         if self.sends_values {
             self.allowance.spend(bytes);
         }
     }
 }
 
-fn of_read(failure: RequestError) -> HttpError {
+pub(super) fn of_read(failure: RequestError) -> HttpError {
     HttpError::from_service(&failure, false)
 }
 
-fn of_write(failure: RequestError) -> HttpError {
+pub(super) fn of_write(failure: RequestError) -> HttpError {
     HttpError::from_service(&failure, true)
 }

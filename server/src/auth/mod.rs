@@ -5,7 +5,8 @@
 //!
 //! * [`credentials`] extracts the token and certificate from a request.
 //! * [`identity`] resolves them to a [`principal`], which checks its permissions.
-//! * [`guard`] admits a request, [`kv`] authorizes its calls, and [`range`] restricts its scans.
+//! * [`guard`] admits a request. [`kv`], [`txn`], [`collections`], [`leases`] and [`watch`]
+//!   authorize its calls, and [`range`] restricts its scans.
 //! * [`quota`] limits each principal, and [`throttle`] slows down failed authentication.
 //! * [`code`] identifies the operator where there are no client certificates.
 //! * [`routes`] serves `/v1/auth`, which manages roles, tokens and certificates. Its JSON is in
@@ -19,16 +20,20 @@
 
 pub(crate) mod bodies;
 pub(crate) mod code;
+mod collections;
 pub(crate) mod credentials;
 mod guard;
 mod identity;
 mod kv;
+mod leases;
 mod principal;
 pub(crate) mod quota;
 mod range;
 mod rate;
 pub(crate) mod routes;
 pub(crate) mod throttle;
+mod txn;
+mod watch;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -41,6 +46,7 @@ use tokio::time::sleep;
 pub(crate) use guard::Guard;
 pub(crate) use kv::Shown;
 pub(crate) use principal::{AUTH_ERRORS, Need, challenge};
+pub(crate) use watch::Guarded;
 
 use crate::state::ServerState;
 

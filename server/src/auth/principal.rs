@@ -4,12 +4,15 @@ use std::sync::Arc;
 
 use api::auth::{ANONYMOUS, AuthStore, EVERYTHING, Permission, Role, TokenId};
 use api::limits::{CLIENT_ID_SKEW, CLIENT_ID_TTL, TOKEN_USE_INTERVAL};
+use api::query::Lease;
+use api::row::KeyRange;
 use api::service::{OutsideId, Write};
 use api::{Condition, Operation};
 use axum::http::StatusCode;
 use certificates::subject::{ROLE_ADMIN, ROLE_CLIENT};
 
 use super::credentials::Credentials;
+use super::range;
 use crate::http::error::HttpError;
 
 pub(super) const UNAUTHENTICATED: &str = "unauthenticated";
@@ -168,6 +171,51 @@ impl Principal {
         }
         let part = if key.is_some() { "this key" } else { "all" };
         Err(self.lacks(permission, &format!("{part} of collection {collection:?}")))
+    }
+
+    /// Checks the permission on every key in a range.
+    pub(super) fn may_range(
+        &self,
+        permission: Permission,
+        collection: &str,
+        keys: &KeyRange,
+    ) -> Result<(), HttpError> {
+        if let Some(key) = keys.as_key() {
+            return self.may(permission, collection, Some(key));
+        }
+        if range::is_covered(keys, self.role.prefixes(permission, collection)) {
+            return Ok(());
+        }
+        Err(self.lacks(permission, &format!("a part of this range of collection {collection:?}")))
+    }
+
+    /// Checks that the principal may read or write some row of the collection.
+    pub(super) fn may_see(&self, collection: &str) -> Result<(), HttpError> {
+        if self.role.sees(collection) {
+            return Ok(());
+        }
+        Err(self.lacks(Permission::Read, &format!("collection {collection:?}")))
+    }
+
+    /// Checks that the principal may write some row of the collection.
+    pub(super) fn may_write_some(&self, collection: &str) -> Result<(), HttpError> {
+        if self.role.prefixes(Permission::Write, collection).next().is_some() {
+            return Ok(());
+        }
+        Err(self.lacks(Permission::Write, &format!("collection {collection:?}")))
+    }
+
+    /// Checks that the principal's role granted the lease, or may write the whole collection.
+    pub(super) fn may_use(&self, collection: &str, lease: &Lease) -> Result<(), HttpError> {
+        if lease.owner == self.role_name() || self.role.allows(Permission::Write, collection, b"") {
+            return Ok(());
+        }
+        let on = format!("all of collection {collection:?}, which another role's lease requires");
+        Err(self.lacks(Permission::Write, &on))
+    }
+
+    pub(super) fn role_name(&self) -> &str {
+        &self.names.role
     }
 
     /// Checks that the principal may make the write. Returns whether it may also read the row.

@@ -44,6 +44,7 @@ pub(super) struct Quota {
     requests: Share,
     pub(super) scans: Share,
     pub(super) streams: Share,
+    pub(super) watches: Share,
     /// The share of the bytes that are queued for a group's log.
     pub(super) writes: Share,
     pub(super) bodies: MemoryBudget,
@@ -71,8 +72,8 @@ impl Allowance {
         Ok(Self(Some((quota, permit))))
     }
 
-    pub(super) fn quota(&self) -> Option<&Quota> {
-        self.0.as_ref().map(|(quota, _)| &**quota)
+    pub(super) fn quota(&self) -> Option<&Arc<Quota>> {
+        self.0.as_ref().map(|(quota, _)| quota)
     }
 
     /// Takes `units` of one of the quota's shares, until the permit is dropped.
@@ -87,7 +88,7 @@ impl Allowance {
     /// Charges bytes of keys and values. Later requests pay the debt, so no request is too large.
     pub(super) fn spend(&self, bytes: usize) {
         if let Some(quota) = self.quota() {
-            charge(&mut quota.limiters.lock(), Limit::BytesPerSecond, bytes as u64);
+            quota.spend(bytes);
         }
     }
 }
@@ -132,11 +133,17 @@ impl Quota {
             requests: share("requests", state.options.requests_max),
             scans: share("scans", SCANS_MAX),
             streams: share("streams", GRPC_STREAMS_MAX),
+            watches: share("watches", state.options.watches_max),
             writes: share("waiting writes", QUEUE_BYTES_MAX),
             bodies: state.body_bytes.share(bytes(BODY_BYTES_IN_FLIGHT)),
             responses: state.response_bytes.share(bytes(RESPONSE_BYTES_IN_FLIGHT)),
             limits,
         }
+    }
+
+    /// Charges bytes of keys and values to the byte rate.
+    pub(super) fn spend(&self, bytes: usize) {
+        charge(&mut self.limiters.lock(), Limit::BytesPerSecond, bytes as u64);
     }
 
     /// Counts a request, or rejects it if the principal is over a rate limit.

@@ -1,9 +1,11 @@
 //! Restricts a scan by key to the prefixes that its principal may read.
 //!
 //! Each prefix is scanned separately, so no other row is read even with a forged cursor. A cursor
-//! consists of the prefix in hex, a dot, and the cursor of that prefix's scan.
+//! consists of the prefix in hex, a dot, and the cursor of that prefix's scan. In an ordered
+//! collection all prefixes are read at one revision, which follows the hex digits after a dash.
 
 use api::limits::RANGE_BYTES_MAX;
+use api::row::KeyRange;
 use api::service::{Bounds, Call, Page, Range, RequestError, Row, Scan, Service};
 use bytes::Bytes;
 use tokio::time::Instant;
@@ -20,6 +22,22 @@ pub(super) fn cut<'a>(allowed: impl Iterator<Item = &'a [u8]>, requested: &'a [u
     prefixes.into_iter().map(Bytes::copy_from_slice).collect()
 }
 
+/// Returns whether every key in the range has one of the `allowed` prefixes. Without any prefix,
+/// not even an empty range is covered.
+pub(super) fn is_covered<'a>(keys: &KeyRange, allowed: impl Iterator<Item = &'a [u8]>) -> bool {
+    let mut rest = keys.clone();
+    for prefix in cut(allowed, b"") {
+        if rest.start.starts_with(&prefix) {
+            let Some(past) = KeyRange::prefix(prefix).end else { return true };
+            rest.start = past;
+        }
+        if rest.is_empty() {
+            return true;
+        }
+    }
+    false
+}
+
 /// Reads one page of the rows within `bounds` that have one of these prefixes.
 pub(super) async fn page(
     service: &impl Service,
@@ -27,41 +45,77 @@ pub(super) async fn page(
     (scan, bounds): (&Scan, &Bounds),
     prefixes: &[Bytes],
 ) -> Result<Page, RequestError> {
-    let (first, mut cursor) = match &scan.cursor {
-        None => (0, None),
+    let (first, pinned, mut cursor) = match &scan.cursor {
+        None => (0, None, None),
         Some(text) => resume(text, prefixes).ok_or(RequestError::BadCursor)?,
     };
+    if pinned.zip(scan.revision).is_some_and(|(pinned, requested)| pinned != requested) {
+        return Err(RequestError::BadCursor);
+    }
+    let mut revision = pinned.or(scan.revision);
     let (mut rows, deadline) = (Vec::new(), Instant::now() + call.timeout);
     for prefix in prefixes.iter().skip(first) {
-        let at = |inner: &str| Some(format!("{}.{inner}", hex::encode(prefix)));
+        let paused = |rows, revision: Option<u64>, inner: &str| {
+            let at = revision.map(|revision| format!("-{revision}")).unwrap_or_default();
+            Page { rows, cursor: Some(format!("{}{at}.{inner}", hex::encode(prefix))), revision }
+        };
         let limit = scan.limit - rows.len();
         if limit == 0 {
-            return Ok(Page { rows, cursor: at("") });
+            return Ok(paused(rows, revision, ""));
         }
         let range = Range::Keys(Bounds { prefix: prefix.clone(), ..bounds.clone() });
-        let part = Scan { range, limit, cursor: cursor.take(), ..scan.clone() };
+        let part = Scan { range, limit, cursor: cursor.take(), revision, ..scan.clone() };
         let left = deadline.saturating_duration_since(Instant::now());
         let part = service.scan(Call::within(left), part).await?;
+        revision = part.revision;
         if !rows.is_empty() && bytes(&rows) + bytes(&part.rows) > RANGE_BYTES_MAX {
-            return Ok(Page { rows, cursor: at("") });
+            return Ok(paused(rows, revision, ""));
         }
         rows.extend(part.rows);
         if let Some(inner) = part.cursor {
-            return Ok(Page { rows, cursor: at(&inner) });
+            return Ok(paused(rows, revision, &inner));
         }
     }
-    Ok(Page { rows, cursor: None })
+    Ok(Page { rows, cursor: None, revision })
 }
 
-/// Splits a cursor into the index of its prefix and the inner cursor.
-fn resume(text: &str, prefixes: &[Bytes]) -> Option<(usize, Option<String>)> {
+/// Splits a cursor into the index of its prefix, its revision and the inner cursor.
+fn resume(text: &str, prefixes: &[Bytes]) -> Option<(usize, Option<u64>, Option<String>)> {
     let (prefix, inner) = text.split_once('.')?;
+    let (prefix, revision) = match prefix.split_once('-') {
+        Some((prefix, revision)) => (prefix, Some(revision.parse().ok()?)),
+        None => (prefix, None),
+    };
     let prefix = hex::decode(prefix).ok()?;
     let index = prefixes.iter().position(|it| *it == prefix)?;
-    Some((index, Some(inner.to_owned()).filter(|inner| !inner.is_empty())))
+    Some((index, revision, Some(inner.to_owned()).filter(|inner| !inner.is_empty())))
 }
 
 /// Returns the total size of the keys and values.
 pub(super) fn bytes(rows: &[Row]) -> usize {
     rows.iter().map(|row| row.key.len() + row.value.len()).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_is_covered_by_adjacent_prefixes_but_not_across_a_gap() {
+        for (start, end, allowed, expected) in [
+            ("a", Some("b"), &["a"][..], true),
+            ("a1", Some("a2"), &["b", "a"], true),
+            ("a", Some("c"), &["b", "a", "ab"], true),
+            ("a", Some("d"), &["a", "c"], false),
+            ("a", Some("b0"), &["a"], false),
+            ("", Some("b"), &["a"], false),
+            ("a", None, &["a"], false),
+            ("a", None, &[""], true),
+            ("b", Some("a"), &[], false),
+        ] {
+            let keys = KeyRange { start: start.into(), end: end.map(Bytes::from) };
+            let covered = is_covered(&keys, allowed.iter().map(|prefix| prefix.as_bytes()));
+            assert_eq!(covered, expected, "{start}..{end:?} in {allowed:?}");
+        }
+    }
 }

@@ -1,15 +1,22 @@
-//! Builds a call from a request's headers, and limits the number of concurrent calls.
+//! Builds a call from a request's headers, and limits the number of concurrent calls and watches.
 
 use std::sync::Arc;
 
+use api::Unavailable;
 use api::service::{Call, Service};
 use axum::http::HeaderMap;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::http::error::HttpError;
 use crate::http::header;
 use crate::http::proxy::Caller;
 use crate::state::ServerState;
+
+/// Counts as one open watch until it is dropped.
+#[derive(Debug)]
+pub(crate) struct WatchPermit {
+    _permit: OwnedSemaphorePermit,
+}
 
 impl<S: Service> ServerState<S> {
     /// Builds a call from the request id and the timeout in a request's headers.
@@ -29,5 +36,21 @@ impl<S: Service> ServerState<S> {
         };
         self.counters.requests.add();
         Ok(permit)
+    }
+
+    /// Takes a permit for one watch, or fails with `busy` at [`watches_max`](crate::Options).
+    pub(crate) fn admit_watch(&self) -> Result<WatchPermit, HttpError> {
+        if self.draining.is_cancelled() {
+            return Err(HttpError::from_service(&Unavailable::Stopping.into(), false));
+        }
+        match Arc::clone(&self.watches).try_acquire_owned() {
+            Ok(permit) => Ok(WatchPermit { _permit: permit }),
+            Err(_) => Err(HttpError::busy("busy: too many open watches; try another node")),
+        }
+    }
+
+    /// Returns the number of [`WatchPermit`]s that are held.
+    pub(crate) fn open_watches(&self) -> usize {
+        self.options.watches_max.min(Semaphore::MAX_PERMITS) - self.watches.available_permits()
     }
 }

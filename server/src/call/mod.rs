@@ -6,3 +6,5 @@
 mod admission;
 mod execute;
 mod record;
+
+pub(crate) use admission::WatchPermit;

@@ -1,6 +1,6 @@
 //! Executes a validated `/command` request.
 
-use api::service::{Call, Found, Get, RequestError, Scan, Service};
+use api::service::{Ack, Call, Found, Get, RequestError, Scan, Service};
 
 use crate::auth::Guard;
 use crate::command::reply;
@@ -21,12 +21,12 @@ pub(crate) async fn execute<S: Service>(
             reply::written(&write, &written, shown)
         }
         Action::Get { key } => {
-            let get = Get { collection: collection.clone(), key, consistency };
+            let get = Get { collection: collection.clone(), key, revision: None, consistency };
             let found = guard.get(call, get).await?;
             reply::found(&collection, &found)
         }
         Action::GetValue { key, value } => {
-            let get = Get { collection: collection.clone(), key, consistency };
+            let get = Get { collection: collection.clone(), key, revision: None, consistency };
             let found = guard.get_value(call, get).await?;
             match &found {
                 Found { row: Some(row), .. } if row.value != value => {
@@ -37,20 +37,21 @@ pub(crate) async fn execute<S: Service>(
         }
         Action::Scan { range, limit, cursor } => {
             let collection_name = collection.clone();
-            let scan = Scan { collection, range, limit, cursor, consistency };
+            let scan = Scan { collection, range, limit, cursor, revision: None, consistency };
             let page = guard.scan(call, scan).await?;
             reply::page(&collection_name, &page)
         }
         Action::Create => {
-            let ran = guard.create_collection(call, collection.clone()).await?;
-            Ok(reply::catalogue(&collection, "created", ran))
+            let created = guard.create_collection(call, collection.clone(), None).await?;
+            Ok(reply::catalogue(&collection, "created", Ack { replay: created.replay }))
         }
         Action::Drop => {
             let ran = guard.drop_collection(call, collection.clone()).await?;
             Ok(reply::catalogue(&collection, "dropped", ran))
         }
         Action::List => {
-            let names = guard.list_collections(call).await?;
+            let listed = guard.list_collections(call).await?;
+            let names = Vec::from_iter(listed.into_iter().map(|(name, _)| name));
             Ok(reply::collections(&names))
         }
     }

@@ -54,9 +54,11 @@ pub(crate) struct Fields<'b> {
     /// The consistency of a read. The default is `linearizable`.
     #[cfg_attr(test, schemars(with = "Option<api::service::Consistency>"))]
     pub(crate) consistency: Option<Text<'b>>,
-    /// Whether the payload has this field, which is not supported yet.
-    #[cfg_attr(test, schemars(skip))]
-    pub(crate) ttl_ms: bool,
+    /// The TTL of the written row. `append` and `increment` apply it only if they create the row.
+    #[cfg_attr(test, schemars(range(min = 1, max = api::limits::TTL_MS_MAX)))]
+    pub(crate) ttl_ms: Option<u64>,
+    /// The lease to bind the written row to, instead of a TTL.
+    pub(crate) lease: Option<Text<'b>>,
     /// The amount that `increment` adds. The default is 1.
     // The parser accepts any type, because other actions ignore the field.
     #[cfg_attr(test, schemars(with = "Option<i64>"))]
@@ -155,9 +157,8 @@ impl<'b> Object<'_, 'b> {
             (Level::Payload, "limit") => fields.limit = map.next_value()?,
             (Level::Payload, "cursor") => fields.cursor = map.next_value()?,
             (Level::Payload, "consistency") => fields.consistency = map.next_value()?,
-            (Level::Payload, "ttl_ms") => {
-                fields.ttl_ms = map.next_value::<Option<f64>>()?.is_some()
-            }
+            (Level::Payload, "ttl_ms") => fields.ttl_ms = map.next_value()?,
+            (Level::Payload, "lease") => fields.lease = map.next_value()?,
             (Level::Payload, "by") => fields.by = map.next_value_seed(Skip { depth: 3 })?,
             (Level::Payload, _) => _ = map.next_value_seed(Skip { depth: 3 })?,
         }
@@ -176,9 +177,9 @@ fn wrong_type(level: Level, name: &str) -> String {
         (Level::Request, "action") => return "action must be a string".to_owned(),
         (Level::Request, "payload") => return "payload must be an object".to_owned(),
         (Level::Payload, "collection" | "value" | "key" | "consistency") => "a string",
-        (Level::Payload, "end" | "prefix" | "cursor") => "a string",
+        (Level::Payload, "end" | "prefix" | "cursor" | "lease") => "a string",
         (Level::Payload, "expected") => "a string or null",
-        (Level::Payload, "if_version" | "limit") => "a whole number, without quotes",
+        (Level::Payload, "if_version" | "limit" | "ttl_ms") => "a whole number, without quotes",
         _ => return NOT_JSON.to_owned(),
     };
     format!("payload.{name} must be {wanted}")

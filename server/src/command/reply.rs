@@ -27,6 +27,12 @@ struct Triple<'a> {
     /// The row's value. It is empty if there is no row. Actions on collections put their result
     /// here.
     value: &'a str,
+    /// In `entries`: the time until the row expires, if it has a TTL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ttl_ms: Option<u64>,
+    /// In `entries`: the lease that the row is bound to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<String>,
 }
 
 /// The response to a command.
@@ -71,6 +77,7 @@ pub(crate) fn written(write: &Write, written: &Written, shown: Shown) -> Result<
         Some(value) => triple(collection, operation.key(), value.unwrap_or_default().as_bytes())?,
     };
     let mut reply = Reply::json(&CommandResponse::of(row)).of_write(written, shown);
+    reply = reply.echo(write.lifetime(), result);
     if let Some(Err(_)) = text {
         reply = reply.with(header::VALUE, "not-text");
     }
@@ -83,27 +90,27 @@ pub(crate) fn written(write: &Write, written: &Written, shown: Shown) -> Result<
 
 /// Renders the result of a read of one row.
 pub(crate) fn found(collection: &str, found: &Found) -> Result<Reply, HttpError> {
-    let (row, version) = match &found.row {
-        None => (absent(collection), 0),
-        Some(Row { key, value, version }) => (triple(collection, key, value)?, *version),
+    let row = match &found.row {
+        None => absent(collection),
+        Some(Row { key, value, .. }) => triple(collection, key, value)?,
     };
-    Ok(Reply::json(&CommandResponse::of(row)).of_row(found.route.as_ref(), version))
+    Ok(Reply::json(&CommandResponse::of(row)).of_found(found))
 }
 
 /// Renders a page of rows.
 pub(crate) fn page(collection: &str, page: &Page) -> Result<Reply, HttpError> {
-    let entries = page
-        .rows
-        .iter()
-        .map(|row| triple(collection, &row.key, &row.value))
-        .collect::<Result<_, _>>()?;
+    let entries = page.rows.iter().map(|row| {
+        let (ttl_ms, lease) = (row.ttl_ms, row.lease().map(String::from));
+        triple(collection, &row.key, &row.value).map(|triple| Triple { ttl_ms, lease, ..triple })
+    });
+    let entries = entries.collect::<Result<_, _>>()?;
     let (entries, cursor) = (Some(entries), page.cursor.as_deref());
     Ok(Reply::json(&CommandResponse { entries, cursor, ..CommandResponse::of(absent(collection)) }))
 }
 
 /// Renders the result of creating or dropping a collection.
 pub(crate) fn catalogue(collection: &str, done: &str, ack: Ack) -> Reply {
-    Reply::json(&CommandResponse::of(Triple { collection, key: "", value: done }))
+    Reply::json(&CommandResponse::of(Triple { value: done, ..absent(collection) }))
         .replay(ack.replay)
 }
 
@@ -115,7 +122,7 @@ pub(crate) fn collections(names: &[String]) -> Reply {
 }
 
 fn absent(collection: &str) -> Triple<'_> {
-    Triple { collection, key: "", value: "" }
+    Triple { collection, ..Triple::default() }
 }
 
 fn triple<'a>(
@@ -124,7 +131,7 @@ fn triple<'a>(
     value: &'a [u8],
 ) -> Result<Triple<'a>, HttpError> {
     match (std::str::from_utf8(key), std::str::from_utf8(value)) {
-        (Ok(key), Ok(value)) => Ok(Triple { collection, key, value }),
+        (Ok(key), Ok(value)) => Ok(Triple { key, value, ..absent(collection) }),
         _ => Err(HttpError::new(
             StatusCode::CONFLICT,
             "not_text",

@@ -71,12 +71,16 @@ const LIST: &str = "list collections";
 
 /// Every action of `/command`. Parsing, error messages and metrics all follow this table.
 pub(crate) const VERBS: &[Verb] = &[
-    Verb::write("put", &["key", "if_version"], |draft| draft.write(draft.put()?)),
+    Verb::write("put", &["key", "if_version", "ttl_ms", "lease"], |draft| {
+        draft.write(draft.put()?)
+    }),
     Verb::read("get", &["key"], |draft| draft.get()),
     Verb::write("delete", &["key", "if_version"], |draft| draft.write(draft.delete()?)),
-    Verb::write("append", &["key"], |draft| draft.write(draft.append()?)),
-    Verb::write("increment", &["key"], |draft| draft.write(draft.increment()?)),
-    Verb::write("cas", &["key", "if_version", "expected"], |draft| draft.write(draft.cas()?)),
+    Verb::write("append", &["key", "ttl_ms", "lease"], |draft| draft.write(draft.append()?)),
+    Verb::write("increment", &["key", "ttl_ms", "lease"], |draft| draft.write(draft.increment()?)),
+    Verb::write("cas", &["key", "if_version", "expected", "ttl_ms", "lease"], |draft| {
+        draft.write(draft.cas()?)
+    }),
     Verb::read("range", &["key", "end", "prefix", "limit", "cursor"], |draft| draft.range()),
     Verb::read("find", &["limit", "cursor"], |draft| {
         draft.scan(Range::Value(draft.searched(draft.value()?)?))
@@ -123,10 +127,6 @@ pub(crate) fn check(
     value_bytes_max: usize,
     requested: Option<Consistency>,
 ) -> Result<Request, HttpError> {
-    if fields.ttl_ms {
-        let text = "ttl_ms is not supported yet: leave it out and delete the row yourself";
-        return Err(HttpError { code: "not_supported", ..HttpError::bad_request(text) });
-    }
     only_fields_of(verb, &fields)?;
     let consistency = match fields.consistency.as_deref() {
         Some(name) => bounds::consistency(name, requested)?,
@@ -152,6 +152,8 @@ fn only_fields_of(verb: &Verb, fields: &Fields<'_>) -> Result<(), HttpError> {
         ("prefix", fields.prefix.is_some()),
         ("limit", fields.limit.is_some()),
         ("cursor", fields.cursor.is_some()),
+        ("ttl_ms", fields.ttl_ms.is_some()),
+        ("lease", fields.lease.is_some()),
     ];
     for (name, given) in given {
         if given && !verb.takes.contains(&name) {
@@ -172,8 +174,11 @@ struct Draft<'b> {
 
 impl Draft<'_> {
     fn write(&self, operation: Operation) -> Result<Action, HttpError> {
-        bounds::write(self.collection.to_owned(), operation, self.value_bytes_max, &FIELD_NAMES)
-            .map(Action::Write)
+        let lease = self.fields.lease.as_deref().map(|id| bounds::lease_id(id, "payload.lease"));
+        let lifetime = bounds::lifetime(self.fields.ttl_ms, lease.transpose()?)?;
+        let collection = self.collection.to_owned();
+        let write = bounds::write(collection, operation, self.value_bytes_max, &FIELD_NAMES)?;
+        bounds::with_lifetime(write, lifetime).map(Action::Write)
     }
 
     fn put(&self) -> Result<Operation, HttpError> {

@@ -103,7 +103,12 @@ fn put(key: Bytes, value: Bytes, options: &Options) -> Result<Write, HttpError> 
 
 fn get(key: Bytes) -> Result<Get, HttpError> {
     bounds::row_key(&key, "key")?;
-    Ok(Get { collection: COLLECTION.to_owned(), key, consistency: Consistency::Linearizable })
+    Ok(Get {
+        collection: COLLECTION.to_owned(),
+        key,
+        revision: None,
+        consistency: Consistency::Linearizable,
+    })
 }
 
 /// Returns the leader of the first data group, and all other nodes as followers.

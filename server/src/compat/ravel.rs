@@ -143,8 +143,9 @@ async fn write<S: Service>(guard: &Guard<S>, call: Call, write: Write) -> Result
 
 async fn get<S: Service>(guard: &Guard<S>, call: Call, key: &str) -> Result<Reply, HttpError> {
     let (collection, consistency) = (COLLECTION.to_owned(), Consistency::Linearizable);
-    let found =
-        guard.get(call, Get { collection, key: key.to_owned().into(), consistency }).await?;
+    let found = guard
+        .get(call, Get { collection, key: key.to_owned().into(), revision: None, consistency })
+        .await?;
     // Other APIs treat a cluster without groups as empty. Ravel's users wait for the first group.
     if found.route.is_none() && !guard.state.service.has_groups() {
         return Err(HttpError::from_service(&RequestError::NoGroups, false));

@@ -25,9 +25,10 @@ use crate::http::error::HttpError;
 use crate::http::origin::Origin;
 use crate::http::proxy::Caller;
 use crate::http::reply::Reply;
-use crate::http::route::{OPENAPI, Resource, Route, Target};
+use crate::http::route::{GRPC_WATCHES, OPENAPI, Resource, Route, Target};
 use crate::http::{header, json, relayed};
 use crate::metrics::requests::RequestTimer;
+use crate::net::activity::Endless;
 use crate::state::ServerState;
 use crate::{auth, command, grpc, metrics, rest};
 
@@ -106,11 +107,15 @@ impl<S: Service> Routes<S> {
         let is_repeat = caller.repeats(&head.headers) && !head.method.is_safe();
         let ambiguous = |error: HttpError| if is_repeat { error.unknown() } else { error };
         let format = || Format::of(head.uri.path(), &head.headers);
+        let is_grpc_watch = GRPC_WATCHES.contains(&head.uri.path());
         let mut admitted = match (checked, route.need(&head.method)) {
             (Err(error), _) if matches!(target, Target::Grpc) => {
                 return ambiguous(error).reply(format()).into_response();
             }
             (Err(error), _) => Err(error),
+            _ if is_grpc_watch && matches!(body, RequestBody::Right(_)) => {
+                Err(relayed::no_streams())
+            }
             (Ok(()), None) => Err(HttpError::wrong_method()),
             (Ok(()), Some(need)) => {
                 let has_own_id = head.headers.contains_key(header::IDEMPOTENCY_KEY);
@@ -126,7 +131,9 @@ impl<S: Service> Routes<S> {
             (Target::Grpc, admitted) => {
                 let body = parts.2;
                 let request = Request::from_parts(head, body);
-                return grpc::handle(&self.calls, caller, admitted, request).await.map(Body::new);
+                let response = grpc::handle(&self.calls, caller, admitted, request).await;
+                return if is_grpc_watch { Endless::mark(response) } else { response }
+                    .map(Body::new);
             }
             (Target::Command, admitted) => {
                 let timer = timer.insert(state.requests.begin());
@@ -174,7 +181,7 @@ fn sends_values(target: &Target, method: &Method) -> bool {
         && !matches!(target, Target::Ravel(ravel::Verb::Delete))
 }
 
-/// Handles a request for rows in the REST API, or in Ravel's or dkv's.
+/// Handles a request for data in the REST API, or in Ravel's or dkv's.
 async fn row<S: Service>(
     target: Target,
     guard: Guard<S>,
@@ -184,11 +191,12 @@ async fn row<S: Service>(
     match target {
         Target::Ravel(verb) => ravel::handle(guard, parts, verb, timer).await,
         Target::Dkv => dkv::handle(guard, parts, timer).await,
-        _ => rest::handle(guard, parts, timer).await,
+        Target::Rest(resource) => rest::handle(guard, parts, resource, timer).await,
+        _ => rest::handle_rows(guard, parts, timer).await,
     }
 }
 
-/// Handles a request that is not about rows.
+/// Handles a request that is not about data.
 async fn node<S: Service>(
     resource: Resource,
     guard: Guard<S>,

@@ -33,6 +33,8 @@ pub(crate) struct HttpError {
     pub(crate) limit: Option<Limit>,
     /// The permission that the principal lacks.
     pub(crate) missing: Option<&'static str>,
+    /// The oldest revision that can be read, if the requested one is compacted.
+    pub(crate) oldest_revision: Option<u64>,
 }
 
 /// The limit that a request exceeded.
@@ -60,6 +62,7 @@ impl HttpError {
             retry_after_ms: 0,
             limit: None,
             missing: None,
+            oldest_revision: None,
         }
     }
 
@@ -121,6 +124,10 @@ impl HttpError {
                 }
                 _ => None,
             },
+            oldest_revision: match failure {
+                RequestError::Compacted { oldest } => *oldest,
+                _ => None,
+            },
             ..Self::new(status, failure.code(), text)
         }
     }
@@ -157,7 +164,8 @@ impl HttpError {
         }
     }
 
-    fn problem(&self) -> Problem<'_> {
+    /// The error as a problem document.
+    pub(crate) fn problem(&self) -> Problem<'_> {
         Problem {
             title: self.status.canonical_reason().unwrap_or("Error"),
             status: self.status.as_u16(),
@@ -168,6 +176,7 @@ impl HttpError {
             limit: self.limit.map(|limit| limit.max),
             setting: self.limit.and_then(|limit| limit.setting),
             missing: self.missing,
+            oldest_revision: self.oldest_revision,
         }
     }
 }
@@ -200,7 +209,9 @@ fn status_of(failure: &RequestError) -> (StatusCode, bool) {
         RequestError::NotANumber | RequestError::Overflow | RequestError::ValueKeyConflict => {
             (StatusCode::CONFLICT, false)
         }
-        RequestError::ValueTooLarge { .. } => (StatusCode::PAYLOAD_TOO_LARGE, false),
+        RequestError::ValueTooLarge { .. }
+        | RequestError::TxnTooLarge
+        | RequestError::LeaseFull => (StatusCode::PAYLOAD_TOO_LARGE, false),
         RequestError::IdReused => (StatusCode::UNPROCESSABLE_ENTITY, false),
         RequestError::IdExpired | RequestError::TooManyCollections { .. } => {
             (StatusCode::CONFLICT, false)
@@ -214,6 +225,19 @@ fn status_of(failure: &RequestError) -> (StatusCode, bool) {
         RequestError::NoSuch { .. } => (StatusCode::NOT_FOUND, false),
         RequestError::BackupFailed { retryable, .. } => (StatusCode::CONFLICT, *retryable),
         RequestError::AuthDisabled => (StatusCode::CONFLICT, false),
-        RequestError::BadCursor => (StatusCode::BAD_REQUEST, false),
+        RequestError::BadCursor | RequestError::FutureRevision { .. } => {
+            (StatusCode::BAD_REQUEST, false)
+        }
+        RequestError::NoSuchCollection { .. } | RequestError::NoSuchLease { .. } => {
+            (StatusCode::NOT_FOUND, false)
+        }
+        RequestError::NeedsOrdered { .. }
+        | RequestError::LayoutMismatch { .. }
+        | RequestError::HistoryDisabled { .. }
+        | RequestError::HistoryRequired { .. }
+        | RequestError::LeaseExists { .. }
+        | RequestError::TooManyLeases
+        | RequestError::Locked => (StatusCode::CONFLICT, false),
+        RequestError::Compacted { .. } | RequestError::Dropped => (StatusCode::GONE, false),
     }
 }

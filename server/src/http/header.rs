@@ -13,6 +13,18 @@ use crate::http::error::HttpError;
 
 /// The row's version after the request, or the version that was deleted. 0 if there is no row.
 pub(crate) const VERSION: HeaderName = HeaderName::from_static("rdb-version");
+/// The TTL that a write requested, or the time until the row that was read expires.
+pub(crate) const TTL_MS: HeaderName = HeaderName::from_static("rdb-ttl-ms");
+/// The lease that a write requested, or that the row that was read is bound to.
+pub(crate) const LEASE: HeaderName = HeaderName::from_static("rdb-lease");
+/// The revision that created the row, in an ordered collection.
+pub(crate) const CREATED: HeaderName = HeaderName::from_static("rdb-created");
+/// The number of writes since the row was created, in an ordered collection.
+pub(crate) const WRITES: HeaderName = HeaderName::from_static("rdb-writes");
+/// The revision at which a list of an ordered collection was read.
+pub(crate) const REVISION: HeaderName = HeaderName::from_static("rdb-revision");
+/// The cursor with which a browser resumes a watch.
+pub(crate) const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 /// The row's shard.
 pub(crate) const SHARD: HeaderName = HeaderName::from_static("rdb-shard");
 /// The shard's group.

@@ -32,6 +32,10 @@ const WIDTH_MAX: usize = 160;
 /// Adds the request bodies. The types of their fields are added with them.
 fn requests(schemas: &mut SchemaGenerator) {
     schemas.subschema_for::<command::Command>();
+    schemas.subschema_for::<rest::collections::NewCollection>();
+    schemas.subschema_for::<rest::collections::CollectionChange>();
+    schemas.subschema_for::<rest::collections::Compaction>();
+    schemas.subschema_for::<rest::txn::parse::TxnBody>();
     schemas.subschema_for::<cluster::SettingsChange>();
     schemas.subschema_for::<cluster::NewGroup>();
     schemas.subschema_for::<cluster::Pin>();
@@ -49,10 +53,19 @@ fn responses(schemas: &mut SchemaGenerator) {
     schemas.subschema_for::<ProblemBody<'_>>();
     schemas.subschema_for::<command::reply::CommandResponse<'_>>();
     schemas.subschema_for::<rest::list::Rows<'_>>();
+    schemas.subschema_for::<rest::collections::CollectionList>();
+    schemas.subschema_for::<rest::collections::CollectionInfo>();
+    schemas.subschema_for::<rest::txn::TxnResponse<'_>>();
+    schemas.subschema_for::<rest::watch::Message<'_>>();
+    schemas.subschema_for::<rest::leases::GrantedLease>();
+    schemas.subschema_for::<rest::leases::LeaseList>();
+    schemas.subschema_for::<rest::leases::LeaseInfo<'_>>();
+    schemas.subschema_for::<rest::locks::Contender<'_>>();
+    schemas.subschema_for::<rest::locks::HolderMessage<'_>>();
     schemas.subschema_for::<admin::status::FullStatus>();
     schemas.subschema_for::<admin::status::Limits>();
     schemas.subschema_for::<api::snapshot::SnapshotRequested>();
-    schemas.subschema_for::<api::backup::Cut>();
+    schemas.subschema_for::<api::backup::Backup>();
     schemas.subschema_for::<api::cluster::Plan>();
     schemas.subschema_for::<api::cluster::Map>();
     schemas.subschema_for::<api::cluster::Moves>();

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use api::row::Lifetime;
 use api::service::Consistency;
 use bytes::Bytes;
 
@@ -74,6 +75,12 @@ impl<'q> Query<'q> {
     pub(crate) fn consistency(&self) -> Result<Consistency, HttpError> {
         let named = self.text("consistency")?.map(|name| bounds::consistency(name, None));
         Ok(named.transpose()?.unwrap_or_default())
+    }
+
+    /// The lifetime that the parameters `ttl_ms` and `lease` request.
+    pub(crate) fn lifetime(&self) -> Result<Lifetime, HttpError> {
+        let lease = self.text("lease")?.map(|id| bounds::lease_id(id, "query parameter lease"));
+        bounds::lifetime(self.number("ttl_ms")?, lease.transpose()?)
     }
 
     /// Parses a number. A leading `+` was decoded to a space, which is skipped.

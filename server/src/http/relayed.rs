@@ -23,6 +23,8 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, Streaming};
 
+use crate::http::error::HttpError;
+
 /// Where the gateway opens its stream.
 pub const PATH: &str = "/rdb.gateway.v1.Node/Relay";
 
@@ -87,6 +89,13 @@ where
         response.metadata_mut().as_mut().insert(TAKES_CALLS, HeaderValue::from_static("true"));
         Ok(response)
     }
+}
+
+/// The error for a watch, whose response the gateway would buffer forever.
+pub(crate) fn no_streams() -> HttpError {
+    let text =
+        "the gateway cannot relay a watch; configure the proxy to send it directly to a node";
+    HttpError::bad_request(text)
 }
 
 fn unpacked(request: Request) -> Option<HttpRequest<Bytes>> {

@@ -1,10 +1,11 @@
-//! Builds HTTP responses whose whole body is in memory.
+//! Builds HTTP responses. The whole body is in memory, unless it is an endless stream.
 
 mod pieces;
 
 use api::budget::{MemoryBudget, Reservation};
 use api::outcome::Value;
-use api::service::{Route, Written};
+use api::row::{LeaseId, Lifetime};
+use api::service::{Found, Route, WriteResult, Written};
 use api::wire::error::Format;
 use api::wire::headers;
 use axum::body::Body;
@@ -18,12 +19,14 @@ use crate::auth::Shown;
 use crate::http::error::HttpError;
 use crate::http::header;
 use crate::metrics::requests::OK;
-use pieces::Pieces;
+use crate::net::activity::Endless;
+
+pub(crate) use pieces::Pieces;
 
 /// One JSON value per line.
 pub(crate) const JSON_LINES: &str = "application/x-ndjson";
 
-/// A buffered response.
+/// A response.
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub(crate) status: StatusCode,
@@ -33,18 +36,26 @@ pub(crate) struct Reply {
     pub(crate) code: &'static str,
     /// The body's share of the memory budget, until it is sent.
     reservation: Reservation,
+    /// An endless body, which replaces `body`.
+    stream: Option<Body>,
 }
 
 impl Reply {
     /// A response without a body.
     pub(crate) fn bare(status: StatusCode) -> Self {
         let headers = HeaderMap::with_capacity(headers::USUAL);
-        Self { status, headers, body: Bytes::new(), code: OK, reservation: Reservation::default() }
+        let (body, reservation) = (Bytes::new(), Reservation::default());
+        Self { status, headers, body, code: OK, reservation, stream: None }
     }
 
     /// A 200 response with a body of this media type.
     pub(crate) fn of(media_type: &'static str, body: impl Into<Bytes>) -> Self {
         Self { body: body.into(), ..Self::bare(StatusCode::OK) }.with(CONTENT_TYPE, media_type)
+    }
+
+    /// A 200 response that lasts until its client disconnects or its stream fails.
+    pub(crate) fn endless(media_type: &'static str, stream: Body) -> Self {
+        Self { stream: Some(stream), ..Self::bare(StatusCode::OK) }.with(CONTENT_TYPE, media_type)
     }
 
     pub(crate) fn text(status: StatusCode, text: impl Into<Bytes>) -> Self {
@@ -78,6 +89,21 @@ impl Reply {
         self
     }
 
+    /// Adds the header if there is a number.
+    pub(crate) fn with_number(mut self, name: HeaderName, number: Option<u64>) -> Self {
+        if let Some(number) = number {
+            self.headers.insert(name, header::unindexed(number));
+        }
+        self
+    }
+
+    fn with_lease(mut self, lease: Option<LeaseId>) -> Self {
+        if let Some(Ok(id)) = lease.map(|id| HeaderValue::try_from(id.to_string())) {
+            self.headers.insert(header::LEASE, id);
+        }
+        self
+    }
+
     /// Forbids caching.
     pub(crate) fn private(self) -> Self {
         self.with(CACHE_CONTROL, "no-store")
@@ -88,6 +114,27 @@ impl Reply {
         route.into_iter().for_each(|route| header::insert_route(&mut self.headers, route));
         self.headers.insert(header::VERSION, header::unindexed(version));
         self
+    }
+
+    /// Like [`Self::of_row`] for a read. Also adds the row's lifetime and lineage.
+    pub(crate) fn of_found(self, Found { row, route }: &Found) -> Self {
+        let Some(row) = row else { return self.of_row(route.as_ref(), 0) };
+        self.of_row(route.as_ref(), row.version)
+            .with_number(header::TTL_MS, row.ttl_ms)
+            .with_lease(row.lease())
+            .with_number(header::CREATED, row.lineage.map(|lineage| lineage.created))
+            .with_number(header::WRITES, row.lineage.map(|lineage| lineage.writes))
+    }
+
+    /// Echoes the lifetime that a successful write requested. Older nodes ignore unknown fields, so
+    /// the echo tells a client that its request was understood.
+    pub(crate) fn echo(self, lifetime: Lifetime, result: &WriteResult) -> Self {
+        match lifetime {
+            _ if matches!(result, WriteResult::Mismatch { .. }) => self,
+            Lifetime::Forever => self,
+            Lifetime::Ttl(ms) => self.with_number(header::TTL_MS, Some(ms)),
+            Lifetime::Lease(id) => self.with_lease(Some(id)),
+        }
     }
 
     /// Like [`Self::of_row`] for a write. Also marks a replay, and says why a value is missing.
@@ -126,7 +173,10 @@ impl Reply {
 
 impl IntoResponse for Reply {
     fn into_response(self) -> Response {
-        let mut response = Response::new(Body::new(Pieces::new(self.body, self.reservation)));
+        let mut response = match self.stream {
+            Some(stream) => Endless::mark(Response::new(stream)),
+            None => Response::new(Body::new(Pieces::new(self.body, self.reservation))),
+        };
         *response.status_mut() = self.status;
         *response.headers_mut() = self.headers;
         response

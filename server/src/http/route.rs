@@ -10,6 +10,7 @@ use crate::admin::cluster::Resource as Cluster;
 use crate::auth::Need::{self, Admin, Any, KnownAdmin, Monitor, Nothing};
 use crate::auth::routes::Resource as Auth;
 use crate::compat::ravel::Verb;
+use crate::rest::Resource as Rest;
 
 /// The OpenAPI document.
 pub(crate) const OPENAPI: &str = include_str!("../../../api/openapi.json");
@@ -19,13 +20,14 @@ pub(crate) const OPENAPI: &str = include_str!("../../../api/openapi.json");
 pub(crate) enum Target {
     Command,
     Grpc,
-    Rest,
+    Rows,
+    Rest(Rest),
     Ravel(Verb),
     Dkv,
     Node(Resource),
 }
 
-/// A resource other than rows.
+/// A resource other than data.
 #[derive(Debug)]
 pub(crate) enum Resource {
     Live,
@@ -46,7 +48,7 @@ pub(crate) enum Resource {
 /// One path.
 #[derive(Debug)]
 pub(crate) struct Route {
-    /// `{key}` matches the rest of the path, and any other name in braces one segment.
+    /// `{key}` and `{lock}` match the rest of the path, and any other name in braces one segment.
     path: &'static str,
     /// The methods, formatted for the header `Allow`.
     pub(crate) methods: &'static str,
@@ -66,18 +68,34 @@ const AUTH: (Need, Need) = (KnownAdmin, KnownAdmin);
 
 /// The gRPC services, by path prefix. tonic rejects wrong methods itself.
 const GRPC: &[Route] = &[
-    route(kv::PATH, "", DATA, |_| Target::Grpc),
+    route(kv::PACKAGE_PATH, "", DATA, |_| Target::Grpc),
     route(DKV_STATUS, "", (Monitor, Monitor), |_| Target::Grpc),
     route(dkv::PATH, "", DATA, |_| Target::Grpc),
 ];
+
+/// The gRPC methods whose responses never end.
+pub(crate) const GRPC_WATCHES: [&str; 2] = ["/rdb.v1.Watch/Watch", "/rdb.v1.Lock/Observe"];
 
 /// The path prefix of dkv's `ClusterService`.
 pub(crate) const DKV_STATUS: &str = "/dkv.v0.ClusterService/";
 
 const ROUTES: &[Route] = &[
     route("/command", "POST", DATA, |_| Target::Command),
-    route("/v1/kv/{collection}/{key}", ROW, DATA, |_| Target::Rest),
-    route("/v1/kv/{collection}", ROW, DATA, |_| Target::Rest),
+    route("/v1/kv/{collection}/{key}", ROW, DATA, |_| Target::Rows),
+    route("/v1/kv/{collection}", ROW, DATA, |_| Target::Rows),
+    route("/v1/txn/{collection}", "POST", DATA, |_| Target::Rest(Rest::Txn)),
+    route("/v1/watch/{collection}", READ, DATA, |_| Target::Rest(Rest::Watch)),
+    route("/v1/leases/{collection}", "GET, HEAD, POST", DATA, |_| Target::Rest(Rest::Leases)),
+    route("/v1/leases/{collection}/{id}", "GET, HEAD, DELETE", DATA, |_| Target::Rest(Rest::Lease)),
+    route("/v1/leases/{collection}/{id}/renew", "POST", DATA, |_| Target::Rest(Rest::Renewal)),
+    route("/v1/locks/{collection}/{lock}", "GET, HEAD, POST, DELETE", DATA, |_| {
+        Target::Rest(Rest::Lock)
+    }),
+    route("/v1/collections", READ, DATA, |_| Target::Rest(Rest::Collections)),
+    route("/v1/collections/{collection}", "GET, HEAD, PUT, PATCH, DELETE", DATA, |_| {
+        Target::Rest(Rest::Collection)
+    }),
+    route("/v1/collections/{collection}/compact", "POST", DATA, |_| Target::Rest(Rest::Compaction)),
     route("/put", "POST, PUT", DATA, |_| Target::Ravel(Verb::Put)),
     route("/get", "GET, HEAD, POST", DATA, |_| Target::Ravel(Verb::Get)),
     route("/delete", "POST, DELETE", DATA, |_| Target::Ravel(Verb::Delete)),
@@ -162,7 +180,7 @@ impl Route {
         let (mut given, mut first) = (path.split('/'), None);
         for wanted in self.path.split('/') {
             match (wanted, given.next()?) {
-                ("{key}", _) => return Some(first.unwrap_or_default()),
+                ("{key}" | "{lock}", _) => return Some(first.unwrap_or_default()),
                 (wanted, segment) if wanted.starts_with('{') => first = first.or(Some(segment)),
                 (wanted, segment) if wanted == segment => {}
                 _ => return None,

@@ -90,6 +90,10 @@ metrics! {
         "Requests whose handler panicked. Each one is a bug.";
     REQUESTS_FORWARDED: Counter "rdb_requests_forwarded_total" ["group"],
         "Writes forwarded to the group's leader on another node.";
+    WATCHES: Gauge "rdb_watches_open" [],
+        "Open watches, including those of a lock's holder.";
+    WATCH_EVENTS: Counter "rdb_watch_events_total" [],
+        "Changes delivered to watches. A change counts once for each watch that receives it.";
 
     AUTH_ENABLED: Gauge "rdb_auth_enabled" [],
         "1 if auth is enabled, else 0.";

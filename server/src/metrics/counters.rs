@@ -25,6 +25,8 @@ pub struct Counters {
     pub requests: Counter,
     /// Requests rejected because of the limit on concurrent requests.
     pub requests_busy: Counter,
+    /// Changes that watches delivered.
+    pub watch_events: Counter,
     /// Calls to the service that panicked. Each one is a bug.
     pub panics: Counter,
 }

@@ -65,6 +65,8 @@ fn of_requests<S: Service>(page: &mut Exposition, state: &ServerState<S>, metric
     page.family(&metric::REQUESTS_IN_FLIGHT).sample(&[], in_flight);
     page.family(&metric::REQUEST_PANICS).sample(&[], state.counters.panics.get());
     each_group(page, &metric::REQUESTS_FORWARDED, metrics, |group| group.raft.forwarded);
+    page.family(&metric::WATCHES).sample(&[], state.open_watches());
+    page.family(&metric::WATCH_EVENTS).sample(&[], state.counters.watch_events.get());
 }
 
 fn of_auth<S: Service>(page: &mut Exposition, state: &ServerState<S>) {

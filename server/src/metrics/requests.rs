@@ -8,7 +8,20 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The `op` labels of the REST and gRPC APIs.
-pub(crate) const ROW_OPS: [&str; 6] = ["put", "delete", "append", "increment", "get", "range"];
+pub(crate) const OPS: [&str; 12] = [
+    "put",
+    "delete",
+    "append",
+    "increment",
+    "get",
+    "range",
+    "count",
+    "txn",
+    "collection",
+    "watch",
+    "lease",
+    "lock",
+];
 
 /// The `op` label of a request that failed before its operation was known.
 const NO_OP: &str = "none";

@@ -6,14 +6,29 @@
 //! The socket reports to [`Activity::received`] and [`Activity::sent`]. A request holds a [`Busy`]
 //! until its response is written. Once the response exists, only its own progress counts, because
 //! an HTTP/2 peer can keep the connection active and never read one of its streams.
+//!
+//! An [`Endless`] response may be quiet, and keeps an old connection open. Its peer must still read
+//! what it is sent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hyper::Response;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::options::Timeouts;
+use crate::options::{CLOSE_GRACE, Timeouts};
+
+/// The extension that marks the response of a watch.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Endless;
+
+impl Endless {
+    pub(crate) fn mark<B>(mut response: Response<B>) -> Response<B> {
+        response.extensions_mut().insert(Self);
+        response
+    }
+}
 
 /// What one connection is doing.
 #[derive(Debug)]
@@ -31,6 +46,10 @@ struct State {
     begun: u64,
     /// For each request with a response: when the peer last read a part of it.
     unread: BTreeMap<u64, Instant>,
+    /// The requests whose responses are [`Endless`].
+    endless: BTreeSet<u64>,
+    /// When the last endless response ended, or else when the connection was opened.
+    endless_ended: Instant,
     /// In HTTP/2, bytes between requests may be any frame, so they start no header timeout.
     http2: bool,
 }
@@ -65,7 +84,15 @@ impl Activity {
     /// Starts tracking a connection that was accepted at `now`.
     pub(crate) fn open(now: Instant) -> Arc<Self> {
         let (phase, unread) = (Phase::Idle(now), BTreeMap::new());
-        let state = State { phase, requests: 0, begun: 0, unread, http2: false };
+        let state = State {
+            phase,
+            requests: 0,
+            begun: 0,
+            unread,
+            endless: BTreeSet::new(),
+            endless_ended: now,
+            http2: false,
+        };
         Arc::new(Self { opened: now, state: Mutex::new(state) })
     }
 
@@ -106,6 +133,9 @@ impl Activity {
         let mut state = self.state.lock();
         state.requests -= 1;
         state.unread.remove(&request);
+        if state.endless.remove(&request) {
+            state.endless_ended = now;
+        }
         state.phase = if state.requests == 0 { Phase::Idle(now) } else { Phase::Busy(now) };
     }
 
@@ -115,18 +145,39 @@ impl Activity {
         let (due, overdue) = match state.phase {
             Phase::Head(since) => (since + timeouts.header, Overdue::Slow),
             Phase::Idle(since) => (since + timeouts.idle, Overdue::Old),
-            Phase::Busy(since) => {
-                // The HTTP/2 stream limit bounds this scan.
-                let longest = state.unread.values().copied().min().unwrap_or(since);
-                (since.min(longest) + timeouts.stall, Overdue::Slow)
-            }
+            Phase::Busy(since) => (state.stalled_since(since) + timeouts.stall, Overdue::Slow),
         };
         let old = self.opened + timeouts.age;
         if old < due { (old, Overdue::Old) } else { (due, overdue) }
     }
+
+    /// Returns when to abort a connection that began to close gracefully at `since`.
+    pub(crate) fn closing_deadline(&self, since: Instant, timeouts: &Timeouts) -> Instant {
+        let state = self.state.lock();
+        match state.phase {
+            Phase::Busy(active) if !state.endless.is_empty() => {
+                state.stalled_since(active) + timeouts.stall
+            }
+            _ => since.max(state.endless_ended) + CLOSE_GRACE,
+        }
+    }
+}
+
+impl State {
+    /// Returns since when the peer has been slow, given the time of the last traffic.
+    fn stalled_since(&self, active: Instant) -> Instant {
+        let since = if self.endless.len() == self.requests { Instant::now() } else { active };
+        // The HTTP/2 stream limit bounds this scan.
+        self.unread.values().copied().fold(since, Instant::min)
+    }
 }
 
 impl Busy {
+    /// Records that the response is [`Endless`].
+    pub(crate) fn set_endless(&self) {
+        self.activity.state.lock().endless.insert(self.request);
+    }
+
     /// Records that the response is ready, or that the peer has read a part of it.
     pub(crate) fn progressed(&self, now: Instant) {
         self.activity.state.lock().unread.insert(self.request, now);
@@ -233,6 +284,23 @@ mod tests {
         drop(other);
         let due = now + 5 * SECOND + timeouts.stall;
         assert!(activity.deadline(&timeouts).0 <= due);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_endless_response_may_be_quiet_and_old_but_must_be_read() {
+        let (timeouts, opened) = (Timeouts::default(), Instant::now());
+        let activity = Activity::open(opened);
+        let watch = activity.begin(opened, true);
+        watch.set_endless();
+        tokio::time::advance(100 * SECOND).await;
+        let now = Instant::now();
+        assert_eq!(activity.deadline(&timeouts), (now + timeouts.stall, Overdue::Slow));
+        assert_eq!(activity.closing_deadline(opened, &timeouts), now + timeouts.stall);
+        watch.progressed(opened);
+        assert_eq!(activity.deadline(&timeouts).0, opened + timeouts.stall);
+        assert_eq!(activity.closing_deadline(opened, &timeouts), opened + timeouts.stall);
+        drop(watch);
+        assert_eq!(activity.closing_deadline(opened, &timeouts), now + CLOSE_GRACE);
     }
 
     #[test]

@@ -41,13 +41,13 @@ use crate::http::body::RequestBody;
 use crate::http::dispatch::Routes;
 use crate::http::proxy::Caller;
 use crate::metrics::expiry::Role;
-use crate::net::activity::{Activity, Busy, Overdue};
+use crate::net::activity::{Activity, Busy, Endless, Overdue};
 use crate::net::plain;
 use crate::net::slots::Slot;
 use crate::net::tls::{TRUSTED, Tls};
 use crate::options::{
-    CLOSE_GRACE, ERROR_RESET_STREAMS_MAX, HEADER_BYTES_MAX, PING_INTERVAL, PING_TIMEOUT,
-    RESET_STREAMS_MAX, STREAMS_MAX,
+    ERROR_RESET_STREAMS_MAX, HEADER_BYTES_MAX, PING_INTERVAL, PING_TIMEOUT, RESET_STREAMS_MAX,
+    STREAMS_MAX,
 };
 
 /// What all connections of one listener share.
@@ -66,7 +66,7 @@ pub(crate) struct ListenerContext<S> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Open,
-    /// The connection was idle or open for too long, and is aborted at this time.
+    /// The connection was idle or open for too long, and has been closing since this time.
     Closing(Instant),
     /// The listener is stopping, and decides when to abort the connection.
     Draining,
@@ -138,6 +138,9 @@ impl<S: Service> ListenerContext<S> {
                 let mut response = future.await;
                 arrival.set_connection_header(&mut response);
                 arrival.kept.progressed(Instant::now());
+                if response.extensions().get::<Endless>().is_some() {
+                    arrival.kept.set_endless();
+                }
                 Ok::<_, Infallible>(response.map(|body| TrackedBody { body, arrival }))
             }
         });
@@ -149,7 +152,9 @@ impl<S: Service> ListenerContext<S> {
         loop {
             let deadline = || match stage {
                 Stage::Open => activity.deadline(timeouts),
-                Stage::Closing(until) => (until, Overdue::Slow),
+                Stage::Closing(since) => {
+                    (activity.closing_deadline(since, timeouts), Overdue::Slow)
+                }
                 Stage::Draining => (Instant::now() + timeouts.stall, Overdue::Slow),
             };
             let mut timer = pin!(sleep_until(deadline().0));
@@ -169,7 +174,7 @@ impl<S: Service> ListenerContext<S> {
                         self.routes.state.counters.cut_slow.add();
                         return;
                     }
-                    Stage::Closing(Instant::now() + CLOSE_GRACE)
+                    Stage::Closing(Instant::now())
                 }
             };
             connection.as_mut().graceful_shutdown();

@@ -1,67 +1,81 @@
-//! Parses a request to list rows by key, and renders the page as JSON or JSON lines.
+//! Lists or counts rows by key, and renders a page as JSON or JSON lines.
 
-use std::borrow::Cow;
-
-use api::service::{Bounds, Page, Range, Row, Scan};
+use api::service::{Bounds, Call, Count, Counted, Page, Range, Scan, Service};
 use api::wire::headers::quality;
 use axum::http::HeaderValue;
 use axum::http::request::Parts;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 
+use super::fields::JsonRow;
+use crate::auth::Guard;
 use crate::bounds;
 use crate::http::error::HttpError;
 use crate::http::header;
 use crate::http::query::Query;
 use crate::http::reply::{JSON_LINES, Reply};
+use crate::metrics::requests::RequestTimer;
 
-/// The response format.
+/// A request for many rows.
+pub(super) enum Listing {
+    Page(Scan, Format),
+    Count(Count),
+}
+
+/// The format of a page.
 #[derive(Clone, Copy)]
 pub(super) enum Format {
     Json,
     Lines,
 }
 
-/// A page of rows, in key order.
-#[derive(Serialize)]
+/// A page of rows in key order, or their count.
+#[derive(Default, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Page"))]
 pub(crate) struct Rows<'r> {
-    /// The rows.
-    rows: Vec<ListedRow<'r>>,
+    /// The rows. They are absent only with `count=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rows: Option<Vec<JsonRow<'r>>>,
     /// The cursor for the next page. It is absent after the last row.
     #[serde(skip_serializing_if = "Option::is_none")]
     cursor: Option<&'r str>,
+    /// The number of rows in the range, with `count=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    count: Option<u64>,
+    /// The revision that was read, in an ordered collection.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    revision: Option<u64>,
 }
 
-/// A row in a page.
-#[derive(Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Row"))]
-struct ListedRow<'r> {
-    /// The row's key.
-    key: Cow<'r, str>,
-    /// The row's value.
-    value: Cow<'r, str>,
-    /// The encoding of both key and value: `text`, or `base64` if either is not UTF-8.
-    #[cfg_attr(test, schemars(extend("enum" = ["text", "base64"])))]
-    encoding: &'static str,
-    /// The row's version.
-    version: u64,
-}
-
-/// Parses the query. An empty parameter counts as absent.
-pub(super) fn request(collection: String, head: &Parts) -> Result<(Scan, Format), HttpError> {
-    let known = ["prefix", "start", "end", "limit", "cursor", "consistency", "format"];
+/// Parses the query. An empty parameter counts as absent, except for `count`, which is a flag.
+pub(super) fn request(
+    collection: String,
+    head: &Parts,
+    timer: &mut RequestTimer,
+) -> Result<Listing, HttpError> {
+    timer.set_op("range");
+    let known =
+        ["prefix", "start", "end", "limit", "cursor", "consistency", "format", "revision", "count"];
     let query = Query::parse(head.uri.query(), &known)?;
     let key = |name| {
         let key = query.bytes(name).unwrap_or_default();
         bounds::key(key.len(), name).map(|()| key)
     };
     let text = |name| query.text(name).map(|text| text.filter(|text| !text.is_empty()));
+    let number = |name| if text(name)?.is_some() { query.number(name) } else { Ok(None) };
     let end = Some(key("end")?).filter(|end| !end.is_empty());
-    let range = Range::Keys(Bounds { start: key("start")?, end, prefix: key("prefix")? });
-    let limit = if text("limit")?.is_some() { query.number("limit")? } else { None };
-    let (limit, cursor) = (bounds::rows(limit, "limit")?, text("cursor")?.map(str::to_owned));
+    let keys = Bounds { start: key("start")?, end, prefix: key("prefix")? };
+    let (revision, consistency) = (number("revision")?, query.consistency()?);
+    if query.flag("count")? {
+        timer.set_op("count");
+        if text("limit")?.or(text("cursor")?).or(text("format")?).is_some() {
+            let text = "count takes no limit, cursor or format: leave them out";
+            return Err(HttpError::bad_request(text));
+        }
+        let range = (&keys).into();
+        return Ok(Listing::Count(Count { collection, range, revision, consistency }));
+    }
+    let limit = bounds::rows(number("limit")?, "limit")?;
+    let (range, cursor) = (Range::Keys(keys), text("cursor")?.map(str::to_owned));
     let weight = |media_type| quality(&head.headers, media_type);
     let lines = weight(JSON_LINES).max(weight("application/jsonl"));
     let format = match text("format")? {
@@ -70,26 +84,39 @@ pub(super) fn request(collection: String, head: &Parts) -> Result<(Scan, Format)
         Some("ndjson" | "jsonl") => Format::Lines,
         Some(_) => return Err(HttpError::bad_request("format is unknown: give json or ndjson")),
     };
-    Ok((Scan { collection, range, limit, cursor, consistency: query.consistency()? }, format))
+    Ok(Listing::Page(Scan { collection, range, limit, cursor, revision, consistency }, format))
 }
 
-/// Renders the page. The cursor is also in a header, because JSON lines have no place for it.
-pub(super) fn reply(page: &Page, format: Format) -> Reply {
-    let (rows, cursor) = (page.rows.iter().map(listed), page.cursor.as_deref());
+impl Listing {
+    /// Reads the page or the count, and renders it.
+    pub(super) async fn run<S: Service>(
+        self,
+        guard: &Guard<S>,
+        call: Call,
+    ) -> Result<Reply, HttpError> {
+        match self {
+            Self::Page(scan, format) => Ok(reply(&guard.scan(call, scan).await?, format)),
+            Self::Count(count) => {
+                let Counted { rows, revision } = guard.count(call, count).await?;
+                Ok(Reply::json(&Rows { count: Some(rows), revision, ..Rows::default() }))
+            }
+        }
+    }
+}
+
+/// Renders a page. The cursor and the revision are also in headers, because JSON lines have no
+/// place for them.
+fn reply(page: &Page, format: Format) -> Reply {
+    let rows = page.rows.iter().map(JsonRow::from);
+    let (cursor, revision) = (page.cursor.as_deref(), page.revision);
     let mut reply = match format {
-        Format::Json => Reply::json(&Rows { rows: rows.collect(), cursor }),
+        Format::Json => {
+            Reply::json(&Rows { rows: Some(rows.collect()), cursor, count: None, revision })
+        }
         Format::Lines => Reply::lines(rows),
     };
     if let Some(Ok(cursor)) = cursor.map(HeaderValue::from_str) {
         reply.headers.insert(header::CURSOR, header::unindexed(cursor));
     }
-    reply
-}
-
-fn listed(Row { key, value, version }: &Row) -> ListedRow<'_> {
-    let (key, value, encoding) = match (str::from_utf8(key), str::from_utf8(value)) {
-        (Ok(key), Ok(value)) => (key.into(), value.into(), "text"),
-        _ => (STANDARD.encode(key).into(), STANDARD.encode(value).into(), "base64"),
-    };
-    ListedRow { key, value, encoding, version: *version }
+    reply.with_number(header::REVISION, revision)
 }

@@ -18,7 +18,7 @@ use crate::harness::{Node, Response, read_until, start_with};
 
 /// Starts a node that rejects anonymous requests, with the tokens `admin` and `app`, which has
 /// `role`.
-async fn closed(role: Value) -> Node {
+pub(crate) async fn closed(role: Value) -> Node {
     let node = start_with(|options| options.requests_max = 8).await;
     let (change, name) = (serde_json::from_value(role).unwrap(), "app".to_owned());
     for change in [
@@ -31,16 +31,16 @@ async fn closed(role: Value) -> Node {
     node
 }
 
-fn rules(allow: &str, prefixes: &[&str]) -> Value {
+pub(crate) fn rules(allow: &str, prefixes: &[&str]) -> Value {
     let rule = |prefix| json!({"collection": "c", "prefix": prefix, "allow": [allow]});
     json!({"rules": Vec::from_iter(prefixes.iter().map(rule))})
 }
 
-async fn by(token: &str, node: &Node, line: &str, body: &str) -> Response {
+pub(crate) async fn by(token: &str, node: &Node, line: &str, body: &str) -> Response {
     node.send(line, &[("authorization", &format!("Bearer {token}"))], body.as_ref()).await
 }
 
-fn revoke(node: &Node) {
+pub(crate) fn revoke(node: &Node) {
     node.fake.grant(&Change::RevokeToken(TokenHash::of("app").id())).unwrap();
 }
 

@@ -9,6 +9,8 @@
 mod auth;
 mod cluster;
 mod command;
+mod coordination;
+mod coordination_auth;
 mod cors;
 mod draining;
 mod early;
@@ -26,3 +28,4 @@ mod snapshots;
 mod sockets;
 mod standard;
 mod tls;
+mod watch;

@@ -47,7 +47,7 @@ fn corpus() -> Vec<Vec<u8>> {
         payload(r#""value":"a","key":"k","if_version":"1""#),
         payload(r#""value":"a","key":"""#),
         payload(&format!(r#""value":"a","key":"{}""#, "k".repeat(481))),
-        payload(r#""value":"a","ttl_ms":1"#),
+        payload(r#""value":"a","ttl_ms":1.5"#),
         payload(r#""value":"""#),
         [payload(r#""value":"a""#), b"{}".to_vec()].concat(),
         [payload(r#""value":"a""#), b"\0".to_vec()].concat(),

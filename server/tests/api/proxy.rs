@@ -3,8 +3,10 @@
 use std::path::Path;
 
 use fake::Fault;
+use prost::Message;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
+use api::wire::gateway;
 use api::{GroupId, Unavailable};
 
 use crate::harness::{Node, start_mutual};
@@ -195,4 +197,25 @@ async fn a_certificate_from_an_unknown_ca_is_rejected_and_none_is_fine() {
     assert!(stranger.get(node.url("/livez")).send().await.is_err());
     let anyone = ca.caller(&node, None);
     assert_eq!(anyone.get(node.url("/livez")).send().await.unwrap().status().as_u16(), 200);
+}
+
+#[tokio::test]
+async fn a_watch_on_the_gateways_stream_fails_instead_of_hanging() {
+    let folder = tempfile::tempdir().unwrap();
+    let (node, ca) = mutual(folder.path()).await;
+    let proxy = ca.caller(&node, Some("proxy"));
+    for (method, path) in
+        [("GET", "/v1/watch/c"), ("GET", "/v1/locks/c/n?watch"), ("POST", "/rdb.v1.Watch/Watch")]
+    {
+        let relayed =
+            gateway::Request { method: method.into(), path: path.into(), ..<_>::default() };
+        let length = u32::try_from(relayed.encoded_len()).unwrap().to_be_bytes();
+        let request = proxy.post(node.url(server::relayed::PATH));
+        let request = request.header("rdb-proxy-request", "many");
+        let request = request.header("content-type", "application/grpc");
+        let body = [&[0], &length[..], &relayed.encode_to_vec()].concat();
+        let response = request.body(body).send().await.unwrap().text().await.unwrap();
+        assert!(response.replace("%20", " ").contains("cannot relay a watch"), "{response}");
+    }
+    assert_eq!(node.fake.calls(), 0);
 }

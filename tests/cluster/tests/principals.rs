@@ -160,7 +160,10 @@ async fn outcome(client: &Client, request: &str) -> char {
     let response = match kind {
         // The message has only a key, so it decodes as both a get and a put.
         "grpc" if target.starts_with("dkv.v0.KVStore") => client.call(target, b"\x0a\x03a/1").await,
-        "grpc" => client.call(target, &message(target.rsplit('/').next().unwrap(), body)).await,
+        "grpc" => {
+            let of_row = || message(target.rsplit('/').next().unwrap(), body);
+            client.call(target, &coordination_message(target).unwrap_or_else(of_row)).await
+        }
         "command" => {
             let (action, payload) = rest.split_at(rest.find('{').unwrap());
             let mut payload: Value = serde_json::from_str(payload).unwrap();
@@ -172,7 +175,7 @@ async fn outcome(client: &Client, request: &str) -> char {
             let key = if target.starts_with("/v0/") { "YS8x" } else { "a/1" };
             let id = "0123456789abcdef".repeat(if target.contains("backups") { 2 } else { 1 });
             let examples = [("collection", "c"), ("key", key), ("name", "x"), ("gid", "1")];
-            let examples = examples.into_iter().chain([("id", &*id)]);
+            let examples = examples.into_iter().chain([("id", &*id), ("lock", "a")]);
             let fill = |path: String, (name, it)| path.replace(&format!("{{{name}}}"), it);
             client.request(method, &examples.fold(target.to_owned(), fill), body.to_owned()).await
         }
@@ -182,6 +185,7 @@ async fn outcome(client: &Client, request: &str) -> char {
         if kind == "grpc" { grpc_status(target, &response) } else { response.status.into() };
     assert_ne!(response.header("rdb-applied"), "unknown", "{request}");
     match status {
+        _ if ["rdb-error", "rdb-code"].iter().any(|it| response.header(it) == "bad_cursor") => '+',
         401 => '1',
         403 => '3',
         200..300 | 404 | 409 => '+',
@@ -189,17 +193,47 @@ async fn outcome(client: &Client, request: &str) -> char {
     }
 }
 
+/// Returns the message for a method that is not about single rows or ranges.
+fn coordination_message(path: &str) -> Option<Vec<u8>> {
+    let (collection, name, lease) = ("c".to_owned(), Bytes::from("a"), 1);
+    Some(match path.strip_prefix("rdb.v1.")? {
+        "Kv/Txn" => kv::TxnRequest { collection, txn: Some(<_>::default()) }.encode_to_vec(),
+        "Watch/Watch" => {
+            kv::WatchRequest { collection, cursor: "x".into(), ..<_>::default() }.encode_to_vec()
+        }
+        "Lease/Grant" => kv::GrantLeaseRequest { collection, ttl_ms: 2000 }.encode_to_vec(),
+        "Lease/Get" | "Lease/Renew" | "Lease/Revoke" => {
+            kv::LeaseRequest { collection, lease }.encode_to_vec()
+        }
+        "Lock/Lock" => kv::LockRequest { collection, name, ttl_ms: Some(2000), ..<_>::default() }
+            .encode_to_vec(),
+        "Lock/Holder" | "Lock/Observe" => kv::HolderRequest { collection, name }.encode_to_vec(),
+        "Lock/Unlock" => kv::UnlockRequest { collection, name, lease }.encode_to_vec(),
+        "Collections/SetHistory" => {
+            kv::SetHistoryRequest { collection, history: Some(<_>::default()) }.encode_to_vec()
+        }
+        "Collections/Compact" => kv::CompactRequest { collection, revision: 1 }.encode_to_vec(),
+        method if method.starts_with("Kv/") && method != "Kv/Count" => return None,
+        // The other messages need only the collection, which is their first field.
+        _ => kv::ListLeasesRequest { collection }.encode_to_vec(),
+    })
+}
+
 fn message(method: &str, detail: &str) -> Vec<u8> {
     let (collection, key, value) = ("c".to_owned(), Bytes::from("a/1"), Bytes::from("1"));
     let action = match if method == "Stream" { detail } else { method } {
         "Put" => {
             let condition = (detail == "if_value").then(|| Condition::IfValue(value.clone()));
-            Action::Put(kv::PutRequest { collection, key, value, condition })
+            Action::Put(kv::PutRequest { collection, key, value, condition, ..Default::default() })
         }
-        "Append" => Action::Append(kv::AppendRequest { collection, key, value }),
-        "Increment" => Action::Increment(kv::IncrementRequest { collection, key, by: None }),
+        "Append" => {
+            Action::Append(kv::AppendRequest { collection, key, value, ..Default::default() })
+        }
+        "Increment" => {
+            Action::Increment(kv::IncrementRequest { collection, key, ..Default::default() })
+        }
         "Delete" => Action::Delete(kv::DeleteRequest { collection, key, if_version: None }),
-        "Get" => Action::Get(kv::GetRequest { collection, key, stale: false }),
+        "Get" => Action::Get(kv::GetRequest { collection, key, ..Default::default() }),
         "Range" => return kv::RangeRequest { collection, ..<_>::default() }.encode_to_vec(),
         // To list the services.
         "ServerReflectionInfo" => return vec![0x3a, 0],
@@ -224,6 +258,7 @@ fn grpc_status(method: &str, response: &Response) -> u32 {
         "16" => return 401,
         "7" => return 403,
         "5" => return 404,
+        "9" => return 409,
         "" if response.body.is_empty() => return 500,
         "" if method.ends_with("/Stream") => {}
         "" => return 200,

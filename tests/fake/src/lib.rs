@@ -5,7 +5,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+mod coordination;
 mod node;
+mod world;
 
 use std::sync::Arc;
 
@@ -15,6 +17,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+pub use coordination::{Received, Script};
 pub use node::{Fake, Fault};
 
 /// A running server.

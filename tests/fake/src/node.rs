@@ -1,6 +1,6 @@
 //! An in-memory node that implements `Service`, with failures that a test can plan.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -8,20 +8,25 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use api::auth::audit::Record;
 use api::auth::{self, AuthStore, Changed, Enforcement, TokenId};
 use api::cluster::{self, AdminOp, Map, Moves, Overview, Plan, Step};
+use api::collection::{History, Layout, Settings};
 use api::limits::{RANGE_BYTES_MAX, REPLAY_RESULT_BYTES_MAX};
 use api::metrics::Metrics;
 use api::outcome::Value;
+use api::query::Stats;
+use api::row::Lifetime;
 use api::service::{
-    Ack, Admin, Auth, Bounds, Call, Check, Consistency, Found, Get, Kv, Monitor, OutsideId, Page,
-    Range, RequestError, Route, Row, Scan, Write, WriteResult, Written,
+    Ack, Admin, Auth, Bounds, Call, Check, Collections, Consistency, Count, Counted, Created,
+    Description, Found, Get, Kv, Monitor, OutsideId, Page, Range, RequestError, Route, Row, Scan,
+    Transacted, Transaction, Write, WriteResult, Written,
 };
 use api::snapshot::{Goal, SnapshotRequested};
 use api::status::{Diagnostics, GroupStatus, Status};
-use api::{Fingerprint, GroupId, MetaOperation, Operation, Outcome, RequestId, Verdict};
+use api::{GroupId, MetaOperation, RequestId, Verdict};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-type Rows = BTreeMap<Bytes, (Bytes, u64)>;
+use crate::world::{Rows, World};
+use crate::{Received, Script};
 
 /// A node in memory.
 #[derive(Default)]
@@ -51,6 +56,12 @@ pub struct Fake {
     pub last_call: Mutex<Option<Call>>,
     /// The consistency of the last read.
     pub last_consistency: Mutex<Option<Consistency>>,
+    /// The revision that the last read requested.
+    pub last_revision: Mutex<Option<u64>>,
+    /// The transactions, compactions, watches, and changes of leases and locks received.
+    pub received: Mutex<Vec<Received>>,
+    /// The responses to those requests.
+    pub script: Mutex<Script>,
     /// The scans received.
     pub scans: Mutex<Vec<Scan>>,
     /// The roles and tokens.
@@ -60,13 +71,6 @@ pub struct Fake {
     /// The nodes to report as unconfirmed after an auth change.
     pub unconfirmed: Mutex<Vec<String>>,
     audit: Mutex<Vec<Record>>,
-}
-
-#[derive(Default)]
-struct World {
-    collections: BTreeMap<String, Rows>,
-    version: u64,
-    seen: HashMap<RequestId, (Fingerprint, Outcome)>,
 }
 
 /// A fault to inject into one call.
@@ -142,7 +146,7 @@ impl Fake {
         Arc::make_mut(&mut self.auth.lock()).apply(change, now_ms).map(drop)
     }
 
-    async fn fault(&self, call: Call) -> Result<Option<RequestError>, RequestError> {
+    pub(crate) async fn fault(&self, call: Call) -> Result<Option<RequestError>, RequestError> {
         self.calls.fetch_add(1, Ordering::SeqCst);
         *self.last_call.lock() = Some(call);
         let fault = self.plan.lock().pop_front().unwrap_or(Fault::Smooth);
@@ -173,7 +177,7 @@ impl Kv for Fake {
         let after = self.fault(call.clone()).await?;
         let (collection, operation) = (write.collection(), write.operation());
         let route = route(collection, operation.key());
-        let fingerprint = operation.fingerprint(collection);
+        let fingerprint = write.action().fingerprint(collection);
         let mut world = self.world.lock();
         if let Some((first, outcome)) = named(&call).and_then(|id| world.seen.get(&id)) {
             if *first != fingerprint {
@@ -189,7 +193,10 @@ impl Kv for Fake {
                 route: Some(route),
             });
         }
-        let outcome = world.apply(collection, operation);
+        let (before, outcome) = (world.version, world.apply(collection, operation));
+        if outcome.number > before && write.lifetime() != Lifetime::Forever {
+            world.lifetimes.insert(outcome.number, write.lifetime());
+        }
         if let Some(id) = named(&call) {
             world.seen.insert(id, (fingerprint, outcome.clone()));
         }
@@ -206,21 +213,19 @@ impl Kv for Fake {
     async fn get(&self, call: Call, get: Get) -> Result<Found, RequestError> {
         self.fault(call).await?;
         *self.last_consistency.lock() = Some(get.consistency);
+        *self.last_revision.lock() = get.revision;
         let world = self.world.lock();
         let Some(rows) = world.collections.get(&get.collection) else {
             return Ok(Found { row: None, route: None });
         };
-        let row = rows.get(&get.key).map(|(value, version)| Row {
-            key: get.key.clone(),
-            value: value.clone(),
-            version: *version,
-        });
+        let row = rows.get(&get.key).map(|stored| world.row(&get.collection, &get.key, stored));
         Ok(Found { row, route: Some(route(&get.collection, &get.key)) })
     }
 
     async fn scan(&self, call: Call, scan: Scan) -> Result<Page, RequestError> {
         self.fault(call).await?;
         *self.last_consistency.lock() = Some(scan.consistency);
+        *self.last_revision.lock() = scan.revision;
         self.scans.lock().push(scan.clone());
         let skip = match &scan.cursor {
             None => 0,
@@ -232,11 +237,7 @@ impl Kv for Fake {
             .get(&scan.collection)
             .into_iter()
             .flatten()
-            .map(|(key, (value, version))| Row {
-                key: key.clone(),
-                value: value.clone(),
-                version: *version,
-            })
+            .map(|(key, stored)| world.row(&scan.collection, key, stored))
             .filter(|row| in_range(&scan.range, row))
             .collect();
         if let Range::Values(_) = scan.range {
@@ -254,28 +255,115 @@ impl Kv for Fake {
             })
             .collect();
         let next = skip + page.len();
-        Ok(Page { cursor: (next < all).then(|| next.to_string()), rows: page })
+        let revision = world.revision(&scan.collection, scan.revision);
+        Ok(Page { cursor: (next < all).then(|| next.to_string()), rows: page, revision })
     }
 
-    async fn create_collection(&self, call: Call, name: String) -> Result<Ack, RequestError> {
-        let after = self.fault(call).await?;
-        self.world.lock().collections.entry(name).or_default();
-        after.map_or(Ok(Ack { replay: false }), Err)
-    }
-
-    async fn drop_collection(&self, call: Call, name: String) -> Result<Ack, RequestError> {
-        let after = self.fault(call).await?;
-        self.world.lock().collections.remove(&name);
-        after.map_or(Ok(Ack { replay: false }), Err)
-    }
-
-    async fn list_collections(&self, call: Call) -> Result<Vec<String>, RequestError> {
+    async fn count(&self, call: Call, count: Count) -> Result<Counted, RequestError> {
         self.fault(call).await?;
-        Ok(self.world.lock().collections.keys().cloned().collect())
+        *self.last_consistency.lock() = Some(count.consistency);
+        *self.last_revision.lock() = count.revision;
+        let world = self.world.lock();
+        let keys = world.collections.get(&count.collection).into_iter().flat_map(Rows::keys);
+        let rows = keys.filter(|key| count.range.contains(key)).count() as u64;
+        Ok(Counted { rows, revision: world.revision(&count.collection, count.revision) })
+    }
+
+    /// Returns the next of [`Script::txns`], or else a success whose results are omitted.
+    async fn txn(&self, call: Call, transaction: Transaction) -> Result<Transacted, RequestError> {
+        let after = self.receive(call, Received::Txn(transaction)).await?;
+        let (revision, route) = (self.world.lock().version, None);
+        let omitted = Transacted { succeeded: true, revision, results: None, replay: false, route };
+        after.map_or(Ok(self.script.lock().txns.pop_front().unwrap_or(omitted)), Err)
     }
 
     fn has_groups(&self) -> bool {
         true
+    }
+}
+
+impl Collections for Fake {
+    async fn create_collection(
+        &self,
+        call: Call,
+        name: String,
+        settings: Option<Settings>,
+    ) -> Result<Created, RequestError> {
+        let after = self.fault(call).await?;
+        let mut world = self.world.lock();
+        let existing = world.settings(&name).ok();
+        match (existing, settings) {
+            (Some(Settings { layout, .. }), Some(wanted)) if layout != wanted.layout => {
+                return Err(RequestError::LayoutMismatch { collection: name, layout });
+            }
+            (Some(_), _) => {}
+            (None, _) => {
+                world.settings.insert(name.clone(), settings.unwrap_or_default());
+                world.collections.insert(name, Rows::new());
+            }
+        }
+        after.map_or(Ok(Created { is_new: existing.is_none(), replay: false }), Err)
+    }
+
+    async fn drop_collection(&self, call: Call, name: String) -> Result<Ack, RequestError> {
+        let after = self.fault(call).await?;
+        let mut world = self.world.lock();
+        world.collections.remove(&name);
+        world.settings.remove(&name);
+        after.map_or(Ok(Ack { replay: false }), Err)
+    }
+
+    async fn list_collections(&self, call: Call) -> Result<Vec<(String, Layout)>, RequestError> {
+        self.fault(call).await?;
+        let world = self.world.lock();
+        let listed = |name: &String| Ok((name.clone(), world.settings(name)?.layout));
+        world.collections.keys().map(listed).collect()
+    }
+
+    async fn collection_settings(
+        &self,
+        call: Call,
+        name: String,
+    ) -> Result<Settings, RequestError> {
+        self.fault(call).await?;
+        self.world.lock().settings(&name)
+    }
+
+    async fn describe_collection(
+        &self,
+        call: Call,
+        name: String,
+    ) -> Result<Description, RequestError> {
+        self.fault(call).await?;
+        let world = self.world.lock();
+        let (settings, revision) = (world.settings(&name)?, world.revision(&name, None));
+        let mut stats = Stats { oldest_revision: revision.is_some().into(), ..Stats::default() };
+        for (key, (value, _)) in world.collections.get(&name).into_iter().flatten() {
+            stats.rows += 1;
+            stats.bytes += (key.len() + value.len()) as u64;
+        }
+        Ok(Description { settings, stats, revision })
+    }
+
+    async fn set_history(
+        &self,
+        call: Call,
+        name: String,
+        history: History,
+    ) -> Result<Ack, RequestError> {
+        let after = self.fault(call).await?;
+        let mut world = self.world.lock();
+        let layout = world.settings(&name)?.layout;
+        if (layout, history) == (Layout::Ordered, History::Disabled) {
+            return Err(RequestError::HistoryRequired { collection: name });
+        }
+        world.settings.insert(name, Settings { layout, history });
+        after.map_or(Ok(Ack { replay: false }), Err)
+    }
+
+    async fn compact(&self, call: Call, name: String, revision: u64) -> Result<Ack, RequestError> {
+        let after = self.receive(call, Received::Compact(name, revision)).await?;
+        after.map_or(Ok(Ack { replay: false }), Err)
     }
 }
 
@@ -338,7 +426,7 @@ impl Admin for Fake {
         Ok(SnapshotRequested { node, groups: groups.iter().map(goal).collect() })
     }
 
-    async fn start_backup(&self, _: Call) -> Result<api::backup::Cut, RequestError> {
+    async fn start_backup(&self, _: Call, _: u8) -> Result<api::backup::Backup, RequestError> {
         Err(RequestError::NoGroups)
     }
 
@@ -404,72 +492,6 @@ impl Monitor for Fake {
 
     fn metrics(&self) -> Metrics {
         self.metrics.lock().clone()
-    }
-}
-
-impl World {
-    fn apply(&mut self, collection: &str, operation: &Operation) -> Outcome {
-        if !operation.creates_row() && !self.collections.contains_key(collection) {
-            let holds = operation.condition().is_none_or(|condition| condition.holds(None));
-            return Outcome::bare(if holds { Verdict::NotFound } else { Verdict::Mismatch }, 0);
-        }
-        let rows = self.collections.entry(collection.to_owned()).or_default();
-        let present = rows.get(operation.key()).cloned();
-        let version = present.as_ref().map_or(0, |(_, version)| *version);
-        let carrying = |verdict, value: Option<Bytes>| Outcome {
-            verdict,
-            number: version,
-            value: value.map_or(Value::None, Value::Bytes),
-        };
-        let value = present.map(|(value, _)| value);
-        let (write, result) = match operation {
-            Operation::Put { condition, .. } | Operation::Delete { condition, .. }
-                if !condition.holds(value.as_deref().map(|value| (version, value))) =>
-            {
-                return carrying(Verdict::Mismatch, value);
-            }
-            Operation::Put { value, .. } => (value.clone(), None),
-            Operation::PutValue { value: new, .. } => match value {
-                Some(old) if old == *new => return carrying(Verdict::Already, None),
-                Some(_) => return carrying(Verdict::Conflict, None),
-                None => (new.clone(), None),
-            },
-            Operation::Delete { key, .. } => {
-                rows.remove(key);
-                let verdict = if value.is_some() { Verdict::Done } else { Verdict::NotFound };
-                return carrying(verdict, value);
-            }
-            Operation::DeleteValue { key, value: old } => {
-                let verdict = match value {
-                    None => Verdict::NotFound,
-                    Some(present) if present == *old => Verdict::Done,
-                    Some(_) => return carrying(Verdict::Conflict, None),
-                };
-                rows.remove(key);
-                return carrying(verdict, None);
-            }
-            Operation::Append { value: more, bytes_max, .. } => {
-                let whole = [&*value.unwrap_or_default(), more].concat();
-                if whole.len() > *bytes_max as usize {
-                    return carrying(Verdict::TooLarge, None);
-                }
-                let whole = Bytes::from(whole);
-                (whole.clone(), Some(whole))
-            }
-            Operation::Increment { by, .. } => {
-                let text = String::from_utf8_lossy(value.as_deref().unwrap_or(b"0"));
-                let sum = match text.parse().map(|number: i64| number.checked_add(*by)) {
-                    Ok(Some(sum)) => Bytes::from(sum.to_string()),
-                    Ok(None) => return carrying(Verdict::TooLarge, None),
-                    Err(_) => return carrying(Verdict::Conflict, None),
-                };
-                (sum.clone(), Some(sum))
-            }
-        };
-        self.version += 1;
-        rows.insert(operation.key().clone(), (write, self.version));
-        let value = result.map_or(Value::None, Value::Bytes);
-        Outcome { verdict: Verdict::Done, number: self.version, value }
     }
 }
 

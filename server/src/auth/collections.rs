@@ -1,0 +1,96 @@
+//! The calls of a [`Guard`] that manage collections.
+
+use api::auth::Permission;
+use api::collection::{History, Layout, Settings};
+use api::service::{Ack, Call, Consistency, Created, Description, Service};
+
+use super::Guard;
+use super::kv::{of_read, of_write};
+use crate::http::error::HttpError;
+
+impl<S: Service> Guard<S> {
+    /// Creates a collection, which requires `admin` on it.
+    pub(crate) async fn create_collection(
+        &self,
+        call: Call,
+        name: String,
+        settings: Option<Settings>,
+    ) -> Result<Created, HttpError> {
+        let call = self.administer(call, &name)?;
+        self.state.service.create_collection(call, name, settings).await.map_err(of_write)
+    }
+
+    /// Drops a collection, which requires `admin` on it.
+    pub(crate) async fn drop_collection(&self, call: Call, name: String) -> Result<Ack, HttpError> {
+        let call = self.administer(call, &name)?;
+        self.state.service.drop_collection(call, name).await.map_err(of_write)
+    }
+
+    /// Lists the collections in which the principal may read or write some row.
+    pub(crate) async fn list_collections(
+        &self,
+        call: Call,
+    ) -> Result<Vec<(String, Layout)>, HttpError> {
+        let principal = self.principal(Consistency::Linearizable)?;
+        let mut all = self.state.service.list_collections(call).await.map_err(of_read)?;
+        all.retain(|(name, _)| principal.as_ref().is_none_or(|it| it.role.sees(name)));
+        self.allowance.spend(all.iter().map(|(name, _)| name.len()).sum());
+        Ok(all)
+    }
+
+    /// Reads the settings of a collection in which the principal may read or write some row.
+    pub(crate) async fn collection_settings(
+        &self,
+        call: Call,
+        name: String,
+    ) -> Result<Settings, HttpError> {
+        let call = self.checked(call, |principal| principal.may_see(&name))?;
+        self.state.service.collection_settings(call, name).await.map_err(of_read)
+    }
+
+    /// Reads the layout of a collection whose settings are to be changed, which requires `admin`.
+    pub(crate) async fn layout_to_administer(
+        &self,
+        call: Call,
+        name: String,
+    ) -> Result<Layout, HttpError> {
+        let call = self.administer(call, &name)?;
+        Ok(self.collection_settings(call, name).await?.layout)
+    }
+
+    /// Reads a collection's settings and size, which requires `read` on all of it.
+    pub(crate) async fn describe_collection(
+        &self,
+        call: Call,
+        name: String,
+    ) -> Result<Description, HttpError> {
+        let call = self.checked(call, |principal| principal.may(Permission::Read, &name, None))?;
+        self.state.service.describe_collection(call, name).await.map_err(of_read)
+    }
+
+    /// Changes how much history a collection keeps, which requires `admin` on it.
+    pub(crate) async fn set_history(
+        &self,
+        call: Call,
+        name: String,
+        history: History,
+    ) -> Result<Ack, HttpError> {
+        let call = self.administer(call, &name)?;
+        self.state.service.set_history(call, name, history).await.map_err(of_write)
+    }
+
+    /// Compacts a collection's history, which requires `admin` on it.
+    pub(crate) async fn compact(
+        &self,
+        call: Call,
+        name: String,
+        revision: u64,
+    ) -> Result<Ack, HttpError> {
+        let call = self.administer(call, &name)?;
+        self.state.service.compact(call, name, revision).await.map_err(of_write)
+    }
+
+    fn administer(&self, call: Call, collection: &str) -> Result<Call, HttpError> {
+        self.checked(call, |principal| principal.may(Permission::Admin, collection, None))
+    }
+}

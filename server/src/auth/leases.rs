@@ -1,0 +1,198 @@
+//! The lease and lock calls of a [`Guard`]. They also validate TTLs, lock names and lock values.
+//!
+//! Ending a lease deletes its rows, whoever wrote them. A lease can therefore be used only by the
+//! role that granted it, or by one with `write` on the whole collection.
+
+use std::collections::BTreeSet;
+
+use api::auth::Permission::{Read, Write};
+use api::query::Lease;
+use api::row::{KeyRange, LeaseId};
+use api::service::{
+    Ack, Call, Consistency, Grant, Granted, Holder, LockLease, LockName, LockRequest, LockState,
+    RequestError, Service,
+};
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use super::Guard;
+use super::kv::{of_read, of_write};
+use super::principal::Principal;
+use crate::bounds;
+use crate::http::error::HttpError;
+
+impl<S: Service> Guard<S> {
+    /// Grants a lease to the principal's role, which needs `write` on some key of the collection.
+    pub(crate) async fn grant_lease(
+        &self,
+        call: Call,
+        collection: String,
+        grant: Grant,
+    ) -> Result<Granted, HttpError> {
+        let grant = self.owned(grant)?;
+        let call = self.checked(call, |principal| principal.may_write_some(&collection))?;
+        self.state.service.grant_lease(call, collection, grant).await.map_err(of_write)
+    }
+
+    /// Renews a lease that the principal may use.
+    pub(crate) async fn renew_lease(
+        &self,
+        call: Call,
+        collection: String,
+        id: LeaseId,
+    ) -> Result<Granted, HttpError> {
+        let check = |principal: &Principal| principal.may_write_some(&collection);
+        let call = self.checked_with_leases(call, &collection, [id].into(), check).await?;
+        self.state.service.renew_lease(call, collection, id).await.map_err(of_write)
+    }
+
+    /// Revokes a lease that the principal may use.
+    pub(crate) async fn revoke_lease(
+        &self,
+        call: Call,
+        collection: String,
+        id: LeaseId,
+    ) -> Result<Ack, HttpError> {
+        let check = |principal: &Principal| principal.may_write_some(&collection);
+        let call = self.checked_with_leases(call, &collection, [id].into(), check).await?;
+        self.state.service.revoke_lease(call, collection, id).await.map_err(of_write)
+    }
+
+    /// Reads a lease that the principal may use, with only those keys that it may read (Z3).
+    pub(crate) async fn lease(
+        &self,
+        call: Call,
+        collection: String,
+        id: LeaseId,
+        keys: bool,
+    ) -> Result<Lease, HttpError> {
+        let principal = self.principal(Consistency::Linearizable)?;
+        principal.iter().try_for_each(|principal| principal.may_write_some(&collection))?;
+        let found = self.state.service.lease(call, collection.clone(), id, keys).await;
+        let mut lease = found.map_err(of_read)?;
+        if let Some(principal) = principal {
+            principal.may_use(&collection, &lease)?;
+            lease.keys.retain(|key| principal.role.allows(Read, &collection, key));
+        }
+        self.spend_on_response(lease.keys.iter().map(Bytes::len).sum());
+        Ok(lease)
+    }
+
+    /// Lists the leases that the principal may use.
+    pub(crate) async fn list_leases(
+        &self,
+        call: Call,
+        collection: String,
+    ) -> Result<Vec<Lease>, HttpError> {
+        let principal = self.principal(Consistency::Linearizable)?;
+        principal.iter().try_for_each(|principal| principal.may_write_some(&collection))?;
+        let _permit = self.allowance.take(|quota| &quota.scans, 1)?;
+        let listed = self.state.service.list_leases(call, collection.clone()).await;
+        let mut leases = listed.map_err(of_read)?;
+        if let Some(principal) = principal.filter(|it| !it.role.allows(Write, &collection, b"")) {
+            leases.retain(|lease| lease.owner == principal.role_name());
+        }
+        self.spend_on_response(leases.len() * size_of::<LeaseId>());
+        Ok(leases)
+    }
+
+    /// Joins a lock's queue, which requires `read` and `write` on the lock's prefix.
+    pub(crate) async fn lock(
+        &self,
+        call: Call,
+        mut request: LockRequest,
+    ) -> Result<LockState, HttpError> {
+        bounds::lock_name(&request.lock.name)?;
+        bounds::value(request.value.len(), self.state.options.value_bytes_max, "the value")?;
+        let mut existing = BTreeSet::new();
+        match &mut request.lease {
+            LockLease::New(grant) => *grant = self.owned(grant.clone())?,
+            LockLease::Existing(id) => existing.extend([*id]),
+        }
+        let call = self.contend(call, &request.lock, existing).await?;
+        // It takes no share of the queued writes, because it may wait in the lock's queue for long.
+        self.allowance.spend(request.lock.name.len() + request.value.len());
+        self.state.service.lock(call, request).await.map_err(of_write)
+    }
+
+    /// Releases a lock, which requires the same permissions as taking it.
+    pub(crate) async fn unlock(
+        &self,
+        call: Call,
+        lock: LockName,
+        lease: LeaseId,
+    ) -> Result<Ack, HttpError> {
+        bounds::lock_name(&lock.name)?;
+        let call = self.contend(call, &lock, [lease].into()).await?;
+        self.state.service.unlock(call, lock, lease).await.map_err(of_write)
+    }
+
+    /// Reads a lock's holder, which requires `read` on the lock's prefix.
+    pub(crate) async fn lock_holder(
+        &self,
+        call: Call,
+        lock: LockName,
+    ) -> Result<Option<Holder>, HttpError> {
+        bounds::lock_name(&lock.name)?;
+        let queue = KeyRange::prefix(lock.prefix());
+        let call = self.checked(call, |it| it.may_range(Read, &lock.collection, &queue))?;
+        let holder = self.state.service.lock_holder(call, lock).await.map_err(of_read)?;
+        self.spend_on_response(holder.as_ref().map_or(0, |it| it.key.len() + it.value.len()));
+        Ok(holder)
+    }
+
+    /// Like [`Self::checked`], for a call that also uses these leases.
+    ///
+    /// A lease that does not exist passes. The service then reports that, replays an earlier result,
+    /// or takes a branch that does not need the lease.
+    pub(super) async fn checked_with_leases(
+        &self,
+        call: Call,
+        collection: &str,
+        leases: BTreeSet<LeaseId>,
+        check: impl Fn(&Principal) -> Result<(), HttpError>,
+    ) -> Result<Call, HttpError> {
+        let Some(principal) = self.principal(Consistency::Linearizable)? else { return Ok(call) };
+        if leases.is_empty() || principal.role.allows(Write, collection, b"") {
+            return check(&principal).map(|()| self.sign(call, &principal));
+        }
+        check(&principal)?;
+        let (deadline, mut found) = (Instant::now() + call.timeout, Vec::new());
+        let left = || deadline.saturating_duration_since(Instant::now());
+        for id in leases {
+            match self.state.service.lease(Call::within(left()), collection.into(), id, false).await
+            {
+                Ok(lease) => found.push(lease),
+                Err(RequestError::NoSuchLease { .. } | RequestError::NoSuchCollection { .. }) => {}
+                Err(failure) => return Err(of_read(failure)),
+            }
+        }
+        // The auth store may have changed during the reads (Z2).
+        self.checked(Call { timeout: left(), ..call }, |principal| {
+            check(principal)?;
+            found.iter().try_for_each(|lease| principal.may_use(collection, lease))
+        })
+    }
+
+    /// Authorizes a change of a lock's queue.
+    async fn contend(
+        &self,
+        call: Call,
+        lock: &LockName,
+        leases: BTreeSet<LeaseId>,
+    ) -> Result<Call, HttpError> {
+        let queue = KeyRange::prefix(lock.prefix());
+        let check = |principal: &Principal| {
+            principal.may_range(Write, &lock.collection, &queue)?;
+            principal.may_range(Read, &lock.collection, &queue)
+        };
+        self.checked_with_leases(call, &lock.collection, leases, check).await
+    }
+
+    /// Validates a grant, and makes the principal's role its owner.
+    fn owned(&self, grant: Grant) -> Result<Grant, HttpError> {
+        bounds::lease_ttl(grant.ttl_ms)?;
+        let principal = self.principal(Consistency::Linearizable)?;
+        Ok(Grant { owner: principal.map(|it| it.role_name().into()).unwrap_or_default(), ..grant })
+    }
+}

@@ -1,0 +1,99 @@
+//! Authorizes transactions.
+//!
+//! A transaction needs the permissions of both branches, whichever one runs. Its ranges must be
+//! wholly permitted, because narrowing them as scans do would falsify its compares.
+
+use api::auth::Permission::{Read, Write};
+use api::auth::Role;
+use api::service::{Call, Consistency, RequestError, Row, Service, Transacted, Transaction};
+use api::txn::{OpResult, Txn, TxnOp};
+
+use super::principal::Principal;
+use super::{Guard, range};
+use crate::http::error::HttpError;
+
+impl<S: Service> Guard<S> {
+    /// Authorizes and runs a transaction. The result of an append or an increment has no value if
+    /// the principal may not read the row (Z3).
+    pub(crate) async fn txn(
+        &self,
+        call: Call,
+        transaction: Transaction,
+    ) -> Result<Transacted, HttpError> {
+        let (collection, txn) = (transaction.collection(), transaction.txn());
+        let check = |principal: &Principal| may_run(principal, collection, txn);
+        let leases = transaction.leases().collect();
+        let call = self.checked_with_leases(call, collection, leases, check).await?;
+        let principal = self.principal(Consistency::Linearizable)?;
+        let partial = principal.filter(|it| !it.role.allows(Read, collection, b""));
+        let partial = partial.map(|principal| (principal, transaction.clone()));
+
+        let (bytes, writes) = (txn.bytes(), !txn.is_read_only());
+        let _permit = self.allowance.take(|quota| &quota.writes, bytes)?;
+        self.allowance.spend(bytes);
+        let failed = |failure: RequestError| HttpError::from_service(&failure, writes);
+        let mut done = self.state.service.txn(call, transaction).await.map_err(failed)?;
+        if let Some(results) = &mut done.results {
+            if let Some((principal, transaction)) = partial {
+                let ops = transaction.txn().branch(done.succeeded);
+                withhold(&principal.role, transaction.collection(), ops, results);
+            }
+            self.spend_on_response(size(results));
+        }
+        Ok(done)
+    }
+}
+
+fn may_run(principal: &Principal, collection: &str, txn: &Txn) -> Result<(), HttpError> {
+    // Even an empty transaction returns the revision.
+    principal.may_see(collection)?;
+    txn.all_compares().try_for_each(|it| principal.may_range(Read, collection, &it.range))?;
+    for op in txn.all_ops() {
+        match op {
+            TxnOp::Read(read) => principal.may_range(Read, collection, &read.range)?,
+            TxnOp::Write { operation, previous, .. } => {
+                principal.may(Write, collection, Some(operation.key()))?;
+                if *previous {
+                    principal.may(Read, collection, Some(operation.key()))?;
+                }
+            }
+            TxnOp::Delete { range, previous } => {
+                principal.may_range(Write, collection, range)?;
+                if *previous {
+                    principal.may_range(Read, collection, range)?;
+                }
+            }
+            TxnOp::Txn(_) => {}
+        }
+    }
+    Ok(())
+}
+
+/// Removes the new values of the rows that the role may not read.
+fn withhold(role: &Role, collection: &str, ops: &[TxnOp], results: &mut [OpResult]) {
+    for pair in ops.iter().zip(results) {
+        match pair {
+            (TxnOp::Write { operation, .. }, OpResult::Written { value, .. }) => {
+                value.take_if(|_| !role.allows(Read, collection, operation.key()));
+            }
+            (TxnOp::Txn(txn), OpResult::Txn(nested)) => {
+                withhold(role, collection, txn.branch(nested.succeeded), &mut nested.results);
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Returns the total size of the keys and values in the results.
+fn size(results: &[OpResult]) -> usize {
+    let sizes = results.iter().map(|result| match result {
+        OpResult::Read { rows, .. } | OpResult::Deleted { previous: rows, .. } => {
+            range::bytes(rows)
+        }
+        OpResult::Written { value, previous } => {
+            value.as_deref().map_or(0, <[u8]>::len) + previous.as_ref().map_or(0, Row::bytes)
+        }
+        OpResult::Txn(nested) => size(&nested.results),
+    });
+    sizes.sum()
+}

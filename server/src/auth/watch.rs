@@ -1,0 +1,137 @@
+//! The streaming calls of a [`Guard`]: watches, and the holders of a lock.
+//!
+//! A stream outlives its guard, so that it holds no share of the requests. It keeps the credentials,
+//! and authorizes every message again (Z2). It ends with an error as soon as the node drains.
+
+use std::sync::Arc;
+
+use api::Unavailable;
+use api::auth::Permission;
+use api::row::KeyRange;
+use api::service::{
+    Call, Consistency, Holder, LockName, RequestError, Row, Service, WatchMessage, WatchRequest,
+};
+use futures::StreamExt;
+use futures::stream::{self, BoxStream};
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::Guard;
+use super::identity::Identity;
+use super::kv::of_read;
+use super::quota::Quota;
+use crate::bounds;
+use crate::http::error::HttpError;
+use crate::state::ServerState;
+
+/// A stream of authorized messages. Its last item is always an error.
+pub(crate) type Guarded<T> = BoxStream<'static, Result<T, HttpError>>;
+
+/// One stream's access to a range of keys.
+struct Subscription<S> {
+    state: Arc<ServerState<S>>,
+    identity: Identity,
+    quota: Option<Arc<Quota>>,
+    collection: String,
+    range: KeyRange,
+    /// From the principal's share of the watches.
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
+/// What one message counts for.
+struct Cost {
+    /// The size of its keys and values.
+    bytes: usize,
+    /// The number of changes that it delivers.
+    events: usize,
+}
+
+impl<S: Service> Guard<S> {
+    /// Opens a watch, which requires `read` on its whole range. It sets
+    /// [`WatchRequest::may_enable_history`], which requires `admin` on the collection.
+    pub(crate) async fn watch(
+        &self,
+        call: Call,
+        mut request: WatchRequest,
+    ) -> Result<Guarded<WatchMessage>, HttpError> {
+        let subscription = self.subscribe(&request.collection, request.range.clone())?;
+        let principal = self.principal(Consistency::Linearizable)?;
+        request.may_enable_history =
+            principal.is_none_or(|it| it.role.allows(Permission::Admin, &request.collection, b""));
+        let call = self.checked(call, |_| Ok(()))?;
+        let previous = request.previous;
+        let messages = self.state.service.watch(call, request).await.map_err(of_read)?;
+        Ok(subscription.guard(messages, move |message: &WatchMessage| {
+            let rows = message.events.iter().map(|event| {
+                let before = event.previous.as_ref().filter(|_| previous);
+                event.row.bytes() + before.map_or(0, Row::bytes)
+            });
+            Cost { bytes: rows.sum(), events: message.events.len() }
+        }))
+    }
+
+    /// Streams a lock's holder, which requires `read` on the lock's prefix.
+    pub(crate) async fn observe_lock(
+        &self,
+        call: Call,
+        lock: LockName,
+    ) -> Result<Guarded<Option<Holder>>, HttpError> {
+        bounds::lock_name(&lock.name)?;
+        let subscription = self.subscribe(&lock.collection, KeyRange::prefix(lock.prefix()))?;
+        let holders = self.state.service.observe_lock(call, lock).await.map_err(of_read)?;
+        Ok(subscription.guard(holders, |holder: &Option<Holder>| Cost {
+            bytes: holder.as_ref().map_or(0, |it| it.key.len() + it.value.len()),
+            events: 0,
+        }))
+    }
+
+    fn subscribe(&self, collection: &str, range: KeyRange) -> Result<Subscription<S>, HttpError> {
+        let subscription = Subscription {
+            state: Arc::clone(&self.state),
+            identity: self.identity.clone(),
+            quota: self.allowance.quota().cloned(),
+            collection: collection.to_owned(),
+            range,
+            _permit: self.allowance.take(|quota| &quota.watches, 1)?,
+        };
+        subscription.authorize().map(|()| subscription)
+    }
+}
+
+impl<S: Service> Subscription<S> {
+    fn authorize(&self) -> Result<(), HttpError> {
+        let principal = self.identity.principal(&*self.state.service, Consistency::Linearizable)?;
+        principal.map_or(Ok(()), |it| it.may_range(Permission::Read, &self.collection, &self.range))
+    }
+
+    /// Wraps the service's stream, which is dropped with the first error.
+    fn guard<T: Send + 'static>(
+        self,
+        messages: BoxStream<'static, Result<T, RequestError>>,
+        cost: impl Fn(&T) -> Cost + Copy + Send + 'static,
+    ) -> Guarded<T> {
+        let next = move |open: Option<(Self, BoxStream<'static, _>)>| async move {
+            let (this, mut messages) = open?;
+            let next = tokio::select! {
+                biased;
+                () = this.state.draining.cancelled() => None,
+                next = messages.next() => next,
+            };
+            let next: Result<T, _> = next.unwrap_or_else(|| Err(Unavailable::Stopping.into()));
+            let next = this.authorize().and_then(|()| next.map_err(of_read));
+            match &next {
+                Ok(message) => this.charge(&cost(message)),
+                Err(error) => this.state.count(error),
+            }
+            let open = next.is_ok().then_some((this, messages));
+            Some((next, open))
+        };
+        stream::unfold(Some((self, messages)), next).boxed()
+    }
+
+    fn charge(&self, cost: &Cost) {
+        self.state.counters.watch_events.add_many(cost.events as u64);
+        if let Some(quota) = &self.quota {
+            quota.spend(cost.bytes);
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Serves `/v1/locks`.
+
+use std::borrow::Cow;
+
+use api::row::Lifetime;
+use api::service::{Grant, Holder, LockLease, LockName, LockRequest, LockState, Service};
+use api::wire::error::Format;
+use axum::http::StatusCode;
+use serde::Serialize;
+
+use super::collections::done;
+use super::fields::Encoding;
+use super::request::Request;
+use super::stream::{Framing, Opening};
+use crate::http::body::Kind;
+use crate::http::error::HttpError;
+use crate::http::reply::Reply;
+use crate::http::{header, query};
+
+/// A contender's place in a lock's queue.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct Contender<'c> {
+    /// The lease that holds the place. The caller must keep renewing it.
+    lease: String,
+    /// How long the lease lasts after each renewal.
+    ttl_ms: u64,
+    /// The key of the contender's row.
+    key: Cow<'c, str>,
+    encoding: Encoding,
+    /// The fencing token. It is absent while the contender is still queued.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    token: Option<u64>,
+}
+
+/// The holder of a lock.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct LockHolder<'h> {
+    /// The key of the holder's row.
+    key: Cow<'h, str>,
+    /// The value that the holder published.
+    value: Cow<'h, str>,
+    encoding: Encoding,
+    /// The holder's lease, or `null` if its row was written directly and has none.
+    lease: Option<String>,
+    /// The fencing token, which is higher than that of every earlier holder.
+    token: u64,
+}
+
+/// One message of the stream of a lock's holders.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct HolderMessage<'h> {
+    /// The holder, or `null` if the lock is free.
+    holder: Option<LockHolder<'h>>,
+}
+
+impl<'h> From<&'h Holder> for LockHolder<'h> {
+    fn from(Holder { key, lease, value, token }: &'h Holder) -> Self {
+        let encoding = Encoding::of([key, value]);
+        let (key, value) = (encoding.encode(key), encoding.encode(value));
+        Self { key, value, encoding, lease: lease.map(String::from), token: *token }
+    }
+}
+
+/// Handles `POST /v1/locks/C/NAME`.
+pub(super) async fn lock<S: Service>(mut request: Request<'_, S>) -> Result<Reply, HttpError> {
+    let (lock, query) = (lock_in_path(&request)?, request.query(&["ttl_ms", "lease", "wait"])?);
+    let lease = match query.lifetime()? {
+        Lifetime::Ttl(ttl_ms) => LockLease::New(Grant { id: None, ttl_ms, owner: String::new() }),
+        Lifetime::Lease(id) => LockLease::Existing(id),
+        Lifetime::Forever => {
+            let text = "a lock needs a lease: give ttl_ms for a new one, or lease";
+            return Err(HttpError::bad_request(text));
+        }
+    };
+    let wait = query.flag("wait")?;
+    if header::is_encoded(&request.head.headers) {
+        return Err(HttpError::encoded());
+    }
+    let value = request.body(Kind::Value).await?;
+    let locked = request.run(|guard, call| async move {
+        let LockState { lease, ttl_ms, key, token } =
+            guard.lock(call, LockRequest { lock, lease, value, wait }).await?;
+        let (lease, encoding) = (lease.into(), Encoding::of([&key]));
+        let contender = Contender { lease, ttl_ms, key: encoding.encode(&key), encoding, token };
+        let status = if token.is_some() { StatusCode::OK } else { StatusCode::ACCEPTED };
+        Ok(Reply::json(&contender).status(status))
+    });
+    locked.await
+}
+
+/// Handles `DELETE /v1/locks/C/NAME`.
+pub(super) async fn unlock<S: Service>(request: Request<'_, S>) -> Result<Reply, HttpError> {
+    let lock = lock_in_path(&request)?;
+    let Lifetime::Lease(lease) = request.query(&["lease"])?.lifetime()? else {
+        let text = "query parameter lease is missing: give the lease that holds the lock";
+        return Err(HttpError::bad_request(text));
+    };
+    request.run(|guard, call| async move { guard.unlock(call, lock, lease).await.map(done) }).await
+}
+
+/// Handles `GET /v1/locks/C/NAME`, which returns the holder or streams it.
+pub(super) async fn holder<S: Service>(request: Request<'_, S>) -> Result<Reply, HttpError> {
+    let (lock, query) = (lock_in_path(&request)?, request.query(&["watch", "format"])?);
+    if query.flag("watch")? {
+        let opening = Opening::new(&request, &query)?;
+        let observed = request.run(|guard, call| async move {
+            let render = |holder: &Option<Holder>, framing: Framing| {
+                framing.message(None, &HolderMessage { holder: holder.as_ref().map(Into::into) })
+            };
+            opening.reply(guard.observe_lock(call, lock).await?, render).await
+        });
+        return observed.await;
+    }
+    if query.bytes("format").is_some() {
+        return Err(HttpError::bad_request("format needs watch=true: leave it out"));
+    }
+    let found = request.run(|guard, call| async move {
+        Ok(match guard.lock_holder(call, lock).await? {
+            Some(holder) => Reply::json(&LockHolder::from(&holder)),
+            None => Reply::missing_row("the lock has no holder", Format::Problem),
+        })
+    });
+    found.await
+}
+
+fn lock_in_path<S: Service>(request: &Request<'_, S>) -> Result<LockName, HttpError> {
+    let name = query::path(request.rest_of_path(), "the lock's name")?.into();
+    Ok(LockName { collection: request.collection()?, name })
+}

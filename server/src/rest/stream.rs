@@ -1,0 +1,122 @@
+//! Sends an endless stream of messages as server-sent events or as JSON lines.
+//!
+//! The response starts with the first message, so an earlier error is an ordinary response. A later
+//! error is the stream's last message.
+//!
+//! # Limits
+//!
+//! The next message is fetched only when the peer has taken the previous one, which counts against
+//! the memory for responses until then. If that is used up, the stream ends with `busy`.
+
+use api::budget::{MemoryBudget, Reservation};
+use api::service::Service;
+use api::wire::error::Format;
+use axum::body::Body;
+use axum::http::Method;
+use futures::{StreamExt, stream};
+use http_body_util::BodyExt;
+use serde::Serialize;
+
+use super::request::Request;
+use crate::auth::Guarded;
+use crate::call::WatchPermit;
+use crate::grpc;
+use crate::http::error::HttpError;
+use crate::http::query::Query;
+use crate::http::relayed;
+use crate::http::reply::{JSON_LINES, Pieces, Reply};
+
+/// The most that one message is charged. A revision is never split, so a larger message must still
+/// fit the budget.
+const CHARGE_BYTES_MAX: usize = 64 << 20;
+
+/// How messages are separated.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Framing {
+    Events,
+    Lines,
+}
+
+impl Framing {
+    /// Frames a message. A browser sends the last `id` back when it reconnects.
+    pub(super) fn message(self, id: Option<&str>, message: &impl Serialize) -> Vec<u8> {
+        let (start, end) = match (self, id) {
+            (Self::Events, Some(id)) => (format!("id: {id}\ndata: "), "\n\n"),
+            (Self::Events, None) => ("data: ".to_owned(), "\n\n"),
+            (Self::Lines, _) => (String::new(), "\n"),
+        };
+        let mut bytes = start.into_bytes();
+        serde_json::to_writer(&mut bytes, message).expect("a message is plain data");
+        bytes.extend_from_slice(end.as_bytes());
+        bytes
+    }
+
+    fn error(self, error: &HttpError) -> String {
+        let (_, problem) = Format::Problem.render(&error.problem(), grpc::status::code(error));
+        match self {
+            Self::Events => format!("event: error\ndata: {problem}\n\n"),
+            Self::Lines => format!("{{\"error\":{problem}}}\n"),
+        }
+    }
+
+    fn media_type(self) -> &'static str {
+        match self {
+            Self::Events => "text/event-stream",
+            Self::Lines => JSON_LINES,
+        }
+    }
+}
+
+/// A stream that has been admitted, but has no messages yet.
+pub(super) struct Opening {
+    framing: Framing,
+    budget: MemoryBudget,
+    permit: WatchPermit,
+}
+
+impl Opening {
+    /// Reads the parameter `format`, and admits the stream.
+    pub(super) fn new<S: Service>(
+        request: &Request<'_, S>,
+        query: &Query<'_>,
+    ) -> Result<Self, HttpError> {
+        let framing = match query.text("format")? {
+            None | Some("" | "sse") => Framing::Events,
+            Some("ndjson" | "jsonl") => Framing::Lines,
+            Some(_) => return Err(HttpError::bad_request("format is unknown: give sse or ndjson")),
+        };
+        if request.is_relayed && request.head.method != Method::HEAD {
+            return Err(relayed::no_streams());
+        }
+        let budget = request.guard.response_budget().clone();
+        Ok(Self { framing, budget, permit: request.guard.state.admit_watch()? })
+    }
+
+    /// Waits for the first message, and returns the response that streams all of them.
+    pub(super) async fn reply<T: Send + 'static>(
+        self,
+        mut messages: Guarded<T>,
+        render: impl Fn(&T, Framing) -> Vec<u8> + Send + 'static,
+    ) -> Result<Reply, HttpError> {
+        let Self { framing, budget, permit } = self;
+        let first = messages.next().await.transpose()?;
+        let rendered = stream::iter(first.map(Ok)).chain(messages).map(move |message| {
+            let _open = &permit;
+            let (bytes, mut reservation) = (render(&message?, framing), Reservation::default());
+            if !budget.grow(&mut reservation, bytes.len().min(CHARGE_BYTES_MAX)) {
+                return Err(HttpError::busy("busy: too many unsent responses; watch again"));
+            }
+            Ok(Pieces::new(bytes.into(), reservation))
+        });
+        // The error must end the body at once, without waiting for a further message.
+        let until_error = stream::unfold(Some(rendered), move |rendered| async move {
+            let mut rendered = rendered?;
+            Some(match rendered.next().await? {
+                Ok(pieces) => (pieces, Some(rendered)),
+                Err(error) => (Pieces::new(framing.error(&error).into(), <_>::default()), None),
+            })
+        });
+        let body = Body::from_stream(until_error.flat_map(BodyExt::into_data_stream));
+        Ok(Reply::endless(framing.media_type(), body))
+    }
+}

@@ -1,0 +1,97 @@
+//! Serves `/v1/watch`, which streams the changes of a collection.
+
+use std::borrow::Cow;
+
+use api::service::{Service, WatchMessage, WatchRequest};
+use api::watch::{Event, EventKind};
+use serde::Serialize;
+
+use super::fields::{Encoding, JsonRow, key_range};
+use super::request::Request;
+use super::stream::{Framing, Opening};
+use crate::http::error::HttpError;
+use crate::http::header;
+use crate::http::reply::Reply;
+
+/// One message of a watch. Without events, it reports progress.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "WatchMessage"))]
+pub(crate) struct Message<'m> {
+    /// Resumes the watch after this message. For an ordered collection it is a revision.
+    cursor: &'m str,
+    /// The changes. A version is never split over two messages.
+    events: Vec<WatchEvent<'m>>,
+    /// The shards of a hashed collection whose changes are delayed, such as `3-9,17`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stalled: Option<String>,
+}
+
+/// One change of one row.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(tag = "type", rename_all = "snake_case")]
+enum WatchEvent<'e> {
+    /// The row was created or overwritten.
+    Put {
+        #[serde(flatten)]
+        row: JsonRow<'e>,
+        /// The row before the change, if there was one and the watch requested it.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        previous: Option<JsonRow<'e>>,
+    },
+    /// The row was deleted.
+    Delete {
+        /// The row's key.
+        key: Cow<'e, str>,
+        encoding: Encoding,
+        /// The version of the delete.
+        version: u64,
+        /// What deleted the row.
+        #[cfg_attr(test, schemars(extend("enum" = ["client", "ttl", "lease"])))]
+        cause: &'static str,
+        /// The deleted row, if the watch requested it.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        previous: Option<JsonRow<'e>>,
+    },
+}
+
+/// Handles `GET /v1/watch/C`. An empty parameter other than `key` counts as absent.
+pub(super) async fn watch<S: Service>(request: Request<'_, S>) -> Result<Reply, HttpError> {
+    let collection = request.collection()?;
+    let query =
+        request.query(&["key", "prefix", "start", "end", "cursor", "previous", "format"])?;
+    let bound = |name| query.bytes(name).filter(|bound| !bound.is_empty());
+    let range = key_range([query.bytes("key"), bound("prefix"), bound("start"), bound("end")])?;
+    let cursor = match request.head.headers.get(header::LAST_EVENT_ID).filter(|id| !id.is_empty()) {
+        Some(id) => Some(String::from_utf8_lossy(id.as_bytes()).into_owned()),
+        None => query.text("cursor")?.filter(|cursor| !cursor.is_empty()).map(str::to_owned),
+    };
+    let (range, previous) = (range.unwrap_or_default(), query.flag("previous")?);
+    let watch = WatchRequest { collection, range, cursor, previous, may_enable_history: false };
+    let opening = Opening::new(&request, &query)?;
+    let opened = request.run(|guard, call| async move {
+        let messages = guard.watch(call, watch).await?;
+        opening.reply(messages, move |message, framing| render(message, previous, framing)).await
+    });
+    opened.await
+}
+
+fn render(message: &WatchMessage, previous: bool, framing: Framing) -> Vec<u8> {
+    let WatchMessage { cursor, events, stalled } = message;
+    let events = events.iter().map(|it| event(it, previous)).collect();
+    let stalled = (!stalled.is_empty()).then(|| stalled.to_string());
+    framing.message(Some(cursor), &Message { cursor, events, stalled })
+}
+
+/// Watches share their events, so an event may have a previous row that this one did not request.
+fn event(Event { kind, row, previous, .. }: &Event, with_previous: bool) -> WatchEvent<'_> {
+    let previous = previous.as_ref().filter(|_| with_previous).map(JsonRow::from);
+    match kind {
+        EventKind::Put => WatchEvent::Put { row: row.into(), previous },
+        EventKind::Delete(cause) => {
+            let (encoding, version) = (Encoding::of([&row.key]), row.version);
+            let (key, cause) = (encoding.encode(&row.key), cause.name());
+            WatchEvent::Delete { key, encoding, version, cause, previous }
+        }
+    }
+}
