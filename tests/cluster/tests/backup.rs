@@ -1,5 +1,7 @@
 //! Tests that a backup of a live cluster is consistent, and restores fully into a new cluster.
 
+pub(crate) mod coordination;
+
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fs;

@@ -5,11 +5,14 @@ use std::path::Path;
 use std::process::{Command as Process, Output};
 use std::time::Duration;
 
+use api::limits::KEY_BYTES_MAX;
 use serde_json::Value;
 use tests::binary::inspect;
 use tests::bulk::Bulk;
 use tests::damage::{flip, group_of, positions};
 use tests::{Cluster, Command, Node, Options};
+
+use crate::backup::coordination::{Written, ok};
 
 const READY_MAX: Duration = Duration::from_secs(20);
 const BULK: Bulk = Bulk { rows: 2500, value_bytes: 400, writers: 32 };
@@ -76,8 +79,45 @@ async fn a_running_and_a_stopped_node_show_log_votes_state_and_snapshots() {
     assert!(!none.status.success(), "{}", text(&none));
 }
 
-/// Debian's lmdb-utils; `cargo xtask setup` installs them.
-fn debian_tools_read(node: &Node) {
+#[tokio::test(flavor = "multi_thread")]
+async fn system_rows_and_the_longest_keys_are_shown_verified_and_read_by_debian_tools() {
+    const KEYS: usize = 40;
+    let cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    Written::to(&cluster).await;
+    // So few of these keys fit on a page that they also reach the branch pages.
+    for n in (0..KEYS).chain(0..KEYS) {
+        ok(&cluster, "PUT", &format!("/v1/kv/jobs/{n:k>KEY_BYTES_MAX$}"), "v").await;
+    }
+    let node = cluster.node(0);
+    node.terminate();
+    shown(&node.data, &["verify"]);
+    let state = json(&node.data, "state");
+    let column = |table: &str, name: &str| {
+        Vec::from_iter(state[table].as_array().unwrap().iter().map(|row| row[name].clone()))
+    };
+    assert_eq!(column("collections", "layout"), ["hashed", "ordered"]);
+    assert_eq!(column("collections", "history"), ["7000000 bytes or 900000 ms", "unset"]);
+    for kind in ["metadata", "change", "undo", "expiry", "lease", "binding"] {
+        assert!(column("system rows", "kind").contains(&kind.into()), "{kind}: {state}");
+    }
+    // `Written` adds six rows, of which two may have expired.
+    let rows: u64 = column("state", "rows").iter().filter_map(Value::as_u64).sum();
+    assert!((4..=6).contains(&(rows - KEYS as u64)), "{state}");
+    let log = ["0", "1", "2"].map(|gid| shown(&node.data, &["log", "--group", gid])).concat();
+    for words in ["create ordered collection", "grant lease", "TTL 3600000 ms", "start history"] {
+        assert!(log.contains(words), "{words}: {log}");
+    }
+
+    // A dump has each key on a line of its own, in hex. Only an undo key has a length byte after
+    // every eight bytes of the user key.
+    let dumps = debian_tools_read(node);
+    let undo = ("6b".repeat(8) + "08").repeat(KEY_BYTES_MAX / 8 - 1);
+    assert_eq!(dumps.lines().filter(|line| line.contains(&undo)).count(), 2 * KEYS);
+}
+
+/// Runs Debian's lmdb-utils, which `cargo xtask setup` installs, and returns all their output.
+fn debian_tools_read(node: &Node) -> String {
+    let mut all = String::new();
     for environment in [node.replication(), node.state(0), node.state(1), node.state(2)] {
         for tool in [["mdb_stat", "-a"], ["mdb_dump", "-a"]] {
             let output = Process::new(tool[0]).arg(tool[1]).arg(&environment).output();
@@ -91,8 +131,10 @@ fn debian_tools_read(node: &Node) {
             );
             let lines = text(&output).lines().count();
             assert!(lines > 10, "{tool:?} {}: {}", environment.display(), text(&output));
+            all += &text(&output);
         }
     }
+    all
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,6 +3,7 @@
 use serde_json::Value;
 use tests::{Cluster, Options};
 
+use crate::backup::coordination::Written;
 use crate::backup::fill;
 
 const SUMS: &str = "find cluster/rdb_replica_* -type f | sort | xargs sha256sum";
@@ -59,4 +60,12 @@ async fn lost_shards_are_named_and_start_empty() {
     assert!((400..600).contains(&left), "{left}");
     fill(&new, 1_000);
     assert_eq!(new.shell("rdbctl export").ok().lines().count(), 1_000);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ttls_settings_and_leases_are_recovered() {
+    let mut old = Cluster::start_with(Options::default().nodes(1)).await;
+    let written = Written::to(&old).await;
+    old.kill_all();
+    written.assert_kept(&recovered(old, "cluster/rdb_replica_0").await).await;
 }

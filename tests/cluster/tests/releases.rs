@@ -7,6 +7,7 @@ mod archived;
 use std::time::Duration;
 
 use api::cluster::{AdminOp, Setting, WarningCode};
+use api::limits::KEY_BYTES_MAX_V3;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use tests::deadline::until;
@@ -16,6 +17,8 @@ use tests::replicas::compare;
 use tests::workload::{Size, Workload};
 use tests::{Cluster, Command, NODES, Node, Options, Protocol, binary};
 
+use crate::backup::coordination::{Written, ok};
+use crate::backup::fill;
 use crate::dev::{add_node, added, failed};
 
 const READY_MAX: Duration = Duration::from_secs(30);
@@ -83,11 +86,65 @@ async fn nodes_of_0_1_and_of_this_build_serve_as_one_cluster() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_of_0_2_and_of_this_build_serve_as_one_cluster() {
-    rolling_upgrade(V0_2, async |cluster| changes_and_backups_work_beside(cluster, 4).await).await;
+    let while_mixed = async |cluster: &mut Cluster| {
+        changes_and_backups_work_beside(cluster, 4).await;
+        coordination_waits_for(cluster, 4).await;
+    };
+    let cluster = rolling_upgrade(V0_2, while_mixed).await;
+    assert_eq!(cluster.overview().await.level, api::version::COORDINATION);
+    for (method, path, body) in coordination_requests() {
+        ok(&cluster, method, &path, body).await;
+    }
+    compare(&cluster).await;
+}
+
+/// One request for each feature of cluster version 4.
+fn coordination_requests() -> [(&'static str, String, &'static str); 7] {
+    [
+        ("PUT", "/v1/kv/kept-90/ttl?ttl_ms=3600000".to_owned(), "v"),
+        ("PUT", format!("/v1/kv/kept-90/{}", "k".repeat(KEY_BYTES_MAX_V3 + 1)), "v"),
+        ("PATCH", "/v1/collections/kept-90".to_owned(), r#"{"history": {}}"#),
+        ("PUT", "/v1/collections/jobs".to_owned(), r#"{"layout": "ordered"}"#),
+        ("POST", "/v1/txn/jobs".to_owned(), r#"{"then": [{"put": {"key": "k", "value": "v"}}]}"#),
+        ("POST", "/v1/leases/jobs?ttl_ms=3600000".to_owned(), ""),
+        ("POST", "/v1/locks/jobs/lock?ttl_ms=3600000".to_owned(), ""),
+    ]
+}
+
+/// Asserts that the features of cluster version 4 fail while `old` runs the release.
+async fn coordination_waits_for(cluster: &Cluster, old: usize) {
+    for (method, path, body) in coordination_requests() {
+        let response = cluster.node(0).client.request(method, &path, body).await.unwrap();
+        assert_eq!(response.header("rdb-error"), "upgrade_pending", "{path}: {response:?}");
+        assert!(response.text().contains(&cluster.node(old).name), "{path}: {response:?}");
+    }
+    assert_eq!(cluster.overview().await.level, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_0_2_restores_and_0_2_rejects_one_of_format_2() {
+    let release = released::binary(V0_2).await;
+    let old = Cluster::start_with(Options::default().nodes(1).binary(&release)).await;
+    fill(&old, 100);
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("backup");
+    let saved: Value = old.shell(&format!("rdbctl backup {} -o json", file.display())).json();
+    assert_eq!(saved["backup"]["format"], 1);
+    let rows = old.shell("rdbctl export").ok();
+    drop(old);
+    let new = Cluster::start_with(Options::default().nodes(1).restored(&file, &[])).await;
+    assert_eq!(new.shell("rdbctl export").ok(), rows);
+    Written::to(&new).await;
+    new.shell("rdbctl backup newer").ok();
+    let restore = format!("{} dev --data-dir older --restore newer", release.display());
+    new.shell(&restore).fails(22, "format 2");
 }
 
 /// Upgrades five nodes under load, one by one. `while_mixed` runs before the last one.
-async fn rolling_upgrade(release: &'static str, while_mixed: impl AsyncFn(&mut Cluster)) {
+async fn rolling_upgrade(
+    release: &'static str,
+    while_mixed: impl AsyncFn(&mut Cluster),
+) -> Cluster {
     let mut cluster = upgradable(release, NODES).await;
     several_of_everything(cluster.node(0), 90).await;
     let proxy = Proxy::before(&cluster).await;
@@ -117,6 +174,7 @@ async fn rolling_upgrade(release: &'static str, while_mixed: impl AsyncFn(&mut C
         quoted_keys_run_once(&cluster, "old-first", 4).await;
         compare(&cluster).await;
     }
+    cluster
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -181,8 +239,9 @@ async fn changes_and_backups_work_beside(cluster: &Cluster, old: usize) {
         let rdbctl = format!("rdbctl --endpoints {}", node.client.base());
         let incremented = cluster.shell_beside(&format!("{rdbctl} increment n n")).await;
         assert_eq!(incremented.ok().trim(), sum);
-        let backup = format!("{rdbctl} backup {sum}.backup && rdbctl backup verify {sum}.backup");
-        cluster.shell_beside(&backup).await.ok();
+        cluster.shell_beside(&format!("{rdbctl} backup {sum}.backup")).await.ok();
+        let verify = format!("rdbctl backup verify {sum}.backup -o json");
+        assert_eq!(cluster.shell_beside(&verify).await.json::<Value>()["backup"]["format"], 1);
     }
 }
 
