@@ -47,6 +47,15 @@ pub(crate) const SLOW_BODY: GatewayError = GatewayError {
     text: "the request body did not arrive within 30 s",
 };
 
+/// The proxy sent a watch to the gateway, which buffers whole responses.
+pub(crate) const WATCH: GatewayError = GatewayError {
+    status: StatusCode::BAD_REQUEST,
+    code: Code::FailedPrecondition,
+    name: "bad_request",
+    applied: "no",
+    text: "the gateway cannot relay a watch; configure the proxy to send it directly to a node",
+};
+
 /// Nothing was sent to any node.
 pub(crate) const UNREACHABLE: GatewayError = GatewayError {
     status: StatusCode::SERVICE_UNAVAILABLE,
@@ -93,7 +102,7 @@ impl GatewayError {
             detail: self.text,
             code: self.name,
             applied: self.applied,
-            retryable: self != INCOMPLETE_BODY,
+            retryable: self.status != StatusCode::BAD_REQUEST,
             ..Problem::default()
         };
         let (media_type, body) = format.render(&problem, self.code);

@@ -29,6 +29,7 @@
 //!
 //! The gateway neither parses nor validates requests. It uses the path only to choose the format of
 //! its own errors, and to recognize gRPC calls and routes that older nodes handle differently.
+//! It buffers whole responses, so it rejects watches. The proxy sends those directly to the nodes.
 
 mod buffer;
 mod error;

@@ -38,6 +38,9 @@ const PAUSE: Duration = Duration::from_millis(50);
 const ERRORS: [HeaderName; 2] = [error::ERROR, error::GRPC_ERROR];
 const UNAVAILABLE: [&[u8]; 2] = [b"not_ready", b"stopping"];
 
+/// The gRPC status for a method that a known service lacks.
+const GRPC_UNIMPLEMENTED: &str = "12";
+
 /// Forwards requests to the nodes.
 #[derive(Debug)]
 pub(crate) struct Relay {
@@ -55,7 +58,9 @@ impl Relay {
     pub(crate) async fn handle(&self, request: Request<Arriving>) -> HttpResponse {
         let is_grpc = request::is_grpc(request.uri());
         let format = Format::of(request.uri().path(), request.headers());
+        let is_watch = request::is_watch(request.method(), request.uri());
         let result = match PendingRequest::receive(request, &self.budget).await {
+            Ok(_) if is_watch => Err(error::WATCH),
             Ok(mut pending) => self.forward(&mut pending).await,
             Err(error) => Err(error),
         };
@@ -115,10 +120,13 @@ impl Relay {
     }
 }
 
-/// Whether the node does not have the route. A 404 from an existing route has an error code.
+/// Whether the node does not have the route or the gRPC method. A 404 from an existing route has
+/// an error code.
 fn lacks_route(response: &HttpResponse) -> bool {
-    response.status() == StatusCode::NOT_FOUND
-        && !ERRORS.into_iter().any(|error| response.headers().contains_key(error))
+    let headers = response.headers();
+    let has_code = ERRORS.into_iter().any(|error| headers.contains_key(error));
+    (response.status() == StatusCode::NOT_FOUND && !has_code)
+        || headers.get("grpc-status").is_some_and(|status| status == GRPC_UNIMPLEMENTED)
 }
 
 /// Whether the node is starting or stopping, so that another node may serve the request.

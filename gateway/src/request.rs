@@ -96,7 +96,12 @@ impl PendingRequest {
         let route = path.strip_prefix("/v1/").and_then(|rest| rest.split('/').next());
         let is_dialect = matches!(path, "/" | "/put" | "/get" | "/delete")
             || ["/v0/", dkv::PATH].iter().any(|start| path.starts_with(start));
+        let is_new_call = match path.strip_prefix(kv::PATH) {
+            Some(method) => matches!(method, "Txn" | "Count"),
+            None => path.starts_with(kv::PACKAGE_PATH),
+        };
         is_dialect
+            || is_new_call
             || matches!(
                 route.unwrap_or_default(),
                 "cluster"
@@ -108,6 +113,10 @@ impl PendingRequest {
                     | "moves"
                     | "auth"
                     | "kv"
+                    | "collections"
+                    | "txn"
+                    | "leases"
+                    | "locks"
                     | "backups"
                     | "openapi.json"
             )
@@ -202,7 +211,18 @@ impl PendingBody {
 
 /// Whether the path is that of a gRPC call. The request's headers do not matter.
 pub(crate) fn is_grpc(uri: &Uri) -> bool {
-    [kv::PATH, dkv::PATH].iter().any(|path| uri.path().starts_with(path))
+    [kv::PACKAGE_PATH, dkv::PATH].iter().any(|path| uri.path().starts_with(path))
+}
+
+/// Whether the response to a request may be endless, so that the gateway cannot buffer it. This
+/// matches the ACLs `watch` and `grpc_watch` in `deploy/haproxy.cfg`.
+pub(crate) fn is_watch(method: &Method, uri: &Uri) -> bool {
+    let path = uri.path();
+    let has_query = uri.query().is_some_and(|query| !query.is_empty());
+    let is_read = matches!(*method, Method::GET | Method::HEAD);
+    path.starts_with("/v1/watch/")
+        || (path.starts_with("/v1/locks/") && is_read && has_query)
+        || matches!(path, "/rdb.v1.Watch/Watch" | "/rdb.v1.Lock/Observe")
 }
 
 /// Generates a request id from the current time and a random number.

@@ -7,14 +7,15 @@ use std::time::{Duration, Instant};
 use api::wire::kv::kv_client::KvClient;
 use api::wire::kv::{PutRequest, StreamRequests};
 use futures::stream::pending;
+use serde_json::{Value, json};
 use tests::authority::{Authority, Pair};
 use tests::compose::{printed, root};
 use tests::deadline::until;
 use tests::proxy::{Place, Proxy, proxy_leaf};
 use tests::scrape::scrape;
 use tests::slot::Slot;
-use tests::upstream::Upstream;
-use tests::{Cluster, binary};
+use tests::upstream::{DIES, KILLS, Upstream};
+use tests::{Client, Cluster, Protocol, Shown, binary};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tonic_health::pb::HealthCheckRequest;
@@ -83,6 +84,142 @@ async fn long_messages_have_a_code(proxy: &Proxy) {
         let metadata = (metadata("rdb-code"), metadata("rdb-applied"));
         assert_eq!(metadata, (Some("too_large"), Some("no")), "{bytes}: {rejected:?}");
     }
+}
+
+/// A stream of server-sent events.
+struct Events {
+    response: reqwest::Response,
+    unread: String,
+}
+
+impl Events {
+    async fn open(proxy: &Proxy, protocol: Protocol, path: &str, last_id: Option<&str>) -> Self {
+        let ca = reqwest::Certificate::from_pem(&fs::read(&proxy.ca).unwrap()).unwrap();
+        let http = reqwest::Client::builder().tls_certs_only([ca]).no_proxy();
+        let http = if protocol == Protocol::Http1 { http.http1_only() } else { http };
+        let http = http.timeout(Duration::from_secs(120)).build().unwrap();
+        let mut request = http.get(format!("{}{path}", proxy.base));
+        if let Some(id) = last_id {
+            request = request.header("last-event-id", id);
+        }
+        let response = request.header("accept-encoding", "gzip").send().await.unwrap();
+        assert_eq!(response.status(), 200);
+        assert!(!response.headers().contains_key("content-encoding"));
+        Self { response, unread: String::new() }
+    }
+
+    /// Returns the next message's id and data.
+    async fn next(&mut self) -> (String, Value) {
+        while !self.unread.contains("\n\n") {
+            let chunk = self.response.chunk().await.unwrap().expect("the stream continues");
+            self.unread += str::from_utf8(&chunk).unwrap();
+        }
+        let message: String = self.unread.drain(..self.unread.find("\n\n").unwrap() + 2).collect();
+        let field = |name| message.lines().find_map(|line| line.strip_prefix(name));
+        let data = serde_json::from_str(field("data: ").unwrap()).unwrap();
+        (field("id: ").unwrap_or_default().to_owned(), data)
+    }
+
+    /// Skips progress messages, and returns the next message's id and first event.
+    async fn change(&mut self) -> (String, Value) {
+        loop {
+            let (id, data) = self.next().await;
+            if let Some(event) = data["events"].as_array().unwrap().first() {
+                return (id, event.clone());
+            }
+        }
+    }
+}
+
+/// Each message is read before the next write is made, so the proxy cannot have buffered it.
+#[tokio::test(flavor = "multi_thread")]
+async fn watches_transactions_leases_and_locks_work_through_the_proxy() {
+    let cluster = Cluster::start().await;
+    let proxy = Proxy::before(&cluster).await;
+    let client = proxy.client(Protocol::Http1);
+    let send = async |method, path: &str, body: String, status| {
+        let response = client.request(method, path, body).await.unwrap();
+        assert_eq!(response.status, status, "{method} {path}: {}", response.text());
+        if status == 204 { Value::Null } else { response.json() }
+    };
+    until("an ordered collection", Duration::from_secs(30), async || {
+        let created = client.request("PUT", "/v1/collections/c", r#"{"layout":"ordered"}"#).await;
+        created.map_err(|none| none.why).and_then(|it| match it.status {
+            200 | 201 => Ok(()),
+            _ => Err(it.text()),
+        })
+    })
+    .await;
+    send("PATCH", "/v1/collections/c", json!({"history": {}}).to_string(), 204).await;
+    let mut watch = Events::open(&proxy, Protocol::Http1, "/v1/watch/c?key=a", None).await;
+    assert_eq!(watch.next().await.1["events"], json!([]));
+
+    let lease = send("POST", "/v1/leases/c?ttl_ms=600000", String::new(), 201).await;
+    let lease = lease["lease"].as_str().unwrap();
+    let txn = json!({"then": [{"put": {"key": "a", "value": "1", "lease": lease}}]});
+    let revision = send("POST", "/v1/txn/c", txn.to_string(), 200).await["revision"].clone();
+    let (id, put) = watch.change().await;
+    assert_eq!((&put["value"], &put["version"]), (&json!("1"), &revision));
+    drop(watch);
+
+    let mut holders = Events::open(&proxy, Protocol::Http2, "/v1/locks/c/l?watch=true", None).await;
+    assert_eq!(holders.next().await.1, json!({"holder": null}));
+    let held = send("POST", &format!("/v1/locks/c/l?lease={lease}"), String::new(), 200).await;
+    while holders.next().await.1["holder"]["token"] != held["token"] {}
+
+    send("DELETE", &format!("/v1/leases/c/{lease}"), String::new(), 204).await;
+    let mut watch = Events::open(&proxy, Protocol::Http2, "/v1/watch/c?key=a", Some(&id)).await;
+    let (_, delete) = watch.change().await;
+    assert_eq!((&delete["type"], &delete["cause"]), (&json!("delete"), &json!("lease")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_watches_bypass_the_gateway_and_its_retries() {
+    let slot = Slot::take(false).await;
+    let folder = tempfile::tempdir().unwrap();
+    let issuer = Authority::found(folder.path(), "authority");
+    let upstream = Upstream::start(&issuer).await;
+    let proxy = Proxy::start(&Place {
+        folder: folder.path(),
+        port: slot.https_port,
+        ca: &issuer.ca,
+        shows: issuer.issue("proxy", &proxy_leaf()),
+        nodes: upstream.addresses.clone(),
+        binary: binary::path(),
+    })
+    .await;
+    let client = proxy.client(Protocol::Http1);
+    let heads = async |method, path: &str| {
+        let before = upstream.heard().len();
+        assert_eq!(client.request(method, path, "").await.unwrap().status, 200, "{path}");
+        upstream.heard().split_off(before)
+    };
+    let id = |head: &str| {
+        head.lines().find_map(|line| line.strip_prefix("rdb-proxy-request: ")).map(str::to_owned)
+    };
+    for (method, path) in [
+        ("GET", "/v1/watch/c"),
+        ("GET", "/v1/locks/c/l?watch=%74rue"),
+        ("POST", "/rdb.v1.Watch/Watch"),
+        ("POST", "/rdb.v1.Lock/Observe"),
+    ] {
+        let [head] = &heads(method, path).await[..] else { panic!("{path} was resent") };
+        assert!(id(head).is_none() && head.contains("x-forwarded-for: "), "{head}");
+    }
+    for (method, path) in
+        [("PATCH", "/v1/collections"), ("POST", "/v1/locks/c"), ("POST", "/rdb.v1.Lease")]
+    {
+        let heads = heads(method, &format!("{path}{DIES}")).await;
+        let [first, second] = &heads[..] else { panic!("{path}: {heads:?}") };
+        assert!(id(first).is_some() && id(first) == id(second), "{heads:?}");
+    }
+    let lost = client.request("GET", &format!("/v1/watch{KILLS}"), "").await.unwrap();
+    assert_eq!((lost.status, lost.header("rdb-applied")), (502, "no"), "{lost:?}");
+    // The method's path is fixed, so a header tells the mock to die.
+    let shown = Shown { token: Some(KILLS.to_owned()), ..Shown::default() };
+    let client = Client::showing(&proxy.base, &proxy.ca, Protocol::Http1, &shown);
+    let lost = client.call("rdb.v1.Watch/Watch", b"").await.unwrap();
+    assert_eq!(lost.header("grpc-status"), "14", "{lost:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
