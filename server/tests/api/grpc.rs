@@ -102,8 +102,9 @@ async fn a_failed_call_says_whether_it_took_effect() {
     let mut client = client(&node).await;
     let rejected = client.put(put("", "v")).await.unwrap_err();
     assert_eq!(status_and_code(&rejected), (Code::InvalidArgument, "bad_request", "no"));
-    let rejected = client.put(put(&"k".repeat(481), "v")).await.unwrap_err();
-    assert!(rejected.message().contains("at most 480 bytes"), "{rejected}");
+    let rejected =
+        client.put(put(&"k".repeat(api::limits::KEY_BYTES_MAX + 1), "v")).await.unwrap_err();
+    assert!(rejected.message().contains("at most 1536 bytes"), "{rejected}");
     let rejected = client.put(put("k", &"v".repeat(3 << 20))).await.unwrap_err();
     assert_eq!(status_and_code(&rejected), (Code::OutOfRange, "too_large", "no"));
     assert_eq!(node.fake.calls(), 0);

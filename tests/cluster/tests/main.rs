@@ -26,6 +26,8 @@ mod flips;
 #[cfg(test)]
 mod groups;
 #[cfg(test)]
+mod grpc_coordination;
+#[cfg(test)]
 mod idempotency;
 #[cfg(test)]
 mod identity;
