@@ -63,22 +63,6 @@ use methods::{Checked, KvRequest, Routed};
 use stream::RequestStream;
 use txn_codec::TxnCodec;
 
-/// The `op` labels of gRPC requests in metrics.
-pub(crate) const OPS: [&str; 12] = [
-    "put",
-    "delete",
-    "append",
-    "increment",
-    "get",
-    "range",
-    "count",
-    "txn",
-    "collection",
-    "watch",
-    "lease",
-    "lock",
-];
-
 /// Names a stream's client: 1 to 255 visible ASCII characters.
 const CLIENT: HeaderName = HeaderName::from_static("rdb-client");
 
