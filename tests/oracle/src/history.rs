@@ -7,6 +7,8 @@ use std::fs::File;
 use std::io::{self, BufRead, BufWriter, Write};
 use std::path::Path;
 
+use crate::coordination::protocol::{Clocks, Exchange};
+
 pub use self::format::{Broken, Reader, Writer};
 pub use self::line::{
     Digest, Exit, FORMAT, Fault, Header, Line, Op, Operation, Outcome, Phase, Plan, Wrong,
@@ -25,6 +27,10 @@ pub struct History {
     pub digests: Vec<Digest>,
     /// Processes that ended.
     pub exits: Vec<Exit>,
+    /// The requests and responses of the coordination workload.
+    pub exchanges: Vec<Exchange>,
+    /// How wrong the clocks may be. Without a line that says so, all are right.
+    pub clocks: Clocks,
     lines: usize,
 }
 
@@ -41,8 +47,9 @@ impl History {
     /// Creates an empty history.
     #[must_use]
     pub fn new(header: Header) -> Self {
-        let (operations, faults, digests, exits) = Default::default();
-        Self { header, operations, faults, digests, exits, lines: 1 }
+        let (operations, faults, digests, exits, exchanges) = Default::default();
+        let clocks = Clocks { skew_ms: Some(0) };
+        Self { header, operations, faults, digests, exits, exchanges, clocks, lines: 1 }
     }
 
     /// Adds a line.
@@ -61,6 +68,8 @@ impl History {
             Line::Fault(fault) => self.faults.push(fault),
             Line::Digest(digest) => self.digests.push(digest),
             Line::Exit(exit) => self.exits.push(exit),
+            Line::Exchange(exchange) => self.exchanges.push(*exchange),
+            Line::Clocks(clocks) => self.clocks = clocks,
         }
         Ok(())
     }
@@ -98,6 +107,12 @@ impl History {
         }
         for exit in &self.exits {
             writer.write(&Line::Exit(exit.clone()))?;
+        }
+        if !self.exchanges.is_empty() {
+            writer.write(&Line::Clocks(self.clocks))?;
+        }
+        for exchange in &self.exchanges {
+            writer.write(&Line::Exchange(Box::new(exchange.clone())))?;
         }
         writer.finish()?;
         Ok(())

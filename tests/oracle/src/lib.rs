@@ -9,6 +9,8 @@
 //!   writes apply only once, and that failed writes never apply.
 //! * [`convergence`] checks that replicas are equal, and [`coverage`] that the run did enough to be
 //!   meaningful.
+//! * [`coordination`] checks TTLs, transactions, watches, leases and locks, on collections of their
+//!   own.
 //!
 //! [`check_history`] runs all of them and returns a [`Verdict`].
 //!
@@ -17,8 +19,8 @@
 //!
 //! # Limits
 //!
-//! Rows are checked one by one, because linearizability is a local property. Scans, lists and other
-//! multi-row reads are not covered. The whole history is held in memory.
+//! Rows are checked one by one, because linearizability is a local property. Reads of many rows are
+//! covered only in ordered collections. The whole history is held in memory.
 //!
 //! # Not here
 //!
@@ -27,6 +29,7 @@
 //! implementation under test.
 
 pub mod convergence;
+pub mod coordination;
 pub mod coverage;
 pub mod durability;
 pub mod exactly_once;

@@ -50,6 +50,7 @@ pub fn check_history(history: &History, limits: &Limits) -> Verdict {
         convergence::check(&row, &mut findings);
     }
     convergence::check_digests(&history.digests, &mut findings);
+    crate::coordination::check(history, &mut findings);
     coverage::check(history, &mut findings);
     exits(history, &mut findings);
     Verdict::new(history, findings)

@@ -91,7 +91,7 @@ fn a_broken_line_is_named_and_never_skipped() {
     assert!(broken(r#""proc":4,"#, "").starts_with("line 2: missing field"));
     assert!(broken(r#""proc":4,"#, r#""proc":4,"extra":1,"#).starts_with("line 2: unknown field"));
     assert!(broken("\n{\"line\":\"fault\"", "\n\n{\"line\":\"fault\"").starts_with("line 5: EOF"));
-    assert!(broken(r#""format":1"#, r#""format":2"#).starts_with("line 1: format 2"));
+    assert!(broken(r#""format":1"#, r#""format":3"#).starts_with("line 1: format 3"));
     assert_eq!(broken(r#""line":"header""#, r#""line":"op""#).split(':').next(), Some("line 1"));
     assert!(broken("true}\n{\"line\":\"digest\"", "true}\n").starts_with("line 6: "));
 }

@@ -2,6 +2,7 @@
 
 mod anomalies;
 mod atomic;
+mod coordination;
 mod exhaustive;
 mod format;
 mod random;

@@ -7,8 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-/// The version of the format.
-pub const FORMAT: u32 = 1;
+use crate::coordination::protocol::{Clocks, Exchange};
+
+/// The version of the format. Format 1 is the same without exchanges and clocks.
+pub const FORMAT: u32 = 2;
 
 /// One line of a history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +26,10 @@ pub enum Line {
     Digest(Digest),
     /// A process that ended.
     Exit(Exit),
+    /// A request of the coordination workload, and its response.
+    Exchange(Box<Exchange>),
+    /// How wrong the clocks may be, for the checks of TTLs.
+    Clocks(Clocks),
 }
 
 /// The producer and the plan of a run.
@@ -196,7 +202,7 @@ pub struct Exit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Wrong {
     /// The format is not the one this program knows.
-    #[error("format {found}, but this program knows format {FORMAT}")]
+    #[error("format {found}, but this program knows formats up to {FORMAT}")]
     Format {
         /// The format version of the file.
         found: u32,
@@ -239,7 +245,7 @@ impl Line {
     pub fn validate(&self) -> Result<(), Wrong> {
         match self {
             Self::Header(header) => match header.format {
-                FORMAT => Ok(()),
+                1..=FORMAT => Ok(()),
                 found => Err(Wrong::Format { found }),
             },
             Self::Op(operation) => operation.validate(),
@@ -247,7 +253,8 @@ impl Line {
                 Some(end) if end < fault.begin_ns => Err(Wrong::FaultTime),
                 _ => Ok(()),
             },
-            Self::Digest(_) | Self::Exit(_) => Ok(()),
+            Self::Exchange(exchange) if exchange.ret_ns < exchange.call_ns => Err(Wrong::Time),
+            Self::Digest(_) | Self::Exit(_) | Self::Exchange(_) | Self::Clocks(_) => Ok(()),
         }
     }
 }

@@ -1,0 +1,113 @@
+//! Runs a transaction on a map, as the API's documentation specifies it.
+
+use std::cmp::Ordering;
+
+use super::log::State;
+use super::protocol::{Compare, Keys, Lifetime, OpResult, Operand, Put, Relation, Row, Txn, TxnOp};
+
+/// The state of an ordered collection at each revision.
+pub(super) struct States {
+    pub(super) first: u64,
+    pub(super) states: Vec<State>,
+}
+
+/// What a transaction does.
+#[derive(Debug)]
+pub(super) struct Effect {
+    pub(super) succeeded: bool,
+    pub(super) results: Vec<OpResult>,
+    /// The state afterwards.
+    pub(super) state: State,
+}
+
+impl States {
+    pub(super) fn at(&self, revision: u64) -> Option<&State> {
+        self.states.get(usize::try_from(revision.checked_sub(self.first)?).ok()?)
+    }
+
+    /// Runs `txn` on the state at `revision`. Returns `None` if it cannot run there.
+    pub(super) fn run(&self, txn: &Txn, revision: u64) -> Option<Effect> {
+        let mut state = self.at(revision)?.clone();
+        let (succeeded, results) = self.run_branch(txn, revision, &mut state)?;
+        Some(Effect { succeeded, results, state })
+    }
+
+    /// Compares see the state at `revision`, and operations see `state`.
+    fn run_branch(
+        &self,
+        txn: &Txn,
+        revision: u64,
+        state: &mut State,
+    ) -> Option<(bool, Vec<OpResult>)> {
+        let before = self.at(revision)?;
+        let succeeded = txn.compare.iter().all(|compare| holds(compare, before));
+        let mut results = Vec::new();
+        for op in txn.branch(succeeded) {
+            results.push(match op {
+                TxnOp::Range { keys, revision: None } => OpResult::Rows(rows(state, keys)),
+                TxnOp::Range { keys, revision: Some(past) } => {
+                    OpResult::Rows(rows(self.at(*past).filter(|_| *past <= revision)?, keys))
+                }
+                TxnOp::Put { put, previous } => {
+                    let replaced = write(state, put, revision + 1);
+                    OpResult::Rows(replaced.filter(|_| *previous).into_iter().collect())
+                }
+                TxnOp::Increment(key) => OpResult::Value(increment(state, key, revision + 1)?),
+                TxnOp::Delete(keys) => {
+                    let deleted = rows(state, keys);
+                    state.retain(|key, _| !keys.contains(key));
+                    OpResult::Rows(deleted)
+                }
+                TxnOp::Txn(nested) => {
+                    let (succeeded, results) = self.run_branch(nested, revision, state)?;
+                    OpResult::Txn { succeeded, results }
+                }
+            });
+        }
+        Some((succeeded, results))
+    }
+}
+
+fn rows(state: &State, keys: &Keys) -> Vec<Row> {
+    state.values().filter(|row| keys.contains(&row.key)).cloned().collect()
+}
+
+/// Writes a row, and returns the one that it replaces.
+fn write(state: &mut State, Put { key, value, lifetime }: &Put, version: u64) -> Option<Row> {
+    let (created, writes) = state.get(key).map_or((version, 1), |it| (it.created, it.writes + 1));
+    let lease = if let Lifetime::Lease(lease) = lifetime { Some(lease.clone()) } else { None };
+    let (value, has_ttl) = (value.clone(), matches!(lifetime, Lifetime::TtlMs(_)));
+    let row = Row { key: key.clone(), value, version, created, writes, lease, has_ttl };
+    state.insert(key.clone(), row)
+}
+
+fn increment(state: &mut State, key: &str, version: u64) -> Option<String> {
+    let new =
+        || Row { key: key.to_owned(), value: "0".to_owned(), created: version, ..Row::default() };
+    let row = state.entry(key.to_owned()).or_insert_with(new);
+    row.value = (row.value.parse::<i64>().ok()? + 1).to_string();
+    (row.version, row.writes) = (version, row.writes + 1);
+    Some(row.value.clone())
+}
+
+/// A compare must hold for every row in its range. Without a row, numbers are 0 and values fail.
+fn holds(Compare { keys, relation, operand }: &Compare, state: &State) -> bool {
+    let holds_for = |row: &Row| {
+        let ordering = match operand {
+            Operand::Value(value) => row.value.cmp(value),
+            Operand::Version(version) => row.version.cmp(version),
+            Operand::Created(created) => row.created.cmp(created),
+            Operand::Writes(writes) => row.writes.cmp(writes),
+        };
+        match relation {
+            Relation::Equal => ordering == Ordering::Equal,
+            Relation::NotEqual => ordering != Ordering::Equal,
+            Relation::Less => ordering == Ordering::Less,
+            Relation::Greater => ordering == Ordering::Greater,
+        }
+    };
+    match rows(state, keys).as_slice() {
+        [] => !matches!(operand, Operand::Value(_)) && holds_for(&Row::default()),
+        rows => rows.iter().all(holds_for),
+    }
+}
