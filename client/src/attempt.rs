@@ -9,6 +9,7 @@ use api::Applied;
 use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderMap, RETRY_AFTER};
 use reqwest::{RequestBuilder, StatusCode};
 use serde::Deserialize;
+use tokio::time::Instant;
 
 use crate::error::{Error, RATE_LIMITED, is_throttling};
 use crate::response::Response;
@@ -55,6 +56,8 @@ pub(crate) struct Received {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Vec<u8>,
+    /// An instant just before the request was sent.
+    pub(crate) sent: Instant,
 }
 
 /// Adds a JSON body, the idempotency key and the server-side timeout to `post`.
@@ -74,8 +77,16 @@ pub(crate) fn command(
 
 /// Sends a request and reads the whole response, both within `timeout`.
 pub(crate) async fn send(request: RequestBuilder, timeout: Duration) -> Result<Received, Failed> {
-    let sent = request.timeout(timeout).header(ACCEPT, ACCEPTED).send().await;
-    let mut response = sent.map_err(|error| transport_failure(&error))?;
+    let sent = Instant::now();
+    let response = request.timeout(timeout).header(ACCEPT, ACCEPTED).send().await;
+    receive(response.map_err(|error| transport_failure(&error))?, sent).await
+}
+
+/// Reads the whole body of a response.
+pub(crate) async fn receive(
+    mut response: reqwest::Response,
+    sent: Instant,
+) -> Result<Received, Failed> {
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(|error| transport_failure(&error))? {
         if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
@@ -84,7 +95,7 @@ pub(crate) async fn send(request: RequestBuilder, timeout: Duration) -> Result<R
         body.extend_from_slice(&chunk);
     }
     let headers = std::mem::take(response.headers_mut());
-    Ok(Received { status: response.status(), headers, body })
+    Ok(Received { status: response.status(), headers, body, sent })
 }
 
 /// Returns the failure for a status code that no node sends on the requested route.
@@ -133,14 +144,14 @@ pub(crate) fn parse_error(status: StatusCode, headers: &HeaderMap, body: &[u8]) 
     Failed { trouble, status: status.as_u16(), code, message, retry_after }
 }
 
-fn transport_failure(error: &reqwest::Error) -> Failed {
+pub(crate) fn transport_failure(error: &reqwest::Error) -> Failed {
     if error.is_connect() {
         return Failed::new(Trouble::Unreachable, "unreachable", &cause(error));
     }
     lost(0, &cause(error))
 }
 
-fn lost(status: u16, message: &str) -> Failed {
+pub(crate) fn lost(status: u16, message: &str) -> Failed {
     Failed { status, ..Failed::new(Trouble::Lost, "no_answer", message) }
 }
 

@@ -2,23 +2,20 @@
 //!
 //! [`Client::pairs`] exports a collection page by page.
 //!
-//! A backup takes three steps. [`Client::cut`] captures the cluster at one instant and writes each
-//! data group to a spool, a temporary file on one node. [`Client::frames`] downloads the spools,
-//! and [`Client::release`] deletes them. These calls require the `admin` permission on `*` if
-//! access control is enabled. `rdbctl backup` uses them to write a backup file.
+//! A backup takes three steps. [`Client::start_backup`] captures the cluster at one instant and
+//! writes each data group to a spool, a temporary file on one node. [`Client::frames`] downloads
+//! the spools, and [`Client::release`] deletes them. These calls require the `admin` permission on
+//! `*` if access control is enabled. `rdbctl backup` uses them to write a backup file.
 
-pub use api::backup::{BackupId, Cut, Spool};
+pub use api::backup::{Backup, BackupId, Cut, Extension, Spool};
 use api::limits::RANGE_ROWS_MAX;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use reqwest::Method;
-use serde::Deserialize;
 
 use crate::calls::{Client, Range};
+use crate::entry::Entries;
 use crate::error::Error;
-use crate::manage::{Request, is_dot_segment};
-use crate::response::{Page, Row};
+use crate::manage::Request;
 
 /// One page of rows from [`Client::pairs`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,19 +25,6 @@ pub struct Pairs {
     /// The position at which the next page starts, or `None` if this is the last page. Repeat the
     /// call with this cursor to continue.
     pub cursor: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Listed {
-    rows: Vec<Shown>,
-    cursor: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Shown {
-    key: String,
-    value: String,
-    encoding: String,
 }
 
 impl Client {
@@ -60,23 +44,10 @@ impl Client {
         start: &str,
         cursor: Option<&str>,
     ) -> Result<Pairs, Error> {
-        if is_dot_segment(collection) {
-            let range = Range { start, limit: Some(RANGE_ROWS_MAX), cursor, ..Range::default() };
-            let Page { rows, cursor } = self.range_by_key(collection, range).await?;
-            let pair = |row: Row| (row.key.into(), row.value.unwrap_or_default().into());
-            return Ok(Pairs { rows: rows.into_iter().map(pair).collect(), cursor });
-        }
-        let limit = RANGE_ROWS_MAX.to_string();
-        let query = &[("start", start), ("limit", &limit), ("cursor", cursor.unwrap_or_default())];
-        let path = ["kv", collection];
-        let Listed { rows, cursor } =
-            self.manage(Request { query, ..Request::new("range", Method::GET, &path) }).await?;
-        let pair = |Shown { key, value, encoding }| match encoding.as_str() {
-            "base64" => Ok((STANDARD.decode(key)?.into(), STANDARD.decode(value)?.into())),
-            _ => Ok((key.into(), value.into())),
-        };
-        let rows: Result<_, base64::DecodeError> = rows.into_iter().map(pair).collect();
-        Ok(Pairs { rows: rows.map_err(|it| Error::Garbled { message: it.to_string() })?, cursor })
+        let range = Range { start, limit: Some(RANGE_ROWS_MAX), cursor, ..Range::default() };
+        let linearizable = Self { stale: false, ..self.clone() };
+        let Entries { rows, cursor, .. } = linearizable.entries(collection, range, None).await?;
+        Ok(Pairs { rows: rows.into_iter().map(|row| (row.key, row.value)).collect(), cursor })
     }
 
     /// Starts a backup of the cluster as it is at one instant during this call.
@@ -89,6 +60,24 @@ impl Client {
     /// # Errors
     ///
     /// Fails unless every group has a majority.
+    pub async fn start_backup(&self) -> Result<Backup, Error> {
+        let request = || Request::new("backup", Method::POST, &["backups"]);
+        let format = api::backup::FORMAT.to_string();
+        match self.manage(Request { query: &[("format", &format)], ..request() }).await {
+            // A node of release 0.2.0 rejects the parameter, and its cluster needs only format 1.
+            Err(Error::Rejected { status: 400, .. }) => self.manage(request()).await,
+            result => result,
+        }
+    }
+
+    /// Starts a backup like [`Self::start_backup`], but always in format 1, which release 0.2.0 can
+    /// restore.
+    ///
+    /// # Errors
+    ///
+    /// Fails unless every group has a majority. This call or a later [`Self::frames`] also fails,
+    /// with the code `backup_failed`, if the cluster has ordered collections, history settings,
+    /// TTLs or keys of more than 480 bytes.
     pub async fn cut(&self) -> Result<Cut, Error> {
         self.manage(Request::new("backup", Method::POST, &["backups"])).await
     }

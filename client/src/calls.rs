@@ -1,11 +1,14 @@
 //! Defines [`Client`] and its methods for rows and collections, which use `POST /command`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use api::row::{LeaseId, Lifetime};
 use reqwest::Url;
 
 use crate::attempt::{Attempt, Failed, classify, command};
 use crate::builder::{Builder, Settings};
+use crate::entry::millis;
 use crate::error::Error;
 use crate::execute::{Shared, random_key};
 use crate::locate::{Held, Located};
@@ -13,14 +16,14 @@ use crate::request::{Payload, Request};
 use crate::response::{Page, Response, Row, Written};
 
 /// The `consistency` value of a stale read.
-const STALE: &str = "stale";
+pub(crate) const STALE: &str = "stale";
 
 /// A client for one rdb cluster. Create it with [`Client::builder`].
 ///
 /// Cloning is cheap. Clones share their connections and their retry budget, so create one client
 /// and clone it for each task.
 ///
-/// Keys are 1 to 480 bytes long. Values must not be empty, and are limited to 1 MiB by default
+/// Keys are 1 to 1,536 bytes long. Values must not be empty, and are limited to 1 MiB by default
 /// (see [`Client::limits`]). Both are text; use a [`Stream`](crate::stream::Stream) for other
 /// bytes. A collection is created by its first write, and a missing collection reads as empty.
 ///
@@ -31,9 +34,13 @@ const STALE: &str = "stale";
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(crate) shared: Arc<Shared>,
-    stale: bool,
+    pub(crate) stale: bool,
     pub(crate) waits_when_throttled: bool,
     pub(crate) key: Option<Arc<str>>,
+    /// The lifetime of the rows that this client writes.
+    pub(crate) lifetime: Lifetime,
+    /// A further limit on the timeout of one attempt.
+    pub(crate) attempt_max: Duration,
 }
 
 /// The condition under which [`Client::cas`] writes.
@@ -74,7 +81,14 @@ impl Client {
 
     pub(crate) fn new(http: reqwest::Client, urls: Vec<Url>, settings: Settings) -> Self {
         let shared = Shared::new(http, urls, settings);
-        Self { shared: Arc::new(shared), stale: false, waits_when_throttled: false, key: None }
+        Self {
+            shared: Arc::new(shared),
+            stale: false,
+            waits_when_throttled: false,
+            key: None,
+            lifetime: Lifetime::Forever,
+            attempt_max: Duration::MAX,
+        }
     }
 
     /// Returns a client whose reads of rows may be stale.
@@ -84,7 +98,8 @@ impl Client {
     /// most, but a partitioned node may return arbitrarily old data.
     ///
     /// This affects [`Self::get`], [`Self::get_value`], [`Self::locate`], [`Self::range`],
-    /// [`Self::range_by_key`] and [`Self::find`]. Writes work as usual.
+    /// [`Self::range_by_key`], [`Self::find`], [`Self::entry`], [`Self::entries`] and
+    /// [`Self::count`]. Writes work as usual.
     #[must_use]
     pub fn stale(&self) -> Self {
         Self { stale: true, ..self.clone() }
@@ -130,6 +145,43 @@ impl Client {
         Self { key: Some(key.into()), ..self.clone() }
     }
 
+    /// Returns a client for the internal requests of a call, which must not share one key.
+    pub(crate) fn without_key(&self) -> Self {
+        Self { key: None, ..self.clone() }
+    }
+
+    /// Returns a client whose writes expire after `ttl`.
+    ///
+    /// A put or a compare-and-set replaces the row's lifetime. An append or an increment keeps it,
+    /// and applies `ttl` only if it creates the row. Transactions ignore this setting; use
+    /// [`Op::ttl`](crate::txn::Op::ttl) there.
+    ///
+    /// A node of release 0.2.0 or older writes the row without a TTL. The call then fails with
+    /// [`Error::Unknown`] and the code `lifetime_ignored`.
+    ///
+    /// # Example
+    ///
+    /// ```no_run
+    /// # async fn example(client: client::Client) -> Result<(), client::Error> {
+    /// let per_minute = client.with_ttl(std::time::Duration::from_secs(60));
+    /// let requests = per_minute.increment("rates", "alice", 1).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn with_ttl(&self, ttl: Duration) -> Self {
+        Self { lifetime: Lifetime::Ttl(millis(ttl)), ..self.clone() }
+    }
+
+    /// Returns a client whose writes are deleted when `lease` ends.
+    ///
+    /// The lease must belong to the row's collection. It replaces a TTL from [`Self::with_ttl`],
+    /// and applies to the same writes.
+    #[must_use]
+    pub fn with_lease(&self, lease: LeaseId) -> Self {
+        Self { lifetime: Lifetime::Lease(lease), ..self.clone() }
+    }
+
     /// Writes `value` under `key`, replacing any existing value.
     ///
     /// # Errors
@@ -137,7 +189,7 @@ impl Client {
     /// Returns [`Error::Rejected`] if the key or the value is empty or too long.
     pub async fn put(&self, collection: &str, key: &str, value: &str) -> Result<Written, Error> {
         let payload = Payload { key: Some(key), value: Some(value), ..Payload::default() };
-        self.write("put", collection, payload).await?.written()
+        self.store("put", collection, payload).await
     }
 
     /// Adds `value` to the collection under a key derived from it, so that the collection acts as a
@@ -152,7 +204,7 @@ impl Client {
     /// written under that key.
     pub async fn put_value(&self, collection: &str, value: &str) -> Result<Written, Error> {
         let payload = Payload { value: Some(value), ..Payload::default() };
-        self.write("put", collection, payload).await?.written()
+        self.store("put", collection, payload).await
     }
 
     /// Writes `value` under `key` if the row matches `expected`, as one atomic compare-and-set.
@@ -190,7 +242,7 @@ impl Client {
             Expected::Value(value) => payload.expected = Some(Some(value)),
             Expected::Version(version) => payload.if_version = Some(version),
         }
-        self.write("cas", collection, payload).await?.written()
+        self.store("cas", collection, payload).await
     }
 
     /// Atomically appends `value` to the row's value, and returns the whole new value.
@@ -203,7 +255,7 @@ impl Client {
     /// Returns [`Error::Rejected`] with the code `too_large` if the new value would be too long.
     pub async fn append(&self, collection: &str, key: &str, value: &str) -> Result<Written, Error> {
         let payload = Payload { key: Some(key), value: Some(value), ..Payload::default() };
-        self.write("append", collection, payload).await?.written()
+        self.store("append", collection, payload).await
     }
 
     /// Atomically adds `by` to the decimal integer in the row, and returns the sum as its value.
@@ -217,7 +269,7 @@ impl Client {
     /// `overflow` if the sum does not fit into one.
     pub async fn increment(&self, collection: &str, key: &str, by: i64) -> Result<Written, Error> {
         let payload = Payload { key: Some(key), by: Some(by), ..Payload::default() };
-        self.write("increment", collection, payload).await?.written()
+        self.store("increment", collection, payload).await
     }
 
     /// Deletes the row under `key`. Returns the deleted row, or `None` if there was none.
@@ -400,7 +452,24 @@ impl Client {
         self.call(&Request { action, payload }, false).await
     }
 
-    async fn read<'r>(
+    /// Writes a row with this client's lifetime.
+    async fn store<'r>(
+        &self,
+        action: &'static str,
+        collection: &'r str,
+        mut payload: Payload<'r>,
+    ) -> Result<Written, Error> {
+        match self.lifetime {
+            Lifetime::Forever => {}
+            Lifetime::Ttl(ms) => payload.ttl_ms = Some(ms),
+            Lifetime::Lease(id) => payload.lease = Some(id),
+        }
+        let response = self.write(action, collection, payload).await?;
+        response.attributes.confirms(self.lifetime)?;
+        response.written()
+    }
+
+    pub(crate) async fn read<'r>(
         &self,
         action: &'static str,
         collection: &'r str,
@@ -413,7 +482,7 @@ impl Client {
 }
 
 impl<'r> Range<'r> {
-    fn payload(&self) -> Payload<'r> {
+    pub(crate) fn payload(&self) -> Payload<'r> {
         let Self { end, prefix, limit, cursor, .. } = *self;
         Payload { end, prefix, limit, cursor, ..Payload::default() }
     }

@@ -12,6 +12,14 @@ pub(crate) fn is_throttling(code: &str) -> bool {
     matches!(code, RATE_LIMITED | "over_share")
 }
 
+/// Converts the error `not_found` into `None`.
+pub(crate) fn absent<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(error) if error.code() == Some("not_found") => Ok(None),
+        result => result.map(Some),
+    }
+}
+
 /// The reason why a call failed.
 ///
 /// The client has already retried any temporary failure. The variant says whether a write may have
@@ -19,8 +27,9 @@ pub(crate) fn is_throttling(code: &str) -> bool {
 ///
 /// Error codes are stable, so programs can match on them. Messages are meant for people and may
 /// change. `docs/reference/errors.md` lists the codes that nodes send. The client adds
-/// `unreachable` if it could not connect, `no_answer` if no response from a node arrived, and
-/// `http_error` if an error response has no readable body.
+/// `unreachable` if it could not connect, `no_answer` if no response from a node arrived,
+/// `http_error` if an error response has no readable body, `lifetime_ignored` if a node wrote a row
+/// without confirming its TTL or lease, and `lease_lost` if a lock's waiter lost its lease.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The condition of a conditional write does not hold, and nothing changed.
@@ -75,6 +84,17 @@ pub enum Error {
 }
 
 impl Error {
+    /// Returns the error code, or `None` for [`Error::Conflict`] and [`Error::Garbled`].
+    #[must_use]
+    pub fn code(&self) -> Option<&str> {
+        match self {
+            Self::Rejected { code, .. }
+            | Self::NotApplied { code, .. }
+            | Self::Unknown { code, .. } => Some(code),
+            Self::Conflict { .. } | Self::Garbled { .. } => None,
+        }
+    }
+
     /// Returns whether the call was not applied because the caller's role reached its rate limit
     /// or its share of a queue. The same call succeeds if the caller slows down.
     #[must_use]

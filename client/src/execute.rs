@@ -8,7 +8,7 @@ use api::{Applied, ShardId};
 use failpoints::InjectedBug;
 use futures::future::join_all;
 use parking_lot::Mutex;
-use reqwest::header::HeaderValue;
+use reqwest::header::{HeaderMap, HeaderValue};
 use reqwest::{Method, RequestBuilder, Url};
 use tokio::time::{Instant, sleep};
 
@@ -18,7 +18,7 @@ use crate::calls::Client;
 use crate::error::Error;
 use crate::leaders::Leaders;
 use crate::request::{Payload, Request};
-use crate::response::Response;
+use crate::response::{Response, header};
 use crate::retry::{Budget, Decision, Progress};
 use crate::trace::Step;
 
@@ -32,10 +32,10 @@ const THROTTLE_WAIT_MAX: Duration = Duration::from_secs(60);
 pub(crate) struct Shared {
     pub(crate) http: reqwest::Client,
     pub(crate) urls: Vec<Url>,
-    settings: Settings,
+    pub(crate) settings: Settings,
     /// The endpoint that responded last. A call starts there unless the row's leader is known.
     preferred: AtomicUsize,
-    leaders: Leaders,
+    pub(crate) leaders: Leaders,
     /// Locked only to update the balance, never across an await.
     budget: Mutex<Budget>,
 }
@@ -47,11 +47,11 @@ impl Client {
         let post = |url, key: &str, timeout| command(shared.http.post(url), &body, key, timeout);
         let read = |endpoint, it: Received| match classify(it.status, &it.headers, &it.body) {
             Attempt::Success(response) => {
-                shared.record_response(endpoint, &response);
+                shared.record_response(endpoint, &request.payload, &response);
                 Ok(Ok(response))
             }
             Attempt::Mismatch(response) => {
-                shared.record_response(endpoint, &response);
+                shared.record_response(endpoint, &request.payload, &response);
                 Ok(Err(Error::Conflict { present: response.row() }))
             }
             Attempt::Failed(failed) => Err(failed),
@@ -89,6 +89,7 @@ impl Client {
         shared.budget.lock().earn();
         loop {
             let timeout = remaining(deadline).min(shared.settings.attempt_timeout);
+            let timeout = timeout.min(self.attempt_max);
             let url = shared.url(endpoint);
             let address = url.origin().ascii_serialization();
             shared.settings.trace.step(Step::Asked { endpoint: &address, what });
@@ -162,8 +163,13 @@ impl Shared {
     }
 
     /// Records which endpoint responded, and which node leads the row's shard.
-    fn record_response(&self, endpoint: usize, response: &Response) {
+    fn record_response(&self, endpoint: usize, payload: &Payload<'_>, response: &Response) {
         self.prefer(endpoint);
+        if let (Some(collection), Some(key), Some(shard)) =
+            (payload.collection, payload.key, response.shard)
+        {
+            self.leaders.learn_layout(collection, key.as_bytes(), ShardId(shard));
+        }
         if let (Some(shard), Some(name), Some(leader)) =
             (response.shard, &response.served_by, &response.leader)
         {
@@ -171,7 +177,17 @@ impl Shared {
         }
     }
 
-    fn url(&self, endpoint: usize) -> Url {
+    /// Records the leader that the headers of a response under `/v1` name, if they name one.
+    pub(crate) fn record_leader(&self, endpoint: usize, headers: &HeaderMap) {
+        let text = |name| header::<String>(headers, name);
+        if let (Some(shard), Some(name), Some(leader)) =
+            (header(headers, "rdb-shard"), text("rdb-served-by"), text("rdb-leader"))
+        {
+            self.leaders.told(endpoint, &name, ShardId(shard), &leader);
+        }
+    }
+
+    pub(crate) fn url(&self, endpoint: usize) -> Url {
         self.urls.get(endpoint).expect("an endpoint is an index into the URLs").clone()
     }
 
@@ -213,7 +229,7 @@ impl Shared {
         join_all(requests).await.into_iter()
     }
 
-    fn progress(&self, attempts: u32, deadline: Instant) -> Progress {
+    pub(crate) fn progress(&self, attempts: u32, deadline: Instant) -> Progress {
         Progress {
             attempts,
             endpoints: u32::try_from(self.urls.len()).unwrap_or(u32::MAX),

@@ -5,10 +5,12 @@
 //! a result. [`Client`](crate::Client) keeps its own cache, so applications need not use this
 //! module.
 
+use std::collections::BTreeSet;
+
 use parking_lot::Mutex;
 
 use api::ShardId;
-use api::limits::SHARDS;
+use api::limits::{COLLECTIONS_MAX, SHARDS};
 
 /// A cache of each shard's leader. An endpoint is identified by its index in the client's list.
 #[derive(Debug)]
@@ -23,28 +25,51 @@ struct Table {
     names: Vec<Option<String>>,
     /// The endpoint to try first for each shard.
     shards: Vec<Option<usize>>,
+    /// The collections that are known to keep all rows in the shard of the empty key.
+    ordered: BTreeSet<String>,
 }
 
 impl Leaders {
     /// Creates an empty cache for the given number of endpoints.
     #[must_use]
     pub fn among(endpoints: usize) -> Self {
-        let table = Table { names: vec![None; endpoints], shards: vec![None; SHARDS.into()] };
+        let table = Table {
+            names: vec![None; endpoints],
+            shards: vec![None; SHARDS.into()],
+            ordered: BTreeSet::new(),
+        };
         Self { table: Mutex::new(table) }
     }
 
     /// Returns the endpoint to try first for this row, or `None` if the cache has no preference.
     #[must_use]
     pub fn endpoint(&self, collection: &str, key: &[u8]) -> Option<usize> {
+        let table = self.table.lock();
+        let key = if table.ordered.contains(collection) { &[] } else { key };
         let shard = api::shard::of_key(collection, key);
-        self.table.lock().shards.get(usize::from(shard.0)).copied().flatten()
+        table.shards.get(usize::from(shard.0)).copied().flatten()
+    }
+
+    /// Infers a collection's layout from the shard that served one of its keys.
+    pub(crate) fn learn_layout(&self, collection: &str, key: &[u8], shard: ShardId) {
+        let is_shard_of = |key| api::shard::of_key(collection, key) == shard;
+        let (fits_hashed, fits_ordered) = (is_shard_of(key), is_shard_of(&[]));
+        let ordered = &mut self.table.lock().ordered;
+        if !fits_ordered {
+            ordered.remove(collection);
+        } else if !fits_hashed && !ordered.contains(collection) {
+            if ordered.len() >= COLLECTIONS_MAX {
+                ordered.clear();
+            }
+            ordered.insert(collection.to_owned());
+        }
     }
 
     /// Records a response: the node `served_by` responded at `endpoint`, and reported that the node
     /// `leader` leads the group of `shard`.
     pub fn told(&self, endpoint: usize, served_by: &str, shard: ShardId, leader: &str) {
         let mut table = self.table.lock();
-        let Table { names, shards } = &mut *table;
+        let Table { names, shards, .. } = &mut *table;
         if let Some(name) = names.get_mut(endpoint)
             && name.as_deref() != Some(served_by)
         {
@@ -97,6 +122,16 @@ mod tests {
         assert_eq!(record(&leaders, 0, "a", "a"), Some(0));
         leaders.lost(0);
         assert_eq!(leaders.endpoint(COLLECTION, KEY), None);
+    }
+
+    #[test]
+    fn all_keys_of_an_ordered_collection_share_one_leader() {
+        let (leaders, home) = (Leaders::among(2), api::shard::of_key(COLLECTION, b""));
+        leaders.told(1, "b", home, "b");
+        leaders.learn_layout(COLLECTION, KEY, home);
+        assert_eq!(leaders.endpoint(COLLECTION, b"any"), Some(1));
+        leaders.learn_layout(COLLECTION, KEY, api::shard::of_key(COLLECTION, KEY));
+        assert_eq!(leaders.endpoint(COLLECTION, b"any"), None);
     }
 
     #[test]

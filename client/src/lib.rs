@@ -23,6 +23,9 @@
 //!   call.
 //! * [`stream::Stream`] sends thousands of calls a second over one gRPC connection. Its keys and
 //!   values may be any bytes.
+//! * [`Client::with_ttl`] writes rows that expire, and [`watch`] streams changes.
+//! * [`txn`], [`lease`] and [`lock`] coordinate clients through an ordered collection, which
+//!   [`collections`] creates.
 //! * [`cluster`] inspects and changes nodes, groups and shards. [`auth`] manages roles, tokens and
 //!   certificates.
 //! * [`bulk`] exports collections and takes backups.
@@ -75,14 +78,20 @@ mod builder;
 pub mod bulk;
 mod calls;
 pub mod cluster;
+pub mod collections;
+mod entry;
 mod error;
 mod execute;
+mod feed;
 #[cfg(test)]
 mod fuzz;
 pub mod health;
+mod keys;
 pub mod leaders;
+pub mod lease;
 mod limits;
 mod locate;
+pub mod lock;
 mod manage;
 mod request;
 mod response;
@@ -91,10 +100,15 @@ pub mod snapshots;
 pub mod status;
 pub mod stream;
 mod trace;
+pub mod txn;
+pub mod watch;
 
+pub use api::row::LeaseId;
 pub use builder::{BuildError, Builder};
 pub use calls::{Client, Expected, Range};
+pub use entry::{Count, Entries, Entry};
 pub use error::Error;
+pub use keys::Keys;
 pub use limits::Limits;
 pub use locate::{Held, Located};
 pub use response::{Page, Row, Written};

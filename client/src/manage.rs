@@ -7,7 +7,7 @@ use api::Applied;
 use api::wire::headers::ADMIN_CODE;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode, utf8_percent_encode};
 use reqwest::{Method, StatusCode, Url};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -30,7 +30,8 @@ const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(300);
 const UPGRADE_PENDING: &str = "upgrade_pending";
 
 /// The bytes that are percent-encoded in a path segment: all but RFC 3986's unreserved ones.
-const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+pub(crate) const RESERVED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// A request to a route under `/v1`.
 pub(crate) struct Request<'r> {
@@ -43,11 +44,35 @@ pub(crate) struct Request<'r> {
     pub(crate) body: Value,
     /// The one-time admin code of one of the endpoints.
     pub(crate) code: Option<&'r str>,
+    /// A last path segment that may be any bytes.
+    pub(crate) key: Option<&'r [u8]>,
+    /// The body to send if there is no JSON body.
+    pub(crate) raw: &'r [u8],
+    /// The ordered collection whose leader should get the first attempt.
+    pub(crate) ordered: Option<&'r str>,
+    /// Whether a failure may be reported like that of a read, because repeating is harmless.
+    pub(crate) is_repeatable: bool,
 }
 
 impl<'r> Request<'r> {
     pub(crate) fn new(what: &'r str, method: Method, path: &'r [&'r str]) -> Self {
-        Self { what, method, path, query: &[], body: Value::Null, code: None }
+        Self {
+            what,
+            method,
+            path,
+            query: &[],
+            body: Value::Null,
+            code: None,
+            key: None,
+            raw: &[],
+            ordered: None,
+            is_repeatable: false,
+        }
+    }
+
+    /// Sends the request to the leader of an ordered collection, if the leader is known.
+    pub(crate) fn ordered(self, collection: &'r str) -> Self {
+        Self { ordered: Some(collection), ..self }
     }
 }
 
@@ -76,20 +101,27 @@ impl Client {
 
     /// Sends a request with retries under one idempotency key, and returns the response body.
     pub(crate) async fn send(&self, request: Request<'_>) -> Result<Vec<u8>, Error> {
-        let Request { what, method, path, query, body, code } = request;
-        if let Some(name) = path.iter().find(|name| is_dot_segment(name)) {
-            let message = format!("`{name}` is not a valid name");
-            return Err(Error::Rejected { status: 400, code: "bad_request".to_owned(), message });
-        }
-        let body = if body.is_null() { String::new() } else { body.to_string() };
+        Ok(self.exchange(request).await?.body)
+    }
+
+    /// Like [`Self::send`], but returns the whole response.
+    pub(crate) async fn exchange(&self, request: Request<'_>) -> Result<Received, Error> {
+        let Request { what, method, path, query, body, code, raw, .. } = request;
+        let Request { key: last_segment, ordered, is_repeatable, .. } = request;
+        check_path(path)?;
+        check_path(last_segment.and_then(|key| str::from_utf8(key).ok()).as_slice())?;
+        let body = if body.is_null() { raw.to_vec() } else { body.to_string().into_bytes() };
         let request = |url, key: &str, timeout| {
             let mut url = at(url, path);
+            if let Some(segment) = last_segment {
+                url.set_path(&format!("{}/{}", url.path(), percent_encode(segment, RESERVED)));
+            }
             for (name, value) in query {
                 url.query_pairs_mut().append_pair(name, value);
             }
             let code = code.map(|code| (ADMIN_CODE, secret(code))).into_iter().collect();
             let request = self.shared.http.request(method.clone(), url).headers(code);
-            command(request, body.as_bytes(), key, timeout)
+            command(request, &body, key, timeout)
         };
         let mut errors =
             ErrorHistory { endpoints: self.shared.urls.len(), ..ErrorHistory::default() };
@@ -98,10 +130,13 @@ impl Client {
                 return Err(errors.record(&it));
             }
             self.shared.prefer(endpoint);
-            Ok(Ok(it.body))
+            self.shared.record_leader(endpoint, &it.headers);
+            Ok(Ok(it))
         };
-        let reads = query.contains(&("dry_run", "true")) || method.is_safe();
-        let result = self.retry(what, reads, self.shared.preferred(), request, read).await;
+        let reads = is_repeatable || query.contains(&("dry_run", "true")) || method.is_safe();
+        let leader = ordered.and_then(|collection| self.shared.leaders.endpoint(collection, b""));
+        let first = leader.unwrap_or_else(|| self.shared.preferred());
+        let result = self.retry(what, reads, first, request, read).await;
         match (result, errors.last) {
             // Prefer a node's own error to that of a dead or outdated endpoint that came last.
             (Err(Error::NotApplied { .. }), Some(last)) => Err(last.into_error(false)),
@@ -112,7 +147,7 @@ impl Client {
 
 /// The error responses that one call has received.
 #[derive(Default)]
-struct ErrorHistory {
+pub(crate) struct ErrorHistory {
     /// How often each node responded that it does not have the route.
     old: BTreeMap<String, u32>,
     /// The last error response of any other kind.
@@ -123,7 +158,7 @@ struct ErrorHistory {
 
 impl ErrorHistory {
     /// Records an error response, and classifies it for the retry policy.
-    fn record(&mut self, it: &Received) -> Failed {
+    pub(crate) fn record(&mut self, it: &Received) -> Failed {
         let is_old = it.status == StatusCode::NOT_FOUND && !it.headers.contains_key("rdb-applied");
         let node = it.headers.get("rdb-served-by").and_then(|name| name.to_str().ok());
         let Some(node) = node.filter(|_| is_old) else {
@@ -144,6 +179,13 @@ impl ErrorHistory {
         let trouble = Trouble::from_response(Applied::No, false, retryable);
         Failed { status: it.status.as_u16(), ..Failed::new(trouble, UPGRADE_PENDING, &message) }
     }
+}
+
+/// Rejects a path with a segment that a URL cannot carry.
+pub(crate) fn check_path(path: &[&str]) -> Result<(), Error> {
+    let Some(name) = path.iter().find(|name| is_dot_segment(name)) else { return Ok(()) };
+    let message = format!("`{name}` is not a valid name");
+    Err(Error::Rejected { status: 400, code: "bad_request".to_owned(), message })
 }
 
 /// Whether URL parsers remove this name from a path, even when it is percent-encoded.

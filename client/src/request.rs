@@ -1,5 +1,6 @@
 //! The JSON body of a request to `/command`.
 
+use api::row::LeaseId;
 use serde::Serialize;
 
 /// An action and its arguments.
@@ -35,6 +36,10 @@ pub(crate) struct Payload<'r> {
     pub(crate) cursor: Option<&'r str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) consistency: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) ttl_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) lease: Option<LeaseId>,
 }
 
 impl Request<'_> {

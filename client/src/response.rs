@@ -1,9 +1,13 @@
 //! Parses responses from `/command` into rows, write results and pages.
 
+use std::str::FromStr;
+
+use api::row::LeaseId;
 use reqwest::header::HeaderMap;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
+use crate::entry::Entry;
 use crate::error::Error;
 
 /// A row of a collection.
@@ -59,6 +63,8 @@ pub(crate) struct Response {
     pub(crate) leader: Option<String>,
     /// Whether the row has a value that the body omits.
     pub(crate) value_left_out: bool,
+    /// The row's fields other than its key and value.
+    pub(crate) attributes: Entry,
 }
 
 /// The JSON body of a response from `/command`.
@@ -67,7 +73,7 @@ pub(crate) struct Body {
     pub(crate) key: String,
     pub(crate) value: String,
     #[serde(default)]
-    pub(crate) entries: Vec<Entry>,
+    pub(crate) entries: Vec<ScannedRow>,
     #[serde(default)]
     pub(crate) cursor: Option<String>,
     #[serde(default)]
@@ -76,14 +82,21 @@ pub(crate) struct Body {
 
 /// A row in the response to a scan.
 #[derive(Debug, Deserialize)]
-pub(crate) struct Entry {
-    key: String,
-    value: String,
+pub(crate) struct ScannedRow {
+    pub(crate) key: String,
+    pub(crate) value: String,
+    pub(crate) ttl_ms: Option<u64>,
+    pub(crate) lease: Option<LeaseId>,
 }
 
 /// Parses a response body as JSON.
 pub(crate) fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     serde_json::from_slice(body).map_err(|error| Error::Garbled { message: error.to_string() })
+}
+
+/// Parses a response header, or returns `None` if it is missing or invalid.
+pub(crate) fn header<T: FromStr>(headers: &HeaderMap, name: &str) -> Option<T> {
+    headers.get(name)?.to_str().ok()?.parse().ok()
 }
 
 impl Response {
@@ -98,6 +111,7 @@ impl Response {
             served_by: text("rdb-served-by").map(str::to_owned),
             leader: text("rdb-leader").map(str::to_owned),
             value_left_out: text("rdb-replay-value").or(text("rdb-value")).is_some(),
+            attributes: Entry::from_headers(headers),
         })
     }
 

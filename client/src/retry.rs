@@ -164,7 +164,7 @@ impl Policy {
     }
 
     /// Returns the backoff for `round`, scaled by `jitter` to between 50% and 100%.
-    fn pause(&self, round: u32, jitter: f64) -> Duration {
+    pub(crate) fn pause(&self, round: u32, jitter: f64) -> Duration {
         let doublings = round.saturating_sub(1).min(16);
         let whole = self.pause_min.saturating_mul(1 << doublings).min(self.pause_max);
         whole.mul_f64(0.5 + jitter.clamp(0.0, 1.0) / 2.0)

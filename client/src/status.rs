@@ -55,7 +55,7 @@ impl Client {
 
 /// Parses the body of a successful response.
 fn parse<T: DeserializeOwned>(response: Received) -> Result<Result<T, Error>, Failed> {
-    let Received { status, headers, body } = response;
+    let Received { status, headers, body, .. } = response;
     match status {
         StatusCode::OK => Ok(json(&body)),
         _ if headers.contains_key("rdb-error") => Err(parse_error(status, &headers, &body)),

@@ -1,0 +1,278 @@
+//! Reads rows with their lifetimes and revisions, counts rows, and writes rows of any bytes.
+
+use std::time::Duration;
+
+use api::row::{LeaseId, Lifetime};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use reqwest::Method;
+use reqwest::header::HeaderMap;
+use serde::Deserialize;
+
+use crate::calls::{Client, Range, STALE};
+use crate::error::{Error, absent};
+use crate::manage::{Request, is_dot_segment};
+use crate::request::Payload;
+use crate::response::header;
+
+/// A row with everything that the cluster records about it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "WireRow")]
+#[non_exhaustive]
+pub struct Entry {
+    /// The row's key.
+    pub key: Bytes,
+    /// The row's value.
+    pub value: Bytes,
+    /// The version of the row's last write. In an ordered collection, that is a revision.
+    pub version: u64,
+    /// The time until the row expires, if it has a TTL.
+    pub ttl: Option<Duration>,
+    /// The lease that the row is bound to.
+    pub lease: Option<LeaseId>,
+    /// The revision that created the row. Only ordered collections record it.
+    pub created: Option<u64>,
+    /// How often the row was written since its creation. Only ordered collections record it.
+    pub writes: Option<u64>,
+}
+
+/// One page of rows from [`Client::entries`].
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Entries {
+    /// The rows, in key order.
+    pub rows: Vec<Entry>,
+    /// The position at which the next page starts, or `None` if this is the last page.
+    pub cursor: Option<String>,
+    /// The revision at which the rows were read, if the collection is ordered.
+    pub revision: Option<u64>,
+}
+
+/// The result of [`Client::count`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Count {
+    /// The number of rows.
+    pub count: u64,
+    /// The revision at which the rows were counted, if the collection is ordered.
+    pub revision: Option<u64>,
+}
+
+/// How the byte fields of a JSON object are encoded.
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Encoding {
+    #[default]
+    Text,
+    Base64,
+}
+
+#[derive(Deserialize)]
+struct WireRow {
+    key: String,
+    #[serde(default)]
+    value: String,
+    #[serde(default)]
+    encoding: Encoding,
+    #[serde(default)]
+    version: u64,
+    ttl_ms: Option<u64>,
+    lease: Option<LeaseId>,
+    created: Option<u64>,
+    writes: Option<u64>,
+}
+
+impl Encoding {
+    pub(crate) fn decode(self, text: String) -> Result<Bytes, base64::DecodeError> {
+        match self {
+            Self::Text => Ok(text.into()),
+            Self::Base64 => STANDARD.decode(text).map(Bytes::from),
+        }
+    }
+}
+
+impl TryFrom<WireRow> for Entry {
+    type Error = base64::DecodeError;
+
+    fn try_from(row: WireRow) -> Result<Self, Self::Error> {
+        let WireRow { key, value, encoding, version, ttl_ms, lease, created, writes } = row;
+        let (key, value) = (encoding.decode(key)?, encoding.decode(value)?);
+        let ttl = ttl_ms.map(Duration::from_millis);
+        Ok(Self { key, value, version, ttl, lease, created, writes })
+    }
+}
+
+impl Entry {
+    /// Reads the fields that a response about one row has in its headers.
+    pub(crate) fn from_headers(headers: &HeaderMap) -> Self {
+        Self {
+            version: header(headers, "rdb-version").unwrap_or_default(),
+            ttl: header(headers, "rdb-ttl-ms").map(Duration::from_millis),
+            lease: header(headers, "rdb-lease"),
+            created: header(headers, "rdb-created"),
+            writes: header(headers, "rdb-writes"),
+            ..Self::default()
+        }
+    }
+
+    /// Checks that the response to a successful write echoes the requested lifetime.
+    pub(crate) fn confirms(&self, lifetime: Lifetime) -> Result<(), Error> {
+        match (lifetime, self.ttl, self.lease) {
+            (Lifetime::Forever, ..) | (Lifetime::Ttl(_), Some(_), _) => Ok(()),
+            (Lifetime::Lease(wanted), _, Some(echoed)) if wanted == echoed => Ok(()),
+            _ => Err(Error::Unknown {
+                code: "lifetime_ignored".to_owned(),
+                message: "the row was written, but the node did not confirm its TTL or lease; \
+                          older releases ignore both, so the row may never expire"
+                    .to_owned(),
+            }),
+        }
+    }
+}
+
+impl Client {
+    /// Returns the row under `key` like [`Self::get`], with its TTL, lease and revisions.
+    pub async fn entry(&self, collection: &str, key: &str) -> Result<Option<Entry>, Error> {
+        self.read_entry(collection, Payload { key: Some(key), ..Payload::default() }).await
+    }
+
+    /// Looks up a value like [`Self::get_value`], with its TTL, lease and revisions.
+    pub async fn value_entry(&self, collection: &str, value: &str) -> Result<Option<Entry>, Error> {
+        self.read_entry(collection, Payload { value: Some(value), ..Payload::default() }).await
+    }
+
+    async fn read_entry<'r>(
+        &self,
+        collection: &'r str,
+        payload: Payload<'r>,
+    ) -> Result<Option<Entry>, Error> {
+        let response = self.read("get", collection, payload).await?;
+        let (key, value) = (Bytes::from(response.body.key), response.body.value.into());
+        Ok((!key.is_empty()).then_some(Entry { key, value, ..response.attributes }))
+    }
+
+    /// Returns the row under `key` as it was at `revision` of an ordered collection.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] with the code `compacted` if the history no longer reaches back
+    /// that far, `future_revision` if the revision does not exist yet, or `needs_ordered`.
+    pub async fn entry_at(
+        &self,
+        collection: &str,
+        key: &str,
+        revision: u64,
+    ) -> Result<Option<Entry>, Error> {
+        let query = self.read_query(Range::default(), Some(revision));
+        let (path, query) = (["kv", collection, key], borrowed(&query));
+        let request = Request { query: &query, ..Request::new("get", Method::GET, &path) };
+        let found = absent(self.exchange(request.ordered(collection)).await)?;
+        Ok(found.map(|it| Entry {
+            key: key.to_owned().into(),
+            value: it.body.into(),
+            ..Entry::from_headers(&it.headers)
+        }))
+    }
+
+    /// Returns one page of the rows whose keys are in `range`, in key order.
+    ///
+    /// In an ordered collection, all pages of a scan are read at one revision: `revision`, or the
+    /// current one when the first page is read. In a hashed collection, each page is a separate
+    /// read and `revision` must be `None`.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Self::entry_at`]. The collections `.` and `..` cannot be named in a URL and are
+    /// read through `/command`, which reports no versions, reads no past revisions, and rejects a
+    /// page with `not_text` if one of its rows is not UTF-8.
+    pub async fn entries(
+        &self,
+        collection: &str,
+        range: Range<'_>,
+        revision: Option<u64>,
+    ) -> Result<Entries, Error> {
+        if is_dot_segment(collection) && revision.is_none() {
+            let payload = Payload { key: Some(range.start), ..range.payload() };
+            let body = self.read("range", collection, payload).await?.body;
+            let rows = body.entries.into_iter().map(|row| Entry {
+                key: row.key.into(),
+                value: row.value.into(),
+                ttl: row.ttl_ms.map(Duration::from_millis),
+                lease: row.lease,
+                ..Entry::default()
+            });
+            return Ok(Entries { rows: rows.collect(), cursor: body.cursor, revision: None });
+        }
+        let query = self.read_query(range, revision);
+        let (path, query) = (["kv", collection], borrowed(&query));
+        self.manage(Request { query: &query, ..Request::new("range", Method::GET, &path) }).await
+    }
+
+    /// Counts the rows whose keys are in `range`, now or at `revision` of an ordered collection.
+    ///
+    /// The limit and the cursor of `range` are ignored. The shards of a hashed collection may be
+    /// counted at different instants.
+    pub async fn count(
+        &self,
+        collection: &str,
+        range: Range<'_>,
+        revision: Option<u64>,
+    ) -> Result<Count, Error> {
+        let mut query = self.read_query(Range { limit: None, cursor: None, ..range }, revision);
+        query.push(("count", "true".to_owned()));
+        let (path, query) = (["kv", collection], borrowed(&query));
+        self.manage(Request { query: &query, ..Request::new("count", Method::GET, &path) }).await
+    }
+
+    /// Writes a row like [`Self::put`], and returns its version. The key and the value may be any
+    /// bytes, and the value may be empty.
+    ///
+    /// # Errors
+    ///
+    /// If the collection or the key is `.` or `..`, the value must be text and not empty.
+    pub async fn put_bytes(
+        &self,
+        collection: &str,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<u64, Error> {
+        if let (Ok(key), Ok(value)) = (str::from_utf8(key), str::from_utf8(value))
+            && (is_dot_segment(collection) || is_dot_segment(key))
+        {
+            return Ok(self.put(collection, key, value).await?.version);
+        }
+        let query = match self.lifetime {
+            Lifetime::Forever => Vec::new(),
+            Lifetime::Ttl(ms) => vec![("ttl_ms", ms.to_string())],
+            Lifetime::Lease(id) => vec![("lease", id.to_string())],
+        };
+        let (path, query) = (["kv", collection], borrowed(&query));
+        let request = Request::new("put", Method::PUT, &path);
+        let request = Request { query: &query, key: Some(key), raw: value, ..request };
+        let echo = Entry::from_headers(&self.exchange(request).await?.headers);
+        echo.confirms(self.lifetime).map(|()| echo.version)
+    }
+
+    fn read_query(&self, range: Range<'_>, revision: Option<u64>) -> Vec<(&'static str, String)> {
+        let parameters = [
+            ("start", Some(range.start).filter(|it| !it.is_empty()).map(str::to_owned)),
+            ("end", range.end.map(str::to_owned)),
+            ("prefix", range.prefix.map(str::to_owned)),
+            ("limit", range.limit.map(|limit| limit.to_string())),
+            ("cursor", range.cursor.map(str::to_owned)),
+            ("revision", revision.map(|revision| revision.to_string())),
+            ("consistency", self.stale.then(|| STALE.to_owned())),
+        ];
+        parameters.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+    }
+}
+
+fn borrowed<'q>(query: &'q [(&'static str, String)]) -> Vec<(&'q str, &'q str)> {
+    query.iter().map(|(name, value)| (*name, value.as_str())).collect()
+}
+
+/// Converts a duration to milliseconds, rounding up so that nothing expires early.
+pub(crate) fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
+}
