@@ -13,6 +13,8 @@ mod cluster;
 mod collections;
 mod completion;
 mod config;
+mod count;
+mod elect;
 mod export;
 mod group;
 mod health;
@@ -20,6 +22,8 @@ mod import;
 mod inspect_key;
 mod kv;
 mod leaders;
+mod lease;
+mod lock;
 mod man;
 mod map;
 mod moves;
@@ -27,8 +31,10 @@ mod node;
 mod shard;
 mod snapshot;
 mod status;
+mod txn;
 mod version;
 mod wait;
+mod watch;
 
 use clap::{ArgMatches, Parser, Subcommand};
 
@@ -44,6 +50,7 @@ Examples:
   rdbctl put users alice 1                 write a row
   rdbctl get users alice                   print its value
   rdbctl scan users --prefix a             list rows by key
+  rdbctl watch users                       print changes as they happen
   rdbctl status                            show the state of the cluster
   rdbctl node drain db3                    move a node's replicas to other nodes
   rdbctl group add                         add a group, which takes its share of the shards
@@ -74,6 +81,13 @@ pub struct Cli {
 enum Command {
     #[command(flatten)]
     Kv(kv::KvCommand),
+    Count(count::CountArgs),
+    Txn(txn::TxnArgs),
+    Watch(watch::WatchArgs),
+    #[command(subcommand)]
+    Lease(lease::LeaseCommand),
+    Lock(lock::LockArgs),
+    Elect(elect::ElectArgs),
     #[command(subcommand)]
     Collections(collections::CollectionsCommand),
     Status(status::StatusArgs),
@@ -113,6 +127,12 @@ impl Cli {
         let context = Context { global: self.global, matches };
         match self.command {
             Command::Kv(command) => kv::run(context, command),
+            Command::Count(args) => block_on(count::run(&context.connect()?, &args)),
+            Command::Txn(args) => txn::run(context, &args),
+            Command::Watch(args) => block_on(watch::run(&context.connect()?, &args)),
+            Command::Lease(command) => block_on(lease::run(&context.connect()?, &command)),
+            Command::Lock(args) => block_on(lock::run(&context.connect()?, &args)),
+            Command::Elect(args) => block_on(elect::run(&context.connect()?, &args)),
             Command::Collections(command) => {
                 block_on(collections::run(&context.connect()?, &command))
             }

@@ -2,6 +2,7 @@
 
 use api::limits::CLIENT_ID_TTL;
 use client::Error;
+use client::lease::Loss;
 
 use crate::exit::Exit;
 
@@ -57,6 +58,10 @@ impl CommandError {
             }
             Error::Rejected { status, code, .. } => rejected(*status, code),
             Error::NotApplied { code, message } => not_applied(code, message),
+            Error::Unknown { code, .. } if code == "lifetime_ignored" => (
+                Exit::Unknown,
+                "upgrade every node, then put the row again or delete it".to_owned(),
+            ),
             Error::Unknown { .. } => (Exit::Unknown, retry_hint(kind)),
             Error::Garbled { .. } => match kind {
                 RequestKind::Write(_) | RequestKind::Admin | RequestKind::NewGroup => {
@@ -80,6 +85,11 @@ pub(crate) fn read_error(error: Error) -> CommandError {
 /// An error in the command line or in a file that it names.
 pub(crate) fn usage(message: String, hint: &str) -> CommandError {
     CommandError { exit: Exit::Usage, message, hint: hint.to_owned() }
+}
+
+/// The error for a lease or a lock that was lost.
+pub(crate) fn lost(loss: &Loss, hint: &str) -> CommandError {
+    CommandError { exit: Exit::Conflict, message: loss.to_string(), hint: hint.to_owned() }
 }
 
 /// An error that has no specific exit code.
@@ -139,7 +149,41 @@ fn conflict_hint(version: Option<u64>) -> String {
     }
 }
 
+/// Returns the exit code and hint for the errors of layouts, history, leases and transactions.
+fn coordination(code: &str) -> Option<(Exit, &'static str)> {
+    Some(match code {
+        "needs_ordered" | "layout_mismatch" => (
+            Exit::Conflict,
+            "a collection's layout is fixed; create an ordered one with `rdbctl collections create \
+             NEW --ordered`, and copy the rows with `rdbctl export OLD | rdbctl import --into NEW`",
+        ),
+        "history_disabled" => {
+            (Exit::Conflict, "enable it with `rdbctl collections set COLLECTION --history on`")
+        }
+        "compacted" => (
+            Exit::Conflict,
+            "read the current rows and continue from there; `rdbctl collections show` has the \
+             limits of the history",
+        ),
+        "future_revision" => (Exit::Usage, "`rdbctl collections show` has the current revision"),
+        "dropped" | "no_such_collection" => {
+            (Exit::NotFound, "`rdbctl collections list` shows the collections")
+        }
+        "no_such_lease" => (
+            Exit::NotFound,
+            "the lease has ended or belongs to another collection; see `rdbctl lease list`",
+        ),
+        "too_many_leases" => (Exit::Limit, "revoke unused leases with `rdbctl lease revoke`"),
+        "locked" | "lease_exists" => (Exit::Conflict, "`rdbctl lease list` shows the leases"),
+        "duplicate_key" => (Exit::Usage, "write each key at most once in a transaction"),
+        _ => return None,
+    })
+}
+
 fn rejected(status: u16, code: &str) -> (Exit, String) {
+    if let Some((exit, hint)) = coordination(code) {
+        return (exit, hint.to_owned());
+    }
     let (exit, hint) = match code {
         "too_large" => (Exit::Limit, "GET /v1/limits on a node lists the current limits"),
         "too_many_collections" => {

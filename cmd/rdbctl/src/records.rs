@@ -19,6 +19,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use clap::ValueEnum;
+use client::Entry;
 
 pub use options::{CsvOptions, InputFormat, Options};
 use text::Sample;
@@ -44,6 +45,8 @@ pub struct Record {
     pub key: Bytes,
     /// The row's value.
     pub value: Bytes,
+    /// The time that the row has left to live, in milliseconds.
+    pub ttl_ms: Option<u64>,
     /// The line of the input on which the row starts.
     pub line: u64,
     /// Whether the input names a collection for the row.
@@ -105,6 +108,18 @@ impl<'s> Sink<'s> {
 
     /// Validates a row and passes it on. `named` is its collection in the input, or empty.
     fn row(&mut self, line: u64, named: &str, key: Bytes, value: Bytes) -> Result<(), String> {
+        self.expiring_row(line, named, key, value, None)
+    }
+
+    /// Like [`Self::row`], for a row that may have a TTL.
+    fn expiring_row(
+        &mut self,
+        line: u64,
+        named: &str,
+        key: Bytes,
+        value: Bytes,
+        ttl_ms: Option<u64>,
+    ) -> Result<(), String> {
         let Options { collection, into, .. } = self.options;
         let names_collection = !named.is_empty();
         if into.is_some() && names_collection {
@@ -129,7 +144,7 @@ impl<'s> Sink<'s> {
             }
         }
         let collection = collection.to_owned();
-        (self.take)(Record { collection, key, value, line, names_collection })
+        (self.take)(Record { collection, key, value, ttl_ms, line, names_collection })
     }
 
     fn note_merge(&mut self, named: &str) {
@@ -176,8 +191,9 @@ impl Format {
         }
     }
 
-    /// Appends one row with its line end.
-    pub fn write(self, to: &mut Vec<u8>, collection: &str, key: &[u8], value: &[u8]) {
+    /// Appends one row with its line end. CSV has no columns for the row's lifetime.
+    pub fn write(self, to: &mut Vec<u8>, collection: &str, row: &Entry) {
+        let (key, value) = (&*row.key, &*row.value);
         let is_kept = |text: &&str| self == Self::Jsonl || table::is_safe(text);
         let text = |bytes| str::from_utf8(bytes).ok().filter(is_kept).map(Cow::Borrowed);
         let (key, value, encoding) = match text(key).zip(text(value)) {
@@ -185,7 +201,7 @@ impl Format {
             None => (STANDARD.encode(key).into(), STANDARD.encode(value).into(), "base64"),
         };
         match self {
-            Self::Jsonl => json::write(to, [collection, &key, &value, encoding]),
+            Self::Jsonl => json::write(to, [collection, &key, &value, encoding], row),
             Self::Csv => table::write(to, [collection, &key, &value, encoding]),
         }
     }

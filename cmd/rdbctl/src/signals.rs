@@ -5,17 +5,21 @@
 //! exits the process if the command is blocked, for example on a stalled pipe, or takes too long.
 
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{LazyLock, Once, OnceLock};
 use std::time::Duration;
 use std::{fs, io, process, thread};
 
 use futures::FutureExt;
+use futures::future::select_all;
+use nix::sys::signal::Signal;
 use tokio::runtime::{Builder, Handle};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use crate::error::{CommandError, failed};
 use crate::exit::Exit;
 
 /// How long the command's thread may be blocked after a signal before the process exits.
@@ -30,6 +34,31 @@ static INTERRUPTED: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::Send
 static COMMAND: OnceLock<Handle> = OnceLock::new();
 
 static TEMPORARY_FILE: OnceLock<PathBuf> = OnceLock::new();
+
+/// Whether the command uses [`Forwarded`], so that a signal must not end the process.
+static IS_FORWARDING: AtomicBool = AtomicBool::new(false);
+
+/// The signals of a command that holds a lock, and must therefore decide itself when it ends.
+pub(crate) struct Forwarded(Vec<(Signal, tokio::signal::unix::Signal)>);
+
+impl Forwarded {
+    /// Starts catching the signals that normally end a process. Must be called on a runtime.
+    pub(crate) fn catch() -> Result<Self, CommandError> {
+        let kinds = [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT];
+        let caught = kinds.map(|kind| Ok((kind, signal(SignalKind::from_raw(kind as i32))?)));
+        IS_FORWARDING.store(true, Ordering::Relaxed);
+        caught.into_iter().collect::<io::Result<_>>().map(Self).map_err(|error| {
+            let hint = "the system may be out of file descriptors";
+            failed(&format!("cannot catch signals: {error}"), hint)
+        })
+    }
+
+    /// Waits for the next signal.
+    pub(crate) async fn next(&mut self) -> Signal {
+        let each = self.0.iter_mut().map(|(kind, signal)| Box::pin(signal.recv().map(|_| *kind)));
+        select_all(each).await.0
+    }
+}
 
 /// Catches signals if this is PID 1, as in a container, where signals have no default action.
 pub(crate) fn init() {
@@ -80,6 +109,9 @@ async fn supervise(ready: SyncSender<()>) -> io::Result<()> {
     tokio::select! {
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
+    }
+    if IS_FORWARDING.load(Ordering::Relaxed) {
+        return Ok(());
     }
     INTERRUPTED.send_replace(true);
     // A second signal does not shorten the cleanup, because timeout(1) always sends two.

@@ -1,23 +1,30 @@
-//! `rdbctl collections`: lists, creates and drops collections.
+//! `rdbctl collections`: lists, creates, inspects, changes and drops collections.
+
+mod settings;
 
 use clap::Subcommand;
+use client::collections::Layout;
 use serde_json::json;
 
 use crate::confirm::confirm;
 use crate::context::Connection;
-use crate::error::{CommandError, read_error};
+use crate::error::{CommandError, RequestKind, read_error};
 use crate::flags::OutputFormat;
 use crate::idempotency::{IdempotencyFlags, Writer};
 use crate::output::Output;
 use crate::table::Table;
 
-/// List, create or drop collections.
+/// List, create, inspect, change or drop collections.
 #[derive(Debug, Subcommand)]
 #[command(
     visible_alias = "collection",
     after_help = "Examples:
   rdbctl collections list
   rdbctl collections create users
+  rdbctl collections create jobs --ordered
+  rdbctl collections show jobs
+  rdbctl collections set users --history on --max-age 6h
+  rdbctl collections compact jobs 7
   rdbctl collections drop users --yes"
 )]
 pub(super) enum CollectionsCommand {
@@ -27,8 +34,30 @@ pub(super) enum CollectionsCommand {
     Create {
         /// Collection name.
         name: String,
+        /// Keep all rows in one shard, which transactions, leases, locks and revisions need.
+        #[arg(long)]
+        ordered: bool,
         #[command(flatten)]
         idempotency: IdempotencyFlags,
+    },
+    /// Show a collection's layout, size and history.
+    Show {
+        /// Collection name.
+        name: String,
+    },
+    /// Change how much history a collection keeps. Limits that are not given stay as they are.
+    Set {
+        /// Collection name.
+        name: String,
+        #[command(flatten)]
+        flags: settings::HistoryFlags,
+    },
+    /// Discard the history of an ordered collection before a revision.
+    Compact {
+        /// Collection name.
+        name: String,
+        /// Oldest revision to keep.
+        revision: u64,
     },
     /// Drop a collection with all its rows.
     Drop {
@@ -47,15 +76,31 @@ pub(super) async fn run(
     command: &CollectionsCommand,
 ) -> Result<Output, CommandError> {
     let (client, format) = (&connection.client, connection.format());
+    let repeatable = |error| CommandError::from_client(&error, RequestKind::Admin);
     Ok(match command {
         CollectionsCommand::List => {
             let names = client.list_collections().await.map_err(read_error)?;
             collections(&names, format).into()
         }
-        CollectionsCommand::Create { name, idempotency } => {
+        CollectionsCommand::Create { name, ordered, idempotency } => {
             let writer = Writer::new(client, idempotency);
-            writer.check(writer.client.create_collection(name).await)?;
+            writer.check(match ordered {
+                true => writer.client.create_collection_with(name, Layout::Ordered, None).await,
+                false => writer.client.create_collection(name).await,
+            })?;
             collection(name, "there", format).into()
+        }
+        CollectionsCommand::Show { name } => {
+            settings::show(&client.collection(name).await.map_err(read_error)?, format).into()
+        }
+        CollectionsCommand::Set { name, flags } => {
+            let current = client.collection(name).await.map_err(read_error)?.history;
+            client.set_history(name, flags.apply(current)?).await.map_err(repeatable)?;
+            collection(name, "changed", format).into()
+        }
+        CollectionsCommand::Compact { name, revision } => {
+            client.compact(name, *revision).await.map_err(repeatable)?;
+            collection(name, "compacted", format).into()
         }
         CollectionsCommand::Drop { name, yes, idempotency } => {
             confirm(*yes, &format!("dropping collection `{name}` with all its rows"), name)?;
@@ -82,7 +127,7 @@ fn collections(names: &[String], format: OutputFormat) -> String {
     }
 }
 
-/// Formats the state of a collection after it was created or dropped.
+/// Formats the state of a collection after a command has changed it.
 fn collection(name: &str, became: &str, format: OutputFormat) -> String {
     let mut table = Table::new(["COLLECTION", "IS"]);
     table.add([name.to_owned(), became.to_owned()]);

@@ -9,10 +9,10 @@ use std::io::{self, BufReader, ErrorKind, Write};
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
+use api::limits::RANGE_ROWS_MAX;
 use clap::Args;
 use cli::progress::Progress;
-use client::bulk::Pairs;
-use client::{Client, Error};
+use client::{Client, Entries, Error, Range};
 use serde_json::json;
 
 use crate::context::Connection;
@@ -33,7 +33,7 @@ use crate::signals::interrupt;
 
 A row that changes during the export appears once, with its old or its new value. For a
 point-in-time copy, use `rdbctl backup`. If no collections are given, those that the role may
-not read are skipped with a warning.")]
+not read are skipped with a warning. JSON lines include the remaining TTL of a row; CSV does not.")]
 pub(super) struct ExportArgs {
     /// Collections to export [default: all].
     #[arg(value_name = "COLLECTION")]
@@ -58,6 +58,8 @@ struct Job<'j> {
     to: Option<Box<dyn Write + Send>>,
     progress: Progress,
     rows: u64,
+    /// The number of rows whose TTL or lease the format cannot hold.
+    lost_lifetimes: u64,
     /// The collections that were left out because the role may not read them.
     forbidden: Vec<String>,
     /// The collections that could be read only in part.
@@ -77,6 +79,7 @@ pub(super) async fn run(
         to: None,
         progress: output::progress(connection.verbosity),
         rows: 0,
+        lost_lifetimes: 0,
         forbidden: Vec::new(),
         incomplete: Vec::new(),
     };
@@ -88,11 +91,14 @@ pub(super) async fn run(
         }
         flow = job.run() => flow,
     };
-    let Job { progress, rows, forbidden, incomplete, .. } = job;
+    let Job { progress, rows, lost_lifetimes, forbidden, incomplete, .. } = job;
     drop(progress);
     // Missing data is reported even with --quiet.
     for name in &forbidden {
         output::note(format!("warning: left out collection {name:?}: the role may not read it"));
+    }
+    if lost_lifetimes > 0 {
+        output::note(format!("warning: CSV omits the TTL or lease of {lost_lifetimes} rows"));
     }
     if flow?.is_break() {
         return Ok(Output::default());
@@ -143,15 +149,18 @@ impl Job<'_> {
         let start = after.and_then(|key| key.utf8_chunks().next()).map_or("", |it| it.valid());
         let mut next = Some(None::<String>);
         while let Some(cursor) = next {
-            let Pairs { rows, cursor } =
-                match self.client.pairs(name, start, cursor.as_deref()).await {
-                    Ok(page) => page,
-                    Err(error) => return self.read_failure(name, cursor.is_none(), error),
-                };
+            let (limit, cursor) = (Some(RANGE_ROWS_MAX), cursor.as_deref());
+            let range = Range { start, limit, cursor, ..Range::default() };
+            let Entries { rows, cursor, .. } = match self.client.entries(name, range, None).await {
+                Ok(page) => page,
+                Err(error) => return self.read_failure(name, cursor.is_none(), error),
+            };
             let mut text = Vec::new();
-            for (key, value) in rows.iter().filter(|(key, _)| Some(&key[..]) > after) {
-                self.format.write(&mut text, name, key, value);
+            for row in rows.iter().filter(|row| Some(&*row.key) > after) {
+                self.format.write(&mut text, name, row);
                 self.rows += 1;
+                let expires = row.ttl.is_some() || row.lease.is_some();
+                self.lost_lifetimes += u64::from(expires && self.format == Format::Csv);
             }
             if let Err(error) = self.write(text).await {
                 return self.write_failure(&error);

@@ -9,8 +9,10 @@ mod writer;
 use std::path::PathBuf;
 
 use api::limits::VALUE_BYTES_HARD_MAX;
-use clap::Args;
+use clap::{Args, ValueEnum};
 use cli::progress::Progress;
+use client::Client;
+use client::collections::Layout;
 use serde_json::json;
 
 use crate::connect::{self, connect};
@@ -28,6 +30,7 @@ use writer::Writer;
 #[command(after_help = "Examples:
   rdbctl import all.jsonl.gz
   rdbctl import users.jsonl --into users-copy
+  rdbctl import jobs.jsonl --layout ordered
   rdbctl import settings.json --collection settings
   rdbctl import prices.csv --collection prices
   rdbctl import items.csv --collection prices --key-column sku --value-column price
@@ -38,6 +41,7 @@ use writer::Writer;
 
 A file is fully validated before the first write, including against the cluster's value size
 limit. A pipe is imported up to its first invalid line. Rows with the same key are replaced.
+A JSON row with the field ttl_ms expires that long after it is imported.
 CSV needs a header with the columns key and value; collection and encoding are optional.
 If the input matches two formats, the import fails, and you must choose one with --format.")]
 pub(super) struct ImportArgs {
@@ -49,9 +53,21 @@ pub(super) struct ImportArgs {
     /// Skip this many rows, to resume after the rows that an earlier run reported as stored.
     #[arg(long, value_name = "ROWS", default_value_t = 0)]
     skip: u64,
+    /// Create the collections with this layout. Fails if one exists with the other layout.
+    #[arg(long, value_enum)]
+    layout: Option<LayoutFlag>,
     /// Only validate the input. Works without a cluster.
     #[arg(long)]
     dry_run: bool,
+}
+
+/// The layout of the collections that an import creates.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum LayoutFlag {
+    /// Spread the rows over all shards.
+    Hashed,
+    /// Keep all rows in one shard, which transactions, leases, locks and revisions need.
+    Ordered,
 }
 
 /// One run of the command.
@@ -112,14 +128,15 @@ impl Job<'_> {
         if source.is_file() {
             total = Some(self.args.skip + self.validate(&source, assumed).await?.rows);
         }
+        let client = client?;
         let limit = match known {
             Some(limits) => limits.value_bytes_max,
-            None => client?.limits().await.map_err(read_error)?.value_bytes_max,
+            None => client.limits().await.map_err(read_error)?.value_bytes_max,
         };
         if source.is_file() && limit < assumed {
             self.validate(&source, limit).await?;
         }
-        self.store(&source, limit, total).await
+        self.store(&client, &source, limit, total).await
     }
 
     async fn validate(&mut self, source: &Source, limit: usize) -> Result<Summary, CommandError> {
@@ -135,15 +152,21 @@ impl Job<'_> {
     /// of a key wins.
     async fn store(
         &mut self,
+        client: &Client,
         source: &Source,
         limit: usize,
         total: Option<u64>,
     ) -> Result<Summary, CommandError> {
-        let mut writer = Writer::new(&connect::stream(self.global)?);
+        let layout = self.args.layout.map(|layout| match layout {
+            LayoutFlag::Hashed => Layout::Hashed,
+            LayoutFlag::Ordered => Layout::Ordered,
+        });
+        let mut writer = Writer::new(&connect::stream(self.global)?, client, layout);
         let of = total.map(|total| format!(" of {total}")).unwrap_or_default();
         let mut scan = source.scan(limit);
         while let Some(batch) = scan.next().await {
             let before = self.stored;
+            writer.create_collections(&batch).await?;
             self.has_sent_more = true;
             let report = |rows: usize, is_throttled: bool| {
                 self.stored = before + rows as u64;

@@ -8,18 +8,19 @@ mod output;
 mod scan;
 
 use std::io;
+use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
-use client::{Client, Expected, Row, Written};
+use client::{Client, Expected, LeaseId, Row, Written};
 
 use crate::context::Context;
 use crate::error::{CommandError, read_error};
 use crate::exit::Exit;
 use crate::flags::OutputFormat;
 use crate::idempotency::{IdempotencyFlags, Writer};
-use crate::input;
 use crate::output::Output;
 use crate::runtime::block_on;
+use crate::{input, value};
 
 /// The commands that read and write rows.
 #[derive(Debug, Subcommand)]
@@ -28,6 +29,7 @@ pub(super) enum KvCommand {
     #[command(after_help = "Examples:
   rdbctl put users alice 1
   rdbctl put users alice - < alice.json
+  rdbctl put sessions s1 alice --ttl 30m  delete the row after 30 minutes
   rdbctl put words --value hello          use the value's hash as the key")]
     Put(PutArgs),
     /// Print the value of a row.
@@ -35,6 +37,7 @@ pub(super) enum KvCommand {
   rdbctl get users alice
   rdbctl get users alice -n > alice.json  write the value byte for byte
   rdbctl get users alice -o json          include the version
+  rdbctl get jobs j1 --revision 7         read a past revision
   rdbctl get words --value hello          look up a value that was put without a key")]
     Get(GetArgs),
     /// Delete a row and print its last value.
@@ -51,6 +54,7 @@ pub(super) enum KvCommand {
     /// Add to the integer in a row and print the result. A missing row counts as 0.
     #[command(after_help = "Examples:
   rdbctl increment visits today
+  rdbctl increment requests alice --ttl 1m  count per minute
   rdbctl increment stock apples --by -5")]
     Increment(IncrementArgs),
     /// Compare and swap: write a value if a condition holds, otherwise exit with code 6.
@@ -83,6 +87,8 @@ pub(super) struct PutArgs {
     )]
     member: Option<String>,
     #[command(flatten)]
+    lifetime: LifetimeFlags,
+    #[command(flatten)]
     idempotency: IdempotencyFlags,
 }
 
@@ -100,6 +106,9 @@ pub(super) struct GetArgs {
     /// Print only the value, without a trailing newline.
     #[arg(short = 'n', long)]
     no_newline: bool,
+    /// Read this past revision of an ordered collection.
+    #[arg(long, value_name = "REVISION", conflicts_with = "member")]
+    revision: Option<u64>,
     #[command(flatten)]
     consistency: ConsistencyFlags,
 }
@@ -133,6 +142,8 @@ pub(super) struct AppendArgs {
     #[arg(allow_negative_numbers = true)]
     value: String,
     #[command(flatten)]
+    lifetime: LifetimeFlags,
+    #[command(flatten)]
     idempotency: IdempotencyFlags,
 }
 
@@ -146,6 +157,8 @@ pub(super) struct IncrementArgs {
     /// Amount to add; may be negative.
     #[arg(long, value_name = "NUMBER", default_value_t = 1, allow_negative_numbers = true)]
     by: i64,
+    #[command(flatten)]
+    lifetime: LifetimeFlags,
     #[command(flatten)]
     idempotency: IdempotencyFlags,
 }
@@ -163,6 +176,8 @@ pub(super) struct CasArgs {
     #[command(flatten)]
     condition: Condition,
     #[command(flatten)]
+    lifetime: LifetimeFlags,
+    #[command(flatten)]
     idempotency: IdempotencyFlags,
 }
 
@@ -179,6 +194,17 @@ struct Condition {
     /// Write only if the row does not exist.
     #[arg(long)]
     if_absent: bool,
+}
+
+/// The flags that limit how long a written row lives.
+#[derive(Clone, Copy, Debug, Args)]
+struct LifetimeFlags {
+    /// Delete the row after this time. Append and increment apply it only to a new row.
+    #[arg(long, value_name = "DURATION", value_parser = value::duration)]
+    ttl: Option<Duration>,
+    /// Delete the row when this lease ends. Append and increment apply it only to a new row.
+    #[arg(long, value_name = "ID", conflicts_with = "ttl")]
+    lease: Option<LeaseId>,
 }
 
 /// The flag that selects the consistency of a read.
@@ -211,6 +237,17 @@ impl KvCommand {
             }
             Self::Find(find) => vec![&mut find.value],
             Self::Increment(_) | Self::Scan(_) => Vec::new(),
+        }
+    }
+}
+
+impl LifetimeFlags {
+    /// Returns a client that writes rows with this lifetime.
+    fn client(self, client: &Client) -> Client {
+        match (self.ttl, self.lease) {
+            (Some(ttl), _) => client.with_ttl(ttl),
+            (None, Some(lease)) => client.with_lease(lease),
+            (None, None) => client.clone(),
         }
     }
 }
@@ -249,7 +286,7 @@ async fn put(
     args: &PutArgs,
     format: OutputFormat,
 ) -> Result<Output, CommandError> {
-    let writer = Writer::new(client, &args.idempotency);
+    let writer = Writer::new(&args.lifetime.client(client), &args.idempotency);
     let PutArgs { collection, key, value, member, .. } = args;
     let done = match (key, value, member) {
         (Some(key), Some(value), _) => writer.client.put(collection, key, value).await,
@@ -265,12 +302,14 @@ async fn get(
     format: OutputFormat,
 ) -> Result<Output, CommandError> {
     let client = args.consistency.client(client);
-    let found = match (&args.key, &args.member) {
-        (Some(key), _) => client.get(&args.collection, key).await,
-        (None, Some(member)) => client.get_value(&args.collection, member).await,
-        (None, None) => return Err(neither()),
+    let found = match (&args.key, &args.member, args.revision) {
+        (Some(key), _, Some(revision)) => client.entry_at(&args.collection, key, revision).await,
+        (Some(key), _, None) => client.entry(&args.collection, key).await,
+        (None, Some(member), _) => client.value_entry(&args.collection, member).await,
+        (None, None, _) => return Err(neither()),
     };
-    let row = found.map_err(read_error)?.ok_or_else(CommandError::not_found)?;
+    let entry = found.map_err(read_error)?.ok_or_else(CommandError::not_found)?;
+    let row = output::as_row(&entry);
     let Some(value) = &row.value else {
         return Err(CommandError {
             exit: Exit::Failure,
@@ -279,7 +318,7 @@ async fn get(
         });
     };
     let is_bare = args.no_newline && format == OutputFormat::Plain;
-    let text = if is_bare { value.clone() } else { output::one(&row, format) };
+    let text = if is_bare { value.clone() } else { output::detailed(&entry, format) };
     Ok(Output::raw_if_plain(text, format))
 }
 
@@ -308,7 +347,7 @@ async fn append(
     args: &AppendArgs,
     format: OutputFormat,
 ) -> Result<Output, CommandError> {
-    let writer = Writer::new(client, &args.idempotency);
+    let writer = Writer::new(&args.lifetime.client(client), &args.idempotency);
     let done = writer.client.append(&args.collection, &args.key, &args.value).await;
     Ok(output::written(&writer.check(done)?, format).into())
 }
@@ -318,7 +357,7 @@ async fn increment(
     args: &IncrementArgs,
     format: OutputFormat,
 ) -> Result<Output, CommandError> {
-    let writer = Writer::new(client, &args.idempotency);
+    let writer = Writer::new(&args.lifetime.client(client), &args.idempotency);
     let done = writer.client.increment(&args.collection, &args.key, args.by).await;
     let Written { key, value, version, .. } = writer.check(done)?;
     Ok(output::one(&Row { key, value, version: Some(version) }, format).into())
@@ -329,7 +368,7 @@ async fn cas(
     args: &CasArgs,
     format: OutputFormat,
 ) -> Result<Output, CommandError> {
-    let writer = Writer::new(client, &args.idempotency);
+    let writer = Writer::new(&args.lifetime.client(client), &args.idempotency);
     let expected = match (&args.condition.expect, args.condition.if_version) {
         (Some(value), _) => Expected::Value(value),
         (None, Some(version)) => Expected::Version(version),

@@ -10,12 +10,15 @@ mod meter;
 use std::fmt;
 use std::io::BufRead;
 
+use api::limits::TTL_MS_MAX;
+use client::{Entry, LeaseId};
 use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserializer, Serialize};
 use serde_json::value::RawValue;
 
 use super::InputFormat::{self, Consul, Etcd, Jsonl, Object};
 use super::{NOT_UTF8, Sink, at_line, decode, quoted};
+use crate::entry::millis;
 pub(super) use detect::{detect, starts};
 use fields::{CONSUL_API, ETCD_RESPONSE, ETCD_ROW, Fields, ROW, Shape};
 use meter::Meter;
@@ -29,6 +32,10 @@ struct Line<'l> {
     key: &'l str,
     value: &'l str,
     encoding: &'l str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ttl_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<LeaseId>,
 }
 
 /// The state of reading one input.
@@ -55,8 +62,9 @@ enum Place {
     Kvs,
 }
 
-pub(super) fn write(to: &mut Vec<u8>, [collection, key, value, encoding]: [&str; 4]) {
-    serde_json::to_writer(&mut *to, &Line { collection, key, value, encoding })
+pub(super) fn write(to: &mut Vec<u8>, [collection, key, value, encoding]: [&str; 4], row: &Entry) {
+    let (ttl_ms, lease) = (row.ttl.map(|ttl| millis(ttl).max(1)), row.lease);
+    serde_json::to_writer(&mut *to, &Line { collection, key, value, encoding, ttl_ms, lease })
         .expect("strings serialize to JSON");
     to.push(b'\n');
 }
@@ -199,7 +207,12 @@ impl Reader<'_, '_> {
         let [key_encoding, value_encoding] = encodings;
         let (key, value) =
             (decode(&key, key_encoding, "key")?, decode(&value, value_encoding, "value")?);
-        self.sink.row(line, &collection.unwrap_or_default(), key, value)
+        let ttl_ms = fields.text("ttl_ms")?.map(|text| {
+            let ms = text.parse().ok().filter(|ms| (1..=TTL_MS_MAX).contains(ms));
+            ms.ok_or_else(|| format!("ttl_ms must be an integer from 1 to {TTL_MS_MAX}"))
+        });
+        let collection = collection.unwrap_or_default();
+        self.sink.expiring_row(line, &collection, key, value, ttl_ms.transpose()?)
     }
 
     fn confirm_format(&self, shape: Shape, place: Place) -> Result<(), String> {
@@ -225,6 +238,7 @@ impl Reader<'_, '_> {
             (Etcd, "lease") if json != "0" => {
                 "etcd's leases are left out: their rows do not expire"
             }
+            (Jsonl, "lease") => "leases are left out: their rows do not expire",
             (Etcd, "more") if json == "true" => {
                 "the dump is incomplete, because etcd had more rows: take it without --limit"
             }

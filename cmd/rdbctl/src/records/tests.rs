@@ -58,7 +58,9 @@ fn fails(file: impl AsRef<[u8]>, flags: &str, words: &str) -> usize {
 
 fn exported(format: Format, key: &[u8], value: &[u8]) -> Vec<u8> {
     let mut file = Vec::from(format.header());
-    format.write(&mut file, "c", key, value);
+    let mut row = client::Entry::default();
+    (row.key, row.value) = (key.to_vec().into(), value.to_vec().into());
+    format.write(&mut file, "c", &row);
     file
 }
 

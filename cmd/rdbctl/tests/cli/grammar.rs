@@ -9,7 +9,7 @@ use rdbctl::flags::OutputFormat;
 use crate::process::ran;
 
 /// The top-level commands, in the order of `--help`.
-const COMMANDS: [&str; 32] = [
+const COMMANDS: [&str; 38] = [
     "put",
     "get",
     "del",
@@ -18,6 +18,12 @@ const COMMANDS: [&str; 32] = [
     "cas",
     "scan",
     "find",
+    "count",
+    "txn",
+    "watch",
+    "lease",
+    "lock",
+    "elect",
     "collections",
     "status",
     "node",
@@ -89,6 +95,11 @@ fn every_command_accepts_its_arguments() {
         &["scan", "c", "--by", "value", "--prefix", "a", "--limit", "20000"],
         &["range", "c", "-o", "ndjson"],
         &["find", "c", "v", "--cursor=-x"],
+        &["cas", "c", "k", "v", "--if-absent", "--ttl", "30m"],
+        &["increment", "c", "k", "--lease", "ff"],
+        &["lock", "c", "n", "--", "ls", "-l"],
+        &["elect", "c", "n", "--observe"],
+        &["collections", "set", "c", "--max-bytes", "1GiB", "--max-age", "none"],
         &["collections", "list"],
         &["collection", "create", "c"],
         &["collections", "drop", "c", "--yes"],
@@ -135,6 +146,14 @@ fn invalid_arguments_are_rejected_before_any_request() {
         &["del", "c", "--value", "v", "--if-version", "7"],
         &["cas", "c", "k", "v"],
         &["cas", "c", "k", "v", "--if-absent", "--expect", "w"],
+        &["put", "c", "k", "v", "--ttl", "1s", "--lease", "ff"],
+        &["put", "c", "k", "v", "--lease", "0"],
+        &["get", "c", "--value", "v", "--revision", "1"],
+        &["watch", "c", "--prefix"],
+        &["lock", "c", "n"],
+        &["elect", "c", "n"],
+        &["elect", "c", "n", "v", "--observe"],
+        &["collections", "set", "c"],
         &["scan", "c", "--limit", "0"],
         &["status", "--watch", "--check"],
         &["status", "--interval", "1s"],

@@ -3,13 +3,17 @@
 //! Rows are sent in windows. The window doubles while all its rows are accepted. When the role's
 //! limits reject some, it shrinks to the number that passed, and those rows are sent again after a
 //! pause. A throttled row was not applied, so sending it again is safe.
+//!
+//! Rows with a TTL are sent over HTTP, where the response confirms that the node applied the TTL.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use client::Error;
+use client::collections::Layout;
 use client::stream::Stream;
+use client::{Client, Error};
 use futures::future::join_all;
+use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use super::source::BATCH_ROWS;
@@ -21,15 +25,50 @@ use crate::table::escape_field;
 /// shorter pause loses no allowance.
 const THROTTLE_PAUSE: Duration = Duration::from_millis(250);
 
+/// The maximum number of concurrent HTTP requests.
+const REQUESTS_MAX: usize = 64;
+
 pub(super) struct Writer {
     stream: Stream,
+    client: Client,
+    requests: Semaphore,
+    /// The layout to create collections with, and the collections that are known to have it.
+    layout: Option<(Layout, BTreeSet<String>)>,
     /// The number of rows that are sent at once.
     window: usize,
 }
 
 impl Writer {
-    pub(super) fn new(stream: &Stream) -> Self {
-        Self { stream: stream.fail_when_throttled(), window: BATCH_ROWS }
+    pub(super) fn new(stream: &Stream, client: &Client, layout: Option<Layout>) -> Self {
+        Self {
+            stream: stream.fail_when_throttled(),
+            client: client.clone(),
+            requests: Semaphore::new(REQUESTS_MAX),
+            layout: layout.map(|layout| (layout, BTreeSet::new())),
+            window: BATCH_ROWS,
+        }
+    }
+
+    /// Creates the batch's collections with the requested layout, if there is one.
+    pub(super) async fn create_collections(&mut self, rows: &[Record]) -> Result<(), CommandError> {
+        let Some((layout, created)) = &mut self.layout else { return Ok(()) };
+        for row in rows {
+            if !created.contains(&row.collection) {
+                let result = self.client.create_collection_with(&row.collection, *layout, None);
+                result.await.map_err(|error| failure_of(row, &error))?;
+                created.insert(row.collection.clone());
+            }
+        }
+        Ok(())
+    }
+
+    async fn put_row(&self, row: &Record) -> Result<(), Error> {
+        let Record { collection, key, value, ttl_ms, .. } = row;
+        let Some(ttl) = ttl_ms.map(Duration::from_millis) else {
+            return self.stream.put(collection, key.clone(), value.clone()).await.map(drop);
+        };
+        let _permit = self.requests.acquire().await;
+        Box::pin(self.client.with_ttl(ttl).put_bytes(collection, key, value)).await.map(drop)
     }
 
     /// Stores a batch. After each window, `report` gets the number of leading rows that are done,
@@ -42,9 +81,7 @@ impl Writer {
         let mut pending = last_of_each_key(batch);
         while !pending.is_empty() {
             let sent = Vec::from_iter(pending.drain(..self.window.min(pending.len())));
-            let puts = sent.iter().map(|(_, row)| {
-                self.stream.put(&row.collection, row.key.clone(), row.value.clone())
-            });
+            let puts = sent.iter().map(|(_, row)| self.put_row(row));
             let results = join_all(puts).await;
             let (mut accepted, mut failure) = (0, None);
             for ((place, row), result) in sent.iter().copied().zip(results).rev() {

@@ -1,8 +1,9 @@
 //! Formats rows and the results of writes.
 
-use client::{Row, Written};
+use client::{Entry, Row, Written};
 use serde_json::{Value, json};
 
+use crate::entry::{attributes, lossy};
 use crate::flags::OutputFormat;
 use crate::table::Table;
 
@@ -38,6 +39,40 @@ pub(super) fn one(row: &Row, format: OutputFormat) -> String {
             row.value.as_ref().map_or_else(String::new, |value| format!("{value}\n"))
         }
         OutputFormat::Json | OutputFormat::Ndjson => line(&object(row)),
+    }
+}
+
+/// Converts a row to text. A value that is not UTF-8 becomes `None`.
+#[must_use]
+pub(super) fn as_row(entry: &Entry) -> Row {
+    let value = str::from_utf8(&entry.value).ok().map(str::to_owned);
+    Row { key: lossy(&entry.key), value, version: Some(entry.version) }
+}
+
+/// Formats one row like [`one`], and adds its lifetime and revisions if it has any.
+#[must_use]
+pub(super) fn detailed(entry: &Entry, format: OutputFormat) -> String {
+    let row = as_row(entry);
+    match (format, object(&row)) {
+        (OutputFormat::Json | OutputFormat::Ndjson, Value::Object(mut object)) => {
+            object.extend(attributes(entry));
+            line(&object.into())
+        }
+        (OutputFormat::Table, _) => {
+            let cells = [
+                ("KEY", Some(row.key.clone())),
+                ("VERSION", Some(entry.version.to_string())),
+                ("TTL", entry.ttl.map(cli::duration::format)),
+                ("LEASE", entry.lease.map(|lease| lease.to_string())),
+                ("VALUE", Some(value(&row))),
+            ];
+            let present = cells.into_iter().filter_map(|(name, cell)| Some((name, cell?)));
+            let (columns, cells): (Vec<_>, Vec<_>) = present.unzip();
+            let mut table = Table::new(columns);
+            table.add(cells);
+            table.aligned()
+        }
+        _ => one(&row, format),
     }
 }
 

@@ -4,11 +4,11 @@ use std::ops::ControlFlow;
 
 use api::limits::{RANGE_ROWS_DEFAULT, RANGE_ROWS_MAX};
 use clap::{Args, ValueEnum};
-use client::{Client, Error, Page};
+use client::{Client, Entries, Error, Page};
 
 use super::ConsistencyFlags;
-use super::output::many;
-use crate::error::{CommandError, read_error};
+use super::output::{as_row, many};
+use crate::error::{CommandError, read_error, usage};
 use crate::flags::OutputFormat;
 use crate::output::{self, Output};
 
@@ -21,6 +21,7 @@ use crate::output::{self, Output};
   rdbctl scan users --prefix a --limit 10
   rdbctl scan users --start alice --end bob -o plain
   rdbctl scan users --limit 1000000 -o ndjson > users.ndjson
+  rdbctl scan jobs --revision 7
   rdbctl scan scores --by value --start 100
 
 With -o plain or -o ndjson, rows are printed as they arrive. Check the exit code to know whether
@@ -41,6 +42,9 @@ pub(crate) struct ScanArgs {
     /// List only keys or values with this prefix.
     #[arg(long, value_name = "PREFIX")]
     prefix: Option<String>,
+    /// Read this past revision of an ordered collection.
+    #[arg(long, value_name = "REVISION")]
+    revision: Option<u64>,
     #[command(flatten)]
     paging: PageFlags,
     #[command(flatten)]
@@ -90,6 +94,9 @@ pub(super) async fn scan(
     format: OutputFormat,
 ) -> Result<Output, CommandError> {
     let client = args.consistency.client(client);
+    if args.revision.is_some() && args.by == SortOrder::Value {
+        return Err(usage("past revisions are only sorted by key".to_owned(), "omit --by value"));
+    }
     list(&args.paging, format, async |limit, cursor| {
         let range = client::Range {
             start: &args.start,
@@ -99,6 +106,11 @@ pub(super) async fn scan(
             cursor,
         };
         match args.by {
+            SortOrder::Key if args.revision.is_some() => {
+                let Entries { rows, cursor, .. } =
+                    client.entries(&args.collection, range, args.revision).await?;
+                Ok(Page { rows: rows.iter().map(as_row).collect(), cursor })
+            }
             SortOrder::Key => client.range_by_key(&args.collection, range).await,
             SortOrder::Value => client.range(&args.collection, range).await,
         }

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 /// The fields of a row in an export.
-pub(super) const ROW: [&str; 4] = ["collection", "key", "value", "encoding"];
+pub(super) const ROW: [&str; 5] = ["collection", "key", "value", "encoding", "ttl_ms"];
 
 /// The fields of `consul kv export`, in the order in which it writes them.
 const CONSUL_EXPORT: [&str; 5] = ["key", "flags", "value", "namespace", "partition"];
@@ -58,8 +58,11 @@ pub(super) fn text(json: &str) -> Result<Option<Cow<'_, str>>, String> {
 impl Fields {
     pub(super) fn add(&mut self, name: &str, json: Box<str>) {
         self.count += 1;
-        let mut known =
-            [ROW, CONSUL_API, ETCD_RESPONSE, ETCD_ROW].into_iter().flatten().chain(CONSUL_EXPORT);
+        let mut known = [CONSUL_API, ETCD_RESPONSE, ETCD_ROW]
+            .into_iter()
+            .flatten()
+            .chain(ROW)
+            .chain(CONSUL_EXPORT);
         match known.find(|known| known.eq_ignore_ascii_case(name)) {
             Some(name) if self.json(name).is_none() => self.known.push((name, json)),
             Some(name) if ROW.contains(&name) => self.duplicate = Some(name),

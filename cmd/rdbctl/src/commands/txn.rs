@@ -1,0 +1,146 @@
+//! `rdbctl txn`: runs a transaction from a JSON file.
+
+use std::io::{BufReader, Read};
+use std::path::PathBuf;
+
+use api::limits::{BODY_BYTES_PER_VALUE_BYTE, TXN_BYTES_MAX};
+use clap::Args;
+use serde_json::{Map, Value};
+
+use crate::context::Context;
+use crate::error::{CommandError, usage};
+use crate::exit::Exit;
+use crate::flags::OutputFormat;
+use crate::idempotency::{IdempotencyFlags, Writer};
+use crate::input;
+use crate::output::Output;
+use crate::runtime::block_on;
+use crate::table::Table;
+
+/// Run a transaction on an ordered collection. Exit with code 6 if a comparison fails.
+#[derive(Debug, Args)]
+#[command(after_help = r#"Examples:
+  rdbctl txn jobs claim.json
+  echo '{"compare": [{"key": "a", "version": 7}],
+         "then": [{"put": {"key": "a", "value": "2"}}, {"delete": {"prefix": "tmp/"}}],
+         "else": [{"get": {"key": "a"}}]}' | rdbctl txn jobs - -o json
+
+If all comparisons hold, the operations in `then` run atomically; otherwise those in `else` do.
+The operations are get, range, put, append, increment, delete and txn."#)]
+pub(super) struct TxnArgs {
+    /// Collection name; created as ordered if it does not exist.
+    collection: String,
+    /// JSON file with the transaction, or `-` for stdin.
+    file: PathBuf,
+    #[command(flatten)]
+    idempotency: IdempotencyFlags,
+}
+
+pub(super) fn run(context: Context, args: &TxnArgs) -> Result<Output, CommandError> {
+    let limit = (TXN_BYTES_MAX * BODY_BYTES_PER_VALUE_BYTE) as u64;
+    let file = BufReader::new(input::open(&args.file)?.take(limit));
+    let txn: Map<String, Value> = serde_json::from_reader(file).map_err(|error| {
+        usage(format!("invalid transaction: {error}"), "`rdbctl txn --help` has an example")
+    })?;
+    let connection = context.connect()?;
+    block_on(async {
+        let writer = Writer::new(&connection.client, &args.idempotency);
+        let response = writer.check(writer.client.txn_json(&args.collection, txn.into()).await)?;
+        Ok(report(&response, connection.format()))
+    })
+}
+
+fn report(response: &Value, format: OutputFormat) -> Output {
+    let mut table = Table::new(["OP", "KEY", "VERSION", "RESULT"]);
+    add_results(&mut table, "", response);
+    let is_omitted = response.get("results").is_none();
+    let text = match format {
+        OutputFormat::Table if is_omitted => String::new(),
+        OutputFormat::Table => table.aligned(),
+        OutputFormat::Plain => table.plain(),
+        OutputFormat::Json | OutputFormat::Ndjson => format!("{response}\n"),
+    };
+    let omitted = if is_omitted { "; the response omits the results" } else { "" };
+    let (branch, revision) = (branch(response), cell(response, "revision"));
+    Output {
+        note: Some(format!("ran `{branch}` at revision {revision}{omitted}")),
+        exit: if branch == "then" { Exit::Success } else { Exit::Conflict },
+        ..text.into()
+    }
+}
+
+/// Adds a line for each result or returned row. Nested operations are numbered like `2.1`.
+fn add_results(table: &mut Table, parent: &str, txn: &Value) {
+    for (index, result) in list(txn, "results").enumerate() {
+        let op = format!("{parent}{}", index + 1);
+        let mut add = |row: &Value, text: String| {
+            table.add([op.clone(), cell(row, "key"), cell(row, "version"), text]);
+        };
+        let has = |name| result.get(name).is_some();
+        if has("succeeded") {
+            add(result, format!("ran `{}`", branch(result)));
+            add_results(table, &format!("{op}."), result);
+        } else if has("deleted") {
+            add(result, format!("deleted {}", cell(result, "deleted")));
+        } else if has("version") {
+            add(result, if has("value") { value(result) } else { "written".to_owned() });
+        } else {
+            let row = result.get("row").filter(|row| !row.is_null());
+            let rows = Vec::from_iter(row.into_iter().chain(list(result, "rows")));
+            rows.iter().for_each(|row| add(row, value(row)));
+            if result.get("more") == Some(&Value::Bool(true)) {
+                add(result, "(more rows)".to_owned());
+            } else if rows.is_empty() {
+                add(result, "(not found)".to_owned());
+            }
+        }
+    }
+}
+
+fn branch(txn: &Value) -> &'static str {
+    if txn.get("succeeded") == Some(&Value::Bool(true)) { "then" } else { "else" }
+}
+
+fn list<'v>(object: &'v Value, name: &str) -> impl Iterator<Item = &'v Value> + use<'v> {
+    object.get(name).and_then(Value::as_array).into_iter().flatten()
+}
+
+fn value(row: &Value) -> String {
+    let mark = if cell(row, "encoding") == "base64" { "(base64) " } else { "" };
+    format!("{mark}{}", cell(row, "value"))
+}
+
+fn cell(object: &Value, name: &str) -> String {
+    match object.get(name) {
+        Some(Value::String(text)) => text.clone(),
+        Some(other) => other.to_string(),
+        None => "-".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_else_branch_is_a_conflict_and_shows_its_results() {
+        let row = json!({"key": "a", "value": "x\ny", "encoding": "text", "version": 2});
+        let nested = json!({"succeeded": true, "results": [{"deleted": 0}, {"version": 3}]});
+        let results = json!([{"row": row}, {"row": null}, nested]);
+        let response = json!({"succeeded": false, "revision": 3, "results": results});
+        let output = report(&response, OutputFormat::Plain);
+        let lines = "1\ta\t2\tx\\ny\n2\t-\t-\t(not found)\n3\t-\t-\tran `then`\n\
+                     3.1\t-\t-\tdeleted 0\n3.2\t-\t3\twritten\n";
+        assert_eq!((output.exit, &*output.text), (Exit::Conflict, lines));
+    }
+
+    #[test]
+    fn omitted_results_are_reported() {
+        let response = json!({"succeeded": true, "revision": 3, "results_omitted": true});
+        let output = report(&response, OutputFormat::Table);
+        assert_eq!((output.exit, &*output.text), (Exit::Success, ""));
+        assert!(output.note.unwrap().contains("omits the results"));
+    }
+}

@@ -1,0 +1,109 @@
+//! `rdbctl watch`: prints the changes of a collection as they happen.
+
+use clap::Args;
+use client::Keys;
+use client::watch::{Batch, Event, Options};
+use serde_json::{Value, json};
+
+use crate::context::Connection;
+use crate::entry::{self, lossy};
+use crate::error::{CommandError, read_error};
+use crate::flags::{OutputFormat, Verbosity};
+use crate::follow;
+use crate::output::{self, Output};
+use crate::table::plain_line;
+
+/// Print the changes of a collection, a key or a prefix as they happen.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  rdbctl watch jobs
+  rdbctl watch jobs queued/ --prefix
+  rdbctl watch jobs --cursor 7 -o json
+
+Each line has put or delete, the version, the key, and the value or the cause of the delete.
+With -o json, each line is a message with a cursor and a list of events, which is empty if the
+message only reports progress. The watch resumes at another node if its node fails.")]
+pub(super) struct WatchArgs {
+    /// Collection name.
+    collection: String,
+    /// Key to watch [default: all keys].
+    key: Option<String>,
+    /// Watch all keys that start with KEY.
+    #[arg(long, requires = "key")]
+    prefix: bool,
+    /// Start after this cursor, or after this revision of an ordered collection [default: now].
+    #[arg(long, value_name = "CURSOR", allow_hyphen_values = true)]
+    cursor: Option<String>,
+    /// Include the previous row in each event of the JSON output.
+    #[arg(long)]
+    previous: bool,
+}
+
+pub(super) async fn run(connection: &Connection, args: &WatchArgs) -> Result<Output, CommandError> {
+    let mut options = Options::new(match &args.key {
+        Some(key) if args.prefix => Keys::prefix(key),
+        Some(key) => Keys::key(key),
+        None => Keys::all(),
+    });
+    if let Some(cursor) = &args.cursor {
+        options = options.after(cursor);
+    }
+    if args.previous {
+        options = options.previous();
+    }
+    let watch = connection.client.watch(&args.collection, options).await.map_err(read_error)?;
+    let mut stalled = None;
+    follow::print(watch, |batch: Batch| {
+        if batch.stalled != stalled && connection.verbosity != Verbosity::Quiet {
+            output::note(match &batch.stalled {
+                Some(shards) => format!("warning: the changes of shards {shards} are delayed"),
+                None => "note: no shard is delayed any more".to_owned(),
+            });
+        }
+        stalled.clone_from(&batch.stalled);
+        match connection.format() {
+            OutputFormat::Table | OutputFormat::Plain => batch.events.iter().map(line).collect(),
+            OutputFormat::Json | OutputFormat::Ndjson => {
+                let events = Vec::from_iter(batch.events.iter().map(object));
+                let message = json!({"cursor": batch.cursor, "events": events, "stalled": stalled});
+                format!("{message}\n")
+            }
+        }
+    })
+    .await
+}
+
+fn line(event: &Event) -> String {
+    let Event { kind, row, cause, .. } = event;
+    let detail = cause.map_or_else(|| lossy(&row.value), |cause| cause.name().to_owned());
+    plain_line(&[kind.name().to_owned(), row.version.to_string(), lossy(&row.key), detail])
+}
+
+fn object(event: &Event) -> Value {
+    let mut object = entry::object(&event.row);
+    object.insert("type".to_owned(), event.kind.name().into());
+    if let Some(cause) = event.cause {
+        object.remove("value");
+        object.insert("cause".to_owned(), cause.name().into());
+    }
+    if let Some(previous) = &event.previous {
+        object.insert("previous".to_owned(), entry::object(previous).into());
+    }
+    object.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn events_keep_their_fields_and_stay_on_one_line() {
+        let previous = json!({"key": "YQo=", "value": "/w==", "encoding": "base64", "version": 1,
+                              "ttl_ms": 5});
+        let wire = json!({"type": "delete", "key": "a\n", "encoding": "text", "version": 2,
+                          "cause": "ttl", "previous": previous});
+        let event: Event = serde_json::from_value(wire.clone()).unwrap();
+        assert_eq!(object(&event), wire);
+        assert_eq!(line(&event), "delete\t2\ta\\n\tttl\n");
+    }
+}
