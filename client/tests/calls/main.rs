@@ -10,6 +10,7 @@ mod actions;
 mod admin;
 mod certificates;
 mod cluster;
+mod coordination;
 mod endpoints;
 mod names;
 mod release_0_2;
