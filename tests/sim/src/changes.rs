@@ -22,7 +22,8 @@ use crate::testbed::{Testbed, nanos};
 pub struct Change {
     /// The name of the change in histories.
     pub kind: &'static str,
-    node: Option<usize>,
+    /// The node that changes, or `None` if groups or pins do.
+    pub node: Option<usize>,
     begin: Duration,
     /// The remaining steps. Each starts when the previous one is done.
     acts: &'static [Act],

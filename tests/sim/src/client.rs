@@ -51,7 +51,7 @@ pub struct Load {
 pub struct Stage {
     /// The nodes' names.
     pub nodes: Vec<String>,
-    up: Up,
+    pub(crate) up: Up,
     /// The traffic between the nodes.
     pub wire: Wire,
     /// The workload parameters.
@@ -389,7 +389,7 @@ impl Client {
     }
 }
 
-fn now_ns() -> u64 {
+pub(crate) fn now_ns() -> u64 {
     let elapsed = turmoil::sim_elapsed().unwrap_or_default();
     u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX)
 }

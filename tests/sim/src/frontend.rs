@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use turmoil::net::{TcpListener, TcpStream};
 
+use crate::coordination::service::{self, Envelope};
 use crate::node::CLIENT_PORT;
 
 const FRAME_BYTES_MAX: usize = 4 << 20;
@@ -37,6 +38,14 @@ pub struct Request {
     pub action: Action,
 }
 
+/// A request of either workload.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Frame {
+    Row(Request),
+    Coordination(Envelope),
+}
+
 /// Serves clients until the host crashes.
 pub async fn serve(control: Arc<Control>) -> io::Result<()> {
     let listener = TcpListener::bind(("0.0.0.0", CLIENT_PORT)).await?;
@@ -52,11 +61,20 @@ pub async fn serve(control: Arc<Control>) -> io::Result<()> {
 
 async fn serve_connection(mut stream: TcpStream, control: &Arc<Control>) -> io::Result<()> {
     loop {
-        let request: Request = read(&mut stream).await?;
+        let frame = read(&mut stream).await?;
         // Run the request in its own task, so that a disconnect does not cancel a write.
         let control = Arc::clone(control);
-        let reply = tokio::spawn(async move { perform(&*control, request).await });
-        write(&mut stream, &reply.await.map_err(io::Error::other)?).await?;
+        match frame {
+            Frame::Row(request) => {
+                let reply = tokio::spawn(async move { perform(&*control, request).await });
+                write(&mut stream, &reply.await.map_err(io::Error::other)?).await?;
+            }
+            Frame::Coordination(envelope) => {
+                let reply =
+                    tokio::spawn(async move { service::perform(&*control, envelope).await });
+                write(&mut stream, &reply.await.map_err(io::Error::other)?).await?;
+            }
+        }
     }
 }
 
@@ -145,6 +163,6 @@ fn failed(failure: &RequestError) -> Reply {
     }
 }
 
-fn text(bytes: &[u8]) -> String {
+pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }

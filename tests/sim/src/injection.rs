@@ -2,12 +2,18 @@
 
 use oracle::{Fault as FaultLine, Line};
 
+use crate::backups::Backups;
 use crate::changes::Operator;
+use crate::coordination::move_shards;
 use crate::faults::{Fault, Planned};
 use crate::testbed::{DOWN, Testbed, nanos};
 
+/// How often a run with the coordination workload moves its shards, and takes a backup.
+const MOVE_INTERVAL_MS: u128 = 2_500;
+const BACKUP_INTERVAL_MS: u128 = 9_000;
+
 /// Starts and ends the planned faults until the run is over.
-pub fn inject_faults(testbed: &mut Testbed<'_>, operator: &mut Operator) {
+pub fn inject_faults(testbed: &mut Testbed<'_>, operator: &mut Operator, backups: &mut Backups) {
     let mut at_work: Vec<Planned> = Vec::new();
     let mut waiting = testbed.plan.faults.clone().into_iter().peekable();
     while testbed.sim.elapsed() < testbed.plan.run && !testbed.ended {
@@ -22,9 +28,25 @@ pub fn inject_faults(testbed: &mut Testbed<'_>, operator: &mut Operator) {
         if testbed.is_time_to_poll() {
             operator.work(testbed);
         }
+        if testbed.plan.coordinates {
+            move_and_back_up(testbed, backups);
+        }
         testbed.step();
     }
     end_all(testbed, at_work);
+}
+
+fn move_and_back_up(testbed: &mut Testbed<'_>, backups: &mut Backups) {
+    let now_ms = testbed.sim.elapsed().as_millis();
+    if now_ms.is_multiple_of(MOVE_INTERVAL_MS) && !testbed.plan.reshards() {
+        move_shards(testbed);
+    }
+    if testbed.is_time_to_poll() {
+        let _may_fail = backups.poll(testbed);
+    }
+    if now_ms.is_multiple_of(BACKUP_INTERVAL_MS) {
+        backups.start(testbed);
+    }
 }
 
 fn begin(testbed: &mut Testbed<'_>, planned: &Planned) {

@@ -12,15 +12,18 @@
 //!   state.
 //! * [`changes`] adds and removes nodes, groups and pins through [`admin`] operations. In the end
 //!   the cluster must reach [`quiescence`].
+//! * Some seeds also run the [`coordination`] workload, and take [`backups`].
 //! * [`one`] runs a seed and prints the result, and [`trace`] compares two runs. [`many`] runs new
 //!   seeds and the regression [`seeds`], and prints a summary.
 //! * A [`scenario`] is a scripted run: its [`scene`] injects faults and its [`clerk`]s send
 //!   requests as the script says. [`wire`] counts the traffic between nodes.
 
 pub mod admin;
+pub mod backups;
 pub mod changes;
 pub mod clerk;
 pub mod client;
+pub mod coordination;
 pub mod disk;
 pub mod distance;
 pub mod faults;

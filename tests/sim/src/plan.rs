@@ -21,7 +21,10 @@ const CHANGING_SEED_STEP: u64 = 4;
 const RESHARDING_SEED_STEP: u64 = 3;
 /// Nodes are distant if the seed is one more than a multiple of this.
 const DISTANT_SEED_STEP: u64 = 5;
-/// Seeds up to this have no distant nodes: they need many requests to catch the injected bugs.
+/// The coordination workload runs if the seed divided by the first number leaves the second.
+const COORDINATING_SEEDS: (u64, u64) = (7, 4);
+/// Seeds up to this have neither distant nodes nor the coordination workload: they need many
+/// requests to catch the injected bugs.
 const NEAR_UP_TO: u64 = 16;
 /// One tick of simulated time.
 pub const TICK: Duration = Duration::from_millis(1);
@@ -63,6 +66,8 @@ pub struct Plan {
     pub skews_ms: Vec<i64>,
     /// The minimum number of operations for the run to count.
     pub ops_min: u64,
+    /// Whether the run also has the coordination workload, and takes backups.
+    pub coordinates: bool,
 }
 
 impl Plan {
@@ -111,6 +116,7 @@ impl Plan {
             faults: faults::plan(&mut rng, NODES, BOOTSTRAP_TIME.min(run)..run),
             skews_ms: faults::skews(&mut rng, NODES, 2),
             ops_min: OPS_MIN,
+            coordinates: seed > NEAR_UP_TO && seed % COORDINATING_SEEDS.0 == COORDINATING_SEEDS.1,
         };
         if seed.is_multiple_of(CHANGING_SEED_STEP) && run > BOOTSTRAP_TIME {
             plan.add_changes(&mut rng);
@@ -121,7 +127,18 @@ impl Plan {
         if seed > NEAR_UP_TO && seed % DISTANT_SEED_STEP == 1 {
             plan.add_distance(&mut rng);
         }
+        if plan.coordinates {
+            // Shards need a group to move to. Fewer clients make up for the workload's CPU time.
+            plan.settings.groups = plan.settings.groups.max(2);
+            (plan.clients, plan.ops_min) = (2, plan.ops_min / 2);
+        }
         plan
+    }
+
+    /// Whether groups are added and removed. Other moves would then get in the way.
+    #[must_use]
+    pub fn reshards(&self) -> bool {
+        self.changes.iter().any(|change| change.node.is_none())
     }
 
     /// One node, two or all are distant, with the default timers.

@@ -10,15 +10,17 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use oracle::coordination::workload::write_randomly;
 use oracle::{Header, History};
 use rand::seq::IndexedRandom;
 
+use crate::backups::Backups;
 use crate::changes::Operator;
 use crate::client::Client;
 use crate::injection::inject_faults;
 use crate::plan::Plan;
 use crate::testbed::Testbed;
-use crate::{quiescence, replicas};
+use crate::{coordination, quiescence, replicas};
 
 /// How long a healed cluster may take until it serves and its replicas are equal.
 const HEALING: Duration = Duration::from_secs(30);
@@ -48,15 +50,20 @@ pub fn run(plan: &Plan, data: &Path) -> RunResult {
     raft::consensus::runtime::seed_this_thread(plan.seed);
     let mut testbed = Testbed::new(plan, data);
     let mut operator = Operator::new(&plan.changes);
-    inject_faults(&mut testbed, &mut operator);
-    heal(&mut testbed, &mut operator);
+    if plan.coordinates {
+        let clocks = coordination::clocks(plan);
+        coordination::spawn(&mut testbed, clocks, async |driver| write_randomly(driver).await);
+    }
+    let mut backups = Backups::default();
+    inject_faults(&mut testbed, &mut operator, &mut backups);
+    heal(&mut testbed, &mut operator, &mut backups);
     let keys = testbed.stage.all_keys();
     read_back(&mut testbed, &keys);
     into_result(testbed)
 }
 
 /// Ends all faults, and waits for the cluster to serve and its replicas to converge.
-fn heal(testbed: &mut Testbed<'_>, operator: &mut Operator) {
+fn heal(testbed: &mut Testbed<'_>, operator: &mut Operator, backups: &mut Backups) {
     testbed.start_all();
     poll(testbed, |testbed| {
         operator.work(testbed);
@@ -71,6 +78,13 @@ fn heal(testbed: &mut Testbed<'_>, operator: &mut Operator) {
         testbed.stage.recorder.acknowledged() > before + HEALED_WRITES
     });
     testbed.stage.recorder.end_run();
+    if testbed.plan.coordinates {
+        poll(testbed, |testbed| {
+            backups.start(testbed);
+            backups.poll(testbed)
+        });
+        wait_clients(testbed, READING, "the coordination workload ends");
+    }
     wait_clients(testbed, HEALING, "the clients end");
     wait(testbed, HEALING, "the replicas become equal", |testbed| are_equal(testbed) == Some(true));
 }

@@ -206,6 +206,7 @@ impl Scenario {
             faults: Vec::new(),
             skews_ms: Vec::new(),
             ops_min: 1,
+            coordinates: false,
         }
     }
 }

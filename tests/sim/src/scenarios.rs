@@ -8,7 +8,9 @@ pub mod backlog;
 pub mod churn;
 pub mod clocks;
 pub mod collections;
+pub mod coordination;
 pub mod crashes;
+pub mod cursors;
 pub mod disks;
 pub mod distances;
 pub mod elections;
@@ -29,7 +31,7 @@ pub mod swaps;
 use crate::scenario::Scenario;
 
 /// All scenarios, by topic.
-pub static ALL: [&[Scenario]; 22] = [
+pub static ALL: [&[Scenario]; 24] = [
     &elections::ALL,
     &agreement::ALL,
     &backlog::ALL,
@@ -52,4 +54,6 @@ pub static ALL: [&[Scenario]; 22] = [
     &reshuffles::ALL,
     &move_failures::ALL,
     &distances::ALL,
+    &coordination::ALL,
+    &cursors::ALL,
 ];

@@ -17,6 +17,8 @@ const IDLE: &str = "19";
 const SCENARIO_SEED: &str = "1";
 /// Random runs in addition to the kept seeds.
 const FIXED_SEEDS: std::ops::RangeInclusive<u64> = 1..=8;
+/// Runs with the coordination workload: with group changes, plain, and with node changes.
+const COORDINATING_SEEDS: [u64; 3] = [18, 25, 32];
 
 fn main() -> ExitCode {
     let scenarios = scenario::all().map(|scenario| {
@@ -25,7 +27,7 @@ fn main() -> ExitCode {
     });
     let kept = seeds::kept();
     let fixed = FIXED_SEEDS.filter(|seed| !kept.iter().any(|kept| kept.seed == *seed));
-    let fixed = fixed.map(|seed| {
+    let fixed = fixed.chain(COORDINATING_SEEDS).map(|seed| {
         Trial::test(format!("seed::{seed}"), move || {
             run(IDLE, &["--seed", &seed.to_string()]).map(drop)
         })

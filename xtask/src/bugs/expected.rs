@@ -55,7 +55,7 @@ const fn units(crate_folder: &'static str, name: &'static str) -> Layer {
 const SCRIPTS: Layer = test("wal", "wal", "script::every_script_holds_in_memory_and_on_lmdb");
 
 /// Every bug. `tidy` compares this with the list in `failpoints`.
-pub(crate) const EXPECTED: [Expected; 20] = [
+pub(crate) const EXPECTED: [Expected; 26] = [
     Expected { bug: "read-without-quorum", layer: sim(16), says: &["(version_order)", "(wgl)"] },
     Expected {
         bug: "join-round-in-flight",
@@ -138,6 +138,36 @@ pub(crate) const EXPECTED: [Expected; 20] = [
         bug: "checksum-unread",
         layer: units("state", "row::tests::no_damage_to_a_row_goes_unseen"),
         says: &["row.rs"],
+    },
+    Expected {
+        bug: "expires-early",
+        layer: Layer::Scenario("staggered_ttls"),
+        says: &["(time): a row expired early"],
+    },
+    Expected {
+        bug: "renewal-ignored",
+        layer: Layer::Scenario("last_moment_renewals"),
+        says: &["ended early"],
+    },
+    Expected {
+        bug: "revision-without-gap",
+        layer: Layer::Scenario("cursor_of_a_dropped_collection"),
+        says: &["resumed across a gap"],
+    },
+    Expected {
+        bug: "history-stops-silently",
+        layer: Layer::Scenario("cursor_across_disabled_history"),
+        says: &["resumed across a gap"],
+    },
+    Expected {
+        bug: "lock-without-own-row",
+        layer: Layer::Scenario("waiter_loses_its_lease"),
+        says: &["(locks)"],
+    },
+    Expected {
+        bug: "freeze-keeps-sequence",
+        layer: Layer::Scenario("cursor_follows_a_move"),
+        says: &["the versions after the cursor"],
     },
 ];
 
