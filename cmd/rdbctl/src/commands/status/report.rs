@@ -5,7 +5,7 @@
 //! newest overview determines which nodes, groups and replicas exist. Nodes of release 0.1.0 send
 //! no overview.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use client::cluster::{
     self, GroupState, NodeState, Overview, Role, Settings, Step, Transfer, Warning,
@@ -40,6 +40,9 @@ pub(crate) struct Report {
     pub warnings: Vec<Warning>,
     /// Warnings about access control, each prefixed with the nodes that report it.
     pub auth_warnings: Vec<String>,
+    /// Warnings about collections whose size limit leaves them little history.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub history_warnings: Vec<String>,
 }
 
 /// An endpoint that was queried.
@@ -162,14 +165,16 @@ impl Report {
             transfers: overview.transfers.clone(),
             warnings: overview.warnings.clone(),
             auth_warnings: auth_warnings(&statuses),
+            history_warnings: Vec::new(),
         }
     }
 
-    /// Like [`Self::of`], but adds the nodes' diagnostics: latencies, elections and controllers.
+    /// Like [`Self::of`], but adds the nodes' diagnostics: latencies, elections, controllers and
+    /// short histories.
     #[must_use]
     pub(crate) fn diagnosed(responses: Vec<(Seen, Diagnostics)>) -> Self {
         let (seen, diagnostics): (Vec<_>, Vec<_>) = responses.into_iter().unzip();
-        let mut report = Self::of(&seen);
+        let (mut report, mut short_histories) = (Self::of(&seen), BTreeSet::new());
         for (endpoint, mut diagnostics) in report.endpoints.iter().zip(diagnostics) {
             if endpoint.removed || endpoint.cluster_id != report.cluster_id {
                 continue;
@@ -184,7 +189,14 @@ impl Report {
                 let seen = diagnostics.recent_elections.get(&group.gid).copied().unwrap_or(0);
                 group.recent_elections = group.recent_elections.max(seen);
             }
+            short_histories.append(&mut diagnostics.short_histories);
         }
+        report.history_warnings = Vec::from_iter(short_histories.iter().map(|name| {
+            format!(
+                "the collection {name:?} keeps less than ten minutes of history, so slow watches \
+                 fail; raise its limit with `rdbctl collections set NAME --max-bytes SIZE`"
+            )
+        }));
         report
     }
 

@@ -79,6 +79,7 @@ fn mere_warnings(report: &Report) -> impl Iterator<Item = (String, &String)> {
     let is_mere = |it: &&Warning| it.code != WarningCode::NoMajority && of_warning(it).is_none();
     let own = report.warnings.iter().filter(is_mere).map(|it| (it.code.to_string(), &it.message));
     own.chain(report.auth_warnings.iter().map(|message| ("auth".to_owned(), message)))
+        .chain(report.history_warnings.iter().map(|message| ("history".to_owned(), message)))
 }
 
 fn cluster_line(report: &Report) -> String {

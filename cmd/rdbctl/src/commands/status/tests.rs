@@ -520,3 +520,14 @@ fn a_wrong_clock_and_frequent_elections_are_problems() {
     assert_eq!(found([60_000, 60_010], 1), ["the clock of a is 60.0 s behind the cluster's"]);
     assert_eq!(found([0, 0], 25), ["group 1 has had 25 leaders in the last 120 s"]);
 }
+
+#[test]
+fn a_short_history_is_one_warning_and_no_problem() {
+    let mut diagnostics = Diagnostics::default();
+    diagnostics.short_histories.insert("jobs".to_owned());
+    let seen = NAMES.map(|me| (knowing(me, &overview()), diagnostics.clone()));
+    let report = Report::diagnosed(seen.into());
+    assert_eq!(problems(&report), []);
+    let table = render(&report, &[], OutputFormat::Table);
+    assert_eq!(table.matches("\"jobs\" keeps less than ten minutes").count(), 1, "{table}");
+}
