@@ -94,6 +94,8 @@ metrics! {
         "Open watches, including those of a lock's holder.";
     WATCH_EVENTS: Counter "rdb_watch_events_total" [],
         "Changes delivered to watches. A change counts once for each watch that receives it.";
+    SHORT_HISTORIES: Gauge "rdb_history_short_collections" [],
+        "Collections led here whose size limit leaves less than ten minutes of history.";
 
     AUTH_ENABLED: Gauge "rdb_auth_enabled" [],
         "1 if auth is enabled, else 0.";

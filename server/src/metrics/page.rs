@@ -25,7 +25,9 @@ pub(super) fn write<S: Service>(state: &ServerState<S>, format: Format) -> Strin
     of_connections(&mut page, &state.counters);
     of_certificates(&mut page, state);
     of_cluster(&mut page, &state.service.status());
-    of_peers(&mut page, &metrics, &state.service.diagnostics());
+    let diagnostics = state.service.diagnostics();
+    page.family(&metric::SHORT_HISTORIES).sample(&[], diagnostics.short_histories.len());
+    of_peers(&mut page, &metrics, &diagnostics);
     of_consensus(&mut page, &metrics);
     of_storage(&mut page, &metrics);
     of_process(&mut page, Process::read());
