@@ -58,8 +58,8 @@ pub struct Holder {
     pub key: Bytes,
     /// The value that the holder campaigned with.
     pub value: Bytes,
-    /// The holder's lease.
-    pub lease: LeaseId,
+    /// The holder's lease, or `None` if its row was written directly without one.
+    pub lease: Option<LeaseId>,
     /// The holder's fencing token.
     pub token: u64,
 }
@@ -88,7 +88,7 @@ struct WireHolder {
     value: String,
     #[serde(default)]
     encoding: Encoding,
-    lease: LeaseId,
+    lease: Option<LeaseId>,
     token: u64,
 }
 

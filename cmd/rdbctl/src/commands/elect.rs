@@ -65,7 +65,7 @@ pub(super) async fn run(connection: &Connection, args: &ElectArgs) -> Result<Out
     };
     let led = async {
         let _read_or_not =
-            output::text(&leader(lock.key(), value, lock.lease(), lock.token(), format))?;
+            output::text(&leader(lock.key(), value, Some(lock.lease()), lock.token(), format))?;
         tokio::select! {
             loss = lock.lost() => Err(lost(&loss, "stop acting as the leader, and campaign again")),
             _ = signals.next() => Ok(Output::default()),
@@ -76,7 +76,13 @@ pub(super) async fn run(connection: &Connection, args: &ElectArgs) -> Result<Out
     result
 }
 
-fn leader(key: &[u8], value: &[u8], lease: LeaseId, token: u64, format: OutputFormat) -> String {
+fn leader(
+    key: &[u8],
+    value: &[u8],
+    lease: Option<LeaseId>,
+    token: u64,
+    format: OutputFormat,
+) -> String {
     match format {
         OutputFormat::Table | OutputFormat::Plain => plain_line(&[token.to_string(), lossy(value)]),
         OutputFormat::Json | OutputFormat::Ndjson => {

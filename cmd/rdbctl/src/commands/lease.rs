@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use client::LeaseId;
-use client::lease::{Details, Grant, Loss, Status};
+use client::lease::{Details, Grant, Status};
 use serde_json::json;
 
 use crate::context::Connection;
@@ -85,8 +85,7 @@ pub(super) async fn run(
         }
         LeaseCommand::Renew { target: Target { collection, id }, forever: true } => {
             let lease = client.keep_alive(collection, *id).await.map_err(read_error)?;
-            let loss: Loss = lease.lost().await;
-            return Err(lost(&loss, "grant a new lease, and write its rows again"));
+            return Err(lost(&lease.lost().await, "grant a new lease, and write its rows again"));
         }
         LeaseCommand::List { collection } => {
             let leases = client.leases(collection).await.map_err(read_error)?;
