@@ -21,7 +21,7 @@ async fn every_failure_has_its_status_and_tells_whether_it_applied() {
     let cases: [(RequestError, u16, &str, &str); 16] = [
         (Unavailable::NoLeader { group }.into(), 503, "no", "no leader available"),
         (Unavailable::NotLeader { group, leader: None }.into(), 503, "no", "no leader available"),
-        (Unavailable::Expired { group, waited }.into(), 503, "no", "group 2 did not take"),
+        (Unavailable::Expired { group, waited }.into(), 503, "no", "group 2 did not accept"),
         (
             Unavailable::NotReady { reason: "alone".to_owned() }.into(),
             503,
@@ -44,10 +44,10 @@ async fn every_failure_has_its_status_and_tells_whether_it_applied() {
             "map nearly full: 7 of 8 bytes; raise storage.map_size",
         ),
         (RequestError::IdReused, 422, "no", "this idempotency key"),
-        (RequestError::IdExpired, 409, "unknown", "this request is older"),
+        (RequestError::IdExpired, 409, "unknown", "this request is too old"),
         (RequestError::TooManyCollections { limit: 7 }, 409, "no", "too many collections"),
         (RequestError::NoGroups, 503, "no", "the cluster has no data group"),
-        (RequestError::ShardMoving { shard: ShardId(7) }, 503, "no", "shard 7 is between"),
+        (RequestError::ShardMoving { shard: ShardId(7) }, 503, "no", "shard 7 is moving between"),
         (RequestError::BadCursor, 400, "no", "the cursor"),
         (RequestError::Indexing, 503, "no", "the collection's value index"),
     ];

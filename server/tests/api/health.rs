@@ -23,7 +23,7 @@ async fn status_and_limits_are_json() {
     let status = node.get("/v1/status").await.json();
     assert_eq!((&status["node"], &status["ready"]), (&"n1".into(), &true.into()));
     let limits = node.get("/v1/limits").await.json();
-    assert_eq!(limits["key_bytes_max"], 480);
+    assert_eq!(limits["key_bytes_max"], 1536);
     assert_eq!(limits["value_bytes_max"], 1 << 20);
 }
 

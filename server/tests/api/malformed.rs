@@ -46,7 +46,7 @@ fn corpus() -> Vec<Vec<u8>> {
         payload(r#""value":"a","key":"k","if_version":99999999999999999999"#),
         payload(r#""value":"a","key":"k","if_version":"1""#),
         payload(r#""value":"a","key":"""#),
-        payload(&format!(r#""value":"a","key":"{}""#, "k".repeat(481))),
+        payload(&format!(r#""value":"a","key":"{}""#, "k".repeat(1537))),
         payload(r#""value":"a","ttl_ms":1.5"#),
         payload(r#""value":"""#),
         [payload(r#""value":"a""#), b"{}".to_vec()].concat(),

@@ -57,7 +57,7 @@ async fn keys_and_values_are_bytes_and_keys_are_decoded_once() {
     }
     node.send("PUT /v1/kv/b%C3%BCcher%2F1/k", &[], b"v").await;
     assert!(node.fake.has_collection("b\u{fc}cher/1"));
-    let long = format!("c/{}", "k".repeat(481));
+    let long = format!("c/{}", "k".repeat(1537));
     for path in ["c", "c/", "/k", "c/%", "c/%4g", "c/a?key=b", "c?key=a&key=b", "c/a?ky=b", &long] {
         let response = node.send(&format!("PUT /v1/kv/{path}"), &[], b"v").await;
         assert_eq!(response.status_and_code(), (400, "bad_request"), "{path}");

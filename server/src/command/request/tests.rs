@@ -110,9 +110,9 @@ fn errors_name_the_field_and_what_to_do() {
     let cases = [
         ("get", r#""key":"k","value":"v""#, "payload.key and payload.value are both given"),
         ("get", "", "payload.value is missing or empty: give a value, or a payload.key"),
-        ("get", r#""key":"""#, "payload.key is empty: give 1 to 480 bytes"),
-        ("get", &long_key, "payload.key is too long: at most 480 bytes"),
-        ("range", &long_key, "payload.key is too long: at most 480 bytes"),
+        ("get", r#""key":"""#, "payload.key is empty: give 1 to 1536 bytes"),
+        ("get", &long_key, "payload.key is too long: at most 1536 bytes"),
+        ("range", &long_key, "payload.key is too long: at most 1536 bytes"),
         ("put", r#""value":"""#, "payload.value is missing or empty"),
         ("put", r#""key":"k""#, "payload.value is missing or empty"),
         ("put", r#""value":"v","if_version":1"#, "payload.if_version is given without payload.key"),
