@@ -143,8 +143,8 @@ impl<S: Service> Guard<S> {
 
     /// Like [`Self::checked`], for a call that also uses these leases.
     ///
-    /// A lease that does not exist passes. The service then reports that, replays an earlier result,
-    /// or takes a branch that does not need the lease.
+    /// A lease that does not exist passes. The service then reports that, replays an earlier
+    /// result, or takes a branch that does not need the lease.
     pub(super) async fn checked_with_leases(
         &self,
         call: Call,

@@ -1,7 +1,8 @@
 //! The streaming calls of a [`Guard`]: watches, and the holders of a lock.
 //!
-//! A stream outlives its guard, so that it holds no share of the requests. It keeps the credentials,
-//! and authorizes every message again (Z2). It ends with an error as soon as the node drains.
+//! A stream outlives its guard, so that it holds no share of the requests. It keeps the
+//! credentials, and authorizes every message again (Z2). It ends with an error as soon as the node
+//! drains.
 
 use std::sync::Arc;
 

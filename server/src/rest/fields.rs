@@ -90,8 +90,8 @@ impl<'r> From<&'r Row> for JsonRow<'r> {
     }
 }
 
-/// Builds a range from the fields `key`, `prefix`, `start` and `end`. Returns `None` if none of them
-/// is given.
+/// Builds a range from the fields `key`, `prefix`, `start` and `end`. Returns `None` if none of
+/// them is given.
 pub(super) fn key_range(fields: [Option<Bytes>; 4]) -> Result<Option<KeyRange>, HttpError> {
     Ok(Some(match fields {
         [None, None, None, None] => return Ok(None),

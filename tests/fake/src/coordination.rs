@@ -49,7 +49,7 @@ pub struct Script {
     pub watches: VecDeque<WatchStream>,
     /// The leases of all collections. Grants and revocations change them, and none expires.
     pub leases: BTreeMap<LeaseId, Lease>,
-    /// The tokens of the next lock requests, where `None` stays queued. Without one, the token is 1.
+    /// The tokens of the next lock requests, where `None` stays queued. The default token is 1.
     pub tokens: VecDeque<Option<u64>>,
     /// The holder of every lock.
     pub holder: Option<Holder>,
