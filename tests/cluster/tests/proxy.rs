@@ -213,6 +213,8 @@ async fn only_watches_bypass_the_gateway_and_its_retries() {
         let [first, second] = &heads[..] else { panic!("{path}: {heads:?}") };
         assert!(id(first).is_some() && id(first) == id(second), "{heads:?}");
     }
+    // On a reused connection, HAProxy disconnects instead, which makes the client retry.
+    let client = proxy.client(Protocol::Http1);
     let lost = client.request("GET", &format!("/v1/watch{KILLS}"), "").await.unwrap();
     assert_eq!((lost.status, lost.header("rdb-applied")), (502, "no"), "{lost:?}");
     // The method's path is fixed, so a header tells the mock to die.
