@@ -1,4 +1,4 @@
-//! Runs the commands of the README's quick start and of the tutorial, and checks their output.
+//! Runs the commands of the README's quick start and of the guides, and checks their output.
 
 use std::fmt::Write;
 use std::fs;
@@ -44,6 +44,13 @@ async fn the_quick_start_works_as_written() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_tutorial_works_as_written() {
     let lines = readme::lines("docs/guides/tutorial.md", "## Read and write rows", "## Next steps");
+    assert!(lines.len() > 30, "{lines:?}");
+    check(&lines).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_coordination_recipes_work_as_written() {
+    let lines = readme::lines("docs/guides/coordination.md", "shell functions", "## Next steps");
     assert!(lines.len() > 30, "{lines:?}");
     check(&lines).await;
 }
