@@ -1,5 +1,6 @@
 //! Serves a [`Query`] from one view.
 
+use api::limits::TXN_OPS_MAX;
 use api::query::{Found, Query, QueryError, Read, Reply, Stats};
 use api::row::KeyRange;
 use api::{CollectionId, RowKind, ShardId};
@@ -57,6 +58,10 @@ impl View {
             Read::Rows(read) => {
                 let (rows, more) = reader.page_at(read, point(metadata, read.revision)?, now_ms)?;
                 Found::Rows { rows, more }
+            }
+            // Operations are numbered in 16 bits, and the decoder of queries has no such limit.
+            Read::Txn { txn, .. } if txn.all_ops().count() > TXN_OPS_MAX => {
+                return Err(QueryError::TooLarge.into());
             }
             Read::Txn { txn, outcome } => {
                 let results = ResultReader { reader, now_ms };

@@ -31,6 +31,11 @@ pub(super) fn work(rows: u64, bytes: u64) -> u64 {
     256 * rows + bytes
 }
 
+/// Whether the action is for an ordered collection, and so starts its history if there is none.
+fn is_ordered(action: &Action) -> bool {
+    action.needs_ordered() || matches!(action, Action::Write { ordered: true, .. })
+}
+
 /// What the maintenance commands of one entry may still delete.
 pub(super) struct StepBudget {
     rows: usize,
@@ -104,7 +109,7 @@ impl Batch {
         let is_renewal = is_lease && !action.is_deduplicated();
         if rows.work - self.work_before >= ENTRY_WORK_MAX
             && !is_renewal
-            && rows.summary.metadata(partition).is_some()
+            && (is_ordered(action) || rows.summary.metadata(partition).is_some())
         {
             return rejected(ApplyError::Overloaded);
         }
@@ -124,7 +129,7 @@ impl Batch {
         header: &Header,
         action: &Action,
     ) -> Result<Outcome, Fault> {
-        if action.needs_ordered() || matches!(action, Action::Write { ordered: true, .. }) {
+        if is_ordered(action) {
             mutation.start_history(true)?;
         }
         match action {
@@ -147,7 +152,7 @@ impl Batch {
     ) -> Result<(), Fault> {
         match *step {
             Maintenance::Expire => mutation.expire(&mut self.steps),
-            Maintenance::ExpireKey(ref key) => mutation.expire_keys([&key[..]]),
+            Maintenance::ExpireKey(ref key) => mutation.expire_keys([&key[..]]).map(drop),
             Maintenance::Elapse { lease, renewal, ms } => mutation.elapse(lease, renewal, ms),
             Maintenance::StartHistory { ordered } => mutation.start_history(ordered),
             Maintenance::StopHistory => mutation.stop_history(),

@@ -9,12 +9,15 @@
 //! * TTL-2: a row never expires before its TTL has passed in group time, and no command that names
 //!   its key sees it after that.
 
+use std::collections::BTreeSet;
+
 use api::RowKind;
+use api::limits::TXN_CHANGED_BYTES_MAX;
 use api::watch::Cause;
 use disk::Fault;
 use failpoints::InjectedBug;
 
-use super::batch::StepBudget;
+use super::batch::{StepBudget, work};
 use super::mutation::{Edit, Mutation};
 use super::partition::numbered;
 
@@ -22,8 +25,9 @@ impl Mutation<'_, '_> {
     /// Deletes the rows that are due, earliest first, as far as the budget allows.
     pub(super) fn expire(&mut self, budget: &mut StepBudget) -> Result<(), Fault> {
         let early_ms = if InjectedBug::ExpiresEarly.is_active() { 1_000 } else { 0 };
-        let (reader, past) = (self.reader(), numbered(self.now_ms + early_ms + 1, b""));
-        let due = reader.range(RowKind::Expiry, b"", Some(&past))?.take(budget.rows());
+        let (reader, past) = (self.reader(), self.now_ms.checked_add(early_ms + 1));
+        let past = past.map(|past_ms| numbered(past_ms, b""));
+        let due = reader.range(RowKind::Expiry, b"", past.as_deref())?.take(budget.rows());
         let due = due.map(|found| Ok(reader.split_number(found?.0)?.1.to_vec()));
         for key in due.collect::<Result<Vec<_>, Fault>>()? {
             if budget.rows() == 0 {
@@ -39,21 +43,28 @@ impl Mutation<'_, '_> {
         self.finish().map(drop)
     }
 
-    /// Deletes those of these rows that are due, under one version.
+    /// Deletes those of these rows that are due, under one version. Returns false if some remain,
+    /// because they are larger than one transaction may change.
     pub(super) fn expire_keys<'k>(
         &mut self,
         keys: impl IntoIterator<Item = &'k [u8]>,
-    ) -> Result<(), Fault> {
-        let now_ms = self.now_ms;
+    ) -> Result<bool, Fault> {
+        let (now_ms, mut bytes) = (self.now_ms, 0);
         if self.reader().first(RowKind::Expiry, b"")?.is_none() {
-            return Ok(());
+            return Ok(true);
         }
-        for key in keys {
+        for key in BTreeSet::from_iter(keys) {
             let (slot, is_due) = self.find(key, |row| row.is_some_and(|row| row.is_due(now_ms)))?;
-            if is_due {
-                self.edit(&slot, &Edit::Delete(Cause::Ttl), 0)?;
+            if !is_due {
+                self.add_work(work(1, slot.bytes()));
+                continue;
             }
+            bytes += slot.bytes();
+            if bytes > TXN_CHANGED_BYTES_MAX {
+                break;
+            }
+            self.edit(&slot, &Edit::Delete(Cause::Ttl), 0)?;
         }
-        self.finish().map(drop)
+        self.finish().map(|_| bytes <= TXN_CHANGED_BYTES_MAX)
     }
 }

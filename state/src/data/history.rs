@@ -13,8 +13,8 @@
 //! # Invariants
 //!
 //! * HISTORY-2: the history is complete for all versions above `trimmed`.
-//! * HISTORY-3: an ordered collection's revision increases by exactly one for each step that changes
-//!   user rows, and the shard's sequence is never below it.
+//! * HISTORY-3: an ordered collection's revision increases by exactly one for each step that
+//!   changes user rows, and the shard's sequence is never below it.
 
 pub(crate) mod changes;
 pub(crate) mod past;
@@ -156,6 +156,13 @@ impl<'t> PartitionReader<'t> {
         })
     }
 
+    /// The key of the change log row that an undo row belongs to.
+    pub(crate) fn change_of_undo(self, undo: Keyed<'t>) -> Result<Vec<u8>, Fault> {
+        let (key, _) = split_undo_key(undo.0).ok_or_else(|| self.corrupt("bad undo key"))?;
+        let (version, operation) = self.open_undo(&key, undo)?.point;
+        Ok(change_key(version, operation, &key))
+    }
+
     /// The first user key at or after `start` that has an undo row.
     fn next_undone_key(self, start: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
         let Some((undo_key, _)) = self.first(RowKind::Undo, &escape(start))? else {
@@ -265,7 +272,9 @@ mod tests {
     proptest! {
         #[test]
         fn undo_keys_sort_by_key_and_then_by_version(
-            keys in prop::array::uniform2(prop::collection::vec(prop::sample::select(vec![0_u8, 1, 8, 255]), 0..20)),
+            keys in prop::array::uniform2(
+                prop::collection::vec(prop::sample::select(vec![0_u8, 1, 8, 255]), 0..20)
+            ),
             versions: [u64; 2],
         ) {
             let [one, other] = [0, 1].map(|at| undo_key(&keys[at], versions[at]));

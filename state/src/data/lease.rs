@@ -3,8 +3,8 @@
 //! * Lease rows: `id:8` -> [`LeaseRecord`].
 //! * Bindings: `id:8 | user key` -> nothing.
 //!
-//! No clock is read here. Replicas time each renewal with their own monotonic clocks, and the leader
-//! proposes how much time has passed since it.
+//! No clock is read here. Replicas time each renewal with their own monotonic clocks, and the
+//! leader proposes how much time has passed since it.
 //!
 //! # Invariants
 //!
@@ -58,8 +58,8 @@ type Binding = Option<(LeaseId, u64)>;
 pub(super) struct Bindings(BTreeMap<LeaseId, (u64, u64)>);
 
 impl Bindings {
-    /// Checks that a row can be bound to its new lease. A lease must stay small enough to be revoked
-    /// in one revision.
+    /// Checks that a row can be bound to its new lease. A lease must stay small enough to be
+    /// revoked in one revision.
     pub(super) fn add(
         &mut self,
         reader: PartitionReader<'_>,
@@ -90,6 +90,9 @@ impl Mutation<'_, '_> {
                 let id = id.map_or_else(|| self.unused_lease_id(request), Ok)?;
                 if self.reader().lease(id)?.is_some() {
                     return Ok(Outcome::bare(Verdict::Conflict, id.get()));
+                }
+                if *ttl_ms == 0 {
+                    return Ok(Outcome::bare(Verdict::NoSuchLease, id.get()));
                 }
                 if self.count(RowKind::Lease)? >= LEASES_MAX {
                     return Ok(Outcome::bare(Verdict::TooLarge, 0));
@@ -166,7 +169,7 @@ impl Mutation<'_, '_> {
         self.finish().map(drop)
     }
 
-    /// Derives an id from the request id. It is positive as a signed number, which etcd's API needs.
+    /// Derives an id from the request id. It is positive as a signed number, for etcd's API.
     fn unused_lease_id(&self, request: RequestId) -> Result<LeaseId, Fault> {
         let mut number = xxh3_64(&request.0);
         loop {

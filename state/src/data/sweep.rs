@@ -14,8 +14,8 @@ use crate::key;
 use crate::row_table::RowTable;
 use crate::seal::Record;
 
-/// Deletes up to `rows_max` user and system rows of a fenced collection, and marks it as swept when no rows remain.
-/// Does nothing if the collection is not fenced.
+/// Deletes up to `rows_max` user and system rows of a fenced collection, and marks it as swept when
+/// no rows remain. Does nothing if the collection is not fenced.
 pub(crate) fn step(
     rows: &mut RowTable,
     txn: &mut RwTxn<'_>,

@@ -1,8 +1,8 @@
 //! Runs transactions in ordered collections.
 //!
 //! Many log entries share one LMDB transaction, so there is no rollback. A transaction is therefore
-//! planned first, which reads rows and may reject it, and then written, which cannot fail. Its reads
-//! are not evaluated here: [`results`] gets them from history later, on one replica.
+//! planned first, which reads rows and may reject it, and then written, which cannot fail. Its
+//! reads are not evaluated here: [`results`] gets them from history later, on one replica.
 //!
 //! # Invariants
 //!
@@ -58,7 +58,9 @@ pub(crate) struct Planner<'t> {
 
 impl Mutation<'_, '_> {
     pub(super) fn transact(&mut self, txn: &Txn) -> Result<Outcome, Fault> {
-        self.expire_keys(txn.single_keys().map(|key| &key[..]))?;
+        if !self.expire_keys(txn.single_keys().map(|key| &key[..]))? {
+            return Ok(Outcome::bare(Verdict::TooLarge, 0));
+        }
         let mut planner = Planner::new(self.reader(), self.now_ms);
         let planned = planner.plan(txn);
         let Planner { branches, edits, rows, bytes, .. } = planner;

@@ -70,18 +70,18 @@ pub(super) fn problem(
             let undone = exists(RowKind::Undo, &undo_key(change.key, change.version))?;
             (undone, "HISTORY-1: it has no undo row")
         }
-        Some(RowKind::Undo) => (true, ""),
+        Some(RowKind::Undo) => {
+            let logged = exists(RowKind::Change, &reader.change_of_undo((key, *row))?)?;
+            (logged, "HISTORY-1: it has no change log row")
+        }
         Some(RowKind::Expiry) => {
             let (expiry_ms, attributes) = user_row()?;
             (attributes.expiry_ms == Some(expiry_ms), "TTL-1: no row expires at that time")
         }
         Some(RowKind::Lease) => {
             let (lease, id) = (reader.decode::<LeaseRecord>(row)?, reader.split_number(key)?.0);
-            let keys = LeaseId::new(id).map(|id| reader.lease_keys(id)).transpose()?;
-            (
-                keys.is_some_and(|keys| keys.len() as u64 == lease.rows),
-                "LEASE-1: it miscounts its rows",
-            )
+            let size = LeaseId::new(id).map(|id| bound_size(reader, id)).transpose()?;
+            (size == Some((lease.rows, lease.bytes)), "LEASE-1: it miscounts its rows")
         }
         Some(RowKind::LeaseKey) => {
             let (id, attributes) = user_row()?;
@@ -93,4 +93,12 @@ pub(super) fn problem(
         }
     };
     Ok((!holds).then_some(otherwise))
+}
+
+/// The number of rows that are listed under a lease, and the length of their keys and values.
+fn bound_size(reader: PartitionReader<'_>, id: LeaseId) -> Result<(u64, u64), Fault> {
+    reader.lease_keys(id)?.iter().try_fold((0, 0), |(rows, bytes), key| {
+        let row = reader.get(RowKind::User, key)?;
+        Ok((rows + 1, bytes + row.map_or(0, |row| row.counted_bytes(key))))
+    })
 }

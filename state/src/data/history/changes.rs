@@ -60,7 +60,7 @@ impl View {
                 logs.push((reader, log.peekable()));
             }
         }
-        // Holds each log under the version of its next change. They all start at 0, to be read first.
+        // Holds each log under the version of its next change. All start at 0, to be read first.
         let mut heap = BinaryHeap::from_iter((0..logs.len()).map(|log| Reverse((0, log))));
         let (mut events, mut bytes, mut scanned, mut position) = (Vec::new(), 0, 0, 0);
         while let Some(Reverse((version, number))) = heap.pop() {

@@ -42,7 +42,7 @@ impl<'t> PartitionReader<'t> {
             let key = if point.is_some() { self.next_undone_key(start)? } else { None };
             Ok(key.filter(|key| range.contains(key)))
         };
-        let mut live_rows = self.user_rows(range)?;
+        let mut live_rows = self.user_rows(range)?.fuse();
         let (mut live, mut undone) = (live_rows.next().transpose()?, next_undone(&range.start)?);
         loop {
             let is_first = |key: &mut Vec<u8>| live.is_none_or(|(live_key, _)| **key <= *live_key);
