@@ -32,6 +32,12 @@ const LINEAGE_BYTES: usize = 3 * 8;
 const FLAGS_PLAIN: u8 = 0;
 const FLAGS_ORDERED: u8 = 1;
 
+#[cfg(test)]
+thread_local! {
+    /// How many rows this thread has decoded. Tests measure work by it.
+    pub(crate) static OPENED: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
+}
+
 /// A row as it is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Row<'t> {
@@ -84,6 +90,8 @@ impl<'t> Row<'t> {
         user_key: &[u8],
         stored: &'t [u8],
     ) -> Result<Self, &'static str> {
+        #[cfg(test)]
+        OPENED.set(OPENED.get() + 1);
         let short = "row is too short";
         let number = |bytes: &'t [u8]| {
             bytes.split_first_chunk().map(|(it, rest)| (u64::from_be_bytes(*it), rest)).ok_or(short)

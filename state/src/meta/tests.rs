@@ -1,5 +1,6 @@
 //! Tests of the meta machine on an environment of its own.
 
+mod catalog;
 mod groups;
 pub(crate) mod harness;
 mod history;

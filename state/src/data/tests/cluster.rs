@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use api::action::Action;
 use api::moves::Step;
 use api::payload::Prepare;
 use api::reshard::Reshard;
@@ -123,22 +124,28 @@ impl Cluster {
     }
 
     /// Builds a new request, alternating between the request classes.
-    pub(super) fn request(&mut self, shard: u16, collection: u32, operation: Operation) -> Command {
+    pub(super) fn request(
+        &mut self,
+        shard: u16,
+        collection: u32,
+        action: impl Into<Action>,
+    ) -> Command {
+        let action = action.into();
         self.requests += 1;
         let is_even = self.requests.is_multiple_of(2);
         let header = Header {
             id: RequestId::made_here(8, self.requests),
             class: if is_even { RequestClass::Internal } else { RequestClass::Client },
             issued_at_ms: self.now_ms,
-            fingerprint: operation.fingerprint(&shard.to_string()),
+            fingerprint: action.fingerprint(&shard.to_string()),
             shard: ShardId(shard),
             collection: CollectionId(collection),
         };
-        Command { header, action: operation.into() }
+        Command { header, action }
     }
 
     pub(super) fn send_to(&mut self, gid: u32, command: &Command) -> CommandResult {
-        self.group(gid).command(command.header, command.action.operation().unwrap().clone())
+        self.group(gid).command(command.header, command.action.clone())
     }
 
     /// Sends a command to the owner of its shard.
@@ -152,9 +159,9 @@ impl Cluster {
         &mut self,
         shard: u16,
         cid: u32,
-        operation: Operation,
+        action: impl Into<Action>,
     ) -> (Command, Outcome) {
-        let command = self.request(shard, cid, operation);
+        let command = self.request(shard, cid, action);
         let outcome = first(self.send(&command));
         (command, outcome)
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::action::Action;
 use api::service::{self, Range};
 use api::{
     ApplyError, CollectionId, Command, CommandResult, Content, Epoch, Fingerprint, GroupId, Header,
@@ -164,8 +165,8 @@ impl Harness {
     }
 
     /// Runs one command in an entry of its own.
-    pub(super) fn command(&mut self, header: Header, operation: Operation) -> CommandResult {
-        let mut results = self.apply(&commands(&[Command { header, action: operation.into() }]));
+    pub(super) fn command(&mut self, header: Header, action: impl Into<Action>) -> CommandResult {
+        let mut results = self.apply(&commands(&[Command { header, action: action.into() }]));
         assert_eq!(results.len(), 1);
         results.remove(0)
     }

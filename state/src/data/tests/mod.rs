@@ -1,6 +1,7 @@
 //! Tests of the data machine: golden scripts, model tests, and failure cases.
 
 mod cluster;
+mod coordination;
 mod crash;
 mod groups;
 mod harness;
