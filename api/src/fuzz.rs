@@ -3,6 +3,7 @@
 //! The binary formats are canonical: whatever decodes must encode to the same bytes again.
 
 mod auth;
+mod coordination;
 mod resharding;
 
 use bytes::Bytes;
@@ -64,7 +65,10 @@ fn meta_commands() -> Vec<Bytes> {
         MetaOperation::Change(Change::Register { member: member(3).1, replaces: Some(NodeId(1)) }),
         MetaOperation::Change(Change::Advance { group, node: NodeId(3), id: 2, to: None }),
     ];
-    let operations = operations.into_iter().chain(resharding::decisions());
+    let operations = operations
+        .into_iter()
+        .chain(resharding::decisions())
+        .chain(coordination::catalog_changes());
     operations
         .map(|operation| MetaCommand { header: Header::sample(), operation, actor: None }.encode())
         .chain(auth::meta_commands())
