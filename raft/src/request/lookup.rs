@@ -23,7 +23,9 @@ use crate::group::view::Cluster;
 use crate::node::Node;
 
 /// The largest reply. It holds the events of the largest revision, with old and new values.
-const REPLY_BYTES_MAX: usize = 3 * TXN_CHANGED_BYTES_MAX as usize;
+const REPLY_BYTES_MAX: usize = 256 << 20;
+
+const _: () = assert!(REPLY_BYTES_MAX as u64 >= 3 * TXN_CHANGED_BYTES_MAX);
 
 /// How long a replica waits for the next log entry before it responds anyway.
 const LONG_POLL: Duration = Duration::from_millis(500);

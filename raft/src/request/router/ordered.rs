@@ -74,7 +74,7 @@ impl Router {
         attempts: &mut Attempts,
     ) -> Result<Option<(Vec<Row>, bool, u64)>, RequestError> {
         let (revision, read) = (read.revision, Read::Rows(read));
-        match self.gather(cluster, target, target.shards(), &read, consistency, attempts).await? {
+        match self.gather(cluster, (target, target.shards()), &read, consistency, attempts).await? {
             Ok(mut replies) => Ok(Some(match replies.pop() {
                 Some(query::Reply {
                     found: query::Found::Rows { rows, more },

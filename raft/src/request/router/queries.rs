@@ -37,7 +37,7 @@ impl Router {
         consistency: Consistency,
     ) -> Result<Result<Vec<Reply>, QueryError>, RequestError> {
         let (cluster, attempts) = (&self.node.cluster()?, &mut self.attempts(call));
-        self.gather(cluster, target, shards, &read, consistency, attempts).await
+        self.gather(cluster, (target, shards), &read, consistency, attempts).await
     }
 
     /// Reads all shards of the collection `name`, following it if it is dropped and created again.
@@ -60,7 +60,7 @@ impl Router {
             let Some(target) = target else { return Ok(None) };
             let read = read(target.layout()).ok_or_else(|| target.needs_ordered())?;
             match self
-                .gather(cluster, target, target.shards(), &read, consistency, attempts)
+                .gather(cluster, (target, target.shards()), &read, consistency, attempts)
                 .await?
             {
                 Ok(replies) => return Ok(Some((target, replies))),
@@ -90,8 +90,7 @@ impl Router {
     pub(super) async fn gather(
         &self,
         cluster: &Cluster,
-        target: Target<'_>,
-        mut missing: ShardSet,
+        (target, mut missing): (Target<'_>, ShardSet),
         read: &Read,
         consistency: Consistency,
         attempts: &mut Attempts,
