@@ -90,7 +90,7 @@ impl<'t> PartitionReader<'t> {
     }
 
     /// Splits the number off the front of a system row's key.
-    pub(crate) fn split_number<'k>(self, key: &'k [u8]) -> Result<(u64, &'k [u8]), Fault> {
+    pub(crate) fn split_number(self, key: &[u8]) -> Result<(u64, &[u8]), Fault> {
         let (number, rest) = key.split_first_chunk().ok_or_else(|| self.corrupt("short key"))?;
         Ok((u64::from_be_bytes(*number), rest))
     }

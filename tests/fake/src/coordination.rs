@@ -104,6 +104,7 @@ impl Fake {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "a test sends only what it has scripted")]
 fn channel<T: Send + 'static>() -> (UnboundedSender<T>, BoxStream<'static, T>) {
     let (sender, mut receiver) = mpsc::unbounded_channel();
     (sender, stream::poll_fn(move |cx| receiver.poll_recv(cx)).chain(stream::pending()).boxed())

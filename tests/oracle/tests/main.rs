@@ -2,6 +2,7 @@
 
 mod anomalies;
 mod atomic;
+#[cfg(test)]
 mod coordination;
 mod exhaustive;
 mod format;
