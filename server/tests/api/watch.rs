@@ -151,9 +151,9 @@ async fn a_quiet_watch_outlives_the_timeouts_of_its_connection_but_not_a_drain()
 #[tokio::test]
 async fn a_watch_that_is_not_read_is_not_read_ahead_and_is_cut() {
     let node = start_with(|options| options.timeouts.stall = Duration::from_millis(500)).await;
-    let (fetched, mut count) = tokio::sync::mpsc::unbounded_channel();
+    let (fetched, mut count) = tokio::sync::mpsc::channel(128);
     let messages = futures::stream::repeat_with(move || {
-        fetched.send(()).unwrap();
+        fetched.try_send(()).unwrap();
         Ok(progress(&"1".repeat(1 << 19)))
     });
     node.fake.script.lock().watches.push_back(messages.boxed());
