@@ -17,6 +17,8 @@
 //! * [`change`] adds, drains and removes nodes, and [`topology`] checks the resulting placement.
 //! * [`reshard`] moves shards and changes groups throughout the run, while [`scan_checker`] checks
 //!   that no row is lost or duplicated.
+//! * [`coordination`] adds TTLs, transactions, watches, leases and locks to the workload, with auth
+//!   in some runs. [`backups`] are taken and verified meanwhile.
 //! * [`crash_case`] pairs each crash point with a [`scenario`] that reaches it, and [`crashes`]
 //!   runs all pairs against a build with failpoints.
 //!
@@ -34,10 +36,12 @@
 //!
 //! This crate uses only the binary under test and the client-facing types of its API.
 
+pub mod backups;
 pub mod change;
 pub mod client;
 pub mod clock;
 pub mod context;
+pub mod coordination;
 pub mod crash_case;
 pub mod crashes;
 pub mod evidence;

@@ -135,6 +135,12 @@ impl Plan {
         Self { seed, run, settings, load, clients, faults, slow }
     }
 
+    /// Whether the run enables auth, which odd seeds do.
+    #[must_use]
+    pub fn has_auth(&self) -> bool {
+        !self.seed.is_multiple_of(2)
+    }
+
     /// What a valid run must achieve: every planned fault, and enough operations.
     #[must_use]
     pub fn goal(&self) -> Goal {

@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 
 use api::ShardSet;
 use api::cluster::{AdminOp, GroupState, Map, Overview};
+use api::collection::Layout;
 use oracle::Tally;
+use oracle::coordination::workload::{HASHED, KEYS, ORDERED};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, IteratorRandom};
@@ -94,6 +96,12 @@ impl<'a> Resharder<'a> {
         Some(match self.rng.random_range(0..16) {
             0 => AdminOp::Unpin(ShardSet::ALL),
             1 if group.state == GroupState::Leaving => AdminOp::KeepGroup(group.gid),
+            2..5 => {
+                let key = KEYS.choose(&mut self.rng)?.as_bytes();
+                let shards =
+                    [Layout::Ordered.shard(ORDERED, key), Layout::Hashed.shard(HASHED, key)];
+                AdminOp::Pin { shards: ShardSet::from_iter(shards), to: group.gid }
+            }
             _ => {
                 let busy = self.testbed.context.key_pool.shards();
                 let shards = (0..PINNED_AT_ONCE).filter_map(|_| busy.iter().choose(&mut self.rng));

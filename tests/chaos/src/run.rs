@@ -15,13 +15,14 @@ use tests::replicas::{self, Replica};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::backups::Backups;
 use crate::client::Client;
 use crate::plan::{NODES, Plan, Planned};
 use crate::proxy::ProxyProcess;
 use crate::reshard::{self, Resharder};
 use crate::scan_checker::ScanChecker;
 use crate::testbed::Testbed;
-use crate::{search, topology};
+use crate::{coordination, search, topology};
 
 /// How long the bootstrap may take.
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -70,6 +71,9 @@ pub async fn run(
     let elapsed = testbed.wait_converged(BOOTSTRAP_TIMEOUT).await?;
     progress(&format!("bootstrapped in {elapsed:.1?}"));
     testbed.proxy.iter().for_each(ProxyProcess::open);
+    let token =
+        if plan.has_auth() { Some(coordination::enable_auth(testbed).await?) } else { None };
+    let mut backups = Backups::new(testbed, SmallRng::seed_from_u64(plan.seed ^ 0xbac));
     let mut clients = JoinSet::new();
     let mut rng = SmallRng::seed_from_u64(plan.seed ^ 0x5eed);
     let mut scan_checker = ScanChecker::write(testbed, SmallRng::from_rng(&mut rng)).await?;
@@ -79,12 +83,22 @@ pub async fn run(
     }
     let begin = plan.run.mul_f64(rng.random_range(0.0..0.5));
     clients.spawn(search::search(Arc::clone(&testbed.context), begin, rng));
-    tokio::select! {
-        () = inject_all(plan, testbed, &progress) => {}
-        never = resharder.run() => match never {},
-        never = scan_checker.run() => match never {},
+    let under_faults = async {
+        tokio::select! {
+            () = inject_all(plan, testbed, &progress) => {}
+            never = resharder.run() => match never {},
+            never = scan_checker.run() => match never {},
+            never = backups.run() => match never {},
+        }
+        heal(testbed, &mut clients, &progress).await;
+    };
+    tokio::join!(Box::pin(under_faults), coordination::run(plan, &testbed.context, token));
+    backups.finish().await;
+    if let Err(why) = testbed.wait_converged(HEAL_TIMEOUT).await {
+        testbed.context.violated(format!("the replicas did not converge after a backup: {why}"));
     }
     let mut seen = resharder.seen;
+    seen.add("backups", backups.completed);
     seen.add(SCANS.0, scan_checker.scans);
     for (what, seconds) in reshard::REQUIRED.into_iter().chain([SCANS]) {
         let (found, planned) = (seen.get(what), plan.run.as_secs() / seconds);
@@ -92,7 +106,6 @@ pub async fn run(
             testbed.context.violated(format!("{found} {what}, of {planned} planned"));
         }
     }
-    heal(testbed, &mut clients, &progress).await;
     finish(testbed, &progress).await;
     Ok((into_outcome(plan.seed, plan.goal(), testbed), seen))
 }

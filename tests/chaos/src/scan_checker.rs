@@ -7,9 +7,11 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
+use api::collection::Layout;
 use api::limits::SHARDS;
 use api::shard;
 use futures::future::try_join_all;
+use oracle::coordination::workload::ORDERED;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 use serde_json::Value;
@@ -95,7 +97,8 @@ impl Testbed {
         let listed = self.send_with_retry(&Command::list_collections()).await?.json();
         for name in list(&listed, "collections").filter_map(Value::as_str) {
             let keys = self.scan(by_keys(name)).await?;
-            rows.extend(keys.iter().map(|key| shard::of_key(name, key.as_bytes())));
+            let layout = if name == ORDERED { Layout::Ordered } else { Layout::Hashed };
+            rows.extend(keys.iter().map(|key| layout.shard(name, key.as_bytes())));
         }
         for node in self.members().map(|member| &member.node) {
             let output = binary::inspect(&node.data, &["verify", "-o", "json"]);

@@ -13,7 +13,7 @@ use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use tests::authority::{Authority, Leaf};
 use tests::node::Described;
-use tests::{Node, binary};
+use tests::{Client, Node, Protocol, Shown, binary};
 use tokio::time::sleep;
 
 use crate::clock::WallClock;
@@ -47,6 +47,8 @@ pub struct Testbed {
     pub(crate) resharding: tokio::sync::Mutex<()>,
     /// `cluster.replicas`.
     pub(crate) replicas: usize,
+    /// An operator's certificate.
+    operator: Shown,
     /// The newest overview that any node has reported.
     overview: Mutex<Overview>,
 }
@@ -112,7 +114,21 @@ impl Testbed {
         }
         let slow = plan.slow.map(|slow| slow.node);
         let (replicas, (resharding, overview)) = (plan.settings.replicas, Default::default());
-        Ok(Self { context, hosts, sandbox, proxy, slow, resharding, replicas, overview })
+        let leaf = Leaf { role: Some("admin"), ..Leaf::node("operator") };
+        let operator =
+            Shown { certificate: Some(authority.issue("operator", &leaf)), ..Shown::default() };
+        Ok(Self { context, hosts, sandbox, proxy, slow, resharding, replicas, operator, overview })
+    }
+
+    /// Returns a client of node `n` that has an operator's certificate.
+    #[must_use]
+    pub fn operator(&self, n: usize) -> Client {
+        Client::showing(
+            self.member(n).node.client.base(),
+            &self.context.ca,
+            Protocol::Http1,
+            &self.operator,
+        )
     }
 
     /// The nodes that take part.
