@@ -8,6 +8,8 @@
 //!
 //! * LOCK-1: a contender is told that it holds the lock only by a read that shows its own row first
 //!   in the queue. Its lease may have expired while it waited.
+//! * LOCK-2: a request that does not wait is decided by the queue at the revision at which it
+//!   joined. Otherwise a retry could get the lock while a slow first attempt leaves the queue.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,7 +23,7 @@ use api::query::{Found, Read};
 use api::row::{KeyRange, LeaseId, Lifetime, Row};
 use api::service::{
     Ack, Applied, Call, Granted, Holder, Holders, Leases, LockLease, LockName, LockRequest,
-    LockState, Locks, RequestError, Response, Transaction, Watch, WatchRequest,
+    LockState, Locks, RequestError, Response, Transacted, Transaction, Watch, WatchRequest,
 };
 use api::txn::{Compare, Operand, RangeRead, Relation, Txn, TxnOp};
 use api::watch::EventKind;
@@ -58,7 +60,7 @@ impl Locks for Control {
         };
         let joined = self.join(&steps, &request, lease.id).await;
         let joined = if is_new { joined.map_err(unknown)? } else { joined? };
-        self.acquire(&steps, &request, lease, joined).await.map_err(unknown)
+        self.acquire(&steps, &request, lease, &joined).await.map_err(unknown)
     }
 
     async fn unlock(
@@ -83,7 +85,7 @@ impl Locks for Control {
         lock: LockName,
     ) -> Result<Option<Holder>, RequestError> {
         let steps = Steps::new(call);
-        let Some(queue) = self.read_queue(&steps, &lock).await? else { return Ok(None) };
+        let Some(queue) = self.read_queue(&steps, &lock, None).await? else { return Ok(None) };
         self.read_holder(steps.read(), &lock, &queue).await
     }
 
@@ -93,13 +95,13 @@ impl Locks for Control {
 }
 
 impl Control {
-    /// Writes the contender's row unless it exists. Returns whether this request wrote it.
+    /// Writes the contender's row unless it exists. The transaction succeeds if it wrote the row.
     async fn join(
         &self,
         steps: &Steps,
         request: &LockRequest,
         lease: LeaseId,
-    ) -> Result<bool, RequestError> {
+    ) -> Result<Transacted, RequestError> {
         let (key, value) = (request.lock.key(lease), request.value.clone());
         let (range, relation) = (KeyRange::key(key.clone()), Relation::Equal);
         let operation = Operation::Put { key, value, condition: Condition::Always };
@@ -113,7 +115,7 @@ impl Control {
             otherwise: Vec::new(),
         };
         let txn = valid(&request.lock, txn);
-        Ok(transaction::run(&self.router, steps.write_step("join"), &txn).await?.succeeded)
+        transaction::run(&self.router, steps.write_step("join"), &txn).await
     }
 
     /// Waits for the contender's turn, or leaves the queue if it is not to wait.
@@ -122,7 +124,7 @@ impl Control {
         steps: &Steps,
         request: &LockRequest,
         lease: Granted,
-        joined: bool,
+        joined: &Transacted,
     ) -> Result<LockState, RequestError> {
         let (lock, key) = (&request.lock, request.lock.key(lease.id));
         let state =
@@ -130,10 +132,10 @@ impl Control {
         // The caller needs time to receive the response, and to renew its lease with the next call.
         let deadline = steps.started
             + (steps.call.timeout * 3 / 4).min(Duration::from_millis(lease.ttl_ms / 3));
-        let mut token = None;
+        let (mut token, mut revision) = (None, (!request.wait).then_some(joined.revision));
         loop {
             let queue = self
-                .read_queue(steps, lock)
+                .read_queue(steps, lock, revision)
                 .await?
                 .ok_or(RequestError::NoSuchLease { id: lease.id })?;
             let own = queue.contenders.iter().find(|(_, its)| *its == key).map(|(token, _)| *token);
@@ -141,6 +143,8 @@ impl Control {
             let ahead =
                 token.map(|token| queue.contenders.range(..(token, key.clone())).next_back());
             match ahead {
+                // Since the first attempt, the contender may have lost the lock again.
+                Some(None) if joined.replay && revision.is_some() => revision = None,
                 Some(None) => return Ok(state(token)),
                 Some(Some((_, predecessor))) if request.wait => {
                     let deleted = self.wait_for_delete(steps, lock, predecessor, queue.revision);
@@ -158,7 +162,7 @@ impl Control {
                 self.revoke_lease(steps.write_step("leave"), lock.collection.clone(), lease.id)
                     .await
             }
-            LockLease::Existing(_) if joined => {
+            LockLease::Existing(_) if joined.succeeded => {
                 self.unlock(steps.write_step("leave"), lock.clone(), lease.id).await
             }
             LockLease::Existing(_) => return Err(RequestError::Locked),
@@ -182,13 +186,14 @@ impl Control {
         sleep(RETRY_PAUSE).await;
     }
 
-    /// Reads a lock's queue. Returns `None` if the collection does not exist.
+    /// Reads a lock's queue, now or at `revision`. Returns `None` if the collection does not exist.
     pub(super) async fn read_queue(
         &self,
         steps: &Steps,
         lock: &LockName,
+        mut revision: Option<u64>,
     ) -> Result<Option<Queue>, RequestError> {
-        let (mut range, mut revision) = (KeyRange::prefix(lock.prefix()), None);
+        let mut range = KeyRange::prefix(lock.prefix());
         let (mut contenders, limit) =
             (BTreeSet::new(), limits::RANGE_ROWS_MAX.try_into().unwrap_or(u32::MAX));
         loop {

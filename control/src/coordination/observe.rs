@@ -31,7 +31,7 @@ pub(super) async fn open(
 ) -> Result<Holders, RequestError> {
     let steps = Steps::new(call);
     let missing = || RequestError::NoSuchCollection { name: lock.collection.clone() };
-    let queue = control.read_queue(&steps, &lock).await?.ok_or_else(missing)?;
+    let queue = control.read_queue(&steps, &lock, None).await?.ok_or_else(missing)?;
     let holder = control.read_holder(steps.read(), &lock, &queue).await?;
     let request = watch_request(&lock, KeyRange::prefix(lock.prefix()), queue.revision);
     let messages = control.watch(steps.read(), request).await?;

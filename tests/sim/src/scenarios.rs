@@ -17,6 +17,7 @@ pub mod elections;
 pub mod groups;
 pub mod joins;
 pub mod leaders;
+pub mod locks;
 pub mod losses;
 pub mod machine;
 pub mod members;
@@ -31,7 +32,7 @@ pub mod swaps;
 use crate::scenario::Scenario;
 
 /// All scenarios, by topic.
-pub static ALL: [&[Scenario]; 24] = [
+pub static ALL: [&[Scenario]; 25] = [
     &elections::ALL,
     &agreement::ALL,
     &backlog::ALL,
@@ -56,4 +57,5 @@ pub static ALL: [&[Scenario]; 24] = [
     &distances::ALL,
     &coordination::ALL,
     &cursors::ALL,
+    &locks::ALL,
 ];
