@@ -10,7 +10,7 @@ use rand::{RngExt, SeedableRng};
 use crate::changes::{self, Change};
 use crate::client::Load;
 use crate::distance::{DEFAULTS_UP_TO, Distance};
-use crate::faults::{self, Planned};
+use crate::faults::{self, Fault, Planned};
 use crate::node::{MAP_BYTES, Settings};
 
 /// The number of initial members in a random run.
@@ -131,8 +131,21 @@ impl Plan {
             // Shards need a group to move to. Fewer clients make up for the workload's CPU time.
             plan.settings.groups = plan.settings.groups.max(2);
             (plan.clients, plan.ops_min) = (2, plan.ops_min / 2);
+            if seed.is_multiple_of(2) {
+                plan.keep_most_clocks_right();
+            }
         }
         plan
+    }
+
+    /// Leaves a wrong clock to one node only, so that the times of TTLs can be checked.
+    fn keep_most_clocks_right(&mut self) {
+        let jumping = |it: &Planned| if let Fault::Clock(n, _) = it.fault { Some(n) } else { None };
+        let wrong = self.faults.iter().find_map(jumping).unwrap_or_default();
+        self.faults.retain(|planned| jumping(planned).is_none_or(|n| n == wrong));
+        for (_, skew_ms) in self.skews_ms.iter_mut().enumerate().filter(|(n, _)| *n != wrong) {
+            *skew_ms = 0;
+        }
     }
 
     /// Whether groups are added and removed. Other moves would then get in the way.
