@@ -59,7 +59,7 @@ pub fn check(log: &Log<'_>, skew_ms: Option<u64>) -> Vec<String> {
             Some((ttl_ns, put))
                 if slack_ns.is_some_and(|it| seen_ns + it < put.call_ns + ttl_ns) =>
             {
-                violations.push(format!("a row expired early, by {seen_ns} ns: {put}"));
+                violations.push(format!("a row expired early, as seen at {seen_ns} ns: {put}"));
             }
             Some(_) => {}
         }

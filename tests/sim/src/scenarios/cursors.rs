@@ -61,7 +61,7 @@ fn disabled_history(scene: &mut Scene<'_, '_>) -> Checked {
     is_compacted(&watch(scene, &key, Some(cursor))?)
 }
 
-/// Returns a key in the moving shard, a cursor far above that shard's sequence, and the other group.
+/// Returns a key in the moving shard, a cursor far above its sequence, and the other group.
 fn watch_in_a_busy_group(scene: &mut Scene<'_, '_>) -> Checked<(String, String, GroupId)> {
     let (meta, key) = (scene.meta(), moving_rows(WATCHED, "row", 1).concat());
     let busy = meta.owner(shard()).ok_or("the shard has no group")?;
