@@ -1,0 +1,144 @@
+//! The administrative roles of the in-memory node: topology, auth and monitoring.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use api::auth::audit::Record;
+use api::auth::{self, AuthStore, Changed, Enforcement, TokenId};
+use api::cluster::{AdminOp, Map, Moves, Overview, Plan};
+use api::metrics::Metrics;
+use api::service::{Admin, Auth, Call, Check, Monitor, RequestError};
+use api::snapshot::{Goal, SnapshotRequested};
+use api::status::{Diagnostics, GroupStatus, Status};
+use api::{GroupId, MetaOperation};
+use bytes::Bytes;
+
+use super::Fake;
+
+impl Admin for Fake {
+    /// Builds the plan from [`Self::known`], without changing it. `AddGroup` names its last group.
+    async fn administer(
+        &self,
+        call: Call,
+        op: AdminOp,
+        dry_run: bool,
+    ) -> Result<Plan, RequestError> {
+        let after = self.fault(call).await?;
+        let overview = self.status().cluster.unwrap_or_default();
+        let node_id = match &op {
+            AdminOp::Drain(name)
+            | AdminOp::Shrink(name)
+            | AdminOp::Undrain(name)
+            | AdminOp::Remove(name) => {
+                let absent = RequestError::NoSuchNode { name: name.clone(), nodes: vec![] };
+                Some(overview.node(name).ok_or(absent)?.node_id)
+            }
+            _ => None,
+        };
+        let group = match op {
+            AdminOp::AddGroup { .. } => overview.groups.last().map(|group| group.gid),
+            AdminOp::RemoveGroup { gid, .. }
+            | AdminOp::KeepGroup(gid)
+            | AdminOp::Pin { to: gid, .. } => Some(gid),
+            _ => None,
+        };
+        self.admin_ops.lock().push((op, dry_run));
+        let Overview { version, steps, config, transfers, handovers, .. } = overview;
+        let plan = Plan { version, dry_run, node_id, steps, config, group, transfers, handovers };
+        after.map_or(Ok(plan), Err)
+    }
+
+    async fn map(&self, call: Call, number: Option<u64>) -> Result<Map, RequestError> {
+        self.fault(call).await?;
+        let map = self.map.lock().clone();
+        match number.filter(|number| *number != map.number) {
+            Some(number) => {
+                Err(RequestError::NoSuchMap { number, oldest: map.number, latest: map.number })
+            }
+            None => Ok(map),
+        }
+    }
+
+    async fn moves(&self, call: Call) -> Result<Moves, RequestError> {
+        self.fault(call).await?;
+        Ok(self.moves.lock().clone())
+    }
+
+    fn request_snapshots(&self) -> Result<SnapshotRequested, RequestError> {
+        self.snapshot_requests.fetch_add(1, Ordering::SeqCst);
+        if let Some(failure) = self.snapshot_error.lock().clone() {
+            return Err(failure);
+        }
+        let Status { node, groups, .. } = self.status();
+        let goal = |group: &GroupStatus| Goal { gid: group.gid, index: group.applied };
+        Ok(SnapshotRequested { node, groups: groups.iter().map(goal).collect() })
+    }
+
+    async fn start_backup(&self, _: Call, _: u8) -> Result<api::backup::Backup, RequestError> {
+        Err(RequestError::NoGroups)
+    }
+
+    async fn read_backup(
+        &self,
+        _: api::backup::BackupId,
+        _: api::backup::Spool,
+        _: u64,
+    ) -> Result<Bytes, RequestError> {
+        Err(RequestError::NoGroups)
+    }
+
+    async fn release_backup(&self, _: api::backup::BackupId) {}
+}
+
+impl Auth for Fake {
+    async fn change_auth(&self, call: Call, change: auth::Change) -> Result<Changed, RequestError> {
+        self.fault(call.clone()).await?;
+        self.grant(&change).map_err(|verdict| change.to_error(verdict))?;
+        let (mut audit, actor) = (self.audit.lock(), Arc::unwrap_or_clone(call.actor.unwrap()));
+        let (when, operation) = ((audit.len() as u64 + 1, 0), MetaOperation::Auth(change));
+        audit.push(Record::new(when, actor, (&operation, GroupId(0)), &<_>::default()));
+        let unconfirmed = self.unconfirmed.lock().clone();
+        Ok(Changed { version: self.auth.lock().version(), unconfirmed })
+    }
+
+    async fn auth_store(&self, call: Call) -> Result<Arc<AuthStore>, RequestError> {
+        self.fault(call).await?;
+        Ok(self.auth.lock().clone())
+    }
+
+    /// Returns pages of two records.
+    async fn audit(&self, call: Call, after: u64) -> Result<Vec<Record>, RequestError> {
+        self.fault(call).await?;
+        Ok(self.audit.lock().iter().filter(|it| it.number > after).take(2).cloned().collect())
+    }
+
+    fn enforcement(&self) -> Enforcement {
+        let auth = self.auth.lock().clone();
+        let own = auth.switch.map(|_| Enforcement::On { auth, may_be_old: false });
+        self.enforcement.lock().clone().or(own).unwrap_or(Enforcement::Off)
+    }
+
+    fn record_use(&self, token: TokenId) {
+        self.grant(&auth::Change::Used([token].into())).unwrap();
+    }
+}
+
+impl Monitor for Fake {
+    fn status(&self) -> Status {
+        let alone =
+            || Status { node: "n1".to_owned(), node_id: 1, ready: true, ..Status::default() };
+        self.known.lock().clone().unwrap_or_else(alone)
+    }
+
+    fn diagnostics(&self) -> Diagnostics {
+        self.diagnostics.lock().clone()
+    }
+
+    fn readiness(&self) -> Vec<Check> {
+        vec![Check { name: "storage", failure: self.unready.lock().clone() }]
+    }
+
+    fn metrics(&self) -> Metrics {
+        self.metrics.lock().clone()
+    }
+}
