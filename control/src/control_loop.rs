@@ -97,8 +97,8 @@ impl ControlLoop {
         Self { events: Events::View(cluster.subscribe()), ..Self::every(NODE_POLL_INTERVAL) }
     }
 
-    /// A loop that runs on every replica at this interval, and ends when the group stops. While it is
-    /// parked, it runs only after the state or the leader has changed.
+    /// A loop that runs on every replica at this interval, and ends when the group stops. While it
+    /// is parked, it runs only after the state or the leader has changed.
     pub(crate) fn on_apply(group: &Group, interval: Duration) -> Self {
         let (applied, leadership) = (group.applied.clone(), group.leadership.clone());
         Self {

@@ -1,8 +1,8 @@
 //! A compact binary encoding for plain data types, built on [`codec`](crate::codec).
 //!
 //! A struct is its fields in the listed order. An enum is a one-byte tag and the variant's fields.
-//! An option has a flag byte, and a list has its length. These encodings are stored, so the tags and
-//! the field order that a type declares must never change.
+//! An option has a flag byte, and a list has its length. These encodings are stored, so the tags
+//! and the field order that a type declares must never change.
 
 use bytes::{BufMut, Bytes, BytesMut};
 

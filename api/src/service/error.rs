@@ -159,7 +159,10 @@ pub enum RequestError {
         collection: String,
     },
     /// The collection exists, and has another layout than the one requested.
-    #[error("{collection:?} exists with the {} layout, and a layout cannot be changed", layout.name())]
+    #[error(
+        "{collection:?} exists with the {} layout, and a layout cannot be changed",
+        layout.name()
+    )]
     LayoutMismatch {
         /// The collection's name.
         collection: String,

@@ -11,8 +11,8 @@ use crate::watch::Event;
 
 /// Streams the changes of a collection.
 ///
-/// Every change arrives exactly once. In an ordered collection, changes arrive in the order of their
-/// revisions, and in a hashed one in order for each key.
+/// Every change arrives exactly once. In an ordered collection, changes arrive in the order of
+/// their revisions, and in a hashed one in order for each key.
 pub trait Watch {
     /// Opens a watch. The call's timeout applies only to opening it.
     fn watch(&self, call: Call, request: WatchRequest) -> impl Response<WatchStream>;

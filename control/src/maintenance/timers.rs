@@ -1,8 +1,8 @@
 //! Times each lease's last renewal with this process's monotonic clock.
 //!
 //! A timer starts when this replica sees the renewal applied, which is after it was sent. So it can
-//! only measure less time than has passed, whatever wall clocks do. Every replica keeps timers, so a
-//! new leader continues with its own, and elections cannot keep a lease alive.
+//! only measure less time than has passed, whatever wall clocks do. Every replica keeps timers, so
+//! a new leader continues with its own, and elections cannot keep a lease alive.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -48,7 +48,8 @@ impl Timers {
         Vec::from_iter(gone).into_iter().for_each(|key| self.remove(key));
     }
 
-    /// The timers that had fired by `now`, each with its renewal id and the milliseconds that it ran.
+    /// The timers that had fired by `now`, each with its renewal id and the milliseconds that it
+    /// ran.
     pub(super) fn fired(&self, now: Instant) -> impl Iterator<Item = (LeaseKey, u64, u64)> {
         let fired = self.by_deadline.iter().take_while(move |(deadline, _)| *deadline <= now);
         fired.filter_map(move |(_, key)| {

@@ -2,7 +2,8 @@
 //!
 //! A pinned shard goes to its group. The other shards are spread over the groups that are not
 //! leaving, with as few moves as possible, until the groups' shard counts differ by at most one.
-//! The shard of an ordered collection may be far larger than the others, so it moves last and alone.
+//! The shard of an ordered collection may be far larger than the others, so it moves last and
+//! alone.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

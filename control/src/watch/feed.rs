@@ -36,7 +36,9 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The feeds of one node. The map's lock is taken before a feed's.
 #[derive(Default)]
-pub(crate) struct Feeds(Mutex<BTreeMap<(GroupId, CollectionId), Arc<Mutex<Feed>>>>);
+pub(crate) struct Feeds(Mutex<BTreeMap<FeedKey, Arc<Mutex<Feed>>>>);
+
+type FeedKey = (GroupId, CollectionId);
 
 struct Feed {
     /// How far it has read.
@@ -111,12 +113,7 @@ pub(super) fn read_deadline(node: &Node) -> Instant {
     Instant::now() + READ_TIMEOUT + 6 * node.peers.round_trips().cluster
 }
 
-async fn run(
-    node: Arc<Node>,
-    feeds: Arc<Feeds>,
-    key: (GroupId, CollectionId),
-    feed: Arc<Mutex<Feed>>,
-) {
+async fn run(node: Arc<Node>, feeds: Arc<Feeds>, key: FeedKey, feed: Arc<Mutex<Feed>>) {
     let (gid, collection) = key;
     let mut applied = None;
     loop {

@@ -1,9 +1,10 @@
 //! Streams the changes of a collection to watchers.
 //!
 //! The state machine knows no watchers. A watcher is a position in each shard's history, and pulls
-//! what follows it. It has one [`lane`] for each group that owns some of its shards. A lane that has
-//! caught up subscribes to the node's [`feed`] for that group and collection, which reads each change
-//! once for all subscribers. A lane that falls behind reads the state itself, a page at a time.
+//! what follows it. It has one [`lane`] for each group that owns some of its shards. A lane that
+//! has caught up subscribes to the node's [`feed`] for that group and collection, which reads each
+//! change once for all subscribers. A lane that falls behind reads the state itself, a page at a
+//! time.
 //!
 //! # Invariants
 //!
@@ -221,8 +222,8 @@ impl Watcher {
         }
     }
 
-    /// Replaces the lanes when shards have moved. Whatever the old ones had read but not returned is
-    /// read again.
+    /// Replaces the lanes when shards have moved. Whatever the old ones had read but not returned
+    /// is read again.
     fn follow_map(&mut self) -> Result<(), RequestError> {
         let meta = self.subject.node.cluster()?.meta()?;
         if Arc::ptr_eq(&meta.shards, &self.owners) {

@@ -79,7 +79,8 @@ pub struct Node {
     pub scans: Arc<Semaphore>,
     /// Limits concurrent scans on behalf of other nodes, which wait for a permit.
     pub(crate) scans_for_peers: Arc<Semaphore>,
-    /// Limits concurrent queries of history, leases and ordered collections, which wait for a permit.
+    /// Limits concurrent queries of history, leases and ordered collections, which wait for a
+    /// permit.
     pub(crate) queries: Arc<Semaphore>,
     pub(crate) stop: CancellationToken,
     pub(crate) tasks: TaskTracker,

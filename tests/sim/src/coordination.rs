@@ -3,7 +3,7 @@
 //! All of its clients share one simulated host. Each request has a connection of its own to a
 //! random node, where [`service`] performs it.
 
-pub mod service;
+pub mod adapter;
 
 use std::cell::RefCell;
 use std::io;
@@ -24,7 +24,7 @@ use rand::{RngExt, SeedableRng};
 use tokio::sync::oneshot::{self, Receiver};
 use tokio::time::{sleep, timeout};
 
-use self::service::Envelope;
+use self::adapter::Envelope;
 use crate::client::{Stage, now_ns};
 use crate::faults::Fault;
 use crate::frontend;

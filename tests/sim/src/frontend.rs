@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use turmoil::net::{TcpListener, TcpStream};
 
-use crate::coordination::service::{self, Envelope};
+use crate::coordination::adapter::{self, Envelope};
 use crate::node::CLIENT_PORT;
 
 const FRAME_BYTES_MAX: usize = 4 << 20;
@@ -71,7 +71,7 @@ async fn serve_connection(mut stream: TcpStream, control: &Arc<Control>) -> io::
             }
             Frame::Coordination(envelope) => {
                 let reply =
-                    tokio::spawn(async move { service::perform(&*control, envelope).await });
+                    tokio::spawn(async move { adapter::perform(&*control, envelope).await });
                 write(&mut stream, &reply.await.map_err(io::Error::other)?).await?;
             }
         }

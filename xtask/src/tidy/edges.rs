@@ -79,7 +79,7 @@ const CRATES: [Crate; 26] = [
     Crate { name: "oracle", uses: &[], tests_use: &[] },
     Crate {
         name: "sim",
-        uses: &["api", "control", "disk", "oracle", "raft", "state", "wal"],
+        uses: &["api", "backup", "control", "disk", "oracle", "raft", "state", "wal"],
         tests_use: &[],
     },
     Crate {
@@ -87,7 +87,11 @@ const CRATES: [Crate; 26] = [
         uses: &["api", "client", "disk", "raft", "server", "state", "wal"],
         tests_use: &[],
     },
-    Crate { name: "chaos", uses: &["api", "oracle", "failpoints", "tests"], tests_use: &[] },
+    Crate {
+        name: "chaos",
+        uses: &["api", "backup", "oracle", "failpoints", "tests"],
+        tests_use: &[],
+    },
     Crate { name: "bench", uses: &["api", "load", "client", "disk", "tests"], tests_use: &[] },
     Crate { name: "xtask", uses: &[], tests_use: &[] },
 ];

@@ -22,7 +22,7 @@ pub enum InvalidTxn {
     #[error("a transaction has at most {TXN_BYTES_MAX} bytes of keys and values")]
     TooLarge,
     /// One of its branches could write a key twice, or write and delete it.
-    #[error("the transaction changes the key {:?} twice in one branch", String::from_utf8_lossy(.0))]
+    #[error("one branch changes the key {:?} twice", String::from_utf8_lossy(.0))]
     DuplicateKey(Bytes),
     /// A key is empty or too long.
     #[error("a key has 1 to {KEY_BYTES_MAX} bytes")]

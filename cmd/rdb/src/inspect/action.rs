@@ -18,7 +18,8 @@ pub(super) fn describe(action: &Action) -> String {
             format!(" {key}{value}{lifetime}{}", layout(*ordered))
         }
         Action::Txn(txn) => {
-            let (compare, then, otherwise) = (txn.compare.len(), txn.then.len(), txn.otherwise.len());
+            let (then, otherwise) = (txn.then.len(), txn.otherwise.len());
+            let compare = txn.compare.len();
             format!(": {compare} compare, {then} then, {otherwise} else")
         }
         Action::Lease(LeaseOp::Grant { id, ttl_ms, .. }) => {

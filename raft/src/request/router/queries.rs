@@ -1,5 +1,6 @@
 //! Runs a query on all shards of a collection, wherever they are, retrying until its deadline.
 
+use futures::FutureExt;
 use futures::future::join_all;
 
 use api::action::Maintenance;
@@ -109,7 +110,7 @@ impl Router {
             let deadline = attempts.deadline;
             let send = |(&gid, &shards): (&GroupId, &ShardSet)| {
                 let query = Query { collection: target.id, shards, read: read.clone() };
-                async move { (gid, lookup::send(&self.node, gid, query, freshness, deadline).await) }
+                lookup::send(&self.node, gid, query, freshness, deadline).map(move |it| (gid, it))
             };
             let (mut failed, mut is_unopened) = (None, false);
             for (gid, result) in join_all(Vec::from_iter(owners.iter().map(send))).await {

@@ -6,9 +6,9 @@
 //!
 //! * A write that leaves an absent row absent runs there, and its outcome is remembered (U6). It
 //!   takes effect at the meta read that found no collection.
-//! * A command that would create the collection is sent as a probe, without an issue time. The group
-//!   replays or rejects a known id, and never runs the probe. The collection is created only for a
-//!   new id (U7).
+//! * A command that would create the collection is sent as a probe, without an issue time. The
+//!   group replays or rejects a known id, and never runs the probe. The collection is created only
+//!   for a new id (U7).
 
 use bytes::Bytes;
 
