@@ -122,11 +122,12 @@ fn quoted(cell: &str) -> Vec<String> {
     cell.split('`').skip(1).step_by(2).map(str::to_owned).collect()
 }
 
-/// One to three capitals, then digits.
+/// Whether the text is an id such as `K2` or `TTL-1`.
 fn is_id(text: &str) -> bool {
-    let digits = text.trim_start_matches(|c: char| c.is_ascii_uppercase());
-    let capitals = text.len() - digits.len();
-    (1..=3).contains(&capitals) && !digits.is_empty() && digits.chars().all(|c| c.is_ascii_digit())
+    let rest = text.trim_start_matches(|c: char| c.is_ascii_uppercase());
+    let (capitals, digits) = (text.len() - rest.len(), rest.trim_start_matches('-'));
+    let has_family = capitals > 0 && (capitals <= 3 || rest.starts_with('-'));
+    has_family && !digits.is_empty() && digits.chars().all(|c| c.is_ascii_digit())
 }
 
 #[cfg(test)]
