@@ -48,7 +48,7 @@ pub async fn verify_load(compose: &Compose, load: Workload, failures_max: usize)
     assert!(failed.len() <= failures_max, "{share}, last {}", ledger.last_failure());
     assert!(sent > 500, "too little happened: {sent} requests");
     compose.wait_whole().await;
-    ledger.judge(&[compose.client(Protocol::Http2)]).await;
+    ledger.verify(&[compose.client(Protocol::Http2)]).await;
 }
 
 /// Checks that no request fails when nodes, including leaders, are killed or stopped.

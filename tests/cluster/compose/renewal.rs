@@ -74,7 +74,7 @@ async fn finish(compose: &Compose, load: Workload) {
     let (sent, failed) = ledger.solos();
     let why = ledger.last_failure();
     assert!(failed.is_empty(), "{} of {sent} failed: {failed:?}, {why}", failed.len());
-    ledger.judge(&[compose.client(Protocol::Http2)]).await;
+    ledger.verify(&[compose.client(Protocol::Http2)]).await;
 }
 
 /// Returns the serial number of the certificate that the proxy presents.

@@ -156,7 +156,7 @@ impl Case {
     /// Describes how the result differs from the expected outcome, if it does. `outer` and `inner`
     /// say whether the two rows exist.
     #[must_use]
-    pub fn judge(
+    pub fn verify(
         &self,
         expected: Outcome,
         came: &Came,
@@ -345,7 +345,8 @@ mod tests {
         let file = "== a\nboth: either\n| x\n";
         let case = parse(file).remove(0);
         let came = |statuses: &[u16]| Came { statuses: statuses.to_vec(), unread: String::new() };
-        let wrong = |came: &Came, outer, inner| case.judge(case.node, came, outer, inner).is_some();
+        let wrong =
+            |came: &Came, outer, inner| case.verify(case.node, came, outer, inner).is_some();
         assert!(!wrong(&came(&[200]), true, false));
         assert!(!wrong(&came(&[200, 400]), true, false));
         assert!(!wrong(&came(&[400]), false, false));

@@ -204,7 +204,7 @@ impl Ledger {
     /// # Panics
     ///
     /// If anything does not hold.
-    pub async fn judge(&self, clients: &[Client]) -> CheckSummary {
+    pub async fn verify(&self, clients: &[Client]) -> CheckSummary {
         let (appends, solos) = {
             let book = self.book();
             (book.appends.clone(), book.solos.clone())
@@ -265,15 +265,15 @@ impl Ledger {
         let shown = broken.iter().take(BROKEN_SHOWN).cloned().collect::<Vec<_>>().join("\n");
         assert!(broken.is_empty(), "{} violations, among them:\n{shown}", broken.len());
         let sent = || book.appends.values().flatten();
-        let judged = CheckSummary {
+        let summary = CheckSummary {
             acknowledged: sent().filter(|(_, acknowledged)| **acknowledged).count(),
             unknown: sent().filter(|(_, acknowledged)| !**acknowledged).count(),
             refused: book.solos.values().filter(|effect| **effect == Effect::None).count(),
             reads: book.reads,
             retries: book.retries,
         };
-        eprintln!("ledger of {}: {judged:?}", self.collection);
-        judged
+        eprintln!("ledger of {}: {summary:?}", self.collection);
+        summary
     }
 
     async fn value(&self, client: &Client, key: &str) -> String {

@@ -49,7 +49,7 @@ async fn any_two_nodes_then_all_five_killed_under_load_lose_and_repeat_nothing()
     eprintln!("all five: whole after {:?}", start.elapsed());
     load.wait_acknowledged(200, PROGRESS_MAX).await;
     let ledger = load.finish().await;
-    let checked = ledger.judge(&cluster.clients()).await;
+    let checked = ledger.verify(&cluster.clients()).await;
     assert!(checked.acknowledged > 1000, "too little happened: {checked:?}");
     assert!(checked.reads > 100, "too little was read: {checked:?}");
     cluster.wait_caught_up(READY_MAX).await;
@@ -83,7 +83,7 @@ async fn writes_flow_again_soon_after_a_leader_is_killed_under_64_writers() {
     }
     assert!(second_ballots <= 1, "{second_ballots} elections took longer than {GAP_MAX:?}");
     let ledger = load.finish().await;
-    ledger.judge(&cluster.clients()).await;
+    ledger.verify(&cluster.clients()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -107,7 +107,7 @@ async fn a_node_killed_again_and_again_while_it_starts_recovers() {
     node.wait_ready(READY_MAX).await;
     let ledger = load.finish().await;
     cluster.wait_caught_up(READY_MAX).await;
-    ledger.judge(&cluster.clients()).await;
+    ledger.verify(&cluster.clients()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -130,7 +130,7 @@ async fn a_rolling_restart_loses_nothing_and_stops_cleanly() {
     let gaps = load.ledger().longest_gaps(start);
     eprintln!("rolling restart: longest gap by group {gaps:?}");
     let ledger = load.finish().await;
-    ledger.judge(&cluster.clients()).await;
+    ledger.verify(&cluster.clients()).await;
     // The bound allows for other clusters on this machine. A leadership transfer is far faster.
     assert!(gaps.values().all(|gap| *gap <= 2 * GAP_MAX), "{gaps:?}");
 }

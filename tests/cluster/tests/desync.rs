@@ -98,7 +98,7 @@ async fn wrong(
         let row = case.row(endpoint);
         let outer = is_there(reader, OUTER, &row).await;
         let inner = is_there(reader, INNER, &row).await;
-        wrong.extend(case.judge(expected, &came, outer, inner));
+        wrong.extend(case.verify(expected, &came, outer, inner));
     }
     wrong
 }

@@ -52,8 +52,8 @@ async fn clients_that_give_up_leave_nothing_hanging_and_nothing_half_done() {
     }
     load.wait_acknowledged(200, PROGRESS_MAX).await;
     let ledger = load.finish().await;
-    ledger.judge(&cluster.clients()).await;
-    let checked = abandoned.judge(&cluster.clients()).await;
+    ledger.verify(&cluster.clients()).await;
+    let checked = abandoned.verify(&cluster.clients()).await;
     assert_eq!(checked.acknowledged, 0);
     for (node, before) in cluster.nodes.iter().zip(before) {
         is_clean(node, &before).await;

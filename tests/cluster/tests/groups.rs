@@ -150,7 +150,7 @@ async fn writes_retries_and_scans_go_on_while_groups_change_and_all_survives_a_r
     assert_rejected(&cluster, "group keep 1", NOT_FOUND);
     assert_eq!(append(&cluster.node(4).client, "first", true).await, versions);
     scans_see(&cluster.node(4).client, ROWS).await;
-    ledger.judge(&cluster.clients()).await;
+    ledger.verify(&cluster.clients()).await;
     replicas::compare(&cluster).await;
 }
 

@@ -149,7 +149,7 @@ async fn t28_a_directory_of_another_cluster_is_rejected() {
     assert_eq!(ended.code, REFUSED, "{}", ended.output);
     assert!(ended.output.contains("cluster"), "{}", ended.output);
     load.wait_acknowledged(50, PROGRESS_MAX).await;
-    load.finish().await.judge(&cluster.clients_but(4)).await;
+    load.finish().await.verify(&cluster.clients_but(4)).await;
     for other in cluster.running() {
         assert_eq!(other.client.overview().await.unwrap().version, before.version);
         let found = other.client.ok(&Command::get("rows", "of the first cluster")).await;

@@ -74,7 +74,7 @@ async fn t24_a_dead_node_is_replaced_and_deletes_its_lost_replicas_when_it_retur
     deletes_its_rows(dead).await;
     cluster.wait_overview("a spare", |overview| state(overview, dead) == NodeState::Spare).await;
     assert_eq!(cluster.wait_at_rest().await.removed, []);
-    load.finish().await.judge(&cluster.clients()).await;
+    load.finish().await.verify(&cluster.clients()).await;
     replicas::compare(&cluster).await;
 }
 
@@ -127,7 +127,7 @@ async fn t30_a_removed_node_ends_deletes_nothing_and_does_not_come_back_from_a_c
         assert_eq!(stored(node), [0, 1, 2]);
     }
     left.iter().for_each(|node| node.start());
-    ledger.judge(&left.iter().map(|node| node.client.clone()).collect::<Vec<_>>()).await;
+    ledger.verify(&left.iter().map(|node| node.client.clone()).collect::<Vec<_>>()).await;
 }
 
 /// Starts a removed node, and asserts that it reports its removal, exits, and keeps these groups.
@@ -213,5 +213,5 @@ async fn a_node_that_joined_rebuilds_a_state_and_gives_its_replicas_back() {
     cluster.order(AdminOp::Undrain(seed.name.clone())).await;
     cluster.order(AdminOp::Drain(joined.name.clone())).await;
     assert_eq!(state(&cluster.wait_at_rest().await, seed), NodeState::Active);
-    ledger.judge(&cluster.clients()).await;
+    ledger.verify(&cluster.clients()).await;
 }

@@ -28,7 +28,7 @@ async fn a_paused_leader_that_wakes_shows_nothing_old_and_acknowledges_nothing_f
         load.wait_acknowledged(300, PROGRESS_MAX).await;
         cluster.wait_settled().await;
         let ledger = load.finish().await;
-        let checked = ledger.judge(&cluster.clients()).await;
+        let checked = ledger.verify(&cluster.clients()).await;
         assert!(checked.reads > 50, "too little was read: {checked:?}");
         cluster.wait_caught_up(PROGRESS_MAX).await;
     }
@@ -53,7 +53,7 @@ async fn a_paused_follower_costs_no_election_and_no_write() {
         load.wait_acknowledged(100, PROGRESS_MAX).await;
     }
     let ledger = load.finish().await;
-    ledger.judge(&cluster.clients()).await;
+    ledger.verify(&cluster.clients()).await;
     cluster.wait_caught_up(PROGRESS_MAX).await;
     assert_eq!(self::terms(&cluster).await, terms, "there was an election");
 }

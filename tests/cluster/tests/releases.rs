@@ -168,8 +168,8 @@ async fn rolling_upgrade(
         load.wait_acknowledged(100, PROGRESS_MAX).await;
         let (ledger, proxied) = (load.finish().await, proxied.finish().await);
         assert!(proxied.solos().1.is_empty(), "through the proxy: {}", proxied.last_failure());
-        proxied.judge(&cluster.clients()).await;
-        ledger.judge(&cluster.clients()).await;
+        proxied.verify(&cluster.clients()).await;
+        ledger.verify(&cluster.clients()).await;
         quoted_keys_run_once(&cluster, "new-first", 0).await;
         quoted_keys_run_once(&cluster, "old-first", 4).await;
         compare(&cluster).await;
@@ -311,7 +311,7 @@ async fn a_dead_old_node_is_removed_with_the_raise_once_no_other_old_one_is_left
     has_voters(&cluster, 3).await;
     let ended = dead.run_to_end(&[], READY_MAX).await;
     assert_eq!(ended.code, Some(23), "upgraded too late: {}", ended.output);
-    load.finish().await.judge(&cluster.clients_but(dead.index)).await;
+    load.finish().await.verify(&cluster.clients_but(dead.index)).await;
     compare(&cluster).await;
 }
 
@@ -327,7 +327,7 @@ async fn the_last_old_node_heals_when_it_comes_back_wiped_and_upgraded() {
     wiped.start();
     assert_eq!(wiped.wait_id(READY_MAX).await, 4);
     has_voters(&cluster, 3).await;
-    load.finish().await.judge(&cluster.clients()).await;
+    load.finish().await.verify(&cluster.clients()).await;
     compare(&cluster).await;
 }
 

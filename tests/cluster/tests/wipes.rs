@@ -55,7 +55,7 @@ async fn t25_a_wiped_leader_gets_a_new_id_and_replaces_its_old_one_in_every_grou
     }
     assert_eq!(wiped.status().await.unwrap().cluster_id, cluster.cluster_id);
     load.wait_acknowledged(50, READY_MAX).await;
-    load.finish().await.judge(&cluster.clients()).await;
+    load.finish().await.verify(&cluster.clients()).await;
     replicas::compare(&cluster).await;
 
     wiped.kill();
@@ -127,7 +127,7 @@ async fn t26_three_wiped_nodes_of_five_found_nothing_and_heal_when_one_is_restor
     for gid in cluster.groups() {
         assert_eq!(cluster.voters(gid).await.len(), 5, "group {gid}");
     }
-    ledger.judge(&cluster.clients()).await;
+    ledger.verify(&cluster.clients()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -178,6 +178,6 @@ async fn t26_the_wiped_first_node_of_a_grown_cluster_rejoins_though_it_is_its_on
     assert_eq!(first.status().await.unwrap().cluster_id, cluster.cluster_id);
     cluster.wait_at_rest().await;
     assert_eq!(cluster.voters(1).await.len(), 3);
-    load.finish().await.judge(&cluster.clients()).await;
-    grown.judge(&cluster.clients()).await;
+    load.finish().await.verify(&cluster.clients()).await;
+    grown.verify(&cluster.clients()).await;
 }

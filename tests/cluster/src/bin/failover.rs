@@ -73,7 +73,7 @@ async fn main() {
         leader.start_ready(READY_MAX).await;
         cluster.wait_caught_up(READY_MAX).await;
         let ledger = load.finish().await;
-        ledger.judge(&cluster.clients()).await;
+        ledger.verify(&cluster.clients()).await;
     }
     println!("the disk itself stalled for {stalled:.3?} at most");
     print_gaps("groups that lost their leader", affected);
