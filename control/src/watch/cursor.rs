@@ -67,6 +67,12 @@ impl CursorFormat {
     }
 }
 
+/// Fails if the text is not a cursor of any collection.
+pub(super) fn check_syntax(cursor: &str) -> Result<(), RequestError> {
+    let is_cursor = cursor.parse::<u64>().is_ok() || unpack(cursor).is_some();
+    is_cursor.then_some(()).ok_or(RequestError::BadCursor)
+}
+
 fn unpack(cursor: &str) -> Option<(u64, Positions)> {
     let mut reader =
         Reader::new(URL_SAFE_NO_PAD.decode(cursor.strip_prefix(HASHED_MARK)?).ok()?.into());

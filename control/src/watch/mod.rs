@@ -73,6 +73,7 @@ struct Watcher {
 impl Watch for Control {
     async fn watch(&self, call: Call, request: WatchRequest) -> Result<WatchStream, RequestError> {
         let (cluster, steps) = (self.node.cluster()?, Steps::new(call));
+        request.cursor.as_deref().map_or(Ok(()), cursor::check_syntax)?;
         let target = self.watchable(&steps, &request).await?;
         let key = request.range.as_key();
         let shards = key.map_or(target.shards(), |key| ShardSet::from_iter([target.shard(key)]));
