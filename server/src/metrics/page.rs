@@ -21,12 +21,12 @@ pub(super) fn write<S: Service>(state: &ServerState<S>, format: Format) -> Strin
     let mut page = Exposition::new(format);
     of_node(&mut page, state);
     of_requests(&mut page, state, &metrics);
+    let diagnostics = state.service.diagnostics();
+    page.family(&metric::SHORT_HISTORIES).sample(&[], diagnostics.short_histories.len());
     of_auth(&mut page, state);
     of_connections(&mut page, &state.counters);
     of_certificates(&mut page, state);
     of_cluster(&mut page, &state.service.status());
-    let diagnostics = state.service.diagnostics();
-    page.family(&metric::SHORT_HISTORIES).sample(&[], diagnostics.short_histories.len());
     of_peers(&mut page, &metrics, &diagnostics);
     of_consensus(&mut page, &metrics);
     of_storage(&mut page, &metrics);
