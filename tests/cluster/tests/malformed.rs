@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use api::limits::KEY_BYTES_MAX;
 use futures::future::join_all;
 use tests::deadline::until;
 use tests::raw::{Raw, Silence, request, tcp};
@@ -54,7 +55,7 @@ fn nonsense() -> Vec<Vec<u8>> {
     let deep = |open: &str, close: &str| [open.repeat(20_000), close.repeat(20_000)].concat();
     let nested = format!(r#"{{"action":"put","x":{},"payload":null}}"#, deep("[", "]"));
     let put = |payload: &str| format!(r#"{{"action":"put","payload":{payload}}}"#).into_bytes();
-    let key = "k".repeat(481);
+    let key = "k".repeat(KEY_BYTES_MAX + 1);
     let name = "n".repeat(256);
     let mut bodies: Vec<Vec<u8>> = [
         "",
@@ -143,7 +144,7 @@ async fn sizes_beyond_the_limits_are_rejected_and_sizes_at_them_work() {
     let cluster = Cluster::start().await;
     let client = &cluster.node(0).client;
     let reader = &cluster.node(1).client;
-    let (key, value) = ("k".repeat(480), "v".repeat(1 << 20));
+    let (key, value) = ("k".repeat(KEY_BYTES_MAX), "v".repeat(1 << 20));
     client.ok(&Command::put_key("large", &key, &value)).await;
     assert_eq!(reader.ok(&Command::get_key("large", &key)).await.triple().value, value);
     client.ok(&Command::put("large", &value)).await;
@@ -160,7 +161,7 @@ async fn sizes_beyond_the_limits_are_rejected_and_sizes_at_them_work() {
             response.text()
         );
     }
-    let key = "k".repeat(481);
+    let key = "k".repeat(KEY_BYTES_MAX + 1);
     assert_eq!(client.ask(&Command::put_key("large", &key, "v")).await.status, 400);
     let escaped = "\u{1}".repeat(1 << 20);
     client.ok(&Command::put_key("large", "escaped", &escaped)).await;

@@ -30,7 +30,9 @@ fn server_errors() -> BTreeSet<String> {
         let status: u16 = cells.next()?.parse().ok()?;
         let codes = cells.next()?;
         // The other codes with status 429 mean that the client exceeded its own limits.
-        (codes == "`busy`" || status >= 500).then_some(codes)
+        let is_ours = codes == "`busy`" || status >= 500;
+        // Only the proxy and the gateway send `no_node`, so no node counts it.
+        (is_ours && codes != "`no_node`").then_some(codes)
     });
     rows.flat_map(|codes| codes.split(", ")).map(|code| code.replace('`', "")).collect()
 }
