@@ -1,7 +1,7 @@
 //! Runs the oracle's workload of TTLs, transactions, watches, leases and locks.
 //!
 //! All of its clients share one simulated host. Each request has a connection of its own to a
-//! random node, where [`service`] performs it.
+//! random node, where [`adapter`] performs it.
 
 pub mod adapter;
 
