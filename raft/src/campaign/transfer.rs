@@ -96,13 +96,17 @@ pub async fn up_to_date(
 /// Transfers leadership to one of these voters, and waits for a limited time. The transfer may
 /// fail.
 pub async fn to_one_of(group: &Group, cluster: &Cluster, candidates: &BTreeSet<NodeId>) {
-    // Choose by group id, so that the groups spread over the candidates.
-    let turn = group.gid.0 as usize % candidates.len().max(1);
-    if let Some(candidate) = candidates.iter().nth(turn) {
+    if let Some(candidate) = choose(group.gid, candidates.iter()) {
         start_transfer(group, cluster, *candidate).await;
         let _late =
             tokio::time::timeout(transfer_timeout(cluster), taken_over(group, cluster.me)).await;
     }
+}
+
+/// Chooses a candidate by group id, so that the groups spread over the candidates.
+fn choose<T>(gid: GroupId, mut candidates: impl ExactSizeIterator<Item = T>) -> Option<T> {
+    let turn = gid.0 as usize % candidates.len().max(1);
+    candidates.nth(turn)
 }
 
 async fn taken_over(group: &Group, me: NodeId) {
@@ -178,9 +182,7 @@ async fn transfer_to_healthy(cluster: &Cluster, space: &Space) -> bool {
         candidates.retain(|(id, lag)| *lag <= LAG_MAX && space.disks.has_headroom(*id));
         candidates
             .retain(|(id, _)| cluster.view().hello_response(*id).is_some_and(|it| !it.slow_disk));
-        // Choose by group id, so that the groups spread over the candidates.
-        let turn = group.gid.0 as usize % candidates.len().max(1);
-        if let Some((candidate, _)) = candidates.get(turn) {
+        if let Some((candidate, _)) = choose(group.gid, candidates.iter()) {
             start_transfer(group, cluster, *candidate).await;
             started = true;
         }
