@@ -115,14 +115,6 @@ impl MetaState {
         self.collections.get(name).copied()
     }
 
-    /// The collection that serves requests for this name. `None` holds only for this view of the
-    /// state: the collection may have been created since.
-    #[must_use]
-    pub fn active(&self, name: &str) -> Option<CollectionId> {
-        let collection = self.collection(name).filter(|collection| !collection.dropping);
-        collection.map(|collection| collection.id)
-    }
-
     /// Whether the collection of this name is being dropped.
     #[must_use]
     pub fn is_dropping(&self, name: &str) -> bool {
@@ -145,13 +137,6 @@ impl MetaState {
     pub fn indexed(&self) -> impl Iterator<Item = CollectionId> {
         let indexed = self.collections.values().filter(|collection| collection.indexed);
         indexed.map(|collection| collection.id)
-    }
-
-    /// The collection names that are taken, in order. This includes collections that are being
-    /// dropped.
-    #[must_use]
-    pub fn collection_names(&self) -> Vec<String> {
-        self.collections.keys().map(|name| name.as_ref().to_owned()).collect()
     }
 
     /// The group that owns the shard. `None` before the bootstrap, and while there are no groups.

@@ -104,7 +104,8 @@ fn without_groups_collections_stay_and_a_drop_ends_at_once() {
     cluster.settle();
     cluster.begin_drop("films");
     cluster.meta.reopen();
-    assert_eq!(cluster.meta.state().collection_names(), ["books"]);
+    assert!(cluster.meta.state().collection("books").is_some());
+    assert_eq!(cluster.meta.state().collection("films"), None);
     // A group that closes before it had a shard passes the watermark on.
     let brief = cluster.add();
     cluster.meta.remove(brief, true);

@@ -82,7 +82,7 @@ fn drop_in_a_move(scene: &mut Scene<'_, '_>) -> Checked {
     for at in At::ALL {
         let trip = scene.next_trip()?;
         scene.fill(OTHER, &rows, 10)?;
-        let id = scene.meta().active(OTHER).ok_or("no collection")?;
+        let id = scene.meta().collection(OTHER).ok_or("no collection")?.id;
         scene.travel(trip, at)?;
         scene.drop_collection(0, LONG_CALL, OTHER)??;
         for (n, row) in rows.iter().enumerate() {
