@@ -41,8 +41,9 @@ pub struct Summary {
     pub cluster: ClusterId,
     /// When the backup was taken, in milliseconds since the Unix epoch.
     pub taken_ms: u64,
-    /// Whether auth was enabled. The field's name is part of the JSON output.
-    pub rights: bool,
+    /// Whether auth was enabled. The JSON output keeps the name that it was released with.
+    #[serde(rename = "rights")]
+    pub auth_enabled: bool,
     /// The number of collections.
     pub collections: usize,
     /// The number of user rows.

@@ -27,11 +27,11 @@ impl Tally {
             return Err(damaged(format!("collection {name:?} is not in the manifest")));
         }
         let Manifest { id, cluster, taken_ms, .. } = *manifest;
-        let (rights, collections) = (manifest.switch.is_some(), manifest.collections.len());
+        let (auth_enabled, collections) = (manifest.switch.is_some(), manifest.collections.len());
         let format = if extension.is_some() { 2 } else { 1 };
         let empty = Summary::default();
         Ok(Self {
-            summary: Summary { id, format, cluster, taken_ms, rights, collections, ..empty },
+            summary: Summary { id, format, cluster, taken_ms, auth_enabled, collections, ..empty },
             collections: manifest.collections.iter().map(|it| it.id).collect(),
             open: BTreeMap::new(),
             unended: ShardSet::ALL,

@@ -214,7 +214,7 @@ fn verify(context: &Context, file: &Path) -> Result<Output, CommandError> {
 }
 
 fn shown(summary: &Summary, file: &Path, format: OutputFormat) -> String {
-    let Summary { cluster, taken_ms, collections, rows, bytes, rights, .. } = summary;
+    let Summary { cluster, taken_ms, collections, rows, bytes, auth_enabled, .. } = summary;
     match format {
         OutputFormat::Json | OutputFormat::Ndjson => {
             format!("{}\n", json!({"file": file.to_string_lossy(), "backup": summary}))
@@ -225,7 +225,7 @@ fn shown(summary: &Summary, file: &Path, format: OutputFormat) -> String {
              cluster {cluster} as of {}\n",
             file.display(),
             cli::size::approximate(*bytes),
-            if *rights { "on" } else { "off" },
+            if *auth_enabled { "on" } else { "off" },
             time_text(*taken_ms),
         ),
     }
