@@ -7,10 +7,12 @@
 //! * [`setting`] is the table of all settings.
 //! * [`merge`] picks the value of each setting and records where it came from.
 //! * [`check`] turns those values into a [`Config`], or into [`Problems`].
+//! * [`etcd`] parses the list of etcd listeners.
 //! * [`seeds`] reads the seeds, the only setting that can change while the node runs.
 //! * [`example`] generates a commented configuration file from the table.
 
 pub mod check;
+pub mod etcd;
 pub mod example;
 pub mod flags;
 #[cfg(test)]
@@ -42,6 +44,8 @@ pub struct Config {
     pub stay_down: bool,
     /// The listener for clients.
     pub https: Https,
+    /// The listeners for etcd's clients.
+    pub etcd: etcd::Etcd,
     /// The listener for the other nodes.
     pub peer: Peer,
     /// The number of threads that serve requests.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use certificates::{CertificateError, Reloading};
 use control::Control;
 use disk::lock::LockError;
-use futures::future::{join_all, try_join_all};
+use futures::future::{join, join_all, try_join_all};
 use raft::host::clock::{Entropy, SystemClock, SystemEntropy};
 use raft::host::storage::MachineStorage;
 use raft::identity::IdentityError;
@@ -22,6 +22,7 @@ use server::{Server, Tls};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use crate::config::etcd::{self, Etcd};
 use crate::config::{Config, Https};
 use crate::exit::{Exit, Failure};
 use crate::restore::{self, Restore};
@@ -77,6 +78,7 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
     let addresses = [config.https.listen].into_iter().chain(config.https.also_listen);
     let clients = try_join_all(addresses.map(|address| listen(address, "clients"))).await?;
     let peers = listen(config.peer.listen, "other nodes").await?;
+    let stores = listen_for_etcd(&config.etcd).await?;
     let tls = client_tls(&config.https)?;
     let peer_tls = peer_tls(&config)?;
     let stay_down = config.stay_down;
@@ -115,12 +117,16 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
     tokio::spawn(seeds::follow(config.peer.seeds, config.node.seeds, take));
     let listeners =
         join_all(clients.into_iter().map(|it| server.run(it, tls.clone(), stop.clone())));
-    let (drained, removed, restored) = tokio::join!(
-        listeners,
+    let stores = join_all(stores.into_iter().map(|(socket, store)| {
+        let tls = tls.clone().filter(|_| store.is_tls);
+        server.run_etcd(socket, tls, store.collection, stop.clone())
+    }));
+    let ((drained, stores), removed, restored) = tokio::join!(
+        join(listeners, stores),
         stop_if_removed(&node, &stop, stay_down),
         stop_after(restore, &control, &stop)
     );
-    for drained in drained.iter().filter(|it| it.cut > 0 || it.abandoned > 0) {
+    for drained in drained.iter().chain(&stores).filter(|it| it.cut > 0 || it.abandoned > 0) {
         tracing::warn!(?drained, "draining timed out; some connections or writes were cut off");
     }
     if let Some(why) = removed {
@@ -163,6 +169,23 @@ async fn stop_if_removed(
 async fn listen(address: SocketAddr, who: &str) -> Result<TcpListener, Failure> {
     let bound = TcpListener::bind(address).await;
     bound.map_err(Failure::cannot(format!("listen for {who} on {address}")))
+}
+
+/// Binds the etcd listeners. With `etcd.optional`, it skips those that cannot be bound.
+async fn listen_for_etcd(etcd: &Etcd) -> Result<Vec<(TcpListener, etcd::Listener)>, Failure> {
+    let mut bound = Vec::new();
+    for store in &etcd.listeners {
+        match listen(store.address, "etcd clients").await {
+            Ok(socket) => {
+                let etcd::Listener { collection, address, is_tls } = store;
+                tracing::info!(%address, collection, tls = is_tls, "listening for etcd clients");
+                bound.push((socket, store.clone()));
+            }
+            Err(error) if etcd.optional => tracing::warn!("{error}; starting without that port"),
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(bound)
 }
 
 /// Loads the certificates and keys that the node would start with, and returns any errors.

@@ -16,6 +16,7 @@ use api::limits;
 use certificates::Files;
 use tracing_subscriber::EnvFilter;
 
+use crate::config::etcd::{self, Etcd};
 use crate::config::merge::Origin;
 use crate::config::seeds::{SeedSources, Seeds};
 use crate::config::setting::{self, Setting};
@@ -53,6 +54,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
     let groups = u32::try_from(groups).unwrap_or(1);
     let (drain_notice, allowed_origins) = (drain_notice(check), origins(check));
     let https = https(check);
+    let etcd = etcd(check, &https, &peer);
     let (timers, storage) = (timers(check), storage(check, groups));
     let advertised = advertised(check);
     let server = server::Options {
@@ -81,7 +83,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         storage,
     };
     let stay_down = check.is_on(&setting::NODE_STAY_DOWN);
-    let config = Config { node, server, stay_down, https, peer, workers, log };
+    let config = Config { node, server, stay_down, https, etcd, peer, workers, log };
     let warnings = warnings(&config, merged);
     Ok((config, warnings))
 }
@@ -151,6 +153,15 @@ fn https(check: &mut Checker<'_>) -> Https {
     let also = &setting::HTTPS_ALSO_LISTEN;
     let also_listen = check.merged.value(also).map(|_| check.address(also));
     Https { listen: check.address(&setting::HTTPS_LISTEN), also_listen, tls }
+}
+
+fn etcd(check: &mut Checker<'_>, https: &Https, peer: &Peer) -> Etcd {
+    let entries = check.optional(&setting::ETCD_LISTEN, list).unwrap_or_default();
+    let (listeners, errors) = etcd::listeners(&entries, https, peer);
+    for error in errors {
+        check.reject(&setting::ETCD_LISTEN, &error);
+    }
+    Etcd { listeners, optional: check.is_on(&setting::ETCD_OPTIONAL) }
 }
 
 fn advertised(check: &mut Checker<'_>) -> BTreeMap<String, String> {
@@ -334,9 +345,10 @@ fn log(check: &mut Checker<'_>) -> Log {
 
 fn warnings(config: &Config, merged: &Merged) -> Vec<String> {
     let mut warnings = Vec::new();
-    for (setting, address) in
-        [(setting::HTTPS_LISTEN, config.https.listen), (setting::PEER_LISTEN, config.peer.listen)]
-    {
+    let main =
+        [(setting::HTTPS_LISTEN, config.https.listen), (setting::PEER_LISTEN, config.peer.listen)];
+    let etcd = config.etcd.listeners.iter().map(|it| (setting::ETCD_LISTEN, it.address));
+    for (setting, address) in main.into_iter().chain(etcd) {
         if address.port() >= EPHEMERAL_PORTS_START {
             warnings.push(format!(
                 "{}: port {} is in the ephemeral range, so an outgoing connection may hold it \

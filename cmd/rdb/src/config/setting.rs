@@ -64,8 +64,8 @@ settings! {
          separate ports.";
     HTTPS_ADVERTISED: "https" "advertised", Kind::List, None,
         "rdb_replica_0=node0.example:8080,rdb_replica_1=node1.example:8080",
-        "Client addresses of the nodes, as name=host:port. The dkv-compatible cluster status shows \
-         them instead of the peer addresses.";
+        "Client addresses of the nodes, as name=host:port. The member list of etcd's API and the \
+         dkv-compatible cluster status use them instead of the peer addresses.";
     HTTPS_CERT: "https" "cert", Kind::Path, None, "certs/rdb_replica_0.crt",
         "PEM file with the certificate chain that the node presents to clients.";
     HTTPS_KEY: "https" "key", Kind::Path, None, "certs/rdb_replica_0.key",
@@ -84,6 +84,14 @@ settings! {
         "https://admin.example,http://localhost:3000",
         "Web origins that may read and write from a browser (CORS), as scheme://host:port. Use * \
          to allow all origins.";
+
+    ETCD_LISTEN: "etcd" "listen", Kind::List, None, "0.0.0.0:2379,events=0.0.0.0:2381",
+        "Addresses that serve only etcd's API, as [COLLECTION=][http://]IP:PORT. The default \
+         collection is etcd. A listener uses the TLS settings of the client port, unless it has \
+         http://. Plaintext is allowed only on loopback addresses.";
+    ETCD_OPTIONAL: "etcd" "optional", Kind::Switch, Some("false"), "",
+        "If an address in etcd.listen is unavailable, log a warning and start without it, instead \
+         of exiting.";
 
     PEER_LISTEN: "peer" "listen", Kind::Address, Some("0.0.0.0:7402"), "",
         "Address to listen on for other nodes. These connections always use mutual TLS.";

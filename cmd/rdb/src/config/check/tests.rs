@@ -151,3 +151,47 @@ fn invalid_node_names_and_unknown_log_levels_are_rejected() {
     }
     assert!(error_for("[log]\nlevel = \"warning\"").contains("unknown level `warning`; use warn"));
 }
+
+#[test]
+fn etcd_listeners_have_a_collection_an_address_and_tls() {
+    let listen = "['0.0.0.0:2379', 'a=b=http://127.0.0.1:2381', 'a=b=[::1]:2381']";
+    let (config, warnings) = with(&format!("[etcd]\nlisten = {listen}")).unwrap();
+    assert_eq!((warnings.len(), config.etcd.optional), (0, false));
+    let listeners = config.etcd.listeners.iter();
+    assert_eq!(
+        Vec::from_iter(
+            listeners.map(|it| format!("{} {} {}", it.collection, it.address, it.is_tls))
+        ),
+        ["etcd 0.0.0.0:2379 true", "a=b 127.0.0.1:2381 false", "a=b [::1]:2381 true"]
+    );
+}
+
+#[test]
+fn invalid_etcd_listeners_are_rejected_with_a_remedy() {
+    let long = format!("'{}=0.0.0.0:2379'", "n".repeat(limits::COLLECTION_NAME_BYTES_MAX + 1));
+    for (entries, remedy) in [
+        ("'localhost:2379'", "expected [COLLECTION=][http://]IP:PORT"),
+        ("'127.0.0.1:0'", "a port from 1 to 65535"),
+        ("'https://0.0.0.0:2379'", "omit https://"),
+        ("'http://0.0.0.0:2379'", "listen on 127.0.0.1, or omit http://"),
+        ("'=0.0.0.0:2379'", "omit `COLLECTION=`"),
+        ("'events =0.0.0.0:2379'", "no spaces around it"),
+        (&long, "name must have 1 to"),
+        ("'0.0.0.0:2379', '127.0.0.1:2379'", "give each its own port"),
+        ("'127.0.0.1:2379', 'events=127.0.0.2:2379'", "give each its own port"),
+        ("'[::]:8080'", "https.listen uses port 8080 too"),
+        ("'127.0.0.1:7402'", "peer.listen uses port 7402 too"),
+    ] {
+        let error = error_for(&format!("[etcd]\nlisten = [{entries}]"));
+        assert!(error.starts_with("etcd.listen: `") && error.contains(remedy), "{error}");
+    }
+}
+
+#[test]
+fn the_etcd_listeners_of_a_node_without_tls_stay_on_loopback() {
+    let plain = GOOD.replace("[https]", "[https]\nplain = true");
+    let listening = |address| checked(&format!("{plain}[etcd]\nlisten = ['{address}']"));
+    assert!(!listening("127.0.0.1:2379").unwrap().0.etcd.listeners[0].is_tls);
+    let error = listening("0.0.0.0:2379").unwrap_err().to_string();
+    assert!(error.contains("turn off https.plain"), "{error}");
+}
