@@ -31,7 +31,7 @@ pub mod wire;
 
 pub use admin::{backup, cluster, snapshot, status};
 pub use log::{
-    action, codec, command, encode, meta, moves, outcome, payload, reshard, topology, txn,
+    action, codec, command, encode, load, meta, moves, outcome, payload, reshard, topology, txn,
 };
 pub use runtime::{budget, exit, meter, metrics, terminal, throttle};
 

@@ -223,8 +223,15 @@ pub const TXN_RESULT_BYTES_MAX: usize = 32 << 20;
 /// The maximum number of leases in a collection. Every replica keeps a timer for each.
 pub const LEASES_MAX: u64 = 100_000;
 
-/// The valid TTLs of a lease. A shorter one would not survive an election.
-pub const LEASE_TTL_MS: RangeInclusive<u64> = 2_000..=TTL_MS_MAX;
+/// The valid TTLs of a lease. A shorter one would not survive an election. The longest is etcd's.
+pub const LEASE_TTL_MS: RangeInclusive<u64> = 2_000..=9_000_000_000_000;
+
+/// The maximum number of rows or leases in one step of a bulk load.
+pub const LOAD_ITEMS_MAX: usize = 1_000;
+
+/// The size of a request that etcd accepts by default. The etcd API and bulk loads accept this much
+/// even if the node's limit on values is lower.
+pub const ETCD_REQUEST_BYTES_MAX: usize = 3 << 19;
 
 /// The maximum length of a lock's name. A contender's key adds a slash and a lease id.
 pub const LOCK_NAME_BYTES_MAX: usize = KEY_BYTES_MAX - 17;

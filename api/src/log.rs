@@ -12,6 +12,7 @@ pub mod action;
 pub mod codec;
 pub mod command;
 pub mod encode;
+pub mod load;
 pub mod meta;
 pub mod moves;
 pub mod outcome;

@@ -84,13 +84,15 @@ pub struct Reply {
     pub served: ShardSet,
     /// The last log entry that the replica had applied.
     pub applied: u64,
+    /// The term of that entry.
+    pub term: u64,
     /// The current revision of an ordered collection, and 0 for a hashed one.
     pub revision: u64,
     /// The result.
     pub found: Found,
 }
 
-encode_struct!(Reply { served, applied, revision, found });
+encode_struct!(Reply { served, applied, term, revision, found });
 
 /// The result of a [`Read`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -197,6 +199,8 @@ pub enum QueryError {
     TooLarge,
     /// The transaction names a row that is due to expire, so it must run through the log.
     Due,
+    /// The collection has an unfinished bulk load.
+    Loading,
 }
 
 encode_enum!(QueryError {
@@ -207,4 +211,5 @@ encode_enum!(QueryError {
     5 => FutureRevision { current },
     6 => TooLarge,
     7 => Due,
+    8 => Loading,
 });

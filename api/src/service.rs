@@ -25,7 +25,7 @@ use crate::id::RequestId;
 pub use crate::row::Row;
 pub use admin::Admin;
 pub use auth::Auth;
-pub use collections::{Collections, Created, Description};
+pub use collections::{Collections, Created, Description, LogPosition, Revised};
 pub use error::RequestError;
 pub use kv::{Ack, Bounds, Consistency, Count, Counted, Found, Get, Kv, Page, Range, Route, Scan};
 pub use leases::{
@@ -34,7 +34,7 @@ pub use leases::{
 pub use monitor::{Check, Monitor};
 pub use transaction::{Transacted, Transaction};
 pub use unavailable::{Applied, Unavailable};
-pub use watch::{Watch, WatchMessage, WatchRequest, WatchStream};
+pub use watch::{ProgressTarget, Watch, WatchMessage, WatchRequest, WatchStream};
 pub use write::{InvalidWrite, Write, WriteResult, Written};
 
 /// Everything that a node offers to its client APIs.

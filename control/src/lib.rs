@@ -34,6 +34,7 @@ use raft::{Node, Router};
 
 use crate::auth::AuthState;
 use crate::backup::spool::Spools;
+use crate::coordination::count::RecentCounts;
 use crate::maintenance::ShortHistories;
 use crate::watch::Feeds;
 
@@ -44,6 +45,7 @@ pub struct Control {
     auth: AuthState,
     spools: Arc<Spools>,
     feeds: Arc<Feeds>,
+    counts: RecentCounts,
     short_histories: ShortHistories,
     this: Weak<Self>,
 }
@@ -55,13 +57,14 @@ impl Control {
     pub fn new(node: Arc<Node>, nonce: u64) -> Arc<Self> {
         let router = Arc::new(Router::new(Arc::clone(&node), nonce));
         let spools = Arc::new(Spools::new(Arc::clone(&node)));
-        let (auth, feeds, short_histories) = Default::default();
+        let (auth, feeds, counts, short_histories) = Default::default();
         Arc::new_cyclic(|this| Self {
             node,
             router,
             auth,
             spools,
             feeds,
+            counts,
             short_histories,
             this: this.clone(),
         })

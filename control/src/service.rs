@@ -33,7 +33,7 @@ impl Kv for Control {
     }
 
     fn count(&self, call: Call, count: Count) -> impl Response<Counted> {
-        coordination::count::count(&self.router, call, count)
+        self.counts.count(&self.router, call, count)
     }
 
     async fn txn(&self, call: Call, transaction: Transaction) -> Result<Transacted, RequestError> {

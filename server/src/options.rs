@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use api::limits::{
-    BODY_BYTES_FRAME, BODY_BYTES_PER_VALUE_BYTE, REQUEST_TIMEOUT_DEFAULT, REQUEST_TIMEOUT_MAX,
-    VALUE_BYTES_DEFAULT, VALUE_BYTES_HARD_MAX,
+    BODY_BYTES_FRAME, BODY_BYTES_PER_VALUE_BYTE, ETCD_REQUEST_BYTES_MAX, REQUEST_TIMEOUT_DEFAULT,
+    REQUEST_TIMEOUT_MAX, VALUE_BYTES_DEFAULT, VALUE_BYTES_HARD_MAX,
 };
 
 /// The default limit on open connections. Each costs a task, two buffers and a file descriptor.
@@ -94,7 +94,7 @@ pub struct Options {
     pub drain_notice: Duration,
     /// Origins of web pages on other hosts that may read and write (CORS).
     pub allowed_origins: Vec<String>,
-    /// The client address of each node, by name. Only dkv's status uses it.
+    /// The client address of each node, by name, for dkv's status and etcd's member list.
     pub advertised: BTreeMap<String, String>,
     /// The file for the one-time admin code, if no certificate can identify the operator.
     pub admin_code_file: Option<PathBuf>,
@@ -173,6 +173,11 @@ impl Options {
     #[must_use]
     pub fn body_bytes_max(&self) -> usize {
         body_bytes_max(self.value_bytes_max)
+    }
+
+    /// Returns the size limit of a request in etcd's API, and of a value in a bulk load.
+    pub(crate) fn etcd_bytes_max(&self) -> usize {
+        ETCD_REQUEST_BYTES_MAX.max(self.value_bytes_max)
     }
 
     /// Checks every setting against its bounds.

@@ -12,6 +12,7 @@ use crate::data::history::past::{Point, end_of};
 use crate::data::shards::Shard;
 use crate::data::txn::results::{Failed, ResultReader};
 use crate::seal::Record;
+use crate::system;
 use crate::view::View;
 
 impl From<QueryError> for Failed {
@@ -43,6 +44,9 @@ impl View {
         // An ordered collection has only this one shard.
         let reader = self.reader((first, *collection));
         let metadata = self.rows.summary.metadata(reader.partition).filter(|it| it.ordered);
+        if metadata.is_some_and(|it| it.loading) {
+            return Err(QueryError::Loading.into());
+        }
         let now_ms = &|| self.now_ms();
         let found = match read {
             Read::Stats => {
@@ -83,9 +87,11 @@ impl View {
                 self.changes(&ChangeRequest { collection, range, after, previous }, &served)??
             }
         };
+        let applied = system::read_position(&self.tables, &self.txn)?.last;
         Ok(Reply {
             served: served.iter().map(|(shard, _)| *shard).collect(),
-            applied: self.applied_index()?,
+            applied: applied.map_or(0, |entry| entry.index),
+            term: applied.map_or(0, |entry| entry.leader_id.term),
             revision: metadata.map_or(0, |metadata| metadata.revision),
             found,
         })

@@ -34,6 +34,9 @@ pub enum ReadError {
     /// The read is by value, but not all rows are indexed. The router has the group index them.
     #[error("the collection's values are not indexed")]
     Unindexed,
+    /// The collection has an unfinished bulk load. The router fails the request.
+    #[error("the collection is being loaded")]
+    Loading,
 }
 
 impl View {
@@ -50,6 +53,9 @@ impl View {
         }
         if self.fence(collection)?.is_some() {
             return Ok(Err(ReadError::Dropping));
+        }
+        if self.rows.summary.is_loading((shard, collection)) {
+            return Ok(Err(ReadError::Loading));
         }
         if key.len() > KEY_BYTES_MAX {
             return Ok(Ok(None));

@@ -96,6 +96,9 @@ impl View {
         let wanted: Option<BTreeSet<_>> = request.shards.map(|list| list.iter().collect());
         let mut served = self.owned_shards()?;
         served.retain(|(shard, _)| wanted.as_ref().is_none_or(|wanted| wanted.contains(shard)));
+        if served.iter().any(|(it, _)| self.rows.summary.is_loading((*it, request.collection))) {
+            return Ok(Err(ReadError::Loading));
+        }
         let span = Span::of(request);
         if span.by_value && !self.is_indexed(request.collection)? {
             return Ok(Err(ReadError::Unindexed));

@@ -81,6 +81,12 @@ impl Summary {
         self.metadata.get(&partition).copied()
     }
 
+    /// Whether a partition has an unfinished bulk load.
+    #[must_use]
+    pub fn is_loading(&self, partition: Partition) -> bool {
+        self.metadata.get(&partition).is_some_and(|metadata| metadata.loading)
+    }
+
     /// The partitions that record history.
     pub fn recording(&self) -> impl Iterator<Item = (Partition, Metadata)> {
         self.metadata.iter().map(|(partition, metadata)| (*partition, *metadata))

@@ -9,11 +9,12 @@ use crate::action::{Action, LeaseOp, Maintenance};
 use crate::codec::Reader;
 use crate::encode::Encode;
 use crate::limits::TXN_DEPTH_MAX;
+use crate::load::Load;
 use crate::moves::{self, Part};
 use crate::query::{Found, Lease, Query, QueryError, Read, Reply, Stats};
 use crate::row::{Attributes, KeyRange, LeaseId, Lifetime, Lineage, Row};
 use crate::topology::{self, Change};
-use crate::txn::{Compare, OpResult, Operand, RangeRead, Relation, Txn, TxnOp};
+use crate::txn::{Compare, Keep, OpResult, Operand, RangeRead, Relation, Txn, TxnOp};
 use crate::txn::{TxnOutcome, TxnResults};
 use crate::watch::{Cause, Event, EventKind, Positions};
 use crate::{
@@ -72,7 +73,12 @@ fn txn() -> Txn {
         (Relation::GreaterOrEqual, Operand::Lease(Some(lease()))),
     ];
     let compare = |(relation, operand)| Compare { range: KeyRange::default(), relation, operand };
-    let write = TxnOp::Write { operation: put(), lifetime: Lifetime::Ttl(6), previous: true };
+    let write = TxnOp::Write {
+        operation: put(),
+        lifetime: Lifetime::Ttl(6),
+        keep: Keep::NOTHING,
+        previous: true,
+    };
     let delete = TxnOp::Delete { range: KeyRange::default(), previous: false };
     Txn {
         compare: compares.map(compare).into(),
@@ -85,13 +91,15 @@ const TXN: &str = "07 01 02 00000006 \
     00000000 00 01 01 0000000176  00000000 00 02 02 #1  00000000 00 03 03 #2 \
     00000000 00 04 04 #3  00000000 00 05 05 00  00000000 00 06 05 01 #9 \
     00000002 01 000000016b 01 000000026b00 01 #4 00000005 01 \
-    02 01 000000016b 0000000176 00 01 #6 01 \
+    02 01 000000016b 0000000176 00 01 #6 00 00 01 \
     00000002 03 00000000 00 00  04 00000000 00000000 00000000";
 
-fn actions() -> [(Action, &'static str); 16] {
+fn actions() -> [(Action, &'static str); 21] {
     let write = |lifetime, ordered| Action::Write { operation: put(), lifetime, ordered };
     let grant = |id| Action::Lease(LeaseOp::Grant { id, ttl_ms: 7, owner: "o".into() });
     let maintain = Action::Maintain;
+    let lineage = Some(Lineage { created: 2, writes: 1, lease: None });
+    let loaded = Row { key: "k".into(), version: 3, lineage, ..Row::default() };
     [
         (write(Lifetime::Forever, false), "01 000000016b 0000000176 00"),
         (write(Lifetime::Forever, true), "07 01 01 01 000000016b 0000000176 00 00 01"),
@@ -103,6 +111,20 @@ fn actions() -> [(Action, &'static str); 16] {
         (Action::Lease(LeaseOp::Renew(lease())), "07 00 03 02 #9"),
         (Action::Lease(LeaseOp::Revoke(lease())), "07 00 03 03 #9"),
         (Action::Compact(4), "07 00 04 #4"),
+        (
+            Action::Txn(Txn { then: vec![TxnOp::Select(read())], ..Txn::default() }),
+            "07 00 02 00000000 00000001 05 000000016b 01 000000026b00 01 #4 00000005 01 00000000",
+        ),
+        (Action::Load(Load::Begin { revision: 4 }), "07 01 06 01 #4"),
+        (
+            Action::Load(Load::Leases(vec![(lease(), 2_000)])),
+            "07 01 06 02 00000001 #9 00000000000007d0",
+        ),
+        (
+            Action::Load(Load::Rows(vec![loaded])),
+            "07 01 06 03 00000001 000000016b 00000000 #3 00 01 #2 #1 00",
+        ),
+        (Action::Load(Load::Finish { rows: 1, leases: 2 }), "07 01 06 04 #1 #2"),
         (maintain(Maintenance::Expire), "07 00 05 01"),
         (maintain(Maintenance::ExpireKey("k".into())), "07 00 05 02 000000016b"),
         (
@@ -160,6 +182,7 @@ fn the_outcomes_of_cluster_version_four_never_change() {
     use Verdict::{Compacted, FutureRevision, LeaseFull, NoSuchLease, NotANumber, Overflow};
     let verdicts = [NoSuchLease, LeaseFull, Compacted, FutureRevision, NotANumber, Overflow];
     assert_eq!(verdicts.map(Verdict::tag), [6, 7, 8, 9, 10, 11]);
+    assert_eq!([Verdict::NoSuchKey, Verdict::Loading].map(Verdict::tag), [12, 13]);
     let ran = TxnOutcome { revision: 4, changed: true, branches: vec![true, false] };
     let outcome = Outcome::from(ran.clone());
     assert_eq!(TxnOutcome::decode(&outcome), Ok(ran));
@@ -256,6 +279,7 @@ fn fuzz_replies() {
     let results = vec![
         OpResult::Read { rows: vec![row()], more: true },
         OpResult::Written { value: Some(value.clone()), previous: Some(row()) },
+        OpResult::Selected { rows: vec![row()], count: 2 },
         OpResult::Deleted { count: 1, previous: vec![row()] },
         OpResult::Txn(TxnResults::default()),
     ];
@@ -269,7 +293,7 @@ fn fuzz_replies() {
         Found::Lease(Some(lease)),
         Found::Changes { events, position: 3, more: false },
     ];
-    let reply = |found| Reply { served: ShardSet::ALL, applied: 1, revision: 4, found };
+    let reply = |found| Reply { served: ShardSet::ALL, applied: 1, term: 2, revision: 4, found };
     fuzz_encoding("query replies", &found.map(reply));
     fuzz_encoding("query errors", &[QueryError::Due, QueryError::Compacted { oldest: 4 }]);
 }

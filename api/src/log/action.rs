@@ -7,7 +7,8 @@ use crate::codec::{Malformed, Reader};
 use crate::collection::Layout;
 use crate::command::Operation;
 use crate::encode::Encode;
-use crate::limits::KEY_BYTES_MAX_V3;
+use crate::limits::{KEY_BYTES_MAX_V3, VALUE_BYTES_HARD_MAX};
+use crate::load::Load;
 use crate::row::{LeaseId, Lifetime};
 use crate::txn::Txn;
 use crate::{Fingerprint, encode_enum, version};
@@ -37,6 +38,8 @@ pub enum Action {
     Compact(u64),
     /// Does a step of background work.
     Maintain(Maintenance),
+    /// Does a step of a bulk load into an ordered collection.
+    Load(Load),
 }
 
 encode_enum!(Action {
@@ -45,6 +48,7 @@ encode_enum!(Action {
     3 => Lease(operation),
     4 => Compact(revision),
     5 => Maintain(step),
+    6 => Load(step),
 });
 
 /// A client's operation on a lease.
@@ -124,6 +128,7 @@ impl Action {
             Self::Write { operation, .. } => operation.grows_state(),
             Self::Txn(txn) => txn.grows_state(),
             Self::Lease(operation) => matches!(operation, LeaseOp::Grant { .. }),
+            Self::Load(_) => true,
             Self::Compact(_) | Self::Maintain(_) => false,
         }
     }
@@ -140,7 +145,7 @@ impl Action {
     pub fn needs_ordered(&self) -> bool {
         match self {
             Self::Write { lifetime, .. } => matches!(lifetime, Lifetime::Lease(_)),
-            Self::Txn(_) | Self::Lease(_) | Self::Compact(_) => true,
+            Self::Txn(_) | Self::Lease(_) | Self::Compact(_) | Self::Load(_) => true,
             Self::Maintain(_) => false,
         }
     }
@@ -152,8 +157,10 @@ impl Action {
             Self::Write { operation, .. } => {
                 (operation.creates_row() && !self.needs_ordered()).then_some(Layout::Hashed)
             }
-            Self::Txn(_) | Self::Lease(LeaseOp::Grant { .. }) => Some(Layout::Ordered),
-            Self::Lease(_) | Self::Compact(_) | Self::Maintain(_) => None,
+            Self::Txn(_) | Self::Lease(LeaseOp::Grant { .. }) | Self::Load(Load::Begin { .. }) => {
+                Some(Layout::Ordered)
+            }
+            Self::Lease(_) | Self::Compact(_) | Self::Maintain(_) | Self::Load(_) => None,
         }
     }
 
@@ -216,6 +223,7 @@ impl Action {
             Self::Maintain(Maintenance::StartHistory { .. }) => "start history",
             Self::Maintain(Maintenance::StopHistory) => "stop history",
             Self::Maintain(Maintenance::Trim { .. }) => "trim history",
+            Self::Load(_) => "load",
         }
     }
 
@@ -253,6 +261,7 @@ impl Action {
         let (grows_state, action) = (bool::take(reader)?, Self::take(reader)?);
         let is_valid = match &action {
             Self::Txn(txn) => txn.check().is_ok(),
+            Self::Load(step) => step.check(VALUE_BYTES_HARD_MAX).is_ok(),
             other => other.as_plain().is_none(),
         };
         let is_valid = is_valid && grows_state == action.grows_state();

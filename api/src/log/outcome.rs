@@ -83,6 +83,10 @@ pub enum Verdict {
     NotANumber,
     /// An increment in a transaction would overflow, so nothing changed.
     Overflow,
+    /// A write in a transaction was to keep a part of a row that is missing, so nothing changed.
+    NoSuchKey,
+    /// The collection has an unfinished bulk load, so nothing changed.
+    Loading,
 }
 
 /// Why a command in the log was rejected instead of run.
@@ -143,6 +147,8 @@ impl Verdict {
             Self::FutureRevision => 9,
             Self::NotANumber => 10,
             Self::Overflow => 11,
+            Self::NoSuchKey => 12,
+            Self::Loading => 13,
         }
     }
 
@@ -161,6 +167,8 @@ impl Verdict {
             9 => Self::FutureRevision,
             10 => Self::NotANumber,
             11 => Self::Overflow,
+            12 => Self::NoSuchKey,
+            13 => Self::Loading,
             _ => return Err(Malformed::UnknownTag { field: "verdict", tag: tag.into() }),
         })
     }

@@ -112,12 +112,17 @@ encode_enum!(Operand {
 pub enum TxnOp {
     /// Reads rows.
     Read(RangeRead),
+    /// Reads rows, and counts all that are in the range. Unlike a page, the result ends only at the
+    /// read's limit, which may be any number.
+    Select(RangeRead),
     /// Writes a row.
     Write {
         /// An unconditional put, an append or an increment.
         operation: Operation,
         /// How long the row lives.
         lifetime: Lifetime,
+        /// What a put leaves as it is.
+        keep: Keep,
         /// Whether the result includes the row as it was before.
         previous: bool,
     },
@@ -134,10 +139,28 @@ pub enum TxnOp {
 
 encode_enum!(TxnOp {
     1 => Read(read),
-    2 => Write { operation, lifetime, previous },
+    2 => Write { operation, lifetime, keep, previous },
     3 => Delete { range, previous },
     4 => Txn(txn),
+    5 => Select(read),
 });
+
+/// The parts of a row that a put leaves as they are. If there are any, the row must exist, or the
+/// transaction is rejected.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Keep {
+    /// Whether the value stays.
+    pub value: bool,
+    /// Whether the TTL or lease stays.
+    pub lifetime: bool,
+}
+
+encode_struct!(Keep { value, lifetime });
+
+impl Keep {
+    /// A put that replaces the whole row.
+    pub const NOTHING: Self = Self { value: false, lifetime: false };
+}
 
 /// A read of one page of an ordered collection, in key order.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -194,7 +217,9 @@ impl Txn {
     /// The keys that its compares and operations name singly, not as part of a range.
     pub fn single_keys(&self) -> impl Iterator<Item = &Bytes> {
         let in_ops = self.all_ops().filter_map(|op| match op {
-            TxnOp::Read(RangeRead { range, .. }) | TxnOp::Delete { range, .. } => range.as_key(),
+            TxnOp::Read(RangeRead { range, .. })
+            | TxnOp::Select(RangeRead { range, .. })
+            | TxnOp::Delete { range, .. } => range.as_key(),
             TxnOp::Write { operation, .. } => Some(operation.key()),
             TxnOp::Txn(_) => None,
         });
@@ -204,7 +229,7 @@ impl Txn {
     /// Whether neither branch can change a row.
     #[must_use]
     pub fn is_read_only(&self) -> bool {
-        self.all_ops().all(|op| matches!(op, TxnOp::Read(_) | TxnOp::Txn(_)))
+        self.all_ops().all(|op| matches!(op, TxnOp::Read(_) | TxnOp::Select(_) | TxnOp::Txn(_)))
     }
 
     /// Whether either branch writes a row.
@@ -221,7 +246,9 @@ impl Txn {
             _ => range.bytes(),
         });
         let ops = self.all_ops().map(|op| match op {
-            TxnOp::Read(RangeRead { range, .. }) | TxnOp::Delete { range, .. } => range.bytes(),
+            TxnOp::Read(RangeRead { range, .. })
+            | TxnOp::Select(RangeRead { range, .. })
+            | TxnOp::Delete { range, .. } => range.bytes(),
             TxnOp::Write { operation, .. } => operation.size(),
             TxnOp::Txn(_) => 0,
         });

@@ -1,7 +1,9 @@
 //! The role of a node that manages collections and their settings.
 
 use super::{Ack, Call, Response};
+use crate::GroupId;
 use crate::collection::{History, Layout, Settings};
+use crate::load::Load;
 use crate::query::Stats;
 
 /// Creates, inspects and drops collections.
@@ -32,7 +34,25 @@ pub trait Collections {
 
     /// Rejects reads and watches below `revision` from now on. The history before it is trimmed in
     /// the background. A revision at or below the last compaction is an error.
-    fn compact(&self, call: Call, name: String, revision: u64) -> impl Response<Ack>;
+    fn compact(&self, call: Call, name: String, revision: u64) -> impl Response<Revised>;
+
+    /// Does one step of a bulk load, which must have passed [`Load::check`].
+    fn load(&self, call: Call, name: String, step: Load) -> impl Response<Ack>;
+}
+
+/// The response to a change of an ordered collection that has no result of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Revised {
+    /// The collection's revision afterwards.
+    pub revision: u64,
+    /// Whether the request had run before, so that this is the result of that run.
+    pub replay: bool,
+}
+
+impl From<Revised> for Ack {
+    fn from(revised: Revised) -> Self {
+        Self { replay: revised.replay }
+    }
 }
 
 /// The response to the creation of a collection.
@@ -53,4 +73,17 @@ pub struct Description {
     pub stats: Stats,
     /// The current revision of an ordered collection.
     pub revision: Option<u64>,
+    /// Where an ordered collection was read.
+    pub position: Option<LogPosition>,
+}
+
+/// The last log entry that a replica had applied.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogPosition {
+    /// The replica's group.
+    pub group: GroupId,
+    /// The entry's term.
+    pub term: u64,
+    /// The entry's index.
+    pub index: u64,
 }

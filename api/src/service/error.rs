@@ -3,7 +3,8 @@
 use crate::collection::Layout;
 use crate::id::ShardId;
 use crate::limits::{
-    LEASES_MAX, PROXY_CLOCK_LEAD_MAX, PROXY_REQUEST_AGE_MAX, TXN_CHANGED_BYTES_MAX, TXN_ROWS_MAX,
+    COLLECTIONS_MAX, LEASES_MAX, PROXY_CLOCK_LEAD_MAX, PROXY_REQUEST_AGE_MAX,
+    TXN_CHANGED_BYTES_MAX, TXN_ROWS_MAX,
 };
 use crate::outcome::{Outcome, Verdict};
 use crate::query::QueryError;
@@ -231,6 +232,21 @@ pub enum RequestError {
     /// Another lease holds the lock, and the request was not to wait.
     #[error("the lock is held by another lease")]
     Locked,
+    /// A put was to keep the value or the lease of a row that does not exist.
+    #[error("the key does not exist, so it has no value or lease to keep")]
+    NoSuchKey,
+    /// The collection has an unfinished bulk load.
+    #[error(
+        "the collection is being imported; if that import has ended, drop the collection with \
+         `rdbctl collections drop NAME`, and import it again"
+    )]
+    Loading,
+    /// A bulk load was to start in a collection that has been written.
+    #[error(
+        "the collection has been written, but an import that keeps revisions needs a new one; \
+         choose another name, or drop it with `rdbctl collections drop NAME`"
+    )]
+    NotEmpty,
 }
 
 impl From<QueryError> for RequestError {
@@ -243,6 +259,7 @@ impl From<QueryError> for RequestError {
             }
             QueryError::FutureRevision { current } => Self::FutureRevision { current },
             QueryError::TooLarge => Self::TxnTooLarge,
+            QueryError::Loading => Self::Loading,
             // The router handles both by itself. If one gets here, a retry resolves it.
             QueryError::NotOwner | QueryError::Due => {
                 Unavailable::Busy { group: crate::GroupId::META }.into()
@@ -252,6 +269,9 @@ impl From<QueryError> for RequestError {
 }
 
 impl RequestError {
+    /// The error of a full catalogue.
+    pub const TOO_MANY_COLLECTIONS: Self = Self::TooManyCollections { limit: COLLECTIONS_MAX };
+
     /// Converts the outcome of a transaction, lease operation or compaction that has no result.
     #[must_use]
     pub fn from_outcome(outcome: &Outcome) -> Self {
@@ -263,6 +283,8 @@ impl RequestError {
             (Verdict::FutureRevision, _) => Self::FutureRevision { current: number },
             (Verdict::NotANumber, _) => Self::NotANumber,
             (Verdict::Overflow, _) => Self::Overflow,
+            (Verdict::NoSuchKey, _) => Self::NoSuchKey,
+            (Verdict::Loading, _) => Self::Loading,
             (Verdict::TooLarge, None) => Self::TxnTooLarge,
             (Verdict::TooLarge, _) => {
                 Self::ValueTooLarge { limit: usize::try_from(number).unwrap_or(usize::MAX) }
@@ -310,7 +332,10 @@ impl RequestError {
             | Self::LeaseExists { .. }
             | Self::LeaseFull
             | Self::TooManyLeases
-            | Self::Locked => Applied::No,
+            | Self::Locked
+            | Self::NoSuchKey
+            | Self::Loading
+            | Self::NotEmpty => Applied::No,
             // An earlier attempt under this id may have run.
             Self::IdExpired => Applied::Unknown,
         }
@@ -352,6 +377,9 @@ impl RequestError {
             Self::LeaseExists { .. } => "lease_exists",
             Self::TooManyLeases => "too_many_leases",
             Self::Locked => "locked",
+            Self::NoSuchKey => "no_such_key",
+            Self::Loading => "loading",
+            Self::NotEmpty => "not_empty",
         }
     }
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::stream::BoxStream;
 
-use super::{Ack, Call, RequestError, Response};
+use super::{Ack, Call, RequestError, Response, Revised};
 use crate::query::Lease;
 use crate::row::LeaseId;
 
@@ -18,7 +18,7 @@ pub trait Leases {
     fn renew_lease(&self, call: Call, collection: String, id: LeaseId) -> impl Response<Granted>;
 
     /// Ends a lease, and deletes its rows in one revision.
-    fn revoke_lease(&self, call: Call, collection: String, id: LeaseId) -> impl Response<Ack>;
+    fn revoke_lease(&self, call: Call, collection: String, id: LeaseId) -> impl Response<Revised>;
 
     /// Reads a lease and, if `keys` is set, the keys of its rows.
     fn lease(
@@ -51,6 +51,8 @@ pub struct Granted {
     pub id: LeaseId,
     /// Its TTL.
     pub ttl_ms: u64,
+    /// The collection's revision.
+    pub revision: u64,
     /// Whether the request had run before, so that this is the result of that run.
     pub replay: bool,
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures::stream::BoxStream;
+use tokio::sync::watch;
 
 use super::{Call, RequestError, Response};
 use crate::ShardSet;
@@ -35,7 +36,22 @@ pub struct WatchRequest {
     pub previous: bool,
     /// Whether the caller may turn on the history of a hashed collection whose setting is unset.
     pub may_enable_history: bool,
+    /// Asks for progress sooner than every few seconds.
+    pub progress: Option<ProgressTarget>,
 }
+
+/// A revision that the consumer of a watch is waiting for, and may raise at any time. The watch
+/// sends a message as soon as it has delivered all changes up to there.
+#[derive(Clone, Debug)]
+pub struct ProgressTarget(pub watch::Receiver<u64>);
+
+impl PartialEq for ProgressTarget {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.same_channel(&other.0)
+    }
+}
+
+impl Eq for ProgressTarget {}
 
 /// Some changes, or progress if it has none. A version is never split over two messages.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,12 +1,13 @@
-//! Creates, describes, configures and compacts collections.
+//! Creates, describes, configures, compacts and loads collections.
 
 use api::action::Action;
 use api::collection::{Change, History, Layout, Settings};
-use api::limits::COLLECTIONS_MAX;
+use api::load::Load;
 use api::meta::CreateCollection;
 use api::query::{Found, Read, Stats};
 use api::service::{
-    Ack, Call, Collections, Consistency, Created, Description, RequestError, Response,
+    Ack, Call, Collections, Consistency, Created, Description, LogPosition, RequestError, Response,
+    Revised,
 };
 use api::{Verdict, version};
 
@@ -34,18 +35,7 @@ impl Collections for Control {
             }
         };
         match (created.verdict, settings) {
-            (Verdict::TooLarge, _) => {
-                Err(RequestError::TooManyCollections { limit: COLLECTIONS_MAX })
-            }
-            (Verdict::Already, Some(Settings { layout: wanted, .. })) => {
-                router.catch_up_with_meta(cluster, steps.read()).await?;
-                let found =
-                    cluster.meta()?.collection(&name).filter(|it| it.id == created.collection);
-                match found.map(|it| it.settings.layout).filter(|layout| *layout != wanted) {
-                    Some(layout) => Err(RequestError::LayoutMismatch { collection: name, layout }),
-                    None => Ok(Created { is_new: false, replay }),
-                }
-            }
+            (Verdict::TooLarge, _) => Err(RequestError::TOO_MANY_COLLECTIONS),
             (verdict, _) => Ok(Created { is_new: verdict == Verdict::Done, replay }),
         }
     }
@@ -90,16 +80,21 @@ impl Collections for Control {
         let Some((target, replies)) = read.await? else {
             return Err(RequestError::NoSuchCollection { name });
         };
-        let (mut stats, mut revision) = (Stats::default(), None);
+        let (mut stats, mut revision, mut position) = (Stats::default(), None, None);
         for reply in replies {
             let Found::Stats(part) = reply.found else { continue };
             stats.rows += part.rows;
             stats.bytes += part.bytes;
             stats.history_bytes += part.history_bytes;
             (stats.leases, stats.oldest_revision) = (part.leases, part.oldest_revision);
-            revision = (target.layout() == Layout::Ordered).then_some(reply.revision);
+            if target.layout() == Layout::Ordered {
+                let owner = self.node.cluster()?.meta()?.owner(target.shard(b""));
+                let (term, index) = (reply.term, reply.applied);
+                position = owner.map(|group| LogPosition { group, term, index });
+                revision = Some(reply.revision);
+            }
         }
-        Ok(Description { settings: target.settings, stats, revision })
+        Ok(Description { settings: target.settings, stats, revision, position })
     }
 
     async fn set_history(
@@ -119,11 +114,33 @@ impl Collections for Control {
         }
     }
 
-    async fn compact(&self, call: Call, name: String, revision: u64) -> Result<Ack, RequestError> {
+    async fn compact(
+        &self,
+        call: Call,
+        name: String,
+        revision: u64,
+    ) -> Result<Revised, RequestError> {
         let (executed, _) = self.router.submit(call, &name, Action::Compact(revision)).await?;
         match executed.outcome.verdict {
-            Verdict::Done => Ok(Ack { replay: executed.replay }),
+            Verdict::Done => {
+                Ok(Revised { revision: executed.outcome.number, replay: executed.replay })
+            }
             _ => Err(RequestError::from_outcome(&executed.outcome)),
         }
+    }
+
+    async fn load(&self, call: Call, name: String, step: Load) -> Result<Ack, RequestError> {
+        let (executed, _) = self.router.submit(call, &name, Action::Load(step)).await?;
+        Err(match executed.outcome.verdict {
+            Verdict::Done => return Ok(Ack { replay: executed.replay }),
+            Verdict::Conflict => RequestError::NotEmpty,
+            Verdict::TooLarge => RequestError::TooManyLeases,
+            Verdict::Mismatch => RequestError::ChangeRefused(
+                "this step does not fit the load: no load is in progress, a key or lease is \
+                 repeated, a row is newer than the source's revision, or the totals differ"
+                    .to_owned(),
+            ),
+            _ => RequestError::from_outcome(&executed.outcome),
+        })
     }
 }

@@ -7,7 +7,7 @@ use api::encode::Encode;
 use api::outcome::Value;
 use api::query::{Found, Lease, Read};
 use api::row::LeaseId;
-use api::service::{Ack, Call, Consistency, Grant, Granted, Leases, RequestError};
+use api::service::{Call, Consistency, Grant, Granted, Leases, RequestError, Revised};
 
 use super::Steps;
 use crate::Control;
@@ -37,9 +37,9 @@ impl Leases for Control {
         call: Call,
         collection: String,
         id: LeaseId,
-    ) -> Result<Ack, RequestError> {
+    ) -> Result<Revised, RequestError> {
         let revoked = self.change_lease(call, &collection, LeaseOp::Revoke(id)).await?;
-        Ok(Ack { replay: revoked.replay })
+        Ok(Revised { revision: revoked.revision, replay: revoked.replay })
     }
 
     async fn lease(
@@ -83,14 +83,11 @@ impl Control {
         let (executed, _) = self.router.submit(call, collection, Action::Lease(op)).await?;
         let outcome = &executed.outcome;
         match (outcome.verdict, LeaseId::new(outcome.number), &outcome.value) {
-            (Verdict::Done, Some(id), value) => {
-                let ttl =
-                    if let Value::Bytes(ttl) = value { ttl.clone() } else { bytes::Bytes::new() };
-                Ok(Granted {
-                    id,
-                    ttl_ms: u64::from_bytes(ttl).unwrap_or(0),
-                    replay: executed.replay,
-                })
+            (Verdict::Done, Some(id), Value::Bytes(value)) => {
+                let decoded = <(u64, u64)>::from_bytes(value.clone());
+                // The command took effect, but its result is not known.
+                let (ttl_ms, revision) = decoded.map_err(|_| RequestError::IdExpired)?;
+                Ok(Granted { id, ttl_ms, revision, replay: executed.replay })
             }
             (Verdict::Conflict, Some(id), _) => Err(RequestError::LeaseExists { id }),
             (Verdict::TooLarge, ..) => Err(RequestError::TooManyLeases),

@@ -25,7 +25,7 @@ use api::service::{
     Ack, Applied, Call, Granted, Holder, Holders, Leases, LockLease, LockName, LockRequest,
     LockState, Locks, RequestError, Response, Transacted, Transaction, Watch, WatchRequest,
 };
-use api::txn::{Compare, Operand, RangeRead, Relation, Txn, TxnOp};
+use api::txn::{Compare, Keep, Operand, RangeRead, Relation, Txn, TxnOp};
 use api::watch::EventKind;
 use api::{Condition, GroupId, Operation, Unavailable, limits};
 
@@ -108,6 +108,7 @@ impl Control {
         let txn = Txn {
             compare: vec![Compare { range, relation, operand: Operand::Created(0) }],
             then: vec![TxnOp::Write {
+                keep: Keep::NOTHING,
                 operation,
                 lifetime: Lifetime::Lease(lease),
                 previous: false,
@@ -158,10 +159,10 @@ impl Control {
             }
         }
         let left = match request.lease {
-            LockLease::New(_) => {
-                self.revoke_lease(steps.write_step("leave"), lock.collection.clone(), lease.id)
-                    .await
-            }
+            LockLease::New(_) => self
+                .revoke_lease(steps.write_step("leave"), lock.collection.clone(), lease.id)
+                .await
+                .map(Ack::from),
             LockLease::Existing(_) if joined.succeeded => {
                 self.unlock(steps.write_step("leave"), lock.clone(), lease.id).await
             }
@@ -242,7 +243,14 @@ pub(super) fn contender(lock: &LockName, row: &Row) -> Option<(u64, Bytes)> {
 
 pub(super) fn watch_request(lock: &LockName, range: KeyRange, revision: u64) -> WatchRequest {
     let (collection, cursor) = (lock.collection.clone(), Some(revision.to_string()));
-    WatchRequest { collection, range, cursor, previous: true, may_enable_history: false }
+    WatchRequest {
+        collection,
+        range,
+        cursor,
+        previous: true,
+        may_enable_history: false,
+        progress: None,
+    }
 }
 
 fn valid(lock: &LockName, txn: Txn) -> Transaction {

@@ -268,7 +268,13 @@ mod tests {
 
     #[test]
     fn the_newest_revision_stays_and_compacted_changes_outlast_retries() {
-        let metadata = Some(Metadata { ordered: true, revision: 9, compacted: 5, trimmed: 2 });
+        let metadata = Some(Metadata {
+            ordered: true,
+            revision: 9,
+            compacted: 5,
+            trimmed: 2,
+            ..Metadata::default()
+        });
         let due = |version, age_ms, before_ms| {
             trim(OldestChange { version, time_ms: NOW - age_ms }, metadata, before_ms, NOW)
         };

@@ -82,7 +82,9 @@ impl<'v> Served<'v> {
         if let Some(known) = self.known.get(&partition) {
             return Ok(*known);
         }
-        let is_served = self.view.serves(partition.0)? && self.view.fence(partition.1)?.is_none();
+        let is_served = self.view.serves(partition.0)?
+            && self.view.fence(partition.1)?.is_none()
+            && !self.view.summary().is_loading(partition);
         Ok(*self.known.entry(partition).or_insert(is_served))
     }
 }

@@ -93,9 +93,13 @@ pub(super) fn subscribe(
 }
 
 impl Subscription {
-    /// Waits up to `timeout` for events, and takes all that are queued.
-    pub(super) async fn receive(&self, timeout: Duration) -> Delivery {
-        let _woken_or_due = tokio::time::timeout(timeout, self.wake.notified()).await;
+    /// Waits until events are queued, or the feed has let the subscriber go.
+    pub(super) async fn queued(&self) {
+        self.wake.notified().await;
+    }
+
+    /// Takes all events that are queued.
+    pub(super) fn take(&self) -> Delivery {
         let Feed { positions, confirmed_at, subscribers } = &mut *self.feed.lock();
         let (events, positions, is_attached) = subscribers.take(self.id, positions);
         Delivery { events, positions, confirmed_at: is_attached.then_some(*confirmed_at) }

@@ -6,10 +6,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::OptionFuture;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use api::query::{Found, Query, QueryError, Read, Reply};
+use api::service::ProgressTarget;
 use api::watch::{Event, Positions};
 use api::{GroupId, ShardSet, Unavailable};
 use raft::request::lookup::{self, Freshness};
@@ -20,6 +22,9 @@ use super::feed::{self, Subscription};
 /// A subscribed lane reports its position at least this often.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How often it does so while its consumer waits for a position that the feed has not reached.
+const TARGET_POLL_INTERVAL: Duration = Duration::from_millis(5);
+
 /// The pause after a direct read that failed, or that found nothing to subscribe to.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -28,6 +33,8 @@ pub(super) struct Lane {
     pub(super) gid: GroupId,
     positions: Positions,
     subscription: Option<Subscription>,
+    /// The subject's target. Each lane needs its own receiver to be woken by a change.
+    progress: Option<ProgressTarget>,
     /// Since when the group's leader has not been confirmed, if the last attempt failed.
     unconfirmed_since: Option<Instant>,
     must_pause: bool,
@@ -42,6 +49,7 @@ pub(super) struct Advance {
 impl Lane {
     pub(super) fn new(subject: Arc<Subject>, gid: GroupId, positions: Positions) -> Self {
         Self {
+            progress: subject.progress.clone(),
             subject,
             gid,
             positions,
@@ -70,7 +78,15 @@ impl Lane {
     }
 
     async fn receive(&mut self, subscription: Subscription) -> Vec<Arc<Event>> {
-        let delivery = subscription.receive(REPORT_INTERVAL).await;
+        let is_awaited = self.positions.lowest() < Some(self.subject.target());
+        let raised = OptionFuture::from(self.progress.as_mut().map(|target| target.0.changed()));
+        tokio::select! {
+            biased;
+            () = subscription.queued() => {}
+            Some(Ok(())) = raised => {}
+            () = sleep(if is_awaited { TARGET_POLL_INTERVAL } else { REPORT_INTERVAL }) => {}
+        }
+        let delivery = subscription.take();
         self.positions.merge(&delivery.positions);
         self.unconfirmed_since = delivery.confirmed_at;
         self.subscription = delivery.confirmed_at.map(|_| subscription);

@@ -28,7 +28,7 @@ use api::limits::{WATCH_PROGRESS_INTERVAL, WATCH_STALL_TIMEOUT};
 use api::query::{Found, QueryError, Read};
 use api::row::KeyRange;
 use api::service::{
-    Call, Consistency, RequestError, Watch, WatchMessage, WatchRequest, WatchStream,
+    Call, Consistency, ProgressTarget, RequestError, Watch, WatchMessage, WatchRequest, WatchStream,
 };
 use api::watch::{Event, Positions};
 use api::{CollectionId, GroupId, ShardSet, Unavailable};
@@ -56,6 +56,14 @@ struct Subject {
     collection: CollectionId,
     range: KeyRange,
     previous: bool,
+    progress: Option<ProgressTarget>,
+}
+
+impl Subject {
+    /// The position that the watcher's consumer is waiting for, or 0.
+    fn target(&self) -> u64 {
+        self.progress.as_ref().map_or(0, |target| *target.0.borrow())
+    }
 }
 
 struct Watcher {
@@ -63,6 +71,8 @@ struct Watcher {
     format: CursorFormat,
     /// What has been returned to the client.
     positions: Positions,
+    /// The lowest position in the last message.
+    reported: u64,
     /// The shard map that the lanes were made for.
     owners: Arc<Vec<ShardOwner>>,
     lanes: FuturesUnordered<BoxFuture<'static, (Lane, Result<Advance, QueryError>)>>,
@@ -84,11 +94,12 @@ impl Watch for Control {
         };
         let (node, feeds, collection) =
             (Arc::clone(&self.node), Arc::clone(&self.feeds), target.id);
-        let WatchRequest { range, previous, .. } = request;
+        let WatchRequest { range, previous, progress, .. } = request;
         let watcher = Watcher {
-            subject: Arc::new(Subject { node, feeds, collection, range, previous }),
+            subject: Arc::new(Subject { node, feeds, collection, range, previous, progress }),
             format,
             positions,
+            reported: 0,
             owners: Arc::default(),
             lanes: FuturesUnordered::new(),
             stalled: ShardSet::default(),
@@ -217,7 +228,8 @@ impl Watcher {
             let shards = lane.shards();
             self.stalled = if is_stalled { self.stalled | shards } else { self.stalled - shards };
             self.lanes.push(Box::pin(lane.advance()));
-            if !events.is_empty() {
+            let (target, position) = (self.subject.target(), self.positions.lowest().unwrap_or(0));
+            if !events.is_empty() || (self.reported < target && target <= position) {
                 return Ok(self.message(events));
             }
         }
@@ -250,6 +262,7 @@ impl Watcher {
 
     fn message(&mut self, events: Vec<Arc<Event>>) -> WatchMessage {
         self.progress_due = Instant::now() + WATCH_PROGRESS_INTERVAL;
+        self.reported = self.positions.lowest().unwrap_or(0);
         WatchMessage { cursor: self.format.write(&self.positions), events, stalled: self.stalled }
     }
 }

@@ -166,6 +166,7 @@ pub(crate) fn encode_reply(reply: Result<Reply, Unavailable>) -> peer::ReadRespo
         Ok(Err(ReadError::NotOwner { epoch })) => Outcome::NotOwnerSince(epoch.0),
         Ok(Err(ReadError::Dropping)) => Outcome::Dropping(peer::Blank {}),
         Ok(Err(ReadError::Unindexed)) => Outcome::Unindexed(peer::Blank {}),
+        Ok(Err(ReadError::Loading)) => Outcome::Loading(peer::Blank {}),
         Err(error) => Outcome::Refused((&error).into()),
     };
     peer::ReadResponse { result: Some(result) }
@@ -191,6 +192,7 @@ pub(crate) fn decode_reply(message: peer::ReadResponse) -> Option<Result<Reply, 
         Outcome::NotOwnerSince(epoch) => Ok(Err(ReadError::NotOwner { epoch: Epoch(epoch) })),
         Outcome::Dropping(_) => Ok(Err(ReadError::Dropping)),
         Outcome::Unindexed(_) => Ok(Err(ReadError::Unindexed)),
+        Outcome::Loading(_) => Ok(Err(ReadError::Loading)),
         Outcome::Refused(refused) => Err(refused.into()),
     })
 }

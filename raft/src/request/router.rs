@@ -252,14 +252,11 @@ impl Router {
                 Some(Err(ReadError::Dropping)) if stale => {
                     return Ok(Found { row: None, route: None });
                 }
+                Some(Err(ReadError::Loading)) => return Err(RequestError::Loading),
                 Some(Err(ReadError::NotOwner { .. })) => place.wait(cluster, attempts).await?,
                 // The replica moved, or the collection is being dropped. Route the read again.
                 _ => attempts.pause(&place.group).await?,
             }
         }
     }
-}
-
-fn too_many_collections() -> RequestError {
-    RequestError::TooManyCollections { limit: api::limits::COLLECTIONS_MAX }
 }

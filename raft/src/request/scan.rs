@@ -126,6 +126,7 @@ impl Router {
             match read.map(Result::from_iter) {
                 Ok(Ok(parts)) => return Ok(Some(parts)),
                 Ok(Err(ReadError::Unindexed)) => saw_unindexed = true,
+                Ok(Err(ReadError::Loading)) => return Err(RequestError::Loading),
                 Ok(Err(ReadError::NotOwner { .. } | ReadError::Dropping)) => {
                     return Ok(None);
                 }

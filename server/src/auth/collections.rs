@@ -2,7 +2,8 @@
 
 use api::auth::Permission;
 use api::collection::{History, Layout, Settings};
-use api::service::{Ack, Call, Consistency, Created, Description, Service};
+use api::load::Load;
+use api::service::{Ack, Call, Consistency, Created, Description, RequestError, Revised, Service};
 
 use super::Guard;
 use super::kv::{of_read, of_write};
@@ -18,6 +19,25 @@ impl<S: Service> Guard<S> {
     ) -> Result<Created, HttpError> {
         let call = self.administer(call, &name)?;
         self.state.service.create_collection(call, name, settings).await.map_err(of_write)
+    }
+
+    /// Creates a missing store of etcd's API. The principal must be able to write some row of it,
+    /// so it could create the collection with a write as well.
+    pub(crate) async fn create_store(&self, call: Call, name: String) -> Result<(), HttpError> {
+        let missing = |_| of_read(RequestError::NoSuchCollection { name: name.clone() });
+        let call = self.checked(call, |it| it.may_write_some(&name).map_err(missing))?;
+        let created = self.state.service.create_collection(call, name, Some(Settings::ORDERED));
+        created.await.map(drop).map_err(of_read)
+    }
+
+    /// Reads the size of a store of etcd's API, in which the principal may read or write some row.
+    pub(crate) async fn describe_store(
+        &self,
+        call: Call,
+        name: String,
+    ) -> Result<Description, HttpError> {
+        let call = self.checked(call, |principal| principal.may_see(&name))?;
+        self.state.service.describe_collection(call, name).await.map_err(of_read)
     }
 
     /// Drops a collection, which requires `admin` on it.
@@ -85,9 +105,24 @@ impl<S: Service> Guard<S> {
         call: Call,
         name: String,
         revision: u64,
-    ) -> Result<Ack, HttpError> {
+    ) -> Result<Revised, HttpError> {
         let call = self.administer(call, &name)?;
         self.state.service.compact(call, name, revision).await.map_err(of_write)
+    }
+
+    /// Does a step of a bulk load, which requires `admin` on the collection.
+    pub(crate) async fn load(
+        &self,
+        call: Call,
+        name: String,
+        step: Load,
+    ) -> Result<Ack, HttpError> {
+        let call = self.administer(call, &name)?;
+        let checked = step.check(self.state.options.etcd_bytes_max());
+        checked.map_err(|invalid| HttpError::bad_request(invalid.to_string()))?;
+        let _permit = self.allowance.take(|quota| &quota.writes, step.bytes())?;
+        self.allowance.spend(step.bytes());
+        self.state.service.load(call, name, step).await.map_err(of_write)
     }
 
     fn administer(&self, call: Call, collection: &str) -> Result<Call, HttpError> {

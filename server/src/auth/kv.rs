@@ -120,7 +120,9 @@ impl<S: Service> Guard<S> {
         if let Some(principal) = self.principal(count.consistency)? {
             principal.may_range(Permission::Read, &count.collection, &count.range)?;
         }
-        let _permit = self.allowance.take(|quota| &quota.scans, 1)?;
+        // A count at a revision reads one shard, and waits in its node's queue as transactions do.
+        let scans = usize::from(count.revision.is_none());
+        let _permit = self.allowance.take(|quota| &quota.scans, scans)?;
         self.state.service.count(call, count).await.map_err(of_read)
     }
 

@@ -10,7 +10,7 @@ use api::query::Lease;
 use api::row::{KeyRange, LeaseId};
 use api::service::{
     Ack, Call, Consistency, Grant, Granted, Holder, LockLease, LockName, LockRequest, LockState,
-    RequestError, Service,
+    RequestError, Revised, Service,
 };
 use bytes::Bytes;
 use tokio::time::Instant;
@@ -52,7 +52,7 @@ impl<S: Service> Guard<S> {
         call: Call,
         collection: String,
         id: LeaseId,
-    ) -> Result<Ack, HttpError> {
+    ) -> Result<Revised, HttpError> {
         let check = |principal: &Principal| principal.may_write_some(&collection);
         let call = self.checked_with_leases(call, &collection, [id].into(), check).await?;
         self.state.service.revoke_lease(call, collection, id).await.map_err(of_write)

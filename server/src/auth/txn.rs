@@ -50,7 +50,9 @@ fn may_run(principal: &Principal, collection: &str, txn: &Txn) -> Result<(), Htt
     txn.all_compares().try_for_each(|it| principal.may_range(Read, collection, &it.range))?;
     for op in txn.all_ops() {
         match op {
-            TxnOp::Read(read) => principal.may_range(Read, collection, &read.range)?,
+            TxnOp::Read(read) | TxnOp::Select(read) => {
+                principal.may_range(Read, collection, &read.range)?
+            }
             TxnOp::Write { operation, previous, .. } => {
                 principal.may(Write, collection, Some(operation.key()))?;
                 if *previous {
@@ -87,9 +89,9 @@ fn withhold(role: &Role, collection: &str, ops: &[TxnOp], results: &mut [OpResul
 /// Returns the total size of the keys and values in the results.
 fn size(results: &[OpResult]) -> usize {
     let sizes = results.iter().map(|result| match result {
-        OpResult::Read { rows, .. } | OpResult::Deleted { previous: rows, .. } => {
-            range::bytes(rows)
-        }
+        OpResult::Read { rows, .. }
+        | OpResult::Selected { rows, .. }
+        | OpResult::Deleted { previous: rows, .. } => range::bytes(rows),
         OpResult::Written { value, previous } => {
             value.as_deref().map_or(0, <[u8]>::len) + previous.as_ref().map_or(0, Row::bytes)
         }

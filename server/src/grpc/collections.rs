@@ -121,7 +121,7 @@ fn layout(layout: Layout) -> i32 {
 }
 
 fn described(name: String, description: &Description) -> kv::DescribeCollectionResponse {
-    let Description { settings, stats, revision } = *description;
+    let Description { settings, stats, revision, .. } = *description;
     let history = match settings.retention() {
         Some(Retention { max_bytes, max_age_ms }) => kv::History {
             disabled: false,

@@ -23,8 +23,8 @@ pub(super) fn rows(rows: Vec<Row>) -> Vec<kv::Row> {
 }
 
 /// Converts the response to a change that has no result.
-pub(super) fn ack(Ack { replay }: Ack) -> kv::Ack {
-    kv::Ack { replay }
+pub(super) fn ack(ack: impl Into<Ack>) -> kv::Ack {
+    kv::Ack { replay: ack.into().replay }
 }
 
 /// Validates a collection's name.

@@ -104,7 +104,7 @@ fn grant(ttl_ms: u64) -> Grant {
     Grant { id: None, ttl_ms, owner: String::new() }
 }
 
-fn granted(Granted { id, ttl_ms, replay }: Granted) -> kv::LeaseResponse {
+fn granted(Granted { id, ttl_ms, replay, .. }: Granted) -> kv::LeaseResponse {
     kv::LeaseResponse { lease: id.get(), ttl_ms, replay }
 }
 

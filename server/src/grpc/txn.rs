@@ -3,7 +3,7 @@
 use api::limits::RANGE_ROWS_DEFAULT;
 use api::row::{KeyRange, LeaseId};
 use api::service::{Call, Service, Transacted, Transaction};
-use api::txn::{Compare, OpResult, Operand, RangeRead, Relation, Txn, TxnOp};
+use api::txn::{Compare, Keep, OpResult, Operand, RangeRead, Relation, Txn, TxnOp};
 use api::wire::kv;
 use api::wire::kv::txn_op::Op;
 use api::wire::kv::{compare, txn_result};
@@ -89,15 +89,30 @@ fn op(message: kv::TxnOp) -> Result<TxnOp, HttpError> {
         }
         Op::Put(kv::txn_op::Write { key, value, ttl_ms, lease, previous }) => {
             let operation = Operation::Put { key, value, condition: Condition::Always };
-            TxnOp::Write { operation, lifetime: lifetime(ttl_ms, lease)?, previous }
+            TxnOp::Write {
+                operation,
+                lifetime: lifetime(ttl_ms, lease)?,
+                keep: Keep::NOTHING,
+                previous,
+            }
         }
         Op::Append(kv::txn_op::Write { key, value, ttl_ms, lease, previous }) => {
             let operation = Operation::append(key, value);
-            TxnOp::Write { operation, lifetime: lifetime(ttl_ms, lease)?, previous }
+            TxnOp::Write {
+                operation,
+                lifetime: lifetime(ttl_ms, lease)?,
+                keep: Keep::NOTHING,
+                previous,
+            }
         }
         Op::Increment(kv::txn_op::Increment { key, by, ttl_ms, lease, previous }) => {
             let operation = Operation::Increment { key, by: by.unwrap_or(1) };
-            TxnOp::Write { operation, lifetime: lifetime(ttl_ms, lease)?, previous }
+            TxnOp::Write {
+                operation,
+                lifetime: lifetime(ttl_ms, lease)?,
+                keep: Keep::NOTHING,
+                previous,
+            }
         }
         Op::Delete(kv::txn_op::Delete { keys, previous }) => {
             TxnOp::Delete { range: required(keys, "delete")?, previous }
@@ -117,6 +132,7 @@ fn results(of_branch: Vec<OpResult>, revision: u64) -> Vec<kv::TxnResult> {
     use txn_result::{Deleted, Nested, Read, Result as Kind, Written};
     let convert = |result| match result {
         OpResult::Read { rows, more } => Kind::Read(Read { rows: fields::rows(rows), more }),
+        OpResult::Selected { .. } => unreachable!("only etcd's API selects"),
         OpResult::Written { value, previous } => {
             Kind::Written(Written { version: revision, value, previous: previous.map(fields::row) })
         }

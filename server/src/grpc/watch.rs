@@ -34,6 +34,7 @@ impl<S: Service> Watch for Calls<S> {
                 previous,
                 // The guard decides this.
                 may_enable_history: false,
+                progress: None,
             };
             Ok(guard.watch(call, request).await?.map_ok(move |it| response(it, previous)))
         })

@@ -228,15 +228,17 @@ fn status_of(failure: &RequestError) -> (StatusCode, bool) {
         RequestError::BadCursor | RequestError::FutureRevision { .. } => {
             (StatusCode::BAD_REQUEST, false)
         }
-        RequestError::NoSuchCollection { .. } | RequestError::NoSuchLease { .. } => {
-            (StatusCode::NOT_FOUND, false)
-        }
+        RequestError::NoSuchCollection { .. }
+        | RequestError::NoSuchLease { .. }
+        | RequestError::NoSuchKey => (StatusCode::NOT_FOUND, false),
         RequestError::NeedsOrdered { .. }
         | RequestError::LayoutMismatch { .. }
         | RequestError::HistoryDisabled { .. }
         | RequestError::HistoryRequired { .. }
         | RequestError::LeaseExists { .. }
         | RequestError::TooManyLeases
+        | RequestError::Loading
+        | RequestError::NotEmpty
         | RequestError::Locked => (StatusCode::CONFLICT, false),
         RequestError::Compacted { .. } | RequestError::Dropped => (StatusCode::GONE, false),
     }

@@ -118,7 +118,7 @@ pub(super) async fn describe<S: Service>(request: Request<'_, S>) -> Result<Repl
     request.query(&[])?;
     let name = request.collection()?;
     let described = request.run(|guard, call| async move {
-        let Description { settings, stats, revision } =
+        let Description { settings, stats, revision, .. } =
             guard.describe_collection(call, name.clone()).await?;
         Ok(Reply::json(&CollectionInfo {
             name: CollectionName { name, layout: settings.layout },
@@ -194,8 +194,8 @@ pub(super) async fn compact<S: Service>(mut request: Request<'_, S>) -> Result<R
 }
 
 /// The response to a change that has no result of its own.
-pub(super) fn done(ack: Ack) -> Reply {
-    Reply::bare(StatusCode::NO_CONTENT).replay(ack.replay)
+pub(super) fn done(ack: impl Into<Ack>) -> Reply {
+    Reply::bare(StatusCode::NO_CONTENT).replay(ack.into().replay)
 }
 
 /// Completes the limits with the layout's defaults. `None` disables history.

@@ -115,7 +115,7 @@ fn lease_in_path<S: Service>(request: &Request<'_, S>) -> Result<(String, LeaseI
     Ok((request.collection()?, bounds::lease_id(id, "the lease in the path")?))
 }
 
-fn granted(Granted { id, ttl_ms, replay }: Granted) -> Reply {
+fn granted(Granted { id, ttl_ms, replay, .. }: Granted) -> Reply {
     Reply::json(&GrantedLease { lease: id.into(), ttl_ms }).replay(replay)
 }
 

@@ -136,6 +136,7 @@ impl Shape {
             (_, OpResult::Read { rows, more }) => {
                 TxnResult::Range { rows: rows.iter().map(JsonRow::from).collect(), more: *more }
             }
+            (_, OpResult::Selected { .. }) => unreachable!("only etcd's API selects"),
             (_, OpResult::Written { value, previous }) => {
                 let encoding = Encoding::of(value);
                 TxnResult::Written {

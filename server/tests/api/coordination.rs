@@ -2,7 +2,7 @@
 
 use api::row::{KeyRange, LeaseId, Lifetime, Lineage, Row};
 use api::service::{Holder, LockLease, RequestError, Transacted};
-use api::txn::{Compare, OpResult, Operand, RangeRead, Relation, Txn, TxnOp, TxnResults};
+use api::txn::{Compare, Keep, OpResult, Operand, RangeRead, Relation, Txn, TxnOp, TxnResults};
 use api::{Condition, Operation};
 use fake::{Fault, Received};
 use serde_json::{Value, json};
@@ -135,7 +135,12 @@ async fn a_transaction_is_parsed() {
             compare(KeyRange::key("a".into()), Relation::Equal, Operand::Lease(None)),
             compare(from_b, Relation::GreaterOrEqual, Operand::Value("x".into())),
         ],
-        then: vec![TxnOp::Write { operation, lifetime: Lifetime::Ttl(5), previous: false }],
+        then: vec![TxnOp::Write {
+            operation,
+            lifetime: Lifetime::Ttl(5),
+            keep: Keep::NOTHING,
+            previous: false,
+        }],
         otherwise: vec![TxnOp::Txn(Txn { then: vec![TxnOp::Read(all), delete], ..<_>::default() })],
     };
     let Some(Received::Txn(received)) = node.fake.received.lock().pop() else { panic!() };

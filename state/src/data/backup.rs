@@ -1,6 +1,7 @@
 //! Exports shards from one view for a backup, in the same parts that a move uses.
 //!
-//! History is left out. The other system rows are exported and counted like user rows.
+//! History is left out, and so are the rows of an unfinished bulk load, which would otherwise look
+//! complete after a restore. The other system rows are exported and counted like user rows.
 
 use std::collections::BTreeSet;
 
@@ -40,8 +41,9 @@ impl View {
         mut emit: impl FnMut(&Part) -> Result<(), E>,
     ) -> Result<(), E> {
         let Selection { shards, next_collection, dropped } = selection;
+        let left_out = &self.loading() | dropped;
         let is_kept = |id: CollectionId| {
-            !is_history(id) && id.base() < *next_collection && !dropped.contains(&id.base())
+            !is_history(id) && id.base() < *next_collection && !left_out.contains(&id.base())
         };
         let mut empty = Part { time_ms: self.group_time_ms()?, ..Part::default() };
         let mut is_all = false;
@@ -63,9 +65,16 @@ impl View {
 
     /// Returns the size of each collection's user rows in `shards`.
     pub fn sizes(&self, shards: ShardSet) -> Result<Vec<(CollectionId, Size)>, Fault> {
-        let counts = self.end(shards)?.counts.into_iter();
-        let user = counts.filter(|(id, ..)| id.kind() == Some(RowKind::User));
+        let (counts, loading) = (self.end(shards)?.counts.into_iter(), self.loading());
+        let user =
+            counts.filter(|(id, ..)| id.kind() == Some(RowKind::User) && !loading.contains(id));
         Ok(user.map(|(id, size, _)| (id, size)).collect())
+    }
+
+    /// The collections that have an unfinished bulk load.
+    fn loading(&self) -> BTreeSet<CollectionId> {
+        let loading = self.summary().recording().filter(|(_, metadata)| metadata.loading);
+        loading.map(|((_, collection), _)| collection).collect()
     }
 
     /// Returns the shards for which this group has every row, whether or not it serves them, each

@@ -133,6 +133,10 @@ impl Batch {
             mutation.start_history(true)?;
         }
         match action {
+            Action::Load(step) => mutation.load(step),
+            _ if mutation.metadata.is_some_and(|it| it.loading) => {
+                Ok(Outcome::bare(Verdict::Loading, 0))
+            }
             Action::Write { operation, lifetime, .. } => {
                 mutation.write(operation, *lifetime, &mut self.values)
             }

@@ -43,11 +43,21 @@ pub struct Metadata {
     pub compacted: u64,
     /// Changes up to this version may be gone.
     pub trimmed: u64,
+    /// Whether a client has compacted to `compacted`, rather than the history starting there.
+    pub was_compacted: bool,
+    /// Whether a bulk load has begun and not finished.
+    pub loading: bool,
 }
 
-encode_struct!(Metadata { ordered, revision, compacted, trimmed });
+encode_struct!(Metadata { ordered, revision, compacted, trimmed, was_compacted, loading });
 
 impl Metadata {
+    /// The metadata of an ordered collection whose history starts at `revision`.
+    pub(super) fn starting_at(revision: u64) -> Self {
+        let (compacted, trimmed) = (revision, revision - 1);
+        Self { ordered: true, revision, compacted, trimmed, ..Self::default() }
+    }
+
     /// The oldest revision that clients may read.
     pub(crate) fn oldest_revision(&self) -> u64 {
         self.compacted.max(self.trimmed)
@@ -186,7 +196,7 @@ impl Mutation<'_, '_> {
             let last = self.last_sequence()?;
             let revision = if last == 0 { 1 } else { last + gap };
             self.advance_sequence(revision)?;
-            Metadata { ordered, revision, compacted: revision, trimmed: revision - 1 }
+            Metadata::starting_at(revision)
         } else {
             Metadata { trimmed: self.advance_past_group()?, ..Metadata::default() }
         });
@@ -205,8 +215,8 @@ impl Mutation<'_, '_> {
         self.finish().map(drop)
     }
 
-    /// Makes `revision` the oldest one that clients may read. The outcome has the revision that a
-    /// rejected compaction conflicts with.
+    /// Makes `revision` the oldest one that clients may read. The outcome has the current
+    /// revision, or that of the compaction which this one repeats.
     pub(super) fn compact(&mut self, revision: u64) -> Result<Outcome, Fault> {
         let Some(metadata) = &mut self.metadata else {
             return Ok(Outcome::bare(Verdict::NotFound, 0));
@@ -214,11 +224,13 @@ impl Mutation<'_, '_> {
         if revision > metadata.revision {
             return Ok(Outcome::bare(Verdict::FutureRevision, metadata.revision));
         }
-        if revision <= metadata.compacted {
+        if revision <= metadata.compacted && metadata.was_compacted {
             return Ok(Outcome::bare(Verdict::Compacted, metadata.compacted));
         }
-        metadata.compacted = revision;
-        self.finish().map(|_| Outcome::bare(Verdict::Done, revision))
+        if revision >= metadata.compacted {
+            (metadata.compacted, metadata.was_compacted) = (revision, true);
+        }
+        self.finish().map(|_| Outcome::bare(Verdict::Done, self.revision()))
     }
 
     /// Deletes the oldest changes that precede `before_ms` and are not above version `through`, and

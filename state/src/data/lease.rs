@@ -83,7 +83,8 @@ impl Bindings {
 }
 
 impl Mutation<'_, '_> {
-    /// Runs a client's operation. The outcome has the lease's id, and its TTL as the value.
+    /// Runs a client's operation. The outcome has the lease's id, and its TTL and the revision as
+    /// the value.
     pub(super) fn lease_op(&mut self, op: &LeaseOp, request: RequestId) -> Result<Outcome, Fault> {
         let (id, lease) = match op {
             LeaseOp::Grant { id, ttl_ms, owner } => {
@@ -97,11 +98,7 @@ impl Mutation<'_, '_> {
                 if self.count(RowKind::Lease)? >= LEASES_MAX {
                     return Ok(Outcome::bare(Verdict::TooLarge, 0));
                 }
-                let (ttl_ms, owner) = (*ttl_ms, owner.clone());
-                let [remaining_ms, renewal, renewed_ms, rows, bytes] = [0; 5];
-                let new =
-                    LeaseRecord { ttl_ms, remaining_ms, renewal, renewed_ms, owner, rows, bytes };
-                (id, Some(new))
+                (id, Some(LeaseRecord::new(*ttl_ms, owner.clone())))
             }
             LeaseOp::Renew(id) | LeaseOp::Revoke(id) => (*id, self.reader().lease(*id)?),
         };
@@ -111,8 +108,14 @@ impl Mutation<'_, '_> {
         Ok(Outcome {
             verdict: Verdict::Done,
             number: id.get(),
-            value: Value::Bytes(ttl_ms.to_bytes()),
+            value: Value::Bytes((ttl_ms, self.revision()).to_bytes()),
         })
+    }
+
+    /// Stores a lease with its full TTL left.
+    pub(super) fn restart_lease(&mut self, id: LeaseId, lease: LeaseRecord) -> Result<(), Fault> {
+        let ttl_ms = lease.ttl_ms;
+        self.set_remaining(id, lease, ttl_ms)
     }
 
     /// Subtracts `ms` from a lease, unless it was renewed since the timer started (LEASE-2).
@@ -212,22 +215,32 @@ impl PartitionReader<'_> {
         after: Option<LeaseId>,
         now_ms: u64,
     ) -> Result<(Vec<Lease>, bool), Fault> {
+        let mut all = self.leases(after)?;
+        let describe = |(id, lease): (_, LeaseRecord)| lease.describe(id, now_ms);
+        let page = all.by_ref().take(PAGE_LEASES).map(|found| found.map(describe));
+        Ok((page.collect::<Result<_, _>>()?, all.next().is_some()))
+    }
+
+    /// The leases after `after`, in the order of their ids.
+    pub(super) fn leases(
+        self,
+        after: Option<LeaseId>,
+    ) -> Result<impl Iterator<Item = Result<(LeaseId, LeaseRecord), Fault>>, Fault> {
         let start = numbered(after.map_or(0, LeaseId::get), &[0]);
-        let mut leases = Vec::new();
-        for found in self.range(RowKind::Lease, &start, None)? {
-            if leases.len() == PAGE_LEASES {
-                return Ok((leases, true));
-            }
+        Ok(self.range(RowKind::Lease, &start, None)?.map(move |found| {
             let (key, row) = found?;
-            let id =
-                LeaseId::new(self.split_number(key)?.0).ok_or_else(|| self.corrupt("lease 0"))?;
-            leases.push(self.decode::<LeaseRecord>(&row)?.describe(id, now_ms));
-        }
-        Ok((leases, false))
+            let id = LeaseId::new(self.split_number(key)?.0);
+            Ok((id.ok_or_else(|| self.corrupt("lease 0"))?, self.decode(&row)?))
+        }))
     }
 }
 
 impl LeaseRecord {
+    /// A lease without rows, whose time has not been set yet.
+    pub(super) fn new(ttl_ms: u64, owner: String) -> Self {
+        Self { ttl_ms, owner, remaining_ms: 0, renewal: 0, renewed_ms: 0, rows: 0, bytes: 0 }
+    }
+
     fn describe(self, id: LeaseId, now_ms: u64) -> Lease {
         let Self { ttl_ms, owner, rows, .. } = self;
         let remaining_ms = self.remaining_ms.saturating_sub(now_ms.saturating_sub(self.renewed_ms));

@@ -11,12 +11,12 @@
 //! # Invariants
 //!
 //! * HISTORY-1: while a partition has a metadata row, every change of a user row writes a change
-//!   log row and an undo row with it.
+//!   log row and an undo row with it. A bulk load precedes the history, and writes none.
 //! * TTL-1: a row has an entry in the expiry index if and only if it has a TTL.
 //! * LEASE-1: a row that names a lease is listed under that lease, which exists.
 
 use api::encode::Encode;
-use api::row::{Attributes, LeaseId, Lineage};
+use api::row::{self, Attributes, LeaseId, Lineage};
 use api::watch::{Cause, EventKind};
 use api::{CollectionId, RowKind};
 use bytes::Bytes;
@@ -162,6 +162,16 @@ impl<'a, 't> Mutation<'a, 't> {
             self.rebind(key, before.lease().map(|lease| (lease, slot.bytes())), bound)?;
         }
         Ok(version)
+    }
+
+    /// Stores a row of a bulk load under a key that has none, with the row's own revisions.
+    pub(super) fn insert(&mut self, row: &row::Row) -> Result<(), Fault> {
+        let (slot, ()) = self.find(&row.key, |_| ())?;
+        let attributes = Attributes { expiry_ms: None, lineage: row.lineage };
+        let new = Row::with(self.partition.1, &row.key, row.version, attributes, &row.value);
+        self.sequence()?;
+        self.rows.set(self.txn, &slot.row_key, slot.old.as_ref(), Some(new))?;
+        self.rebind(&row.key, None, row.lease().map(|lease| (lease, new.counted_bytes(&row.key))))
     }
 
     /// Writes or deletes a system row.

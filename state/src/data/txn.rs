@@ -14,9 +14,10 @@ use std::collections::BTreeSet;
 
 use api::limits::{TXN_CHANGED_BYTES_MAX, TXN_ROWS_MAX};
 use api::row::{KeyRange, LeaseId, Lifetime, Lineage};
-use api::txn::{Compare, Operand, RangeRead, Txn, TxnOp, TxnOutcome};
+use api::txn::{Compare, Keep, Operand, RangeRead, Txn, TxnOp, TxnOutcome};
 use api::watch::Cause;
 use api::{Operation, Outcome, RowKind, Verdict};
+use bytes::Bytes;
 use disk::Fault;
 
 use super::history::Metadata;
@@ -106,8 +107,10 @@ impl<'t> Planner<'t> {
                     self.plan(nested)?;
                     continue;
                 }
-                TxnOp::Read(read) => self.check_revision(read)?,
-                TxnOp::Write { operation, lifetime, .. } => self.write(operation, *lifetime)?,
+                TxnOp::Read(read) | TxnOp::Select(read) => self.check_revision(read)?,
+                TxnOp::Write { operation, lifetime, keep, .. } => {
+                    self.write(operation, *lifetime, *keep)?
+                }
                 TxnOp::Delete { range, .. } => self.delete(range)?,
             }
             self.next_operation += 1;
@@ -139,19 +142,32 @@ impl<'t> Planner<'t> {
         }
     }
 
-    fn write(&mut self, operation: &Operation, lifetime: Lifetime) -> Result<(), Stop> {
+    fn write(&mut self, operation: &Operation, lifetime: Lifetime, keep: Keep) -> Result<(), Stop> {
         let key = operation.key();
         let present = self.reader.get(RowKind::User, key)?;
-        let new = match (write::plan(operation, lifetime, present.as_ref(), self.now_ms), operation)
-        {
-            ((Some(Edit::Put(new)), ..), _) => new,
-            ((_, Verdict::Conflict, _), _) => return Err(Stop::Rejected(Verdict::NotANumber, 0)),
-            (_, Operation::Increment { .. }) => return Err(Stop::Rejected(Verdict::Overflow, 0)),
-            (_, Operation::Append { bytes_max, .. }) => {
-                return Err(Stop::Rejected(Verdict::TooLarge, u64::from(*bytes_max)));
+        let mut new =
+            match (write::plan(operation, lifetime, present.as_ref(), self.now_ms), operation) {
+                ((Some(Edit::Put(new)), ..), _) => new,
+                ((_, Verdict::Conflict, _), _) => {
+                    return Err(Stop::Rejected(Verdict::NotANumber, 0));
+                }
+                (_, Operation::Increment { .. }) => {
+                    return Err(Stop::Rejected(Verdict::Overflow, 0));
+                }
+                (_, Operation::Append { bytes_max, .. }) => {
+                    return Err(Stop::Rejected(Verdict::TooLarge, u64::from(*bytes_max)));
+                }
+                _ => return Err(Stop::Rejected(Verdict::TooLarge, 0)),
+            };
+        if keep != Keep::NOTHING {
+            let row = present.ok_or(Stop::Rejected(Verdict::NoSuchKey, 0))?;
+            if keep.value {
+                new.value = Bytes::copy_from_slice(row.value);
             }
-            _ => return Err(Stop::Rejected(Verdict::TooLarge, 0)),
-        };
+            if keep.lifetime {
+                (new.expiry_ms, new.lease) = (row.attributes.expiry_ms, row.attributes.lease());
+            }
+        }
         let old_bytes = present.map_or(0, |row| row.value.len());
         self.charge((key.len() + new.value.len().max(old_bytes)) as u64)?;
         let before =
@@ -190,6 +206,10 @@ fn holds_for(Compare { relation, operand, .. }: &Compare, row: Option<&Row<'_>>)
         Operand::Version(version) => relation.holds(&row.map_or(0, |row| row.version), version),
         Operand::Created(revision) => relation.holds(&created, revision),
         Operand::Writes(count) => relation.holds(&writes, count),
-        Operand::Lease(id) => relation.holds(&lease, id),
+        // The order is etcd's, whose lease ids are signed.
+        Operand::Lease(id) => {
+            let [own, other] = [lease, *id].map(|it| it.map_or(0, LeaseId::get).cast_signed());
+            relation.holds(&own, &other)
+        }
     }
 }

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use api::ShardSet;
+use api::load::Load;
 use api::query::Lease;
 use api::row::LeaseId;
 use api::service::{
     Ack, Call, Grant, Granted, Holder, Holders, Leases, LockLease, LockName, LockRequest,
-    LockState, Locks, RequestError, Transacted, Transaction, Watch, WatchMessage, WatchRequest,
-    WatchStream,
+    LockState, Locks, RequestError, Revised, Transacted, Transaction, Watch, WatchMessage,
+    WatchRequest, WatchStream,
 };
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
@@ -23,6 +24,8 @@ pub enum Received {
     Txn(Transaction),
     /// A compaction up to this revision.
     Compact(String, u64),
+    /// A step of a bulk load.
+    Load(String, Load),
     /// A watch.
     Watch(WatchRequest),
     /// The grant of a lease.
@@ -73,7 +76,7 @@ impl Script {
 
     fn renew(&self, id: LeaseId) -> Result<Granted, RequestError> {
         let lease = self.leases.get(&id).ok_or(RequestError::NoSuchLease { id })?;
-        Ok(Granted { id, ttl_ms: lease.ttl_ms, replay: false })
+        Ok(Granted { id, ttl_ms: lease.ttl_ms, revision: 1, replay: false })
     }
 }
 
@@ -149,10 +152,10 @@ impl Leases for Fake {
         call: Call,
         collection: String,
         id: LeaseId,
-    ) -> Result<Ack, RequestError> {
+    ) -> Result<Revised, RequestError> {
         let after = self.receive(call, Received::Revoke(collection, id)).await?;
         self.script.lock().leases.remove(&id).ok_or(RequestError::NoSuchLease { id })?;
-        after.map_or(Ok(Ack { replay: false }), Err)
+        after.map_or(Ok(Revised { revision: 1, replay: false }), Err)
     }
 
     async fn lease(

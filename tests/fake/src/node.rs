@@ -12,14 +12,15 @@ use api::auth::{self, AuthStore, Enforcement};
 use api::cluster::{self, AdminOp, Map, Moves, Overview, Step};
 use api::collection::{History, Layout, Settings};
 use api::limits::{RANGE_BYTES_MAX, REPLAY_RESULT_BYTES_MAX};
+use api::load::Load;
 use api::metrics::Metrics;
 use api::outcome::Value;
 use api::query::Stats;
 use api::row::Lifetime;
 use api::service::{
     Ack, Bounds, Call, Collections, Consistency, Count, Counted, Created, Description, Found, Get,
-    Kv, Monitor, OutsideId, Page, Range, RequestError, Route, Row, Scan, Transacted, Transaction,
-    Write, WriteResult, Written,
+    Kv, Monitor, OutsideId, Page, Range, RequestError, Revised, Route, Row, Scan, Transacted,
+    Transaction, Write, WriteResult, Written,
 };
 use api::status::{Diagnostics, Status};
 use api::{GroupId, RequestId, Verdict};
@@ -343,7 +344,7 @@ impl Collections for Fake {
             stats.rows += 1;
             stats.bytes += (key.len() + value.len()) as u64;
         }
-        Ok(Description { settings, stats, revision })
+        Ok(Description { settings, stats, revision, position: None })
     }
 
     async fn set_history(
@@ -362,8 +363,18 @@ impl Collections for Fake {
         after.map_or(Ok(Ack { replay: false }), Err)
     }
 
-    async fn compact(&self, call: Call, name: String, revision: u64) -> Result<Ack, RequestError> {
+    async fn compact(
+        &self,
+        call: Call,
+        name: String,
+        revision: u64,
+    ) -> Result<Revised, RequestError> {
         let after = self.receive(call, Received::Compact(name, revision)).await?;
+        after.map_or(Ok(Revised { revision, replay: false }), Err)
+    }
+
+    async fn load(&self, call: Call, name: String, step: Load) -> Result<Ack, RequestError> {
+        let after = self.receive(call, Received::Load(name, step)).await?;
         after.map_or(Ok(Ack { replay: false }), Err)
     }
 }

@@ -94,7 +94,7 @@ fn branch_changes(ops: &[TxnOp], depth: usize) -> Result<Changes<'_>, InvalidTxn
     let mut all = Changes::default();
     for op in ops {
         let next = match op {
-            TxnOp::Read(_) => continue,
+            TxnOp::Read(_) | TxnOp::Select(_) => continue,
             TxnOp::Write { operation, .. } => {
                 Changes { writes: vec![operation.key()], deletes: Vec::new() }
             }
@@ -131,7 +131,9 @@ fn check_op(op: &TxnOp) -> Result<(), InvalidTxn> {
         {
             Err(InvalidTxn::Limit)
         }
-        TxnOp::Read(RangeRead { range, .. }) | TxnOp::Delete { range, .. } => check_range(range),
+        TxnOp::Read(RangeRead { range, .. })
+        | TxnOp::Select(RangeRead { range, .. })
+        | TxnOp::Delete { range, .. } => check_range(range),
         TxnOp::Write { lifetime: Lifetime::Ttl(ms), .. } if !(1..=TTL_MS_MAX).contains(ms) => {
             Err(InvalidTxn::Ttl)
         }
@@ -159,7 +161,12 @@ mod tests {
     fn put(key: &'static str) -> TxnOp {
         let operation =
             Operation::Put { key: key.into(), value: "v".into(), condition: Condition::Always };
-        TxnOp::Write { operation, lifetime: Lifetime::Forever, previous: false }
+        TxnOp::Write {
+            operation,
+            lifetime: Lifetime::Forever,
+            keep: crate::txn::Keep::NOTHING,
+            previous: false,
+        }
     }
 
     fn delete(prefix: &'static str) -> TxnOp {

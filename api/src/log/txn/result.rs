@@ -72,6 +72,13 @@ pub enum OpResult {
         /// Whether the range has rows after these.
         more: bool,
     },
+    /// The result of a [`TxnOp::Select`].
+    Selected {
+        /// The first rows, in key order.
+        rows: Vec<Row>,
+        /// The number of rows in the range.
+        count: u64,
+    },
     /// The result of a write. The row's version is the transaction's revision.
     Written {
         /// The new value, after an append or an increment.
@@ -95,6 +102,7 @@ encode_enum!(OpResult {
     2 => Written { value, previous },
     3 => Deleted { count, previous },
     4 => Txn(results),
+    5 => Selected { rows, count },
 });
 
 impl TxnResults {

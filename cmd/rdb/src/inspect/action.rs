@@ -2,6 +2,7 @@
 
 use api::action::{Action, LeaseOp, Maintenance};
 use api::collection::{Change, History, Retention};
+use api::load::Load;
 use api::row::Lifetime;
 
 /// Describes what a command does.
@@ -28,6 +29,12 @@ pub(super) fn describe(action: &Action) -> String {
         Action::Lease(LeaseOp::Renew(id) | LeaseOp::Revoke(id)) => format!(" {id}"),
         Action::Compact(revision) => format!(" to revision {revision}"),
         Action::Maintain(step) => maintenance(step),
+        Action::Load(Load::Begin { revision }) => format!(": begin at revision {revision}"),
+        Action::Load(Load::Leases(leases)) => format!(": {} leases", leases.len()),
+        Action::Load(Load::Rows(rows)) => format!(": {} rows", rows.len()),
+        Action::Load(Load::Finish { rows, leases }) => {
+            format!(": finish with {rows} rows and {leases} leases")
+        }
     };
     format!("{}{arguments}", action.name())
 }

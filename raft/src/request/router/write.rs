@@ -20,7 +20,7 @@ use api::service::{Call, Consistency, RequestError};
 use api::{Applied, CollectionId, Command, Fingerprint, GroupId, Header, Unavailable, Verdict};
 
 use super::execute::{Destination, Executed, Proposal};
-use super::{Router, Target, too_many_collections};
+use super::{Router, Target};
 use crate::group::view::Cluster;
 use crate::request::attempts::Attempts;
 
@@ -205,7 +205,7 @@ impl<'a> Submission<'a> {
             }
         };
         match created.verdict {
-            Verdict::TooLarge => Err(too_many_collections()),
+            Verdict::TooLarge => Err(RequestError::TOO_MANY_COLLECTIONS),
             Verdict::Done => {
                 self.creation = Creation::Done;
                 Ok(Target { name, id: created.collection, settings })

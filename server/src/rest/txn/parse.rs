@@ -2,7 +2,7 @@
 
 use api::limits::TXN_OPS_MAX;
 use api::row::{KeyRange, LeaseId};
-use api::txn::{Compare, InvalidTxn, Operand, RangeRead, Relation, Txn, TxnOp};
+use api::txn::{Compare, InvalidTxn, Keep, Operand, RangeRead, Relation, Txn, TxnOp};
 use api::{Condition, Operation};
 use bytes::Bytes;
 use serde::Deserialize;
@@ -305,7 +305,7 @@ impl TxnOperation {
                 let (key, by) = (row_key(it.key, it.encoding)?, it.by.unwrap_or(1));
                 let (operation, previous) = (Operation::Increment { key, by }, it.previous);
                 let lifetime = bounds::lifetime(it.ttl_ms, lease(it.lease)?)?;
-                (TxnOp::Write { operation, lifetime, previous }, Shape::Other)
+                (TxnOp::Write { operation, lifetime, keep: Keep::NOTHING, previous }, Shape::Other)
             }
             Self::Delete(it) => {
                 let range = required_range([it.key, it.prefix, it.start, it.end], it.encoding)?;
@@ -324,6 +324,7 @@ impl TxnWrite {
     fn convert(self, operation: fn(Bytes, Bytes) -> Operation) -> Result<TxnOp, HttpError> {
         let key = row_key(self.key, self.encoding)?;
         Ok(TxnOp::Write {
+            keep: Keep::NOTHING,
             operation: operation(key, self.encoding.decode(self.value, "value")?),
             lifetime: bounds::lifetime(self.ttl_ms, lease(self.lease)?)?,
             previous: self.previous,

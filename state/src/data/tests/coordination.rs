@@ -3,6 +3,7 @@
 mod history;
 mod lifetimes;
 mod limits;
+mod load;
 mod model;
 mod random;
 mod verify;
@@ -10,7 +11,7 @@ mod verify;
 use api::action::{Action, LeaseOp, Maintenance};
 use api::query::{Found, Query, QueryError, Read, Reply};
 use api::row::{KeyRange, LeaseId, Lifetime, Row};
-use api::txn::{RangeRead, Txn, TxnOp};
+use api::txn::{Keep, RangeRead, Txn, TxnOp};
 use api::watch::{Event, Positions};
 use api::{CollectionId, Command, CommandResult, Condition, Operation, Outcome, ShardId, ShardSet};
 use bytes::Bytes;
@@ -134,7 +135,7 @@ fn set(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Action {
 }
 
 fn write_op(operation: Operation, lifetime: Lifetime) -> TxnOp {
-    TxnOp::Write { operation, lifetime, previous: false }
+    TxnOp::Write { operation, lifetime, keep: Keep::NOTHING, previous: false }
 }
 
 fn delete_all() -> TxnOp {

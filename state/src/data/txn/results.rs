@@ -6,7 +6,7 @@
 use api::limits::TXN_RESULT_BYTES_MAX;
 use api::query::QueryError;
 use api::row::Row;
-use api::txn::{OpResult, Txn, TxnOp, TxnOutcome, TxnResults};
+use api::txn::{OpResult, RangeRead, Txn, TxnOp, TxnOutcome, TxnResults};
 use api::{Operation, RowKind, Verdict};
 use disk::Fault;
 
@@ -72,7 +72,9 @@ impl ResultReader<'_> {
         let mut bytes = 0;
         TxnResults::collect(txn, &outcome.branches, |number, op| {
             let point = match op {
-                TxnOp::Read(read) => read.revision.map_or(before(number), end_of),
+                TxnOp::Read(read) | TxnOp::Select(read) => {
+                    read.revision.map_or(before(number), end_of)
+                }
                 _ => before(number),
             };
             if point.is_some_and(|(version, _)| version <= metadata.trimmed) {
@@ -97,6 +99,7 @@ impl ResultReader<'_> {
                 let (rows, more) = self.reader.page_at(read, point, self.now_ms)?;
                 OpResult::Read { rows, more }
             }
+            TxnOp::Select(read) => self.select(read, point)?,
             TxnOp::Write { operation, previous, .. } => {
                 let (key, is_put) = (operation.key(), matches!(operation, Operation::Put { .. }));
                 let written = if is_put { None } else { row_at(key, end_of(revision))? };
@@ -118,14 +121,33 @@ impl ResultReader<'_> {
             TxnOp::Txn(_) => unreachable!("`TxnResults::collect` descends into transactions"),
         })
     }
+
+    /// Counts a range and reads its first rows. It stops once they exceed the limit on results.
+    fn select(&self, read: &RangeRead, point: Point) -> Result<OpResult, Fault> {
+        let (mut rows, mut count, mut bytes) = (Vec::new(), 0, 0);
+        self.reader.visit_at(&read.range, point, |key, mut row| {
+            count += 1;
+            if count <= u64::from(read.limit) {
+                row.value = if read.keys_only { &[] } else { row.value };
+                let row = row.to_api(key, self.now_ms);
+                bytes += of_row(&row);
+                rows.push(row);
+            }
+            bytes <= TXN_RESULT_BYTES_MAX
+        })?;
+        Ok(OpResult::Selected { rows, count })
+    }
+}
+
+fn of_row(row: &Row) -> usize {
+    size_of::<Row>() + row.bytes()
 }
 
 fn size(result: &OpResult) -> usize {
-    let of_row = |row: &Row| size_of::<Row>() + row.bytes();
     match result {
-        OpResult::Read { rows, .. } | OpResult::Deleted { previous: rows, .. } => {
-            rows.iter().map(of_row).sum()
-        }
+        OpResult::Read { rows, .. }
+        | OpResult::Selected { rows, .. }
+        | OpResult::Deleted { previous: rows, .. } => rows.iter().map(of_row).sum(),
         OpResult::Written { value, previous } => {
             value.as_ref().map_or(0, |value| value.len()) + previous.as_ref().map_or(0, of_row)
         }

@@ -9,7 +9,7 @@ use api::service::{
     Bounds, Call, Consistency, Data, Get, Grant, LockLease, LockName, LockRequest, OutsideId,
     Range, RequestError, Scan, Transacted, Transaction, WatchRequest,
 };
-use api::txn::{Compare, OpResult, Operand, RangeRead, Relation, Txn, TxnOp};
+use api::txn::{Compare, Keep, OpResult, Operand, RangeRead, Relation, Txn, TxnOp};
 use api::watch::{Cause, Event, EventKind};
 use api::{Applied, Condition, Operation, RequestId};
 use bytes::Bytes;
@@ -131,7 +131,14 @@ pub fn settings(ordered: bool) -> Settings {
 #[must_use]
 pub fn watch_request(collection: &str, range: KeyRange, cursor: Option<String>) -> WatchRequest {
     let collection = collection.to_owned();
-    WatchRequest { collection, range, cursor, previous: true, may_enable_history: false }
+    WatchRequest {
+        collection,
+        range,
+        cursor,
+        previous: true,
+        may_enable_history: false,
+        progress: None,
+    }
 }
 
 /// Opens a watch, and collects its messages for `duration`.
@@ -226,11 +233,16 @@ fn txn_op(op: protocol::TxnOp) -> TxnOp {
         }
         protocol::TxnOp::Put { put, previous } => {
             let (operation, lifetime) = operation(put);
-            TxnOp::Write { operation, lifetime, previous }
+            TxnOp::Write { operation, lifetime, keep: Keep::NOTHING, previous }
         }
         protocol::TxnOp::Increment(key) => {
             let operation = Operation::Increment { key: key.into(), by: 1 };
-            TxnOp::Write { operation, lifetime: Lifetime::Forever, previous: false }
+            TxnOp::Write {
+                operation,
+                lifetime: Lifetime::Forever,
+                keep: Keep::NOTHING,
+                previous: false,
+            }
         }
         protocol::TxnOp::Delete(keys) => TxnOp::Delete { range: key_range(keys), previous: true },
         protocol::TxnOp::Txn(nested) => TxnOp::Txn(txn(nested)),
@@ -239,7 +251,9 @@ fn txn_op(op: protocol::TxnOp) -> TxnOp {
 
 fn result(of: &OpResult) -> protocol::OpResult {
     match of {
-        OpResult::Read { rows, .. } | OpResult::Deleted { previous: rows, .. } => {
+        OpResult::Read { rows, .. }
+        | OpResult::Selected { rows, .. }
+        | OpResult::Deleted { previous: rows, .. } => {
             protocol::OpResult::Rows(rows.iter().map(row).collect())
         }
         OpResult::Written { value: Some(value), .. } => protocol::OpResult::Value(text(value)),

@@ -6,7 +6,7 @@ use api::action::{Action, LeaseOp, Maintenance};
 use api::encode::Encode;
 use api::outcome::Value;
 use api::row::{KeyRange, LeaseId, Lifetime, Lineage, Row};
-use api::txn::{Compare, OpResult, Operand, RangeRead, Txn, TxnOp, TxnOutcome, TxnResults};
+use api::txn::{Compare, Keep, OpResult, Operand, RangeRead, Txn, TxnOp, TxnOutcome, TxnResults};
 use api::watch::{Cause, Event, EventKind};
 use api::{Operation, Outcome, ShardId, Verdict};
 use bytes::Bytes;
@@ -31,6 +31,7 @@ pub(super) struct Model {
     /// The version of the next change in a hashed collection.
     pub(super) next_version: u64,
     pub(super) now_ms: u64,
+    was_compacted: bool,
     changed: bool,
 }
 
@@ -73,13 +74,15 @@ impl Model {
             Action::Compact(revision) if *revision > self.revision => {
                 Outcome::bare(Verdict::FutureRevision, self.revision)
             }
-            Action::Compact(revision) if *revision <= self.compacted => {
+            Action::Compact(revision) if *revision <= self.compacted && self.was_compacted => {
                 Outcome::bare(Verdict::Compacted, self.compacted)
             }
             Action::Compact(revision) => {
-                self.compacted = *revision;
-                Outcome::bare(Verdict::Done, *revision)
+                self.was_compacted |= *revision >= self.compacted;
+                self.compacted = self.compacted.max(*revision);
+                Outcome::bare(Verdict::Done, self.revision)
             }
+            Action::Load(_) => unimplemented!("loads have tests of their own"),
             Action::Maintain(step) => {
                 self.maintain(step);
                 Outcome::bare(Verdict::Done, 0)
@@ -145,6 +148,7 @@ impl Model {
         &mut self,
         operation: &Operation,
         lifetime: Lifetime,
+        keep: Keep,
     ) -> Result<Option<Bytes>, Outcome> {
         let (key, version) = (operation.key().clone(), self.version());
         let old = self.rows.get(&key).cloned();
@@ -159,9 +163,13 @@ impl Model {
             },
             put => put.value().unwrap().clone(),
         };
+        if old.is_none() && keep != Keep::NOTHING {
+            return Err(Outcome::bare(Verdict::NoSuchKey, 0));
+        }
+        let value = old.as_ref().filter(|_| keep.value).map_or(value, |old| old.value.clone());
         let is_put = matches!(operation, Operation::Put { .. });
         let (ttl_ms, lease) = match (&old, lifetime) {
-            (Some(old), _) if !is_put => (old.ttl_ms, old.lease()),
+            (Some(old), _) if !is_put || keep.lifetime => (old.ttl_ms, old.lease()),
             (_, Lifetime::Forever) => (None, None),
             (_, Lifetime::Ttl(ms)) => (Some(self.now_ms + ms), None),
             (_, Lifetime::Lease(id)) if self.leases.contains_key(&id) => (None, Some(id)),
@@ -188,7 +196,7 @@ impl Model {
             let missing = Outcome::bare(Verdict::NotFound, 0);
             return row.map_or(missing, |row| done(row.version, Some(row.value)));
         }
-        match self.store(operation, lifetime) {
+        match self.store(operation, lifetime, Keep::NOTHING) {
             Ok(value) => done(self.version(), value),
             Err(Outcome { verdict: Verdict::NotANumber, .. }) => {
                 Outcome::bare(Verdict::Conflict, self.rows[operation.key()].version)
@@ -225,20 +233,31 @@ impl Model {
         for op in txn.branch(succeeded) {
             results.push(match op {
                 TxnOp::Txn(nested) => OpResult::Txn(self.branch(nested, before, branches)?),
-                TxnOp::Read(RangeRead { revision: Some(at), .. }) if *at > self.revision => {
+                TxnOp::Read(RangeRead { revision: Some(at), .. })
+                | TxnOp::Select(RangeRead { revision: Some(at), .. })
+                    if *at > self.revision =>
+                {
                     return Err(Outcome::bare(Verdict::FutureRevision, self.revision));
                 }
-                TxnOp::Read(RangeRead { revision: Some(at), .. }) if *at < self.oldest() => {
+                TxnOp::Read(RangeRead { revision: Some(at), .. })
+                | TxnOp::Select(RangeRead { revision: Some(at), .. })
+                    if *at < self.oldest() =>
+                {
                     return Err(Outcome::bare(Verdict::Compacted, self.oldest()));
                 }
                 TxnOp::Read(read) => {
                     let (rows, more) = self.page(read, self.now_ms);
                     OpResult::Read { rows, more }
                 }
-                TxnOp::Write { operation, lifetime, previous } => {
+                TxnOp::Select(read) => {
+                    let all = self.page(&RangeRead { limit: u32::MAX, ..read.clone() }, 0).0;
+                    let (rows, count) = (self.page(read, self.now_ms).0, all.len() as u64);
+                    OpResult::Selected { rows, count }
+                }
+                TxnOp::Write { operation, lifetime, keep, previous } => {
                     let row = self.rows.get(operation.key()).filter(|_| *previous);
                     let previous = row.map(|row| aged(row, self.now_ms));
-                    OpResult::Written { value: self.store(operation, *lifetime)?, previous }
+                    OpResult::Written { value: self.store(operation, *lifetime, *keep)?, previous }
                 }
                 TxnOp::Delete { range, previous } => {
                     let rows = self.remove(Cause::Client, |row| range.contains(&row.key));
@@ -282,7 +301,8 @@ impl Model {
         };
         let remaining_ms = if matches!(operation, LeaseOp::Revoke(_)) { 0 } else { ttl_ms };
         self.set_remaining(id, ttl_ms, remaining_ms);
-        Outcome { verdict: Verdict::Done, number: id.get(), value: Value::Bytes(ttl_ms.to_bytes()) }
+        let value = Value::Bytes((ttl_ms, self.revision + u64::from(self.changed)).to_bytes());
+        Outcome { verdict: Verdict::Done, number: id.get(), value }
     }
 
     fn set_remaining(&mut self, id: LeaseId, ttl_ms: u64, remaining_ms: u64) {

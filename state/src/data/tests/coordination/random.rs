@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use api::action::{Action, LeaseOp, Maintenance};
 use api::query::{Found, QueryError, Read};
 use api::row::{KeyRange, LeaseId, Lifetime};
-use api::txn::{Compare, Operand, RangeRead, Relation, Txn, TxnOp, TxnOutcome, TxnResults};
+use api::txn::{Compare, Keep, Operand, RangeRead, Relation, Txn, TxnOp, TxnOutcome, TxnResults};
 use api::watch::Event;
 use api::{ApplyError, CollectionId, Command, CommandResult, Operation, ShardId, Verdict};
 use bytes::Bytes;
@@ -137,8 +137,12 @@ impl Run {
             1 => TxnOp::Delete { range: self.range(), previous: self.flip() },
             2..5 => {
                 let (operation, lifetime) = self.write(true);
-                TxnOp::Write { operation, lifetime, previous: self.flip() }
+                let is_put = matches!(operation, Operation::Put { .. });
+                let [value, keeps_lifetime] = [(); 2].map(|()| is_put && self.below(8) == 0);
+                let keep = Keep { value, lifetime: keeps_lifetime };
+                TxnOp::Write { operation, lifetime, keep, previous: self.flip() }
             }
+            5 => TxnOp::Select(RangeRead { limit: self.random.random_range(0..4), ..self.read() }),
             _ => TxnOp::Read(self.read()),
         }
     }

@@ -59,7 +59,8 @@ fn a_missing_row_of_each_kind_is_reported() {
 fn a_system_row_that_does_not_fit_is_reported() {
     assert_reported(RowKind::Expiry, &numbered(5, b"b"), Some(b""), "no row expires at that time");
     assert_reported(RowKind::LeaseKey, &numbered(1, b"b"), Some(b""), "its row or lease is gone");
-    let ahead = Metadata { ordered: true, revision: 99, compacted: 1, trimmed: 0 }.to_bytes();
+    let ahead =
+        Metadata { ordered: true, revision: 99, compacted: 1, ..Metadata::default() }.to_bytes();
     assert_reported(RowKind::Metadata, b"", Some(&ahead), "HISTORY-3");
     assert_reported(RowKind::Change, b"short", Some(b""), "is corrupt");
     let (key, value) = first_row(&filled(), RowKind::Lease);

@@ -1,0 +1,110 @@
+//! The steps of a bulk load, which fills an ordered collection with rows that keep the revisions
+//! and lease ids of another store.
+//!
+//! Renumbering them would break the clients that remember a revision: a lock's waiter would find no
+//! predecessor, and take a lock that is held.
+
+use bytes::Bytes;
+
+use crate::encode_enum;
+use crate::limits::{KEY_BYTES_MAX, LEASE_TTL_MS, LOAD_ITEMS_MAX, TXN_BYTES_MAX};
+use crate::row::{LeaseId, Row};
+
+/// The highest revision that a load accepts. It leaves room for the writes and restores after it.
+const REVISION_MAX: u64 = 1 << 62;
+
+/// One step of a bulk load. The collection serves nothing else from the first step to the last.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Load {
+    /// Starts the load in a collection that was never written.
+    Begin {
+        /// The source's revision. The collection continues above it.
+        revision: u64,
+    },
+    /// Adds leases, each with its TTL in milliseconds.
+    Leases(Vec<(LeaseId, u64)>),
+    /// Adds rows. Their leases must have been added before.
+    Rows(Vec<Row>),
+    /// Opens the collection, and starts its leases at their full TTLs.
+    Finish {
+        /// The number of rows that the collection must have.
+        rows: u64,
+        /// The number of leases that it must have.
+        leases: u64,
+    },
+}
+
+encode_enum!(Load {
+    1 => Begin { revision },
+    2 => Leases(leases),
+    3 => Rows(rows),
+    4 => Finish { rows, leases },
+});
+
+/// Why a step cannot run in any state.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidLoad {
+    /// The step has too many items or bytes.
+    #[error("a step of a load has at most {LOAD_ITEMS_MAX} items and {TXN_BYTES_MAX} bytes")]
+    TooLarge,
+    /// The source's revision is too high.
+    #[error("the revision must be at most {REVISION_MAX}")]
+    Revision,
+    /// A lease's TTL is out of bounds.
+    #[error("the ttl_ms of lease {0} must be in {LEASE_TTL_MS:?}")]
+    Ttl(LeaseId),
+    /// A key is empty or too long.
+    #[error("a key has 1 to {KEY_BYTES_MAX} bytes")]
+    Key,
+    /// The value under this key is longer than this limit.
+    #[error("the value of {:?} is too large: at most {} bytes", String::from_utf8_lossy(.0), .1)]
+    Value(Bytes, usize),
+    /// The revisions of the row under this key are impossible.
+    #[error(
+        "the row {:?} must have 1 <= created <= version, at least one write, and no TTL",
+        String::from_utf8_lossy(.0)
+    )]
+    Row(Bytes),
+}
+
+impl Load {
+    /// Checks the step by itself, without looking at the collection.
+    pub fn check(&self, value_bytes_max: usize) -> Result<(), InvalidLoad> {
+        let items = match self {
+            Self::Leases(leases) => leases.len(),
+            Self::Rows(rows) => rows.len(),
+            Self::Begin { .. } | Self::Finish { .. } => 0,
+        };
+        match self {
+            _ if items > LOAD_ITEMS_MAX || self.bytes() > TXN_BYTES_MAX => {
+                Err(InvalidLoad::TooLarge)
+            }
+            Self::Begin { revision } if *revision > REVISION_MAX => Err(InvalidLoad::Revision),
+            Self::Leases(leases) => leases.iter().try_for_each(|(id, ttl_ms)| {
+                LEASE_TTL_MS.contains(ttl_ms).then_some(()).ok_or(InvalidLoad::Ttl(*id))
+            }),
+            Self::Rows(rows) => rows.iter().try_for_each(|row| check_row(row, value_bytes_max)),
+            Self::Begin { .. } | Self::Finish { .. } => Ok(()),
+        }
+    }
+
+    /// The length of the step's keys and values.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        if let Self::Rows(rows) = self { rows.iter().map(Row::bytes).sum() } else { 0 }
+    }
+}
+
+fn check_row(row: &Row, value_bytes_max: usize) -> Result<(), InvalidLoad> {
+    let lineage = row.lineage.unwrap_or_default();
+    if !(1..=KEY_BYTES_MAX).contains(&row.key.len()) {
+        return Err(InvalidLoad::Key);
+    }
+    if row.value.len() > value_bytes_max {
+        return Err(InvalidLoad::Value(row.key.clone(), value_bytes_max));
+    }
+    let is_possible = (1..=row.version).contains(&lineage.created)
+        && (1..=REVISION_MAX).contains(&lineage.writes)
+        && row.ttl_ms.is_none();
+    if is_possible { Ok(()) } else { Err(InvalidLoad::Row(row.key.clone())) }
+}

@@ -1,0 +1,129 @@
+//! Tests of the bulk load.
+
+use api::load::Load;
+use api::query::{QueryError, Read};
+use api::row::{LeaseId, Lifetime, Lineage, Row};
+use api::{ShardSet, Verdict};
+
+use super::{Action, Harness, PARTITION, elapse, grant, lease, put, set, txn, write_op};
+use crate::data::backup::Selection;
+use crate::read::ReadError;
+
+fn row(key: &'static str, version: u64, lease: u64) -> Row {
+    let lineage = Some(Lineage { created: 2, writes: 3, lease: LeaseId::new(lease) });
+    Row { key: key.into(), value: "value".into(), version, ttl_ms: None, lineage }
+}
+
+fn rows() -> Vec<Row> {
+    vec![row("a", 50, 7), row("b", 9, 0)]
+}
+
+impl Harness {
+    fn load(&mut self, step: Load) -> Verdict {
+        self.act(Action::Load(step)).verdict
+    }
+
+    /// Loads a source at revision 50, except for the last step.
+    fn start_loading(&mut self) {
+        let leases = Load::Leases(vec![(lease(7), 2_000)]);
+        for step in [Load::Begin { revision: 50 }, leases, Load::Rows(rows())] {
+            assert_eq!(self.load(step), Verdict::Done);
+        }
+    }
+}
+
+const FINISH: Load = Load::Finish { rows: 2, leases: 1 };
+
+#[test]
+fn a_load_keeps_revisions_and_leases_and_continues_above_its_source() {
+    let mut group = Harness::serving(&[0]);
+    group.start_loading();
+    let renewal = group.renewal(7).unwrap();
+    assert_eq!(group.load(FINISH), Verdict::Done);
+    assert_eq!((group.revision(), group.rows_at(None)), (51, Ok(rows())));
+    assert_eq!(group.rows_at(Some(50)), Err(QueryError::Compacted { oldest: 51 }));
+    assert_eq!(group.events(49), Err(QueryError::Compacted { oldest: 51 }));
+    group.assert_reproducible();
+
+    // The lease starts again at the end of the load.
+    group.act(elapse(7, renewal, 2_000));
+    assert_eq!(group.keys(), ["a", "b"]);
+    group.act(elapse(7, group.renewal(7).unwrap(), 2_000));
+    let events = group.events(50).unwrap();
+    let seen = Vec::from_iter(events.into_iter().map(|it| (it.row.version, it.previous)));
+    assert_eq!(seen, [(52, Some(row("a", 50, 7)))]);
+    assert_eq!(group.rows_at(Some(51)), Ok(rows()));
+}
+
+#[test]
+fn a_collection_that_is_loading_serves_nothing_and_is_not_backed_up() {
+    let mut group = Harness::serving(&[0]);
+    group.start_loading();
+    let write = txn([write_op(put("c", "v"), Lifetime::Forever)]);
+    let expiry = elapse(7, group.renewal(7).unwrap(), 2_000);
+    for action in [set("c", "v"), write, grant(8, 2_000), Action::Compact(51), expiry] {
+        assert_eq!(group.act(action).verdict, Verdict::Loading);
+    }
+    assert_eq!(group.load(Load::Begin { revision: 1 }), Verdict::Loading);
+    assert_eq!(group.query(Read::Stats), Err(QueryError::Loading));
+    assert_eq!(group.view().get(PARTITION.0, PARTITION.1, b"a").unwrap(), Err(ReadError::Loading));
+    group.assert_reproducible();
+
+    let backed_up = |group: &Harness| {
+        let (shards, mut rows) = (ShardSet::from_iter([PARTITION.0]), 0);
+        let selection =
+            Selection { shards, next_collection: api::CollectionId(2), ..<_>::default() };
+        let count = |part: &api::moves::Part| {
+            rows += part.rows.len();
+            Ok::<_, disk::Fault>(())
+        };
+        group.view().back_up(&selection, count).unwrap();
+        rows
+    };
+    assert_eq!(backed_up(&group), 0);
+    assert_eq!(group.load(FINISH), Verdict::Done);
+    // Two user rows, the lease, and its binding.
+    assert_eq!(backed_up(&group), 4);
+}
+
+#[test]
+fn a_step_that_does_not_fit_changes_nothing() {
+    let mut group = Harness::serving(&[0]);
+    assert_eq!(group.load(Load::Rows(rows())), Verdict::Mismatch);
+    group.start_loading();
+    let after_a_valid_row = |row_after| Load::Rows(vec![row("c", 9, 0), row_after]);
+    for (step, verdict) in [
+        (after_a_valid_row(row("a", 9, 0)), Verdict::Mismatch),
+        (after_a_valid_row(row("c", 9, 0)), Verdict::Mismatch),
+        (after_a_valid_row(row("d", 51, 0)), Verdict::Mismatch),
+        (after_a_valid_row(row("d", 9, 8)), Verdict::NoSuchLease),
+        (Load::Leases(vec![(lease(8), 2_000), (lease(7), 2_000)]), Verdict::Mismatch),
+        (Load::Finish { rows: 3, leases: 1 }, Verdict::Mismatch),
+    ] {
+        assert_eq!(group.load(step), verdict);
+    }
+    assert_eq!(group.load(FINISH), Verdict::Done);
+    assert_eq!(group.rows_at(None), Ok(rows()));
+}
+
+#[test]
+fn a_load_needs_a_collection_that_was_never_written() {
+    let delete = txn([super::delete_all()]);
+    for actions in
+        [vec![set("a", "v")], vec![set("a", "v"), delete, super::TRIM_ALL], vec![grant(1, 2_000)]]
+    {
+        let mut group = Harness::serving(&[0]);
+        group.act_all(actions);
+        assert_eq!(group.load(Load::Begin { revision: 50 }), Verdict::Conflict);
+    }
+}
+
+#[test]
+fn a_watcher_of_the_empty_collection_cannot_miss_the_loaded_rows() {
+    let mut group = Harness::serving(&[0]);
+    group.act(txn([]));
+    let before = group.revision();
+    assert_eq!(group.load(Load::Begin { revision: 1 }), Verdict::Done);
+    assert_eq!(group.load(Load::Finish { rows: 0, leases: 0 }), Verdict::Done);
+    assert!(matches!(group.events(before), Err(QueryError::Compacted { .. })));
+}
