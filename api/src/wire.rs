@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::id::{ClusterId, GroupId, Incarnation, NodeId};
 use crate::meta::Member;
 use crate::service::Unavailable;
-pub use generated::{dkv, gateway, kv, peer};
+pub use generated::{dkv, etcd, gateway, kv, peer};
 
 #[allow(
     missing_docs,
@@ -31,6 +31,23 @@ mod generated {
 
         /// The path prefix of its methods.
         pub const PATH: &str = "/dkv.v0.";
+    }
+
+    /// Messages and clients of `proto/etcd.proto`.
+    pub mod etcd {
+        tonic::include_proto!("etcdserverpb");
+
+        /// The path prefixes of etcd's gRPC services, including those that rdb does not implement.
+        pub const GRPC_PATHS: [&str; 3] = ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb."];
+
+        /// The path prefix of etcd's JSON gateway.
+        pub const JSON_PATH: &str = "/v3/";
+
+        /// The collection that is served unless the port or a header selects another.
+        pub const DEFAULT_STORE: &str = "etcd";
+
+        /// The encoded descriptors of `etcd.proto`.
+        pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/etcd.bin"));
     }
 
     /// Messages and services of `proto/gateway.proto`.

@@ -1,4 +1,4 @@
-//! A node's client APIs: listener, TLS, HTTP, auth, `/command`, REST, gRPC, health and metrics.
+//! A node's client APIs: listener, TLS, auth, `/command`, REST, gRPC, etcd, health and metrics.
 //!
 //! The crate is generic over [`api::service::Service`]. It parses and validates requests, and
 //! renders responses, but makes no decision about data.
@@ -8,7 +8,8 @@
 //! 1. `net` accepts the connection, and handles TLS and timeouts.
 //! 2. `http` finds the route, and has `auth` identify the principal. Requests from the gateway
 //!    arrive through [`relayed`], and take the same routes.
-//! 3. A front end validates the request: `command`, `rest`, `grpc`, `admin`, or one in `compat`.
+//! 3. A front end validates the request: `command`, `rest`, `grpc`, `etcd`, `admin`, or one in
+//!    `compat`.
 //! 4. `call` runs it against the service, through the request's `auth::Guard`.
 //!
 //! Every error becomes an `HttpError`, which says whether the request took effect. [`options`] has
@@ -37,6 +38,7 @@ mod call;
 mod clock;
 mod command;
 mod compat;
+mod etcd;
 mod grpc;
 mod http;
 mod metrics;

@@ -1,13 +1,15 @@
 //! The state that all routes of a server share.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 
 use api::budget::MemoryBudget;
 use api::meter::Counter;
 use api::service::Service;
 use api::throttle::Throttle;
 use axum::http::HeaderValue;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -18,6 +20,7 @@ use crate::auth::quota::Quotas;
 use crate::auth::throttle::AuthThrottle;
 use crate::clock;
 use crate::command;
+use crate::etcd;
 use crate::metrics::SCRAPES_MAX;
 use crate::metrics::counters::Counters;
 use crate::metrics::expiry::Expiries;
@@ -36,6 +39,12 @@ pub(crate) struct ServerState<S> {
     pub(crate) grpc_requests: Arc<Requests>,
     /// The request metrics of the REST API, and of the routes of Ravel and dkv.
     pub(crate) rest_requests: Arc<Requests>,
+    /// The request metrics of etcd's API.
+    pub(crate) etcd_requests: Arc<Requests>,
+    /// The collection of each etcd listener, by port. Held for a copy only.
+    pub(crate) etcd_ports: Mutex<BTreeMap<u16, String>>,
+    /// The ids of the cluster and the node in etcd's responses, once the node has joined.
+    pub(crate) etcd_ids: OnceLock<(u64, u64)>,
     /// One counter for each code in [`AUTH_ERRORS`].
     pub(crate) auth_errors: [Counter; AUTH_ERRORS.len()],
     pub(crate) quotas: Quotas,
@@ -75,6 +84,9 @@ impl<S: Service> ServerState<S> {
             requests: Arc::new(Requests::new(command::VERBS.iter().map(|verb| verb.op))),
             grpc_requests: Arc::new(Requests::new(OPS)),
             rest_requests: Arc::new(Requests::new(OPS)),
+            etcd_requests: Arc::new(Requests::new(etcd::OPS)),
+            etcd_ports: Mutex::default(),
+            etcd_ids: OnceLock::new(),
             auth_errors: Default::default(),
             quotas: Quotas::default(),
             auth_throttle: AuthThrottle::default(),

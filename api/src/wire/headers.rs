@@ -10,8 +10,11 @@ pub const PROXY_REQUEST: HeaderName = HeaderName::from_static("rdb-proxy-request
 /// The value of [`PROXY_REQUEST`] on the gateway's stream, whose requests have their own ids.
 pub const MANY: &str = "many";
 
-/// The client's `Host`, if it also sent `Origin`.
+/// The client's `Host`, if it also sent `Origin` or uses etcd's API.
 pub const PROXY_HOST: HeaderName = HeaderName::from_static("rdb-proxy-host");
+
+/// The collection that a request of etcd's API is for, percent-encoded. It overrides the port.
+pub const COLLECTION: HeaderName = HeaderName::from_static("rdb-collection");
 
 /// Present if the proxy has already sent the request to a node, which may have executed it.
 pub const PROXY_REPEAT: HeaderName = HeaderName::from_static("rdb-proxy-repeat");

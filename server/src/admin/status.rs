@@ -12,7 +12,9 @@ use crate::state::ServerState;
 /// `GET /v1/status`.
 pub(crate) fn status<S: Service>(state: &ServerState<S>) -> Reply {
     let status = Status { auth: Some(state.auth_status()), ..state.service.status() };
-    Reply::json(&FullStatus { status, diagnostics: state.service.diagnostics() })
+    let mut diagnostics = state.service.diagnostics();
+    diagnostics.etcd_ports = state.etcd_ports.lock().clone();
+    Reply::json(&FullStatus { status, diagnostics })
 }
 
 /// One node's view of the cluster.

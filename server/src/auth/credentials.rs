@@ -41,6 +41,17 @@ impl Credentials {
         let address = address.unwrap_or(caller.address).to_canonical();
         Self { token, certificate: subject().map(Arc::new), address }
     }
+
+    /// Like [`Self::of`], but the token may also be bare, as etcd's clients send it.
+    pub(crate) fn of_etcd(caller: &Caller, headers: &HeaderMap) -> Self {
+        let mut credentials = Self::of(caller, headers);
+        let bare = headers.get("token").or_else(|| headers.get(AUTHORIZATION));
+        // A space follows the name of a scheme.
+        let bare =
+            bare.map(|value| value.as_bytes()).filter(|it| !it.is_empty() && !it.contains(&b' '));
+        credentials.token = credentials.token.or_else(|| bare.map(TokenHash::of));
+        credentials
+    }
 }
 
 /// Hashes the bearer token. Other schemes are ignored, because they may be for an intermediary.

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use api::auth::TokenHash;
 use api::auth::audit::Actor;
 use api::budget::MemoryBudget;
 use api::service::{Call, Consistency, Service};
@@ -114,5 +115,21 @@ impl<S: Service> Guard<S> {
     /// Takes a permit from the principal's share of the gRPC streams.
     pub(crate) fn stream(&self) -> Result<Option<OwnedSemaphorePermit>, HttpError> {
         self.allowance.take(|quota| &quota.streams, 1)
+    }
+}
+
+impl<S: Service> ServerState<S> {
+    /// Returns the name of the token with this secret, or `None` if auth is disabled. The error for
+    /// an unknown secret is throttled by the address in `sender`.
+    pub(crate) async fn token_name(
+        self: &Arc<Self>,
+        sender: &Credentials,
+        secret: &str,
+    ) -> Result<Option<String>, HttpError> {
+        let (token, address) = (Some(TokenHash::of(secret.as_bytes())), sender.address);
+        let credentials = Credentials { token, certificate: None, address };
+        let guard = Guard::admit(self, credentials, false, Need::Any).await?;
+        let principal = guard.principal(Consistency::Linearizable)?;
+        Ok(principal.and_then(|it| it.names.principal.strip_prefix("token:").map(str::to_owned)))
     }
 }

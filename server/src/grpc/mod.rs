@@ -21,7 +21,7 @@ pub(crate) mod standard;
 pub(crate) mod status;
 mod stream;
 mod txn;
-mod txn_codec;
+pub(crate) mod txn_codec;
 mod watch;
 
 use std::convert::Infallible;

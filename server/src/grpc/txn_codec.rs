@@ -23,7 +23,7 @@ const REQUEST_TXN: u32 = 2;
 const TXN_COMPARE: u32 = 1;
 const TXN_THEN: u32 = 2;
 const TXN_OTHERWISE: u32 = 3;
-const OP_TXN: u32 = 7;
+const OP_TXN: &[u32] = &[7];
 
 /// The protobuf codec of `Kv.Txn`.
 #[derive(Clone, Copy, Debug)]
@@ -67,12 +67,19 @@ impl Decoder for TxnCodec {
 
 /// Checks the number of compares and operations in an encoded request, and their depth.
 fn check_counts(request: &[u8]) -> Result<(), InvalidTxn> {
-    let mut counts = Counts::default();
+    let mut counts = Counts { nested: OP_TXN, ..Counts::default() };
     fields(request, &[REQUEST_TXN]).try_for_each(|txn| counts.add(txn, 1))
+}
+
+/// Like [`check_counts`], for one of etcd's transactions. It differs only in the field of an
+/// operation that holds a `nested` one.
+pub(crate) fn check_txn(txn: &[u8], nested: &'static [u32]) -> Result<(), InvalidTxn> {
+    Counts { nested, ..Counts::default() }.add(txn, 1)
 }
 
 #[derive(Default)]
 struct Counts {
+    nested: &'static [u32],
     compares: usize,
     ops: usize,
 }
@@ -88,7 +95,8 @@ impl Counts {
         if self.compares.max(self.ops) > TXN_OPS_MAX {
             return Err(InvalidTxn::TooManyOps);
         }
-        ops().flat_map(|op| fields(op, &[OP_TXN])).try_for_each(|txn| self.add(txn, depth + 1))
+        let nested = self.nested;
+        ops().flat_map(|op| fields(op, nested)).try_for_each(|txn| self.add(txn, depth + 1))
     }
 }
 

@@ -28,24 +28,26 @@ use crate::http::reply::Reply;
 use crate::http::route::{GRPC_WATCHES, OPENAPI, Resource, Route, Target};
 use crate::http::{header, json, relayed};
 use crate::metrics::requests::RequestTimer;
+use crate::net::Listener;
 use crate::net::activity::Endless;
 use crate::state::ServerState;
-use crate::{auth, command, grpc, metrics, rest};
+use crate::{auth, command, etcd, grpc, metrics, rest};
 
-/// Every route of the client port.
+/// Every route of one listener.
 #[derive(Debug)]
 pub(crate) struct Routes<S> {
     pub(crate) state: Arc<ServerState<S>>,
+    listener: Listener,
     calls: Arc<grpc::Calls<S>>,
     /// gRPC's standard services, which are public, and the fallback for unknown paths.
     others: Router,
 }
 
 impl<S: Service> Routes<S> {
-    pub(crate) fn of(state: &Arc<ServerState<S>>) -> Self {
+    pub(crate) fn of(state: &Arc<ServerState<S>>, listener: Listener) -> Self {
         let calls = Arc::new(grpc::Calls(Arc::clone(state)));
         let others = grpc::standard::services(state).fallback(unknown_path);
-        Self { state: Arc::clone(state), calls, others }
+        Self { state: Arc::clone(state), listener, calls, others }
     }
 
     /// Handles a request. The future is boxed because it takes kilobytes, and the runtime
@@ -65,11 +67,22 @@ impl<S: Service> Routes<S> {
         let request_id = header::request_id(request.headers());
         let (path, is_head) = (request.uri().path(), request.method() == Method::HEAD);
         let allowed = &self.state.options.allowed_origins;
-        let origin = Origin::of(&caller, &request, allowed);
+        let is_etcd_only = self.listener.etcd_store.is_some();
+        let origin = match is_etcd_only && !self.listener.is_tls {
+            true => Origin::without_tls(request.headers()),
+            false => Origin::of(&caller, &request, allowed),
+        };
         let checked = header::check_transfer_coding(request.headers())
             .and_then(|()| origin.check(request.method()));
         let mut response = match (origin.preflight(&request), Route::at(path), checked) {
             (Some(preflight), ..) => preflight.into_response(),
+            (None, None, checked) if etcd::serves(path) => {
+                let (state, from) = (&self.state, (&self.listener, &caller));
+                Box::pin(etcd::handle(state, from, checked, request)).await
+            }
+            _ if is_etcd_only && !matches!(path, "/livez" | "/readyz") => {
+                (StatusCode::NOT_FOUND, "this port serves only etcd's API").into_response()
+            }
             (None, Some(route), checked) => self.serve(&caller, route, checked, request).await,
             (None, None, Err(error)) => {
                 error.reply(Format::of(path, request.headers())).into_response()

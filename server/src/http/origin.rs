@@ -50,6 +50,12 @@ impl Origin {
         }
     }
 
+    /// The origin of a request to a plaintext etcd listener. Any page counts as foreign there,
+    /// because no certificate keeps it from pointing its own host name at loopback.
+    pub(crate) fn without_tls(headers: &HeaderMap) -> Self {
+        if headers.contains_key(ORIGIN) { Self::Foreign } else { Self::Same }
+    }
+
     /// Rejects a foreign page's request unless it only reads: the browser hides that response.
     pub(crate) fn check(&self, method: &Method) -> Result<(), HttpError> {
         if *self != Self::Foreign || matches!(*method, Method::GET | Method::HEAD) {

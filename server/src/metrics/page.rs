@@ -46,6 +46,7 @@ fn of_node<S: Service>(page: &mut Exposition, state: &ServerState<S>) {
 fn of_requests<S: Service>(page: &mut Exposition, state: &ServerState<S>, metrics: &Metrics) {
     let apis = [
         ("command", &state.requests),
+        ("etcd", &state.etcd_requests),
         ("grpc", &state.grpc_requests),
         ("rest", &state.rest_requests),
     ];

@@ -26,6 +26,7 @@ use tracing::{error, info, warn};
 use crate::http::dispatch::Routes;
 use crate::metrics::counters::Counters;
 use crate::metrics::expiry::Expiries;
+use crate::net::Listener;
 use crate::net::connection::ListenerContext;
 use crate::net::slots::{ConnectionSlots, NoSlot, Slot};
 use crate::net::tls::Tls;
@@ -45,7 +46,6 @@ const CUT_TIME: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Server<S> {
     state: Arc<ServerState<S>>,
-    routes: Arc<Routes<S>>,
     slots: Arc<ConnectionSlots>,
     slots_log: Throttle,
     accept_log: Throttle,
@@ -66,9 +66,8 @@ impl<S: Service> Server<S> {
         options.validate()?;
         let slots = ConnectionSlots::new(options.connections_max, options.connections_per_peer_max);
         let state = Arc::new(ServerState::new(service, options));
-        let routes = Arc::new(Routes::of(&state));
         let (slots_log, accept_log) = (Throttle::default(), Throttle::default());
-        Ok(Self { state, routes, slots, slots_log, accept_log })
+        Ok(Self { state, slots, slots_log, accept_log })
     }
 
     /// Returns the counters of connections and calls.
@@ -92,8 +91,34 @@ impl<S: Service> Server<S> {
         tls: Option<Arc<Tls>>,
         shutdown: CancellationToken,
     ) -> Drained {
+        self.serve(listener, tls, None, shutdown).await
+    }
+
+    /// Like [`Self::run`], for a listener that serves only the probes and etcd's API, with
+    /// `collection` as its store.
+    pub async fn run_etcd(
+        &self,
+        listener: TcpListener,
+        tls: Option<Arc<Tls>>,
+        collection: String,
+        shutdown: CancellationToken,
+    ) -> Drained {
+        self.serve(listener, tls, Some(collection), shutdown).await
+    }
+
+    async fn serve(
+        &self,
+        listener: TcpListener,
+        tls: Option<Arc<Tls>>,
+        etcd_store: Option<String>,
+        shutdown: CancellationToken,
+    ) -> Drained {
+        let port = listener.local_addr().map_or(0, |address| address.port());
+        self.state.etcd_ports.lock().extend(etcd_store.clone().map(|store| (port, store)));
+        let is_etcd = etcd_store.is_some();
+        let routes = Routes::of(&self.state, Listener { port, is_tls: tls.is_some(), etcd_store });
         let context = Arc::new(ListenerContext {
-            routes: Arc::clone(&self.routes),
+            routes: Arc::new(routes),
             tls,
             handshakes_log: Throttle::default(),
             drain: CancellationToken::new(),
@@ -111,7 +136,7 @@ impl<S: Service> Server<S> {
         };
         tokio::select! {
             () = stop => {}
-            () = self.state.log_auth_warnings() => {}
+            () = self.state.log_auth_warnings(), if !is_etcd => {}
             () = self.accept(&listener, &context, &connections) => {}
         }
         drop(listener);

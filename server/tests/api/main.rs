@@ -15,6 +15,7 @@ mod cors;
 mod draining;
 mod early;
 mod errors;
+mod etcd;
 mod frames;
 mod grpc;
 mod harness;

@@ -1,0 +1,155 @@
+//! Implements the methods that are not about data: members, status, alarms, login and probes.
+
+use std::sync::Arc;
+
+use api::Unavailable;
+use api::cluster::Node;
+use api::service::Service;
+use api::wire::etcd::alarm_request::AlarmAction;
+use api::wire::etcd::{self as wire, AlarmType};
+use api::wire::headers::PROXY_HOST;
+use axum::http::StatusCode;
+use axum::http::header::{ALLOW, HOST};
+use axum::http::request::Parts;
+use serde_json::json;
+use tonic::Code;
+
+use super::Exchange;
+use super::error::Error;
+use super::session::{Session, Store};
+use crate::admin::health;
+use crate::http::error::HttpError;
+use crate::http::reply::Reply;
+use crate::state::ServerState;
+
+/// The release of etcd whose behaviour rdb is tested against. Clients enable features by it.
+const VERSION: &str = "3.5.30";
+const CLUSTER_VERSION: &str = "3.5.0";
+
+/// `GET /version` and `GET /health`.
+pub(super) fn probe<S: Service>(state: &ServerState<S>, head: &Parts) -> Reply {
+    if !head.method.is_safe() {
+        return Reply::bare(StatusCode::METHOD_NOT_ALLOWED).with(ALLOW, "GET, HEAD");
+    }
+    if head.uri.path() == "/version" {
+        return Reply::json(&json!({"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION}));
+    }
+    let no_leader = || state.service.status().leader(0).is_none().then(|| "no leader".to_owned());
+    match health::checks(state).into_iter().find_map(|check| check.failure).or_else(no_leader) {
+        None => Reply::json(&json!({"health": "true", "reason": ""})),
+        Some(reason) => Reply::json(&json!({"health": "false", "reason": reason}))
+            .status(StatusCode::SERVICE_UNAVAILABLE),
+    }
+}
+
+pub(super) fn members<S: Service>(
+    exchange: &Exchange<'_, S>,
+    store: &Store<S>,
+) -> Result<wire::MemberListResponse, Error> {
+    let status = store.state.service.status();
+    let Some(cluster) = status.cluster else {
+        let not_ready = Unavailable::NotReady { reason: status.reason.unwrap_or_default() };
+        return Err(HttpError::from_service(&not_ready.into(), false).into());
+    };
+    let member = |node: Node| wire::Member {
+        id: node.node_id,
+        peer_ur_ls: vec![format!("https://{}", node.address)],
+        client_ur_ls: vec![client_url(exchange, &node)],
+        name: node.name,
+        is_learner: false,
+    };
+    let members = cluster.nodes.into_iter().map(member).collect();
+    Ok(wire::MemberListResponse { header: store.header(0), members })
+}
+
+/// The URL at which this client reaches the same store at `node`. Some clients replace their
+/// endpoints with these.
+fn client_url<S>(exchange: &Exchange<'_, S>, node: &Node) -> String {
+    let Exchange { state, listener, caller, head, .. } = *exchange;
+    let text = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
+    if let Some(proxy) = text(PROXY_HOST).filter(|_| caller.is_proxy) {
+        return format!("https://{proxy}");
+    }
+    let scheme = if listener.is_tls { "https" } else { "http" };
+    let requested = head.uri.authority().map(|it| it.as_str()).or_else(|| text(HOST));
+    let advertised = state.options.advertised.get(&node.name);
+    match (&listener.etcd_store, requested, advertised) {
+        // Such a listener is on loopback, so the client cannot reach those of other machines.
+        (Some(_), Some(requested), _) if !listener.is_tls => format!("{scheme}://{requested}"),
+        (None, _, Some(advertised)) => format!("{scheme}://{advertised}"),
+        _ => {
+            let address = advertised.unwrap_or(&node.address);
+            let host = address.rsplit_once(':').map_or(&**address, |(host, _)| host);
+            format!("{scheme}://{host}:{}", listener.port)
+        }
+    }
+}
+
+pub(super) async fn status<S: Service>(
+    session: &Arc<Session<S>>,
+) -> Result<wire::StatusResponse, Error> {
+    // This creates the store if it does not exist.
+    session.revision().await?;
+    let described = session.run(false, |session, call, name| async move {
+        session.guard.describe_store(call, name).await
+    });
+    let described = described.await?;
+    let position = described.position.unwrap_or_default();
+    let cluster = session.store.state.service.status().cluster.unwrap_or_default();
+    let group = cluster.groups.into_iter().find(|group| group.gid == position.group.0);
+    let leader = group.and_then(|group| group.leader);
+    // A wiped node has two ids for a while, and the later one is in use.
+    let leader = cluster.nodes.iter().rfind(|node| Some(&node.name) == leader.as_ref());
+    let size = (described.stats.bytes + described.stats.history_bytes).cast_signed();
+    Ok(wire::StatusResponse {
+        header: session.store.header(described.revision.unwrap_or_default()),
+        version: VERSION.to_owned(),
+        db_size: size,
+        db_size_in_use: size,
+        leader: leader.map_or(0, |node| node.node_id),
+        raft_index: position.index,
+        raft_applied_index: position.index,
+        raft_term: position.term,
+        errors: Vec::new(),
+        is_learner: false,
+    })
+}
+
+/// Lists `NOSPACE` while this node rejects writes for lack of space. That ends by itself, so
+/// disarming it does nothing.
+pub(super) async fn alarms<S: Service>(
+    session: &Arc<Session<S>>,
+    request: wire::AlarmRequest,
+) -> Result<wire::AlarmResponse, Error> {
+    let header = session.store.header(session.revision().await?);
+    let status = session.store.state.service.status();
+    let is_full = status.storage.is_some_and(|disk| disk.free_bytes < disk.reserve_bytes);
+    let is_listed = match AlarmAction::try_from(request.action) {
+        Ok(AlarmAction::Get) => is_full && request.alarm() != AlarmType::Corrupt,
+        Ok(AlarmAction::Deactivate) => false,
+        _ => return Err(Error::unimplemented("raising alarms".to_owned())),
+    };
+    let alarm = wire::AlarmMember { member_id: status.node_id, alarm: AlarmType::Nospace.into() };
+    Ok(wire::AlarmResponse { header, alarms: Vec::from_iter(is_listed.then_some(alarm)) })
+}
+
+/// Checks the name and the secret of an rdb token. The secret itself then serves as etcd's token.
+pub(super) async fn authenticate<S: Service>(
+    store: &Store<S>,
+    wire::AuthenticateRequest { name, password }: wire::AuthenticateRequest,
+) -> Result<wire::AuthenticateResponse, Error> {
+    let failed = "etcdserver: authentication failed, invalid user ID or password";
+    match store.state.token_name(&store.credentials(), &password).await {
+        Ok(Some(found)) if found == name => {
+            Ok(wire::AuthenticateResponse { header: store.header(0), token: password })
+        }
+        Ok(Some(_)) => Err(Error::invalid(failed)),
+        Ok(None) => {
+            Err(Error::new(Code::FailedPrecondition, "etcdserver: authentication is not enabled"))
+        }
+        Err(error) if error.status == StatusCode::UNAUTHORIZED => {
+            Err(Error::from(error).reworded(Code::InvalidArgument, failed))
+        }
+        Err(error) => Err(error.into()),
+    }
+}

@@ -1,0 +1,175 @@
+//! Gives each error the gRPC code and the text that etcd's clients recognize it by.
+//!
+//! An error that etcd does not have keeps rdb's text, which says what to do about it.
+
+use std::borrow::Cow;
+
+use api::Applied;
+use api::txn::InvalidTxn;
+use axum::http::StatusCode;
+use tonic::Code;
+
+use crate::grpc;
+use crate::http::error::HttpError;
+
+pub(super) const EMPTY_KEY: &str = "etcdserver: key is not provided";
+pub(super) const VALUE_PROVIDED: &str = "etcdserver: value is provided";
+pub(super) const LEASE_PROVIDED: &str = "etcdserver: lease is provided";
+pub(super) const KEY_NOT_FOUND: &str = "etcdserver: key not found";
+pub(super) const TOO_MANY_OPS: &str = "etcdserver: too many operations in txn request";
+pub(super) const INVALID_SORT: &str = "etcdserver: invalid sort option";
+pub(super) const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
+pub(super) const NO_LEADER: &str = "etcdserver: no leader";
+pub(super) const TIMED_OUT: &str = "etcdserver: request timed out";
+
+const TOO_LARGE: &str = "etcdserver: request is too large";
+const LEASE_NOT_FOUND: &str = "etcdserver: requested lease not found";
+
+const NOT_ORDERED: &str = "this store is a hashed collection, but etcd's API needs an ordered one; \
+    drop it with `rdbctl collections drop NAME`, and import it again with `rdbctl import --from-etcd`";
+
+/// A failed request.
+#[derive(Clone, Debug)]
+pub(super) struct Error {
+    /// The error in rdb's terms, for metrics and for the gateway.
+    cause: Box<HttpError>,
+    /// The gRPC code, if the cause already has the text that is sent.
+    code: Option<Code>,
+}
+
+impl Error {
+    /// A request that this front end rejects with exactly this code and text.
+    pub(super) fn new(code: Code, text: impl Into<Cow<'static, str>>) -> Self {
+        Self { cause: HttpError::bad_request(text).into(), code: Some(code) }
+    }
+
+    pub(super) fn invalid(text: impl Into<Cow<'static, str>>) -> Self {
+        Self::new(Code::InvalidArgument, text)
+    }
+
+    pub(super) fn unimplemented(what: String) -> Self {
+        Self::new(Code::Unimplemented, format!("rdb does not implement {what}"))
+    }
+
+    pub(super) fn too_large() -> Self {
+        let cause = HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", TOO_LARGE);
+        Self { cause: cause.into(), code: Some(Code::InvalidArgument) }
+    }
+
+    pub(super) fn no_such_lease() -> Self {
+        HttpError::new(StatusCode::NOT_FOUND, "no_such_lease", LEASE_NOT_FOUND).into()
+    }
+
+    /// The error of a write that committed, but whose results cannot be sent. A response without
+    /// them would be false: Go's mutex takes an empty range to mean that it holds the lock.
+    pub(super) fn results_lost() -> Self {
+        let text = "the transaction committed, but its results could not be read";
+        HttpError::new(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", text).unknown().into()
+    }
+
+    /// Marks the outcome as unknown, if the request may have taken effect.
+    pub(super) fn unknown_if(mut self, may_have_run: bool) -> Self {
+        if may_have_run {
+            self.cause.applied = Applied::Unknown;
+        }
+        self
+    }
+
+    pub(super) fn cause(&self) -> &HttpError {
+        &self.cause
+    }
+
+    /// The code and the text that the client gets.
+    pub(super) fn status(&self) -> (Code, String) {
+        let cause = &*self.cause;
+        let own = |code| (code, &*cause.text);
+        let (code, text) = match (self.code, cause.code) {
+            (Some(code), _) => own(code),
+            // These are the outcomes of commands, so every attempt of a request has the same one.
+            (_, "compacted" | "dropped") => (Code::OutOfRange, COMPACTED),
+            (_, "future_revision") => {
+                (Code::OutOfRange, "etcdserver: mvcc: required revision is a future revision")
+            }
+            (_, "no_such_key") => (Code::InvalidArgument, KEY_NOT_FOUND),
+            (_, "no_such_lease") => (Code::NotFound, LEASE_NOT_FOUND),
+            (_, "lease_exists") => (Code::FailedPrecondition, "etcdserver: lease already exists"),
+            (_, "too_large") => own(Code::InvalidArgument),
+            _ if cause.applied == Applied::Unknown => (Code::Unavailable, TIMED_OUT),
+            (_, "timeout" | "outcome_unknown" | "shard_moving") => (Code::Unavailable, TIMED_OUT),
+            (_, "no_leader" | "not_leader") => (Code::Unavailable, NO_LEADER),
+            (_, "stopping") => (Code::Unavailable, "etcdserver: server stopped"),
+            (_, "needs_ordered" | "layout_mismatch") => (Code::FailedPrecondition, NOT_ORDERED),
+            (_, "no_such_collection") => own(Code::FailedPrecondition),
+            (_, "unauthenticated") => (Code::InvalidArgument, "etcdserver: user name is empty"),
+            (_, "forbidden") => (Code::PermissionDenied, "etcdserver: permission denied"),
+            _ => match (cause.status, grpc::status::code(cause)) {
+                (StatusCode::INSUFFICIENT_STORAGE, code) => {
+                    (code, "etcdserver: mvcc: database space exceeded")
+                }
+                (_, code @ Code::ResourceExhausted) => (code, "etcdserver: too many requests"),
+                (_, code @ Code::Unauthenticated) => (code, "etcdserver: invalid auth token"),
+                // Go's client gives up a watch after this code.
+                (_, Code::DeadlineExceeded) => own(Code::Unavailable),
+                (_, code) => own(code),
+            },
+        };
+        (code, text.to_owned())
+    }
+
+    /// The error with another text, which is sent with `code`.
+    pub(super) fn reworded(mut self, code: Code, text: &'static str) -> Self {
+        (self.cause.text, self.code) = (text.into(), Some(code));
+        self
+    }
+}
+
+impl From<HttpError> for Error {
+    fn from(cause: HttpError) -> Self {
+        Self { cause: cause.into(), code: None }
+    }
+}
+
+impl From<InvalidTxn> for Error {
+    fn from(invalid: InvalidTxn) -> Self {
+        match invalid {
+            InvalidTxn::TooManyOps | InvalidTxn::TooDeep => Self::invalid(TOO_MANY_OPS),
+            InvalidTxn::TooLarge | InvalidTxn::Value(_) => Self::too_large(),
+            InvalidTxn::DuplicateKey(_) => {
+                Self::invalid("etcdserver: duplicate key given in txn request")
+            }
+            other => Self::invalid(other.to_string()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use api::service::RequestError;
+    use api::{GroupId, Unavailable};
+
+    use super::*;
+
+    fn of(error: impl Into<RequestError>) -> Error {
+        HttpError::from_service(&error.into(), true).into()
+    }
+
+    #[test]
+    fn a_write_that_may_have_run_is_always_reported_as_timed_out() {
+        let (group, timed_out) = (GroupId(1), (Code::Unavailable, TIMED_OUT.to_owned()));
+        assert_eq!(of(Unavailable::Unknown { group, waited: Duration::ZERO }).status(), timed_out);
+        assert_eq!(of(RequestError::IdExpired).status(), timed_out);
+        assert_eq!(Error::results_lost().status(), timed_out);
+        for error in [of(Unavailable::NoLeader { group }), of(Unavailable::Busy { group })] {
+            assert_ne!(error.status(), timed_out);
+            assert_eq!(error.unknown_if(true).status(), timed_out);
+        }
+    }
+
+    #[test]
+    fn a_repeated_write_keeps_the_error_that_the_log_decided() {
+        let error = of(RequestError::NoSuchKey).unknown_if(true);
+        assert_eq!(error.status(), (Code::InvalidArgument, KEY_NOT_FOUND.to_owned()));
+    }
+}

@@ -1,0 +1,46 @@
+//! Converts messages between protobuf and the JSON of etcd's gateway.
+//!
+//! Responses have the field names of `etcd.proto`, and no field at its default. Requests may also
+//! have names in camel case, numbers for strings and enums, and unknown fields.
+
+use std::sync::LazyLock;
+
+use api::wire::etcd::DESCRIPTORS;
+use bytes::Bytes;
+use prost::Message;
+use prost_reflect::{
+    DescriptorPool, DeserializeOptions, DynamicMessage, MethodDescriptor, SerializeOptions,
+};
+
+use super::error::Error;
+use super::method::Method;
+
+static POOL: LazyLock<DescriptorPool> =
+    LazyLock::new(|| DescriptorPool::decode(DESCRIPTORS).expect("the build wrote the descriptors"));
+
+/// Converts a request of `method`.
+pub(super) fn to_protobuf(method: Method, json: &[u8]) -> Result<Bytes, Error> {
+    let options = DeserializeOptions::new().deny_unknown_fields(false);
+    let parser = &mut serde_json::Deserializer::from_slice(json);
+    let parsed =
+        DynamicMessage::deserialize_with_options(describe(method).input(), parser, &options);
+    Ok(parsed.map_err(|error| Error::invalid(error.to_string()))?.encode_to_vec().into())
+}
+
+/// Converts a response of `method`.
+pub(super) fn from_protobuf(method: Method, message: Bytes) -> Vec<u8> {
+    let message = DynamicMessage::decode(describe(method).output(), message);
+    let (options, mut json) = (SerializeOptions::new().use_proto_field_name(true), Vec::new());
+    message
+        .expect("the server encoded this message")
+        .serialize_with_options(&mut serde_json::Serializer::new(&mut json), &options)
+        .expect("every message can be written as JSON");
+    json
+}
+
+fn describe(method: Method) -> MethodDescriptor {
+    let (service, name) = method.names();
+    let service = POOL.services().find(|it| it.name() == service);
+    let method = service.and_then(|service| service.methods().find(|it| it.name() == name));
+    method.expect("every method is in etcd.proto")
+}

@@ -1,0 +1,136 @@
+//! Implements the service `Lease`, whose TTLs are in seconds.
+
+use std::sync::Arc;
+
+use api::Unavailable;
+use api::limits::LEASE_TTL_MS;
+use api::service::{Grant, Service};
+use api::wire::etcd as wire;
+use futures::{StreamExt, TryStreamExt, stream};
+use prost::Message;
+use tonic::Code;
+
+use super::error::Error;
+use super::inbox::Inbox;
+use super::keys;
+use super::output::Messages;
+use super::session::{Session, Store};
+use crate::http::error::HttpError;
+use crate::metrics::requests::OK;
+
+/// The most renewals of one stream that run at once. They share log entries.
+const RENEWALS_MAX: usize = 256;
+
+pub(super) async fn grant<S: Service>(
+    session: &Arc<Session<S>>,
+    request: wire::LeaseGrantRequest,
+) -> Result<wire::LeaseGrantResponse, Error> {
+    let ttl_ms = u64::try_from(request.ttl).unwrap_or(0).saturating_mul(1_000);
+    if ttl_ms > *LEASE_TTL_MS.end() {
+        return Err(Error::new(Code::OutOfRange, "etcdserver: too large lease TTL"));
+    }
+    let (id, ttl_ms) = (keys::lease(request.id), ttl_ms.max(*LEASE_TTL_MS.start()));
+    let granted = session.run(true, |session, call, name| async move {
+        session.guard.grant_lease(call, name, Grant { id, ttl_ms, owner: String::new() }).await
+    });
+    let granted = granted.await?;
+    Ok(wire::LeaseGrantResponse {
+        header: session.store.header(granted.revision),
+        id: keys::lease_number(granted.id),
+        ttl: seconds(granted.ttl_ms),
+        error: String::new(),
+    })
+}
+
+pub(super) async fn revoke<S: Service>(
+    session: &Arc<Session<S>>,
+    request: wire::LeaseRevokeRequest,
+) -> Result<wire::LeaseRevokeResponse, Error> {
+    let id = keys::lease(request.id).ok_or_else(Error::no_such_lease)?;
+    let revoked = session.run(true, |session, call, name| async move {
+        session.guard.revoke_lease(call, name, id).await
+    });
+    Ok(wire::LeaseRevokeResponse { header: session.store.header(revoked.await?.revision) })
+}
+
+pub(super) async fn time_to_live<S: Service>(
+    session: &Arc<Session<S>>,
+    wire::LeaseTimeToLiveRequest { id, keys }: wire::LeaseTimeToLiveRequest,
+) -> Result<wire::LeaseTimeToLiveResponse, Error> {
+    let header = session.store.header(session.revision().await?);
+    let missing = wire::LeaseTimeToLiveResponse { header, id, ttl: -1, ..Default::default() };
+    let Some(lease) = keys::lease(id) else { return Ok(missing) };
+    let found = session.run(false, |session, call, name| async move {
+        existing(session.guard.lease(call, name, lease, keys).await)
+    });
+    let Some(lease) = found.await? else { return Ok(missing) };
+    let (ttl, granted_ttl) = (seconds(lease.remaining_ms), seconds(lease.ttl_ms));
+    Ok(wire::LeaseTimeToLiveResponse { header, id, ttl, granted_ttl, keys: lease.keys })
+}
+
+pub(super) async fn list<S: Service>(
+    session: &Arc<Session<S>>,
+) -> Result<wire::LeaseLeasesResponse, Error> {
+    let header = session.store.header(session.revision().await?);
+    let listed = session.run(false, |session, call, name| async move {
+        session.guard.list_leases(call, name).await
+    });
+    let ids = listed.await?.into_iter().map(|lease| keys::lease_number(lease.id));
+    Ok(wire::LeaseLeasesResponse {
+        header,
+        leases: ids.map(|id| wire::LeaseStatus { id }).collect(),
+    })
+}
+
+/// Renews the leases that a stream names, and responds in order. The stream counts as a watch.
+pub(super) fn keep_alive<S: Service>(
+    store: Arc<Store<S>>,
+    inbox: Inbox,
+) -> Result<Messages, Error> {
+    let (permit, draining) = (store.state.admit_watch()?, store.state.draining.clone());
+    let requests = inbox.stream().take_until(draining.clone().cancelled_owned());
+    let renewals = requests.map_ok(move |request: wire::LeaseKeepAliveRequest| {
+        let (store, _held) = (Arc::clone(&store), &permit);
+        async move {
+            let mut timer = store.state.etcd_requests.begin();
+            timer.set_op("lease");
+            let response = renew(&store, request.id).await;
+            store.state.record(timer, response.as_ref().map(|_| OK).map_err(Error::cause));
+            Ok(response?.encode_to_vec().into())
+        }
+    });
+    let stopped = stream::once(async move {
+        let stopping = || Err(HttpError::from_service(&Unavailable::Stopping.into(), false).into());
+        stream::iter(draining.is_cancelled().then(stopping))
+    });
+    Ok(renewals.try_buffered(RENEWALS_MAX).chain(stopped.flatten()).boxed())
+}
+
+/// Renews one lease. A lease that does not exist has the TTL 0.
+async fn renew<S: Service>(
+    store: &Arc<Store<S>>,
+    id: i64,
+) -> Result<wire::LeaseKeepAliveResponse, Error> {
+    let session = store.admit()?;
+    let renewed = session.run(true, |session, call, name| async move {
+        let Some(lease) = keys::lease(id) else { return Ok(None) };
+        existing(session.guard.renew_lease(call, name, lease).await)
+    });
+    let (revision, ttl) = match renewed.await? {
+        Some(renewed) => (renewed.revision, seconds(renewed.ttl_ms)),
+        None => (session.revision().await?, 0),
+    };
+    Ok(wire::LeaseKeepAliveResponse { header: store.header(revision), id, ttl })
+}
+
+fn existing<T>(result: Result<T, HttpError>) -> Result<Option<T>, HttpError> {
+    match result {
+        Err(error) if error.code == "no_such_lease" => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Rounds down, so that a client never counts on more time than it has.
+fn seconds(ms: u64) -> i64 {
+    (ms / 1_000).cast_signed()
+}

@@ -1,0 +1,177 @@
+//! The methods of etcd's API, with their paths in gRPC and in JSON.
+
+use api::wire::etcd::{GRPC_PATHS, JSON_PATH};
+
+use super::error::Error;
+
+/// The `op` labels of this API's metrics.
+pub(crate) const OPS: [&str; 9] =
+    ["put", "delete", "range", "txn", "compact", "watch", "lease", "cluster", "auth"];
+
+/// How messages are encoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Encoding {
+    Grpc,
+    Json,
+}
+
+/// A method that rdb implements.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Method {
+    Range,
+    Put,
+    DeleteRange,
+    Txn,
+    Compact,
+    Watch,
+    LeaseGrant,
+    LeaseRevoke,
+    LeaseKeepAlive,
+    LeaseTimeToLive,
+    LeaseLeases,
+    MemberList,
+    Status,
+    Alarm,
+    Defragment,
+    Authenticate,
+}
+
+/// Each method with its gRPC name, and its paths below `/v3/`.
+const METHODS: [(Method, &str, &[&str]); 16] = [
+    (Method::Range, "KV/Range", &["kv/range"]),
+    (Method::Put, "KV/Put", &["kv/put"]),
+    (Method::DeleteRange, "KV/DeleteRange", &["kv/deleterange"]),
+    (Method::Txn, "KV/Txn", &["kv/txn"]),
+    (Method::Compact, "KV/Compact", &["kv/compaction"]),
+    (Method::Watch, "Watch/Watch", &["watch"]),
+    (Method::LeaseGrant, "Lease/LeaseGrant", &["lease/grant"]),
+    (Method::LeaseRevoke, "Lease/LeaseRevoke", &["lease/revoke", "kv/lease/revoke"]),
+    (Method::LeaseKeepAlive, "Lease/LeaseKeepAlive", &["lease/keepalive"]),
+    (
+        Method::LeaseTimeToLive,
+        "Lease/LeaseTimeToLive",
+        &["lease/timetolive", "kv/lease/timetolive"],
+    ),
+    (Method::LeaseLeases, "Lease/LeaseLeases", &["lease/leases", "kv/lease/leases"]),
+    (Method::MemberList, "Cluster/MemberList", &["cluster/member/list"]),
+    (Method::Status, "Maintenance/Status", &["maintenance/status"]),
+    (Method::Alarm, "Maintenance/Alarm", &["maintenance/alarm"]),
+    (Method::Defragment, "Maintenance/Defragment", &["maintenance/defragment"]),
+    (Method::Authenticate, "Auth/Authenticate", &["auth/authenticate"]),
+];
+
+/// What replaces the other methods: the starts of their gRPC and JSON paths, and the command.
+const REPLACEMENTS: [(&str, &str, &str); 12] = [
+    ("/etcdserverpb.Maintenance/Snapshot", "/v3/maintenance/snapshot", "rdbctl backup"),
+    ("/etcdserverpb.Maintenance/MoveLeader", "/v3/maintenance/transfer", "rdbctl leaders balance"),
+    ("/etcdserverpb.Cluster/MemberRemove", "/v3/cluster/member/remove", "rdbctl node remove"),
+    ("/etcdserverpb.Cluster/", "/v3/cluster/", "rdbctl node"),
+    ("/etcdserverpb.Auth/AuthEnable", "/v3/auth/enable", "rdbctl auth enable"),
+    ("/etcdserverpb.Auth/AuthStatus", "/v3/auth/status", "rdbctl status"),
+    ("/etcdserverpb.Auth/User", "/v3/auth/user/", "rdbctl auth token"),
+    ("/etcdserverpb.Auth/Role", "/v3/auth/role/", "rdbctl auth role"),
+    ("/etcdserverpb.Auth/", "/v3/auth/", "rdbctl auth"),
+    ("/etcdserverpb.Maintenance/Hash", "/v3/maintenance/hash", "rdbctl status"),
+    ("/v3lockpb.", "/v3/lock/", "rdbctl lock"),
+    ("/v3electionpb.", "/v3/election/", "rdbctl elect"),
+];
+
+impl Encoding {
+    /// The encoding of a path's messages, if it is the path of one of etcd's methods.
+    pub(super) fn of(path: &str) -> Option<Self> {
+        if GRPC_PATHS.iter().any(|start| path.starts_with(start)) {
+            return Some(Self::Grpc);
+        }
+        path.starts_with(JSON_PATH).then_some(Self::Json)
+    }
+}
+
+impl Method {
+    /// The method at `path`. The error for any other names its replacement, if there is one.
+    pub(super) fn at(path: &str) -> Result<Self, Error> {
+        let (grpc, json) = (path.strip_prefix("/etcdserverpb."), path.strip_prefix(JSON_PATH));
+        let mut methods = METHODS.iter();
+        let found = methods.find(|(_, name, paths)| {
+            grpc == Some(name) || json.is_some_and(|json| paths.contains(&json))
+        });
+        found.map(|(method, ..)| *method).ok_or_else(|| {
+            let mut all = REPLACEMENTS.iter();
+            let found =
+                all.find(|(grpc, json, _)| path.starts_with(grpc) || path.starts_with(json));
+            let advice = found.map(|(.., command)| format!("; use `{command}`"));
+            Error::unimplemented(format!("{path}{}", advice.unwrap_or_default()))
+        })
+    }
+
+    /// The names of its service and of itself in `etcd.proto`.
+    pub(super) fn names(self) -> (&'static str, &'static str) {
+        let row = METHODS.iter().find(|(method, ..)| *method == self);
+        row.and_then(|(_, name, _)| name.split_once('/')).expect("every method is in the table")
+    }
+
+    /// Its label in [`OPS`].
+    pub(super) fn op(self) -> &'static str {
+        match self {
+            Self::Range => "range",
+            Self::Put => "put",
+            Self::DeleteRange => "delete",
+            Self::Txn => "txn",
+            Self::Compact => "compact",
+            Self::Watch => "watch",
+            Self::LeaseGrant
+            | Self::LeaseRevoke
+            | Self::LeaseKeepAlive
+            | Self::LeaseTimeToLive
+            | Self::LeaseLeases => "lease",
+            Self::MemberList | Self::Status | Self::Alarm | Self::Defragment => "cluster",
+            Self::Authenticate => "auth",
+        }
+    }
+
+    /// Whether it may change keys, leases or history.
+    pub(super) fn writes(self) -> bool {
+        use Method::{Compact, DeleteRange, LeaseGrant, LeaseRevoke, Put, Txn};
+        matches!(self, Put | DeleteRange | Txn | Compact | LeaseGrant | LeaseRevoke)
+    }
+
+    /// Whether it needs no credentials. Patroni lists the members before it authenticates.
+    pub(super) fn is_public(self) -> bool {
+        matches!(self, Self::MemberList | Self::Authenticate)
+    }
+
+    /// Whether its response may be quiet, and never end. A keepalive in JSON ends with its request.
+    pub(super) fn is_endless(self, encoding: Encoding) -> bool {
+        self == Self::Watch || (self, encoding) == (Self::LeaseKeepAlive, Encoding::Grpc)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::etcd::json;
+
+    #[test]
+    fn every_method_has_its_paths_its_messages_and_a_label() {
+        for (method, name, paths) in METHODS {
+            assert_eq!(Method::at(&format!("/etcdserverpb.{name}")).ok(), Some(method));
+            for path in paths {
+                assert_eq!(Method::at(&format!("/v3/{path}")).ok(), Some(method));
+            }
+            assert_eq!(json::to_protobuf(method, b"{}").ok(), Some(bytes::Bytes::new()));
+            assert!(OPS.contains(&method.op()));
+        }
+    }
+
+    #[test]
+    fn another_method_is_unimplemented_and_names_its_replacement() {
+        for (path, end) in [
+            ("/etcdserverpb.Maintenance/Snapshot", "; use `rdbctl backup`"),
+            ("/v3/auth/user/add", "; use `rdbctl auth token`"),
+            ("/etcdserverpb.KV/RangeStream", "/etcdserverpb.KV/RangeStream"),
+        ] {
+            let (code, text) = Method::at(path).unwrap_err().status();
+            assert_eq!(code, tonic::Code::Unimplemented);
+            assert!(text.ends_with(end), "{text}");
+        }
+    }
+}

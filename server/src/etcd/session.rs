@@ -1,0 +1,146 @@
+//! Selects the store of a request, and calls the service on its behalf.
+
+use std::sync::Arc;
+
+use api::budget::Reservation;
+use api::service::{Call, Service, Transacted, Transaction};
+use api::txn::Txn;
+use api::wire::etcd::{DEFAULT_STORE, ResponseHeader};
+use api::wire::headers::COLLECTION;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use super::Exchange;
+use super::error::Error;
+use super::method::Encoding;
+use crate::auth::credentials::Credentials;
+use crate::auth::{Guard, Need};
+use crate::bounds;
+use crate::http::error::HttpError;
+use crate::http::{header, query};
+use crate::state::ServerState;
+
+/// The store that a request or a stream is for, and who sent it.
+pub(super) struct Store<S> {
+    pub(super) state: Arc<ServerState<S>>,
+    /// The name of its collection.
+    pub(super) name: String,
+    credentials: Credentials,
+    call: Call,
+    has_own_id: bool,
+}
+
+/// One admitted request. A stream has a new one for each of its messages.
+pub(super) struct Session<S> {
+    pub(super) store: Arc<Store<S>>,
+    pub(super) guard: Guard<S>,
+    _request: Reservation,
+}
+
+impl<S: Service> Store<S> {
+    /// Reads a request's headers. `Rdb-Collection` takes precedence over the listener's store.
+    pub(super) fn of(exchange: &Exchange<'_, S>) -> Result<Arc<Self>, HttpError> {
+        let Exchange { state, listener, caller, head, encoding } = *exchange;
+        let headers = &head.headers;
+        let name = match header::single(headers, &COLLECTION)? {
+            Some(name) => query::segment(name.to_str().unwrap_or_default(), "Rdb-Collection")?,
+            None => listener.etcd_store.as_deref().unwrap_or(DEFAULT_STORE).to_owned(),
+        };
+        bounds::collection(&name, "Rdb-Collection")?;
+        let mut call = state.call(caller, headers)?;
+        if encoding == Encoding::Grpc {
+            call.timeout = header::grpc_timeout(headers, call.timeout)?;
+        }
+        let (state, credentials) = (Arc::clone(state), Credentials::of_etcd(caller, headers));
+        let has_own_id = headers.contains_key(header::IDEMPOTENCY_KEY);
+        Ok(Arc::new(Self { state, name, credentials, call, has_own_id }))
+    }
+
+    pub(super) fn credentials(&self) -> Credentials {
+        self.credentials.clone()
+    }
+
+    /// Whether the client chose the request's id.
+    pub(super) fn has_own_id(&self) -> bool {
+        self.has_own_id
+    }
+
+    /// Admits one message of a stream.
+    pub(super) fn admit(self: &Arc<Self>) -> Result<Arc<Session<S>>, Error> {
+        let guard = Guard::new(&self.state, self.credentials(), self.has_own_id, Need::Any)?;
+        Ok(Session::new(Arc::clone(self), guard, Reservation::default()))
+    }
+
+    /// The header of a response at this revision.
+    pub(super) fn header(&self, revision: u64) -> Option<ResponseHeader> {
+        let (cluster, member_id) = self.ids();
+        Some(ResponseHeader {
+            cluster_id: xxh3_64_with_seed(self.name.as_bytes(), cluster),
+            member_id,
+            revision: revision.cast_signed(),
+            // Patroni abandons a node that shows a lower term than it has seen, and a real term
+            // decreases when the store moves to another group or is restored.
+            raft_term: 1,
+        })
+    }
+
+    /// A hash of the cluster's id, and the node's id. They are 0 until the node has joined.
+    fn ids(&self) -> (u64, u64) {
+        self.state.etcd_ids.get().copied().unwrap_or_else(|| {
+            let status = self.state.service.status();
+            if status.cluster_id.is_empty() || status.node_id == 0 {
+                return (0, 0);
+            }
+            let ids = (xxh3_64(status.cluster_id.as_bytes()), status.node_id);
+            *self.state.etcd_ids.get_or_init(|| ids)
+        })
+    }
+}
+
+impl<S: Service> Session<S> {
+    pub(super) fn new(store: Arc<Store<S>>, guard: Guard<S>, request: Reservation) -> Arc<Self> {
+        Arc::new(Self { store, guard, _request: request })
+    }
+
+    /// Runs one call to the service, with the request's id and timeout. `call` also gets the name
+    /// of the collection.
+    pub(super) async fn run<T, F>(
+        self: &Arc<Self>,
+        writes: bool,
+        call: impl FnOnce(Arc<Self>, Call, String) -> F,
+    ) -> Result<T, Error>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, HttpError>> + Send + 'static,
+    {
+        let store = &self.store;
+        // The future is boxed, because it would otherwise be a part of every method's future.
+        let call = Box::pin(call(Arc::clone(self), store.call.clone(), store.name.clone()));
+        Ok(store.state.execute(store.call.timeout, writes, Reservation::default(), call).await?)
+    }
+
+    /// Runs a transaction. A store that does not exist is created, because every response must have
+    /// a revision that the client can go on to use.
+    pub(super) async fn txn(self: &Arc<Self>, txn: Txn) -> Result<Transacted, Error> {
+        let (name, bytes_max) =
+            (self.store.name.clone(), self.store.state.options.etcd_bytes_max());
+        let (writes, transaction) = (!txn.is_read_only(), Transaction::new(name, txn, bytes_max)?);
+        self.run(writes, |session, call, name| async move {
+            if writes {
+                return session.guard.txn(call, transaction).await;
+            }
+            loop {
+                let done = session.guard.txn(call.clone(), transaction.clone()).await?;
+                if done.revision > 0 {
+                    return Ok(done);
+                }
+                session.guard.create_store(Call::within(call.timeout), name.clone()).await?;
+            }
+        })
+        .await
+    }
+
+    /// Reads the current revision, which requires some permission in the store.
+    pub(super) async fn revision(self: &Arc<Self>) -> Result<u64, Error> {
+        Ok(self.txn(Txn::default()).await?.revision)
+    }
+}

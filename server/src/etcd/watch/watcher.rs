@@ -1,0 +1,128 @@
+//! Turns the messages of one watch into etcd's responses: events, fragments and progress.
+
+use std::time::Duration;
+
+use api::limits::WATCH_PROGRESS_INTERVAL;
+use api::row::KeyRange;
+use api::service::WatchMessage;
+use api::watch::{Event, EventKind};
+use api::wire::etcd::event::EventType;
+use api::wire::etcd::watch_create_request::FilterType;
+use api::wire::etcd::{self as wire, WatchCreateRequest, WatchResponse};
+use bytes::Bytes;
+use prost::Message;
+use tokio::time::Instant;
+
+use crate::call::WatchPermit;
+use crate::etcd::keys;
+
+/// How long a watch must have been quiet to get progress. It is less than the service's interval,
+/// so that none of the service's periodic messages is just too early.
+const QUIET_MIN: Duration = WATCH_PROGRESS_INTERVAL.saturating_sub(Duration::from_secs(1));
+
+/// One watch of a stream.
+pub(super) struct Watcher {
+    /// The first revision that the client asked for, or 0.
+    start: u64,
+    /// All events up to this revision have been sent.
+    position: u64,
+    wants_puts: bool,
+    wants_deletes: bool,
+    wants_previous: bool,
+    wants_progress: bool,
+    may_fragment: bool,
+    last_sent: Instant,
+    _permit: WatchPermit,
+}
+
+/// The keys that a request watches, or `None` if there can be none. The key may be empty.
+pub(super) fn range(request: &WatchCreateRequest) -> Option<KeyRange> {
+    let key = if request.key.is_empty() { Bytes::from_static(&[0]) } else { request.key.clone() };
+    let is_backward = !matches!(*request.range_end, [] | [0]) && request.range_end <= key;
+    keys::range(key, request.range_end.clone()).ok().filter(|_| !is_backward)
+}
+
+impl Watcher {
+    /// A watch that is created at the revision `current`.
+    pub(super) fn new(request: &WatchCreateRequest, current: u64, permit: WatchPermit) -> Self {
+        let start = u64::try_from(request.start_revision).unwrap_or(0);
+        let wants = |filter: FilterType| !request.filters.contains(&filter.into());
+        Self {
+            start,
+            position: start.checked_sub(1).map_or(current, |before| before.min(current)),
+            wants_puts: wants(FilterType::Noput),
+            wants_deletes: wants(FilterType::Nodelete),
+            wants_previous: request.prev_kv,
+            wants_progress: request.progress_notify,
+            may_fragment: request.fragment,
+            last_sent: Instant::now(),
+            _permit: permit,
+        }
+    }
+
+    pub(super) fn position(&self) -> u64 {
+        self.position
+    }
+
+    /// Whether progress up to `revision` would make the client resume before the watch's start.
+    pub(super) fn is_in_future(&self, revision: u64) -> bool {
+        self.start > revision + 1
+    }
+
+    /// Takes the next message, and returns the responses for it, without their headers and ids.
+    pub(super) fn advance(
+        &mut self,
+        message: &WatchMessage,
+        bytes_max: usize,
+    ) -> Vec<WatchResponse> {
+        // The cursor of an ordered collection is a revision.
+        self.position = message.cursor.parse().unwrap_or(self.position);
+        let events = Vec::from_iter(message.events.iter().filter_map(|event| self.event(event)));
+        let is_progress_due = self.wants_progress
+            && self.last_sent.elapsed() >= QUIET_MIN
+            && self.position > 0
+            && !self.is_in_future(self.position);
+        if events.is_empty() && !is_progress_due {
+            return Vec::new();
+        }
+        self.last_sent = Instant::now();
+        fragments(events, if self.may_fragment { bytes_max } else { usize::MAX })
+    }
+
+    fn event(&self, event: &Event) -> Option<wire::Event> {
+        let (kind, is_wanted) = match event.kind {
+            EventKind::Put => (EventType::Put, self.wants_puts),
+            EventKind::Delete(_) => (EventType::Delete, self.wants_deletes),
+        };
+        (is_wanted && event.row.version >= self.start).then(|| wire::Event {
+            r#type: kind.into(),
+            kv: Some(keys::key_value(event.row.clone())),
+            prev_kv: event
+                .previous
+                .as_ref()
+                .filter(|_| self.wants_previous)
+                .cloned()
+                .map(keys::key_value),
+        })
+    }
+}
+
+/// Splits events into responses of at most `bytes_max`, unless one event alone is larger.
+fn fragments(events: Vec<wire::Event>, bytes_max: usize) -> Vec<WatchResponse> {
+    /// An upper bound on the tag and the length of an event.
+    const FRAME_BYTES: usize = 8;
+    /// An upper bound on the other fields of a response.
+    const HEADER_BYTES: usize = 64;
+    let (mut responses, mut last, mut bytes) = (Vec::new(), WatchResponse::default(), HEADER_BYTES);
+    for event in events {
+        let size = FRAME_BYTES + event.encoded_len();
+        if bytes + size > bytes_max && !last.events.is_empty() {
+            responses.push(WatchResponse { fragment: true, ..std::mem::take(&mut last) });
+            bytes = HEADER_BYTES;
+        }
+        bytes += size;
+        last.events.push(event);
+    }
+    responses.push(last);
+    responses
+}
