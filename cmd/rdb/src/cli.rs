@@ -44,6 +44,7 @@ enum Command {
   rdb dev
   rdb dev --nodes 1
   rdb dev --set cluster.replicas=3 --set cluster.replace_after=30s
+  rdb dev --etcd-port 2479 --set etcd.listen=events=http://127.0.0.1:2481
   rdb dev --data-dir /tmp/cluster --fresh
   rdb dev --data-dir /tmp/copy --restore night.backup
   rdb dev --https-port 9443 --peer-port 9420 --set storage.snapshot_log_bytes=64KiB

@@ -7,12 +7,14 @@
 //! * [`marker`] records what an earlier run created, and wipes only that.
 //! * [`add`] adds a node to the marker, and [`roster`] tracks which nodes were removed.
 //! * [`ca`] generates the certificates, and [`settings`] the nodes' configuration files.
+//! * `etcd` chooses the port for etcd's clients.
 //! * [`supervisor`] starts, watches and stops the nodes.
 //! * [`process`] finds the process that holds a data directory, even if it was started by hand.
 //! * [`status`] polls the nodes until the cluster is up, and [`report`] prints how to reach it.
 
 pub mod add;
 pub mod ca;
+mod etcd;
 pub mod marker;
 pub mod plan;
 pub mod port;
@@ -56,10 +58,14 @@ pub struct DevArgs {
     /// First port for traffic between nodes. Node N listens on this port + N [default: 7420].
     #[arg(long, value_name = "PORT")]
     pub peer_port: Option<u16>,
+    /// Port on which the first node serves etcd's API in plaintext, or `off`. If it is taken, the
+    /// cluster starts without it [default: 2379, but off with --https-port or --program].
+    #[arg(long, value_name = "PORT", value_parser = etcd::parse_port)]
+    pub etcd_port: Option<u16>,
     /// Number of data groups in a new cluster. Use `rdbctl group` to change it later [default: 2].
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=64))]
     pub groups: Option<u32>,
-    /// Override a setting on every node. May be repeated.
+    /// Override a setting on every node, or add to etcd.listen on the first. May be repeated.
     #[arg(long, value_name = "GROUP.KEY=VALUE")]
     pub set: Vec<String>,
     /// Delete the previous cluster in the directory and start a new one. Certificates are kept.
@@ -82,7 +88,7 @@ pub struct DevArgs {
 impl DevArgs {
     /// Whether an option was given that only applies when a cluster is started.
     pub(crate) fn has_startup_options(&self) -> bool {
-        self.nodes.or(self.https_port).or(self.peer_port).is_some()
+        self.nodes.or(self.https_port).or(self.peer_port).or(self.etcd_port).is_some()
             || self.groups.is_some()
             || self.program.is_some()
             || self.fresh

@@ -273,7 +273,8 @@ async fn removed_nodes_leave_dev_json_and_are_not_started_again() {
     lists(&cluster, &[1, 3, 5]).await;
     assert_eq!(cluster.dev_output().matches(": started, pid").count(), 5 + 3);
     let config = fs::read_to_string(cluster.directory().join("node-0.toml")).unwrap();
-    assert!(!config.contains("rdb_replica_1") && !config.contains("rdb_replica_3"), "{config}");
+    let seeds = config.lines().find(|line| line.starts_with("seeds = ")).unwrap();
+    assert!(!seeds.contains("rdb_replica_1") && !seeds.contains("rdb_replica_3"), "{config}");
     assert_eq!(added(add_node(&cluster, &["--dry-run"]))["name"], "rdb_replica_5");
 }
 

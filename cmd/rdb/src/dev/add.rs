@@ -25,7 +25,7 @@ use crate::dev::plan::{NodePlan, Plan, node_name};
 use crate::dev::report::{self, NodeReport, Report};
 use crate::dev::roster::Roster;
 use crate::dev::status::{self, StatusClient};
-use crate::dev::{ca, port, process};
+use crate::dev::{ca, etcd, port, process};
 use crate::exit::{Exit, Failure};
 use crate::inspect::OutputFormat;
 use crate::output;
@@ -196,6 +196,7 @@ fn next(plan: &Plan, roster: &Roster) -> Result<Added, Failure> {
     };
     let number = (0..u16::MAX).find(|number| is_new(node_name(*number)));
     let mut taken: Vec<_> = plan.nodes.iter().flat_map(NodePlan::ports).collect();
+    taken.extend(etcd::port(plan));
     taken.extend(seeds.values().filter_map(|peer| peer.rsplit_once(':')?.1.parse::<u16>().ok()));
     let added = number.and_then(|number| {
         let https_port = port::free_from(plan.marker.https_port.saturating_add(number), &taken)?;

@@ -35,6 +35,9 @@ pub struct Marker {
     pub https_port: u16,
     /// The peer port of node 0.
     pub peer_port: u16,
+    /// The etcd port of the first node, with 0 for none. `None` means that it was never chosen.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub etcd_port: Option<u16>,
     /// The number of data groups at bootstrap.
     pub groups: u32,
     /// The `--set` arguments, which apply to every node.

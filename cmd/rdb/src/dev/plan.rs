@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use crate::dev::DevArgs;
 use crate::dev::marker::{self, Added, Marker};
 use crate::dev::port::PORTS_END;
+use crate::dev::{DevArgs, etcd};
 use crate::exit::Failure;
 
 /// The options of a first run without arguments.
@@ -14,6 +14,7 @@ pub(super) const DEFAULT: Marker = Marker {
     nodes: 5,
     https_port: 8443,
     peer_port: 7420,
+    etcd_port: None,
     groups: 2,
     set: Vec::new(),
     added: Vec::new(),
@@ -28,6 +29,8 @@ pub struct Plan {
     pub nodes: Vec<NodePlan>,
     /// The options that a later run inherits.
     pub marker: Marker,
+    /// Whether `--program` was given. It may be an older release, which rejects newer settings.
+    pub has_other_program: bool,
     program: String,
 }
 
@@ -70,12 +73,18 @@ impl Plan {
         let marker = Marker {
             https_port: args.https_port.unwrap_or(earlier.https_port),
             peer_port: args.peer_port.unwrap_or(earlier.peer_port),
+            etcd_port: etcd::recorded(args, earlier.etcd_port),
             groups: args.groups.unwrap_or(earlier.groups),
             set: if args.set.is_empty() { earlier.set } else { args.set.clone() },
             ..earlier
         };
         check_ports(marker.https_port, marker.peer_port, marker.nodes)?;
-        let plan = Self::new(root, marker, program(args)?);
+        let has_other_program = args.program.is_some();
+        let plan = Self { has_other_program, ..Self::new(root, marker, program(args)?) };
+        if let Some(port) = etcd::port(&plan).filter(|port| plan.uses(*port)) {
+            let message = format!("a node uses port {port} already; choose another --etcd-port");
+            return Err(Failure::usage(message));
+        }
         let mut seen = BTreeSet::new();
         if let Some(port) = plan.nodes.iter().flat_map(NodePlan::ports).find(|p| !seen.insert(*p)) {
             let message = format!("an added node uses port {port}; choose another --https-port");
@@ -94,7 +103,13 @@ impl Plan {
         });
         let all = initial.chain(marker.added.iter().copied());
         let nodes = all.map(|node| NodePlan::new(&root, node, &program)).collect();
-        Self { root, nodes, marker, program }
+        Self { root, nodes, marker, has_other_program: false, program }
+    }
+
+    /// Whether `port` is the client port or the peer port of a node.
+    #[must_use]
+    pub fn uses(&self, port: u16) -> bool {
+        self.nodes.iter().any(|node| node.ports().contains(&port))
     }
 
     /// Adds a node to the plan. The caller must store the updated marker.
@@ -232,6 +247,7 @@ mod tests {
             nodes: None,
             https_port: None,
             peer_port: None,
+            etcd_port: None,
             groups: None,
             set: Vec::new(),
             fresh: false,
@@ -275,6 +291,26 @@ mod tests {
         assert_eq!(accepted, [true, true, false]);
         let onto_it = DevArgs { https_port: Some(9001), ..args() };
         assert!(Plan::resolve("/dev".into(), &onto_it, Some(&grown.marker)).is_err());
+    }
+
+    #[test]
+    fn the_etcd_port_is_on_by_default_only_in_a_plain_run_and_is_inherited() {
+        let plain = DevArgs { program: None, ..args() };
+        for (https_port, etcd_port, expected) in [
+            (None, None, Some(2379)),
+            (None, Some(0), None),
+            (Some(9000), None, None),
+            (Some(8443), None, None),
+            (Some(9000), Some(2479), Some(2479)),
+        ] {
+            let given = DevArgs { https_port, etcd_port, ..plain.clone() };
+            let first = Plan::resolve("/dev".into(), &given, None).unwrap();
+            let again = Plan::resolve("/dev".into(), &plain, Some(&first.marker)).unwrap();
+            assert_eq!([&first, &again].map(etcd::port), [expected; 2], "{given:?}");
+        }
+        assert_eq!(etcd::port(&Plan::resolve("/dev".into(), &args(), None).unwrap()), None);
+        let clash = DevArgs { etcd_port: Some(8445), ..plain };
+        assert!(Plan::resolve("/dev".into(), &clash, None).is_err());
     }
 
     #[test]

@@ -42,7 +42,7 @@ pub fn free_from(wanted: u16, reserved: &[u16]) -> Option<u16> {
 }
 
 /// Returns why the port cannot be bound, or `None` if it is free.
-fn taken(port: u16) -> Option<String> {
+pub(super) fn taken(port: u16) -> Option<String> {
     match TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
         Ok(_) => None,
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => Some(match listener(port) {
@@ -53,13 +53,21 @@ fn taken(port: u16) -> Option<String> {
     }
 }
 
+/// Whether the process listens on the port.
+pub(super) fn is_held_by(port: u16, pid: u32) -> bool {
+    sockets(port).iter().any(|socket| process::has_open(pid, socket.as_ref()))
+}
+
+/// Returns the sockets that listen on the port, as `/proc/PID/fd` names them.
+fn sockets(port: u16) -> Vec<String> {
+    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(fs::read_to_string);
+    let lines = tables.iter().flatten().flat_map(|table| table.lines());
+    lines.filter_map(|line| Some(format!("socket:[{}]", listening_inode(line, port)?))).collect()
+}
+
 /// Returns the name and pid of the process that listens on the port, if `/proc` reveals it.
 fn listener(port: u16) -> Option<String> {
-    let tables = ["/proc/net/tcp", "/proc/net/tcp6"];
-    let inode = tables.iter().find_map(|table| {
-        fs::read_to_string(table).ok()?.lines().find_map(|line| listening_inode(line, port))
-    })?;
-    let socket = format!("socket:[{inode}]");
+    let socket = sockets(port).into_iter().next()?;
     let pids = fs::read_dir("/proc").ok()?.flatten();
     let mut pids = pids.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
     let pid = pids.find(|pid| process::has_open(*pid, socket.as_ref()))?;

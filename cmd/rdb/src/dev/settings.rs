@@ -12,6 +12,7 @@ use crate::config::check::named_address;
 use crate::config::setting::{self, Setting};
 use crate::config::value::Value;
 use crate::config::{self, Merged, Sources};
+use crate::dev::etcd;
 use crate::dev::plan::{NodePlan, Plan};
 use crate::dev::roster::Roster;
 use crate::exit::Failure;
@@ -139,9 +140,22 @@ fn values(
     ]
     .map(|(setting, value)| (setting.name(), value))
     .into();
+    if !plan.has_other_program {
+        let named =
+            roster.present(plan).map(|it| format!("{}=localhost:{}", it.name, it.https_port));
+        values.insert(setting::HTTPS_ADVERTISED.name(), Value::List(named.collect()));
+    }
+    let mut stores = Vec::from_iter(etcd::port(plan).map(etcd::url));
     for given in &plan.marker.set {
-        let (setting, value) = parse(given).map_err(Failure::usage)?;
-        values.insert(setting.name(), value);
+        match parse(given).map_err(Failure::usage)? {
+            (setting, Value::List(more)) if *setting == setting::ETCD_LISTEN => stores.extend(more),
+            (setting, value) => drop(values.insert(setting.name(), value)),
+        }
+    }
+    // The nodes share a machine, so only one of them can have these ports.
+    if !stores.is_empty() && roster.present(plan).next() == Some(node) {
+        values.insert(setting::ETCD_LISTEN.name(), Value::List(stores));
+        values.entry(setting::ETCD_OPTIONAL.name()).or_insert(Value::Switch(true));
     }
     Ok(values)
 }
@@ -177,6 +191,7 @@ mod tests {
             nodes: None,
             https_port: None,
             peer_port: None,
+            etcd_port: None,
             groups: Some(3),
             set: set.iter().map(|&text| text.to_owned()).collect(),
             fresh: false,
@@ -203,6 +218,18 @@ mod tests {
         assert_eq!(config.node.groups, 3);
         assert_eq!(config.node.timers.heartbeat, Duration::from_millis(50));
         assert_eq!(config.workers, 2);
+    }
+
+    #[test]
+    fn only_the_first_node_has_etcd_listeners_and_older_programs_get_no_new_settings() {
+        let text = |plan: &Plan, n: usize| file(plan, &Roster::default(), &plan.nodes[n]).unwrap();
+        let old = text(&plan(&[]), 0);
+        assert!(!old.contains("[etcd]") && !old.contains("advertised"), "{old}");
+        let mut plan = plan(&["etcd.listen=b=127.0.0.1:2381"]);
+        plan.has_other_program = false;
+        let [first, second] = [0, 1].map(|n| text(&plan, n));
+        assert!(first.contains(r#"["http://127.0.0.1:2379", "b=127.0.0.1:2381"]"#), "{first}");
+        assert!(!second.contains("[etcd]") && second.contains("_4=localhost:8447"), "{second}");
     }
 
     #[test]

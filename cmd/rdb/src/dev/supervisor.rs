@@ -23,7 +23,7 @@ use crate::dev::plan::{NodePlan, Plan, report_file};
 use crate::dev::report::{self, NodeReport, Report};
 use crate::dev::roster::Roster;
 use crate::dev::status::{self, Readiness, StatusClient};
-use crate::dev::{DevArgs, port, process, settings};
+use crate::dev::{DevArgs, etcd, port, process, settings};
 use crate::exit::{self, Exit, Failure};
 use crate::output;
 use crate::restore;
@@ -220,6 +220,7 @@ impl Supervisor {
         output::data(report::table(&report));
         output::data(format_args!("\nTry it in another terminal:\n  {}", report::curl(&report)));
         output::data(format_args!("  {}", report::rdbctl(&self.plan.root, &report)));
+        etcd::announce(&self.plan, &report);
         output::data("\nPress Ctrl-C to stop the cluster. Its data is kept for the next run.");
         report::write(&self.plan.root, &report)
     }
