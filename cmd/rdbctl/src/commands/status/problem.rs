@@ -52,6 +52,7 @@ pub(super) fn problems(report: &Report) -> Vec<Problem> {
         leadership(group, report, &mut problems);
     }
     problems.extend(report.warnings.iter().filter_map(of_warning));
+    etcd_ports(report, &mut problems);
     nodes(report, &mut problems);
     for group in &report.groups {
         problems.extend(frequent_elections(group));
@@ -136,6 +137,25 @@ fn bring_back(group: &Group, report: &Report) -> String {
     }
     let hints = hints.iter().rev().map(|(hint, names)| format!("{hint}: {}", names.join(", ")));
     hints.collect::<Vec<_>>().join("; ")
+}
+
+/// Finds the ports on which an etcd client would see different keys, depending on the node.
+fn etcd_ports(report: &Report, problems: &mut Vec<Problem>) {
+    let mut ports: BTreeMap<u16, BTreeMap<&str, Vec<&str>>> = BTreeMap::new();
+    for node in &report.nodes {
+        for (port, collection) in &node.etcd_ports {
+            ports.entry(*port).or_default().entry(collection).or_default().push(&node.name);
+        }
+    }
+    for (port, stores) in ports.iter().filter(|(_, stores)| stores.len() > 1) {
+        let stores = stores.iter().map(|(name, nodes)| format!("{name:?} on {}", nodes.join(", ")));
+        let stores = Vec::from_iter(stores).join("; ");
+        problems.push(Problem::new(
+            format!("etcd port {port} serves different collections: {stores}"),
+            "give the port the same collection in etcd.listen on every node, and restart the \
+             nodes that you change",
+        ));
+    }
 }
 
 fn nodes(report: &Report, problems: &mut Vec<Problem>) {

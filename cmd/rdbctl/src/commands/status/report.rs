@@ -83,6 +83,9 @@ pub(crate) struct Node {
     pub controller: bool,
     /// The round trip and clock offset to each peer, if the node was queried.
     pub peers: BTreeMap<String, PeerLatency>,
+    /// The collection that each etcd listener serves, by port, if the node was queried.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub etcd_ports: BTreeMap<u16, String>,
 }
 
 /// A Raft group of the cluster.
@@ -169,8 +172,8 @@ impl Report {
         }
     }
 
-    /// Like [`Self::of`], but adds the nodes' diagnostics: latencies, elections, controllers and
-    /// short histories.
+    /// Like [`Self::of`], but adds the nodes' diagnostics: latencies, elections, controllers, etcd
+    /// ports and short histories.
     #[must_use]
     pub(crate) fn diagnosed(responses: Vec<(Seen, Diagnostics)>) -> Self {
         let (seen, diagnostics): (Vec<_>, Vec<_>) = responses.into_iter().unzip();
@@ -183,6 +186,7 @@ impl Report {
                 node.controller |= diagnostics.controllers.contains(&node.name);
                 if endpoint.node.as_ref() == Some(&node.name) {
                     node.peers = std::mem::take(&mut diagnostics.peers);
+                    node.etcd_ports = std::mem::take(&mut diagnostics.etcd_ports);
                 }
             }
             for group in &mut report.groups {

@@ -531,3 +531,21 @@ fn a_short_history_is_one_warning_and_no_problem() {
     let table = render(&report, &[], OutputFormat::Table);
     assert_eq!(table.matches("\"jobs\" keeps less than ten minutes").count(), 1, "{table}");
 }
+
+#[test]
+fn an_etcd_port_with_different_collections_is_a_problem_but_a_missing_one_is_not() {
+    let found = |stores: [Option<&str>; 3]| {
+        let responses = NAMES.into_iter().zip(stores).map(|(me, store)| {
+            let mut diagnostics = Diagnostics::default();
+            diagnostics.etcd_ports.insert(2379, "etcd".to_owned());
+            diagnostics.etcd_ports.extend(store.map(|store| (2381, store.to_owned())));
+            (knowing(me, &overview()), diagnostics)
+        });
+        problems(&Report::diagnosed(responses.collect()))
+    };
+    assert_eq!(found([Some("events"), None, Some("events")]), []);
+    let [problem] = &found([Some("events"), Some("jobs"), Some("events")])[..] else { panic!() };
+    let what = r#"etcd port 2381 serves different collections: "events" on a, c; "jobs" on b"#;
+    assert_eq!(problem.what, what);
+    assert!(problem.hint.contains("etcd.listen"), "{problem:?}");
+}
