@@ -1,10 +1,11 @@
-//! A minimal gRPC client for unary calls.
+//! A minimal gRPC client for unary calls and streams of responses.
 //!
 //! The clients share CPUs with the servers. A client library, with a queue and a task per call,
 //! uses as much CPU as rdb needs for a read, so this client does only what the protocol requires.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use h2::client::{Builder, SendRequest};
+use h2::{RecvStream, SendStream};
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, TE};
 use hyper::http::uri::{Authority, PathAndQuery, Scheme, Uri};
 use hyper::{HeaderMap, Request};
@@ -31,6 +32,14 @@ pub(crate) struct Response<A> {
     pub(crate) message: A,
 }
 
+/// The responses of a stream that ends only with an error. Dropping this cancels the call.
+pub(crate) struct Responses {
+    headers: HeaderMap,
+    body: RecvStream,
+    buffer: BytesMut,
+    _requests: SendStream<Bytes>,
+}
+
 impl GrpcConnection {
     pub(crate) fn to(server: Server) -> Self {
         Self { server, sender: Mutex::default() }
@@ -43,9 +52,22 @@ impl GrpcConnection {
         message: &impl Message,
     ) -> Result<Response<A>, String> {
         let sender = self.sender().await?;
-        exchange(sender, path, self.server.bearer.as_deref(), message)
-            .await
-            .map_err(|error| format!("connection failed: {error}"))?
+        exchange(sender, path, self.server.bearer.as_deref(), message).await.map_err(failed)?
+    }
+
+    /// Opens a stream with one request. Unless that `is_last`, the sending side stays open.
+    pub(crate) async fn open(
+        &self,
+        path: &'static str,
+        message: &impl Message,
+        is_last: bool,
+    ) -> Result<Responses, String> {
+        let request = request(path, self.server.bearer.as_deref());
+        let sent = self.sender().await?.send_request(request, false);
+        let (response, mut requests) = sent.map_err(failed)?;
+        requests.send_data(framed(message), is_last).map_err(failed)?;
+        let (head, body) = response.await.map_err(failed)?.into_parts();
+        Ok(Responses { headers: head.headers, body, buffer: BytesMut::new(), _requests: requests })
     }
 
     async fn sender(&self) -> Result<SendRequest<Bytes>, String> {
@@ -72,6 +94,26 @@ impl GrpcConnection {
     }
 }
 
+impl Responses {
+    /// Waits for the next message.
+    pub(crate) async fn next<A: Message + Default>(&mut self) -> Result<A, String> {
+        loop {
+            let length = self.buffer.get(1..PREFIX_BYTES).map(|mut it| it.get_u32() as usize);
+            if let Some(length) = length.filter(|it| PREFIX_BYTES + it <= self.buffer.len()) {
+                self.buffer.advance(PREFIX_BYTES);
+                return A::decode(self.buffer.split_to(length)).map_err(|error| error.to_string());
+            }
+            let Some(piece) = self.body.data().await.transpose().map_err(failed)? else {
+                let end = self.body.trailers().await.map_err(failed)?;
+                decode_response::<()>(self.headers.clone(), Bytes::new(), end.as_ref())?;
+                return Err("the stream has ended".to_owned());
+            };
+            self.body.flow_control().release_capacity(piece.len()).map_err(failed)?;
+            self.buffer.extend_from_slice(&piece);
+        }
+    }
+}
+
 /// The outer error is the connection's, the inner one the server's.
 async fn exchange<A: Message + Default>(
     mut sender: SendRequest<Bytes>,
@@ -79,20 +121,7 @@ async fn exchange<A: Message + Default>(
     bearer: Option<&str>,
     message: &impl Message,
 ) -> Result<Result<Response<A>, String>, h2::Error> {
-    let uri = Uri::builder()
-        .scheme(Scheme::HTTP)
-        .authority(Authority::from_static("localhost"))
-        .path_and_query(PathAndQuery::from_static(path))
-        .build();
-    let request = Request::post(uri.expect("the URI has all parts"));
-    let request = bearer
-        .iter()
-        .fold(request, |request, it| request.header(AUTHORIZATION, *it))
-        .header(TE, "trailers")
-        .header(CONTENT_TYPE, "application/grpc")
-        .body(())
-        .expect("the request is valid");
-    let (response, mut body) = sender.send_request(request, false)?;
+    let (response, mut body) = sender.send_request(request(path, bearer), false)?;
     body.send_data(framed(message), true)?;
     let (head, mut body) = response.await?.into_parts();
     let mut bytes = BytesMut::new();
@@ -102,6 +131,26 @@ async fn exchange<A: Message + Default>(
     }
     let end = body.trailers().await?;
     Ok(decode_response(head.headers, bytes.freeze(), end.as_ref()))
+}
+
+fn request(path: &'static str, bearer: Option<&str>) -> Request<()> {
+    let uri = Uri::builder()
+        .scheme(Scheme::HTTP)
+        .authority(Authority::from_static("localhost"))
+        .path_and_query(PathAndQuery::from_static(path))
+        .build();
+    let request = Request::post(uri.expect("the URI has all parts"));
+    bearer
+        .iter()
+        .fold(request, |request, it| request.header(AUTHORIZATION, *it))
+        .header(TE, "trailers")
+        .header(CONTENT_TYPE, "application/grpc")
+        .body(())
+        .expect("the request is valid")
+}
+
+fn failed(error: h2::Error) -> String {
+    format!("connection failed: {error}")
 }
 
 fn framed(message: &impl Message) -> Bytes {

@@ -3,7 +3,7 @@
 //! A round lasts from the admin operation until the sources have deleted their rows. [`waits`]
 //! measures the delays on moving shards, and [`footprint`] the nodes' memory and disk usage.
 
-mod footprint;
+pub(crate) mod footprint;
 mod waits;
 
 use std::num::NonZeroUsize;

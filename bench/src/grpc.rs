@@ -9,6 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use api::ShardId;
+use api::wire::etcd::{
+    PutRequest, PutResponse, RangeRequest, RangeResponse, StatusRequest, StatusResponse,
+};
 use api::wire::kv;
 use bytes::Bytes;
 use client::leaders::Leaders;
@@ -21,7 +24,7 @@ use crate::ours::COLLECTION;
 use crate::server::Server;
 
 /// Connections to each node.
-const CONNECTIONS_PER_NODE: usize = 8;
+pub(crate) const CONNECTIONS_PER_NODE: u32 = 8;
 
 /// The total number of client library streams.
 const STREAMS: usize = 8;
@@ -95,8 +98,8 @@ impl Members {
             return Err("no etcd member reports being the leader".to_owned());
         }
         // Interleave the connections, so that consecutive ones go to different members.
-        let turns =
-            (0..CONNECTIONS_PER_NODE).flat_map(|n| all.iter().filter_map(move |own| own.get(n)));
+        let turns = (0..CONNECTIONS_PER_NODE as usize)
+            .flat_map(|n| all.iter().filter_map(move |own| own.get(n)));
         Ok(Self(Turns::of(turns.cloned().collect())))
     }
 }
@@ -123,7 +126,7 @@ fn connections(server: &Server) -> Turns<Arc<GrpcConnection>> {
     )
 }
 
-fn port(base: &str) -> Result<u16, String> {
+pub(crate) fn port(base: &str) -> Result<u16, String> {
     let port = base.parse().ok().and_then(|base: Uri| base.port_u16());
     port.ok_or_else(|| format!("{base} has no port"))
 }
@@ -223,46 +226,6 @@ impl Connection for ToStream {
     }
 }
 
-/// A subset of `etcdserverpb`, with etcd's field names and numbers.
-#[derive(Clone, PartialEq, prost::Message)]
-struct PutRequest {
-    #[prost(bytes = "bytes", tag = "1")]
-    key: Bytes,
-    #[prost(bytes = "bytes", tag = "2")]
-    value: Bytes,
-}
-#[derive(Clone, PartialEq, prost::Message)]
-struct PutResponse {}
-#[derive(Clone, PartialEq, prost::Message)]
-struct StatusRequest {}
-#[derive(Clone, PartialEq, prost::Message)]
-struct StatusResponse {
-    #[prost(message, optional, tag = "1")]
-    header: Option<ResponseHeader>,
-    #[prost(uint64, tag = "4")]
-    leader: u64,
-}
-#[derive(Clone, PartialEq, prost::Message)]
-struct ResponseHeader {
-    #[prost(uint64, tag = "2")]
-    member_id: u64,
-}
-#[derive(Clone, PartialEq, prost::Message)]
-struct RangeRequest {
-    #[prost(bytes = "bytes", tag = "1")]
-    key: Bytes,
-}
-#[derive(Clone, PartialEq, prost::Message)]
-struct RangeResponse {
-    #[prost(message, repeated, tag = "2")]
-    kvs: Vec<KeyValue>,
-}
-#[derive(Clone, PartialEq, prost::Message)]
-struct KeyValue {
-    #[prost(bytes = "bytes", tag = "5")]
-    value: Bytes,
-}
-
 impl Connection for ToMember {
     type Failure = String;
 
@@ -270,11 +233,11 @@ impl Connection for ToMember {
         let key = operation.key().into();
         match operation.action {
             Action::Put => {
-                let put = PutRequest { key, value: operation.value().into() };
+                let put = PutRequest { key, value: operation.value().into(), ..Default::default() };
                 self.0.call::<PutResponse>("/etcdserverpb.KV/Put", &put).await.map(drop)
             }
             Action::Get => {
-                let range = RangeRequest { key };
+                let range = RangeRequest { key, ..Default::default() };
                 let found = self.0.call::<RangeResponse>("/etcdserverpb.KV/Range", &range).await?;
                 checked(operation, found.message.kvs.into_iter().next().map(|row| row.value))
             }
@@ -284,7 +247,7 @@ impl Connection for ToMember {
 }
 
 /// A read counts only with the right value.
-fn checked(operation: &Operation, value: Option<Bytes>) -> Result<(), String> {
+pub(crate) fn checked(operation: &Operation, value: Option<Bytes>) -> Result<(), String> {
     let value = value.as_deref().map(str::from_utf8);
     match value {
         Some(Ok(value)) if operation.is_value(value) && !value.is_empty() => Ok(()),

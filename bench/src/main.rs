@@ -12,6 +12,8 @@
 //! * [`heal`] measures how soon a wiped node is back and [`grow`] how fast shards move; [`phases`]
 //!   reports the effect of either on clients.
 //! * [`idle`] measures the cost of an idle group.
+//! * [`scale`] measures watchers, leases, expiry and history, and [`etcd_api`] the etcd API. Both
+//!   call a [`trio`] of nodes over a [`pool`] of connections, and print a Markdown [`table`].
 //!
 //! `cargo xtask bench compare` builds this with `rdb`, in the profile `dist`, and runs it.
 
@@ -28,6 +30,7 @@ mod cell;
 mod chart;
 mod echo;
 mod etcd;
+mod etcd_api;
 mod etcd_proxy;
 mod fill;
 mod grow;
@@ -38,12 +41,16 @@ mod idle;
 mod limits;
 mod ours;
 mod phases;
+mod pool;
 mod ports;
 mod process;
 mod rdb;
 mod row;
+mod scale;
 mod server;
 mod speed;
+mod table;
+mod trio;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -85,6 +92,12 @@ enum Benchmark {
     /// Add groups without load, and measure what each costs a node.
     #[command(after_help = "Examples:\n  bench idle\n  bench idle --groups 16 --seconds 30")]
     Idle(idle::Idle),
+    /// Measure watchers, leases, expiry or history, at a tenth of the size and at the full size.
+    #[command(subcommand)]
+    Scale(scale::Scale),
+    /// Measure the etcd API: against etcd, with large lists, or under constant overwrites.
+    #[command(subcommand)]
+    Etcd(etcd_api::EtcdApi),
     /// Run the echo server, which `compare` starts as a separate process.
     #[command(hide = true)]
     Echo(echo::Args),
@@ -136,6 +149,8 @@ fn main() -> ExitCode {
             Benchmark::Heal(setup) => heal::run(&setup).await,
             Benchmark::Grow(grow) => grow.run().await,
             Benchmark::Idle(idle) => idle.run().await,
+            Benchmark::Scale(scale) => Box::pin(scale.run()).await,
+            Benchmark::Etcd(etcd) => Box::pin(etcd.run()).await,
             Benchmark::Echo(args) => echo::serve(&args).await,
         }
         .map(|()| ExitCode::SUCCESS)

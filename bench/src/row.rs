@@ -31,7 +31,7 @@ impl Stats {
     }
 
     /// Takes the median of each measurement separately, and the sum of the errors.
-    fn median(rounds: &[Self]) -> Self {
+    pub(crate) fn median(rounds: &[Self]) -> Self {
         let of = |field: fn(&Self) -> f64| median(rounds.iter().map(field).collect());
         Self {
             per_second: of(|round| round.per_second),

@@ -54,7 +54,7 @@ impl Footprint {
 }
 
 /// The bytes allocated to all files below `path`. Files may be deleted during the walk.
-fn allocated(path: &Path) -> u64 {
+pub(crate) fn allocated(path: &Path) -> u64 {
     match fs::read_dir(path) {
         Ok(entries) => entries.flatten().map(|entry| allocated(&entry.path())).sum(),
         Err(_) => fs::metadata(path).map_or(0, |file| file.blocks() * 512),

@@ -1,0 +1,90 @@
+//! Measures how the cost of watchers, leases, expiry and history grows with their number.
+//!
+//! Each workload runs at a tenth of its size and at its full size, each time on a fresh cluster of
+//! three nodes. A cost that grows no faster than the work has a ratio of at most ten.
+
+mod expiry;
+mod history;
+mod leases;
+mod watchers;
+
+use bytes::Bytes;
+use clap::Subcommand;
+
+use crate::table::{self, mib};
+use crate::trio::{Cost, Trio};
+
+/// The ordered collection of every workload.
+const COLLECTION: &str = "ordered";
+
+const VALUE_BYTES: usize = 100;
+
+/// The workloads of `bench scale`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Scale {
+    /// Deliver writes to many watchers, and measure the rate and the latency of events.
+    Watchers(watchers::Watchers),
+    /// Keep many leases alive, and measure the nodes' CPU time.
+    Leases(leases::Leases),
+    /// Let many rows expire at once, and measure their removal and the effect on clients.
+    Expiry(expiry::Expiry),
+    /// Write a long history, replay it in a watch, and list the oldest revision.
+    History(history::History),
+}
+
+/// The named results of one run.
+#[derive(Default)]
+struct Report(Vec<(String, f64)>);
+
+impl Scale {
+    pub(crate) async fn run(&self) -> Result<(), String> {
+        let (tenth, full) = (self.run_part(10).await?, self.run_part(1).await?);
+        table::print_head(&["result", "a tenth", "full size", "ratio"]);
+        for ((name, tenth), (_, full)) in tenth.0.iter().zip(&full.0) {
+            table::print_row(name, &[*tenth, *full, full / tenth]);
+        }
+        Ok(())
+    }
+
+    /// Runs the workload with its size divided by `divisor`.
+    async fn run_part(&self, divisor: u32) -> Result<Report, String> {
+        eprintln!("bench: starting three nodes for 1/{divisor} of the size");
+        let trio = Trio::start().await?;
+        trio.create(COLLECTION, None).await?;
+        let report = match self {
+            Self::Watchers(it) => it.run(&trio, divisor).await?,
+            Self::Leases(it) => it.run(&trio, divisor).await?,
+            Self::Expiry(it) => it.run(&trio, divisor).await?,
+            Self::History(it) => it.run(&trio, divisor).await?,
+        };
+        report.0.iter().for_each(|(name, value)| eprintln!("bench:   {name}: {value:.3}"));
+        Ok(report)
+    }
+}
+
+impl Report {
+    fn add(&mut self, name: &str, value: impl Into<f64>) {
+        self.0.push((name.to_owned(), value.into()));
+    }
+
+    /// Adds the cost of a phase. Memory is that of the node with the highest value.
+    fn add_cost(&mut self, phase: &str, cost: &Cost) {
+        let peak = cost.memory.iter().map(|it| it.peak).max().unwrap_or(0);
+        let growth = cost.memory.iter().map(|it| it.peak - it.before).max().unwrap_or(0);
+        self.add(&format!("{phase}: wall time, s"), cost.wall.as_secs_f64());
+        self.add(&format!("{phase}: CPU time of all nodes, s"), cost.cpu.as_secs_f64());
+        self.add(&format!("{phase}: peak memory of a node, MiB"), mib(peak));
+        self.add(&format!("{phase}: memory growth of a node, MiB"), mib(growth));
+    }
+}
+
+fn key(row: u32) -> Bytes {
+    format!("key-{row:08}").into()
+}
+
+/// A value that starts with these numbers.
+fn value(numbers: &[u64]) -> Bytes {
+    let mut value = Vec::from_iter(numbers.iter().flat_map(|number| number.to_be_bytes()));
+    value.resize(VALUE_BYTES, b'.');
+    value.into()
+}
