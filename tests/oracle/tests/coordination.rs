@@ -2,7 +2,7 @@
 
 use oracle::coordination::locks::guard;
 use oracle::coordination::protocol::{
-    AUDITOR, Cause, Clocks, Event, Exchange, Keys, Lifetime, Message, OpResult, Put, Request,
+    AUDITOR, Api, Cause, Clocks, Event, Exchange, Keys, Lifetime, Message, OpResult, Put, Request,
     Response, Row, Txn, TxnOp,
 };
 use oracle::history::FORMAT;
@@ -37,6 +37,7 @@ impl Script {
         self.exchanges.push(Exchange {
             id,
             client: 1,
+            api: Api::Native,
             collection,
             request,
             response,
@@ -234,6 +235,22 @@ fn watch_finds_an_event_after_progress_that_covers_it() {
 }
 
 #[test]
+fn watch_expects_the_cause_of_a_delete_except_through_etcd() {
+    let wrong = [(Api::Native, Some(Cause::Unstated)), (Api::Etcd, None)];
+    for flaw in wrong {
+        is_found(true, "watch", "watcher 9", |script, is_flawed| {
+            script.put(10, "a", Lifetime::TtlMs(1));
+            script.remove(20, "a", Cause::Ttl);
+            script.watch(WATCHER, &[(3, &[2, 3])]);
+            let watch = script.exchanges.last_mut().unwrap();
+            let Response::Messages(messages) = &mut watch.response else { unreachable!() };
+            (watch.api, messages[0].events[1].cause) =
+                if is_flawed { flaw } else { (Api::Etcd, Some(Cause::Unstated)) };
+        });
+    }
+}
+
+#[test]
 fn watch_finds_a_write_that_the_audit_misses() {
     is_found(false, "watch", "the audit misses", |script, is_flawed| {
         let put =
@@ -339,7 +356,7 @@ fn exchanges_are_read_as_they_were_written() {
     script.skew_ms = None;
     script.put(10, "a", Lifetime::TtlMs(5));
     script.read(20, None, 2, script.rows.clone());
-    script.call(30, Request::Leases, Response::NoSuchLease);
+    script.call(30, Request::Leases, Response::NoSuchLease).api = Api::Etcd;
     let (history, mut file) = (script.history(), Vec::new());
     history.write(&mut file).unwrap();
     let read = History::read(file.as_slice()).unwrap();

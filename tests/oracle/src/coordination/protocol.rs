@@ -34,6 +34,8 @@ pub struct Exchange {
     pub id: u64,
     /// The client. All watches of one client continue each other.
     pub client: u64,
+    #[serde(default, skip_serializing_if = "Api::is_native")]
+    pub api: Api,
     pub collection: String,
     pub request: Request,
     pub response: Response,
@@ -41,6 +43,16 @@ pub struct Exchange {
     pub call_ns: u64,
     /// After the last attempt ended.
     pub ret_ns: u64,
+}
+
+/// The API that a client uses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Api {
+    #[default]
+    Native,
+    /// It has no hashed collections, no TTLs on rows and no increments. Leases last whole seconds.
+    Etcd,
 }
 
 /// How wrong the nodes' wall clocks may be.
@@ -254,6 +266,14 @@ pub enum Cause {
     Client,
     Ttl,
     Lease,
+    /// etcd's API does not say why a row was deleted.
+    Unstated,
+}
+
+impl Api {
+    fn is_native(&self) -> bool {
+        *self == Self::Native
+    }
 }
 
 impl Request {
@@ -268,7 +288,8 @@ impl Request {
     }
 
     /// The puts that the request may make, in either branch.
-    pub(super) fn puts(&self) -> Vec<&Put> {
+    #[must_use]
+    pub fn puts(&self) -> Vec<&Put> {
         match self {
             Self::Put(put) => vec![put],
             Self::Txn(txn) => txn.puts(),
@@ -342,8 +363,9 @@ impl Keys {
 
 impl fmt::Display for Exchange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { id, collection, request, response, call_ns, ret_ns, .. } = self;
-        write!(f, "exchange {id} on {collection} at {call_ns}..{ret_ns} ns, {request:?}")?;
+        let Self { id, api, collection, request, response, call_ns, ret_ns, .. } = self;
+        let api = if api.is_native() { "" } else { " (etcd)" };
+        write!(f, "exchange {id}{api} on {collection} at {call_ns}..{ret_ns} ns, {request:?}")?;
         match response {
             Response::Messages(_) => Ok(()),
             _ => write!(f, " -> {response:?}"),

@@ -12,7 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::log::{Log, State, apply};
-use super::protocol::{Cause, Event, Exchange, Lifetime, Message, Request, Response};
+use super::protocol::{Api, Cause, Event, Exchange, Lifetime, Message, Request, Response};
 
 /// The watches of one client, which continue each other.
 struct Watcher<'h> {
@@ -106,6 +106,15 @@ fn check_writes(log: &Log<'_>) -> Vec<String> {
 }
 
 impl Watcher<'_> {
+    /// A change as this watcher's API shows it.
+    fn shown(&self, change: &Event) -> Event {
+        let cause = match self.first.api {
+            Api::Native => change.cause,
+            Api::Etcd => change.cause.map(|_| Cause::Unstated),
+        };
+        Event { cause, ..change.clone() }
+    }
+
     fn check_ordered(&self, log: &Log<'_>) -> Result<(), String> {
         let parse =
             |cursor: &str| cursor.parse::<u64>().map_err(|_| format!("got cursor {cursor}"));
@@ -121,7 +130,7 @@ impl Watcher<'_> {
             let changes = log.changes.iter().skip(skipped).take_while(|it| it.row.version <= to);
             let due =
                 Vec::from_iter(changes.copied().filter(|it| it.row.key.starts_with(self.prefix)));
-            if !due.iter().copied().eq(events) {
+            if !due.iter().map(|change| self.shown(change)).eq(events.iter().cloned()) {
                 return Err(format!("got {events:?} for {from}..={to} at {at_ns} ns, not {due:?}"));
             }
         }

@@ -64,6 +64,8 @@ pub async fn run(
         audits.push(Watcher::new(auditor, "", watcher.cursor.clone()));
         watchers.extend([watcher, Watcher::new(client(), "a/", None)]);
     }
+    let etcd = Client::of_etcd(driver, ORDERED, 2).into_iter().zip(["", "a/"]);
+    watchers.extend(etcd.map(|(client, prefix)| Watcher::new(client, prefix, None)));
     let is_over = Cell::new(false);
     let write = async {
         writers.await;

@@ -6,7 +6,7 @@ use super::{HASHED, KEYS, ORDERED};
 use crate::coordination::client::{Client, Driver};
 use crate::coordination::locks::guard;
 use crate::coordination::protocol::{
-    Compare, Keys, Lifetime, OpResult, Operand, Relation, Request, Response, Row, Txn, TxnOp,
+    Api, Compare, Keys, Lifetime, OpResult, Operand, Relation, Request, Response, Row, Txn, TxnOp,
 };
 
 /// The name of the lock.
@@ -31,10 +31,11 @@ pub async fn write_randomly(driver: &impl Driver) {
     let transactors = [ORDERED; 2].map(client);
     let writers = [ORDERED, HASHED, HASHED].map(client);
     let contenders = [ORDERED; 3].map(client);
+    let [etcd_transactors, etcd_contenders] = [2, 2].map(|n| Client::of_etcd(driver, ORDERED, n));
     join3(
-        join_all(transactors.iter().map(Client::transact)),
+        join_all(transactors.iter().chain(&etcd_transactors).map(Client::transact)),
         join_all(writers.iter().map(Client::write_rows)),
-        join_all(contenders.iter().map(Client::contend)),
+        join_all(contenders.iter().chain(&etcd_contenders).map(Client::contend)),
     )
     .await;
 }
@@ -71,7 +72,7 @@ impl<D: Driver> Client<'_, D> {
     }
 
     fn lifetime(&self) -> Lifetime {
-        if self.one_in(2) {
+        if self.api == Api::Native && self.one_in(2) {
             Lifetime::TtlMs(1 + self.driver.roll(1_200))
         } else {
             Lifetime::Forever
@@ -127,9 +128,18 @@ impl<D: Driver> Client<'_, D> {
         let read_all = || TxnOp::Range { keys: Keys::Prefix(String::new()), revision: None };
         let delete = || TxnOp::Delete(self.keys(deleted));
         let nested = || {
-            let (then, otherwise) = (vec![put(1)], vec![TxnOp::Increment("count".to_owned())]);
+            let other = match self.api {
+                Api::Native => TxnOp::Increment("count".to_owned()),
+                Api::Etcd => put(2),
+            };
+            let (then, otherwise) = (vec![put(1)], vec![other]);
             TxnOp::Txn(Txn { compare: vec![self.compare(seen)], then, otherwise })
         };
+        if self.api == Api::Etcd && self.one_in(3) {
+            // etcd's API has a method for each single operation.
+            let op = self.pick(&[put(0), delete(), read(written), read_all()]);
+            return Txn { then: Vec::from_iter(op), ..Txn::default() };
+        }
         let (then, otherwise) = match self.driver.roll(6) {
             0 => (vec![read(written), read_all()], vec![read(deleted)]),
             1 => (vec![put(0), put(1)], Vec::new()),
@@ -160,7 +170,7 @@ impl<D: Driver> Client<'_, D> {
     async fn contend(&self) {
         let mut has_held = false;
         while self.goes_on(has_held).await {
-            let ttl_ms = 2_000 + self.driver.roll(500);
+            let ttl_ms = 2_000 + if self.api == Api::Native { self.driver.roll(500) } else { 0 };
             let Response::Lease(lease) = self.call(Request::Grant { ttl_ms }).await else {
                 continue;
             };
