@@ -33,6 +33,10 @@ const LANES: [&[Step]; 4] = [
         Step::new("install", ".ci/check-install", 5),
         Step::new("package", ".ci/check-package \"$BIN\"", 10)
             .needing("dpkg-deb", "dpkg-deb --version"),
+        Step::new("kubernetes", "cargo xtask test --profile kubernetes", 10).needing(
+            "kube-apiserver, or micromamba to install it",
+            "target/tools/kubernetes/bin/kube-apiserver --version || kube-apiserver --version",
+        ),
         // The limit allows for building both releases from the repository's history.
         Step::new("releases", "cargo xtask test --profile releases", 90),
         Step::new("crashes", "cargo xtask crashes --seed $SEED", 15),

@@ -1,7 +1,9 @@
 //! Installs the programs that tests start, and that do not come with Rust.
 //!
 //! Debian's packages are installed with `apt-get`; without it, setup fails and names the missing
-//! programs. Schemathesis and cargo's plugins, which Debian lacks, are installed under `target`.
+//! programs. Schemathesis, cargo's plugins and a recent etcd are installed under `target`.
+
+mod etcd;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,8 +16,8 @@ const SYSTEM: [&str; 2] = ["/usr/sbin", "/sbin"];
 
 const REQUIREMENTS: &str = "tests/cluster/schemathesis/requirements.txt";
 
-/// Where cargo's plugins are installed, each in a folder of its own.
-const PLUGINS: &str = "target/tools";
+/// Where cargo's plugins and etcd are installed, each in a folder of its own.
+const TOOLS: &str = "target/tools";
 
 /// A cargo plugin.
 #[derive(Clone, Copy, Debug)]
@@ -54,7 +56,7 @@ const FAKETIME: [&str; 2] = [
 ];
 
 /// Each dependency: when it is needed, how to detect it, and its Debian package.
-const NEEDED: [(Need, Sign, &str); 18] = [
+const NEEDED: [(Need, Sign, &str); 20] = [
     (Need::Always, Sign::Program("curl"), "curl"),
     (Need::Always, Sign::Program("git"), "git"),
     (Need::Always, Sign::Program("haproxy"), "haproxy"),
@@ -63,6 +65,9 @@ const NEEDED: [(Need, Sign, &str); 18] = [
     (Need::Always, Sign::Program("openssl"), "openssl"),
     (Need::Always, Sign::Program("prometheus"), "prometheus"),
     (Need::Always, Sign::Program("promtool"), "prometheus"),
+    // Compiles the crate `etcd-client`, which only tests use.
+    (Need::Always, Sign::Program("protoc"), "protobuf-compiler"),
+    (Need::Always, Sign::File(&["/usr/include/google/protobuf/struct.proto"]), "libprotobuf-dev"),
     // Unpacks the archived binaries of earlier releases.
     (Need::Always, Sign::Program("xz"), "xz-utils"),
     // An independent gRPC library. Debian installs it for the system's Python.
@@ -81,11 +86,12 @@ const NEEDED: [(Need, Sign, &str); 18] = [
 /// Installs what the tests need, and returns whether everything is there.
 pub(crate) fn for_tests(root: &Path) -> bool {
     let needs: &[Need] = if is_root() { &[Need::Always, Need::Root] } else { &[Need::Always] };
-    packages(needs) && schemathesis(root) && NEXTEST.install(root)
+    packages(needs) && schemathesis(root) && etcd::install(root) && NEXTEST.install(root)
 }
 
 /// Installs what all steps of CI need, and returns whether everything is there.
 pub(crate) fn for_ci(root: &Path) -> bool {
+    etcd::install_kube_apiserver(root);
     for_tests(root)
         && (!works("docker", &["version"]) || packages(&[Need::Engine]))
         && DENY.install(root)
@@ -100,7 +106,7 @@ pub(crate) fn search_path(root: &Path) -> String {
 
 impl Plugin {
     fn prefix(self, root: &Path) -> PathBuf {
-        root.join(PLUGINS).join(self.name)
+        root.join(TOOLS).join(self.name)
     }
 
     fn is_installed(self, root: &Path) -> bool {

@@ -1,5 +1,6 @@
 //! Starts a cluster of real processes with `rdb dev`, and stops it when the test ends.
 
+mod etcd;
 mod members;
 mod options;
 

@@ -17,6 +17,7 @@
 //! * [`Ledger`] records acknowledged writes and checks the data against them.
 //! * [`scrape`] reads a node's metrics; [`prometheus`] runs a real Prometheus on them.
 //! * [`released`] provides an earlier release's `rdb`; [`replicas`] compares the nodes' data.
+//! * [`etcd`] runs a real etcd, `etcdctl` and kube-apiserver.
 //! * [`damage`] changes bits of a node's files.
 //! * [`disk`] and [`halt`] detect stalls of the machine; [`connections`] reads TCP state from the
 //!   kernel.
@@ -51,6 +52,7 @@ pub mod deadline;
 pub mod desync;
 pub mod dialect;
 pub mod disk;
+pub mod etcd;
 pub mod frames;
 pub mod halt;
 pub mod hello;

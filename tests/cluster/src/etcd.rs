@@ -1,0 +1,158 @@
+//! Finds etcd's and Kubernetes' programs, and runs a real etcd for tests to compare rdb with.
+
+use std::fs::{self, File};
+use std::net::TcpListener;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use tempfile::TempDir;
+
+use crate::deadline::until_blocking;
+use crate::shell;
+
+/// Where `xtask/src/setup/etcd.rs` installs the programs, relative to the repository.
+const INSTALLED: [&str; 2] = ["target/tools/etcd/usr/bin", "target/tools/kubernetes/bin"];
+
+/// Above the ports of the clusters' slots, and below those of outgoing connections.
+const PORTS: Range<u16> = 26_000..32_000;
+const START_MAX: Duration = Duration::from_secs(60);
+
+/// The path of `etcd`, `etcdctl` or `kube-apiserver`: the one that xtask installed, or else the
+/// first in `PATH`.
+///
+/// # Panics
+///
+/// If there is none.
+#[must_use]
+pub fn program(name: &str) -> PathBuf {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let installed = INSTALLED.map(|folder| root.join(folder));
+    let folders = installed.into_iter().chain(std::env::split_paths(&path));
+    folders.map(|folder| folder.join(name)).find(|path| path.is_file()).unwrap_or_else(|| {
+        panic!(
+            "`{name}` is missing; `cargo xtask test` installs etcd, and \
+             `cargo xtask ci kubernetes` installs kube-apiserver"
+        )
+    })
+}
+
+/// A loopback port that is free now, and that no test cluster uses.
+///
+/// # Panics
+///
+/// If it finds none.
+#[must_use]
+pub fn free_port() -> u16 {
+    let mut ports = PORTS.map(|_| rand::random_range(PORTS));
+    ports.find(|&port| TcpListener::bind(("127.0.0.1", port)).is_ok()).expect("a free port")
+}
+
+/// A program that runs beside a test. Dropping it kills the process.
+#[derive(Debug)]
+pub struct Background {
+    child: Child,
+    log: PathBuf,
+}
+
+impl Background {
+    /// Starts the command, with its stdout and stderr in the file `log`.
+    ///
+    /// # Panics
+    ///
+    /// If it cannot be started.
+    pub fn start(command: &mut Command, log: &Path) -> Self {
+        let file = File::create(log).expect("create a log");
+        command.stdin(Stdio::null()).stdout(file.try_clone().expect("a second handle on the log"));
+        let child = command.stderr(file).spawn();
+        let child = child.unwrap_or_else(|error| panic!("start {command:?}: {error}"));
+        Self { child, log: log.to_owned() }
+    }
+
+    /// What it has printed.
+    #[must_use]
+    pub fn output(&self) -> String {
+        String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
+    }
+
+    /// Whether it still runs.
+    pub fn runs(&mut self) -> bool {
+        matches!(self.child.try_wait(), Ok(None))
+    }
+
+    /// Its process id.
+    #[must_use]
+    pub fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Waits until it has printed these words.
+    ///
+    /// # Panics
+    ///
+    /// If it ends before that, or takes too long.
+    pub fn wait_output(&mut self, words: &str) {
+        until_blocking(&format!("the output {words:?}"), START_MAX, || {
+            let (runs, output) = (self.runs(), self.output());
+            assert!(runs || output.contains(words), "it ended without {words:?}:\n{output}");
+            if output.contains(words) { Ok(()) } else { Err(output) }
+        });
+    }
+}
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        let _gone = self.child.kill();
+        let _ended = self.child.wait();
+    }
+}
+
+/// An empty etcd of one member, without TLS. Dropping it kills it and removes its data.
+#[derive(Debug)]
+pub struct Etcd {
+    url: String,
+    _process: Background,
+    _folder: TempDir,
+}
+
+impl Etcd {
+    /// Starts it on free loopback ports, and blocks until it takes requests.
+    ///
+    /// # Panics
+    ///
+    /// If that fails or takes too long.
+    #[must_use]
+    pub fn start() -> Self {
+        let folder = tempfile::Builder::new().prefix("rdb-tests-etcd-").tempdir();
+        let folder = folder.expect("make a temporary directory");
+        let [url, peer] = [free_port(), free_port()].map(|port| format!("http://127.0.0.1:{port}"));
+        let mut etcd = command(folder.path(), "etcd");
+        etcd.args(["--data-dir=data", "--unsafe-no-fsync"]);
+        etcd.args(["--listen-client-urls", &url, "--advertise-client-urls", &url]);
+        etcd.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
+        etcd.arg(format!("--initial-cluster=default={peer}"));
+        let mut process = Background::start(&mut etcd, &folder.path().join("log"));
+        process.wait_output("serving client traffic");
+        Self { url, _process: process, _folder: folder }
+    }
+
+    /// Where clients reach it, as `http://127.0.0.1:PORT`.
+    #[must_use]
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+}
+
+/// A command that runs a [`program`] in `folder`, without the caller's `ETCD*` settings.
+#[must_use]
+pub fn command(folder: &Path, name: &str) -> Command {
+    let mut command = shell::program(folder, &program(name).to_string_lossy());
+    for (name, _) in std::env::vars_os() {
+        if name.to_string_lossy().starts_with("ETCD") {
+            command.env_remove(name);
+        }
+    }
+    command
+}
