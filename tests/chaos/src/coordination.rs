@@ -1,8 +1,9 @@
-//! Runs the oracle's workload of TTLs, transactions, watches, leases and locks over the REST API.
+//! Runs the oracle's workload of TTLs, transactions, watches, leases and locks.
 //!
-//! Each request goes to a random node or to the proxy. In runs with auth, the workload uses a token
-//! that covers only its two collections.
+//! Its clients use the REST API or etcd's gRPC API. Each request goes to a random node or to the
+//! proxy. In runs with auth, the workload uses a token that covers only its two collections.
 
+mod etcd;
 mod wire;
 
 use std::fs;
@@ -10,10 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::limits::CLOCK_LEAD_MAX;
-use oracle::Recorder;
 use oracle::coordination::client::Driver;
 use oracle::coordination::protocol::{Clocks, Message, Request, Response};
 use oracle::coordination::workload::{self, HASHED, ORDERED, write_randomly};
+use oracle::{Recorder, Tally};
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -21,6 +22,7 @@ use reqwest::{Certificate, Method, RequestBuilder};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout_at};
 
+use self::etcd::Etcd;
 use crate::context::Context;
 use crate::faults::Kind;
 use crate::plan::{HOSTS, Plan};
@@ -38,9 +40,10 @@ const AUTH_ATTEMPTS_MAX: usize = 20;
 
 /// The workload's access to the cluster.
 #[derive(Debug)]
-struct HttpDriver {
+struct ClusterDriver {
     context: Arc<Context>,
     http: reqwest::Client,
+    etcd: Etcd,
     token: Option<String>,
     rng: Mutex<SmallRng>,
 }
@@ -71,18 +74,20 @@ pub async fn enable_auth(testbed: &Testbed) -> Result<String, String> {
     wire::text(&created.json(), "token")
 }
 
-/// Runs the workload until the run has ended and both collections are audited.
+/// Runs the workload until the run has ended and both collections are audited. Returns what
+/// succeeded through etcd's API.
 ///
 /// # Panics
 ///
 /// If the CA certificate cannot be read.
-pub async fn run(plan: &Plan, context: &Arc<Context>, token: Option<String>) {
+pub async fn run(plan: &Plan, context: &Arc<Context>, token: Option<String>) -> Tally {
     let ca = fs::read(&context.ca).expect("the test created the CA certificate");
     let ca = Certificate::from_pem(&ca).expect("the CA certificate is valid");
     let http = reqwest::Client::builder().tls_certs_only([ca]).no_proxy().build();
     let http = http.expect("the client's settings are constants");
     let rng = Mutex::new(SmallRng::seed_from_u64(plan.seed ^ 0xc00d));
-    let driver = HttpDriver { context: Arc::clone(context), http, token, rng };
+    let etcd = Etcd::new(Arc::clone(context), token.clone());
+    let driver = ClusterDriver { context: Arc::clone(context), http, etcd, token, rng };
     let overdue = async {
         while context.recorder.runs() {
             sleep(POLL_INTERVAL).await;
@@ -96,6 +101,7 @@ pub async fn run(plan: &Plan, context: &Arc<Context>, token: Option<String>) {
     if let Err(why) = result {
         context.violated(format!("the coordination workload failed: {why}"));
     }
+    driver.etcd.finish()
 }
 
 /// Wrong clocks are always a minority, so they move group time by a bounded amount.
@@ -106,7 +112,7 @@ fn clocks(plan: &Plan) -> Clocks {
     Clocks { skew_ms: Some(lead_ms + DRIFT_MS) }
 }
 
-impl Driver for HttpDriver {
+impl Driver for ClusterDriver {
     fn recorder(&self) -> &Recorder {
         &self.context.recorder
     }
@@ -124,6 +130,7 @@ impl Driver for HttpDriver {
     }
 
     async fn send(&self, collection: &str, request: &Request, id: &str) -> Response {
+        self.etcd.note_ttls(request);
         let sent = match request {
             Request::List { .. } => self.list(collection, request).await,
             Request::Watch { for_ms, .. } => self.watch(collection, request, *for_ms).await,
@@ -131,16 +138,27 @@ impl Driver for HttpDriver {
         };
         sent.unwrap_or_else(|failure| failure)
     }
+
+    fn has_etcd(&self) -> bool {
+        true
+    }
+
+    async fn send_etcd(&self, collection: &str, request: &Request, id: Option<&str>) -> Response {
+        Box::pin(self.etcd.send(self.endpoint(), collection, request, id)).await
+    }
 }
 
 /// In all of these methods, an error is the response that the oracle records.
-impl HttpDriver {
-    fn build(&self, (method, path, body): (Method, String, String)) -> RequestBuilder {
+impl ClusterDriver {
+    /// Picks the proxy half of the time, and otherwise a node.
+    fn endpoint(&self) -> usize {
         let mut rng = self.rng.lock();
         let through_proxy = self.context.endpoints.len() > HOSTS && rng.random();
-        let endpoint =
-            if through_proxy { HOSTS } else { rng.random_range(0..self.context.nodes()) };
-        let base = self.context.endpoints.get(endpoint).map_or("", |(_, base)| base);
+        if through_proxy { HOSTS } else { rng.random_range(0..self.context.nodes()) }
+    }
+
+    fn build(&self, (method, path, body): (Method, String, String)) -> RequestBuilder {
+        let base = self.context.endpoints.get(self.endpoint()).map_or("", |(_, base)| base);
         let builder = self.http.request(method, format!("{base}{path}")).body(body);
         let builder =
             builder.header("rdb-timeout-ms", self.context.load.timeout.as_millis().to_string());

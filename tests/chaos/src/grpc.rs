@@ -35,11 +35,7 @@ impl GrpcClient {
     /// If the address or the certificate is invalid.
     #[must_use]
     pub fn new(base: &str, ca: &Path) -> Self {
-        let ca = fs::read(ca).expect("the test created the CA certificate");
-        let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca));
-        let endpoint = Endpoint::from_shared(base.to_owned()).and_then(|line| line.tls_config(tls));
-        let endpoint = endpoint.expect("endpoint addresses are valid").connect_timeout(CONNECT_MAX);
-        Self(KvClient::new(endpoint.connect_lazy()))
+        Self(KvClient::new(endpoint(base, ca).connect_lazy()))
     }
 
     /// Performs `action` on a row, and waits at most `time_limit` for the response.
@@ -110,7 +106,16 @@ impl GrpcClient {
     }
 }
 
-fn named<M>(message: M, id: Option<&str>) -> Request<M> {
+/// The settings for connections to `base`, whose certificate is signed by the CA in `ca`.
+pub(crate) fn endpoint(base: &str, ca: &Path) -> Endpoint {
+    let ca = fs::read(ca).expect("the test created the CA certificate");
+    let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca));
+    let endpoint = Endpoint::from_shared(base.to_owned()).and_then(|line| line.tls_config(tls));
+    endpoint.expect("endpoint addresses are valid").connect_timeout(CONNECT_MAX)
+}
+
+/// Wraps a message in a request, with `id` as its idempotency key.
+pub(crate) fn named<M>(message: M, id: Option<&str>) -> Request<M> {
     let mut request = Request::new(message);
     if let Some(id) = id {
         request.metadata_mut().insert("idempotency-key", id.parse().expect("ids are ASCII"));

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use chaos::faults::Kind;
 use chaos::plan::Plan;
-use chaos::run::{self, RunOutcome};
+use chaos::run::{self, Coverage, RunOutcome};
 use chaos::testbed::Testbed;
 use chaos::{evidence, packet_delay, sandbox};
 use clap::Parser;
@@ -87,7 +87,7 @@ async fn run_and_check(args: &Args, kinds: &[Kind]) -> Result<ExitCode, String> 
     let testbed = Testbed::start(&plan, root.path())?;
     let progress = |text: &str| eprintln!("chaos: {:>6.1}s {text}", start.elapsed().as_secs_f64());
     let outcome = run::run(&plan, &testbed, progress).await;
-    let (RunOutcome { history, violations }, resharded) = match outcome {
+    let (RunOutcome { history, violations }, Coverage { resharded, etcd }) = match outcome {
         Ok(outcome) => outcome,
         Err(why) => {
             let kept = root.keep();
@@ -106,6 +106,7 @@ async fn run_and_check(args: &Args, kinds: &[Kind]) -> Result<ExitCode, String> 
     }
     report.push_str(&format!("installed: {}\n", Tally::of_faults(&history)));
     report.push_str(&format!("resharded: {resharded}\n"));
+    report.push_str(&format!("etcd: {etcd}\n"));
     let line = format!("chaos: seed={} seconds={} {verdict}", args.seed, args.seconds);
     report.push_str(&line);
     if let Some(path) = &args.history {

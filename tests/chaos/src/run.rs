@@ -58,7 +58,16 @@ pub struct RunOutcome {
     pub violations: Vec<String>,
 }
 
-/// Executes the plan and counts the changes to shards and groups. Logs through `progress`.
+/// What a run has exercised besides its faults.
+#[derive(Debug)]
+pub struct Coverage {
+    /// The changes to shards and groups, the scans and the backups.
+    pub resharded: Tally,
+    /// What succeeded through etcd's API.
+    pub etcd: Tally,
+}
+
+/// Executes the plan. Logs through `progress`.
 ///
 /// # Errors
 ///
@@ -67,7 +76,7 @@ pub async fn run(
     plan: &Plan,
     testbed: &Testbed,
     progress: impl Fn(&str),
-) -> Result<(RunOutcome, Tally), String> {
+) -> Result<(RunOutcome, Coverage), String> {
     let elapsed = testbed.wait_converged(BOOTSTRAP_TIMEOUT).await?;
     progress(&format!("bootstrapped in {elapsed:.1?}"));
     testbed.proxy.iter().for_each(ProxyProcess::open);
@@ -92,7 +101,8 @@ pub async fn run(
         }
         heal(testbed, &mut clients, &progress).await;
     };
-    tokio::join!(Box::pin(under_faults), coordination::run(plan, &testbed.context, token));
+    let ((), etcd) =
+        tokio::join!(Box::pin(under_faults), coordination::run(plan, &testbed.context, token));
     backups.finish().await;
     if let Err(why) = testbed.wait_converged(HEAL_TIMEOUT).await {
         testbed.context.violated(format!("the replicas did not converge after a backup: {why}"));
@@ -107,7 +117,7 @@ pub async fn run(
         }
     }
     finish(testbed, &progress).await;
-    Ok((into_outcome(plan.seed, plan.goal(), testbed), seen))
+    Ok((into_outcome(plan.seed, plan.goal(), testbed), Coverage { resharded: seen, etcd }))
 }
 
 /// Injects the planned faults, and waits until clients have done enough operations.

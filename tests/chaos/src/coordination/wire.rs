@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tests::Command;
 
 /// So few that a list has several pages.
-const PAGE_ROWS: usize = 4;
+pub(super) const PAGE_ROWS: u8 = 4;
 
 /// Returns the method, path and body of a request.
 pub(super) fn request(collection: &str, request: &Request) -> (Method, String, String) {
