@@ -1,0 +1,155 @@
+//! Runs a real kube-apiserver on rdb. Only the nextest profile `kubernetes` has this test.
+
+use std::fs;
+use std::time::Duration;
+
+use reqwest::{Method, Response};
+use serde_json::{Value, json};
+use tests::Cluster;
+use tests::authority::{Authority, Leaf};
+use tests::deadline::until;
+use tests::etcd::{self, Background};
+
+use super::{WAIT_MAX, number};
+
+const START_MAX: Duration = Duration::from_secs(180);
+const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+const TOKEN: &str = "smoke-test";
+
+struct Apiserver {
+    http: reqwest::Client,
+    url: String,
+    process: Background,
+}
+
+impl Apiserver {
+    /// Starts it on the cluster's client port. It serves with a certificate of the cluster's CA.
+    async fn start(cluster: &Cluster) -> Self {
+        let serving = Authority::of(cluster).issue("apiserver", &Leaf::node("localhost"));
+        let (root, port) = (cluster.root(), etcd::free_port());
+        fs::write(root.join("tokens"), format!("{TOKEN},admin,1,system:masters\n")).unwrap();
+        let mut command = etcd::command(root, "kube-apiserver");
+        command.args(["--etcd-servers", cluster.node(0).client.base()]);
+        command.args(["--bind-address=127.0.0.1", &format!("--secure-port={port}")]);
+        command.args(["--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none"]);
+        command.args(["--token-auth-file=tokens", "--service-account-issuer=https://localhost"]);
+        command.args(["--service-cluster-ip-range=10.0.0.0/24", "--cert-dir=."]);
+        for (flag, file) in [
+            ("--etcd-cafile", &cluster.ca),
+            ("--etcd-certfile", &cluster.client_cert),
+            ("--etcd-keyfile", &cluster.client_key),
+            ("--tls-cert-file", &serving.cert),
+            ("--tls-private-key-file", &serving.key),
+            ("--service-account-key-file", &serving.cert),
+            ("--service-account-signing-key-file", &serving.key),
+        ] {
+            command.arg(flag).arg(file);
+        }
+        let ca = reqwest::Certificate::from_pem(&fs::read(&cluster.ca).unwrap()).unwrap();
+        let http = reqwest::Client::builder().tls_certs_only([ca]).no_proxy().timeout(WAIT_MAX);
+        let mut this = Self {
+            http: http.build().unwrap(),
+            url: format!("https://localhost:{port}"),
+            process: Background::start(&mut command, &root.join("apiserver.log")),
+        };
+        let start = std::time::Instant::now();
+        for path in ["/readyz", "/api/v1/namespaces/default"] {
+            while !this.send(Method::GET, path, None).await.is_ok_and(|it| it.status() == 200) {
+                let is_starting = this.process.runs() && start.elapsed() < START_MAX;
+                assert!(is_starting, "{path} is not served:\n{}", this.process.output());
+                tokio::time::sleep(Duration::from_millis(200)).await;
+            }
+        }
+        this
+    }
+
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> reqwest::Result<Response> {
+        let request = self.http.request(method, format!("{}{path}", self.url)).bearer_auth(TOKEN);
+        match body {
+            Some(body) => request.json(body).send().await,
+            None => request.send().await,
+        }
+    }
+
+    /// Sends a request below [`MAPS`], which must end with this status.
+    async fn call(&self, method: Method, path: &str, body: Option<&Value>, status: u16) -> Value {
+        let response = self.send(method, &format!("{MAPS}{path}"), body).await.unwrap();
+        let (got, body): (_, Value) = (response.status(), response.json().await.unwrap());
+        assert_eq!(got, status, "{path}: {body}");
+        body
+    }
+
+    /// How many consistent lists of config maps came from the watch cache, which needs rdb's
+    /// progress notifications.
+    async fn lists_from_cache(&self) -> f64 {
+        let page = self.send(Method::GET, "/metrics", None).await.unwrap().text().await.unwrap();
+        let words = [
+            "cache_consistent_read_total",
+            "\"configmaps\"",
+            "fallback=\"false\"",
+            "success=\"true\"",
+        ];
+        let lines = page.lines().filter(|line| words.iter().all(|word| line.contains(word)));
+        lines.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
+    }
+}
+
+fn names(list: &Value) -> Vec<String> {
+    let items = list["items"].as_array().unwrap().iter();
+    items.map(|item| item["metadata"]["name"].as_str().unwrap().to_owned()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kube_apiserver_creates_lists_watches_updates_and_deletes() {
+    let cluster = Cluster::start_with(tests::Options::default().nodes(1).groups(1)).await;
+    let api = Apiserver::start(&cluster).await;
+    let all = Vec::from_iter((0..25).map(|n| format!("map-{n:02}")));
+    for name in &all {
+        api.call(Method::POST, "", Some(&json!({"metadata": {"name": name}})), 201).await;
+    }
+    api.call(Method::POST, "", Some(&json!({"metadata": {"name": all[0]}})), 409).await;
+
+    let mut page = api.call(Method::GET, "?limit=10", None, 200).await;
+    let (mut listed, version) = (names(&page), number(&page["metadata"]["resourceVersion"]));
+    let watch = format!("{MAPS}?watch=1&resourceVersion={version}");
+    let mut watch = api.send(Method::GET, &watch, None).await.unwrap();
+
+    let mut map = api.call(Method::GET, "/map-00", None, 200).await;
+    map["data"] = json!({"writer": "first"});
+    api.call(Method::PUT, "/map-00", Some(&map), 200).await;
+    map["data"] = json!({"writer": "second"});
+    api.call(Method::PUT, "/map-00", Some(&map), 409).await;
+    api.call(Method::DELETE, "/map-24", None, 200).await;
+
+    // Later pages belong to the first one's snapshot, so they still have the deleted object.
+    while let Some(token) = page["metadata"]["continue"].as_str() {
+        page = api.call(Method::GET, &format!("?limit=10&continue={token}"), None, 200).await;
+        listed.extend(names(&page));
+    }
+    assert_eq!(listed, all);
+
+    let mut lines = String::new();
+    while lines.matches('\n').count() < 2 {
+        lines += &String::from_utf8_lossy(&watch.chunk().await.unwrap().unwrap());
+    }
+    let events = lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    let events: Value =
+        events.map(|it| json!([it["type"], it["object"]["metadata"]["name"]])).collect();
+    assert_eq!(events, json!([["MODIFIED", "map-00"], ["DELETED", "map-24"]]));
+
+    // A write to another resource leaves the cache behind, until rdb reports progress.
+    until("a consistent list from the cache", WAIT_MAX, async || {
+        let before = api.lists_from_cache().await;
+        let secret = json!({"metadata": {"generateName": "other-"}});
+        let created = api.send(Method::POST, "/api/v1/namespaces/default/secrets", Some(&secret));
+        assert_eq!(created.await.unwrap().status(), 201);
+        assert_eq!(names(&api.call(Method::GET, "", None, 200).await), all[..24]);
+        (api.lists_from_cache().await > before).then_some(()).ok_or("it fell back".to_owned())
+    })
+    .await;
+}
