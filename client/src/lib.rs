@@ -28,7 +28,8 @@
 //!   [`collections`] creates.
 //! * [`cluster`] inspects and changes nodes, groups and shards. [`auth`] manages roles, tokens and
 //!   certificates.
-//! * [`bulk`] exports collections and takes backups.
+//! * [`bulk`] exports collections and takes backups. [`load`] fills a collection with the
+//!   revisions and leases of another store.
 //! * [`status`], [`health`] and [`snapshots`] query every endpoint separately.
 //!
 //! Any node serves any key, so the client does not need to know where a row is stored. It does
@@ -90,6 +91,7 @@ mod keys;
 pub mod leaders;
 pub mod lease;
 mod limits;
+pub mod load;
 mod locate;
 pub mod lock;
 mod manage;

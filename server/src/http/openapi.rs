@@ -35,6 +35,7 @@ fn requests(schemas: &mut SchemaGenerator) {
     schemas.subschema_for::<rest::collections::NewCollection>();
     schemas.subschema_for::<rest::collections::CollectionChange>();
     schemas.subschema_for::<rest::collections::Compaction>();
+    schemas.subschema_for::<rest::load::LoadStep>();
     schemas.subschema_for::<rest::txn::parse::TxnBody>();
     schemas.subschema_for::<cluster::SettingsChange>();
     schemas.subschema_for::<cluster::NewGroup>();

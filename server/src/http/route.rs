@@ -1,6 +1,7 @@
 //! The route table: each path with its methods, required permissions and handler.
 //!
-//! `api/openapi.json` describes exactly these routes. gRPC's standard services are the only others.
+//! `api/openapi.json` describes exactly these routes. The only others are gRPC's standard
+//! services, and etcd's API in `etcd/method.rs`.
 
 use api::cluster::AdminOp;
 use api::wire::{dkv, kv};
@@ -96,6 +97,7 @@ const ROUTES: &[Route] = &[
         Target::Rest(Rest::Collection)
     }),
     route("/v1/collections/{collection}/compact", "POST", DATA, |_| Target::Rest(Rest::Compaction)),
+    route("/v1/collections/{collection}/load", "POST", DATA, |_| Target::Rest(Rest::Load)),
     route("/put", "POST, PUT", DATA, |_| Target::Ravel(Verb::Put)),
     route("/get", "GET, HEAD, POST", DATA, |_| Target::Ravel(Verb::Get)),
     route("/delete", "POST, DELETE", DATA, |_| Target::Ravel(Verb::Delete)),

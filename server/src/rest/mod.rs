@@ -1,8 +1,8 @@
 //! Serves the REST API: rows, collections, transactions, watches, leases and locks.
 //!
 //! * [`kv`] serves single rows, with [`precondition`]s, and [`list`] pages and counts of rows.
-//! * [`collections`], [`txn`], [`watch`], [`leases`] and [`locks`] serve the routes of those names.
-//!   Each handler parses a [`request`], and runs one call.
+//! * [`collections`], [`load`], [`txn`], [`watch`], [`leases`] and [`locks`] serve the routes of
+//!   those names. Each handler parses a [`request`], and runs one call.
 //! * [`fields`] has the JSON that their bodies share, and [`stream`] sends endless responses.
 
 pub(crate) mod collections;
@@ -10,6 +10,7 @@ mod fields;
 mod kv;
 pub(crate) mod leases;
 pub(crate) mod list;
+pub(crate) mod load;
 pub(crate) mod locks;
 mod precondition;
 mod request;
@@ -38,6 +39,7 @@ pub(crate) enum Resource {
     Collections,
     Collection,
     Compaction,
+    Load,
     Txn,
     Watch,
     Leases,
@@ -54,7 +56,8 @@ pub(crate) async fn handle<S: Service>(
     timer: &mut RequestTimer,
 ) -> Result<Reply, HttpError> {
     timer.set_op(match resource {
-        Resource::Collections | Resource::Collection | Resource::Compaction => "collection",
+        Resource::Collections | Resource::Collection => "collection",
+        Resource::Compaction | Resource::Load => "collection",
         Resource::Txn => "txn",
         Resource::Watch => "watch",
         Resource::Leases | Resource::Lease | Resource::Renewal => "lease",
@@ -69,6 +72,7 @@ pub(crate) async fn handle<S: Service>(
         (Resource::Collection, &Method::DELETE) => collections::delete(request).boxed(),
         (Resource::Collection, _) => collections::describe(request).boxed(),
         (Resource::Compaction, _) => collections::compact(request).boxed(),
+        (Resource::Load, _) => load::run(request).boxed(),
         (Resource::Txn, _) => txn::run(request).boxed(),
         (Resource::Watch, _) => watch::watch(request).boxed(),
         (Resource::Leases, &Method::POST) => leases::grant(request).boxed(),

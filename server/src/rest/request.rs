@@ -15,6 +15,7 @@ use crate::http::error::HttpError;
 use crate::http::proxy::Caller;
 use crate::http::query::{self, Query};
 use crate::http::reply::Reply;
+use crate::options::Options;
 
 /// An admitted request to a path of the form `/v1/RESOURCE[/COLLECTION[/REST]]`.
 pub(super) struct Request<'r, S> {
@@ -61,8 +62,20 @@ impl<'r, S: Service> Request<'r, S> {
 
     /// Reads the body. Its memory stays reserved until the call ends.
     pub(super) async fn body(&mut self, kind: body::Kind) -> Result<Bytes, HttpError> {
+        let guard = Arc::clone(&self.guard);
+        self.receive(kind, &guard.state.options).await
+    }
+
+    /// Reads the body of a bulk load, whose values may exceed the node's limit.
+    pub(super) async fn load_body(&mut self) -> Result<Bytes, HttpError> {
+        let mut options = self.guard.state.options.clone();
+        options.value_bytes_max = options.etcd_bytes_max();
+        self.receive(body::Kind::Json, &options).await
+    }
+
+    async fn receive(&mut self, kind: body::Kind, options: &Options) -> Result<Bytes, HttpError> {
         let Some(body) = self.body.take() else { return Ok(Bytes::new()) };
-        let (budget, options) = (self.guard.body_budget(), &self.guard.state.options);
+        let budget = self.guard.body_budget();
         let (bytes, reservation) = body::receive(body, budget, kind, options).await?;
         self.reservation = reservation;
         Ok(bytes)

@@ -1,0 +1,108 @@
+//! Serves `/v1/collections/C/load`: the steps of a bulk load, one per request.
+
+use api::load::Load;
+use api::row::{Lineage, Row};
+use api::service::Service;
+use serde::Deserialize;
+
+use super::collections::done;
+use super::fields::Encoding;
+use super::request::Request;
+use crate::bounds;
+use crate::http::error::HttpError;
+use crate::http::json;
+use crate::http::reply::Reply;
+
+/// One step of a bulk load.
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub(crate) enum LoadStep {
+    /// Starts the load in an ordered collection that was never written, or creates one.
+    Begin {
+        /// The source's revision. The collection continues above it.
+        revision: u64,
+    },
+    /// Adds up to 1,000 leases.
+    Leases(Vec<LoadedLease>),
+    /// Adds up to 1,000 rows, after their leases.
+    Rows(Vec<LoadedRow>),
+    /// Opens the collection, and starts its leases.
+    Finish {
+        /// The number of rows that the collection must have.
+        rows: u64,
+        /// The number of leases that it must have.
+        leases: u64,
+    },
+}
+
+/// A lease of the source.
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LoadedLease {
+    /// The lease's id: up to 16 hex digits.
+    lease: String,
+    /// How long the lease lasts after the load, and after each renewal.
+    ttl_ms: u64,
+}
+
+/// A row of the source.
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LoadedRow {
+    /// The key, in base64 with padding.
+    key: String,
+    /// The value, in base64 with padding.
+    value: String,
+    /// The revision of the last write.
+    version: u64,
+    /// The revision that created the row.
+    created: u64,
+    /// The number of writes since the row was created, starting at 1.
+    writes: u64,
+    /// The lease that the row is bound to.
+    lease: Option<String>,
+}
+
+/// Handles `POST /v1/collections/C/load`.
+pub(super) async fn run<S: Service>(mut request: Request<'_, S>) -> Result<Reply, HttpError> {
+    request.query(&[])?;
+    let name = request.collection()?;
+    let step: LoadStep = json::row(&request.load_body().await?, r#"{"begin": {"revision": 7}}"#)?;
+    let step = step.convert()?;
+    request.run(|guard, call| async move { guard.load(call, name, step).await.map(done) }).await
+}
+
+impl LoadStep {
+    fn convert(self) -> Result<Load, HttpError> {
+        Ok(match self {
+            Self::Begin { revision } => Load::Begin { revision },
+            Self::Leases(leases) => {
+                let each = leases.iter().map(|LoadedLease { lease, ttl_ms }| {
+                    bounds::lease_id(lease, "lease").map(|id| (id, *ttl_ms))
+                });
+                Load::Leases(each.collect::<Result<_, _>>()?)
+            }
+            Self::Rows(rows) => {
+                Load::Rows(rows.into_iter().map(LoadedRow::convert).collect::<Result<_, _>>()?)
+            }
+            Self::Finish { rows, leases } => Load::Finish { rows, leases },
+        })
+    }
+}
+
+impl LoadedRow {
+    fn convert(self) -> Result<Row, HttpError> {
+        let Self { key, value, version, created, writes, lease } = self;
+        let lease = lease.map(|id| bounds::lease_id(&id, "lease")).transpose()?;
+        Ok(Row {
+            key: Encoding::Base64.decode(key, "key")?,
+            value: Encoding::Base64.decode(value, "value")?,
+            version,
+            ttl_ms: None,
+            lineage: Some(Lineage { created, writes, lease }),
+        })
+    }
+}
