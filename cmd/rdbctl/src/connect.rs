@@ -86,7 +86,8 @@ fn trace_line(step: Step<'_>) -> String {
     }
 }
 
-fn read(path: &Path, hint: &str) -> Result<Vec<u8>, CommandError> {
+/// Reads a file that a flag names.
+pub(crate) fn read(path: &Path, hint: &str) -> Result<Vec<u8>, CommandError> {
     fs::read(path).map_err(|error| usage(format!("cannot read {}: {error}", path.display()), hint))
 }
 

@@ -152,7 +152,11 @@ fn conflict_hint(version: Option<u64>) -> String {
 /// Returns the exit code and hint for the errors of layouts, history, leases and transactions.
 fn coordination(code: &str) -> Option<(Exit, &'static str)> {
     Some(match code {
-        "needs_ordered" | "layout_mismatch" => (
+        // The messages of these three say what to do.
+        "needs_ordered" => (Exit::Conflict, "`rdbctl collections list` shows each layout"),
+        "loading" => (Exit::Conflict, "if the import is still running, wait until it ends"),
+        "not_empty" => (Exit::Conflict, "`rdbctl collections show` describes the collection"),
+        "layout_mismatch" => (
             Exit::Conflict,
             "a collection's layout is fixed; create an ordered one with `rdbctl collections create \
              NEW --ordered`, and copy the rows with `rdbctl export OLD | rdbctl import --into NEW`",

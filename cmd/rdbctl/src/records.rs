@@ -15,6 +15,7 @@ use std::borrow::Cow;
 use std::io::{self, BufRead, Read};
 
 use api::limits::{COLLECTION_NAME_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_HARD_MAX};
+use api::row::Lineage;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -51,6 +52,17 @@ pub struct Record {
     pub line: u64,
     /// Whether the input names a collection for the row.
     pub names_collection: bool,
+    /// The row's version and lineage, if an etcd dump has valid ones.
+    pub revisions: Option<(u64, Lineage)>,
+}
+
+/// What an etcd dump says about itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct EtcdHeader {
+    /// The revision of the store.
+    pub revision: Option<u64>,
+    /// Whether a limit left out keys.
+    pub has_more: bool,
 }
 
 /// The formats that `export` writes.
@@ -73,6 +85,8 @@ pub struct Sink<'s> {
     pub format: Option<InputFormat>,
     /// What the user should know about the input, such as fields that were left out.
     pub notes: Vec<String>,
+    /// The header of an etcd dump, once it is read.
+    pub etcd: EtcdHeader,
 }
 
 impl<'s> Sink<'s> {
@@ -81,7 +95,8 @@ impl<'s> Sink<'s> {
         options: &'s Options,
         take: &'s mut dyn FnMut(Record) -> Result<(), String>,
     ) -> Self {
-        Self { options, take, first_named: None, format: None, notes: Vec::new() }
+        let etcd = EtcdHeader::default();
+        Self { options, take, first_named: None, format: None, notes: Vec::new(), etcd }
     }
 
     /// Reads the whole input. An error names the line and the cause.
@@ -108,17 +123,17 @@ impl<'s> Sink<'s> {
 
     /// Validates a row and passes it on. `named` is its collection in the input, or empty.
     fn row(&mut self, line: u64, named: &str, key: Bytes, value: Bytes) -> Result<(), String> {
-        self.expiring_row(line, named, key, value, None)
+        self.full_row(line, named, (key, value), None, None)
     }
 
-    /// Like [`Self::row`], for a row that may have a TTL.
-    fn expiring_row(
+    /// Like [`Self::row`], for a row that may have a TTL or revisions.
+    fn full_row(
         &mut self,
         line: u64,
         named: &str,
-        key: Bytes,
-        value: Bytes,
+        (key, value): (Bytes, Bytes),
         ttl_ms: Option<u64>,
+        revisions: Option<(u64, Lineage)>,
     ) -> Result<(), String> {
         let Options { collection, into, .. } = self.options;
         let names_collection = !named.is_empty();
@@ -138,13 +153,18 @@ impl<'s> Sink<'s> {
         ] {
             if !allowed.contains(&bytes) {
                 let (least, most) = allowed.into_inner();
+                // A dump is one line, so only the key identifies the row.
+                let row = match revisions {
+                    Some(_) => format!(" (key {})", quoted(&String::from_utf8_lossy(&key))),
+                    None => String::new(),
+                };
                 return Err(format!(
-                    "the {what} has {bytes} bytes, but must have {least} to {most}"
+                    "the {what} has {bytes} bytes, but must have {least} to {most}{row}"
                 ));
             }
         }
         let collection = collection.to_owned();
-        (self.take)(Record { collection, key, value, ttl_ms, line, names_collection })
+        (self.take)(Record { collection, key, value, ttl_ms, line, names_collection, revisions })
     }
 
     fn note_merge(&mut self, named: &str) {
@@ -172,7 +192,7 @@ fn decode(text: &str, encoding: &str, what: &str) -> Result<Bytes, String> {
 }
 
 /// Formats text from the input for a message: shortened, with control characters escaped.
-fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     let (start, rest) = text.split_at(text.floor_char_boundary(60));
     format!("{start:?}{}", if rest.is_empty() { "" } else { "..." })
 }

@@ -2,7 +2,9 @@
 //!
 //! A file is validated completely before the first write. A pipe is stored up to its first invalid
 //! row. A failure says how many leading rows are stored, which is where `--skip` continues.
+//! With `--from-etcd`, the command runs a bulk load instead, which is in [`etcd`].
 
+mod etcd;
 mod source;
 mod writer;
 
@@ -38,14 +40,21 @@ use writer::Writer;
   rdbctl import titles.tsv --collection books --no-quotes
   etcdctl get --prefix '' -w json | rdbctl import -
   consul kv export | rdbctl import - --collection settings
+  rdbctl import --from-etcd http://127.0.0.1:2379
+  rdbctl import --from-etcd https://etcd1:2379 events --etcd-cacert ca.crt --etcd-user root
+  rdbctl import --from-etcd dump.json --lease-ttl 1h
 
 A file is fully validated before the first write, including against the cluster's value size
 limit. A pipe is imported up to its first invalid line. Rows with the same key are replaced.
 A JSON row with the field ttl_ms expires that long after it is imported.
 CSV needs a header with the columns key and value; collection and encoding are optional.
-If the input matches two formats, the import fails, and you must choose one with --format.")]
+If the input matches two formats, the import fails, and you must choose one with --format.
+
+With --from-etcd, stop etcd's writers first: the import fails if the source changes. It validates
+all keys before it writes, renews the source's leases while it runs, and removes the collection
+again if it fails.")]
 pub(super) struct ImportArgs {
-    /// Input file, or `-` for stdin.
+    /// Input file, or `-` for stdin. With --from-etcd, the collection instead, by default `etcd`.
     #[arg(default_value = "-")]
     file: PathBuf,
     #[command(flatten)]
@@ -59,6 +68,8 @@ pub(super) struct ImportArgs {
     /// Only validate the input. Works without a cluster.
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    etcd: etcd::EtcdFlags,
 }
 
 /// The layout of the collections that an import creates.
@@ -82,6 +93,9 @@ struct Job<'j> {
 }
 
 pub(super) async fn run(global: &GlobalFlags, args: &ImportArgs) -> Result<Output, CommandError> {
+    if let Some(source) = &args.etcd.from_etcd {
+        return Box::pin(etcd::run(global, args, source)).await;
+    }
     let progress = output::progress(global.verbosity());
     let mut job = Job { global, args, progress, stored: args.skip, has_sent_more: false };
     let result = tokio::select! {
@@ -91,7 +105,8 @@ pub(super) async fn run(global: &GlobalFlags, args: &ImportArgs) -> Result<Outpu
         }
         result = job.run() => result,
     };
-    let Summary { name, rows, format, notes } = result.map_err(|failure| job.explain(failure))?;
+    let Summary { name, rows, format, notes, .. } =
+        result.map_err(|failure| job.explain(failure))?;
     if let Some(format) = format {
         job.progress.note(&format!("read {name} as {}", format.description()));
     }

@@ -186,6 +186,9 @@ impl Reader<'_, '_> {
         }
         let is_response = fields.has("header") || fields.has("kvs");
         if self.format == Etcd && is_response && fields.count_except(&ETCD_RESPONSE) == 0 {
+            let header = &mut self.sink.etcd;
+            header.revision = header.revision.max(fields.etcd_revision());
+            header.has_more |= fields.json("more") == Some("true");
             return Ok(());
         }
         if self.is_detected() {
@@ -212,7 +215,8 @@ impl Reader<'_, '_> {
             ms.ok_or_else(|| format!("ttl_ms must be an integer from 1 to {TTL_MS_MAX}"))
         });
         let collection = collection.unwrap_or_default();
-        self.sink.expiring_row(line, &collection, key, value, ttl_ms.transpose()?)
+        let revisions = (self.format == Etcd).then(|| fields.etcd_revisions()).flatten();
+        self.sink.full_row(line, &collection, (key, value), ttl_ms.transpose()?, revisions)
     }
 
     fn confirm_format(&self, shape: Shape, place: Place) -> Result<(), String> {

@@ -16,7 +16,7 @@ use super::ImportArgs;
 use crate::error::{CommandError, usage};
 use crate::exit::Exit;
 use crate::input::STDIN;
-use crate::records::{InputFormat, Options, Record, Sink};
+use crate::records::{EtcdHeader, InputFormat, Options, Record, Sink};
 use crate::runtime::blocking;
 use crate::table::escape_field;
 
@@ -53,6 +53,7 @@ pub(super) struct Summary {
     /// `None` for an empty input.
     pub(super) format: Option<InputFormat>,
     pub(super) notes: Vec<String>,
+    pub(super) etcd: EtcdHeader,
 }
 
 /// Tracks whether `--collection` has an effect.
@@ -90,6 +91,12 @@ impl Source {
         })?;
         let (options, skip, is_dry_run) = (args.options.clone(), args.skip, args.dry_run);
         Ok(Self { name, file, start, options, skip, is_dry_run })
+    }
+
+    /// Reads a regular file from its start as an etcd dump.
+    pub(super) fn of_etcd_dump(name: String, file: File) -> Self {
+        let options = Options { format: Some(InputFormat::Etcd), ..Options::default() };
+        Self { name, file: Arc::new(file), start: Some(0), options, skip: 0, is_dry_run: false }
     }
 
     /// Whether the input is a regular file, which can be scanned more than once.
@@ -135,7 +142,7 @@ impl Source {
         };
         let mut sink = Sink::new(&self.options, take);
         let result = sink.read(from);
-        let Sink { format, notes, .. } = sink;
+        let Sink { format, notes, etcd, .. } = sink;
         // Send the last batch even after an error: a pipe is stored up to its invalid row.
         if !batch.is_empty() {
             let _ended = to.blocking_send(batch);
@@ -155,7 +162,7 @@ impl Source {
                 "check that this is the same input as in the earlier run",
             )
         })?;
-        Ok(Summary { name: self.name.clone(), rows, format, notes })
+        Ok(Summary { name: self.name.clone(), rows, format, notes, etcd })
     }
 
     /// Returns a reader for the input from its start.

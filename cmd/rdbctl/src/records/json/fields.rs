@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use api::row::{LeaseId, Lineage};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
@@ -87,6 +88,22 @@ impl Fields {
     /// The number of fields that have none of these names.
     pub(super) fn count_except(&self, names: &[&str]) -> usize {
         self.count - self.known.iter().filter(|(name, _)| names.contains(name)).count()
+    }
+
+    /// The revision in the header of an etcd response.
+    pub(super) fn etcd_revision(&self) -> Option<u64> {
+        let header: serde_json::Value = serde_json::from_str(self.json("header")?).ok()?;
+        let revision = header.get("revision")?;
+        revision.as_u64().or_else(|| revision.as_str()?.parse().ok())
+    }
+
+    /// The version and lineage of a row out of an etcd response.
+    pub(super) fn etcd_revisions(&self) -> Option<(u64, Lineage)> {
+        let number = |name| self.text(name).ok()??.parse::<u64>().ok();
+        let lease = self.text("lease").ok()?.map_or(Ok(0), |id| id.parse::<i64>()).ok()?;
+        let (created, writes) = (number("create_revision")?, number("version")?);
+        let lease = LeaseId::new(lease.cast_unsigned());
+        Some((number("mod_revision")?, Lineage { created, writes, lease }))
     }
 
     pub(super) fn shape(&self) -> Shape {

@@ -1,0 +1,243 @@
+//! `rdbctl import --from-etcd`: copies an etcd store with its revisions and leases.
+//!
+//! The source, a running [`server`] or a [`dump`], is read twice. The first pass fills an
+//! [`inventory`], which validates it. The second pass sends it to the [`target`] as a bulk load.
+
+mod dump;
+mod inventory;
+mod server;
+mod target;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use api::limits::{ETCD_REQUEST_BYTES_MAX, VALUE_BYTES_HARD_MAX};
+use api::wire::etcd::DEFAULT_STORE;
+use clap::Args;
+use cli::progress::Progress;
+use client::load::Row;
+use serde_json::json;
+
+use super::ImportArgs;
+use crate::connect::connect;
+use crate::error::{CommandError, read_error, usage};
+use crate::exit::Exit;
+use crate::flags::{GlobalFlags, OutputFormat};
+use crate::input::STDIN;
+use crate::output::{self, Output};
+use crate::signals::interrupt;
+use crate::value::duration;
+use dump::Dump;
+use inventory::Inventory;
+use server::Server;
+use target::Target;
+
+/// The flags of a migration from etcd.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Migration from etcd")]
+pub(super) struct EtcdFlags {
+    /// Copy an etcd store with its revisions and leases into a new ordered collection. The source
+    /// is the URL of one member, a JSON dump, or `-` for a dump on stdin.
+    #[arg(long, value_name = "SOURCE", conflicts_with_all = [
+        "skip", "layout", "format", "charset", "key_column", "value_column", "whole_row",
+        "no_quotes",
+    ])]
+    pub(super) from_etcd: Option<String>,
+    /// CA certificates of the source, in PEM [default: the system's].
+    #[arg(long, value_name = "FILE", requires = "from_etcd")]
+    etcd_cacert: Option<PathBuf>,
+    /// Client certificate for the source, in PEM.
+    #[arg(long, value_name = "FILE", requires_all = ["from_etcd", "etcd_key"])]
+    etcd_cert: Option<PathBuf>,
+    /// Private key of --etcd-cert, in PEM.
+    #[arg(long, value_name = "FILE", requires = "etcd_cert")]
+    etcd_key: Option<PathBuf>,
+    /// User of the source.
+    #[arg(long, value_name = "NAME", requires = "from_etcd")]
+    etcd_user: Option<String>,
+    /// File with the password of --etcd-user [default: the password in RDBCTL_ETCD_PASSWORD].
+    #[arg(long, value_name = "FILE", requires = "etcd_user")]
+    etcd_password_file: Option<PathBuf>,
+    /// TTL for the leases of a dump, which has only their ids.
+    #[arg(long, value_name = "TIME", value_parser = duration, requires = "from_etcd")]
+    lease_ttl: Option<Duration>,
+}
+
+/// Where the keys come from.
+enum Source {
+    Server(Box<Server>),
+    Dump(Box<Dump>),
+}
+
+/// One pass over the source's keys.
+enum Pass<'s> {
+    Server(server::Pages<'s>),
+    Dump(dump::Pages<'s>),
+}
+
+/// One run of the command.
+struct Migration {
+    source: Source,
+    progress: Progress,
+}
+
+pub(super) async fn run(
+    global: &GlobalFlags,
+    args: &ImportArgs,
+    from: &str,
+) -> Result<Output, CommandError> {
+    let collection = collection(args)?;
+    let mut progress = output::progress(global.verbosity());
+    let client = connect(global).map(|client| client.wait_when_throttled());
+    let opened = until_interrupted(async {
+        let mut source = Source::open(from, &args.etcd, global.timeout).await?;
+        let limit = match &client {
+            _ if args.dry_run => match &client {
+                Ok(client) => client.try_limits().await.map(|limits| limits.value_bytes_max),
+                Err(_) => None,
+            },
+            Ok(client) => {
+                Target::new(client, &collection).check().await?;
+                Some(client.limits().await.map_err(read_error)?.value_bytes_max)
+            }
+            Err(failure) => return Err(failure.clone()),
+        };
+        if let Source::Server(server) = &mut source {
+            server.start(args.dry_run, &mut progress).await?;
+        }
+        Ok((source, limit.unwrap_or(VALUE_BYTES_HARD_MAX).max(ETCD_REQUEST_BYTES_MAX)))
+    });
+    let (source, limit) = Box::pin(opened).await.map_err(nothing_written)?;
+    let mut migration = Migration { source, progress };
+    let validated = Box::pin(until_interrupted(migration.validate(limit))).await;
+    let inventory = validated.map_err(nothing_written)?;
+    if !args.dry_run {
+        Box::pin(migration.load(&Target::new(&client?, &collection), &inventory)).await?;
+    }
+    let Inventory { revision, rows, bytes, ref leases, .. } = inventory;
+    let leases = leases.len();
+    Ok(Output::from(match global.output {
+        Some(OutputFormat::Json | OutputFormat::Ndjson) => {
+            let result = json!({
+                "collection": collection, "rows": rows, "bytes": bytes, "leases": leases,
+                "source_revision": revision, "dry_run": args.dry_run,
+            });
+            format!("{result}\n")
+        }
+        _ => format!(
+            "{} {rows} rows and {leases} leases at revision {revision} into {collection}\n",
+            if args.dry_run { "dry run: would import" } else { "imported" },
+        ),
+    }))
+}
+
+/// Returns the target's name, which takes the place of the input file.
+fn collection(args: &ImportArgs) -> Result<String, CommandError> {
+    let flag = args.options.into.as_ref().or(args.options.collection.as_ref());
+    let argument = (args.file != Path::new(STDIN)).then(|| args.file.to_string_lossy());
+    match (argument, flag) {
+        (Some(_), Some(_)) => Err(usage(
+            "the collection is given twice".to_owned(),
+            "with --from-etcd, the argument is the collection; remove it or the flag",
+        )),
+        (Some(name), None) => Ok(name.into_owned()),
+        (None, flag) => Ok(flag.map_or(DEFAULT_STORE, String::as_str).to_owned()),
+    }
+}
+
+async fn until_interrupted<T>(
+    work: impl Future<Output = Result<T, CommandError>>,
+) -> Result<T, CommandError> {
+    tokio::select! {
+        biased;
+        () = interrupt() => {
+            Err(CommandError { exit: Exit::Interrupted, ..usage("interrupted".into(), "") })
+        }
+        result = work => result,
+    }
+}
+
+fn nothing_written(failure: CommandError) -> CommandError {
+    with_state(failure, "nothing was written")
+}
+
+/// Adds a hint about the state in which a failure leaves the target.
+fn with_state(failure: CommandError, state: &str) -> CommandError {
+    let hint = match failure.hint.as_str() {
+        "" => state.to_owned(),
+        hint => format!("{hint}\nhint: {state}"),
+    };
+    CommandError { hint, ..failure }
+}
+
+impl Migration {
+    async fn validate(&mut self, value_bytes_max: usize) -> Result<Inventory, CommandError> {
+        let mut inventory = match &self.source {
+            Source::Server(server) => Inventory::of_leases(server.leases()),
+            Source::Dump(dump) => Inventory::of_unknown_leases(dump.lease_ttl),
+        };
+        let mut pass = self.source.pass();
+        while let Some(rows) = pass.next().await? {
+            rows.iter().try_for_each(|row| inventory.add(row, value_bytes_max))?;
+            self.progress.count(|| format!("checked {} rows", inventory.rows));
+        }
+        inventory.finish(pass.finish().await?)
+    }
+
+    /// Runs the bulk load. A signal does not cancel its first or last step, because their outcomes
+    /// decide whether the collection is this command's to remove.
+    async fn load(&mut self, target: &Target<'_>, all: &Inventory) -> Result<(), CommandError> {
+        target.begin(all.revision).await?;
+        match until_interrupted(self.copy(target, all)).await {
+            Ok(()) => target.finish(all).await,
+            Err(failure) => Err(target.abandon(failure).await),
+        }
+    }
+
+    async fn copy(&mut self, target: &Target<'_>, all: &Inventory) -> Result<(), CommandError> {
+        target.add_leases(all).await?;
+        let (mut pass, mut stored) = (self.source.pass(), 0);
+        while let Some(rows) = pass.next().await? {
+            target.add_rows(&rows).await?;
+            stored += rows.len() as u64;
+            self.progress.count(|| format!("imported {stored} of {} rows", all.rows));
+        }
+        match (pass.finish().await?, stored) == (all.revision, all.rows) {
+            true => Ok(()),
+            false => Err(server::changed("its keys differ between two reads")),
+        }
+    }
+}
+
+impl Source {
+    async fn open(from: &str, flags: &EtcdFlags, timeout: Duration) -> Result<Self, CommandError> {
+        if from.contains("://") {
+            return Ok(Self::Server(Box::new(Server::connect(from, flags, timeout).await?)));
+        }
+        Ok(Self::Dump(Box::new(Dump::open(from, flags.lease_ttl).await?)))
+    }
+
+    fn pass(&self) -> Pass<'_> {
+        match self {
+            Self::Server(server) => Pass::Server(server.pages()),
+            Self::Dump(dump) => Pass::Dump(dump.pages()),
+        }
+    }
+}
+
+impl Pass<'_> {
+    async fn next(&mut self) -> Result<Option<Vec<Row>>, CommandError> {
+        match self {
+            Self::Server(pages) => pages.next().await,
+            Self::Dump(pages) => pages.next().await,
+        }
+    }
+
+    /// Checks that the pass has seen the whole source, and returns the source's revision.
+    async fn finish(self) -> Result<u64, CommandError> {
+        match self {
+            Self::Server(pages) => pages.finish().await,
+            Self::Dump(pages) => pages.finish(),
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! The gRPC calls to a source etcd, with its TLS settings and its password.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::path::Path;
+use std::time::Duration;
+use std::{env, iter};
+
+use api::wire::etcd::auth_client::AuthClient;
+use api::wire::etcd::kv_client::KvClient;
+use api::wire::etcd::lease_client::LeaseClient;
+use api::wire::etcd::{
+    AuthenticateRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseTimeToLiveRequest,
+    RangeRequest, RangeResponse,
+};
+use client::LeaseId;
+use futures::stream;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use tonic::{Code, Request, Response, Status};
+
+use crate::commands::import::etcd::EtcdFlags;
+use crate::connect::read;
+use crate::error::{CommandError, usage};
+use crate::exit::Exit;
+
+/// The environment variable with the password. There is no flag for it, because every user of the
+/// machine can read command lines.
+const PASSWORD_VARIABLE: &str = "RDBCTL_ETCD_PASSWORD";
+
+/// The largest response that is read. It bounds the memory of the import.
+const RESPONSE_BYTES_MAX: usize = 32 << 20;
+
+/// The number of leases that one stream renews, so that it ends within the timeout.
+const RENEWALS_MAX: usize = 1_000;
+
+const CONNECTION_HINT: &str = "check the URL and its scheme (https or http); an etcd with TLS \
+                               needs --etcd-cacert, and usually --etcd-cert and --etcd-key";
+
+/// A connection to one member.
+pub(super) struct Connection {
+    url: String,
+    channel: Channel,
+    timeout: Duration,
+    credentials: Option<AuthenticateRequest>,
+    /// The token from the last authentication.
+    token: watch::Sender<Option<AsciiMetadataValue>>,
+}
+
+/// Whether a response was rejected for its size, by this client or by the server.
+pub(super) fn is_too_large(status: &Status) -> bool {
+    ["length too large", "larger than max"].iter().any(|words| status.message().contains(words))
+}
+
+impl Connection {
+    pub(super) async fn open(
+        url: &str,
+        flags: &EtcdFlags,
+        timeout: Duration,
+    ) -> Result<Self, CommandError> {
+        let connection = Self {
+            url: url.to_owned(),
+            channel: endpoint(url, flags)?.connect_lazy(),
+            timeout,
+            credentials: credentials(flags)?,
+            token: watch::Sender::new(None),
+        };
+        connection.authenticate().await.map_err(|status| connection.failure(&status))?;
+        Ok(connection)
+    }
+
+    pub(super) async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Status> {
+        let kv = KvClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX);
+        let send = |request| {
+            let mut kv = kv.clone();
+            async move { kv.range(request).await }
+        };
+        self.call(request, send).await
+    }
+
+    pub(super) async fn lease_ids(&self) -> Result<Vec<LeaseId>, Status> {
+        let send = |request| async move { self.leases().lease_leases(request).await };
+        let listed = self.call(LeaseLeasesRequest {}, send).await?.leases;
+        Ok(listed.iter().filter_map(|lease| LeaseId::new(lease.id.cast_unsigned())).collect())
+    }
+
+    /// Returns the TTL that a lease was granted, or zero if it has just ended.
+    pub(super) async fn granted_ttl(&self, id: LeaseId) -> Result<Duration, Status> {
+        let request = LeaseTimeToLiveRequest { id: id.get().cast_signed(), keys: false };
+        let send = |request| async move { self.leases().lease_time_to_live(request).await };
+        Ok(seconds(self.call(request, send).await?.granted_ttl))
+    }
+
+    /// Renews leases, and returns the TTLs of those that still exist.
+    pub(super) async fn renew(
+        &self,
+        ids: &[LeaseId],
+    ) -> Result<BTreeMap<LeaseId, Duration>, Status> {
+        let send = |request: Request<Vec<LeaseKeepAliveRequest>>| async move {
+            let opened = self.leases().lease_keep_alive(request.map(stream::iter)).await?;
+            let (mut responses, mut alive) = (opened.into_inner(), Vec::new());
+            while let Some(renewed) = responses.message().await? {
+                let id = LeaseId::new(renewed.id.cast_unsigned()).filter(|_| renewed.ttl > 0);
+                alive.extend(id.map(|id| (id, seconds(renewed.ttl))));
+            }
+            Ok(Response::new(alive))
+        };
+        let mut all = BTreeMap::new();
+        for ids in ids.chunks(RENEWALS_MAX) {
+            let request = |id: &LeaseId| LeaseKeepAliveRequest { id: id.get().cast_signed() };
+            let requests: Vec<_> = ids.iter().map(request).collect();
+            all.extend(self.call(requests, send).await?);
+        }
+        Ok(all)
+    }
+
+    fn leases(&self) -> LeaseClient<Channel> {
+        LeaseClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
+    }
+
+    /// Sends a request. If the token has expired, which takes five minutes by default, it
+    /// authenticates and sends the request once more.
+    async fn call<M: Clone, R, F: Future<Output = Result<Response<R>, Status>>>(
+        &self,
+        message: M,
+        send: impl Fn(Request<M>) -> F,
+    ) -> Result<R, Status> {
+        match self.within_timeout(send(self.request(message.clone()))).await {
+            Err(status) if status.code() == Code::Unauthenticated => {
+                self.authenticate().await?;
+                self.within_timeout(send(self.request(message))).await
+            }
+            result => result,
+        }
+    }
+
+    fn request<M>(&self, message: M) -> Request<M> {
+        let mut request = Request::new(message);
+        if let Some(token) = self.token.borrow().clone() {
+            request.metadata_mut().insert("token", token);
+        }
+        request
+    }
+
+    async fn within_timeout<R>(
+        &self,
+        call: impl Future<Output = Result<Response<R>, Status>>,
+    ) -> Result<R, Status> {
+        let late = |_| Status::deadline_exceeded("no response in time");
+        timeout(self.timeout, Box::pin(call)).await.map_err(late)?.map(Response::into_inner)
+    }
+
+    async fn authenticate(&self) -> Result<(), Status> {
+        let Some(credentials) = self.credentials.clone() else { return Ok(()) };
+        let mut auth = AuthClient::new(self.channel.clone());
+        let token = match self.within_timeout(auth.authenticate(credentials)).await {
+            Ok(response) => response.token.parse().ok(),
+            Err(status) if status.message().contains("authentication is not enabled") => None,
+            Err(status) => return Err(status),
+        };
+        self.token.send_replace(token);
+        Ok(())
+    }
+
+    /// Converts the error of a call.
+    pub(super) fn failure(&self, status: &Status) -> CommandError {
+        let cause = iter::successors(status.source(), |&error| error.source()).last();
+        let text = cause.map_or_else(|| status.message().to_owned(), ToString::to_string);
+        let is_denied = matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied)
+            || ["user name is empty", "authentication failed"].iter().any(|it| text.contains(it));
+        let (exit, hint) = match status.code() {
+            _ if is_denied => (
+                Exit::Denied,
+                "give a user with etcd's role root: --etcd-user with RDBCTL_ETCD_PASSWORD or \
+                 --etcd-password-file, or --etcd-cert with --etcd-key",
+            ),
+            Code::DeadlineExceeded => {
+                (Exit::Unavailable, "check `etcdctl endpoint health`, or raise --timeout")
+            }
+            _ if text.starts_with("etcdserver:") => {
+                (Exit::Unavailable, "check `etcdctl endpoint health`")
+            }
+            _ => (Exit::Unreachable, CONNECTION_HINT),
+        };
+        let message = format!("cannot read from etcd at {}: {text}", self.url);
+        CommandError { exit, message, hint: hint.to_owned() }
+    }
+}
+
+fn seconds(ttl: i64) -> Duration {
+    Duration::from_secs(ttl.try_into().unwrap_or(0))
+}
+
+fn endpoint(url: &str, flags: &EtcdFlags) -> Result<Endpoint, CommandError> {
+    let is_tls = url.starts_with("https://");
+    let is_valid = (is_tls || url.starts_with("http://")) && !url.contains([',', '@']);
+    let endpoint = Endpoint::from_shared(url.to_owned()).ok().filter(|_| is_valid);
+    let endpoint = endpoint.ok_or_else(|| {
+        let hint = "give the URL of one member without a user, such as https://etcd1:2379";
+        usage("the URL of --from-etcd is invalid".to_owned(), hint)
+    })?;
+    if !is_tls {
+        if flags.etcd_cacert.is_some() || flags.etcd_cert.is_some() {
+            let message = format!("{url} has no TLS, so it cannot use certificates");
+            return Err(usage(message, "use https://, or remove --etcd-cacert and --etcd-cert"));
+        }
+        return Ok(endpoint);
+    }
+    let hint = "--etcd-cacert, --etcd-cert and --etcd-key take the PEM files that etcdctl takes";
+    let _set_already = rustls::crypto::ring::default_provider().install_default();
+    let mut tls = match &flags.etcd_cacert {
+        Some(ca) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read(ca, hint)?)),
+        None => ClientTlsConfig::new().with_native_roots(),
+    };
+    if let (Some(cert), Some(key)) = (&flags.etcd_cert, &flags.etcd_key) {
+        tls = tls.identity(Identity::from_pem(read(cert, hint)?, read(key, hint)?));
+    }
+    endpoint.tls_config(tls).map_err(|error| {
+        let cause = error.source().map_or_else(|| error.to_string(), ToString::to_string);
+        usage(format!("cannot set up TLS for {url}: {cause}"), hint)
+    })
+}
+
+fn credentials(flags: &EtcdFlags) -> Result<Option<AuthenticateRequest>, CommandError> {
+    let Some(name) = flags.etcd_user.clone() else { return Ok(None) };
+    let hint = "put the password in RDBCTL_ETCD_PASSWORD, or in a file for --etcd-password-file";
+    let password = match &flags.etcd_password_file {
+        Some(path) => first_line(path, hint)?,
+        None => env::var(PASSWORD_VARIABLE)
+            .map_err(|_| usage("--etcd-user needs a password".to_owned(), hint))?,
+    };
+    Ok(Some(AuthenticateRequest { name, password }))
+}
+
+fn first_line(path: &Path, hint: &str) -> Result<String, CommandError> {
+    let text = String::from_utf8_lossy(&read(path, hint)?).into_owned();
+    Ok(text.trim_start_matches('\u{feff}').lines().next().unwrap_or_default().to_owned())
+}

@@ -1,0 +1,133 @@
+//! Sends the steps of a bulk load, and removes the load if it cannot be finished.
+
+use api::Applied;
+use client::collections::Layout;
+use client::load::{ITEMS_MAX, Row};
+use client::{Client, Error};
+
+use super::inventory::Inventory;
+use super::{nothing_written, with_state};
+use crate::error::{CommandError, read_error};
+use crate::exit::Exit;
+use crate::table::escape_field;
+
+/// The size of the keys and values in one step, unless it has a single row. Small steps do not
+/// delay the other collections of the group.
+const STEP_BYTES: usize = 512 << 10;
+
+/// The collection that is loaded.
+pub(super) struct Target<'t> {
+    client: &'t Client,
+    name: &'t str,
+}
+
+impl<'t> Target<'t> {
+    pub(super) fn new(client: &'t Client, name: &'t str) -> Self {
+        Self { client, name }
+    }
+
+    /// Fails before the source is read if the collection is evidently unusable.
+    pub(super) async fn check(&self) -> Result<(), CommandError> {
+        let code = match self.client.collection(self.name).await {
+            Ok(it) if it.layout != Layout::Ordered => "needs_ordered",
+            Ok(it) if it.rows > 0 => "not_empty",
+            Ok(_) => return Ok(()),
+            Err(error) if error.code() == Some("no_such_collection") => return Ok(()),
+            Err(error) => return Err(self.failure(error)),
+        };
+        self.conflict(code).map_or(Ok(()), Err)
+    }
+
+    pub(super) async fn begin(&self, revision: u64) -> Result<(), CommandError> {
+        let Err(error) = self.client.begin_load(self.name, revision).await else { return Ok(()) };
+        Err(match error.applied() {
+            Applied::No => nothing_written(self.failure(error)),
+            _ => with_state(read_error(error), "the load may have begun; run the import again"),
+        })
+    }
+
+    pub(super) async fn add_leases(&self, all: &Inventory) -> Result<(), CommandError> {
+        let leases = Vec::from_iter(all.leases.iter().map(|(id, lease)| (*id, lease.ttl)));
+        for step in leases.chunks(ITEMS_MAX) {
+            self.client.load_leases(self.name, step).await.map_err(read_error)?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn add_rows(&self, mut rows: &[Row]) -> Result<(), CommandError> {
+        while !rows.is_empty() {
+            let (step, rest) = rows.split_at(step_length(rows));
+            self.client.load_rows(self.name, step).await.map_err(read_error)?;
+            rows = rest;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn finish(&self, all: &Inventory) -> Result<(), CommandError> {
+        match self.client.finish_load(self.name, all.rows, all.leases.len() as u64).await {
+            Ok(()) => Ok(()),
+            Err(error) if error.applied() == Applied::No => {
+                Err(self.abandon(read_error(error)).await)
+            }
+            // The collection may be serving clients already, so it must stay.
+            Err(error) => {
+                let state = format!(
+                    "the import is complete if `rdbctl count {}` succeeds; otherwise {}, and run \
+                     the import again",
+                    escape_field(self.name),
+                    self.how_to_drop(),
+                );
+                Err(with_state(read_error(error), &state))
+            }
+        }
+    }
+
+    /// Drops the collection, unless the failure shows that it no longer holds this load.
+    pub(super) async fn abandon(&self, failure: CommandError) -> CommandError {
+        // Only a load answers a read with `loading`. A cluster that cannot answer keeps the load.
+        let read = self.client.entry(self.name, "-").await;
+        let is_loading = read.as_ref().is_err_and(|error| error.code() == Some("loading"));
+        if is_loading && self.client.drop_collection(self.name).await.is_ok() {
+            return with_state(failure, "the unfinished import was removed");
+        }
+        let state = match read {
+            Ok(_) => "another client has dropped the collection".to_owned(),
+            Err(_) => format!("the unfinished import may remain; {}", self.how_to_drop()),
+        };
+        with_state(failure, &state)
+    }
+
+    fn failure(&self, error: Error) -> CommandError {
+        error.code().and_then(|code| self.conflict(code)).unwrap_or_else(|| read_error(error))
+    }
+
+    /// Explains an error code that says why the collection cannot be loaded.
+    fn conflict(&self, code: &str) -> Option<CommandError> {
+        let other = "name another collection after the source, or";
+        let (problem, first) = match code {
+            "needs_ordered" | "layout_mismatch" => ("is hashed, and cannot keep revisions", other),
+            "not_empty" => ("has been written, and revisions can be kept only in a new one", other),
+            "loading" => ("has an unfinished import", "if that import is no longer running,"),
+            _ => return None,
+        };
+        Some(CommandError {
+            exit: Exit::Conflict,
+            message: format!("the collection {} {problem}", escape_field(self.name)),
+            hint: format!("{first} {}", self.how_to_drop()),
+        })
+    }
+
+    fn how_to_drop(&self) -> String {
+        format!("delete it with `rdbctl collections drop {}`", escape_field(self.name))
+    }
+}
+
+/// Returns how many of the rows go into the next step.
+fn step_length(rows: &[Row]) -> usize {
+    let mut bytes = 0;
+    let fitting = rows.iter().take(ITEMS_MAX).take_while(|row| {
+        bytes += row.key.len() + row.value.len();
+        bytes <= STEP_BYTES
+    });
+    fitting.count().max(1)
+}
