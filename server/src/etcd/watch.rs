@@ -77,7 +77,7 @@ pub(super) fn serve<S: Service>(
     };
     let responses = stream::try_unfold(watches, move |mut watches| async move {
         match watches.next().await {
-            Ok(next) => Ok(next.map(|response| (response.encode_to_vec().into(), watches))),
+            Ok(response) => Ok(Some((response.encode_to_vec().into(), watches))),
             // Go's client closes its watches after this text, and resumes them after any other.
             Err(error) if !requires_leader && error.status().1 == NO_LEADER => {
                 Err(error.reworded(Code::Unavailable, TIMED_OUT))
@@ -89,14 +89,11 @@ pub(super) fn serve<S: Service>(
 }
 
 impl<S: Service> Watches<S> {
-    /// The next response. The watches go on after the client has closed its side.
-    async fn next(&mut self) -> Result<Option<WatchResponse>, Error> {
+    /// The next response. The stream goes on after the client has closed its side.
+    async fn next(&mut self) -> Result<WatchResponse, Error> {
         loop {
             if let Some(response) = self.outbox.pop_front() {
-                return Ok(Some(response));
-            }
-            if self.requests.is_terminated() && self.watchers.is_empty() {
-                return Ok(None);
+                return Ok(response);
             }
             tokio::select! {
                 () = self.store.state.draining.cancelled() => {

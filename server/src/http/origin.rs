@@ -35,6 +35,9 @@ pub(crate) enum Origin {
     Allowed(HeaderValue),
     /// Any other page.
     Foreign,
+    /// Any page at all, at a plaintext etcd listener. No certificate keeps a page from pointing its
+    /// own host name at loopback.
+    Unverifiable,
 }
 
 impl Origin {
@@ -50,18 +53,20 @@ impl Origin {
         }
     }
 
-    /// The origin of a request to a plaintext etcd listener. Any page counts as foreign there,
-    /// because no certificate keeps it from pointing its own host name at loopback.
+    /// The origin of a request to a plaintext etcd listener.
     pub(crate) fn without_tls(headers: &HeaderMap) -> Self {
-        if headers.contains_key(ORIGIN) { Self::Foreign } else { Self::Same }
+        if headers.contains_key(ORIGIN) { Self::Unverifiable } else { Self::Same }
     }
 
     /// Rejects a foreign page's request unless it only reads: the browser hides that response.
     pub(crate) fn check(&self, method: &Method) -> Result<(), HttpError> {
-        if *self != Self::Foreign || matches!(*method, Method::GET | Method::HEAD) {
-            return Ok(());
-        }
-        let text = "request from a web page of another origin; https.allowed_origins can allow it";
+        let text = match self {
+            Self::Unverifiable => "request from a web page; only a port with TLS serves those",
+            Self::Foreign if !matches!(*method, Method::GET | Method::HEAD) => {
+                "request from a web page of another origin; https.allowed_origins can allow it"
+            }
+            _ => return Ok(()),
+        };
         Err(HttpError::new(StatusCode::FORBIDDEN, "foreign_origin", text))
     }
 
