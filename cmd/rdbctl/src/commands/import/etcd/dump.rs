@@ -42,7 +42,7 @@ impl Dump {
         let (file, is_snapshot) = blocking(move || open(&path)).await.map_err(|error| {
             usage(
                 format!("cannot read {name}: {error}"),
-                "give --from-etcd a URL with its scheme, such as https://etcd1:2379, or a JSON dump",
+                "give --from-etcd a URL with its scheme, such as https://etcd1:2379, or a dump",
             )
         })?;
         if is_snapshot {
