@@ -1,6 +1,7 @@
 //! The gateway's own errors, rendered in the format of the request's route or as a gRPC status.
 
 use api::wire::error::{Format, Problem};
+use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER};
 use hyper::{HeaderMap, Response, StatusCode};
@@ -22,7 +23,7 @@ pub(crate) const GRPC_ERROR: HeaderName = HeaderName::from_static("rdb-code");
 pub(crate) struct GatewayError {
     status: StatusCode,
     /// The gRPC code. Libraries retry `Unavailable` automatically, so it is never used for a
-    /// request that may have taken effect.
+    /// request that may have taken effect, except in etcd's API.
     code: Code,
     name: &'static str,
     applied: &'static str,
@@ -106,6 +107,28 @@ impl GatewayError {
             ..Problem::default()
         };
         let (media_type, body) = format.render(&problem, self.code);
+        self.response(media_type, body.into())
+    }
+
+    /// The same error with etcd's code and text. etcd's Go client does not repeat a write after
+    /// `Unavailable`, and recognizes errors by their text.
+    pub(crate) fn for_etcd(self) -> Self {
+        let text = match self.code {
+            Code::Unavailable => "etcdserver: no leader",
+            Code::DeadlineExceeded => "etcdserver: request timed out",
+            _ => return self,
+        };
+        Self { status: StatusCode::SERVICE_UNAVAILABLE, code: Code::Unavailable, text, ..self }
+    }
+
+    /// Renders the error as etcd's JSON gateway does. No text has a character that JSON escapes.
+    pub(crate) fn etcd_json(self) -> HttpResponse {
+        let (text, code) = (self.text, self.code as i32);
+        let body = format!(r#"{{"error":"{text}","code":{code},"message":"{text}"}}"#);
+        self.response("application/json", body.into())
+    }
+
+    fn response(self, media_type: &'static str, body: Bytes) -> HttpResponse {
         let mut response = Response::new(Body::new(Full::from(body)));
         *response.status_mut() = self.status;
         let headers = response.headers_mut();

@@ -13,6 +13,7 @@
 //! * `response`: reads a node's response into memory.
 //! * `buffer`: bytes that are charged to the memory budget.
 //! * `error`: the gateway's own error responses.
+//! * `etcd`: the routes of etcd's API.
 //!
 //! # Invariants
 //!
@@ -22,8 +23,9 @@
 //!
 //! # Limits
 //!
-//! Only a body of up to 1 MiB can be sent again. Buffered requests and responses take at most
-//! 256 MiB together. The proxy limits the number of requests and how long a client may take.
+//! Only a body of up to 1 MiB, or 2.25 MiB in etcd's API, can be sent again. Buffered requests and
+//! responses take at most 256 MiB together. The proxy limits the number of requests and how long a
+//! client may take.
 //!
 //! # Scope
 //!
@@ -33,6 +35,7 @@
 
 mod buffer;
 mod error;
+mod etcd;
 mod link;
 mod nodes;
 mod relay;

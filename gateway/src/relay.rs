@@ -13,6 +13,7 @@ use rustls::ClientConfig;
 use tokio::time::{Instant, sleep};
 
 use crate::error::{self, GatewayError};
+use crate::etcd;
 use crate::link::Attempt;
 use crate::nodes::Nodes;
 use crate::request::{self, PendingRequest};
@@ -57,6 +58,7 @@ impl Relay {
     /// Returns a node's response to the request, or the gateway's own error.
     pub(crate) async fn handle(&self, request: Request<Arriving>) -> HttpResponse {
         let is_grpc = request::is_grpc(request.uri());
+        let is_etcd = etcd::is_route(request.uri().path());
         let format = Format::of(request.uri().path(), request.headers());
         let is_watch = request::is_watch(request.method(), request.uri());
         let result = match PendingRequest::receive(request, &self.budget).await {
@@ -64,7 +66,12 @@ impl Relay {
             Ok(mut pending) => self.forward(&mut pending).await,
             Err(error) => Err(error),
         };
-        result.unwrap_or_else(|error| if is_grpc { error.grpc() } else { error.http(format) })
+        result.unwrap_or_else(|error| match (is_etcd, is_grpc) {
+            (false, false) => error.http(format),
+            (false, true) => error.grpc(),
+            (true, false) => error.for_etcd().etcd_json(),
+            (true, true) => error.for_etcd().grpc(),
+        })
     }
 
     async fn forward(&self, pending: &mut PendingRequest) -> Result<HttpResponse, GatewayError> {
@@ -86,7 +93,10 @@ impl Relay {
             match attempt {
                 // During an upgrade, another node may have the route.
                 Attempt::Response(response) if lacks_route(&response) && pending.is_new_route() => {
-                    last = Ok(response);
+                    // That response would hide that an earlier attempt may have run.
+                    if losses == 0 {
+                        last = Ok(response);
+                    }
                     unrouted += 1;
                     if unrouted >= self.nodes.count() {
                         break;

@@ -11,6 +11,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use api::budget::{MemoryBudget, Reservation};
+use api::limits::ETCD_REQUEST_BYTES_MAX;
 use api::wire::headers::{self, PROXY_HOST, PROXY_REPEAT, PROXY_REQUEST};
 use api::wire::{dkv, gateway, kv};
 use bytes::Bytes;
@@ -26,9 +27,13 @@ use tokio_stream::StreamExt;
 use crate::Body;
 use crate::buffer::Buffer;
 use crate::error::{self, GatewayError};
+use crate::etcd;
 
 /// The longest body that can be sent to a second node.
 const REPEATED_BYTES_MAX: u64 = 1 << 20;
+
+/// The same for etcd's API. Its largest request grows by a third in base64, and has field names.
+const ETCD_REPEATED_BYTES_MAX: u64 = ETCD_REQUEST_BYTES_MAX as u64 * 3 / 2;
 
 /// The longest body that is sent on the shared stream. A longer one would delay other requests.
 const MULTIPLEXED_BYTES_MAX: usize = 32 << 10;
@@ -64,14 +69,16 @@ impl PendingRequest {
         budget: &MemoryBudget,
     ) -> Result<Self, GatewayError> {
         let (head, body) = request.into_parts();
-        let body = match timeout(BODY_TIMEOUT, PendingBody::read(body, budget)).await {
+        let is_etcd = etcd::is_route(head.uri.path());
+        let bytes_max = if is_etcd { ETCD_REPEATED_BYTES_MAX } else { REPEATED_BYTES_MAX };
+        let body = match timeout(BODY_TIMEOUT, PendingBody::read(body, bytes_max, budget)).await {
             Ok(Ok(body)) => body,
             Ok(Err(_)) => return Err(error::INCOMPLETE_BODY),
             Err(_) => return Err(error::SLOW_BODY),
         };
         let mut headers = head.headers;
         headers.remove(PROXY_HOST);
-        if headers.contains_key(ORIGIN)
+        if (is_etcd || headers.contains_key(ORIGIN))
             && let Some(host) = headers.get(HOST).cloned()
         {
             headers.insert(PROXY_HOST, host);
@@ -102,6 +109,7 @@ impl PendingRequest {
         };
         is_dialect
             || is_new_call
+            || etcd::is_route(path)
             || matches!(
                 route.unwrap_or_default(),
                 "cluster"
@@ -184,10 +192,14 @@ impl PendingRequest {
 }
 
 impl PendingBody {
-    /// Buffers a short body, and streams any other.
-    async fn read(mut body: Arriving, budget: &MemoryBudget) -> hyper::Result<Self> {
+    /// Buffers a body of up to `bytes_max`, and streams any other.
+    async fn read(
+        mut body: Arriving,
+        bytes_max: u64,
+        budget: &MemoryBudget,
+    ) -> hyper::Result<Self> {
         let length = body.size_hint();
-        if length.lower() > REPEATED_BYTES_MAX {
+        if length.lower() > bytes_max {
             return Ok(Self::Streamed(Some(Body::new(body))));
         }
         let mut reservation = Reservation::default();
@@ -198,7 +210,7 @@ impl PendingBody {
         let mut begun: Buffer = Buffer::default();
         while let Some(frame) = body.frame().await.transpose()? {
             let Ok(data) = frame.into_data() else { continue };
-            let fits = (begun.bytes.len() + data.len()) as u64 <= REPEATED_BYTES_MAX;
+            let fits = (begun.bytes.len() + data.len()) as u64 <= bytes_max;
             if !fits || !begun.add(&data, budget) {
                 let begun = [Bytes::from_owner(begun), data].map(|data| Ok(Frame::data(data)));
                 let all = tokio_stream::iter(begun).chain(BodyStream::new(body));
@@ -212,10 +224,11 @@ impl PendingBody {
 /// Whether the path is that of a gRPC call. The request's headers do not matter.
 pub(crate) fn is_grpc(uri: &Uri) -> bool {
     [kv::PACKAGE_PATH, dkv::PATH].iter().any(|path| uri.path().starts_with(path))
+        || etcd::is_grpc(uri.path())
 }
 
-/// Whether the response to a request may be endless, so that the gateway cannot buffer it. This
-/// matches the ACLs `watch` and `grpc_watch` in `deploy/haproxy.cfg`.
+/// Whether the response to a request may be endless, so that the gateway cannot buffer it.
+/// `deploy/haproxy.cfg` sends these requests directly to the nodes.
 pub(crate) fn is_watch(method: &Method, uri: &Uri) -> bool {
     let path = uri.path();
     let has_query = uri.query().is_some_and(|query| !query.is_empty());
@@ -223,6 +236,7 @@ pub(crate) fn is_watch(method: &Method, uri: &Uri) -> bool {
     path.starts_with("/v1/watch/")
         || (path.starts_with("/v1/locks/") && is_read && has_query)
         || matches!(path, "/rdb.v1.Watch/Watch" | "/rdb.v1.Lock/Observe")
+        || etcd::is_endless(path)
 }
 
 /// Generates a request id from the current time and a random number.
