@@ -14,6 +14,8 @@ cd "$(dirname "$0")"
 . deploy/lib.sh
 # shellcheck source=deploy/resize.sh
 . deploy/resize.sh
+# shellcheck source=deploy/etcd.sh
+. deploy/etcd.sh
 
 usage() {
     cat <<'TEXT'
@@ -32,6 +34,8 @@ Environment variables:
   RDB_NODES         number of nodes, 1 to 9; remembered         [default: 5]
   RDB_HOME          directory for data and certificates         [default: $HOME]
   RDB_HTTPS_PORT    the proxy's port on 127.0.0.1               [default: 443]
+  RDB_ETCD_PORT     its port for etcd's API, or off             [default: 2379]
+  RDB_ETCD_STORES   more etcd stores, as NAME=PORT,NAME=PORT    [default: none]
   RDB_GROUPS        number of data groups in a new cluster      [default: 2]
   RDB_DISK_RESERVE  free space below which a disk is full       [default: 512MiB]
   RDB_VOLUMES       named: keep data in Docker volumes          [default: on Docker Desktop]
@@ -75,8 +79,10 @@ main() {
     readonly token=$RDB_HOME/rdb/admin.token
     check_home
     check_port
+    choose_etcd_ports
     choose_nodes
     prepare_nodes >&2
+    publish_etcd_ports
     write_variables
     save_nodes
     build "$binaries"
@@ -95,7 +101,8 @@ keep_settings() {
     [ -f "$RDB_HOME/rdb/compose.env" ] || return 0
     while IFS='=' read -r name value; do
         case $name in
-        RDB_HTTPS_PORT | RDB_GROUPS | RDB_DISK_RESERVE | RDB_LOG_FORMAT | RDB_NODE_MEMORY)
+        RDB_HTTPS_PORT | RDB_ETCD_PORT | RDB_ETCD_STORES | RDB_GROUPS | RDB_DISK_RESERVE | \
+            RDB_LOG_FORMAT | RDB_NODE_MEMORY)
             export "$name=${!name:-$value}"
             ;;
         esac
@@ -137,10 +144,14 @@ choose_volumes() {
 # Fails if a program other than this cluster's proxy listens on the port.
 check_port() {
     [ -n "$(running rdbproxy)" ] && return
-    if (exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null; then
+    if is_listening "$port"; then
         fail "port $port is in use by another program" \
             "choose another one: RDB_HTTPS_PORT=8443 ./startupDev.sh"
     fi
+}
+
+is_listening() {
+    (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null
 }
 
 running() {
@@ -168,10 +179,11 @@ write_variables() {
     [ -e "$RDB_SETTINGS" ] || cp deploy/node.env "$RDB_SETTINGS"
     # Covers everything that defines the proxy, except the rdb binary.
     RDB_PROXY_CHECKSUM=$(cat - deploy/*haproxy* deploy/errors/* deploy/docker-compose.yml \
-        <<<"$port $RDB_UID:$RDB_GID" | cksum | tr ' ' -)
+        "$RDB_HOME/rdb/etcd.yml" <<<"$port $RDB_UID:$RDB_GID" | cksum | tr ' ' -)
     export RDB_SETTINGS RDB_PROXY_CHECKSUM
     for name in RDB_HOME RDB_UID RDB_GID RDB_PREFIX RDB_HTTPS_PORT RDB_GROUPS RDB_DISK_RESERVE \
         RDB_LOG_FORMAT RDB_NODE_MEMORY RDB_SETTINGS RDB_PROXY_CHECKSUM \
+        RDB_ETCD_PORT RDB_ETCD_STORES \
         RDB_VOLUMES RDB_IMAGE RDB_PROXY_IMAGE COMPOSE_PROJECT_NAME; do
         if [ -n "${!name:-}" ]; then printf '%s=%s\n' "$name" "${!name}"; fi
     done >"$RDB_HOME/rdb/compose.env"
@@ -363,7 +375,7 @@ report() {
 rdb serves at $base ($size; data in $(data_place))
 
 Try it:${pass:+$(token_line)}
-  curl --cacert $(printf %q "$ca")$bearer $base/command -d '{"action":"put","payload":{"collection":"test","value":"test1"}}'
+  curl --cacert $(printf %q "$ca")$bearer $base/command -d '{"action":"put","payload":{"collection":"test","value":"test1"}}'$(etcdctl_line "$bearer")
 
   docker exec $pass${RDB_PREFIX:-}${members%%[[:space:]]*} rdbctl status     shows the cluster's status
   ./stopDev.sh                             stops it and keeps the data

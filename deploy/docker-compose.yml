@@ -68,6 +68,7 @@ services:
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
     networks: [cluster]
+    # startupDev.sh adds the ports of etcd's API in $RDB_HOME/rdb/etcd.yml (see etcd.sh).
     ports: ["127.0.0.1:${RDB_HTTPS_PORT:-443}:8443"]
     volumes:
       - ${RDB_HOME:?run ./startupDev.sh, or set RDB_HOME to your home directory}/rdb/certs/containers/rdbproxy:/etc/rdb/certs:ro

@@ -30,9 +30,14 @@ certificate_stamps() {
     stat -c '%i %s %y' "$certs/haproxy.pem" "$certs/ca.crt" 2>/dev/null
 }
 
-# configure LIST: writes the shipped configuration with only these servers enabled.
+# configure LIST: writes the shipped configuration with only these servers enabled. The stores in
+# RDB_ETCD_STORES, which are separated by spaces, get the ports from 2380 on.
 configure() {
     awk 'NR == FNR { split($0, node, "="); address[node[1]] = node[2]; next }
+        $1 == "bind" && $2 == ":2379" {
+            count = split(ENVIRON["RDB_ETCD_STORES"], stores, " ")
+            for (n = 1; n <= count; n++) { print; $2 = ":" (2379 + n); $4 = stores[n] }
+        }
         $1 == "server" && $2 ~ /^rdb_replica_/ {
             sub(/ disabled$/, "")
             $3 = $2 in address ? address[$2] : "127.0.0.1:8080 disabled"
@@ -43,8 +48,9 @@ configure() {
 # Applies the configured servers to the running process. A removed server finishes its requests.
 switch_servers() {
     {
-        awk '$1 == "server" && $2 ~ /^rdb_replica_/ {
-            set = "set server nodes/" $2
+        awk '$1 == "backend" { backend = $2 }
+        $1 == "server" && $2 ~ /^rdb_replica_/ {
+            set = "set server " backend "/" $2
             split($3, at, ":")
             if ($4 == "disabled") printf "%s state maint;", set
             else printf "%s fqdn %s;%s state ready;", set, at[1], set
@@ -70,7 +76,7 @@ stop() {
 requests_in_flight() {
     local backends
     echo 'show stat -1 2 -1' >&3 && read -r -t 2 -d '>' backends <&3 &&
-        awk -F, '$1 == "gateway" || $1 == "calls" { n += $5 } END { print n }' <<<"$backends"
+        awk -F, '$1 ~ /^(gateway|calls|etcd_calls|etcd_json)$/ { n += $5 } END { print n }' <<<"$backends"
 }
 
 run() {

@@ -61,6 +61,7 @@ choose_compose() {
     fi
     compose+=(--project-name "${COMPOSE_PROJECT_NAME:-rdb}" --file "$deploy_dir/docker-compose.yml")
     if [ "${RDB_VOLUMES:-}" = named ]; then compose+=(--file "$deploy_dir/named-volumes.yml"); fi
+    if [ -f "$RDB_HOME/rdb/etcd.yml" ]; then compose+=(--file "$RDB_HOME/rdb/etcd.yml"); fi
 }
 
 # inspect CONTAINER FORMAT: prints nothing if there is no such container.

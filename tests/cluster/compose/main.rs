@@ -48,6 +48,8 @@ mod tests {
         proxy::the_printed_line_works(&printed);
         proxy::the_manual_is_true(&compose).await;
         progress("manual");
+        proxy::the_printed_etcdctl_line_works(&printed);
+        proxy::each_etcd_port_has_its_store(&compose).await;
         proxy::the_page_is_true(&compose);
         progress("readme");
         proxy::the_dialect_is_the_nodes(&compose).await;

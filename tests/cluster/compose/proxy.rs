@@ -9,7 +9,7 @@ use tests::dialect::{
     bad_requests, catalogue, conditions, ranges, rows_by_key, searches, sets_of_values,
 };
 use tests::raw::{Raw, request};
-use tests::{Command as Request, Protocol, binary, readme};
+use tests::{Client, Command as Request, Protocol, binary, etcd, readme};
 
 /// Longer than the 90 s for which common HTTP libraries keep an idle connection for reuse.
 const KEPT_IDLE: Duration = Duration::from_secs(91);
@@ -26,8 +26,29 @@ pub fn the_printed_line_works(text: &str) {
     assert!(response.starts_with(r#"{"collection":"test","key":"9bf47d37f697d4ef4723c36977c36"#));
 }
 
+/// Runs the `etcdctl` command that the start script prints.
+pub fn the_printed_etcdctl_line_works(text: &str) {
+    let line = text.lines().find_map(|line| line.trim().strip_prefix("etcdctl "));
+    let script = format!(r#""$0" {} --command-timeout 30s"#, line.expect("an etcdctl line"));
+    let mut shell = Command::new("bash");
+    assert_eq!(printed(shell.args(["-c", &script]).arg(etcd::program("etcdctl"))), "OK\n");
+}
+
+/// Checks that only the default store has the key that the printed `etcdctl` command wrote.
+pub async fn each_etcd_port_has_its_store(compose: &Compose) {
+    for (port, count) in [(compose.etcd_port(), Some("1")), (compose.events_port(), None)] {
+        let base = format!("https://localhost:{port}");
+        let client = Client::new(&base, &compose.certificate("ca.crt"), Protocol::Http1);
+        let all = r#"{"key":"AA==","range_end":"AA=="}"#;
+        let range = client.request("POST", "/v3/kv/range", all).await.unwrap();
+        assert_eq!((range.status, range.json()["count"].as_str()), (200, count), "{range:?}");
+    }
+}
+
 pub async fn auth_can_be_enabled(compose: &Compose) {
-    the_printed_line_works(&compose.start_with(&["--auth"]));
+    let text = compose.start_with(&["--auth"]);
+    the_printed_line_works(&text);
+    the_printed_etcdctl_line_works(&text);
     let rejected = compose.client(Protocol::Http1).page("/v1/kv/test").await.unwrap();
     assert_eq!(rejected.status, 401, "{rejected:?}");
 }

@@ -122,6 +122,8 @@ impl Compose {
             .env("RDB_HOME", self.home())
             .env("RDB_PREFIX", PREFIX)
             .env("RDB_HTTPS_PORT", self.port.to_string())
+            .env("RDB_ETCD_PORT", self.etcd_port().to_string())
+            .env("RDB_ETCD_STORES", format!("events={}", self.events_port()))
             .env("RDB_IMAGE", "rdb:test")
             .env("RDB_PROXY_IMAGE", "rdb-proxy:test")
             .env("COMPOSE_PROJECT_NAME", "rdbtest");
@@ -144,6 +146,18 @@ impl Compose {
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port
+    }
+
+    /// The proxy's port for the default etcd store.
+    #[must_use]
+    pub fn etcd_port(&self) -> u16 {
+        self.port + 200
+    }
+
+    /// The proxy's port for the etcd store `events`.
+    #[must_use]
+    pub fn events_port(&self) -> u16 {
+        self.port + 300
     }
 
     /// A new client for the proxy, which shares no connection with other clients.

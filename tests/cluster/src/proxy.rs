@@ -6,6 +6,8 @@
 //! is expected.
 
 use std::fs::{self, File};
+use std::net::TcpListener;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
@@ -27,13 +29,30 @@ const STARTS_MAX: Duration = Duration::from_secs(30);
 /// The timeout for idle clients, in seconds. The shipped configuration allows minutes.
 pub const CLIENT_TIMEOUT_SECONDS: u64 = 30;
 /// The backends through which requests get to nodes.
-const TO_NODES: [&str; 3] = ["gateway", "calls", "nodes"];
+const TO_NODES: [&str; 8] = [
+    "gateway",
+    "calls",
+    "nodes",
+    "watches",
+    "etcd_calls",
+    "etcd_json",
+    "etcd_streams",
+    "etcd_json_watches",
+];
+/// The collection that [`Proxy::second_store`] serves.
+pub const SECOND_STORE: &str = "events";
+/// The ports for etcd's API, between those of the slots and the ephemeral ones.
+const ETCD_PORTS: Range<u16> = 26_000..32_000;
 
 /// A running HAProxy. Dropping it kills the process.
 #[derive(Debug)]
 pub struct Proxy {
     /// Where clients reach it.
     pub base: String,
+    /// The URL of its etcd port, for the default store.
+    pub etcd: String,
+    /// The URL of the etcd port for [`SECOND_STORE`].
+    pub second_store: String,
     /// The CA that signed the proxy's certificate.
     pub ca: PathBuf,
     inside: Client,
@@ -104,7 +123,8 @@ impl Proxy {
         let both = [&place.shows.cert, &place.shows.key].map(|path| fs::read(path).expect("read"));
         fs::write(folder.join("haproxy.pem"), both.concat()).expect("store the certificate");
         let config = folder.join("haproxy.cfg");
-        fs::write(&config, placed(place, &folder)).expect("store the configuration");
+        let etcd_port = etcd_port(place.port);
+        fs::write(&config, placed(place, &folder, etcd_port)).expect("store the configuration");
         let log = folder.join("haproxy.log");
         let output = File::create(&log).expect("make the log of haproxy");
         let start = |mut command: Command| {
@@ -120,8 +140,9 @@ impl Proxy {
         let (gateway, child) = (start(gateway(place, &folder)), start(haproxy));
         let inside = format!("http://127.0.0.1:{}", place.port + 1);
         let inside = Client::new(&inside, place.ca, Protocol::Http1);
-        let base = format!("https://localhost:{}", place.port);
-        Self { base, ca: place.ca.to_owned(), inside, log, child, gateway }
+        let [base, etcd, second_store] =
+            [place.port, etcd_port, etcd_port + 1].map(|port| format!("https://localhost:{port}"));
+        Self { base, etcd, second_store, ca: place.ca.to_owned(), inside, log, child, gateway }
     }
 
     /// How it ended by itself, if it did.
@@ -142,8 +163,17 @@ impl Proxy {
     ///
     /// If it takes none.
     pub async fn channel(&self) -> Channel {
+        self.channel_to(&self.base).await
+    }
+
+    /// A gRPC connection to one of its URLs, such as [`Self::etcd`].
+    ///
+    /// # Panics
+    ///
+    /// If it takes none.
+    pub async fn channel_to(&self, url: &str) -> Channel {
         let ca = Certificate::from_pem(fs::read(&self.ca).expect("read the CA"));
-        let endpoint = Endpoint::from_shared(self.base.clone()).expect("an address of ours");
+        let endpoint = Endpoint::from_shared(url.to_owned()).expect("an address of ours");
         let endpoint =
             endpoint.tls_config(ClientTlsConfig::new().ca_certificate(ca)).expect("a CA");
         endpoint.connect().await.expect("connect to the proxy")
@@ -242,24 +272,37 @@ fn socket(place: &Place<'_>, name: &str) -> String {
     format!("rdb-{}-{name}", place.port)
 }
 
+/// The first of two free ports. They follow from the main port, so a restarted proxy keeps them.
+fn etcd_port(main: u16) -> u16 {
+    let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
+    let pairs = ETCD_PORTS.step_by(2);
+    let mut ports = pairs.clone().cycle().skip(main.into()).take(pairs.len());
+    ports.find(|port| is_free(*port) && is_free(port + 1)).expect("two free ports")
+}
+
 /// The shipped configuration, in this place.
-fn placed(place: &Place<'_>, folder: &Path) -> String {
+fn placed(place: &Place<'_>, folder: &Path, etcd_port: u16) -> String {
     let shipped = compose::root().join("deploy/haproxy.cfg");
     let mut text = fs::read_to_string(&shipped).expect("read deploy/haproxy.cfg");
+    let bind = text.lines().find(|line| line.contains("bind :2379 ")).expect("an etcd port");
+    let bind = bind.to_owned();
+    let store =
+        |port, name| bind.replace(":2379 name etcd", &format!("127.0.0.1:{port} name {name}"));
     let mut replace = |what: &str, times: usize, by: &str| {
         assert_eq!(text.matches(what).count(), times, "{what} in deploy/haproxy.cfg");
         text = text.replace(what, by);
     };
     let errors = compose::root().join("deploy/errors");
     replace("bind :8443 ", 1, &format!("bind 127.0.0.1:{} ", place.port));
+    replace(&bind, 1, &[store(etcd_port, "etcd"), store(etcd_port + 1, SECOND_STORE)].join("\n"));
     replace("bind :8404\n", 1, &format!("bind 127.0.0.1:{}\n", place.port + 1));
-    replace("/etc/haproxy/errors/", 12, &format!("{}/", errors.display()));
-    replace("/etc/rdb/certs/", 4, &format!("{}/", folder.display()));
+    replace("/etc/haproxy/errors/", 22, &format!("{}/", errors.display()));
+    replace("/etc/rdb/certs/", 8, &format!("{}/", folder.display()));
     replace(" 2m\n", 2, &format!(" {CLIENT_TIMEOUT_SECONDS}s\n"));
     replace(" 6m\n", 1, &format!(" {CLIENT_TIMEOUT_SECONDS}s\n"));
-    replace("abns@", 5, &format!("abns@{}", socket(place, "")));
+    replace("abns@", 7, &format!("abns@{}", socket(place, "")));
     for (node, address) in place.nodes.iter().enumerate() {
-        replace(&format!("rdb_replica_{node}:8080"), 1, address);
+        replace(&format!("rdb_replica_{node}:8080"), 4, address);
     }
     text
 }

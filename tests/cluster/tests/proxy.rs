@@ -319,6 +319,10 @@ fn the_proxys_error_pages_are_problem_documents() {
             continue;
         }
         let problem: serde_json::Value = serde_json::from_str(body).unwrap();
+        if header("Content-Type: ") == "application/json" {
+            assert_eq!(problem["code"], 14, "etcd's clients expect UNAVAILABLE");
+            continue;
+        }
         assert_eq!(header("Content-Type: "), "application/problem+json");
         assert_eq!(problem["code"], header("Rdb-Error: "));
         assert_eq!(problem["applied"], header("Rdb-Applied: "));

@@ -1,5 +1,6 @@
 //! Tests the shell scripts that generate certificates, start and stop containers, and build images.
 
+use std::net::TcpListener;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 use std::process::{Command, Output};
@@ -46,6 +47,7 @@ case "$*" in
 info*) echo "$INFO" ;;
 "image inspect "[dr]*) exit 1 ;;
 ps*rdbproxy*) echo running ;;
+port*) echo "2379/tcp -> 127.0.0.1:$PUBLISHED" ;;
 esac
 "#;
 
@@ -70,7 +72,7 @@ impl Machine {
     fn script(&self, name: &str, info: &str) -> Command {
         let mut script = Command::new(root().join(name));
         script.env_clear().env("PATH", self.0.path()).env("RDB_HOME", self.0.path());
-        script.env("INFO", info);
+        script.env("INFO", info).env("RDB_ETCD_PORT", "off");
         script
     }
 
@@ -118,6 +120,36 @@ fn the_number_of_nodes_is_checked_and_remembered() {
     assert_eq!(read("nodes/servers").lines().count(), 9);
     printed(machine.script("stopDev.sh", "").args(["--volumes", "--yes"]));
     assert!(!machine.0.path().join("rdb_replica_8").exists());
+}
+
+#[test]
+fn an_etcd_port_is_published_unless_another_program_has_it() {
+    let machine = Machine::new();
+    let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let [first, second] = listeners.each_ref().map(|it| it.local_addr().unwrap().port());
+    // The running proxy has one of the two ports.
+    for (own, taken, inside) in [(first, second, 2379), (second, first, 2380)] {
+        let mut start = machine.script("startupDev.sh", "");
+        start.env("RDB_NODES", "1").env("PUBLISHED", own.to_string());
+        start.env("RDB_ETCD_PORT", first.to_string());
+        let started = start.env("RDB_ETCD_STORES", format!("events={second}")).output().unwrap();
+        assert!(started.status.success(), "{started:?}");
+        let [stdout, stderr] =
+            [started.stdout, started.stderr].map(|it| String::from_utf8(it).unwrap());
+        assert!(stderr.contains(&format!("port {taken} is in use")), "{stderr}");
+        let example = format!("\n  etcdctl --endpoints https://localhost:{first} --cacert ");
+        assert_eq!(stdout.contains(&example), own == first, "{stdout}");
+        let file = fs::read_to_string(machine.0.path().join("rdb/etcd.yml")).unwrap();
+        assert!(file.contains(&format!(r#"ports: ["127.0.0.1:{own}:{inside}"]"#)), "{file}");
+    }
+    assert!(machine.compose_of("stopDev.sh", "").contains("rdb/etcd.yml"));
+    for (name, wrong) in
+        [("RDB_ETCD_PORT", "no"), ("RDB_ETCD_PORT", "65536"), ("RDB_ETCD_STORES", "a")]
+    {
+        let rejected = machine.script("startupDev.sh", "").env(name, wrong).output().unwrap();
+        let stderr = String::from_utf8_lossy(&rejected.stderr);
+        assert!(!rejected.status.success() && stderr.contains(name), "{wrong}: {stderr}");
+    }
 }
 
 #[test]
