@@ -24,6 +24,14 @@ mod dkv;
 #[cfg(test)]
 mod early;
 #[cfg(test)]
+mod etcd;
+#[cfg(test)]
+mod etcd_import;
+#[cfg(test)]
+mod etcd_ports;
+#[cfg(test)]
+mod etcd_proxy;
+#[cfg(test)]
 mod flips;
 #[cfg(test)]
 mod groups;
