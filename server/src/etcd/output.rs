@@ -101,6 +101,7 @@ pub(super) fn error(encoding: Encoding, error: &Error) -> Response {
         let metadata = grpc::status::of(error.cause()).metadata().clone();
         return Status::with_metadata(code, text, metadata).into_http();
     }
+    // Builds of etcd differ in whether they send `error`, and older clients read only that.
     Reply::json(&json!({"error": text, "code": code as i32, "message": text}))
         .status(http_status(code))
         .with(header::APPLIED, error.cause().applied_text())

@@ -122,10 +122,13 @@ impl<S: Service> Watches<S> {
                 }
             }
             RequestUnion::CancelRequest(request) => {
+                // The watch ends even if its header cannot have the current revision.
+                let current = current_revision(&self.store).await;
+                self.revision = self.revision.max(current.unwrap_or(0));
                 self.cancel(request.watch_id, canceled(String::new()));
             }
             RequestUnion::ProgressRequest(_) => {
-                let current = self.store.admit()?.revision().await?;
+                let current = current_revision(&self.store).await?;
                 let mut watchers = self.watchers.values();
                 if !self.watchers.is_empty() && !watchers.any(|(it, _)| it.is_in_future(current)) {
                     self.wait_for(current);
@@ -241,6 +244,10 @@ impl<S: Service> Watches<S> {
         let header = self.store.header(revision);
         self.outbox.push_back(WatchResponse { header, watch_id, ..response });
     }
+}
+
+async fn current_revision<S: Service>(store: &Arc<Store<S>>) -> Result<u64, Error> {
+    store.admit()?.revision().await
 }
 
 fn canceled(cancel_reason: String) -> WatchResponse {

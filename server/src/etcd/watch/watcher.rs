@@ -64,9 +64,10 @@ impl Watcher {
         self.position
     }
 
-    /// Whether progress up to `revision` would make the client resume before the watch's start.
+    /// Whether the watch starts after `revision`. Progress up to there could make the client resume
+    /// before its start.
     pub(super) fn is_in_future(&self, revision: u64) -> bool {
-        self.start > revision + 1
+        self.start > revision
     }
 
     /// Takes the next message, and returns the responses for it, without their headers and ids.

@@ -141,6 +141,9 @@ impl Call {
                 let mut message: Value = serde_json::from_slice(&line).unwrap();
                 if response.status() != 200 {
                     message["status"] = response.status().as_u16().into();
+                    // Only some builds of etcd repeat the message there.
+                    let error = message.as_object_mut().unwrap().remove("error");
+                    assert!(error.is_none_or(|error| error == message["message"]));
                 }
                 let is_stream =
                     ["/v3/watch", "/v3/lease/keepalive"].contains(&response.url().path());
