@@ -362,7 +362,7 @@ impl Run {
         for (txn, outcome, results) in std::mem::take(&mut self.ran) {
             let trimmed = self.models[ORDERED].trimmed;
             let reads = txn.all_ops().filter_map(|op| match op {
-                TxnOp::Read(read) => read.revision,
+                TxnOp::Read(read) | TxnOp::Select(read) => read.revision,
                 _ => None,
             });
             let needed = reads.fold(outcome.revision - u64::from(outcome.changed), u64::min);
@@ -438,8 +438,8 @@ fn random_commands_agree_with_the_model() {
         run.cluster.groups.values_mut().for_each(|group| group.assert_reproducible());
         seen.extend(run.seen);
     }
-    let verdicts =
-        [Verdict::NoSuchLease, Verdict::Compacted, Verdict::FutureRevision, Verdict::NotANumber];
+    use Verdict::{Compacted, FutureRevision, NoSuchKey, NoSuchLease, NotANumber};
+    let verdicts = [NoSuchLease, NoSuchKey, Compacted, FutureRevision, NotANumber];
     let others = ["frozen", "Put", "Delete(Client)", "Delete(Ttl)", "Delete(Lease)"];
     for wanted in verdicts.map(|it| format!("{it:?}")).into_iter().chain(others.map(String::from)) {
         assert!(seen.contains(&wanted), "no run had {wanted}");
