@@ -15,7 +15,7 @@ pub(crate) fn test_all(root: &Path) -> bool {
     let passed = nextest(root, &[])
         & cargo::run(root, &["test", "--workspace", "--locked", "--doc", "-q"], &[]);
     println!(
-        "\nNOT RUN: the container deployment, kube-apiserver and the upgrades from older releases.\n\
+        "\nNOT RUN: the container deployment, kube-apiserver and upgrades from older releases.\n\
          `cargo xtask ci containers kubernetes releases` runs them."
     );
     passed

@@ -4,8 +4,8 @@
 
 use std::borrow::Cow;
 
-use api::Applied;
 use api::txn::InvalidTxn;
+use api::{Applied, Unavailable};
 use axum::http::StatusCode;
 use tonic::Code;
 
@@ -26,7 +26,8 @@ const TOO_LARGE: &str = "etcdserver: request is too large";
 const LEASE_NOT_FOUND: &str = "etcdserver: requested lease not found";
 
 const NOT_ORDERED: &str = "this store is a hashed collection, but etcd's API needs an ordered one; \
-    drop it with `rdbctl collections drop NAME`, and import it again with `rdbctl import --from-etcd`";
+    drop it with `rdbctl collections drop NAME`, and import it again with \
+    `rdbctl import --from-etcd`";
 
 /// A failed request.
 #[derive(Clone, Debug)]
@@ -54,6 +55,10 @@ impl Error {
     pub(super) fn too_large() -> Self {
         let cause = HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", TOO_LARGE);
         Self { cause: cause.into(), code: Some(Code::InvalidArgument) }
+    }
+
+    pub(super) fn stopping() -> Self {
+        HttpError::from_service(&Unavailable::Stopping.into(), false).into()
     }
 
     pub(super) fn no_such_lease() -> Self {
@@ -146,8 +151,8 @@ impl From<InvalidTxn> for Error {
 mod tests {
     use std::time::Duration;
 
+    use api::GroupId;
     use api::service::RequestError;
-    use api::{GroupId, Unavailable};
 
     use super::*;
 

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use api::Unavailable;
 use api::limits::LEASE_TTL_MS;
 use api::service::{Grant, Service};
 use api::wire::etcd as wire;
@@ -100,8 +99,7 @@ pub(super) fn keep_alive<S: Service>(
         }
     });
     let stopped = stream::once(async move {
-        let stopping = || Err(HttpError::from_service(&Unavailable::Stopping.into(), false).into());
-        stream::iter(draining.is_cancelled().then(stopping))
+        stream::iter(draining.is_cancelled().then(|| Err(Error::stopping())))
     });
     Ok(renewals.try_buffered(RENEWALS_MAX).chain(stopped.flatten()).boxed())
 }

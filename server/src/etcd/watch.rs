@@ -13,7 +13,6 @@ mod watcher;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use api::Unavailable;
 use api::service::{ProgressTarget, Service, WatchMessage, WatchRequest};
 use api::wire::etcd::watch_request::RequestUnion;
 use api::wire::etcd::{self as wire, WatchCreateRequest, WatchResponse};
@@ -97,7 +96,7 @@ impl<S: Service> Watches<S> {
             }
             tokio::select! {
                 () = self.store.state.draining.cancelled() => {
-                    return Err(HttpError::from_service(&Unavailable::Stopping.into(), false).into());
+                    return Err(Error::stopping());
                 }
                 request = self.requests.next(), if !self.requests.is_terminated() => {
                     if let Some(request) = request.transpose()?.and_then(|it| it.request_union) {
