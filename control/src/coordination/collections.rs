@@ -36,6 +36,15 @@ impl Collections for Control {
         };
         match (created.verdict, settings) {
             (Verdict::TooLarge, _) => Err(RequestError::TOO_MANY_COLLECTIONS),
+            (Verdict::Already, Some(Settings { layout: wanted, .. })) => {
+                router.catch_up_with_meta(cluster, steps.read()).await?;
+                let found =
+                    cluster.meta()?.collection(&name).filter(|it| it.id == created.collection);
+                match found.map(|it| it.settings.layout).filter(|layout| *layout != wanted) {
+                    Some(layout) => Err(RequestError::LayoutMismatch { collection: name, layout }),
+                    None => Ok(Created { is_new: false, replay }),
+                }
+            }
             (verdict, _) => Ok(Created { is_new: verdict == Verdict::Done, replay }),
         }
     }
