@@ -28,7 +28,7 @@ macro_rules! settings {
         $example:literal, $doc:literal;
     )*) => {
         $(
-            #[doc = $doc]
+            #[doc = concat!("The setting `", $group, ".", $key, "`.")]
             pub const $name: Setting = Setting {
                 group: $group,
                 key: $key,
