@@ -32,12 +32,37 @@ pub struct WatchRequest {
     pub range: KeyRange,
     /// The cursor of the last message that was processed. Without one, the watch starts now.
     pub cursor: Option<String>,
+    /// Whether opening fails if the history after the cursor is gone, which costs a linearizable
+    /// read. Otherwise the stream fails after its first message.
+    pub check_cursor: bool,
     /// Whether events must include the previous row. They may include it anyway.
     pub previous: bool,
     /// Whether the caller may turn on the history of a hashed collection whose setting is unset.
     pub may_enable_history: bool,
     /// Asks for progress sooner than every few seconds.
     pub progress: Option<ProgressTarget>,
+}
+
+impl WatchRequest {
+    /// A watch that checks its cursor, includes previous rows, and never turns history on.
+    #[must_use]
+    pub fn new(collection: impl Into<String>, range: KeyRange, cursor: Option<String>) -> Self {
+        Self {
+            collection: collection.into(),
+            range,
+            cursor,
+            check_cursor: true,
+            previous: true,
+            may_enable_history: false,
+            progress: None,
+        }
+    }
+
+    /// A watch of an ordered collection after `revision`, which needs no read to open.
+    #[must_use]
+    pub fn after(collection: impl Into<String>, range: KeyRange, revision: u64) -> Self {
+        Self { check_cursor: false, ..Self::new(collection, range, Some(revision.to_string())) }
+    }
 }
 
 /// A revision that the consumer of a watch is waiting for, and may raise at any time. The watch

@@ -176,7 +176,7 @@ impl Control {
 
     /// Returns once `key` was deleted after `revision`, or the watch has failed.
     async fn wait_for_delete(&self, steps: &Steps, lock: &LockName, key: &Bytes, revision: u64) {
-        let request = watch_request(lock, KeyRange::key(key.clone()), revision);
+        let request = WatchRequest::after(&lock.collection, KeyRange::key(key.clone()), revision);
         if let Ok(mut messages) = self.watch(steps.read(), request).await {
             while let Some(Ok(message)) = messages.next().await {
                 if message.events.iter().any(|event| event.kind != EventKind::Put) {
@@ -239,18 +239,6 @@ impl Control {
 pub(super) fn contender(lock: &LockName, row: &Row) -> Option<(u64, Bytes)> {
     let is_direct = !row.key.get(lock.name.len() + 1..)?.contains(&b'/');
     is_direct.then_some((row.lineage?.created, row.key.clone()))
-}
-
-pub(super) fn watch_request(lock: &LockName, range: KeyRange, revision: u64) -> WatchRequest {
-    let (collection, cursor) = (lock.collection.clone(), Some(revision.to_string()));
-    WatchRequest {
-        collection,
-        range,
-        cursor,
-        previous: true,
-        may_enable_history: false,
-        progress: None,
-    }
 }
 
 fn valid(lock: &LockName, txn: Txn) -> Transaction {

@@ -6,12 +6,14 @@ use std::sync::Arc;
 use futures::StreamExt;
 
 use api::row::KeyRange;
-use api::service::{Call, Holder, Holders, LockName, RequestError, Watch, WatchStream};
+use api::service::{
+    Call, Holder, Holders, LockName, RequestError, Watch, WatchRequest, WatchStream,
+};
 use api::watch::{Event, EventKind};
 use raft::request::INTERNAL_CALL;
 
 use super::Steps;
-use super::locks::{Queue, contender, watch_request};
+use super::locks::{Queue, contender};
 use crate::Control;
 
 struct Observer {
@@ -33,7 +35,8 @@ pub(super) async fn open(
     let missing = || RequestError::NoSuchCollection { name: lock.collection.clone() };
     let queue = control.read_queue(&steps, &lock, None).await?.ok_or_else(missing)?;
     let holder = control.read_holder(steps.read(), &lock, &queue).await?;
-    let request = watch_request(&lock, KeyRange::prefix(lock.prefix()), queue.revision);
+    let range = KeyRange::prefix(lock.prefix());
+    let request = WatchRequest::after(&lock.collection, range, queue.revision);
     let messages = control.watch(steps.read(), request).await?;
     let observer = Observer { control, lock, queue, holder, messages, events: VecDeque::new() };
     let holders = futures::stream::try_unfold(observer, |mut observer| async move {

@@ -89,7 +89,10 @@ impl Watch for Control {
         let shards = key.map_or(target.shards(), |key| ShardSet::from_iter([target.shard(key)]));
         let format = CursorFormat::new(cluster.id, target);
         let positions = match &request.cursor {
-            Some(cursor) => self.check(&steps, target, format.parse(cursor, shards)?).await?,
+            Some(cursor) if request.check_cursor => {
+                self.check(&steps, target, format.parse(cursor, shards)?).await?
+            }
+            Some(cursor) => format.parse(cursor, shards)?,
             None => self.current_positions(&steps, target, shards).await?,
         };
         let (node, feeds, collection) =

@@ -151,13 +151,11 @@ impl<S: Service> Watches<S> {
             None => return Ok(Err("mvcc: watcher range is empty".to_owned())),
         };
         let watcher = Watcher::new(&request, current, self.store.state.admit_watch()?);
-        let (cursor, previous) = (Some(watcher.position().to_string()), request.prev_kv);
+        let (position, previous) = (watcher.position(), request.prev_kv);
         let progress = Some(ProgressTarget(self.target.subscribe()));
         let opened = session.run(false, |session, call, collection| async move {
-            let may_enable_history = false;
-            let request =
-                WatchRequest { collection, range, cursor, previous, may_enable_history, progress };
-            session.guard.watch(call, request).await
+            let request = WatchRequest::after(collection, range, position);
+            session.guard.watch(call, WatchRequest { previous, progress, ..request }).await
         });
         let messages: Guarded<_> = match opened.await {
             // etcd creates such a watch, and then cancels it.

@@ -27,15 +27,10 @@ impl<S: Service> Watch for Calls<S> {
     async fn watch(&self, request: Request<kv::WatchRequest>) -> Reply<Self::WatchStream> {
         self.follow("watch", request, |guard, call, message| async move {
             let kv::WatchRequest { collection, keys, cursor, previous } = message;
-            let request = WatchRequest {
-                collection: fields::collection(collection)?,
-                range: fields::keys(keys)?.unwrap_or_default(),
-                cursor: (!cursor.is_empty()).then_some(cursor),
-                previous,
-                // The guard decides this.
-                may_enable_history: false,
-                progress: None,
-            };
+            let collection = fields::collection(collection)?;
+            let range = fields::keys(keys)?.unwrap_or_default();
+            let cursor = (!cursor.is_empty()).then_some(cursor);
+            let request = WatchRequest { previous, ..WatchRequest::new(collection, range, cursor) };
             Ok(guard.watch(call, request).await?.map_ok(move |it| response(it, previous)))
         })
         .await

@@ -67,14 +67,7 @@ pub(super) async fn watch<S: Service>(request: Request<'_, S>) -> Result<Reply, 
         None => query.text("cursor")?.filter(|cursor| !cursor.is_empty()).map(str::to_owned),
     };
     let (range, previous) = (range.unwrap_or_default(), query.flag("previous")?);
-    let watch = WatchRequest {
-        collection,
-        range,
-        cursor,
-        previous,
-        may_enable_history: false,
-        progress: None,
-    };
+    let watch = WatchRequest { previous, ..WatchRequest::new(collection, range, cursor) };
     let opening = Opening::new(&request, &query)?;
     let opened = request.run(|guard, call| async move {
         let messages = guard.watch(call, watch).await?;

@@ -112,7 +112,7 @@ async fn dispatch(
             service.unlock(call, lock, lease_id(&lease)).await.map(drop)
         }
         Request::Watch { prefix, cursor, for_ms } => {
-            let request = watch_request(&collection, KeyRange::prefix(prefix.into()), cursor);
+            let request = WatchRequest::new(collection, KeyRange::prefix(prefix.into()), cursor);
             return watch(service, call, request, Duration::from_millis(for_ms)).await;
         }
     };
@@ -125,20 +125,6 @@ pub fn settings(ordered: bool) -> Settings {
     let layout = if ordered { Layout::Ordered } else { Layout::Hashed };
     let history = History::Kept(Retention { max_age_ms: None, ..layout.default_retention() });
     Settings { layout, history }
-}
-
-/// A watch whose events include the previous rows.
-#[must_use]
-pub fn watch_request(collection: &str, range: KeyRange, cursor: Option<String>) -> WatchRequest {
-    let collection = collection.to_owned();
-    WatchRequest {
-        collection,
-        range,
-        cursor,
-        previous: true,
-        may_enable_history: false,
-        progress: None,
-    }
 }
 
 /// Opens a watch, and collects its messages for `duration`.

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use api::collection::History;
 use api::row::KeyRange;
-use api::service::{Collections, RequestError};
+use api::service::{Collections, RequestError, WatchRequest};
 use api::shard::of_key;
 use api::{Condition, GroupId};
 use oracle::coordination::protocol::{Message, Response};
 
-use crate::coordination::adapter::{self, settings, watch_request};
+use crate::coordination::adapter::{self, settings};
 use crate::scenario::Scenario;
 use crate::scene::calls::{CallResult, LONG_CALL, put};
 use crate::scene::moves::{moving_rows, shard};
@@ -95,7 +95,7 @@ fn write(scene: &mut Scene<'_, '_>, key: &str) -> Checked<u64> {
 }
 
 fn watch(scene: &mut Scene<'_, '_>, key: &str, cursor: Option<String>) -> CallResult<Vec<Message>> {
-    let request = watch_request(WATCHED, KeyRange::key(key.to_owned().into()), cursor);
+    let request = WatchRequest::new(WATCHED, KeyRange::key(key.to_owned().into()), cursor);
     match scene.call(0, async move |it| adapter::watch(&*it, LONG_CALL, request, SETTLING).await)? {
         Ok(Response::Messages(messages)) => Ok(Ok(messages)),
         Ok(other) => Err(format!("the watch ended with {other:?}").as_str().into()),
