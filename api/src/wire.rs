@@ -43,6 +43,23 @@ mod generated {
         /// The path prefix of etcd's JSON gateway.
         pub const JSON_PATH: &str = "/v3/";
 
+        /// Whether the path belongs to etcd's API, in gRPC or in JSON.
+        pub fn is_route(path: &str) -> bool {
+            is_grpc(path) || path.starts_with(JSON_PATH) || matches!(path, "/version" | "/health")
+        }
+
+        /// Whether the path is that of one of etcd's gRPC calls.
+        pub fn is_grpc(path: &str) -> bool {
+            GRPC_PATHS.iter().any(|start| path.starts_with(start))
+        }
+
+        /// Whether the response may be quiet, and never end. A keepalive in JSON ends with its
+        /// request.
+        pub fn is_endless(path: &str) -> bool {
+            ["/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive", "/v3/watch"]
+                .contains(&path)
+        }
+
         /// The collection that is served unless the port or a header selects another.
         pub const DEFAULT_STORE: &str = "etcd";
 

@@ -13,7 +13,6 @@
 //! * `response`: reads a node's response into memory.
 //! * `buffer`: bytes that are charged to the memory budget.
 //! * `error`: the gateway's own error responses.
-//! * `etcd`: the routes of etcd's API.
 //!
 //! # Invariants
 //!
@@ -35,7 +34,6 @@
 
 mod buffer;
 mod error;
-mod etcd;
 mod link;
 mod nodes;
 mod relay;

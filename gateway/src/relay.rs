@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use api::budget::MemoryBudget;
 use api::wire::error::Format;
+use api::wire::etcd;
 use certificates::Reloading;
 use hyper::header::HeaderName;
 use hyper::{Request, StatusCode};
@@ -13,7 +14,6 @@ use rustls::ClientConfig;
 use tokio::time::{Instant, sleep};
 
 use crate::error::{self, GatewayError};
-use crate::etcd;
 use crate::link::Attempt;
 use crate::nodes::Nodes;
 use crate::request::{self, PendingRequest};

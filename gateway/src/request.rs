@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use api::budget::{MemoryBudget, Reservation};
 use api::limits::ETCD_REQUEST_BYTES_MAX;
 use api::wire::headers::{self, PROXY_HOST, PROXY_REPEAT, PROXY_REQUEST};
-use api::wire::{dkv, gateway, kv};
+use api::wire::{dkv, etcd, gateway, kv};
 use bytes::Bytes;
 use http_body_util::{BodyExt, BodyStream, Full, StreamBody};
 use hyper::body::{Body as _, Frame};
@@ -27,7 +27,6 @@ use tokio_stream::StreamExt;
 use crate::Body;
 use crate::buffer::Buffer;
 use crate::error::{self, GatewayError};
-use crate::etcd;
 
 /// The longest body that can be sent to a second node.
 const REPEATED_BYTES_MAX: u64 = 1 << 20;

@@ -1,6 +1,6 @@
 //! The methods of etcd's API, with their paths in gRPC and in JSON.
 
-use api::wire::etcd::{GRPC_PATHS, JSON_PATH};
+use api::wire::etcd::{JSON_PATH, is_grpc};
 
 use super::error::Error;
 
@@ -79,7 +79,7 @@ const REPLACEMENTS: [(&str, &str, &str); 12] = [
 impl Encoding {
     /// The encoding of a path's messages, if it is the path of one of etcd's methods.
     pub(super) fn of(path: &str) -> Option<Self> {
-        if GRPC_PATHS.iter().any(|start| path.starts_with(start)) {
+        if is_grpc(path) {
             return Some(Self::Grpc);
         }
         path.starts_with(JSON_PATH).then_some(Self::Json)
@@ -137,11 +137,6 @@ impl Method {
     /// Whether it needs no credentials. Patroni lists the members before it authenticates.
     pub(super) fn is_public(self) -> bool {
         matches!(self, Self::MemberList | Self::Authenticate)
-    }
-
-    /// Whether its response may be quiet, and never end. A keepalive in JSON ends with its request.
-    pub(super) fn is_endless(self, encoding: Encoding) -> bool {
-        self == Self::Watch || (self, encoding) == (Self::LeaseKeepAlive, Encoding::Grpc)
     }
 }
 

@@ -57,13 +57,8 @@ pub(crate) use method::OPS;
 /// The field of `RequestOp` that holds a nested transaction.
 const NESTED_TXN: &[u32] = &[4];
 
-/// Whether the path belongs to etcd's API.
-pub(crate) fn serves(path: &str) -> bool {
-    Encoding::of(path).is_some() || matches!(path, "/version" | "/health")
-}
-
-/// Handles a request whose path this API [`serves`]. `checked` is the result of the checks that all
-/// routes share.
+/// Handles a request whose path is [one of etcd's](wire::is_route). `checked` is the result of the
+/// checks that all routes share.
 pub(crate) async fn handle<S: Service>(
     state: &Arc<ServerState<S>>,
     (listener, caller): (&Listener, &Caller),
@@ -111,7 +106,7 @@ impl<S: Service> Exchange<'_, S> {
 
     async fn call(&self, method: Method, body: RequestBody) -> Result<Response, Error> {
         let Self { state, encoding, .. } = *self;
-        let is_endless = method.is_endless(encoding);
+        let is_endless = wire::is_endless(self.head.uri.path());
         if is_endless && matches!(body, RequestBody::Right(_)) {
             return Err(relayed::no_streams().into());
         }

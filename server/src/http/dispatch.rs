@@ -76,7 +76,7 @@ impl<S: Service> Routes<S> {
             .and_then(|()| origin.check(request.method()));
         let mut response = match (origin.preflight(&request), Route::at(path), checked) {
             (Some(preflight), ..) => preflight.into_response(),
-            (None, None, checked) if etcd::serves(path) => {
+            (None, None, checked) if api::wire::etcd::is_route(path) => {
                 let (state, from) = (&self.state, (&self.listener, &caller));
                 Box::pin(etcd::handle(state, from, checked, request)).await
             }
