@@ -13,9 +13,11 @@ use crate::metadata::{list, text};
 use crate::relative;
 use crate::tree::Text;
 
-/// The folders at the root that hold the product's crates.
-const PRODUCT: [&str; 10] =
-    ["api", "client", "cmd", "control", "gateway", "lib", "raft", "server", "state", "wal"];
+/// The folders at the root that hold the product: its crates, and the web console.
+const PRODUCT: [&str; 11] = [
+    "api", "client", "cmd", "console", "control", "gateway", "lib", "raft", "server", "state",
+    "wal",
+];
 
 /// The other folders at the root. Hidden ones belong to tools and are not checked.
 const SUPPORT: [&str; 5] = ["bench", "deploy", "docs", "tests", "xtask"];

@@ -1,0 +1,49 @@
+// Lists, describes and creates collections.
+
+import { failedWith, json, once, pathOf } from "./http.js";
+
+/** @import { Integer } from "../lib/json.js" */
+
+/** @typedef {{name: string, layout: "hashed" | "ordered"}} Collection */
+
+/**
+ * @typedef {object} Description
+ * @property {Collection["layout"]} layout
+ * @property {object | null} history The retention, or `null` without history.
+ * @property {number} rows
+ * @property {number} bytes
+ * @property {number} history_bytes
+ * @property {Integer} [revision]
+ */
+
+/** @param {AbortSignal} signal */
+export async function listCollections(signal) {
+  /** @type {{collections: Collection[]}} */
+  const { collections } = await json({ path: "/v1/collections", signal });
+  return collections;
+}
+
+/**
+ * Returns `null` if the user may not read the whole collection.
+ * @param {string} name
+ * @param {AbortSignal} signal
+ * @returns {Promise<Description | null>}
+ */
+export async function describe(name, signal) {
+  try {
+    return await json({ path: pathOf("collections", name), signal });
+  } catch (error) {
+    if (failedWith(error, "forbidden", "unauthenticated")) return null;
+    throw error;
+  }
+}
+
+/**
+ * Prepares the creation of a collection. Its response is 201, or 200 if the collection exists.
+ * @param {string} name
+ * @param {string} layout
+ */
+export function createCollection(name, layout) {
+  const body = JSON.stringify({ layout });
+  return once({ method: "PUT", path: pathOf("collections", name), body });
+}

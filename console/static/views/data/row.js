@@ -1,0 +1,137 @@
+// Shows the selected row: its value, version, TTL and lease, and what can be done with it.
+
+import { failedWith } from "../../api/http.js";
+import { deleteRow, getRow } from "../../api/rows.js";
+import { button } from "../../components/controls.js";
+import { openDialog } from "../../components/dialog.js";
+import { writeFailure } from "../../components/failure.js";
+import { icon } from "../../components/icon.js";
+import { emptyState, notice, toast } from "../../components/messages.js";
+import { keyName } from "../../components/name.js";
+import { facts } from "../../components/page.js";
+import { resource } from "../../components/resource.js";
+import { h, patch } from "../../lib/dom.js";
+import { duration, size } from "../../lib/format.js";
+import { latestOnly, poll } from "../../lib/poll.js";
+import { amend, link, linkWith, onParameters } from "../../lib/route.js";
+import { editRow } from "./editor.js";
+import { offerStaleRead } from "./keys.js";
+import { valueView } from "./value.js";
+
+/** @import { Row } from "../../api/rows.js" */
+/** @import { Context } from "../../lib/route.js" */
+
+const COUNTDOWN_MS = 1000;
+
+/**
+ * @param {Context} context
+ * @param {() => void} onWrite
+ */
+export function rowPane({ collection, signal }, onWrite) {
+  const element = h("section", { class: "card", id: "row", "aria-label": "Row", tabindex: -1 });
+  const nextRow = latestOnly(signal);
+  let shown = { id: "", refresh() {}, redraw() {} };
+
+  onParameters(signal, ({ key = "", stale = "" }) => {
+    const id = JSON.stringify([key, stale]);
+    if (id === shown.id) return shown.redraw();
+    const rowSignal = nextRow();
+    if (key === "") {
+      shown = { id, refresh() {}, redraw() {} };
+      return patch(element, emptyState("No row is selected", "Choose a key to see its value."));
+    }
+    const row = resource(element, {
+      signal: rowSignal,
+      load: () => getRow(collection, key, { signal: rowSignal, stale: Boolean(stale) }),
+      offer: (error) => [offerStaleRead(error), backLink()],
+      render: (found) => [
+        h("header", {}, backLink(), h("h2", {}, keyName(key)), found && actions(found, onWrite)),
+        found ? details(found) : emptyState("There is no such row", "It may have been deleted."),
+      ],
+    });
+    shown = { id, ...row };
+    // In a narrow window, the row replaces the list that had the focus.
+    requestAnimationFrame(() => {
+      if (getComputedStyle(element.previousElementSibling ?? element).display === "none") {
+        element.focus();
+      }
+    });
+  });
+  poll(async () => {
+    if (element.querySelector(".countdown")) shown.redraw();
+    return COUNTDOWN_MS;
+  }, signal);
+  return { element, refresh: () => shown.refresh() };
+}
+
+function backLink() {
+  return h("a", { class: "button back", href: linkWith({ key: false }) }, icon("back"), "Keys");
+}
+
+/**
+ * @param {Row} row
+ * @param {() => void} onWrite
+ */
+function actions(row, onWrite) {
+  const edit = button("Edit", () => editRow(row, onWrite));
+  const remove = button("Delete", () => askToDelete(row, onWrite), { kind: "danger" });
+  return h("div", "actions", edit, remove);
+}
+
+/** @param {Row} row */
+function details(row) {
+  const { collection, version, value, expiresAt, lease, shard, group } = row;
+  const left = (expiresAt ?? 0) - Date.now();
+  const ttl = left > 0 ? h("span", "countdown", `${duration(left)} left`) : "expired";
+  const place = `${shard}, in group ${group}`;
+  return [
+    facts({
+      Version: version,
+      Size: size(value.length),
+      TTL: expiresAt === null ? "none" : ttl,
+      Lease: lease
+        ? h("a", { class: "name", href: link("locks", collection, { lease }) }, lease)
+        : "none",
+      Shard: shard && h("a", { href: link("shards", "", { shard }) }, place),
+    }),
+    valueView(row),
+  ];
+}
+
+/**
+ * @param {Row} row
+ * @param {() => void} onWrite
+ */
+function askToDelete(row, onWrite) {
+  const write = deleteRow(row);
+  const { submit } = openDialog({
+    title: "Delete this row?",
+    body: h(
+      "p",
+      {},
+      "Version ",
+      row.version,
+      " of ",
+      keyName(row.key),
+      " will be deleted for good.",
+    ),
+    action: {
+      text: "Delete",
+      danger: true,
+      run: async () => {
+        await write();
+        toast("Deleted the row.");
+        amend({ key: false });
+        onWrite();
+      },
+      explain: (error) => {
+        if (!failedWith(error, "mismatch", "not_found")) return writeFailure(error);
+        submit.disabled = true;
+        onWrite();
+        const advice =
+          "It was changed or deleted after you opened it. Close this dialog to see it.";
+        return notice("warning", "The row was not deleted", h("p", {}, advice));
+      },
+    },
+  });
+}

@@ -1,0 +1,63 @@
+// Shows the cluster's health in one sentence, and its problems with their remedies.
+
+import { icon } from "../../components/icon.js";
+import { prose } from "../../components/messages.js";
+import { card, facts } from "../../components/page.js";
+import { h } from "../../lib/dom.js";
+import { count, list, sentence } from "../../lib/format.js";
+
+/** @import { Health } from "../../api/cluster.js" */
+
+/** Further problems are folded, because each of 64 groups may report the same one. */
+const PROBLEMS_UNFOLDED = 5;
+
+/** @param {Health} health */
+export function healthBanner(health) {
+  const { nodes, groups, problems, spare } = health;
+  const tone = spare === null ? "error" : problems.length > 0 ? "warning" : "ok";
+  const source = `As ${health.node} sees it. Cluster ${health.cluster_id || "not formed yet"}.`;
+  return h(
+    "section",
+    { id: "health", "data-key": "health", class: `card health ${tone}` },
+    icon(tone),
+    h(
+      "div",
+      "verdict",
+      h("h2", { "aria-live": "polite" }, sentence(health.summary)),
+      bringBack(health),
+      h("p", "muted", source),
+    ),
+    facts({
+      "Nodes up": `${nodes.filter((node) => node.reachable).length} of ${nodes.length}`,
+      "Data groups": groups.filter((group) => group.gid !== 0).length,
+    }),
+  );
+}
+
+/** @param {Health} health */
+function bringBack({ bring_back: names }) {
+  if (names.length === 0) return null;
+  const why = " Each group needs more than half of its voters.";
+  return h("p", { id: "bring-back" }, h("strong", {}, `Bring back ${list(names)}.`), why);
+}
+
+/** @param {Health} health */
+export function problemList({ problems, notices }) {
+  if (problems.length + notices.length === 0) return null;
+  /** @type {(tone: "warning" | "info", what: string, remedy?: string) => HTMLElement} */
+  const item = (tone, what, remedy) => {
+    const text = [h("div", "what", prose(what)), remedy && h("p", {}, prose(sentence(remedy)))];
+    return h("li", tone, icon(tone), h("div", {}, text));
+  };
+  const items = [
+    ...problems.map((problem) => item("warning", problem.what, problem.hint)),
+    ...notices.map((notice) => item("info", notice.message)),
+  ];
+  const folded = items.splice(PROBLEMS_UNFOLDED);
+  const summary = h("summary", {}, count(folded.length, "more item"));
+  return card(
+    { id: "problems", title: problems.length > 0 ? "Problems" : "Notices" },
+    h("ul", "problems", items),
+    folded.length > 0 && h("details", {}, summary, h("ul", "problems", folded)),
+  );
+}
