@@ -2,15 +2,20 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
+use rand::RngExt;
+use rand::rngs::SmallRng;
+use rand_distr::Exp1;
 use tokio::sync::Semaphore;
 
-/// The interval at which calls at a fixed rate are released. tokio's timers have a resolution of
-/// 1 ms, so a dedicated thread releases them.
-const RELEASE_INTERVAL: Duration = Duration::from_micros(200);
+/// The shortest and the longest sleep of the thread that releases calls. The first bounds its CPU
+/// time, and the second how late it notices a stop. tokio's timers have a resolution of 1 ms, which
+/// is too coarse for this.
+const SLEEP_MIN: Duration = Duration::from_micros(100);
+const SLEEP_MAX: Duration = Duration::from_millis(10);
 
 /// When clients start their calls.
 #[derive(Clone, Debug, PartialEq)]
@@ -26,6 +31,12 @@ pub enum Pace {
         /// Calls per second.
         rate: f64,
     },
+    /// Open loop with random intervals, as from many independent users. Unlike calls at a fixed
+    /// interval, these overlap even at a low rate.
+    Poisson {
+        /// Calls per second, on average.
+        rate: f64,
+    },
 }
 
 impl Pace {
@@ -36,65 +47,103 @@ impl Pace {
     }
 }
 
+/// The times at which the calls of an open loop are due. A clone yields the same times.
+#[derive(Clone, Debug)]
+pub(crate) struct Arrivals {
+    start: Instant,
+    rate: f64,
+    /// The time of the next call, in mean intervals since the start.
+    intervals: f64,
+    /// Draws the intervals, unless they are fixed.
+    rng: Option<SmallRng>,
+}
+
+impl Arrivals {
+    /// Returns `None` for a closed loop.
+    pub(crate) fn of(pace: &Pace, start: Instant, rng: SmallRng) -> Option<Self> {
+        let (rate, rng) = match *pace {
+            Pace::Closed { .. } => return None,
+            Pace::Open { rate } => (rate, None),
+            Pace::Poisson { rate } => (rate, Some(rng)),
+        };
+        Some(Self { start, rate, intervals: 0.0, rng })
+    }
+}
+
+impl Iterator for Arrivals {
+    type Item = Instant;
+
+    fn next(&mut self) -> Option<Instant> {
+        let offset = Duration::try_from_secs_f64(self.intervals / self.rate).ok()?;
+        self.intervals += self.rng.as_mut().map_or(1.0, |rng| rng.sample::<f64, _>(Exp1));
+        self.start.checked_add(offset)
+    }
+}
+
 /// Hands out calls when they are due.
 #[derive(Debug)]
 pub(crate) struct Schedule {
-    start: Instant,
-    rate: f64,
     due: Semaphore,
-    taken: AtomicU64,
+    /// The calls that no client has taken yet. Locked to take one.
+    untaken: Mutex<Arrivals>,
 }
 
 impl Schedule {
-    /// Hands out calls from `start` on, until `ends` or until `is_over`.
+    /// Hands out calls until `ends` or until `is_over`.
     pub(crate) fn begin(
-        rate: f64,
-        start: Instant,
+        arrivals: Arrivals,
         ends: Instant,
         is_over: impl Fn() -> bool + Send + 'static,
     ) -> Arc<Self> {
         let schedule =
-            Arc::new(Self { start, rate, due: Semaphore::new(0), taken: AtomicU64::new(0) });
+            Arc::new(Self { due: Semaphore::new(0), untaken: Mutex::new(arrivals.clone()) });
         let released = Arc::clone(&schedule);
         thread::spawn(move || {
-            let mut given = 0;
+            let mut arrivals = arrivals.take_while(|due| *due < ends).peekable();
             loop {
-                let now = Instant::now().min(ends);
-                let due = released.due_until(now);
-                released.due.add_permits(usize::try_from(due - given).unwrap_or(0));
-                given = due;
+                let now = Instant::now();
+                while arrivals.next_if(|due| *due <= now).is_some() {
+                    released.due.add_permits(1);
+                }
                 if now >= ends || is_over() {
                     released.due.close();
                     return;
                 }
-                thread::sleep(RELEASE_INTERVAL);
+                let wait = arrivals.peek().unwrap_or(&ends).duration_since(Instant::now());
+                thread::sleep(wait.clamp(SLEEP_MIN, SLEEP_MAX));
             }
         });
         schedule
     }
 
     /// Waits for the next call, and returns when it was due. Returns `None` once the run is over.
-    #[expect(clippy::cast_precision_loss, reason = "a run makes far fewer than 2^52 calls")]
     pub(crate) async fn next(&self) -> Option<Instant> {
         self.due.acquire().await.ok()?.forget();
-        let number = self.taken.fetch_add(1, Ordering::Relaxed);
-        Some(self.start + Duration::from_secs_f64(number as f64 / self.rate))
+        self.untaken.lock().next()
     }
 
     /// How many calls are due but not taken by a client.
     pub(crate) fn left(&self) -> u64 {
         self.due.available_permits() as u64
     }
+}
 
-    /// How many calls were due before `now`. Call n is due n intervals after the start.
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "a run makes far fewer than 2^64 calls"
-    )]
-    fn due_until(&self, now: Instant) -> u64 {
-        let intervals = now.saturating_duration_since(self.start).as_secs_f64() * self.rate;
-        // A rounding error must not add a call.
-        (intervals - 1e-6).ceil().max(0.0) as u64
+#[cfg(test)]
+mod tests {
+    use rand::SeedableRng;
+
+    use super::*;
+
+    #[test]
+    fn poisson_arrivals_keep_the_rate_and_a_clone_repeats_them() {
+        let (start, pace) = (Instant::now(), Pace::Poisson { rate: 1_000.0 });
+        let arrivals = Arrivals::of(&pace, start, SmallRng::seed_from_u64(1)).unwrap();
+        let ends = start + Duration::from_secs(10);
+        let times = Vec::from_iter(arrivals.clone().take_while(|due| *due < ends));
+        assert!((9_500..10_500).contains(&times.len()), "{}", times.len());
+        // A tenth of exponential intervals is shorter than a tenth of their mean.
+        let short = times.windows(2).filter(|it| it[1] - it[0] < Duration::from_micros(100));
+        assert!((800..1_100).contains(&short.count()));
+        assert!(arrivals.take(times.len()).eq(times));
     }
 }

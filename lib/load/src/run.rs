@@ -10,7 +10,7 @@ use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::pace::{Pace, Schedule};
+use crate::pace::{Arrivals, Pace, Schedule};
 use crate::tally::Tally;
 use crate::target::{Connection, FailureOf, Target};
 use crate::workload::{Generator, Workload};
@@ -89,13 +89,11 @@ pub async fn run<T: Target>(
     let start = Instant::now();
     let from = start + plan.warmup;
     let ends = from + plan.time;
-    let schedule = match plan.pace {
-        Pace::Closed { .. } => None,
-        Pace::Open { rate } => {
-            let watch = Arc::clone(watch);
-            Some(Schedule::begin(rate, start, ends, move || watch.is_stopped()))
-        }
-    };
+    let arrivals = Arrivals::of(&plan.pace, start, SmallRng::seed_from_u64(rand::random()));
+    let schedule = arrivals.map(|arrivals| {
+        let watch = Arc::clone(watch);
+        Schedule::begin(arrivals, ends, move || watch.is_stopped())
+    });
     let generator = Arc::new(Generator::new(&plan.workload));
     let tally = Arc::new(Mutex::new(Tally::default()));
     let mut clients = JoinSet::new();
