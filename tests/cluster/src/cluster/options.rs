@@ -83,6 +83,13 @@ impl Options {
         self
     }
 
+    /// Makes `rdb dev` start the nodes through this program, which must execute `rdb`.
+    #[must_use]
+    pub fn program(mut self, path: &Path) -> Self {
+        self.bootstrap_flags.push(format!("--program={}", path.display()));
+        self
+    }
+
     /// Starts on the `rdb dev` folder in this tar file.
     #[must_use]
     pub fn unpacked(mut self, archive: &Path) -> Self {
