@@ -10,14 +10,14 @@ use clap::{Args, ValueEnum};
 use load::{Action, Mix, Pace, Plan, Spread, Workload};
 use serde::Serialize;
 use tests::scrape::scrape;
-use tests::{Cluster, Options, node::Node, process};
+use tests::{Cluster, node::Node, process};
 use tokio::time::sleep;
 
 use crate::cell::Way;
 use crate::conclude;
 use crate::rdb::Rdb;
 use crate::row::Stats;
-use crate::speed;
+use crate::{settings, speed};
 
 /// The time before measuring starts. By then, clients with think time have sent several requests,
 /// and the proxy has finished its burst of handshakes.
@@ -121,7 +121,7 @@ struct Sample {
 
 impl Alone {
     pub(crate) async fn run(&self) -> Result<(), String> {
-        let rdb = Rdb::start(Options::default().groups(self.groups).alone()).await?;
+        let rdb = Rdb::start(settings::defaults().groups(self.groups).alone()).await?;
         println!("{}", Sample::HEAD);
         let mut lines = Vec::new();
         for &value_bytes in &self.value_bytes {

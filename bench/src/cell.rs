@@ -7,14 +7,15 @@ use clap::{Args, ValueEnum};
 use load::target::FailureOf;
 use load::{Action, Connection, Mix, Pace, Plan, RunResult, Spread, Target, Watch, Workload};
 use tempfile::TempDir;
-use tests::Options;
 
 use crate::echo::Echo;
 use crate::etcd::Etcd;
 use crate::fill::fill;
+use crate::folder;
 use crate::grpc::Members;
 use crate::rdb::Rdb;
 use crate::row::{Row, Stats};
+use crate::settings;
 
 /// Clients that fill etcd.
 const FILLERS: u32 = 256;
@@ -61,6 +62,9 @@ pub(crate) struct Scope {
     /// Run only these cells, such as `https`, `grpc/put` or `stream/put/1024`.
     #[arg(long, value_delimiter = ',')]
     pub(crate) only: Vec<String>,
+    /// Run only the cells with these numbers of clients.
+    #[arg(long, value_delimiter = ',')]
+    pub(crate) clients: Vec<u32>,
     /// Data groups of rdb.
     #[arg(long, default_value_t = 2)]
     pub(crate) groups: u32,
@@ -81,8 +85,9 @@ pub(crate) struct Cell {
 }
 
 impl Cell {
-    /// Returns the cells that match `only`, or all cells if it is empty.
-    pub(crate) fn chosen(only: &[String], quick: bool) -> Result<Vec<Self>, String> {
+    /// Returns the cells that `scope` selects.
+    pub(crate) fn chosen(scope: &Scope, quick: bool) -> Result<Vec<Self>, String> {
+        let Scope { only, clients, .. } = scope;
         let ways = [Way::Https, Way::Grpc, Way::Stream];
         let kinds = ways.into_iter().flat_map(|way| [(way, Action::Put), (way, Action::Get)]);
         let all = kinds.flat_map(|(way, action)| {
@@ -91,9 +96,10 @@ impl Cell {
         let cells: Vec<_> = all
             .filter(|cell| !quick || [QUICK_CLIENTS, STREAM_CLIENTS].contains(&cell.clients))
             .filter(|cell| only.is_empty() || only.iter().any(|name| cell.is_of(name)))
+            .filter(|cell| clients.is_empty() || clients.contains(&cell.clients))
             .collect();
         if cells.is_empty() {
-            return Err(format!("no cell matches {only:?}; try https/put/64"));
+            return Err("no cell matches; try `--only https/put/64`".to_owned());
         }
         Ok(cells)
     }
@@ -127,12 +133,13 @@ pub(crate) struct Rig {
 impl Rig {
     /// Starts all systems. With `etcd_leader`, gRPC calls go only to etcd's leader.
     pub(crate) async fn start(groups: u32, etcd_leader: bool) -> Result<Self, String> {
-        let folder = tempfile::Builder::new().prefix("rdb-bench-").tempdir();
-        let folder = folder.map_err(|error| format!("create a directory: {error}"))?;
-        let rdb = Rdb::start(Options::default().groups(groups).alone()).await?;
+        let folder = folder::temporary()?;
+        let rdb = Rdb::start(settings::defaults().groups(groups).alone()).await?;
         let etcd = Etcd::start(folder.path()).await?;
         let echo = Echo::start(folder.path()).await?;
-        let members = Members::at(&etcd.members, etcd_leader).await?;
+        let ports =
+            if etcd_leader { vec![etcd.members.leader().await?] } else { etcd.members.ports() };
+        let members = Members::at(&ports);
         Ok(Self { rdb, etcd, echo, members, _folder: folder })
     }
 

@@ -1,5 +1,5 @@
-//! Runs etcd: five members with default flags, called through their JSON gateway, or a cluster
-//! with TLS.
+//! Runs etcd: five members with default flags, called directly or through their JSON gateway, or a
+//! cluster with TLS.
 
 use std::fs::File;
 use std::path::Path;
@@ -15,12 +15,15 @@ use tempfile::TempDir;
 use tests::authority::{Authority, Leaf, Pair};
 use tokio::time::{sleep, timeout};
 
+use crate::call::GrpcConnection;
 use crate::etcd_proxy::EtcdProxy;
+use crate::folder;
 use crate::grpc::CONNECTIONS_PER_NODE;
 use crate::https::{self, HttpsConnection};
 use crate::pool::Pool;
 use crate::ports;
 use crate::process::Process;
+use crate::relay::Relays;
 use crate::server::Server;
 
 const PACKAGE: &str = "Debian's package etcd-server";
@@ -31,10 +34,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The etcd cluster and its proxy. Dropping this stops both.
 pub(crate) struct Etcd {
     server: Server,
-    /// The members' gRPC URLs.
-    pub(crate) members: Vec<String>,
     _proxy: EtcdProxy,
-    _members: Vec<Process>,
+    pub(crate) members: PlainEtcd,
+}
+
+/// Five members with default flags, and therefore without TLS. Dropping this stops them.
+pub(crate) struct PlainEtcd {
+    first_port: u16,
+    processes: Vec<Process>,
+    _relays: Option<Relays>,
+    // Dropped last, because the members keep their files in it.
+    _folder: TempDir,
 }
 
 /// An etcd cluster with TLS to clients and mutual TLS between members, as rdb has. Dropping this
@@ -84,20 +94,31 @@ pub(crate) fn version() -> Result<String, String> {
 }
 
 /// The commands that start `count` members. Their client ports begin at `first`, and their peer
-/// ports follow.
-fn commands(folder: &Path, scheme: &str, first: u16, count: u16) -> Result<Vec<Command>, String> {
+/// ports follow. Members dial each other on the ports that begin at `dialed`.
+fn commands(
+    folder: &Path,
+    scheme: &str,
+    first: u16,
+    count: u16,
+    dialed: u16,
+) -> Result<Vec<Command>, String> {
     let client = |n: u16| format!("{scheme}://127.0.0.1:{}", first + n);
-    let peer = |n: u16| client(count + n);
+    let peer = |n: u16| format!("{scheme}://127.0.0.1:{}", dialed + n);
     let all: Vec<_> = (0..count).map(|n| format!("m{n}={}", peer(n))).collect();
     let command = |n| {
         let log = File::create(folder.join(format!("etcd-{n}.log")));
         let log = log.map_err(|error| format!("create a log file: {error}"))?;
         let mut command = Command::new("etcd");
+        for (name, _) in std::env::vars_os() {
+            if name.to_string_lossy().starts_with("ETCD_") {
+                command.env_remove(name);
+            }
+        }
         command.arg("--name").arg(format!("m{n}"));
         command.arg("--data-dir").arg(folder.join(format!("etcd-{n}")));
         command.args(["--listen-client-urls", &client(n)]);
         command.args(["--advertise-client-urls", &client(n)]);
-        command.args(["--listen-peer-urls", &peer(n)]);
+        command.args(["--listen-peer-urls", &client(count + n)]);
         command.args(["--initial-advertise-peer-urls", &peer(n)]);
         command.args(["--initial-cluster", &all.join(",")]);
         command.args(["--initial-cluster-state", "new"]);
@@ -110,13 +131,13 @@ fn commands(folder: &Path, scheme: &str, first: u16, count: u16) -> Result<Vec<C
 impl SecureEtcd {
     /// Starts `count` members, and waits until each serves a linearizable read.
     pub(crate) async fn start(count: u16) -> Result<Self, String> {
-        let folder = tempfile::Builder::new().prefix("rdb-bench-").tempdir();
-        let folder = folder.map_err(|error| format!("create a directory: {error}"))?;
+        let folder = folder::temporary()?;
         let (first, authority) = (ports::free(3 * count)?, Authority::found(folder.path(), "ca"));
         let leaf = Leaf { address: Some("127.0.0.1"), ..Leaf::node("etcd") };
         let Pair { cert, key } = authority.issue("member", &leaf);
         let (mut members, mut servers) = (Vec::new(), Vec::new());
-        for (n, mut command) in (0..).zip(commands(folder.path(), "https", first, count)?) {
+        let commands = commands(folder.path(), "https", first, count, first + count)?;
+        for (n, mut command) in (0..).zip(commands) {
             command.arg("--cert-file").arg(&cert).arg("--key-file").arg(&key);
             command.arg("--peer-cert-file").arg(&cert).arg("--peer-key-file").arg(&key);
             command.arg("--peer-trusted-ca-file").arg(&authority.ca).arg("--peer-client-cert-auth");
@@ -128,34 +149,75 @@ impl SecureEtcd {
             servers.push(Server::secure(first + n, &authority.ca, "h2")?);
         }
         let pool = Pool::to(&servers, CONNECTIONS_PER_NODE);
-        let range = wire::RangeRequest { key: "health".into(), ..Default::default() };
-        for turn in 0..count.into() {
-            let read = || pool.call::<wire::RangeResponse>(turn, "/etcdserverpb.KV/Range", &range);
-            let ready = async {
-                while read().await.is_err() {
-                    sleep(POLL_INTERVAL).await;
-                }
-            };
-            let late = "etcd did not start; the benchmark needs version 3.5.22 or later";
-            timeout(START_MAX, ready).await.map_err(|_| late)?;
-        }
+        let ready = wait_ready(&servers).await;
+        ready.map_err(|why| format!("{why}; the benchmark needs version 3.5.22 or later"))?;
         Ok(Self { pool, _members: members, _folder: folder })
     }
 }
 
+/// Waits until each server serves a linearizable read.
+async fn wait_ready(servers: &[Server]) -> Result<(), &'static str> {
+    let range = wire::RangeRequest { key: "health".into(), ..Default::default() };
+    let ready = async {
+        for connection in servers.iter().cloned().map(GrpcConnection::to) {
+            let read = || connection.call::<wire::RangeResponse>("/etcdserverpb.KV/Range", &range);
+            while read().await.is_err() {
+                sleep(POLL_INTERVAL).await;
+            }
+        }
+    };
+    timeout(START_MAX, ready).await.map_err(|_| "etcd did not start")
+}
+
+impl PlainEtcd {
+    /// Starts the members, with this round trip between them if one is given, and waits until each
+    /// serves a linearizable read.
+    pub(crate) async fn start(round_trip: Option<Duration>) -> Result<Self, String> {
+        let (folder, first_port) = (folder::temporary()?, ports::free(3 * MEMBERS)?);
+        let (peers, relayed) = (first_port + MEMBERS, first_port + 2 * MEMBERS);
+        let relays = round_trip.map(|it| Relays::start(relayed, peers, MEMBERS, it)).transpose()?;
+        let dialed = if relays.is_some() { relayed } else { peers };
+        let commands = commands(folder.path(), "http", first_port, MEMBERS, dialed)?.into_iter();
+        let processes = commands.map(|mut it| Process::start(&mut it, PACKAGE));
+        let processes = processes.collect::<Result<_, _>>()?;
+        let etcd = Self { first_port, processes, _relays: relays, _folder: folder };
+        wait_ready(&Vec::from_iter(etcd.ports().into_iter().map(Server::plain))).await?;
+        Ok(etcd)
+    }
+
+    /// The members' client ports.
+    pub(crate) fn ports(&self) -> Vec<u16> {
+        (self.first_port..self.first_port + MEMBERS).collect()
+    }
+
+    pub(crate) fn pids(&self) -> Vec<u32> {
+        self.processes.iter().map(Process::id).collect()
+    }
+
+    /// The client port of the current leader.
+    pub(crate) async fn leader(&self) -> Result<u16, String> {
+        for port in self.ports() {
+            let connection = GrpcConnection::to(Server::plain(port));
+            let path = "/etcdserverpb.Maintenance/Status";
+            let status: wire::StatusResponse =
+                connection.call(path, &wire::StatusRequest {}).await?.message;
+            if status.header.is_some_and(|header| header.member_id == status.leader) {
+                return Ok(port);
+            }
+        }
+        Err("no etcd member reports being the leader".to_owned())
+    }
+}
+
 impl Etcd {
-    /// Starts the cluster with its files in `folder`, and waits until it accepts a write.
+    /// Starts the cluster and a proxy with its files in `folder`, and waits until it accepts a
+    /// write.
     pub(crate) async fn start(folder: &Path) -> Result<Self, String> {
-        let first = ports::free(2 * MEMBERS)?;
-        let client = |n: u16| format!("http://127.0.0.1:{}", first + n);
-        let commands = commands(folder, "http", first, MEMBERS)?.into_iter();
-        let members = commands.map(|mut it| Process::start(&mut it, PACKAGE));
-        let members = members.collect::<Result<_, _>>()?;
-        let addresses: Vec<_> = (0..MEMBERS).map(|n| format!("127.0.0.1:{}", first + n)).collect();
-        let proxy = EtcdProxy::start(folder, &addresses)?;
+        let members = PlainEtcd::start(None).await?;
+        let addresses = members.ports().into_iter().map(|port| format!("127.0.0.1:{port}"));
+        let proxy = EtcdProxy::start(folder, &Vec::from_iter(addresses))?;
         let server = https::server(proxy.port, &proxy.ca)?;
-        let (bases, processes) = ((0..MEMBERS).map(client).collect(), members);
-        let etcd = Self { server, members: bases, _proxy: proxy, _members: processes };
+        let etcd = Self { server, _proxy: proxy, members };
         etcd.wait_up().await?;
         Ok(etcd)
     }

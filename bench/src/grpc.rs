@@ -9,15 +9,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use api::ShardId;
-use api::wire::etcd::{
-    PutRequest, PutResponse, RangeRequest, RangeResponse, StatusRequest, StatusResponse,
-};
+use api::wire::etcd::{PutRequest, PutResponse, RangeRequest, RangeResponse};
 use api::wire::kv;
 use bytes::Bytes;
 use client::leaders::Leaders;
 use client::stream::Stream;
 use hyper::{HeaderMap, Uri};
 use load::{Action, Connection, Operation, Target};
+use tests::Cluster;
 
 use crate::call::GrpcConnection;
 use crate::ours::COLLECTION;
@@ -71,6 +70,12 @@ pub(crate) struct ToMember(Arc<GrpcConnection>);
 pub(crate) struct ToStream(Stream);
 
 impl Nodes {
+    /// Uses all nodes of the cluster, without a token.
+    pub(crate) fn of(cluster: &Cluster) -> Result<Self, String> {
+        let bases = cluster.nodes.iter().map(|node| node.client.base().to_owned());
+        Self::at(&Vec::from_iter(bases), &cluster.ca, None)
+    }
+
     pub(crate) fn at(bases: &[String], ca: &Path, token: Option<&str>) -> Result<Self, String> {
         let node =
             |base: &String| Ok(connections(&Server::secure(port(base)?, ca, "h2")?.with(token)));
@@ -80,27 +85,11 @@ impl Nodes {
 }
 
 impl Members {
-    /// Uses all members round-robin, or only the current leader.
-    pub(crate) async fn at(bases: &[String], leader_only: bool) -> Result<Self, String> {
-        let mut all = Vec::new();
-        for base in bases {
-            let connections = connections(&Server::plain(port(base)?));
-            let connection = connections.next();
-            let path = "/etcdserverpb.Maintenance/Status";
-            let status: StatusResponse = connection.call(path, &StatusRequest {}).await?.message;
-            let leads = status.header.is_some_and(|header| header.member_id == status.leader);
-            if leads && leader_only {
-                return Ok(Self(connections));
-            }
-            all.push(connections.connections);
-        }
-        if leader_only {
-            return Err("no etcd member reports being the leader".to_owned());
-        }
-        // Interleave the connections, so that consecutive ones go to different members.
-        let turns = (0..CONNECTIONS_PER_NODE as usize)
-            .flat_map(|n| all.iter().filter_map(move |own| own.get(n)));
-        Ok(Self(Turns::of(turns.cloned().collect())))
+    /// Uses the members on these ports round-robin.
+    pub(crate) fn at(ports: &[u16]) -> Self {
+        let servers = Vec::from_iter(ports.iter().copied().map(Server::plain));
+        let turns = (0..CONNECTIONS_PER_NODE).flat_map(|_| &servers).cloned();
+        Self(Turns::of(turns.map(GrpcConnection::to).map(Arc::new).collect()))
     }
 }
 

@@ -8,10 +8,11 @@ use std::time::{Duration, Instant};
 use api::cluster::AdminOp;
 use api::limits::GROUPS_MAX;
 use clap::{Args, value_parser};
-use tests::{Cluster, NODES, Node, Options, process};
+use tests::{Cluster, Node, process};
 use tokio::time::sleep;
 
 use crate::phases::execute;
+use crate::settings;
 
 /// The number of groups in the first measurement.
 const FEW: u32 = 2;
@@ -45,7 +46,7 @@ struct Sample {
 
 impl Idle {
     pub(crate) async fn run(&self) -> Result<(), String> {
-        let options = Options::default().groups(FEW).replicas(NODES).alone();
+        let options = settings::defaults().groups(FEW).alone();
         let cluster = Cluster::start_with(options).await;
         let time = Duration::from_secs(self.seconds);
         let few = measure(&cluster, time.min(FEW_TIME_MAX)).await?;

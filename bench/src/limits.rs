@@ -7,14 +7,15 @@ use std::time::{Duration, Instant};
 
 use disk::{Environment, Options, Sync};
 
+use crate::folder;
+
 /// The approximate size of a small log entry.
 const RECORD_BYTES: usize = 512;
 const MAP_BYTES: usize = 64 << 20;
 
 /// Measures sequential synced writes per second, and returns a summary line.
 pub(crate) fn measure(time: Duration) -> Result<String, String> {
-    let folder = tempfile::Builder::new().prefix("rdb-limits-").tempdir();
-    let folder = folder.map_err(|error| format!("create a directory: {error}"))?;
+    let folder = folder::temporary()?;
     let file = synced_writes(folder.path(), time)?;
     let lmdb = commits(folder.path(), time)?;
     Ok(format!("one writer: {file:.0} fdatasync/s, {lmdb:.0} LMDB commits/s"))

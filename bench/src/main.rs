@@ -7,6 +7,9 @@
 //! * Systems: [`rdb`] (over HTTPS: [`ours`]), [`etcd`] behind [`etcd_proxy`], and [`echo`].
 //! * [`cell`] is one workload, [`row`] its result, and [`chart`] draws the results.
 //! * [`limits`] measures the disk.
+//! * [`latency`] puts a [`relay`] between the members, and [`memory`] compares their memory.
+//! * [`capacity`] projects how capacity grows with the nodes.
+//! * Nodes have the default [`settings`]. A [`launcher`] changes their ports or their machines.
 //! * [`against`] compares two clusters of rdb that differ in build, size or age.
 //! * [`alone`] measures one cluster as it grows; [`speed`] tracks the machine meanwhile.
 //! * [`heal`] measures how soon a wiped node is back and [`grow`] how fast shards move; [`phases`]
@@ -26,6 +29,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 mod against;
 mod alone;
 mod call;
+mod capacity;
 mod cell;
 mod chart;
 mod echo;
@@ -33,21 +37,27 @@ mod etcd;
 mod etcd_api;
 mod etcd_proxy;
 mod fill;
+mod folder;
 mod grow;
 mod grpc;
 mod heal;
 mod https;
 mod idle;
+mod latency;
+mod launcher;
 mod limits;
+mod memory;
 mod ours;
 mod phases;
 mod pool;
 mod ports;
 mod process;
 mod rdb;
+mod relay;
 mod row;
 mod scale;
 mod server;
+mod settings;
 mod speed;
 mod table;
 mod trio;
@@ -67,8 +77,29 @@ use crate::against::Against;
 use crate::cell::{Cell, Rig, Scope};
 use crate::row::Row;
 
+const EXAMPLES: &str = "\
+Examples:
+  bench compare --quick
+  bench compare --only https,grpc --clients 1,64,256 --chart docs/speed.svg
+  bench latency --round-trips 30
+  bench memory --seconds 30
+  bench scale-out --nodes 3,9
+  bench against /path/to/rdb --only https,grpc --clients 64,256 --rounds 20 --seconds 2
+  bench against --other-set runtime.workers=1 --only grpc/get
+  bench alone --keys 1000,1000000 --value-bytes 100,10000
+  bench heal --keys 10000 --seconds 2
+  bench grow --rounds 3 --kill
+  bench grow --keys 10000 --shard-bytes 200000000
+  bench idle --groups 16 --seconds 30
+  bench scale watchers
+  bench etcd compare --clients 64,256
+
+The benchmarks run the rdb in this program's folder, and etcd and haproxy from PATH.
+`bench COMMAND --help` lists the options of a command.";
+
 /// Compare rdb with etcd and with the machine's limits.
 #[derive(Debug, Parser)]
+#[command(after_help = EXAMPLES)]
 struct Cli {
     #[command(subcommand)]
     benchmark: Benchmark,
@@ -78,19 +109,21 @@ struct Cli {
 enum Benchmark {
     /// Start rdb, etcd and an echo server, measure them in turn, and print the ratios.
     Compare(Compare),
-    /// Compare two rdb clusters that differ in build, rows, groups, age or auth.
+    /// Compare the latency of rdb and etcd with given round trips between their members.
+    Latency(latency::Latency),
+    /// Compare the memory of rdb and etcd: empty, filled, and after overwrites.
+    Memory(memory::Memory),
+    /// Measure the busiest node's cost per request as nodes are added, and project the capacity.
+    ScaleOut(capacity::Capacity),
+    /// Compare two rdb clusters that differ in build, settings, rows, groups, age or auth.
     Against(Against),
     /// Measure one rdb cluster with more rows, other value sizes, a long run or a node failure.
     Alone(alone::Alone),
     /// Wipe a node under load, and measure its recovery and the effect on clients.
-    #[command(after_help = "Examples:\n  bench heal\n  bench heal --keys 10000 --seconds 2")]
     Heal(phases::Setup),
     /// Add a group under load, and measure how fast shards move and how long calls wait.
-    #[command(after_help = "Examples:\n  bench grow --rounds 3\n  bench grow --kill\n  \
-                            bench grow --keys 10000 --shard-bytes 200000000")]
     Grow(grow::Grow),
     /// Add groups without load, and measure what each costs a node.
-    #[command(after_help = "Examples:\n  bench idle\n  bench idle --groups 16 --seconds 30")]
     Idle(idle::Idle),
     /// Measure watchers, leases, expiry or history, at a tenth of the size and at the full size.
     #[command(subcommand)]
@@ -144,6 +177,9 @@ fn main() -> ExitCode {
     program::run_on(&runtime, "bench", async {
         match benchmark {
             Benchmark::Compare(compare) => compare.run().await,
+            Benchmark::Latency(latency) => Box::pin(latency.run()).await,
+            Benchmark::Memory(memory) => Box::pin(memory.run()).await,
+            Benchmark::ScaleOut(capacity) => Box::pin(capacity.run()).await,
             Benchmark::Against(against) => against.run().await,
             Benchmark::Alone(alone) => alone.run().await,
             Benchmark::Heal(setup) => heal::run(&setup).await,
@@ -159,7 +195,7 @@ fn main() -> ExitCode {
 
 impl Compare {
     async fn run(&self) -> Result<(), String> {
-        let cells = Cell::chosen(&self.scope.only, self.quick)?;
+        let cells = Cell::chosen(&self.scope, self.quick)?;
         let Scope { groups, keys, value_bytes, .. } = self.scope;
         let keys = if self.quick { keys.min(1_000) } else { keys };
         let (rounds, seconds) = if self.quick { (1, 1) } else { (self.rounds, self.seconds) };

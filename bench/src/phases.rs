@@ -8,13 +8,14 @@ use std::time::Duration;
 use api::cluster::{self, AdminOp, Overview};
 use clap::Args;
 use load::{Action, Connection, Mix, Pace, Plan, RunResult, Spread, Target, Watch, Workload};
-use tests::{Cluster, NODES, Options};
+use tests::Cluster;
 use tokio::time::{sleep, timeout};
 
 use crate::fill::fill;
 use crate::grpc::Streams;
 use crate::rdb::FILLERS;
 use crate::row::share;
+use crate::settings;
 
 /// A phase that takes longer than this counts as stuck.
 const PHASE_MAX: Duration = Duration::from_secs(1800);
@@ -43,7 +44,7 @@ pub(crate) struct Setup {
 impl Setup {
     /// Starts and fills a cluster. Returns it with the URLs of its nodes.
     pub(crate) async fn start(&self) -> Result<(Cluster, Vec<String>), String> {
-        let options = Options::default().groups(self.groups).replicas(NODES).alone();
+        let options = settings::defaults().groups(self.groups).alone();
         let cluster = Cluster::start_with(options).await;
         let bases: Vec<_> = cluster.clients().iter().map(|it| it.base().to_owned()).collect();
         fill(&Streams::at(&bases, &cluster.ca, None)?, 0..self.keys, self.value_bytes, FILLERS)

@@ -12,6 +12,10 @@ impl Process {
         let program = command.get_program().display();
         child.map(Self).map_err(|error| format!("start {program}: {error}; it is in {from}"))
     }
+
+    pub(crate) fn id(&self) -> u32 {
+        self.0.id()
+    }
 }
 
 impl Drop for Process {

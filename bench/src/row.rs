@@ -146,6 +146,10 @@ pub(crate) fn median(mut values: Vec<f64>) -> f64 {
     if values.is_empty() { 0.0 } else { f64::midpoint(middle(1), middle(0)) }
 }
 
+pub(crate) fn geometric_mean(values: &[f64]) -> f64 {
+    values.iter().product::<f64>().powf(1.0 / values.len() as f64)
+}
+
 /// Returns `ours / theirs`, or 0 if `theirs` is not positive.
 pub(crate) fn share(ours: f64, theirs: f64) -> f64 {
     if theirs > 0.0 { ours / theirs } else { 0.0 }
@@ -173,6 +177,11 @@ mod tests {
         assert_eq!((row.ours_per_s, row.etcd_per_s, row.ratio), (20.0, 10.0, 2.0));
         assert_eq!((row.echo_share, row.p99_ratio, row.errors, row.rounds), (0.5, 0.25, 3, 3));
         assert!(Row::table(&[row]).contains("https  put       64"));
+    }
+
+    #[test]
+    fn opposite_ratios_cancel_in_a_geometric_mean() {
+        assert!((geometric_mean(&[0.5, 2.0, 8.0]) - 2.0).abs() < 1e-9);
     }
 
     #[test]

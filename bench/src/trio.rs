@@ -6,12 +6,13 @@ use std::time::{Duration, Instant};
 
 use api::wire::kv;
 use load::RunResult;
-use tests::{Cluster, Options, process};
+use tests::{Cluster, process};
 use tokio::time::timeout;
 
 use crate::grpc::{CONNECTIONS_PER_NODE, Nodes, port};
 use crate::pool::Pool;
 use crate::server::Server;
+use crate::settings;
 
 /// The number of nodes, and of etcd members beside them.
 pub(crate) const NODES: u16 = 3;
@@ -46,7 +47,7 @@ pub(crate) struct Memory {
 impl Trio {
     /// Starts the nodes with default settings.
     pub(crate) async fn start() -> Result<Self, String> {
-        let cluster = Cluster::start_with(Options::default().nodes(NODES.into())).await;
+        let cluster = Cluster::start_with(settings::defaults().nodes(NODES.into())).await;
         let server =
             |node: &tests::Node| Server::secure(port(node.client.base())?, &cluster.ca, "h2");
         let servers = cluster.nodes.iter().map(server).collect::<Result<Vec<_>, _>>()?;
@@ -57,8 +58,7 @@ impl Trio {
 
     /// The nodes as a target for plain puts and gets.
     pub(crate) fn nodes(&self) -> Result<Nodes, String> {
-        let bases = self.cluster.nodes.iter().map(|node| node.client.base().to_owned());
-        Nodes::at(&Vec::from_iter(bases), &self.cluster.ca, None)
+        Nodes::of(&self.cluster)
     }
 
     /// Creates an ordered collection, with the default history limit unless one is given.

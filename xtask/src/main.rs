@@ -50,6 +50,12 @@ const USAGE: &str = "usage: cargo xtask <command>
          run simulations, chaos and crashes N times with new seeds (default: 20)
   bench compare [--quick] [--only PATH/OP,...] [--json FILE] [--chart FILE.svg]
          measure rdb, etcd (five members each) and the machine's limits in one run
+  bench latency [--round-trips MS,...]
+         compare the latency of rdb and etcd with distant members
+  bench memory [--keys N]
+         compare the memory of rdb and etcd
+  bench scale-out [--nodes N,...]
+         project how capacity grows with the number of nodes
   bench against [OTHER] [--other-groups N] [--other-keys N] [--other-age S,...] [--only PATH/OP,...]
          compare this rdb with another build, size or age, in alternating runs
   bench heal [--keys N]

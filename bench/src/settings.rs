@@ -1,0 +1,20 @@
+//! The settings with which the benchmarks start rdb.
+
+use std::thread::available_parallelism;
+
+use tests::Options;
+
+/// The default of `runtime.workers` is one for each core, up to this number.
+const WORKERS_MAX: usize = 4;
+
+/// The default of `cluster.replicas`.
+const REPLICAS: usize = 5;
+
+/// Returns options under which every node has the default settings of `rdb node`.
+///
+/// `rdb dev` would divide the cores among the nodes, and the test harness would take the number of
+/// replicas from the environment.
+pub(crate) fn defaults() -> Options {
+    let workers = available_parallelism().map_or(1, usize::from).min(WORKERS_MAX);
+    Options::default().replicas(REPLICAS).set("runtime.workers", &workers.to_string())
+}
