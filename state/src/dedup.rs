@@ -7,8 +7,8 @@
 //! # Layout
 //!
 //! There is one [`row`] per entry and request class, so that a batch of commands costs one write.
-//! The rows of a class are in log order, oldest first. An in-memory map points from each id to the
-//! location of its item, and the item itself is read from the row.
+//! The rows of a class are in log order, oldest first. An in-memory [`index`] points from each id to
+//! the address of its item, and the item itself is read from the row.
 //!
 //! # Invariants
 //!
@@ -39,9 +39,10 @@
 //! above [`REPLAY_RESULT_BYTES_MAX`](api::limits::REPLAY_RESULT_BYTES_MAX) are not stored.
 
 mod export;
+mod index;
 mod row;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::path::Path;
 use std::time::Duration;
 
@@ -55,6 +56,7 @@ use disk::Fault;
 use disk::fault::OrFault;
 use heed::{RoTxn, RwTxn};
 
+use self::index::{Address, Index};
 use self::row::{Item, Pending, item_at, row_key};
 pub(crate) use self::row::{RowReader, parse_key};
 use crate::seal;
@@ -86,6 +88,10 @@ pub(crate) struct Dedup {
     client: Class,
     pub(crate) bounds: Bounds,
     now_ms: u64,
+    /// The last id that [`Self::check`] let run, until its outcome is recorded.
+    admitted: Option<RequestId>,
+    /// The size of the rows that were written since the store last reset this.
+    pub(crate) written_bytes: usize,
 }
 
 /// The dedup items of one request class.
@@ -97,14 +103,10 @@ struct Class {
     floor_ms: Option<u64>,
     /// All rows, oldest first.
     rows: VecDeque<RowMark>,
-    /// The number of the oldest row. Rows are numbered consecutively, with wraparound.
-    first_row: u32,
-    /// The location of each id's newest item. This is a hash map, because a lookup among half a
-    /// million random ids costs several times as much in a tree. It is never iterated.
-    places: HashMap<RequestId, ItemAddress>,
-    /// An id's older items, oldest first. Moves bring these: groups do not know each other's ids.
-    older: HashMap<RequestId, Vec<ItemAddress>>,
-    /// The number of items in `places` and `older`.
+    /// The address after the last row. The item limit keeps all rows within 2 GiB of it.
+    end: Address,
+    index: Index,
+    /// The number of items in `index`.
     items: u64,
     /// How many of the stored items were imported by moves.
     imported: u64,
@@ -112,23 +114,25 @@ struct Class {
     pending: Pending,
 }
 
-/// A dedup row's key and item count.
+/// A dedup row's key, its item count, and the address of its first item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct RowMark {
     time_ms: u64,
     index: u64,
     items: u32,
+    start: Address,
 }
 
-/// The location of an item: its row, and its byte offset from the row's first item.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct ItemAddress {
-    row: u32,
-    offset: u32,
+/// What a class knows about a request.
+enum Recalled {
+    Nothing,
+    /// The id has items, but all of them with a different fingerprint.
+    Reused,
+    Ran(Address, Outcome),
 }
 
 /// Caches the row whose seal was checked last: one row may hold thousands of imported requests.
-type Opened<'t> = Option<(RequestClass, u32, &'t [u8])>;
+type Opened<'t> = Option<(RequestClass, Address, &'t [u8])>;
 
 impl Dedup {
     /// Reads all rows and builds the map.
@@ -138,6 +142,8 @@ impl Dedup {
             client: Class::load(RequestClass::Client, tables, txn)?,
             bounds: Bounds::FORMAT,
             now_ms: 0,
+            admitted: None,
+            written_bytes: 0,
         })
     }
 
@@ -163,7 +169,7 @@ impl Dedup {
     /// then record its outcome. A retry gets its first outcome even if its collection is now
     /// `dropping`.
     pub(crate) fn check(
-        &self,
+        &mut self,
         tables: &Tables,
         txn: &RoTxn<'_>,
         header: &Header,
@@ -174,10 +180,10 @@ impl Dedup {
             RequestClass::Client => &self.client,
         };
         let (issued, now_ms) = (header.issued_at_ms, self.now_ms);
-        let rejection = if class.places.contains_key(&header.id) {
-            if let Some((_, outcome)) = class.recall(header, tables, txn, &mut None)? {
-                return Ok(Some(CommandResult::Executed { outcome, replay: true }));
-            }
+        let recalled = class.recall(header, tables, txn, &mut None)?;
+        let rejection = if let Recalled::Ran(_, outcome) = recalled {
+            return Ok(Some(CommandResult::Executed { outcome, replay: true }));
+        } else if matches!(recalled, Recalled::Reused) {
             ApplyError::IdReused
         } else if dropping {
             ApplyError::Dropping
@@ -187,6 +193,7 @@ impl Dedup {
         } else if issued > now_ms.saturating_add(class.skew_ms) {
             ApplyError::FromFuture { group_time_ms: now_ms }
         } else {
+            self.admitted = Some(header.id);
             return Ok(None);
         };
         Ok(Some(CommandResult::Rejected(rejection)))
@@ -194,8 +201,8 @@ impl Dedup {
 
     /// Records the outcome of a command that passed [`Self::check`], and returns its result.
     pub(crate) fn record(&mut self, header: &Header, outcome: Outcome) -> CommandResult {
-        let is_first = self.class_mut(header.class).push(header, &outcome);
-        assert!(is_first, "D1: request {} ran twice", header.id);
+        assert!(self.admitted.take() == Some(header.id), "D1: {} ran unchecked", header.id);
+        self.class_mut(header.class).push(header, &outcome);
         CommandResult::Executed { outcome, replay: false }
     }
 
@@ -211,9 +218,8 @@ impl Dedup {
         for (header, outcome) in requests {
             let (now_ms, class) = (self.now_ms, self.class_mut(header.class));
             let known = class.recall(header, tables, txn, &mut opened)?;
-            let is_known = known.is_some_and(|(place, known)| {
-                known == *outcome && class.mark(place).is_none_or(|row| class.keeps(row, now_ms))
-            });
+            let is_known = matches!(known, Recalled::Ran(place, known) if known == *outcome
+                && class.mark(place).is_none_or(|row| class.keeps(row, now_ms)));
             if !is_known {
                 class.pending.imported = true;
                 class.push(header, outcome);
@@ -248,8 +254,9 @@ impl Dedup {
     /// Ends the entry: writes its rows, and evicts the oldest if there are too many items.
     pub(crate) fn finish(&mut self, tables: &Tables, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
         for class in [&mut self.internal, &mut self.client] {
-            class.flush(tables, txn)?;
+            self.written_bytes += class.flush(tables, txn)?;
             class.evict(self.bounds.items_max, tables, txn)?;
+            class.index.shrink();
         }
         Ok(())
     }
@@ -273,9 +280,9 @@ impl Class {
             skew_ms: millis(skew),
             floor_ms: read_number(tables, txn, floor_key(class))?,
             rows: VecDeque::new(),
-            first_row: 0,
-            places: HashMap::new(),
-            older: HashMap::new(),
+            // Close to the wraparound, so that it is not a rare event.
+            end: Address::MAX - 1_000,
+            index: Index::default(),
             items: 0,
             imported: 0,
             pending: Pending::default(),
@@ -294,40 +301,32 @@ impl Class {
         let malformed = |error: Malformed| malformed(key, &error, path);
         let (time_ms, index) = parse_key(key).map_err(malformed)?;
         let body = seal::open(key, value).ok_or_else(|| seal::broken(key, path))?;
-        let number = self.next_row();
         let mut items = 0;
         let mut row = RowReader::new(body).map_err(malformed)?;
         while let Some((offset, item)) = row.next().map_err(malformed)? {
             items += 1;
-            self.insert(item.id, ItemAddress { row: number, offset });
+            self.insert(&item.id, offset);
         }
         self.imported += if row.imported { items.into() } else { 0 };
-        self.rows.push_back(RowMark { time_ms, index, items });
+        self.push_row((time_ms, index), items, body.len());
         Ok(())
     }
 
-    /// Adds an item to the current entry. Returns whether it is the only item with its id.
-    fn push(&mut self, header: &Header, outcome: &Outcome) -> bool {
+    /// Adds an item to the current entry.
+    fn push(&mut self, header: &Header, outcome: &Outcome) {
         let offset = self.pending.push(header, outcome);
-        self.insert(header.id, ItemAddress { row: self.next_row(), offset })
+        self.insert(&header.id, offset);
     }
 
-    fn insert(&mut self, id: RequestId, place: ItemAddress) -> bool {
+    /// Indexes an item of the row that will be added next.
+    fn insert(&mut self, id: &RequestId, offset: u32) {
         self.items += 1;
-        let Some(before) = self.places.insert(id, place) else { return true };
-        self.older.entry(id).or_default().push(before);
-        false
+        self.index.insert(id, self.end.wrapping_add(offset));
     }
 
-    /// Removes the oldest item of `id` from the maps.
-    fn remove(&mut self, id: &RequestId) -> Option<ItemAddress> {
-        self.items -= 1;
-        let Some(older) = self.older.get_mut(id) else { return self.places.remove(id) };
-        let oldest = older.remove(0);
-        if older.is_empty() {
-            self.older.remove(id);
-        }
-        Some(oldest)
+    fn push_row(&mut self, (time_ms, index): (u64, u64), items: u32, bytes: usize) {
+        self.rows.push_back(RowMark { time_ms, index, items, start: self.end });
+        self.end = self.end.wrapping_add(u32::try_from(bytes).expect("a row fits 4 GiB"));
     }
 
     /// Finds the newest item with the header's id and fingerprint.
@@ -337,56 +336,55 @@ impl Class {
         tables: &Tables,
         txn: &'t RoTxn<'_>,
         opened: &mut Opened<'t>,
-    ) -> Result<Option<(ItemAddress, Outcome)>, Fault> {
-        let older = self.older.get(&header.id).into_iter().flatten();
-        for place in older.chain(self.places.get(&header.id)).rev() {
-            let item = self.item(*place, tables, txn, opened)?;
-            if item.id != header.id {
+    ) -> Result<Recalled, Fault> {
+        let mut recalled = Recalled::Nothing;
+        for place in self.index.candidates(&header.id) {
+            let item = self.item(place, tables, txn, opened)?;
+            if self.index.hash(&item.id) != self.index.hash(&header.id) {
                 let what = format!("dedup item of request {} has a different id", header.id);
                 return Err(Fault::corrupt("look up request", tables.path(), what));
             }
-            if item.fingerprint == header.fingerprint {
-                return Ok(Some((*place, item.outcome)));
+            if item.id == header.id && item.fingerprint == header.fingerprint {
+                return Ok(Recalled::Ran(place, item.outcome));
+            } else if item.id == header.id {
+                recalled = Recalled::Reused;
             }
         }
-        Ok(None)
+        Ok(recalled)
     }
 
     /// Returns an item's row, or `None` if the item belongs to the current entry.
-    fn mark(&self, place: ItemAddress) -> Option<&RowMark> {
-        self.rows.get(place.row.wrapping_sub(self.first_row) as usize)
+    fn mark(&self, place: Address) -> Option<&RowMark> {
+        let first = self.rows.front()?.start;
+        let is_reached = |start: Address| start.wrapping_sub(first) <= place.wrapping_sub(first);
+        let reached = self.rows.partition_point(|row| is_reached(row.start));
+        self.rows.get(reached - 1).filter(|_| !is_reached(self.end))
     }
 
     fn keeps(&self, row: &RowMark, now_ms: u64) -> bool {
         now_ms <= row.time_ms.saturating_add(self.ttl_ms).saturating_add(self.skew_ms)
     }
 
-    /// Returns the number that the next row will get.
-    fn next_row(&self) -> u32 {
-        let rows = u32::try_from(self.rows.len()).expect("the item limit bounds the row count");
-        self.first_row.wrapping_add(rows)
-    }
-
     fn item<'t>(
         &self,
-        place: ItemAddress,
+        place: Address,
         tables: &Tables,
         txn: &'t RoTxn<'_>,
         opened: &mut Opened<'t>,
     ) -> Result<Item, Fault> {
         let Some(mark) = self.mark(place) else {
-            assert!(place.row == self.next_row(), "an item is in a row or in the open entry");
-            let item = self.pending.item(place.offset);
+            let item = self.pending.item(place.wrapping_sub(self.end));
             return item.map_err(|error| malformed(b"open entry", &error, tables.path()));
         };
         let key = row_key(self.class, mark.time_ms, mark.index);
         let body = match *opened {
-            Some((class, row, body)) if (class, row) == (self.class, place.row) => Some(body),
+            Some((class, row, body)) if (class, row) == (self.class, mark.start) => Some(body),
             _ => seal::read(tables.dedup, txn, &key, tables.path())?,
         };
         let body = body.ok_or_else(|| missing(&key, tables.path()))?;
-        *opened = Some((self.class, place.row, body));
-        item_at(body, place.offset).map_err(|error| malformed(&key, &error, tables.path()))
+        *opened = Some((self.class, mark.start, body));
+        item_at(body, place.wrapping_sub(mark.start))
+            .map_err(|error| malformed(&key, &error, tables.path()))
     }
 
     fn expire(
@@ -431,25 +429,25 @@ impl Class {
         let mut row =
             RowReader::new(body.ok_or_else(|| missing(&key, tables.path()))?).map_err(malformed)?;
         let latest_issued_ms = row.latest_issued_ms;
-        let mut forgotten = 0;
+        let mut forgotten = 0_u32;
         while let Some((offset, item)) = row.next().map_err(malformed)? {
             forgotten += 1;
-            let place = self.remove(&item.id);
-            let expected = ItemAddress { row: self.first_row, offset };
+            let (place, expected) = (self.index.remove(&item.id), mark.start.wrapping_add(offset));
             assert!(place == Some(expected), "D1: item of {} is at {place:?}", item.id);
         }
         assert!(forgotten == mark.items, "a row of {} items held {forgotten}", mark.items);
         self.imported -= if row.imported { forgotten.into() } else { 0 };
-        self.first_row = self.first_row.wrapping_add(1);
+        self.items -= u64::from(forgotten);
         let deleted = tables.dedup.delete(txn, &key).or_fault("delete dedup row", tables.path())?;
         assert!(deleted, "a dedup row that was just read must exist");
         Ok(latest_issued_ms)
     }
 
-    fn flush(&mut self, tables: &Tables, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
+    /// Writes the current entry's row, and returns its size.
+    fn flush(&mut self, tables: &Tables, txn: &mut RwTxn<'_>) -> Result<usize, Fault> {
         let pending = std::mem::take(&mut self.pending);
         if pending.count == 0 {
-            return Ok(());
+            return Ok(0);
         }
         let (time_ms, index) = pending.mark.expect("items are recorded inside an entry");
         if let Some(last) = self.rows.back() {
@@ -460,8 +458,8 @@ impl Class {
         let value = seal::seal(&key, pending.body());
         tables.dedup.put(txn, &key, &value).or_fault("write dedup row", tables.path())?;
         self.imported += if pending.imported { pending.count.into() } else { 0 };
-        self.rows.push_back(RowMark { time_ms, index, items: pending.count });
-        Ok(())
+        self.push_row((time_ms, index), pending.count, value.len());
+        Ok(value.len())
     }
 }
 
