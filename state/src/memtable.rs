@@ -19,28 +19,28 @@
 //!
 //! # Limits
 //!
-//! Merging starts at no more than [`RECENT_PAGES_MAX`](writer::RECENT_PAGES_MAX) pages of records.
+//! Merging starts at no more than [`RECENT_PAGES_MAX`](writer::RECENT_PAGES_MAX) pages of records,
+//! and earlier if the map exceeds its [`Limits`](crate::row_table::Limits).
 //! A row above [`BUFFERED_BYTES_MAX`] is not buffered, because it fills its own pages anyway.
 
+mod map;
 mod record;
 #[cfg(test)]
 mod tests;
 mod writer;
 
 use std::iter::Peekable;
-use std::sync::Arc;
 
 use disk::Fault;
 use disk::fault::OrFault;
 use heed::types::Bytes;
 use heed::{MdbError, RoRange, RoTxn};
-use imbl::OrdMap;
-use imbl::ordmap::RangedIter;
-use imbl::shared_ptr::DefaultSharedPtr;
 
 use crate::key::KeyBounds;
 use crate::seal;
 use crate::tables::{Table, Tables};
+pub(crate) use map::RowKey;
+use map::{Entries, Map};
 use record::Band;
 use writer::Writer;
 pub(crate) use writer::is_long;
@@ -48,14 +48,19 @@ pub(crate) use writer::is_long;
 /// The longest stored row that is buffered. LMDB puts two of these on a page.
 const BUFFERED_BYTES_MAX: usize = 1 << 10;
 
-/// A row's key in `rows`.
-type RowKey = Arc<[u8]>;
+/// Where a lookup found a row. A change of that row takes this instead of searching again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Place {
+    /// The row is in `rows`.
+    Placed,
+    /// The row is in the record with this number.
+    Buffered(u64),
+}
 
 /// The buffered rows, as of one transaction.
 #[derive(Default)]
 pub(crate) struct Memtable {
-    /// The number of each buffered row's last record.
-    buffered: OrdMap<RowKey, u64>,
+    buffered: Map,
     writer: Writer,
 }
 
@@ -71,8 +76,8 @@ impl Memtable {
             let here = record.filter(|(row_key, _)| Band::of(row_key) == band);
             match here.ok_or_else(broken)? {
                 (row_key, []) => memtable.buffered.remove(row_key),
-                (row_key, _) => memtable.buffered.insert(row_key.into(), number),
-            };
+                (row_key, _) => memtable.buffered.insert(row_key, number),
+            }
             memtable.writer.register(band, number);
         }
         Ok(memtable)
@@ -83,17 +88,17 @@ impl Memtable {
         Self { buffered: self.buffered.clone(), writer: Writer::default() }
     }
 
-    /// Returns the stored row under `row_key`, from `recent` or `rows` (K6).
+    /// Returns the stored row under `row_key`, from `recent` or `rows` (K6), and its place.
     pub(crate) fn get<'t>(
         &self,
         tables: &Tables,
         txn: &'t RoTxn<'_>,
         row_key: &[u8],
-    ) -> heed::Result<Option<&'t [u8]>> {
-        match self.buffered.get(row_key) {
-            Some(number) => recorded(tables.recent, txn, (row_key, *number)).map(Some),
-            None => tables.rows.get(txn, row_key),
-        }
+    ) -> heed::Result<Option<(&'t [u8], Place)>> {
+        let Some(number) = self.buffered.get(row_key) else {
+            return Ok(tables.rows.get(txn, row_key)?.map(|row| (row, Place::Placed)));
+        };
+        Ok(Some((recorded(tables.recent, txn, (row_key, number))?, Place::Buffered(number))))
     }
 
     /// Iterates in order over the stored rows with keys in `bounds`, from `recent` and `rows` (K6).
@@ -105,7 +110,7 @@ impl Memtable {
     ) -> heed::Result<Rows<'t>> {
         Ok(Rows {
             placed: tables.rows.range(txn, bounds)?.peekable(),
-            buffered: self.buffered.range::<_, [u8]>(*bounds).peekable(),
+            buffered: self.buffered.range(*bounds).peekable(),
             recent: tables.recent,
             txn,
         })
@@ -127,7 +132,7 @@ fn recorded<'t>(
 /// A merging iterator over `recent` and `rows`, in key order.
 pub(crate) struct Rows<'t> {
     placed: Peekable<RoRange<'t, Bytes, Bytes>>,
-    buffered: Peekable<RangedIter<'t, RowKey, u64, DefaultSharedPtr>>,
+    buffered: Peekable<Entries<'t>>,
     recent: Table,
     txn: &'t RoTxn<'t>,
 }

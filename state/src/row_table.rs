@@ -16,6 +16,7 @@
 
 mod bulk;
 mod cache;
+pub(crate) mod limits;
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -33,13 +34,14 @@ use crate::data::indexed::Indexed;
 use crate::data::moves::ChangeRecorder;
 use crate::data::shards::Shard;
 use crate::key::{self, KeyBounds, Partition};
-use crate::memtable::{self, Memtable};
+use crate::memtable::{self, Memtable, Place};
 use crate::row::{self, Row};
 use crate::summary::Summary;
 use crate::tables::Tables;
 use cache::Cache;
 
-pub(crate) use memtable::Rows;
+pub(crate) use limits::Limits;
+pub(crate) use memtable::{RowKey, Rows};
 
 /// The rows of a group as of one transaction, and the records that describe them.
 pub(crate) struct RowTable {
@@ -53,6 +55,9 @@ pub(crate) struct RowTable {
     pub(crate) recorder: Option<ChangeRecorder>,
     /// The work that history and transactions have caused since the last commit, in bytes.
     pub(crate) work: u64,
+    pub(crate) limits: Limits,
+    /// The number of index entries that were written or removed since the last commit.
+    index_changes: usize,
     memtable: Memtable,
 }
 
@@ -76,6 +81,7 @@ pub(crate) struct Old {
     pub(crate) counted_bytes: u64,
     check: u128,
     is_long: bool,
+    place: Place,
     /// The key of the row's index entry.
     entry_key: Option<Vec<u8>>,
 }
@@ -86,13 +92,14 @@ impl Target<'_> {
         self.indexed.then(|| index::entry(self.shard, self.collection, self.user_key, value))
     }
 
-    fn old(&self, row: &Row<'_>) -> Old {
+    fn old(&self, (row, place): &(Row<'_>, Place)) -> Old {
         Old {
             version: row.version,
             attributes: row.attributes,
             check: row.check,
             counted_bytes: row.counted_bytes(self.user_key),
             is_long: memtable::is_long(row),
+            place: *place,
             entry_key: self.entry(row.value).map(|entry| entry.key),
         }
     }
@@ -123,6 +130,8 @@ impl RowTable {
             summary,
             recorder: None,
             work: 0,
+            limits: Limits::default(),
+            index_changes: 0,
             memtable,
         }
     }
@@ -138,12 +147,20 @@ impl RowTable {
         txn: &'t RoTxn<'_>,
         row_key: &[u8],
     ) -> Result<Option<Row<'t>>, Fault> {
+        Ok(self.locate(txn, row_key)?.map(|(row, _)| row))
+    }
+
+    fn locate<'t>(
+        &self,
+        txn: &'t RoTxn<'_>,
+        row_key: &[u8],
+    ) -> Result<Option<(Row<'t>, Place)>, Fault> {
         let path = self.tables.path();
-        let stored = self.stored(txn, row_key).or_fault("read row", path)?;
-        let Some(stored) = stored else { return Ok(None) };
+        let found = self.memtable.get(&self.tables, txn, row_key).or_fault("read row", path)?;
+        let Some((stored, place)) = found else { return Ok(None) };
         let (_, collection, user_key) = self.split(row_key)?;
         let row = Row::open(collection, user_key, stored);
-        row.map(Some).map_err(|what| row::broken(row_key, what, path))
+        Ok(Some((row.map_err(|what| row::broken(row_key, what, path))?, place)))
     }
 
     /// Reads the encoded row under `row_key`, without verifying it.
@@ -152,7 +169,7 @@ impl RowTable {
         txn: &'t RoTxn<'_>,
         row_key: &[u8],
     ) -> heed::Result<Option<&'t [u8]>> {
-        self.memtable.get(&self.tables, txn, row_key)
+        Ok(self.memtable.get(&self.tables, txn, row_key)?.map(|(stored, _)| stored))
     }
 
     /// Iterates in order over the keys in `bounds` and their encoded rows, without verifying them.
@@ -199,9 +216,9 @@ impl RowTable {
     ) -> Result<(Option<Old>, T), Fault> {
         // LMDB rejects a lookup of a key that is too long to store.
         let fits = row_key.len() <= key::LMDB_KEY_BYTES_MAX;
-        let present = if fits { self.get(txn, row_key)? } else { None };
+        let present = if fits { self.locate(txn, row_key)? } else { None };
         let old = present.map(|row| self.target(txn, row_key).map(|target| target.old(&row)));
-        Ok((old.transpose()?, inspect(present.as_ref())))
+        Ok((old.transpose()?, inspect(present.as_ref().map(|(row, _)| row))))
     }
 
     /// Writes or removes the row that [`Self::find`] has just looked up.
@@ -217,7 +234,21 @@ impl RowTable {
             recorder.record(&self.tables, txn, version.unwrap_or(0), row_key)?;
         }
         let target = self.target(txn, row_key)?;
-        self.replace(txn, &target, old, new)
+        let in_order = self.is_appended(&target);
+        self.replace(txn, &Target { in_order, ..target }, old, new)
+    }
+
+    /// Whether the row is likely to share its page with other changes of the transaction. The
+    /// change log and the expiry index grow at their ends, one end for each shard.
+    fn is_appended(&self, target: &Target<'_>) -> bool {
+        let metadata = || self.summary.metadata((target.shard, target.collection.base()));
+        match target.collection.kind() {
+            Some(RowKind::Change | RowKind::Metadata) => {
+                self.memtable.is_busy() || metadata().is_some_and(|it| it.ordered)
+            }
+            Some(RowKind::Expiry) => self.memtable.is_busy(),
+            _ => false,
+        }
     }
 
     /// Advances a shard's sequence by one, or to `at_least` if that is higher, and returns it.
@@ -248,11 +279,25 @@ impl RowTable {
     }
 
     /// Adds an existing row to the value index.
-    pub(crate) fn index(&self, txn: &mut RwTxn<'_>, row_key: &[u8]) -> Result<(), Fault> {
+    pub(crate) fn index(&mut self, txn: &mut RwTxn<'_>, row_key: &[u8]) -> Result<(), Fault> {
         let (shard, collection, user_key) = self.split(row_key)?;
         let row = self.get(txn, row_key)?.expect("the row was found in this transaction");
         let entry = index::entry(shard, collection, user_key, row.value);
+        self.index_changes += 1;
         index::insert(&self.tables, txn, &entry)
+    }
+
+    /// Whether the open transaction has reached its memory limit, and must be committed. It has
+    /// written `other_bytes` to other tables.
+    pub(crate) fn is_full(&self, txn: &RoTxn<'_>, other_bytes: usize) -> Result<bool, Fault> {
+        let dirty = [
+            Ok(other_bytes),
+            self.memtable.dirty_bytes(&self.tables, txn),
+            limits::dirty_bytes(self.tables.values, txn, self.index_changes),
+            limits::dirty_bytes(self.tables.counts, txn, self.counts.used()),
+        ];
+        let bytes: heed::Result<usize> = dirty.into_iter().sum();
+        Ok(bytes.or_fault("measure transaction", self.tables.path())? >= self.limits.dirty_bytes)
     }
 
     /// Writes all changes that are only in memory. Must be called before every commit.
@@ -261,13 +306,17 @@ impl RowTable {
         self.fences.write_back(txn)?;
         self.indexed.write_back(txn)?;
         self.counts.write_back(txn)?;
-        self.work = 0;
+        self.shards.limit(self.limits.cached_records);
+        self.fences.limit(self.limits.cached_records);
+        self.indexed.limit(self.limits.cached_records);
+        self.counts.limit(self.limits.cached_records);
+        (self.work, self.index_changes) = (0, 0);
         if self.summary.needs_refresh() {
             let mut summary = std::mem::take(&mut self.summary);
             summary.refresh(self, txn)?;
             self.summary = summary;
         }
-        self.memtable.write_back(&self.tables, txn)
+        self.memtable.write_back(&self.tables, txn, self.limits)
     }
 
     /// Inserts, overwrites or removes a row, with its index entry and its counts.
@@ -282,15 +331,19 @@ impl RowTable {
         let tables = &self.tables;
         // A long row is replaced directly, which frees its pages at once.
         let directly = target.in_order || old.is_some_and(|old| old.is_long);
-        match &new {
-            Some(row) => self.memtable.write(tables, txn, (row_key, row), directly)?,
-            None => self.memtable.remove(tables, txn, row_key)?,
+        let place = old.map(|old| old.place);
+        if let Some(row) = &new {
+            self.memtable.write(tables, txn, (row_key, row), place, directly)?;
+        } else {
+            let place = place.expect("a row that is removed must exist");
+            self.memtable.remove(tables, txn, row_key, place)?;
         }
 
         let old_entry = old.and_then(|old| old.entry_key.as_ref());
         let new_entry = new.and_then(|row| target.entry(row.value));
         // Long values with the same prefix have the same entry.
         if old_entry != new_entry.as_ref().map(|entry| &entry.key) {
+            self.index_changes += usize::from(old.is_some()) + usize::from(new.is_some());
             if let Some(entry_key) = old_entry {
                 index::remove(tables, txn, entry_key)?;
             }

@@ -33,6 +33,7 @@ mod write_behind;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use api::GroupId;
@@ -48,6 +49,7 @@ use crate::machine::Machine;
 use crate::membership::{LeaderId, LogId, StoredMembership};
 use crate::meta::MetaView;
 use crate::recovery::{self, OpenError};
+use crate::row_table::limits::MEMORY_BYTES_DEFAULT;
 use crate::snapshot::install::{self, InstallContext, Prepared};
 use crate::snapshot::store::SnapshotStore;
 use crate::snapshot::{BadSnapshot, SnapshotFile, build};
@@ -113,6 +115,8 @@ pub(crate) struct Shared {
     pub(crate) position: Mutex<Position>,
     /// The most recently accepted snapshot, unpacked.
     pub(crate) prepared: Mutex<Option<Prepared>>,
+    /// The state's share of the node's memory budget.
+    memory_bytes: AtomicUsize,
     meta: Option<watch::Receiver<MetaView>>,
     /// `None` in simulations, which have no threads.
     _write_behind: Option<write_behind::Handle>,
@@ -156,6 +160,7 @@ impl Store {
             applied: watch::Sender::new(applied),
             position: Mutex::new(opened.position),
             prepared: Mutex::new(None),
+            memory_bytes: MEMORY_BYTES_DEFAULT.into(),
             meta: machine.meta.as_ref().map(|meta| meta.views.subscribe()),
             _write_behind: write_behind,
         });
@@ -174,6 +179,12 @@ impl Store {
     #[must_use]
     pub fn directory(&self) -> &Path {
         self.shared.folder.path()
+    }
+
+    /// Limits the memory of the open transaction, the memtable and the caches together, from the
+    /// next transaction on.
+    pub fn limit_memory(&self, bytes_max: usize) {
+        self.shared.memory_bytes.store(bytes_max, Ordering::Relaxed);
     }
 
     /// Opens a consistent, read-only view of the state.

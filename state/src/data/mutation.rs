@@ -27,7 +27,7 @@ use super::history::{self, ChangeRecord, Metadata};
 use super::partition::{PartitionReader, numbered};
 use crate::key::{self, PREFIX_BYTES, Partition};
 use crate::row::Row;
-use crate::row_table::{Old, RowTable};
+use crate::row_table::{Old, RowKey, RowTable};
 
 /// One atomic step in one partition. It must end with [`Mutation::finish`].
 pub(crate) struct Mutation<'a, 't> {
@@ -42,6 +42,9 @@ pub(crate) struct Mutation<'a, 't> {
     version: Option<u64>,
     /// The shard's sequence, once this step has advanced it. System rows have it as their version.
     sequence: Option<u64>,
+    /// The expiry entries of the rows that this step has deleted as expired. They are usually
+    /// adjacent, so [`Self::finish`] removes them together.
+    expired: Vec<RowKey>,
 }
 
 /// A user row that was looked up, and may now be changed.
@@ -93,7 +96,8 @@ impl<'a, 't> Mutation<'a, 't> {
         now_ms: u64,
     ) -> Self {
         let metadata = rows.summary.metadata(partition);
-        Self { rows, txn, partition, now_ms, metadata, version: None, sequence: None }
+        let expired = Vec::new();
+        Self { rows, txn, partition, now_ms, metadata, version: None, sequence: None, expired }
     }
 
     pub(super) fn reader(&self) -> PartitionReader<'_> {
@@ -151,10 +155,11 @@ impl<'a, 't> Mutation<'a, 't> {
         self.rows.set(self.txn, &slot.row_key, slot.old.as_ref(), new)?;
         let after = new.map(|row| row.attributes).unwrap_or_default();
         if before.expiry_ms != after.expiry_ms {
-            for (expiry_ms, value) in [(before.expiry_ms, None), (after.expiry_ms, Some(&[][..]))] {
-                if let Some(expiry_ms) = expiry_ms {
-                    self.set_system(RowKind::Expiry, &numbered(expiry_ms, key), value)?;
-                }
+            if let Some(expiry_ms) = before.expiry_ms {
+                self.remove_expiry(&numbered(expiry_ms, key), edit)?;
+            }
+            if let Some(expiry_ms) = after.expiry_ms {
+                self.insert_system(RowKind::Expiry, &numbered(expiry_ms, key), &[])?;
             }
         }
         if before.lease().is_some() || after.lease().is_some() {
@@ -191,9 +196,35 @@ impl<'a, 't> Mutation<'a, 't> {
         self.rows.set(self.txn, &row_key, old.as_ref(), new)
     }
 
+    /// Writes a system row under a key that cannot have one yet, which saves the lookup.
+    fn insert_system(&mut self, kind: RowKind, key: &[u8], value: &[u8]) -> Result<(), Fault> {
+        let id: CollectionId = self.partition.1.with_kind(kind);
+        let (version, row_key) = (self.sequence()?, key::row(self.partition.0, id, key));
+        debug_assert!(!matches!(self.rows.stored(self.txn, &row_key), Ok(Some(_))), "{kind:?}");
+        self.rows.set(self.txn, &row_key, None, Some(Row::new(id, key, version, value)))
+    }
+
+    /// Removes the entry of a row that `edit` has changed from the expiry index.
+    fn remove_expiry(&mut self, key: &[u8], edit: &Edit) -> Result<(), Fault> {
+        // While the shard is copied, each row must pass the recorder.
+        if !matches!(edit, Edit::Delete(Cause::Ttl)) || self.rows.recorder.is_some() {
+            return self.set_system(RowKind::Expiry, key, None);
+        }
+        let id = self.partition.1.with_kind(RowKind::Expiry);
+        self.expired.push(key::row(self.partition.0, id, key)[..].into());
+        Ok(())
+    }
+
     /// Ends the step. The next change belongs to a new one, with a new version. Returns whether a
     /// user row changed.
     pub(super) fn finish(&mut self) -> Result<bool, Fault> {
+        let expired = std::mem::take(&mut self.expired);
+        if !self.rows.remove_adjacent(self.txn, &expired)? {
+            for row_key in expired {
+                let key = row_key.get(PREFIX_BYTES..).unwrap_or_default();
+                self.set_system(RowKind::Expiry, key, None)?;
+            }
+        }
         if self.metadata != self.rows.summary.metadata(self.partition) {
             let value = self.metadata.as_ref().map(Encode::to_bytes);
             self.set_system(RowKind::Metadata, b"", value.as_deref())?;
@@ -249,10 +280,11 @@ impl<'a, 't> Mutation<'a, 't> {
             Edit::Delete(cause) => EventKind::Delete(*cause),
         };
         let change = ChangeRecord { time_ms: self.now_ms, kind }.to_bytes();
-        let undo = history::undo_value(operation, self.rows.get(self.txn, &slot.row_key)?);
+        let previous = slot.old.as_ref().map(|_| self.rows.get(self.txn, &slot.row_key));
+        let undo = history::undo_value(operation, previous.transpose()?.flatten());
         let change_key = history::change_key(version, operation, slot.key());
-        self.set_system(RowKind::Change, &change_key, Some(&change))?;
-        self.set_system(RowKind::Undo, &history::undo_key(slot.key(), version), Some(&undo))?;
+        self.insert_system(RowKind::Change, &change_key, &change)?;
+        self.insert_system(RowKind::Undo, &history::undo_key(slot.key(), version), &undo)?;
         self.rows.work += super::batch::work(1, (change_key.len() + undo.len()) as u64);
         Ok(())
     }

@@ -6,6 +6,8 @@
 //! A band is [`BAND_SHARDS`] adjacent shards, identified by the first one. Its rows are merged
 //! together, and then its older records are deleted as one range.
 
+use crate::row::Row;
+
 /// The number of shards in a band. With smaller bands, records would be deleted sooner, but each
 /// transaction would append to more pages.
 const BAND_SHARDS: u16 = 64;
@@ -46,13 +48,15 @@ pub(super) fn parse(key: &[u8]) -> Option<(Band, u64)> {
 }
 
 /// Encodes a record, without its seal.
-pub(super) fn encode(row_key: &[u8], row: &[u8]) -> Vec<u8> {
+pub(super) fn encode(row_key: &[u8], row: Option<&Row<'_>>) -> Vec<u8> {
     let key_bytes = u16::try_from(row_key.len()).expect("keys are short");
     // Reserve capacity for the seal too.
-    let mut body = Vec::with_capacity(2 + row_key.len() + row.len() + 8);
+    let mut body = Vec::with_capacity(2 + row_key.len() + row.map_or(0, Row::stored_bytes) + 8);
     body.extend_from_slice(&key_bytes.to_be_bytes());
     body.extend_from_slice(row_key);
-    body.extend_from_slice(row);
+    if let Some(row) = row {
+        row.write_to(&mut body).expect("writing to a Vec cannot fail");
+    }
     body
 }
 
@@ -68,6 +72,10 @@ mod tests {
 
     use super::*;
 
+    fn row() -> Row<'static> {
+        Row::new(api::CollectionId(1), b"key", 1, b"value")
+    }
+
     #[test]
     fn records_of_neighbouring_shards_are_together() {
         let row_key = |shard: u16| [&shard.to_be_bytes()[..], b"cid.key"].concat();
@@ -82,18 +90,20 @@ mod tests {
 
     #[test]
     fn the_bytes_of_known_records_never_change() {
-        assert_eq!(encode(b"key", b"row"), b"\0\x03keyrow");
-        assert_eq!(encode(b"key", b""), b"\0\x03key");
+        let (row, mut expected) = (row(), b"\0\x03key".to_vec());
+        assert_eq!(encode(b"key", None), expected);
+        row.write_to(&mut expected).unwrap();
+        assert_eq!(encode(b"key", Some(&row)), expected);
     }
 
     #[test]
     fn fuzz_recent_records() {
-        let seeds = [encode(b"key", b"row"), encode(b"key", b"")];
+        let seeds = [encode(b"key", Some(&row())), encode(b"key", None)];
         Target::new("recent records", seeds).memory(|_| 0).run(|input| {
             match input.decode(|body| decode(body).is_some()) {
                 true => {
                     let (row_key, row) = decode(input.bytes).unwrap();
-                    assert_eq!(encode(row_key, row), input.bytes);
+                    assert_eq!([&encode(row_key, None), row].concat(), input.bytes);
                     Taken::Read
                 }
                 false => Taken::refused("shorter than its key"),

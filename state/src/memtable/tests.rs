@@ -12,6 +12,7 @@ use rand::{RngExt, SeedableRng};
 use super::*;
 use crate::key;
 use crate::row::Row;
+use crate::row_table::Limits;
 
 const COLLECTION: CollectionId = CollectionId(1);
 const KEYS: u32 = 400;
@@ -26,9 +27,13 @@ fn check(memtable: &Memtable, tables: &Tables, txn: &RoTxn<'_>, model: &Model) {
     let rows = memtable.range(tables, txn, &all).unwrap().map(Result::unwrap);
     assert!(rows.eq(model.iter().map(|(key, row)| (&key[..], &row[..]))));
     for key in (0..KEYS).map(row_key) {
-        let found = memtable.get(tables, txn, &key).unwrap();
+        let found = memtable.get(tables, txn, &key).unwrap().map(|(row, _)| row);
         assert_eq!(found, model.get(&key).map(Vec::as_slice));
     }
+}
+
+fn place(memtable: &Memtable, tables: &Tables, txn: &RoTxn<'_>, key: &[u8]) -> Option<Place> {
+    memtable.get(tables, txn, key).unwrap().map(|(_, place)| place)
 }
 
 /// Returns a key in one of ten shards, which span six bands.
@@ -50,15 +55,16 @@ fn change(
     let (key, user_key) = (row_key(number), number.to_be_bytes());
     let old = model.get(&key);
     let was_long = old.is_some_and(|old| is_long(&Row::open(COLLECTION, &user_key, old).unwrap()));
-    if old.is_some() && random.random_ratio(1, 4) {
-        writer.remove(tables, txn, &key).unwrap();
+    let place = place(writer, tables, txn, &key);
+    if let Some(place) = place.filter(|_| random.random_ratio(1, 4)) {
+        writer.remove(tables, txn, &key, place).unwrap();
         model.remove(&key);
         return;
     }
     let value = vec![7; [1, 100, 900, 1_000, 5_000][random.random_range(0..5)]];
     let row = Row::new(COLLECTION, &user_key, version, &value);
     let directly = was_long || random.random_ratio(1, 8);
-    writer.write(tables, txn, (&key, &row), directly).unwrap();
+    writer.write(tables, txn, (&key, &row), place, directly).unwrap();
     let mut stored = Vec::new();
     row.write_to(&mut stored).unwrap();
     model.insert(key, stored);
@@ -66,11 +72,26 @@ fn change(
 
 #[test]
 fn k6_rows_are_the_same_wherever_they_are() {
+    let (records, _) = change_at_random(Limits::default());
+    // Rows were buffered, and their records were eventually deleted.
+    assert!(records > 100 && records < u64::from(TRANSACTIONS * CHANGES) / 4, "{records}");
+}
+
+#[test]
+fn the_map_stays_within_its_limit() {
+    let memtable_bytes = 2_000;
+    let (_, bytes) = change_at_random(Limits { memtable_bytes, ..Limits::default() });
+    assert!((memtable_bytes / 2..=memtable_bytes).contains(&bytes), "{bytes}");
+}
+
+/// Checks random transactions against the model. Returns the most records, and the largest size of
+/// the map, at the end of a transaction.
+fn change_at_random(limits: Limits) -> (u64, usize) {
     let dir = tempfile::tempdir().unwrap();
     let (environment, tables) = crate::tests::open(dir.path());
     let (mut random, mut model) = (StdRng::seed_from_u64(1), Model::new());
     let mut writer = Memtable::default();
-    let (mut most, mut version) = (0, 0);
+    let (mut most, mut largest, mut version) = (0, 0, 0);
     for number in 0..TRANSACTIONS {
         let seen = (environment.heed().read_txn().unwrap(), writer.frozen());
         let before = model.clone();
@@ -81,7 +102,8 @@ fn k6_rows_are_the_same_wherever_they_are() {
         }
         // The next entry must see these changes before the transaction ends.
         check(&writer, &tables, &txn, &model);
-        writer.write_back(&tables, &mut txn).unwrap();
+        writer.write_back(&tables, &mut txn, limits).unwrap();
+        largest = largest.max(writer.buffered.bytes());
         if number % 10 == 9 {
             // Lose the transaction and all in-memory state, as in a crash.
             txn.abort();
@@ -97,9 +119,8 @@ fn k6_rows_are_the_same_wherever_they_are() {
         check(&Memtable::load(&tables, &txn).unwrap(), &tables, &txn, &model);
         most = most.max(tables.recent.len(&txn).unwrap());
     }
-    // Rows were buffered, and their records were eventually deleted.
-    assert!(most > 100 && most < u64::from(TRANSACTIONS * CHANGES) / 4, "{most}");
     assert!(environment.close(Duration::from_secs(5)));
+    (most, largest)
 }
 
 #[test]
@@ -112,21 +133,26 @@ fn a_band_that_is_emptied_during_its_pass_keeps_no_record() {
     let records = |txn: &RoTxn<'_>| tables.recent.prefix_iter(txn, &[0, 0]).unwrap().count();
     // Shard 64 makes the table large, so that shard 0 is buffered.
     for shard in [64, 0] {
-        (0..2).for_each(|_| memtable.write_back(&tables, txn).unwrap());
+        (0..2).for_each(|_| memtable.write_back(&tables, txn, Limits::default()).unwrap());
         for number in 0..1_000 {
-            memtable.write(&tables, txn, (&key(shard, number), &row), false).unwrap();
+            let old = place(&memtable, &tables, txn, &key(shard, number));
+            memtable.write(&tables, txn, (&key(shard, number), &row), old, false).unwrap();
         }
     }
     // After a restart a pass begins, and has merged nothing yet.
     memtable = Memtable::load(&tables, txn).unwrap();
-    memtable.write_back(&tables, txn).unwrap();
-    (0..1_000).for_each(|number| memtable.remove(&tables, txn, &key(0, number)).unwrap());
+    memtable.write_back(&tables, txn, Limits::default()).unwrap();
+    for key in (0..1_000).map(|number| key(0, number)) {
+        let old = place(&memtable, &tables, txn, &key).unwrap();
+        memtable.remove(&tables, txn, &key, old).unwrap();
+    }
     assert!(records(txn) > 0);
     for number in 0..1_000 {
         for shard in [64, 128] {
-            memtable.write(&tables, txn, (&key(shard, number), &row), false).unwrap();
+            let old = place(&memtable, &tables, txn, &key(shard, number));
+            memtable.write(&tables, txn, (&key(shard, number), &row), old, false).unwrap();
         }
-        memtable.write_back(&tables, txn).unwrap();
+        memtable.write_back(&tables, txn, Limits::default()).unwrap();
     }
     assert_eq!(records(txn), 0);
 }

@@ -6,6 +6,8 @@
 //! Buffered rows are merged in passes, one [`Band`] of adjacent shards at a time. Each transaction
 //! merges as many bytes as it buffered, so that no transaction takes long. When a pass ends, all of
 //! the band's records from before the pass are merged, and can be deleted.
+//!
+//! While the map exceeds its limit, a transaction merges at least as many rows as it changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -13,17 +15,18 @@ use std::ops::Bound;
 
 use disk::Fault;
 use disk::fault::OrFault;
-use heed::RwTxn;
+use heed::{RoTxn, RwTxn};
 
 use super::record::{self, Band};
-use super::{BUFFERED_BYTES_MAX, Memtable, RowKey, recorded};
+use super::{BUFFERED_BYTES_MAX, Memtable, Place, RowKey, recorded};
 use crate::row::Row;
+use crate::row_table::Limits;
+use crate::row_table::limits::{PAGE_BYTES, dirty_bytes};
 use crate::seal;
 use crate::tables::Tables;
 
 /// Merging starts at no more than this many pages of records, or 128 MiB. That is about 700,000
-/// rows of 100 bytes, each of which also takes about 100 bytes of memory. In a table of 5,000,000
-/// such rows, each page write then merges four rows.
+/// rows of 100 bytes. In a table of 5,000,000 such rows, each page write then merges four rows.
 const RECENT_PAGES_MAX: usize = 32 << 10;
 
 /// In a smaller state, merging starts at one page of records per this many pages of rows. Several
@@ -34,6 +37,9 @@ const ROWS_PER_RECENT: usize = 4;
 /// fewer, changes share most pages anyway.
 const PAGES_PER_CHANGE: usize = 2;
 
+/// A transaction with this many changes has several for most shards that it writes.
+const BUSY_CHANGES: usize = 1024;
+
 /// How many rows are merged at once.
 const SLICE_ROWS: usize = 256;
 
@@ -42,8 +48,11 @@ const SLICE_ROWS: usize = 256;
 pub(super) struct Writer {
     /// Whether changed rows are currently buffered.
     buffering: bool,
-    /// The number of changes in the open transaction.
+    /// Whether the last transaction had at least [`BUSY_CHANGES`].
+    busy: bool,
+    /// The number of changes in the open transaction, and the size of the rows that it wrote.
     changed: usize,
+    written_bytes: usize,
     /// Rows that the open transaction changed directly in `rows`, and whose older records must be
     /// cancelled.
     placed: BTreeSet<RowKey>,
@@ -96,24 +105,29 @@ impl Writer {
 }
 
 impl Memtable {
-    /// Writes a row. If `directly` is set it goes into `rows`, and otherwise wherever is cheaper.
+    /// Writes a row, whose `old` place is `None` if it is new. If `directly` is set it goes into
+    /// `rows`, and otherwise wherever is cheaper.
     pub(crate) fn write(
         &mut self,
         tables: &Tables,
         txn: &mut RwTxn<'_>,
         (row_key, row): (&[u8], &Row<'_>),
+        old: Option<Place>,
         directly: bool,
     ) -> Result<(), Fault> {
         assert!(row.version > 0, "versions start at 1");
+        self.writer.changed += 1;
+        self.writer.written_bytes += row_key.len() + row.stored_bytes();
         if self.writer.buffering && !is_long(row) && !directly {
-            let mut stored = Vec::with_capacity(row.stored_bytes());
-            row.write_to(&mut stored).expect("writing to a Vec cannot fail");
-            return self.buffer(tables, txn, (row_key, &stored));
+            return self.buffer(tables, txn, (row_key, row), old);
+        }
+        // A new row has no records to cancel: its last removal has cancelled them.
+        if let Some(old) = old {
+            self.mark_placed(row_key, old);
         }
         // Write straight into the page, so that a value of several megabytes is copied only once.
         let written =
             tables.rows.put_reserved(txn, row_key, row.stored_bytes(), |space| row.write_to(space));
-        self.mark_placed(row_key);
         written.or_fault("write row", tables.path())
     }
 
@@ -123,11 +137,23 @@ impl Memtable {
         tables: &Tables,
         txn: &mut RwTxn<'_>,
         row_key: &[u8],
+        old: Place,
     ) -> Result<(), Fault> {
         let was_placed = tables.rows.delete(txn, row_key).or_fault("delete row", tables.path())?;
-        let was_buffered = self.mark_placed(row_key);
-        assert!(was_placed || was_buffered, "a row that is removed must exist");
+        assert!(was_placed || old != Place::Placed, "a row that is removed must exist");
+        self.writer.changed += 1;
+        self.mark_placed(row_key, old);
         Ok(())
+    }
+
+    /// Whether transactions are so large that rows which are appended to a shard share pages.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.writer.busy
+    }
+
+    /// Estimates the pages that the open transaction has changed or will merge into, in bytes.
+    pub(crate) fn dirty_bytes(&self, tables: &Tables, txn: &RoTxn<'_>) -> heed::Result<usize> {
+        Ok(dirty_bytes(tables.rows, txn, self.writer.changed)? + self.writer.written_bytes)
     }
 
     /// Removes a run of adjacent, existing rows.
@@ -140,7 +166,7 @@ impl Memtable {
         let (Some(first), Some(last)) = (keys.first(), keys.last()) else { return Ok(()) };
         let bounds = (Bound::Included(&first[..]), Bound::Included(&last[..]));
         tables.rows.delete_range(txn, &bounds).or_fault("delete rows", tables.path())?;
-        let buffered = self.buffered.range::<_, [u8]>(bounds).map(|(key, _)| key.clone());
+        let buffered = self.buffered.range(bounds).map(|(key, _)| key.clone());
         for row_key in Vec::from_iter(buffered) {
             self.buffered.remove(&row_key);
             self.writer.placed.insert(row_key);
@@ -153,20 +179,15 @@ impl Memtable {
         Ok(())
     }
 
-    /// Marks `rows` as up to date for this key. Returns whether the row was buffered.
-    fn mark_placed(&mut self, row_key: &[u8]) -> bool {
-        self.writer.changed += 1;
-        // A removal copies the map nodes shared with readers even if the key is absent, so check
-        // first.
-        let was_buffered = self.writer.bands.contains_key(&Band::of(row_key))
-            && self.buffered.contains_key(row_key);
+    /// Marks `rows` as up to date for this key.
+    fn mark_placed(&mut self, row_key: &[u8], old: Place) {
+        let was_buffered = old != Place::Placed;
         if was_buffered {
             self.buffered.remove(row_key);
         }
         if was_buffered || self.writer.was_merged(row_key) {
             self.writer.placed.insert(row_key.into());
         }
-        was_buffered
     }
 
     /// Buffers a row, replacing the one that was buffered under its key.
@@ -174,17 +195,19 @@ impl Memtable {
         &mut self,
         tables: &Tables,
         txn: &mut RwTxn<'_>,
-        (row_key, row): (&[u8], &[u8]),
+        (row_key, row): (&[u8], &Row<'_>),
+        old: Option<Place>,
     ) -> Result<(), Fault> {
-        self.writer.changed += 1;
-        self.writer.placed.remove(row_key);
-        let last = self.buffered.get(row_key).copied();
-        // Reuse this transaction's record, so that a hot row has only one per transaction.
-        let last = last.filter(|last| *last >= self.writer.begun_at);
-        let number = last.unwrap_or(self.writer.next);
-        self.record(tables, txn, number, (row_key, row))?;
-        self.buffered.insert(row_key.into(), number);
-        Ok(())
+        let number = match old {
+            // Reuse this transaction's record, so that a hot row has only one per transaction.
+            Some(Place::Buffered(last)) if last >= self.writer.begun_at => last,
+            _ => {
+                self.writer.placed.remove(row_key);
+                self.buffered.insert(row_key, self.writer.next);
+                self.writer.next
+            }
+        };
+        self.record(tables, txn, number, (row_key, Some(row)))
     }
 
     fn record(
@@ -192,7 +215,7 @@ impl Memtable {
         tables: &Tables,
         txn: &mut RwTxn<'_>,
         number: u64,
-        (row_key, row): (&[u8], &[u8]),
+        (row_key, row): (&[u8], Option<&Row<'_>>),
     ) -> Result<(), Fault> {
         let key = Band::of(row_key).key(number);
         let value = seal::seal(&key, record::encode(row_key, row));
@@ -203,9 +226,14 @@ impl Memtable {
     }
 
     /// Finishes the transaction: cancels outdated records, and merges rows if a merge is due.
-    pub(crate) fn write_back(&mut self, tables: &Tables, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
+    pub(crate) fn write_back(
+        &mut self,
+        tables: &Tables,
+        txn: &mut RwTxn<'_>,
+        limits: Limits,
+    ) -> Result<(), Fault> {
         for row_key in mem::take(&mut self.writer.placed) {
-            self.record(tables, txn, self.writer.next, (&row_key, &[]))?;
+            self.record(tables, txn, self.writer.next, (&row_key, None))?;
         }
         let pages = tables.rows.stat(txn).or_fault("measure rows", tables.path())?.leaf_pages;
         let recent =
@@ -216,19 +244,54 @@ impl Memtable {
         }
         let (bytes, changed) =
             (mem::take(&mut self.writer.recorded_bytes), mem::take(&mut self.writer.changed));
-        self.merge(tables, txn, bytes)?;
+        let rows_max = changed + SLICE_ROWS;
+        let merged = self.merge(tables, txn, bytes, rows_max)?;
         self.delete_merged(tables, txn, 2 * changed + SLICE_ROWS)?;
-        self.writer.buffering = pages > PAGES_PER_CHANGE * changed;
+        self.shrink(tables, txn, limits.memtable_bytes, rows_max.saturating_sub(merged))?;
+        // No transaction changes more pages than its limit, however many changes this one had.
+        let shared_pages = (PAGES_PER_CHANGE * changed).min(limits.dirty_bytes / PAGE_BYTES);
+        self.writer.buffering = pages > shared_pages;
+        self.writer.busy = changed >= BUSY_CHANGES;
+        self.writer.written_bytes = 0;
         self.writer.begun_at = self.writer.next;
         Ok(())
     }
 
-    /// Continues the pass, if there is one, for about `bytes` bytes.
-    fn merge(&mut self, tables: &Tables, txn: &mut RwTxn<'_>, bytes: usize) -> Result<(), Fault> {
-        let mut moved = 0;
-        while let Some(pass) = self.writer.pass.as_mut().filter(|_| moved < bytes) {
+    /// Merges about `rows_max` rows, in as many passes as that takes, or until the map fits.
+    fn shrink(
+        &mut self,
+        tables: &Tables,
+        txn: &mut RwTxn<'_>,
+        bytes_max: usize,
+        rows_max: usize,
+    ) -> Result<(), Fault> {
+        let mut merged = 0;
+        while self.buffered.bytes() > bytes_max && merged < rows_max {
+            self.writer.pass = self.writer.pass.take().or_else(|| self.writer.next_pass());
+            let rows = self.merge(tables, txn, usize::MAX, 1)?;
+            if rows == 0 && self.writer.pass.is_some() {
+                self.delete_merged(tables, txn, usize::MAX)?;
+            }
+            merged += rows;
+        }
+        Ok(())
+    }
+
+    /// Continues the pass, if there is one, until it has merged about `bytes_max` or `rows_max`.
+    /// Returns the number of merged rows.
+    fn merge(
+        &mut self,
+        tables: &Tables,
+        txn: &mut RwTxn<'_>,
+        bytes_max: usize,
+        rows_max: usize,
+    ) -> Result<usize, Fault> {
+        let (mut bytes, mut rows, mut row) = (0, 0, Vec::new());
+        while let Some(pass) =
+            self.writer.pass.as_mut().filter(|_| bytes < bytes_max && rows < rows_max)
+        {
             let left = (Bound::Excluded(&pass.behind[..]), Bound::Unbounded);
-            let left = self.buffered.range::<_, [u8]>(left);
+            let left = self.buffered.range(left);
             let slice: Vec<(RowKey, u64)> = left
                 .take_while(|(row_key, _)| Band::of(row_key) == pass.band)
                 // Later records outlive this pass, so their rows stay buffered.
@@ -247,15 +310,16 @@ impl Memtable {
                 break;
             };
             pass.behind = last.clone();
+            rows += slice.len();
             for (row_key, number) in slice {
-                let row = recorded(tables.recent, txn, (&row_key, number));
-                let row = row.or_fault("merge row", tables.path())?.to_vec();
+                let stored = recorded(tables.recent, txn, (&row_key, number));
+                stored.or_fault("merge row", tables.path())?.clone_into(&mut row);
                 tables.rows.put(txn, &row_key, &row).or_fault("merge row", tables.path())?;
                 self.buffered.remove(&row_key);
-                moved += row_key.len() + row.len();
+                bytes += row_key.len() + row.len();
             }
         }
-        Ok(())
+        Ok(rows)
     }
 
     /// Deletes up to `records_max` merged records.
@@ -301,7 +365,7 @@ mod tests {
             self.delete_merged(tables, txn, usize::MAX).unwrap();
             while let Some(pass) = self.writer.next_pass() {
                 self.writer.pass = Some(pass);
-                self.merge(tables, txn, usize::MAX).unwrap();
+                self.merge(tables, txn, usize::MAX, usize::MAX).unwrap();
                 self.delete_merged(tables, txn, usize::MAX).unwrap();
             }
             assert_eq!(tables.recent.len(txn).unwrap(), 0);

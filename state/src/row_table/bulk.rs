@@ -1,5 +1,4 @@
-//! Imports and removes runs of adjacent rows. These are not client writes, so they allocate no
-//! versions.
+//! Imports and removes runs of adjacent rows. None of this allocates versions.
 //!
 //! One search serves a whole run. A search per row would dominate the cost of a move.
 
@@ -10,7 +9,7 @@ use disk::Fault;
 use disk::fault::OrFault;
 use heed::RwTxn;
 
-use super::{RowTable, Target};
+use super::{RowKey, RowTable, Target};
 use crate::data::index;
 use crate::key;
 use crate::row::{self, Row};
@@ -32,7 +31,7 @@ impl RowTable {
                 .is_none();
             for moves::Row { key, version, value, attributes } in run {
                 let target = Target { in_order: true, ..self.target(txn, key)? };
-                let old = if are_new { None } else { self.get(txn, key)? };
+                let old = if are_new { None } else { self.locate(txn, key)? };
                 let old = old.map(|row| target.old(&row));
                 let new = (*version > 0).then(|| {
                     Row::with(target.collection, target.user_key, *version, *attributes, value)
@@ -79,6 +78,38 @@ impl RowTable {
         }
         entries.iter().try_for_each(|entry| index::remove(tables, txn, entry))?;
         memtable.remove_run(tables, txn, &keys)?;
+        self.index_changes += entries.len();
         Ok(keys.len())
+    }
+
+    /// Removes these system rows of one partition and kind, if they exist and are adjacent in this
+    /// order. Otherwise changes nothing, and returns false. The recorder does not see this.
+    pub(crate) fn remove_adjacent(
+        &mut self,
+        txn: &mut RwTxn<'_>,
+        keys: &[RowKey],
+    ) -> Result<bool, Fault> {
+        let Some(first) = keys.first() else { return Ok(true) };
+        let (shard, collection, _) = self.split(first)?;
+        let Self { tables, counts, memtable, summary, .. } = self;
+        let (bounds, path) = ((Bound::Included(&first[..]), Bound::Unbounded), tables.path());
+        let record = counts.get(txn, (shard, collection))?;
+        let mut left = record.unwrap_or_default();
+        let mut stored = memtable.range(tables, txn, &bounds).or_fault("remove rows", path)?;
+        for row_key in keys {
+            let found = stored.next().transpose().or_fault("remove rows", path)?;
+            let Some((_, row)) = found.filter(|(found, _)| *found == &row_key[..]) else {
+                return Ok(false);
+            };
+            let broken = |what| row::broken(row_key, what, path);
+            let user_key = row_key.get(key::PREFIX_BYTES..).unwrap_or_default();
+            let row = Row::open(collection, user_key, row).map_err(broken)?;
+            let counted = left.subtract(row.counted_bytes(user_key), row.check);
+            counted.ok_or_else(|| broken("K3: row was never counted"))?;
+            summary.record((shard, collection), user_key, None);
+        }
+        drop(stored);
+        *record = (left.rows > 0).then_some(left);
+        memtable.remove_run(tables, txn, keys).map(|()| true)
     }
 }

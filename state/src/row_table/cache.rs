@@ -5,10 +5,11 @@
 //!
 //! # Limits
 //!
-//! At most [`CLEAN_MAX`] records per table are kept from one transaction to the next.
+//! [`Cache::limit`] bounds the records that are kept from one transaction to the next.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::hash::Hash;
 use std::sync::Arc;
 
 use disk::Fault;
@@ -17,48 +18,65 @@ use heed::{RoTxn, RwTxn};
 use crate::seal::Record;
 use crate::tables::Tables;
 
-/// Enough for all shards of a group with a handful of collections. This takes a few megabytes.
-const CLEAN_MAX: usize = 1 << 14;
-
 /// The cached records of one table. `None` stands for a record that does not exist.
 pub(crate) struct Cache<R: Record> {
     tables: Arc<Tables>,
-    /// The records used since the last write-back, each with its stored and its current value.
-    used: BTreeMap<R::Key, (Option<R>, Option<R>)>,
-    /// Records as they are stored in the table.
-    clean: BTreeMap<R::Key, Option<R>>,
+    /// This map is never iterated, so its order affects nothing.
+    records: HashMap<R::Key, Cached<R>>,
+    /// The keys of the records that were used since the last write-back.
+    used: Vec<R::Key>,
 }
 
-impl<R: Record> Cache<R> {
+struct Cached<R> {
+    stored: Option<R>,
+    current: Option<R>,
+    is_used: bool,
+}
+
+impl<R: Record<Key: Hash>> Cache<R> {
     pub(super) fn new(tables: &Arc<Tables>) -> Self {
-        Self { tables: tables.clone(), used: BTreeMap::new(), clean: BTreeMap::new() }
+        Self { tables: tables.clone(), records: HashMap::new(), used: Vec::new() }
     }
 
     /// Returns the current record, to be read or changed in place.
     pub(crate) fn get(&mut self, txn: &RoTxn<'_>, key: R::Key) -> Result<&mut Option<R>, Fault> {
-        let (_, now) = match self.used.entry(key) {
-            Entry::Occupied(used) => used.into_mut(),
-            Entry::Vacant(unused) => {
-                let clean = self.clean.get(&key).cloned();
-                let stored = clean.map_or_else(|| R::read(&self.tables, txn, key), Ok)?;
-                unused.insert((stored.clone(), stored))
+        let cached = match self.records.entry(key) {
+            Entry::Occupied(cached) => cached.into_mut(),
+            Entry::Vacant(missing) => {
+                let stored = R::read(&self.tables, txn, key)?;
+                missing.insert(Cached { current: stored.clone(), stored, is_used: false })
             }
         };
-        Ok(now)
+        if !std::mem::replace(&mut cached.is_used, true) {
+            self.used.push(key);
+        }
+        Ok(&mut cached.current)
     }
 
-    /// Writes the changed records to the table.
+    /// Writes the changed records to the table, in key order.
     pub(crate) fn write_back(&mut self, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
-        for (key, (stored, now)) in std::mem::take(&mut self.used) {
-            if stored != now {
-                R::write(&self.tables, txn, key, now.as_ref())?;
+        self.used.sort_unstable();
+        for key in self.used.drain(..) {
+            let cached = self.records.get_mut(&key).expect("a used record stays cached");
+            if cached.stored != cached.current {
+                R::write(&self.tables, txn, key, cached.current.as_ref())?;
+                cached.stored.clone_from(&cached.current);
             }
-            self.clean.insert(key, now);
-        }
-        if self.clean.len() > CLEAN_MAX {
-            self.clean.clear();
+            cached.is_used = false;
         }
         Ok(())
+    }
+
+    /// The number of records that were used since the last write-back.
+    pub(super) fn used(&self) -> usize {
+        self.used.len()
+    }
+
+    /// Forgets all records if there are more than `records_max`, and they are written back.
+    pub(super) fn limit(&mut self, records_max: usize) {
+        if self.records.len() > records_max && self.used.is_empty() {
+            *self = Self::new(&self.tables);
+        }
     }
 }
 
@@ -109,11 +127,14 @@ mod tests {
         let (environment, tables) = crate::tests::open(dir.path());
         let txn = &mut environment.heed().write_txn().unwrap();
         let mut cache = Cache::<Shard>::new(&tables);
-        for key in (0..).take(CLEAN_MAX + 1) {
+        for key in 0..10 {
             cache.get(txn, ShardId(key)).unwrap();
         }
         cache.write_back(txn).unwrap();
-        assert!(cache.clean.is_empty());
+        cache.limit(10);
+        assert_eq!(cache.records.len(), 10);
+        cache.limit(9);
+        assert!(cache.records.is_empty());
         Shard::write(&tables, txn, ShardId(1), shard(7).as_ref()).unwrap();
         assert_eq!(*cache.get(txn, ShardId(1)).unwrap(), shard(7));
     }

@@ -9,5 +9,6 @@ mod flips;
 mod flush;
 mod install;
 mod lab;
+mod memory;
 mod openraft_calls;
 mod recover;

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -17,7 +18,7 @@ use super::{Applied, Entry, Shared, open};
 use crate::machine::Machine;
 use crate::membership::StoredMembership;
 use crate::recovery::{self, OpenError};
-use crate::row_table::RowTable;
+use crate::row_table::{Limits, RowTable};
 use crate::snapshot::install::{self, Prepared};
 use crate::system::{self, Position};
 use crate::view::begin_read;
@@ -158,7 +159,8 @@ impl StateWorker {
 
     /// Applies entries in one transaction (G1). The transaction stays open for later messages until
     /// one requests a commit, so that pages are written only once. Leaves the last of these
-    /// messages in `message`. Returns `None` if the store was closed first.
+    /// messages in `message`. A transaction that reaches its memory limit is committed between two
+    /// entries. Returns `None` if the store was closed first.
     fn apply(
         &mut self,
         message: &mut Apply,
@@ -175,16 +177,21 @@ impl StateWorker {
         let started = Instant::now();
         let mut idle = Duration::ZERO;
         let environment = self.shared.gate.environment()?;
-        let mut txn = environment.heed().write_txn().or_fault("begin write", environment.path())?;
+        let mut txn = self.begin(&environment)?;
         if InjectedBug::AppliedApart.is_active() {
             system::write_applied(&self.rows.tables, &mut txn, &last)?;
             self.end(txn)?;
-            txn = environment.heed().write_txn().or_fault("begin write", environment.path())?;
+            txn = self.begin(&environment)?;
         }
         let mut position = self.position.clone();
         let for_meta = loop {
             let mut results = Vec::with_capacity(message.entries.len());
             for entry in &message.entries {
+                let has_entries = position.last != self.position.last;
+                if has_entries && self.rows.is_full(&txn, self.machine.dedup.written_bytes)? {
+                    let Some(()) = self.commit(txn, position.clone())? else { return Ok(None) };
+                    txn = self.begin(&environment)?;
+                }
                 results.push(self.apply_entry(&mut txn, entry, &mut position)?);
             }
             self.shared.steps.reach(CrashPoint::StateApplied)?;
@@ -222,6 +229,13 @@ impl StateWorker {
         }
         self.shared.meter.apply.record(started.elapsed() - idle);
         Ok(committed)
+    }
+
+    /// Begins a transaction, under the current memory limit.
+    fn begin<'e>(&mut self, environment: &'e Environment) -> Result<RwTxn<'e>, Fault> {
+        self.rows.limits = Limits::of(self.shared.memory_bytes.load(Ordering::Relaxed));
+        self.machine.dedup.written_bytes = 0;
+        environment.heed().write_txn().or_fault("begin write", environment.path())
     }
 
     /// Commits a transaction and publishes its position. Returns `None` if the store was closed

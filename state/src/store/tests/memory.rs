@@ -1,0 +1,26 @@
+//! Tests that a store's memory limit bounds its transactions, and does not affect its content.
+
+use super::data::{log_to, open};
+use super::lab::{Lab, THIS_BOOT};
+use crate::row_table::Limits;
+
+/// Each of these entries writes a row of 1,000 bytes.
+const ENTRIES: usize = 400;
+
+#[test]
+fn a_small_limit_splits_a_transaction_and_changes_nothing_else() {
+    let apply = |memory_bytes| {
+        let lab = Lab::new();
+        let store = open(&lab, THIS_BOOT);
+        store.limit_memory(memory_bytes);
+        let transactions = || store.view().unwrap().txn.id();
+        let before = transactions();
+        let results = lab.apply(&store, &log_to(ENTRIES as u64 + 1));
+        (transactions() - before, (results, crate::tests::dump(&store.view().unwrap())))
+    };
+    let memory_bytes = 128 << 10;
+    let ((whole, expected), (split, found)) = (apply(1 << 30), apply(memory_bytes));
+    assert_eq!(whole, 1);
+    assert!(split >= ENTRIES * 1_000 / Limits::of(memory_bytes).dirty_bytes, "{split}");
+    assert_eq!(found, expected);
+}
