@@ -11,7 +11,7 @@ pub struct Options {
     pub map_bytes: usize,
     /// The encoded size of the recent entries that each group keeps in memory, so that replication
     /// and apply rarely read the disk. Entries that are not durable yet stay in memory even beyond
-    /// this limit. Default 32 MiB.
+    /// this limit. At most 512 durable entries are kept. Default 32 MiB.
     pub tail_bytes: usize,
     /// The maximum encoded size of the queued operations of all groups. An append waits while the
     /// queue is full. Default 64 MiB.

@@ -5,6 +5,10 @@
 
 use std::collections::VecDeque;
 
+/// The most durable entries in a tail. A follower that lags by more is catching up, and reads from
+/// the disk in large steps. Small entries also take much more memory than their encoded size.
+const ENTRIES_MAX: usize = 512;
+
 /// The newest entries of one group's log.
 #[derive(Debug)]
 pub(crate) struct Tail<E> {
@@ -85,7 +89,11 @@ impl<E> Tail<E> {
     /// Evicts the oldest entries until the tail fits its budget. Entries after `flushed` stay,
     /// because they are not on disk yet (W5).
     pub(crate) fn evict(&mut self, flushed: Option<u64>) {
-        while self.bytes > self.bytes_max && Some(self.first) <= flushed && self.drop_first() {}
+        while self.is_too_large() && Some(self.first) <= flushed && self.drop_first() {}
+    }
+
+    fn is_too_large(&self) -> bool {
+        self.bytes > self.bytes_max || self.held.len() > ENTRIES_MAX
     }
 
     fn drop_first(&mut self) -> bool {
@@ -120,6 +128,13 @@ mod tests {
         tail.evict(Some(11));
         assert_eq!(entries(&tail), [9, 10, 11]);
         assert_eq!(tail.bytes, 30);
+    }
+
+    #[test]
+    fn small_entries_are_limited_by_their_number() {
+        let mut tail = Tail { bytes_max: usize::MAX, ..tail(0..1_000) };
+        tail.evict(Some(999));
+        assert_eq!((entries(&tail).len(), tail.next()), (ENTRIES_MAX, 1_000));
     }
 
     #[test]
