@@ -3,31 +3,37 @@
 //! Nodes that share a few cores cannot show this as throughput. On separate machines, the busiest
 //! node limits the cluster, so capacity is inversely proportional to that node's cost per request.
 //!
-//! Groups, rows and clients grow in proportion to the nodes. Each group therefore has as many
-//! clients at every size, and batches of about the same size. The shared cores stretch the time
-//! that the requests take, so each node's idle cost for that time is subtracted.
+//! Groups, rows and requests per second grow in proportion to the nodes, and requests come in
+//! [`bursts`]. Each group therefore has the same load and similar batches at every size. What a
+//! node uses when idle is subtracted, because it does not grow with the load.
 
-use std::sync::Arc;
+mod bursts;
+
 use std::time::{Duration, Instant};
 
 use api::cluster::{AdminOp, Overview};
 use clap::{Args, value_parser};
-use load::{Action, Plan, Watch};
+use load::Action;
+use nix::time::clock_getcpuclockid;
+use nix::unistd::Pid;
 use tests::scrape::scrape;
 use tests::{Cluster, process};
 use tokio::time::sleep;
 
+use self::bursts::Bursts;
 use crate::against::DEFERRAL_MAX;
-use crate::cell::{Cell, Way};
 use crate::fill::fill;
 use crate::grpc::Nodes;
 use crate::launcher::Launcher;
-use crate::trio::verify_calls;
 use crate::{settings, table};
 
 const REPLICAS: usize = 3;
 const VALUE_BYTES: usize = 100;
 const IDLE_TIME: Duration = Duration::from_secs(4);
+
+/// The time from one burst to the next.
+const PUT_INTERVAL: Duration = Duration::from_millis(50);
+const GET_INTERVAL: Duration = Duration::from_millis(25);
 
 /// How often to request balancing, and the time for the transfers of one request.
 const BALANCE_ATTEMPTS: u32 = 20;
@@ -43,19 +49,19 @@ pub(crate) struct Capacity {
     /// Data groups for each node.
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..=7))]
     groups_per_node: u32,
-    /// Clients for each node, each with one call at a time.
-    #[arg(long, default_value_t = 64, value_parser = value_parser!(u32).range(1..=1_000))]
-    clients_per_node: u32,
+    /// Requests of a burst, for each node. A second has 20 bursts of puts, or 40 of gets.
+    #[arg(long, default_value_t = 50, value_parser = value_parser!(u32).range(1..=200))]
+    burst_per_node: u32,
     /// Rows for each node, to write before measuring.
     #[arg(long, default_value_t = 5_000, value_parser = value_parser!(u32).range(1..=10_000_000))]
     keys_per_node: u32,
     /// Seconds of puts, and of gets, for each size.
-    #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(1..=3_600))]
     seconds: u64,
 }
 
 /// What a node has used: in total, per second or per request.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 struct Usage {
     cpu_us: f64,
     written_bytes: f64,
@@ -70,8 +76,10 @@ struct Sample {
 /// The result of one action at one cluster size.
 struct Cost {
     per_second: f64,
-    /// Each node's usage per request.
+    /// Each node's usage per request, without its idle cost.
     nodes: Vec<Usage>,
+    /// The same with the idle cost.
+    with_idle: Vec<Usage>,
 }
 
 /// The results at one cluster size.
@@ -84,6 +92,9 @@ struct Size {
     puts_per_entry: f64,
     forwarded_percent: f64,
 }
+
+/// Selects the puts or the gets of a size.
+type CostOf = fn(&Size) -> &Cost;
 
 impl Capacity {
     pub(crate) async fn run(&self) -> Result<(), String> {
@@ -102,29 +113,28 @@ impl Capacity {
 
     async fn measure(&self, cluster: &Cluster, nodes: u32) -> Result<Size, String> {
         balance_leaders(cluster).await?;
-        let (keys, clients) = (nodes * self.keys_per_node, nodes * self.clients_per_node);
+        let (keys, size) = (nodes * self.keys_per_node, nodes * self.burst_per_node);
         let start = Sample::of(cluster)?;
         sleep(IDLE_TIME).await;
         let idle = Sample::of(cluster)?.rates_since(&start);
         // Filling also teaches the clients each shard's leader.
         let target = Nodes::of(cluster)?;
-        fill(&target, 0..keys, VALUE_BYTES, clients).await?;
+        fill(&target, 0..keys, VALUE_BYTES, size).await?;
         sleep(DEFERRAL_MAX).await;
-        let run = async |action, deferral| {
-            let cell = Cell { way: Way::Grpc, action, clients };
-            let plan = cell.plan(keys, VALUE_BYTES, Duration::from_secs(self.seconds));
-            let (start, watch) = (Sample::of(cluster)?, Arc::new(Watch::default()));
-            let ran = load::run(&target, &Plan { warmup: Duration::ZERO, ..plan }, &watch).await?;
-            verify_calls(&ran)?;
+        let run = async |action, interval, deferral| {
+            let (time, start) = (Duration::from_secs(self.seconds), Sample::of(cluster)?);
+            let bursts = Bursts { action, size, interval, time, keys, value_bytes: VALUE_BYTES };
+            let requests = f64::from(bursts.run(&target).await?);
             sleep(deferral).await;
-            let requests = watch.done() as f64;
-            let nodes = Sample::of(cluster)?.per_request_since(&start, &idle, requests);
-            Ok::<_, String>((Cost { per_second: ran.per_second(), nodes }, requests))
+            let (end, per_second) = (Sample::of(cluster)?, requests / time.as_secs_f64());
+            let [nodes, with_idle] = [&idle, &vec![Usage::default(); idle.len()]]
+                .map(|idle| end.per_request_since(&start, idle, requests));
+            Ok::<_, String>((Cost { per_second, nodes, with_idle }, requests))
         };
         let (overview, before) = (cluster.overview().await, counters(cluster).await);
-        let (puts, requests) = run(Action::Put, DEFERRAL_MAX).await?;
+        let (puts, requests) = run(Action::Put, PUT_INTERVAL, DEFERRAL_MAX).await?;
         let after = counters(cluster).await;
-        let (gets, _) = run(Action::Get, Duration::ZERO).await?;
+        let (gets, _) = run(Action::Get, GET_INTERVAL, Duration::ZERO).await?;
         if cluster.overview().await.groups != overview.groups {
             eprintln!("bench: leaders changed while {nodes} nodes were measured");
         }
@@ -174,10 +184,12 @@ impl Sample {
     fn of(cluster: &Cluster) -> Result<Self, String> {
         let nodes = cluster.nodes.iter().map(|node| {
             let pid = node.pid()?;
-            let cpu_us = process::cpu_time(pid)?.as_secs_f64() * 1e6;
+            // The CPU time in /proc comes in steps of 10 ms, which is too coarse for an idle node.
+            let clock = clock_getcpuclockid(Pid::from_raw(pid.try_into().ok()?)).ok()?;
+            let cpu_us = Duration::from(clock.now().ok()?).as_secs_f64() * 1e6;
             Some(Usage { cpu_us, written_bytes: process::written_bytes(pid)? as f64 })
         });
-        let nodes = nodes.collect::<Option<_>>().ok_or("cannot read a node's usage from /proc")?;
+        let nodes = nodes.collect::<Option<_>>().ok_or("cannot read a node's usage")?;
         Ok(Self { at: Instant::now(), nodes })
     }
 
@@ -232,18 +244,21 @@ fn print(sizes: &[Size]) {
     row("idle CPU time of the busiest node, % of a core", &|it| cpu(&it.idle) / 1e4);
     row("puts per log entry", &|it| it.puts_per_entry);
     row("puts that were forwarded, %", &|it| it.forwarded_percent);
-    let costs: [(&str, fn(&Size) -> &Cost); 2] = [("put", |it| &it.puts), ("get", |it| &it.gets)];
-    for (name, cost) in costs {
-        row(&format!("{name}s per second on this machine"), &|it| cost(it).per_second);
+    let (puts, gets): (CostOf, CostOf) = (|it| &it.puts, |it| &it.gets);
+    for (name, cost) in [("put", puts), ("get", gets)] {
+        row(&format!("{name}s per second, as sent"), &|it| cost(it).per_second);
         row(&format!("CPU time per {name}, all nodes, us"), &|it| {
             cost(it).nodes.iter().map(|node| node.cpu_us).sum()
         });
         row(&format!("CPU time per {name}, busiest node, us"), &|it| cpu(&cost(it).nodes));
-        row(&format!("bytes written per {name}, busiest node"), &|it| written(&cost(it).nodes));
         row(&format!("projected capacity for {name}s, by CPU time"), &|it| {
             cpu(&cost(first).nodes) / cpu(&cost(it).nodes)
         });
+        row(&format!("projected capacity for {name}s, by CPU time with the idle cost"), &|it| {
+            cpu(&cost(first).with_idle) / cpu(&cost(it).with_idle)
+        });
     }
+    row("bytes written per put, busiest node", &|it| written(&it.puts.nodes));
     row("projected capacity for puts, by bytes written", &|it| {
         written(&first.puts.nodes) / written(&it.puts.nodes)
     });
