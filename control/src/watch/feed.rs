@@ -1,16 +1,16 @@
 //! Reads the new changes of one collection in one group once, for all watchers on this node.
 //!
-//! A feed exists while it has subscribers, and follows the shards that they have brought. Each read
-//! makes the group's state commit, so reads are spaced out. It lets go of a subscriber that is slow
-//! or whose shard has left, and of all of them after an error. They then read for themselves.
+//! A feed exists while it has subscribers, and follows the shards that they have brought. It reads
+//! after each log entry, as far as its [`Pace`] allows. It lets go of a subscriber that is slow or
+//! whose shard has left, and of all of them after an error. They then read for themselves.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep};
 
 use api::query::{Found, Query, QueryError, Read, Reply};
 use api::row::KeyRange;
@@ -20,10 +20,8 @@ use raft::Node;
 use raft::request::lookup::{self, Freshness};
 
 use super::Subject;
+use super::pace::Pace;
 use super::subscribers::Subscribers;
-
-/// The shortest time between the starts of two reads, unless the first was a full page.
-const READ_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How often a feed confirms that the group has a leader, and that its replica is current.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
@@ -51,7 +49,6 @@ struct Feed {
 pub(super) struct Subscription {
     feed: Arc<Mutex<Feed>>,
     id: u64,
-    wake: Arc<Notify>,
 }
 
 /// What a feed had queued for a subscriber.
@@ -68,7 +65,7 @@ pub(super) struct Delivery {
 pub(super) fn subscribe(
     subject: &Subject,
     gid: GroupId,
-    positions: &Positions,
+    positions: Positions,
     position: u64,
 ) -> Option<Subscription> {
     let (key, shards, mut feeds) =
@@ -87,22 +84,22 @@ pub(super) fn subscribe(
     }
     let new = shards - state.positions.shards();
     state.positions.advance(new, position);
-    let (id, wake) = state.subscribers.add(subject.range.clone(), positions.clone());
+    let id = state.subscribers.add(subject.range.clone(), positions);
     drop(state);
-    Some(Subscription { feed, id, wake })
+    Some(Subscription { feed, id })
 }
 
 impl Subscription {
-    /// Waits until events are queued, or the feed has let the subscriber go.
-    pub(super) async fn queued(&self) {
-        self.wake.notified().await;
-    }
-
-    /// Takes all events that are queued.
-    pub(super) fn take(&self) -> Delivery {
+    /// Takes all events that are queued. Unless it `must_report`, it first waits until there are
+    /// some, or the feed has let the subscriber go.
+    pub(super) fn poll_take(&self, cx: &Context<'_>, must_report: bool) -> Poll<Delivery> {
         let Feed { positions, confirmed_at, subscribers } = &mut *self.feed.lock();
+        if !must_report && subscribers.poll_queued(self.id, cx).is_pending() {
+            return Poll::Pending;
+        }
         let (events, positions, is_attached) = subscribers.take(self.id, positions);
-        Delivery { events, positions, confirmed_at: is_attached.then_some(*confirmed_at) }
+        let confirmed_at = is_attached.then_some(*confirmed_at);
+        Poll::Ready(Delivery { events, positions, confirmed_at })
     }
 }
 
@@ -119,7 +116,7 @@ pub(super) fn read_deadline(node: &Node) -> Instant {
 
 async fn run(node: Arc<Node>, feeds: Arc<Feeds>, key: FeedKey, feed: Arc<Mutex<Feed>>) {
     let (gid, collection) = key;
-    let mut applied = None;
+    let (mut applied, mut pace) = (None, Pace::default());
     loop {
         let (after, confirmed_at) = {
             let (mut feeds, feed) = (feeds.0.lock(), feed.lock());
@@ -136,7 +133,7 @@ async fn run(node: Arc<Node>, feeds: Arc<Feeds>, key: FeedKey, feed: Arc<Mutex<F
         };
         let read = Read::Changes { range: KeyRange::default(), after: Some(after), previous: true };
         let query = Query { collection, shards, read };
-        let next = match lookup::send(&node, gid, query, freshness, read_deadline(&node)).await {
+        let pause = match lookup::send(&node, gid, query, freshness, read_deadline(&node)).await {
             Ok(Ok(Reply {
                 served,
                 applied: index,
@@ -148,32 +145,37 @@ async fn run(node: Arc<Node>, feeds: Arc<Feeds>, key: FeedKey, feed: Arc<Mutex<F
                     feed.confirmed_at = Instant::now();
                 }
                 feed.release(shards - served);
-                feed.publish(events, served, position);
+                let work = feed.publish(events, served, position);
                 applied = Some(if more { 0 } else { index });
-                if more { started } else { started + READ_INTERVAL }
+                if more { None } else { pace.pause(work, started.elapsed()) }
             }
             // A replica that is behind proves nothing. The next read is linearizable.
-            Ok(Err(_)) if freshness != Freshness::Linearizable => started,
+            Ok(Err(_)) if freshness != Freshness::Linearizable => None,
             Ok(Err(QueryError::NotOwner)) => {
                 feed.lock().release(shards);
-                started
+                None
             }
             Ok(_) => {
                 feed.lock().release(ShardSet::ALL);
-                started
+                None
             }
-            Err(_) => Instant::now() + RETRY_PAUSE,
+            Err(_) => Some(RETRY_PAUSE),
         };
-        sleep_until(next).await;
+        if let Some(pause) = pause {
+            sleep(pause).await;
+        }
     }
 }
 
 impl Feed {
-    fn publish(&mut self, events: Vec<Event>, served: ShardSet, position: u64) {
+    /// Queues the events of a page. Returns the number of events plus that of their deliveries.
+    fn publish(&mut self, events: Vec<Event>, served: ShardSet, position: u64) -> usize {
+        let mut work = events.len();
         for event in events {
-            self.subscribers.deliver(&Arc::new(event), &self.positions, served);
+            work += self.subscribers.deliver(&Arc::new(event), &self.positions, served);
         }
         self.positions.advance(served, position);
+        work
     }
 
     /// Stops following `shards`, and lets go of their subscribers.

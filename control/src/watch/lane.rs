@@ -4,129 +4,139 @@
 //! It returns to direct reads whenever the feed lets it go.
 
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use futures::future::OptionFuture;
+use futures::FutureExt;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use api::query::{Found, Query, QueryError, Read, Reply};
-use api::service::ProgressTarget;
 use api::watch::{Event, Positions};
 use api::{GroupId, ShardSet, Unavailable};
-use raft::request::lookup::{self, Freshness};
+use raft::request::lookup::{self, Freshness, QueryResult};
 
 use super::Subject;
 use super::feed::{self, Subscription};
-
-/// A subscribed lane reports its position at least this often.
-const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-
-/// How often it does so while its consumer waits for a position that the feed has not reached.
-const TARGET_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The pause after a direct read that failed, or that found nothing to subscribe to.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) struct Lane {
-    subject: Arc<Subject>,
     pub(super) gid: GroupId,
-    positions: Positions,
-    subscription: Option<Subscription>,
-    /// The subject's target. Each lane needs its own receiver to be woken by a change.
-    progress: Option<ProgressTarget>,
+    pub(super) shards: ShardSet,
+    /// Whether the lane reports the feed's position at its next poll, even without events.
+    pub(super) must_report: bool,
+    source: Source,
     /// Since when the group's leader has not been confirmed, if the last attempt failed.
     unconfirmed_since: Option<Instant>,
-    must_pause: bool,
 }
 
-/// The events that a lane has read, and its positions after them.
-pub(super) struct Advance {
-    pub(super) events: Vec<Arc<Event>>,
-    pub(super) positions: Positions,
+/// Where a lane's next events come from.
+enum Source {
+    /// A direct read, which the next poll starts.
+    Unread {
+        pause: Duration,
+    },
+    /// A direct read. It has its own task, because a slow client does not poll its lanes, and a
+    /// read that is not polled would hold up the node's queue of queries.
+    Reading {
+        task: AbortOnDropHandle<Result<QueryResult, Unavailable>>,
+        started: Instant,
+    },
+    Feed(Subscription),
 }
+
+/// The events that a lane has read. An error ends the watch.
+pub(super) type Advance = Result<Vec<Arc<Event>>, QueryError>;
 
 impl Lane {
-    pub(super) fn new(subject: Arc<Subject>, gid: GroupId, positions: Positions) -> Self {
-        Self {
-            progress: subject.progress.clone(),
-            subject,
-            gid,
-            positions,
-            subscription: None,
-            unconfirmed_since: None,
-            must_pause: false,
-        }
+    pub(super) fn new(gid: GroupId, shards: ShardSet) -> Self {
+        let source = Source::Unread { pause: Duration::ZERO };
+        Self { gid, shards, must_report: false, source, unconfirmed_since: None }
     }
 
-    pub(super) fn shards(&self) -> ShardSet {
-        self.positions.shards()
+    pub(super) fn unconfirmed_for(&self, now: Instant) -> Duration {
+        self.unconfirmed_since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since))
     }
 
-    pub(super) fn unconfirmed_for(&self) -> Duration {
-        self.unconfirmed_since.map_or(Duration::ZERO, |since| since.elapsed())
-    }
-
-    /// Waits for events, but not for long. An error ends the watch.
-    pub(super) async fn advance(mut self) -> (Self, Result<Advance, QueryError>) {
-        let events = match self.subscription.take() {
-            Some(subscription) => Ok(self.receive(subscription).await),
-            None => Box::pin(self.read()).await,
-        };
-        let advance = events.map(|events| Advance { events, positions: self.positions.clone() });
-        (self, advance)
-    }
-
-    async fn receive(&mut self, subscription: Subscription) -> Vec<Arc<Event>> {
-        let is_awaited = self.positions.lowest() < Some(self.subject.target());
-        let raised = OptionFuture::from(self.progress.as_mut().map(|target| target.0.changed()));
-        tokio::select! {
-            biased;
-            () = subscription.queued() => {}
-            Some(Ok(())) = raised => {}
-            () = sleep(if is_awaited { TARGET_POLL_INTERVAL } else { REPORT_INTERVAL }) => {}
-        }
-        let delivery = subscription.take();
-        self.positions.merge(&delivery.positions);
-        self.unconfirmed_since = delivery.confirmed_at;
-        self.subscription = delivery.confirmed_at.map(|_| subscription);
-        delivery.events
-    }
-
-    /// Reads one page from the group, and subscribes to the feed if that was the last.
-    async fn read(&mut self) -> Result<Vec<Arc<Event>>, QueryError> {
-        if std::mem::replace(&mut self.must_pause, true) {
-            sleep(RETRY_PAUSE).await;
-        }
-        let (subject, gid, started) = (Arc::clone(&self.subject), self.gid, Instant::now());
-        let (range, after) = (subject.range.clone(), Some(self.positions.clone()));
-        let read = Read::Changes { range, after, previous: subject.previous };
-        let query = Query { collection: subject.collection, shards: self.shards(), read };
-        // The read has its own task. A slow client does not poll its lanes, and a read that is not
-        // polled would hold up the node's queue of queries.
-        let reading = AbortOnDropHandle::new(tokio::spawn(async move {
-            let (node, freshness) = (&subject.node, Freshness::Linearizable);
-            lookup::send(node, gid, query, freshness, feed::read_deadline(node)).await
-        }));
-        let (served, events, position, more) =
-            match reading.await.unwrap_or(Err(Unavailable::Stopping)) {
-                Ok(Ok(Reply {
-                    served, found: Found::Changes { events, position, more }, ..
-                })) => (served, events, position, more),
-                Ok(Err(error)) if error != QueryError::NotOwner => return Err(error),
-                Err(Unavailable::Busy { .. }) => return Ok(Vec::new()),
-                _ => {
-                    self.unconfirmed_since.get_or_insert(started);
-                    return Ok(Vec::new());
+    /// Returns the events that follow the watcher's `positions`, and moves those past them.
+    pub(super) fn poll_advance(
+        &mut self,
+        cx: &mut Context<'_>,
+        subject: &Subject,
+        positions: &mut Positions,
+    ) -> Poll<Advance> {
+        match &mut self.source {
+            Source::Feed(subscription) => {
+                let must_report = std::mem::take(&mut self.must_report);
+                let delivery = ready!(subscription.poll_take(cx, must_report));
+                positions.merge(&delivery.positions);
+                self.unconfirmed_since = delivery.confirmed_at;
+                if delivery.confirmed_at.is_none() {
+                    self.source = Source::Unread { pause: Duration::ZERO };
                 }
-            };
-        self.positions.advance(served, position);
-        let is_whole = served == self.shards();
-        self.unconfirmed_since = self.unconfirmed_since.or(Some(started)).filter(|_| !is_whole);
-        if is_whole && !more {
-            self.subscription = feed::subscribe(&self.subject, gid, &self.positions, position);
+                Poll::Ready(Ok(delivery.events))
+            }
+            &mut Source::Unread { pause } => {
+                self.source = self.start_read(subject, positions.of(self.shards), pause);
+                self.poll_advance(cx, subject, positions)
+            }
+            Source::Reading { task, started } => {
+                let (read, started) = (ready!(task.poll_unpin(cx)), *started);
+                let read = read.unwrap_or(Err(Unavailable::Stopping));
+                Poll::Ready(self.finish_read(subject, positions, read, started))
+            }
         }
-        self.must_pause = !more && self.subscription.is_none() && events.is_empty();
+    }
+
+    /// Starts to read one page from the group.
+    fn start_read(&self, subject: &Subject, after: Positions, pause: Duration) -> Source {
+        let (node, gid, range) = (Arc::clone(&subject.node), self.gid, subject.range.clone());
+        let read = Read::Changes { range, after: Some(after), previous: subject.previous };
+        let query = Query { collection: subject.collection, shards: self.shards, read };
+        let task = tokio::spawn(async move {
+            if !pause.is_zero() {
+                sleep(pause).await;
+            }
+            let deadline = feed::read_deadline(&node);
+            lookup::send(&node, gid, query, Freshness::Linearizable, deadline).await
+        });
+        Source::Reading { task: AbortOnDropHandle::new(task), started: Instant::now() + pause }
+    }
+
+    /// Takes a page, and subscribes to the feed if it was the last.
+    fn finish_read(
+        &mut self,
+        subject: &Subject,
+        positions: &mut Positions,
+        read: Result<QueryResult, Unavailable>,
+        started: Instant,
+    ) -> Advance {
+        self.source = Source::Unread { pause: RETRY_PAUSE };
+        let (served, events, position, more) = match read {
+            Ok(Ok(Reply { served, found: Found::Changes { events, position, more }, .. })) => {
+                (served, events, position, more)
+            }
+            Ok(Err(error)) if error != QueryError::NotOwner => return Err(error),
+            Err(Unavailable::Busy { .. }) => return Ok(Vec::new()),
+            _ => {
+                self.unconfirmed_since.get_or_insert(started);
+                return Ok(Vec::new());
+            }
+        };
+        positions.advance(served, position);
+        let is_whole = served == self.shards;
+        self.unconfirmed_since = self.unconfirmed_since.or(Some(started)).filter(|_| !is_whole);
+        if is_whole
+            && !more
+            && let Some(subscription) =
+                feed::subscribe(subject, self.gid, positions.of(self.shards), position)
+        {
+            self.source = Source::Feed(subscription);
+        } else if more || !events.is_empty() {
+            self.source = Source::Unread { pause: Duration::ZERO };
+        }
         Ok(events.into_iter().map(Arc::new).collect())
     }
 }

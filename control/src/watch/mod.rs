@@ -1,10 +1,10 @@
 //! Streams the changes of a collection to watchers.
 //!
-//! The state machine knows no watchers. A watcher is a position in each shard's history, and pulls
-//! what follows it. It has one [`lane`] for each group that owns some of its shards. A lane that
-//! has caught up subscribes to the node's [`feed`] for that group and collection, which reads each
-//! change once for all subscribers. A lane that falls behind reads the state itself, a page at a
-//! time.
+//! The state machine knows no watchers. A [`watcher`] is a position in each shard's history, and
+//! pulls what follows it. It has one [`lane`] for each group that owns some of its shards. A lane
+//! that has caught up subscribes to the node's [`feed`] for that group and collection, which reads
+//! each change once for all subscribers. A lane that falls behind reads the state itself, a page at
+//! a time.
 //!
 //! # Invariants
 //!
@@ -13,30 +13,24 @@
 mod cursor;
 mod feed;
 mod lane;
+mod pace;
 mod subscribers;
+mod watcher;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::sleep;
 
 use api::collection::{Change, History, Layout};
-use api::limits::{WATCH_PROGRESS_INTERVAL, WATCH_STALL_TIMEOUT};
 use api::query::{Found, QueryError, Read};
 use api::row::KeyRange;
-use api::service::{
-    Call, Consistency, ProgressTarget, RequestError, Watch, WatchMessage, WatchRequest, WatchStream,
-};
-use api::watch::{Event, Positions};
+use api::service::{Call, Consistency, RequestError, Watch, WatchRequest, WatchStream};
+use api::watch::Positions;
 use api::{CollectionId, GroupId, ShardSet, Unavailable};
 use raft::{Node, Target};
-use state::meta::ShardOwner;
 
 use self::cursor::CursorFormat;
-use self::lane::{Advance, Lane};
 use crate::Control;
 use crate::coordination::Steps;
 
@@ -56,28 +50,6 @@ struct Subject {
     collection: CollectionId,
     range: KeyRange,
     previous: bool,
-    progress: Option<ProgressTarget>,
-}
-
-impl Subject {
-    /// The position that the watcher's consumer is waiting for, or 0.
-    fn target(&self) -> u64 {
-        self.progress.as_ref().map_or(0, |target| *target.0.borrow())
-    }
-}
-
-struct Watcher {
-    subject: Arc<Subject>,
-    format: CursorFormat,
-    /// What has been returned to the client.
-    positions: Positions,
-    /// The lowest position in the last message.
-    reported: u64,
-    /// The shard map that the lanes were made for.
-    owners: Arc<Vec<ShardOwner>>,
-    lanes: FuturesUnordered<BoxFuture<'static, (Lane, Result<Advance, QueryError>)>>,
-    stalled: ShardSet,
-    progress_due: Instant,
 }
 
 impl Watch for Control {
@@ -98,20 +70,8 @@ impl Watch for Control {
         let (node, feeds, collection) =
             (Arc::clone(&self.node), Arc::clone(&self.feeds), target.id);
         let WatchRequest { range, previous, progress, .. } = request;
-        let watcher = Watcher {
-            subject: Arc::new(Subject { node, feeds, collection, range, previous, progress }),
-            format,
-            positions,
-            reported: 0,
-            owners: Arc::default(),
-            lanes: FuturesUnordered::new(),
-            stalled: ShardSet::default(),
-            progress_due: Instant::now(),
-        };
-        let messages = futures::stream::try_unfold(watcher, |mut watcher| async move {
-            watcher.next().await.map(|message| Some((message, watcher)))
-        });
-        Ok(messages.boxed())
+        let subject = Subject { node, feeds, collection, range, previous };
+        Ok(watcher::messages(subject, format, positions, progress))
     }
 }
 
@@ -207,65 +167,4 @@ impl Control {
 fn probe(after: Option<Positions>) -> Read {
     let range = KeyRange { start: bytes::Bytes::new(), end: Some(bytes::Bytes::new()) };
     Read::Changes { range, after, previous: false }
-}
-
-impl Watcher {
-    async fn next(&mut self) -> Result<WatchMessage, RequestError> {
-        loop {
-            self.follow_map()?;
-            if Instant::now() >= self.progress_due {
-                return Ok(self.message(Vec::new()));
-            }
-            let (lane, advance) = tokio::select! {
-                biased;
-                Some(next) = self.lanes.next() => next,
-                () = sleep_until(self.progress_due) => continue,
-            };
-            let Advance { events, positions } = advance?;
-            self.positions.merge(&positions);
-            let is_stalled = lane.unconfirmed_for() >= WATCH_STALL_TIMEOUT;
-            if is_stalled && self.format.is_ordered() && events.is_empty() {
-                // The client can do better at another node.
-                return Err(Unavailable::NoLeader { group: lane.gid }.into());
-            }
-            let shards = lane.shards();
-            self.stalled = if is_stalled { self.stalled | shards } else { self.stalled - shards };
-            self.lanes.push(Box::pin(lane.advance()));
-            let (target, position) = (self.subject.target(), self.positions.lowest().unwrap_or(0));
-            if !events.is_empty() || (self.reported < target && target <= position) {
-                return Ok(self.message(events));
-            }
-        }
-    }
-
-    /// Replaces the lanes when shards have moved. Whatever the old ones had read but not returned
-    /// is read again.
-    fn follow_map(&mut self) -> Result<(), RequestError> {
-        let meta = self.subject.node.cluster()?.meta()?;
-        if Arc::ptr_eq(&meta.shards, &self.owners) {
-            return Ok(());
-        }
-        let old = std::mem::replace(&mut self.owners, Arc::clone(&meta.shards));
-        let shards = self.positions.shards();
-        let stays =
-            |shard: api::ShardId| old.get(usize::from(shard.0)).copied() == meta.shard(shard);
-        if shards.iter().all(stays) {
-            return Ok(());
-        }
-        if shards.iter().any(|shard| meta.owner(shard).is_none()) {
-            return Err(RequestError::NoGroups);
-        }
-        self.lanes.clear();
-        for (gid, shards) in meta.owners_of(shards) {
-            let lane = Lane::new(Arc::clone(&self.subject), gid, self.positions.of(shards));
-            self.lanes.push(Box::pin(lane.advance()));
-        }
-        Ok(())
-    }
-
-    fn message(&mut self, events: Vec<Arc<Event>>) -> WatchMessage {
-        self.progress_due = Instant::now() + WATCH_PROGRESS_INTERVAL;
-        self.reported = self.positions.lowest().unwrap_or(0);
-        WatchMessage { cursor: self.format.write(&self.positions), events, stalled: self.stalled }
-    }
 }

@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use tokio::sync::Notify;
 
 use api::ShardSet;
 use api::row::KeyRange;
@@ -31,7 +31,8 @@ struct Subscriber {
     joined: Positions,
     events: Vec<Arc<Event>>,
     bytes: usize,
-    wake: Arc<Notify>,
+    /// Wakes the task that last waited for its events.
+    waker: Waker,
     /// Its positions after the queued events, once it is detached.
     detached_at: Option<Positions>,
 }
@@ -45,16 +46,13 @@ struct Index {
 }
 
 impl Subscribers {
-    pub(super) fn add(&mut self, range: KeyRange, joined: Positions) -> (u64, Arc<Notify>) {
-        let (id, wake) = (self.next_id, Arc::new(Notify::new()));
+    pub(super) fn add(&mut self, range: KeyRange, joined: Positions) -> u64 {
+        let (id, waker) = (self.next_id, Waker::noop().clone());
         self.next_id += 1;
         self.index.insert(id, &range);
         let (events, bytes, detached_at) = Default::default();
-        self.all.insert(
-            id,
-            Subscriber { range, joined, events, bytes, wake: Arc::clone(&wake), detached_at },
-        );
-        (id, wake)
+        self.all.insert(id, Subscriber { range, joined, events, bytes, waker, detached_at });
+        id
     }
 
     pub(super) fn remove(&mut self, id: u64) {
@@ -68,10 +66,20 @@ impl Subscribers {
         !(keys.is_empty() && prefixes.is_empty() && ranges.is_empty())
     }
 
+    /// Ready when a subscriber has events, or is detached.
+    pub(super) fn poll_queued(&mut self, id: u64, cx: &Context<'_>) -> Poll<()> {
+        let subscriber = self.get(id);
+        if !subscriber.events.is_empty() || subscriber.detached_at.is_some() {
+            return Poll::Ready(());
+        }
+        subscriber.waker.clone_from(cx.waker());
+        Poll::Pending
+    }
+
     /// Takes a subscriber's events. Returns them with its positions after them, and whether it is
     /// still attached. `feed` is how far the feed has read.
     pub(super) fn take(&mut self, id: u64, feed: &Positions) -> (Vec<Arc<Event>>, Positions, bool) {
-        let subscriber = self.all.get_mut(&id).expect("a subscription outlives its subscriber");
+        let subscriber = self.get(id);
         subscriber.bytes = 0;
         let events = std::mem::take(&mut subscriber.events);
         match &subscriber.detached_at {
@@ -81,9 +89,14 @@ impl Subscribers {
     }
 
     /// Queues the next event of a page. `feed` is how far the feed had read before that page, which
-    /// covers the shards `served`.
-    pub(super) fn deliver(&mut self, event: &Arc<Event>, feed: &Positions, served: ShardSet) {
-        let (version, mut slow) = (event.row.version, Vec::new());
+    /// covers the shards `served`. Returns the number of subscribers that got it.
+    pub(super) fn deliver(
+        &mut self,
+        event: &Arc<Event>,
+        feed: &Positions,
+        served: ShardSet,
+    ) -> usize {
+        let (version, mut slow, mut queued) = (event.row.version, Vec::new(), 0);
         for id in self.index.matching(&event.row.key) {
             let Some(subscriber) = self.all.get_mut(&id) else { continue };
             if subscriber.joined.get(event.shard).is_none_or(|joined| version <= joined) {
@@ -96,16 +109,18 @@ impl Subscribers {
                 continue;
             }
             if subscriber.events.is_empty() {
-                subscriber.wake.notify_one();
+                subscriber.waker.wake_by_ref();
             }
             subscriber.bytes += event.bytes();
             subscriber.events.push(Arc::clone(event));
+            queued += 1;
         }
         for id in slow {
             let mut positions = feed.clone();
             positions.advance(served, version - 1);
             self.detach(id, &positions);
         }
+        queued
     }
 
     /// Detaches the subscribers of any of `shards`.
@@ -116,12 +131,16 @@ impl Subscribers {
         }
     }
 
+    fn get(&mut self, id: u64) -> &mut Subscriber {
+        self.all.get_mut(&id).expect("a subscriber lives as long as its subscription")
+    }
+
     fn detach(&mut self, id: u64, feed: &Positions) {
         let Some(subscriber) = self.all.get_mut(&id).filter(|it| it.detached_at.is_none()) else {
             return;
         };
         subscriber.detached_at = Some(feed.of(subscriber.joined.shards()));
-        subscriber.wake.notify_one();
+        subscriber.waker.wake_by_ref();
         self.index.remove(id, &subscriber.range);
     }
 }
@@ -168,6 +187,9 @@ impl Index {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicU32, Ordering};
+    use std::task::Wake;
+
     use api::ShardId;
     use api::row::Row;
     use api::watch::EventKind;
@@ -189,7 +211,7 @@ mod tests {
         let between = KeyRange { start: "aa".into(), end: Some("c".into()) };
         let ranges =
             [KeyRange::key("a".into()), KeyRange::prefix("a".into()), between, KeyRange::default()];
-        let ids = ranges.map(|range| subscribers.add(range, at(1)).0);
+        let ids = ranges.map(|range| subscribers.add(range, at(1)));
         for (key, version) in [("a", 1), ("a", 2), ("ab", 3), ("b", 4), ("c", 5)] {
             subscribers.deliver(&event(key, version, 0), &at(0), ShardSet::ALL);
         }
@@ -202,9 +224,33 @@ mod tests {
     }
 
     #[test]
+    fn a_waiting_subscriber_is_woken_once_for_its_events_and_when_it_is_detached() {
+        struct Wakes(AtomicU32);
+        impl Wake for Wakes {
+            fn wake(self: Arc<Self>) {
+                self.0.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+        let (mut subscribers, wakes) = (Subscribers::default(), Arc::new(Wakes(0.into())));
+        let (id, waker) = (subscribers.add(KeyRange::key("a".into()), at(0)), wakes.clone().into());
+        let poll = |it: &mut Subscribers| {
+            (it.poll_queued(id, &Context::from_waker(&waker)), wakes.0.load(Ordering::Relaxed))
+        };
+        assert_eq!(poll(&mut subscribers), (Poll::Pending, 0));
+        let queued = [("b", 1), ("a", 2), ("a", 3)].map(|(key, version)| {
+            subscribers.deliver(&event(key, version, 0), &at(0), ShardSet::ALL)
+        });
+        assert_eq!((queued, poll(&mut subscribers)), ([0, 1, 1], (Poll::Ready(()), 1)));
+        subscribers.take(id, &at(3));
+        assert_eq!(poll(&mut subscribers), (Poll::Pending, 1));
+        subscribers.detach_from(ShardSet::ALL, &at(3));
+        assert_eq!(poll(&mut subscribers), (Poll::Ready(()), 2));
+    }
+
+    #[test]
     fn a_slow_subscriber_is_detached_after_a_whole_version() {
         let mut subscribers = Subscribers::default();
-        let (id, _) = subscribers.add(KeyRange::default(), at(0));
+        let id = subscribers.add(KeyRange::default(), at(0));
         for (key, version) in [("a", 1), ("b", 1), ("a", 4), ("a", 5)] {
             subscribers.deliver(&event(key, version, QUEUE_BYTES_MAX), &at(0), ShardSet::ALL);
         }

@@ -1,0 +1,64 @@
+//! Decides how soon a feed reads again.
+//!
+//! A read makes the group's state commit, and sends a message to each watcher that it concerns.
+//! Both cost less per change if reads are rare. So a feed reads every entry at once while there is
+//! little to do, and spaces its reads as the load grows.
+
+use std::time::Duration;
+
+/// The longest time between the starts of two reads, not counting the wait for an entry.
+const INTERVAL_MAX: Duration = Duration::from_millis(10);
+
+/// What an event adds to the interval when it is read, and again for each watcher that gets it.
+const PER_EVENT: Duration = Duration::from_micros(20);
+
+/// What a read adds if it found only entries of other collections, or renewals of leases.
+const PER_EMPTY_READ: Duration = Duration::from_millis(1);
+
+/// A shorter interval is skipped, because a timer would round it up to a millisecond.
+const INTERVAL_MIN: Duration = Duration::from_millis(2);
+
+/// The pace of one feed.
+#[derive(Default)]
+pub(super) struct Pace {
+    /// The number of consecutive reads that found new entries soon, but no event.
+    empty_reads: u32,
+}
+
+impl Pace {
+    /// Returns the pause after a read that `took` this long, including its wait for an entry.
+    /// `work` is the number of its events and their deliveries.
+    pub(super) fn pause(&mut self, work: usize, took: Duration) -> Option<Duration> {
+        let is_wasted = work == 0 && took < INTERVAL_MAX;
+        self.empty_reads = if is_wasted { self.empty_reads.saturating_add(1) } else { 0 };
+        let work = u32::try_from(work).unwrap_or(u32::MAX);
+        let interval = (PER_EVENT * work + PER_EMPTY_READ * self.empty_reads).min(INTERVAL_MAX);
+        interval.checked_sub(took).filter(|_| interval >= INTERVAL_MIN)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    #[test]
+    fn a_feed_pauses_only_after_many_events_or_deliveries() {
+        let mut pace = Pace::default();
+        assert!((0..100).all(|_| pace.pause(2, Duration::ZERO).is_none()));
+        assert_eq!(pace.pause(250, MS), Some(4 * MS));
+        assert_eq!(pace.pause(usize::MAX, MS), Some(9 * MS));
+        assert_eq!(pace.pause(usize::MAX, 11 * MS), None);
+    }
+
+    #[test]
+    fn a_feed_slows_down_while_its_group_is_busy_with_other_collections() {
+        let mut pace = Pace::default();
+        let pauses =
+            [(); 12].map(|()| pace.pause(0, Duration::ZERO).map_or(0, |it| it.as_millis()));
+        assert_eq!(pauses, [0, 2, 3, 4, 5, 6, 7, 8, 9, 10, 10, 10]);
+        assert_eq!(pace.pause(0, 500 * MS), None, "the group is quiet again");
+        assert_eq!(pace.pause(0, Duration::ZERO), None);
+    }
+}
