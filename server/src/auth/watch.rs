@@ -5,6 +5,7 @@
 //! drains.
 
 use std::sync::Arc;
+use std::task::{Poll, ready};
 
 use api::Unavailable;
 use api::auth::Permission;
@@ -12,8 +13,8 @@ use api::row::KeyRange;
 use api::service::{
     Call, Consistency, Holder, LockName, RequestError, Row, Service, WatchMessage, WatchRequest,
 };
-use futures::StreamExt;
 use futures::stream::{self, BoxStream};
+use futures::{FutureExt, StreamExt};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::Guard;
@@ -108,25 +109,27 @@ impl<S: Service> Subscription<S> {
     fn guard<T: Send + 'static>(
         self,
         messages: BoxStream<'static, Result<T, RequestError>>,
-        cost: impl Fn(&T) -> Cost + Copy + Send + 'static,
+        cost: impl Fn(&T) -> Cost + Send + 'static,
     ) -> Guarded<T> {
-        let next = move |open: Option<(Self, BoxStream<'static, _>)>| async move {
-            let (this, mut messages) = open?;
-            let next = tokio::select! {
-                biased;
-                () = this.state.draining.cancelled() => None,
-                next = messages.next() => next,
+        // All streams share the token's list of waiters, so each joins it once and not per message.
+        let mut draining = Box::pin(self.state.draining.clone().cancelled_owned());
+        let mut open = Some((self, messages));
+        let guarded = stream::poll_fn(move |cx| {
+            let Some((this, messages)) = &mut open else { return Poll::Ready(None) };
+            let next = match draining.poll_unpin(cx) {
+                Poll::Ready(()) => None,
+                Poll::Pending => ready!(messages.poll_next_unpin(cx)),
             };
-            let next: Result<T, _> = next.unwrap_or_else(|| Err(Unavailable::Stopping.into()));
+            let next = next.unwrap_or_else(|| Err(Unavailable::Stopping.into()));
             let next = this.authorize().and_then(|()| next.map_err(of_read));
             match &next {
                 Ok(message) => this.charge(&cost(message)),
                 Err(error) => this.state.count(error),
             }
-            let open = next.is_ok().then_some((this, messages));
-            Some((next, open))
-        };
-        stream::unfold(Some((self, messages)), next).boxed()
+            open.take_if(|_| next.is_err());
+            Poll::Ready(Some(next))
+        });
+        guarded.boxed()
     }
 
     fn charge(&self, cost: &Cost) {
