@@ -101,20 +101,24 @@ import { json } from "./http.js";
  * @property {number | null} seconds_left
  */
 
+/** These routes respond in about a second. A hung node must not keep looking healthy for long. */
+const timeoutMs = 10_000;
+
 /** @type {(signal: AbortSignal) => Promise<Health>} */
-export const getHealth = (signal) => json({ path: "/v1/health", signal });
+export const getHealth = (signal) => json({ path: "/v1/health", signal, timeoutMs });
 
 /** @type {(signal: AbortSignal) => Promise<Stats>} */
-export const getStats = (signal) => json({ path: "/v1/stats", signal });
+export const getStats = (signal) => json({ path: "/v1/stats", signal, timeoutMs });
 
 /** @type {(signal: AbortSignal) => Promise<Cluster>} */
-export const getCluster = (signal) => json({ path: "/v1/cluster", signal });
+export const getCluster = (signal) => json({ path: "/v1/cluster", signal, timeoutMs });
 
 /** @type {(signal: AbortSignal) => Promise<Moves>} */
-export const getMoves = (signal) => json({ path: "/v1/moves", signal });
+export const getMoves = (signal) => json({ path: "/v1/moves", signal, timeoutMs });
 
 /** @type {(number: number, signal: AbortSignal) => Promise<ShardMap>} */
-export const getMap = (number, signal) => json({ path: "/v1/map", query: { number }, signal });
+export const getMap = (number, signal) =>
+  json({ path: "/v1/map", query: { number }, signal, timeoutMs });
 
 /**
  * Expands a list of shards such as `17,40-63`.

@@ -1,4 +1,4 @@
-// Lists, describes and creates collections.
+// Lists, describes, creates and configures collections.
 
 import { failedWith, json, once, pathOf } from "./http.js";
 
@@ -46,4 +46,13 @@ export async function describe(name, signal) {
 export function createCollection(name, layout) {
   const body = JSON.stringify({ layout });
   return once({ method: "PUT", path: pathOf("collections", name), body });
+}
+
+/**
+ * Prepares turning on a collection's history, with the default retention.
+ * @param {string} name
+ */
+export function enableHistory(name) {
+  const body = JSON.stringify({ history: {} });
+  return once({ method: "PATCH", path: pathOf("collections", name), body });
 }

@@ -14,7 +14,7 @@ import { session, token } from "./session.js";
  * @property {Record<string, string>} [headers]
  * @property {BodyInit} [body]
  * @property {AbortSignal} [signal]
- * @property {boolean} [streams] Whether the response may take any time.
+ * @property {number} [timeoutMs] For the whole response; `Infinity` for a stream.
  */
 
 /** Longer than any request may take on a node or in the proxy. */
@@ -75,9 +75,9 @@ export function connected(transfer) {
  * Returns the response if it is a success, and throws an `ApiError` otherwise.
  * @param {Request} request
  */
-export async function send({ path, query = {}, headers, signal, streams, ...rest }) {
+export async function send({ path, query = {}, headers, signal, timeoutMs = TIMEOUT_MS, ...rest }) {
   const secret = token();
-  const signals = [signal, streams ? undefined : AbortSignal.timeout(TIMEOUT_MS)];
+  const signals = [signal, timeoutMs < Infinity ? AbortSignal.timeout(timeoutMs) : undefined];
   const response = await connected(
     fetch(path + toQuery(query), {
       ...rest,

@@ -54,7 +54,7 @@ async function* messages(collection, range, signal) {
       path: pathOf("watch", collection),
       query: { ...range, format: "ndjson" },
       signal: AbortSignal.any([signal, connection.signal]),
-      streams: true,
+      timeoutMs: Infinity,
     });
     const reader = body?.pipeThrough(new TextDecoderStream()).getReader();
     let partial = "";

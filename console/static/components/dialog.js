@@ -2,6 +2,7 @@
 
 import { h, replace } from "../lib/dom.js";
 import { button } from "./controls.js";
+import { toast } from "./messages.js";
 
 /** @import { Child } from "../lib/dom.js" */
 
@@ -45,7 +46,8 @@ export function openDialog({ title, body, action, large, hasDraft }) {
       dialog.close();
     } catch (error) {
       replace(outcome, await action.explain(error));
-      outcome.scrollIntoView({ block: "nearest" });
+      if (dialog.open) outcome.scrollIntoView({ block: "nearest" });
+      else toast(`${action.text}: ${outcome.querySelector("strong")?.textContent}.`);
     }
     form.ariaBusy = null;
   });

@@ -48,11 +48,12 @@ export function linkWith(changes) {
 }
 
 /**
- * Changes parameters without adding an entry to the browser's history.
+ * Changes parameters at once, without adding an entry to the browser's history.
  * @param {Changes} changes
  */
 export function amend(changes) {
-  location.replace(linkWith(changes));
+  history.replaceState(null, "", linkWith(changes));
+  dispatchEvent(new HashChangeEvent("hashchange"));
 }
 
 /**

@@ -13,6 +13,7 @@ import { amend } from "../../lib/route.js";
 import { bytesField } from "./bytes-field.js";
 import { lifetimeField } from "./lifetime-field.js";
 import { valueText } from "./value.js";
+import { announceWrite } from "./writes.js";
 
 /** @import { Row } from "../../api/rows.js" */
 /** @import { Bytes } from "../../lib/bytes.js" */
@@ -21,9 +22,8 @@ import { valueText } from "./value.js";
 /**
  * @param {string} collection
  * @param {Bytes} folder The start of the key.
- * @param {() => void} onWrite
  */
-export function createRow(collection, folder, onWrite) {
+export function createRow(collection, folder) {
   const input = h("input", { name: "key", required: true, autocomplete: "off", autofocus: true });
   const key = bytesField("Key", folder, input);
   const value = bytesField("Value", "", h("textarea", { name: "value", rows: 12 }));
@@ -41,7 +41,7 @@ export function createRow(collection, folder, onWrite) {
     onSaved: () => {
       toast("Created the row.");
       amend({ key: created, prefix: folderOf(created), start: false });
-      onWrite();
+      announceWrite();
     },
     onMismatch: async () => {
       const advice = h("p", {}, "Nothing was changed. Choose another key, or edit that row.");
@@ -52,10 +52,9 @@ export function createRow(collection, folder, onWrite) {
 
 /**
  * @param {Row} row
- * @param {() => void} onWrite
  * @param {Row} [draft] The user's edit of an earlier version, to copy from.
  */
-export function editRow(row, onWrite, draft) {
+export function editRow(row, draft) {
   const input = h("textarea", { name: "value", rows: 14, autofocus: true });
   const value = bytesField("Value", row.value, input);
   const lifetime = lifetimeField(row);
@@ -66,7 +65,7 @@ export function editRow(row, onWrite, draft) {
   async function startOver(newer) {
     const unsaved = await edited().catch(() => draft);
     dialog.close();
-    editRow(newer, onWrite, unsaved);
+    editRow(newer, unsaved);
   }
 
   const dialog = openForm({
@@ -82,10 +81,10 @@ export function editRow(row, onWrite, draft) {
     prepare: async () => putRow(await edited(), lifetime.read()),
     onSaved: () => {
       toast("Saved the row.");
-      onWrite();
+      announceWrite();
     },
     onMismatch: () => {
-      onWrite();
+      announceWrite();
       return getRow(row.collection, row.key, { signal: dialog.signal }).then(
         (newer) => conflict(newer, startOver),
         (error) => [notice("warning", "Not saved: the row has changed"), failure(error)],

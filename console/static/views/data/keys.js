@@ -43,6 +43,7 @@ export function keyPane({ collection, signal }) {
   onParameters(signal, (parameters) => {
     const range = rangeOf(parameters);
     if (JSON.stringify(range) === shown.range) return shown.redraw();
+    if (range.start === "") earlier.clear();
     if (document.activeElement !== filter || folder() !== shown.folder) {
       filter.value = toText(range.prefix.slice(folder().length)) ?? "";
     }

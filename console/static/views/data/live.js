@@ -3,11 +3,11 @@
 // A watch without a cursor turns a hashed collection's history on if the user may do that, and
 // history makes writes more expensive. So each such watch is preceded by a check, and a question.
 
-import { describe } from "../../api/collections.js";
+import { describe, enableHistory } from "../../api/collections.js";
 import { failedWith } from "../../api/http.js";
 import { follow } from "../../api/watch.js";
 import { openDialog } from "../../components/dialog.js";
-import { failure } from "../../components/failure.js";
+import { failure, writeFailure } from "../../components/failure.js";
 import { prose } from "../../components/messages.js";
 import { h, patch } from "../../lib/dom.js";
 import { latestOnly, poll } from "../../lib/poll.js";
@@ -43,7 +43,7 @@ export function liveSwitch({ collection, signal }, onChange) {
     };
     try {
       patch(problem);
-      if (!(await mayWatch(collection, watchSignal))) throw new Declined();
+      if (!(await mayWatch(collection, watchSignal))) return switchOff(watchSignal);
       await follow(
         { collection, prefix, signal: watchSignal },
         { onKeys: changes.of, onConnected },
@@ -51,8 +51,8 @@ export function liveSwitch({ collection, signal }, onChange) {
     } catch (error) {
       if (watchSignal.aborted) return;
       if (failedWith(error, "compacted")) return watch(prefix, watchSignal);
-      if (!(error instanceof Declined)) patch(problem, failure(error, adviceFor(error)));
-      amend({ live: false });
+      patch(problem, failure(error, adviceFor(error)));
+      switchOff(watchSignal);
       changes.all();
     }
   }
@@ -75,8 +75,10 @@ export function liveSwitch({ collection, signal }, onChange) {
   return { control: h("label", "switch", input, label), problem };
 }
 
-/** The user does not want to turn history on. */
-class Declined extends Error {}
+/** @param {AbortSignal} watch It has aborted if another watch or view has taken over. */
+function switchOff(watch) {
+  if (!watch.aborted) amend({ live: false });
+}
 
 /**
  * Collects changes, and reports them at most once in `REFRESH_MS`.
@@ -109,7 +111,7 @@ function throttled(onChange, signal) {
 }
 
 /**
- * Returns whether a watch leaves the history as it is, or the user agrees to turn it on.
+ * Returns whether a watch leaves the history as it is, or the user has turned it on.
  * @param {string} collection
  * @param {AbortSignal} signal
  * @returns {Promise<boolean>}
@@ -123,11 +125,13 @@ async function mayWatch(collection, signal) {
     "stores two more records, and so becomes more expensive.";
   const undo =
     "It stays on for all clients until you run `rdbctl collections set NAME --history off`.";
+  const enable = enableHistory(collection);
   return new Promise((resolve) => {
+    const run = () => enable().then(() => resolve(true));
     const dialog = openDialog({
       title: "Turn on history?",
       body: [h("p", {}, cost), h("p", {}, prose(undo))],
-      action: { text: "Turn on history", run: async () => resolve(true), explain: failure },
+      action: { text: "Turn on history", run, explain: writeFailure },
     });
     dialog.signal.addEventListener("abort", () => resolve(false));
     signal.addEventListener("abort", dialog.close);

@@ -17,17 +17,15 @@ import { amend, link, linkWith, onParameters } from "../../lib/route.js";
 import { editRow } from "./editor.js";
 import { offerStaleRead } from "./keys.js";
 import { valueView } from "./value.js";
+import { announceWrite } from "./writes.js";
 
 /** @import { Row } from "../../api/rows.js" */
 /** @import { Context } from "../../lib/route.js" */
 
 const COUNTDOWN_MS = 1000;
 
-/**
- * @param {Context} context
- * @param {() => void} onWrite
- */
-export function rowPane({ collection, signal }, onWrite) {
+/** @param {Context} context */
+export function rowPane({ collection, signal }) {
   const element = h("section", { class: "card", id: "row", "aria-label": "Row", tabindex: -1 });
   const nextRow = latestOnly(signal);
   let shown = { id: "", refresh() {}, redraw() {} };
@@ -45,7 +43,7 @@ export function rowPane({ collection, signal }, onWrite) {
       load: () => getRow(collection, key, { signal: rowSignal, stale: Boolean(stale) }),
       offer: (error) => [offerStaleRead(error), backLink()],
       render: (found) => [
-        h("header", {}, backLink(), h("h2", {}, keyName(key)), found && actions(found, onWrite)),
+        h("header", {}, backLink(), h("h2", {}, keyName(key)), found && actions(found)),
         found ? details(found) : emptyState("There is no such row", "It may have been deleted."),
       ],
     });
@@ -58,7 +56,8 @@ export function rowPane({ collection, signal }, onWrite) {
     });
   });
   poll(async () => {
-    if (element.querySelector(".countdown")) shown.redraw();
+    const countdown = element.querySelector("[data-expires]");
+    if (countdown) patch(countdown, timeLeft(Number(countdown.getAttribute("data-expires"))));
     return COUNTDOWN_MS;
   }, signal);
   return { element, refresh: () => shown.refresh() };
@@ -68,27 +67,29 @@ function backLink() {
   return h("a", { class: "button back", href: linkWith({ key: false }) }, icon("back"), "Keys");
 }
 
-/**
- * @param {Row} row
- * @param {() => void} onWrite
- */
-function actions(row, onWrite) {
-  const edit = button("Edit", () => editRow(row, onWrite));
-  const remove = button("Delete", () => askToDelete(row, onWrite), { kind: "danger" });
+/** @param {Row} row */
+function actions(row) {
+  const edit = button("Edit", () => editRow(row));
+  const remove = button("Delete", () => askToDelete(row), { kind: "danger" });
   return h("div", "actions", edit, remove);
+}
+
+/** @param {number} expiresAt */
+function timeLeft(expiresAt) {
+  const left = expiresAt - Date.now();
+  return left > 0 ? `${duration(left)} left` : "expired";
 }
 
 /** @param {Row} row */
 function details(row) {
   const { collection, version, value, expiresAt, lease, shard, group } = row;
-  const left = (expiresAt ?? 0) - Date.now();
-  const ttl = left > 0 ? h("span", "countdown", `${duration(left)} left`) : "expired";
   const place = `${shard}, in group ${group}`;
   return [
     facts({
       Version: version,
       Size: size(value.length),
-      TTL: expiresAt === null ? "none" : ttl,
+      TTL:
+        expiresAt === null ? "none" : h("span", { "data-expires": expiresAt }, timeLeft(expiresAt)),
       Lease: lease
         ? h("a", { class: "name", href: link("locks", collection, { lease }) }, lease)
         : "none",
@@ -98,11 +99,8 @@ function details(row) {
   ];
 }
 
-/**
- * @param {Row} row
- * @param {() => void} onWrite
- */
-function askToDelete(row, onWrite) {
+/** @param {Row} row */
+function askToDelete(row) {
   const write = deleteRow(row);
   const { submit } = openDialog({
     title: "Delete this row?",
@@ -122,12 +120,12 @@ function askToDelete(row, onWrite) {
         await write();
         toast("Deleted the row.");
         amend({ key: false });
-        onWrite();
+        announceWrite();
       },
       explain: (error) => {
         if (!failedWith(error, "mismatch", "not_found")) return writeFailure(error);
         submit.disabled = true;
-        onWrite();
+        announceWrite();
         const advice =
           "It was changed or deleted after you opened it. Close this dialog to see it.";
         return notice("warning", "The row was not deleted", h("p", {}, advice));

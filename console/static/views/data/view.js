@@ -15,6 +15,7 @@ import { createRow } from "./editor.js";
 import { keyPane } from "./keys.js";
 import { liveSwitch } from "./live.js";
 import { rowPane } from "./row.js";
+import { onWrite } from "./writes.js";
 
 /** @import { Description } from "../../api/collections.js" */
 /** @import { Context } from "../../lib/route.js" */
@@ -36,7 +37,7 @@ function openCollection(context) {
     explain: () => [],
   });
   const keys = keyPane(context);
-  const row = rowPane(context, refresh);
+  const row = rowPane(context);
   const live = liveSwitch(context, (hasChanged) => {
     description.refresh();
     keys.refresh();
@@ -47,7 +48,8 @@ function openCollection(context) {
     for (const part of [description, keys, row]) part.refresh();
   }
 
-  const create = () => createRow(collection, folderOf(current().parameters.prefix ?? ""), refresh);
+  onWrite(signal, refresh);
+  const create = () => createRow(collection, folderOf(current().parameters.prefix ?? ""));
   const panes = h("div", "panes", keys.element, row.element);
   const staleness = h("div");
   onParameters(signal, ({ key, stale }) => {

@@ -65,9 +65,9 @@ function lockTable(collection, locks) {
     return [h("ol", "queue", shown), rest > 0 && h("small", {}, `and ${number(rest)} more`)];
   };
   return table(locks, nameOf, [
-    { title: "Name", cell: (lock) => keyName(nameOf(lock)) },
+    { title: "Name", class: "lock-name", cell: (lock) => keyName(nameOf(lock)) },
     { title: "Holder's lease", cell: (lock) => who(lock.holder) },
-    { title: "Fencing token", class: "number", cell: (lock) => lock.holder.created },
+    { title: "Fencing token", class: "number wide", cell: (lock) => lock.holder.created },
     { title: "Queue", cell: queue },
     { title: "Holder's value", class: "wide", cell: (lock) => row(lock.holder, "Show") },
   ]);

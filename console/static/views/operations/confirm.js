@@ -14,6 +14,7 @@ import { stepList } from "./steps.js";
  * @typedef {object} Change
  * @property {string} verb
  * @property {string} subject
+ * @property {string} [text] The text of its button, if the verb is not enough.
  * @property {string} effect
  * @property {Request} request
  * @property {boolean} [danger]

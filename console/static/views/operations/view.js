@@ -35,7 +35,10 @@ export function openOperations(context) {
         audit.refresh();
       });
     const label = `${change.verb} ${change.subject}`;
-    return button(change.verb, onclick, { label, ...(change.danger && { kind: "danger" }) });
+    return button(change.text ?? change.verb, onclick, {
+      label,
+      ...(change.danger && { kind: "danger" }),
+    });
   }
 
   const cluster = resource(content, {
@@ -56,10 +59,10 @@ function cards(cluster, offer) {
   const add = offer({
     verb: "Add",
     subject: "a group",
+    text: "Add a group",
     effect: "Shards move to the new group until all groups have equal shares.",
     request: changes.addGroup(),
   });
-  add.textContent = "Add a group";
   const pending = stepList(cluster);
   return [
     pending && card({ id: "pending", title: "In progress" }, pending),

@@ -9,7 +9,7 @@ import { amend } from "../../lib/route.js";
 
 /** @typedef {{gid: number | null, move: Move | undefined, pin: number | undefined}} Shard */
 
-/** A group's number is repeated this often, so that every row of the map starts with it. */
+/** A group's number is repeated this often, so that a row of a narrow map starts with it. */
 const LABEL_EVERY = 32;
 
 /**
@@ -24,12 +24,14 @@ export function shardMap(map, moves, selected) {
   const cells = shards.map((shard, at) => {
     const { gid, move, pin } = shard;
     const marks = [move && (move.stage === "waiting" ? "queued" : "moving"), pin ? "pinned" : ""];
+    const startsRun = shards[at - 1]?.gid !== gid;
+    const states = [at === selected && "selected", startsRun && "first"];
     const attributes = {
-      class: classes(gid !== null && hue(gid), ...marks, at === selected && "selected"),
+      class: classes(gid !== null && hue(gid), ...marks, ...states),
       title: describe(at, shard),
       onclick: () => amend({ shard: at }),
     };
-    return h("i", attributes, (at % LABEL_EVERY === 0 || shards[at - 1]?.gid !== gid) && gid);
+    return h("i", attributes, (startsRun || at % LABEL_EVERY === 0) && gid);
   });
   const attributes = {
     class: "shard-map",
