@@ -41,6 +41,7 @@ use crate::identity::Adopted;
 use crate::identity::registry::Registry;
 use crate::transport::peers::Peers;
 
+pub(crate) use options::MemoryShare;
 pub use options::{Fatal, Options, World};
 
 /// How long a node avoids leading groups after its disk was found to be slow.

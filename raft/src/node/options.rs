@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::GroupId;
 use api::backup::BackupId;
 use api::cluster::Settings;
 use disk::Fault;
@@ -39,6 +40,31 @@ pub struct Options {
     pub timers: Timers,
     /// Sizes and thresholds of log, state and snapshots.
     pub storage: StorageOptions,
+    /// The memory that the logs and states of all groups may use for caches and transactions.
+    pub memory_bytes: usize,
+}
+
+/// The meta group gets this fraction of the memory budget. Its state is small, and rarely changes.
+const META_PARTS: usize = 32;
+
+/// The tail of a group's log gets this fraction of the group's memory.
+const TAIL_PARTS: usize = 8;
+
+/// One group's share of the memory budget.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MemoryShare {
+    pub(crate) tail_bytes: usize,
+    pub(crate) state_bytes: usize,
+}
+
+impl MemoryShare {
+    /// Returns the share of `gid` on a node that has replicas of this many data groups.
+    pub(crate) fn of(memory_bytes: usize, gid: GroupId, data_groups: usize) -> Self {
+        let meta = memory_bytes / META_PARTS;
+        let is_meta = gid == GroupId::META;
+        let bytes = if is_meta { meta } else { (memory_bytes - meta) / data_groups.max(1) };
+        Self { tail_bytes: bytes / TAIL_PARTS, state_bytes: bytes - bytes / TAIL_PARTS }
+    }
 }
 
 /// A node's interfaces to the outside world, which the simulation replaces.
@@ -75,4 +101,19 @@ pub enum Fatal {
     /// This node must not use the data directory, for example because it is an old copy or belongs
     /// to another cluster.
     Refused(String),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_shares_of_all_groups_add_up_to_the_budget() {
+        let budget = 256 << 20;
+        for groups in [1, 2, 7, 64] {
+            let share = |gid| MemoryShare::of(budget, GroupId(gid), groups as usize);
+            let sum: usize = (0..=groups).map(share).map(|it| it.tail_bytes + it.state_bytes).sum();
+            assert!((budget - 64..=budget).contains(&sum), "{groups} groups: {sum}");
+        }
+    }
 }

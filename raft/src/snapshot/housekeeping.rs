@@ -48,11 +48,6 @@ const TIGHT_DIVISOR: u64 = 8;
 /// Divides the amount of log that a group keeps behind its snapshot when the shared log is long.
 const LONG_DIVISOR: u64 = 4;
 
-/// The memory for caching recent entries, shared by all groups. It is divided into at least
-/// `TAILS_MIN` shares.
-const TAILS_BYTES: usize = 96 << 20;
-const TAILS_MIN: usize = 3;
-
 /// Takes the snapshots of a node.
 pub struct Housekeeper {
     cluster: Arc<Cluster>,
@@ -122,7 +117,6 @@ impl Housekeeper {
                 self.build(group).await;
             }
             self.purge(group).await;
-            group.log.keep_in_memory(TAILS_BYTES / self.logs().max(TAILS_MIN));
         }
     }
 

@@ -106,6 +106,7 @@ impl Fixture {
             groups: 1,
             settings: api::cluster::Settings::default(),
             founding_delay: Duration::ZERO,
+            memory_bytes: 256 << 20,
             restoring: None,
             controller: false,
             timers: TIMERS,

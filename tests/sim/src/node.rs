@@ -295,6 +295,7 @@ impl SimNode {
             controller: false,
             groups: settings.groups,
             timers: settings.timers,
+            memory_bytes: 256 << 20,
             storage: StorageOptions {
                 map_bytes: MAP_BYTES,
                 log_keep_entries: settings.log_keep_entries,

@@ -140,6 +140,10 @@ settings! {
     STORAGE_MAP_SIZE: "storage" "map_size", Kind::Size, Some("64GiB"), "",
         "Size limit of the log, and of each group's state, for client writes. This reserves \
          address space, not disk space.";
+    STORAGE_MEMORY_BUDGET: "storage" "memory_budget", Kind::Size, Some("256MiB"), "",
+        "Memory that all groups of the node share for recent log entries, open transactions and \
+         caches, at least 16MiB. It does not cover mapped files, connections, requests in flight \
+         or remembered request ids.";
     STORAGE_SNAPSHOT_LOG_BYTES: "storage" "snapshot_log_bytes", Kind::Size, Some("64MiB"), "",
         "A group takes a snapshot once its log has grown by this much, or by the size of its last \
          snapshot if that is larger.";
