@@ -3,9 +3,12 @@
 //! Leaders move until the machines' leader counts differ by at most one. They do not move between
 //! the nodes of one machine. A leader that moves to a machine prefers the node that already leads
 //! the most groups, because groups that are led from one process share syncs and messages.
+//!
+//! A busy machine may share no group with an idle one. Balancing then takes a chain of transfers,
+//! in which each machine between the two receives one group and hands on another.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -29,6 +32,21 @@ const BALANCE_AFTER: Duration = Duration::from_secs(30);
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A machine, identified by its first node, and the number of groups that it leads.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Machine {
+    first_node: NodeId,
+    leads: usize,
+}
+
+/// Transfers that together move one leader from one machine to another.
+struct Chain {
+    from: Machine,
+    to: Machine,
+    /// Each group with its new leader.
+    transfers: Vec<(GroupId, NodeId)>,
+}
+
 /// Computes the groups whose leader should change, each with its new leader. `now` holds the
 /// current leaders.
 pub(super) fn spread(
@@ -37,25 +55,64 @@ pub(super) fn spread(
     now: &BTreeMap<GroupId, NodeId>,
 ) -> BTreeMap<GroupId, NodeId> {
     let mut leaders = now.clone();
-    loop {
-        let count = |(id, _)| {
-            let own = leaders.values().filter(|leader| **leader == id).count();
-            (id, (health.colocated(id, leaders.values().copied()), own))
-        };
-        let counts = &BTreeMap::from_iter(topology.members().map(count));
-        let settled = topology.data_groups().filter(|(_, it)| it.settled);
-        let choices = settled.flat_map(|(gid, it)| it.voters.iter().map(move |to| (gid, *to)));
-        let gains = choices.filter_map(|(gid, to)| {
-            let ((here, _), (there, own)) = (counts.get(leaders.get(&gid)?)?, counts.get(&to)?);
-            let is_fit =
-                health.fit_to_lead.contains(&to) && topology.state(to) == Some(State::Active);
-            (is_fit && *here > there + 1).then(|| (here - there, *own, gid, Reverse(to)))
-        });
-        let Some((.., gid, Reverse(to))) = gains.max() else { break };
-        leaders.insert(gid, to);
+    while let Some(chain) = shortest_useful_chain(&single_transfers(topology, health, &leaders)) {
+        leaders.extend(chain.transfers);
     }
     leaders.retain(|gid, leader| now.get(gid) != Some(leader));
     leaders
+}
+
+/// Returns the best transfer from each machine to each other one that can take a group from it.
+fn single_transfers(
+    topology: &Topology,
+    health: &Health,
+    leaders: &BTreeMap<GroupId, NodeId>,
+) -> Vec<Chain> {
+    let members = || topology.members().map(|(id, _)| id);
+    let nodes = BTreeMap::from_iter(members().map(|id| {
+        let first_node = members().find(|first| health.colocated(id, [*first]) > 0).unwrap_or(id);
+        let leads = health.colocated(id, leaders.values().copied());
+        let own = leaders.values().filter(|leader| **leader == id).count();
+        (id, (Machine { first_node, leads }, own))
+    }));
+    let is_fit = |id| health.fit_to_lead.contains(&id) && topology.state(id) == Some(State::Active);
+    let mut best = BTreeMap::new();
+    for (gid, placement) in topology.data_groups().filter(|(_, it)| it.settled) {
+        let Some(&(from, _)) = leaders.get(&gid).and_then(|id| nodes.get(id)) else { continue };
+        for &voter in placement.voters.iter().filter(|id| is_fit(**id)) {
+            if let Some(&(to, own)) = nodes.get(&voter).filter(|(to, _)| *to != from) {
+                let rank = (own, gid, Reverse(voter));
+                let kept = best.entry((from, to)).or_insert(rank);
+                *kept = rank.max(*kept);
+            }
+        }
+    }
+    let chain =
+        |((from, to), (_, gid, Reverse(voter)))| Chain { from, to, transfers: vec![(gid, voter)] };
+    best.into_iter().map(chain).collect()
+}
+
+/// Searches breadth first for a chain whose first machine leads at least two groups more than its
+/// last. Among the shortest, it picks the one with the largest difference.
+fn shortest_useful_chain(singles: &[Chain]) -> Option<Chain> {
+    let start = |it: &Chain| Chain { from: it.from, to: it.from, transfers: Vec::new() };
+    let (mut chains, mut seen) = (Vec::from_iter(singles.iter().map(start)), BTreeSet::new());
+    let difference = |it: &Chain| it.from.leads.saturating_sub(it.to.leads);
+    while !chains.is_empty() {
+        chains.retain(|it| seen.insert((it.from, it.to)));
+        if chains.iter().any(|it| difference(it) > 1) {
+            return chains.into_iter().min_by_key(|it| Reverse(difference(it)));
+        }
+        let longer = chains.iter().flat_map(|chain| {
+            singles.iter().filter(|next| next.from == chain.to).map(|next| Chain {
+                from: chain.from,
+                to: next.to,
+                transfers: [chain.transfers.as_slice(), &next.transfers].concat(),
+            })
+        });
+        chains = longer.collect();
+    }
+    None
 }
 
 /// Applies [`spread`] to the leaders that this node knows. Returns each transfer as the group, its

@@ -222,6 +222,39 @@ fn leaders_are_spread_over_machines_by_the_fewest_transfers_and_stay_on_one_mach
 }
 
 #[test]
+fn a_busy_node_that_shares_no_group_with_an_idle_one_is_relieved_through_a_third() {
+    let mut model = Model::with_groups(4, 4, 4);
+    model.health.fit_to_lead = model.topology.active().collect();
+    for (gid, placement) in &mut model.topology.groups {
+        placement.voters = ids(if gid.0 <= 2 { [1, 2, 3] } else { [2, 3, 4] });
+    }
+    let led = |(gid, node)| (GroupId(gid), NodeId(node));
+    let now = [(1, 1), (2, 1), (3, 2), (4, 3)].map(led).into();
+    let changes = leaders::spread(&model.topology, &model.health, &now);
+    assert_eq!(changes, [(2, 2), (3, 4)].map(led).into());
+}
+
+#[test]
+fn random_leaders_end_up_even_in_a_cluster_that_has_grown() {
+    for seed in 0..20 {
+        let rng = &mut rng(seed);
+        let (nodes, groups) = (rng.random_range(4..=9), rng.random_range(4..=18));
+        let mut model = Model::with_groups(3, 3, groups);
+        (4..=nodes).for_each(|name| assert_eq!(model.start(name), Verdict::Done));
+        model.converge();
+        model.health.fit_to_lead = model.topology.active().collect();
+        let Model { topology, health } = &model;
+        let any = |(gid, it): (_, &Placement)| (gid, *it.voters.iter().choose(rng).unwrap());
+        let mut now = BTreeMap::from_iter(topology.data_groups().map(any));
+        now.extend(leaders::spread(topology, health, &now));
+        assert!(now.iter().all(|(gid, leader)| topology.groups[gid].voters.contains(leader)));
+        let led = topology.active().map(|id| now.values().filter(|it| **it == id).count());
+        assert!(differ_by(led) <= 1, "seed {seed}: {now:?}");
+        assert_eq!(leaders::spread(topology, health, &now), [].into(), "seed {seed}");
+    }
+}
+
+#[test]
 fn only_a_fit_voter_that_stays_is_given_a_group_to_lead_and_only_a_settled_one() {
     let mut model = Model::with_groups(6, 6, 4);
     model.topology.groups.values_mut().for_each(|it| it.voters = ids([1, 2, 3, 4, 5]));
