@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use crate::call::GrpcConnection;
 use crate::etcd_proxy::EtcdProxy;
 use crate::folder;
-use crate::grpc::CONNECTIONS_PER_NODE;
+use crate::grpc::{CONNECTIONS_PER_NODE, not_compared};
 use crate::https::{self, HttpsConnection};
 use crate::pool::Pool;
 use crate::ports;
@@ -65,10 +65,6 @@ struct KvRequest {
     key: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    range_end: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    limit: Option<u32>,
 }
 
 /// The part of a range response that is checked.
@@ -253,13 +249,12 @@ impl Connection for ToEtcd {
 
     async fn call(&mut self, operation: &Operation) -> Result<(), String> {
         let coded = |text: String| BASE64.encode(text);
-        let (path, value, range_end, limit) = match operation.action {
-            Action::Put => ("/v3/kv/put", Some(coded(operation.value())), None, None),
-            Action::Get => ("/v3/kv/range", None, None, None),
-            Action::Range => ("/v3/kv/range", None, Some(coded("key-~".to_owned())), Some(10)),
-            Action::Append => return Err("etcd has no append".to_owned()),
+        let (path, value) = match operation.action {
+            Action::Put => ("/v3/kv/put", Some(coded(operation.value()))),
+            Action::Get => ("/v3/kv/range", None),
+            Action::Append | Action::Range => return Err(not_compared()),
         };
-        let request = KvRequest { key: coded(operation.key()), value, range_end, limit };
+        let request = KvRequest { key: coded(operation.key()), value };
         let body = serde_json::to_vec(&request).expect("the request is serializable");
         let response = self.0.post(path, &body).await?;
         if operation.action != Action::Get {

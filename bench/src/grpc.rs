@@ -244,6 +244,6 @@ pub(crate) fn checked(operation: &Operation, value: Option<Bytes>) -> Result<(),
     }
 }
 
-fn not_compared() -> String {
-    "only puts and gets are compared over gRPC".to_owned()
+pub(crate) fn not_compared() -> String {
+    "only puts and gets are compared".to_owned()
 }

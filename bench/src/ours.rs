@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use tests::proxy::Proxy;
 use tests::{Cluster, Options};
 
+use crate::grpc::not_compared;
 use crate::https::{self, HttpsConnection};
 use crate::server::Server;
 
@@ -36,8 +37,6 @@ struct Payload {
     key: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    limit: Option<u32>,
 }
 
 /// The part of a response that is checked.
@@ -91,12 +90,12 @@ impl Connection for ToOurs {
     type Failure = String;
 
     async fn call(&mut self, operation: &Operation) -> Result<(), String> {
-        let (value, limit) = match operation.action {
-            Action::Put | Action::Append => (Some(operation.value()), None),
-            Action::Get => (None, None),
-            Action::Range => (None, Some(10)),
+        let value = match operation.action {
+            Action::Put => Some(operation.value()),
+            Action::Get => None,
+            Action::Append | Action::Range => return Err(not_compared()),
         };
-        let payload = Payload { collection: COLLECTION, key: operation.key(), value, limit };
+        let payload = Payload { collection: COLLECTION, key: operation.key(), value };
         let command = Command { action: operation.action.name(), payload };
         let body = serde_json::to_vec(&command).expect("the request is serializable");
         let response = self.0.post("/command", &body).await?;
