@@ -6,6 +6,7 @@
 mod expiry;
 mod history;
 mod leases;
+mod tenths;
 mod watchers;
 
 use bytes::Bytes;

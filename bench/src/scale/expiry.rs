@@ -8,6 +8,7 @@ use clap::{Args, value_parser};
 use load::{Action, Plan, Watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::tenths::{self, Progress};
 use super::{COLLECTION, Report, key, value};
 use crate::cell::{Cell, WARMUP, Way};
 use crate::pool::Pool;
@@ -48,12 +49,16 @@ pub(crate) struct Expiry {
 impl Expiry {
     pub(super) async fn run(&self, trio: &Trio, divisor: u32) -> Result<Report, String> {
         let (rows, start) = (self.rows / divisor, Instant::now());
-        fill(&trio.pool, rows / SAMPLE_DIVISOR, start + REMOVAL_MAX).await?;
+        fill(&trio.pool, rows / SAMPLE_DIVISOR, start + REMOVAL_MAX, Progress::new()).await?;
         let allowed = start.elapsed() * SAMPLE_DIVISOR * self.slack + MARGIN;
         let (loaded_by, time) = (Instant::now() + allowed, Duration::from_secs(self.seconds));
         let deadline = loaded_by + WARMUP + time;
         eprintln!("bench: loading {rows} rows that are due in {:.0?}", allowed + time);
-        let ((), loading) = trio.measure(fill(&trio.pool, rows, deadline)).await?;
+        let load = async |progress| {
+            fill(&trio.pool, rows, deadline, progress).await?;
+            tenths::catch_up(trio).await
+        };
+        let loading = tenths::measure(trio, ("loading", rows), load).await?;
         if Instant::now() > loaded_by {
             return Err(format!("loading took {:.0?}; raise --slack", loading.wall));
         }
@@ -86,8 +91,8 @@ impl Expiry {
 }
 
 /// Writes rows whose TTLs end at `deadline`, plus the latency of their transaction.
-async fn fill(pool: &Pool, rows: u32, deadline: Instant) -> Result<(), String> {
-    let write = move |pool: Pool, batch: u32| async move {
+async fn fill(pool: &Pool, rows: u32, deadline: Instant, progress: Progress) -> Result<(), String> {
+    let write = move |pool: Pool, batch: u32| {
         let left = deadline.saturating_duration_since(Instant::now());
         let ttl_ms = u64::try_from(left.as_millis().max(1)).ok();
         let put = |row: u32| {
@@ -95,10 +100,16 @@ async fn fill(pool: &Pool, rows: u32, deadline: Instant) -> Result<(), String> {
             let write = kv::txn_op::Write { key, value, ttl_ms, ..Default::default() };
             kv::TxnOp { op: Some(kv::txn_op::Op::Put(write)) }
         };
-        let then = (batch * ROWS_PER_TXN..rows).take(ROWS_PER_TXN as usize).map(put).collect();
+        let then =
+            Vec::from_iter((batch * ROWS_PER_TXN..rows).take(ROWS_PER_TXN as usize).map(put));
+        let (progress, rows) = (progress.clone(), then.len());
         let txn = Some(kv::Transaction { then, ..Default::default() });
         let request = kv::TxnRequest { collection: COLLECTION.to_owned(), txn };
-        pool.call::<kv::TxnResponse>(batch, "/rdb.v1.Kv/Txn", &request).await.map(drop)
+        async move {
+            pool.call::<kv::TxnResponse>(batch, "/rdb.v1.Kv/Txn", &request).await?;
+            progress.add(rows);
+            Ok(())
+        }
     };
     pool.for_each(rows.div_ceil(ROWS_PER_TXN), LOADERS, write).await
 }
