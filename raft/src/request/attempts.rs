@@ -256,7 +256,8 @@ impl Attempts {
         }
         let mut leadership = group.leadership().clone();
         leadership.mark_unchanged();
-        if change_or_pause(&mut leadership).await || group.is_closed() {
+        // The box keeps this rare wait out of the future of every request.
+        if Box::pin(change_or_pause(&mut leadership)).await || group.is_closed() {
             return Ok(());
         }
         Err(self.give_up(group.gid(), Unavailable::Stopping.into()))

@@ -108,7 +108,7 @@ impl Router {
         mut attempts: Attempts,
     ) -> Result<(), RequestError> {
         match access {
-            Access::Local(group) if stale => group.fresh().await,
+            Access::Local(group) if stale => Box::pin(group.fresh()).await,
             _ => self.linearize(access, &mut attempts).await?,
         }
         Ok(())
@@ -124,7 +124,11 @@ impl Router {
         let Access::Local(group) = access else { return Ok(()) };
         while !group.is_closed() {
             match group.reader.read_index(false, attempts.left()).await {
-                Ok(read) => match group.wait_applied(read, attempts.deadline).await {
+                Ok(read) if read.is_covered_by(&group.applied.borrow()) => {
+                    group.store.want(read.index);
+                    break;
+                }
+                Ok(read) => match Box::pin(group.wait_applied(read, attempts.deadline)).await {
                     Err(error) if !group.is_closed() => return Err(error.into()),
                     _ => break,
                 },
@@ -148,7 +152,7 @@ impl Router {
         if known.is_some() || consistency == Consistency::Stale {
             return Ok(known);
         }
-        self.existing(cluster, name, attempts).await
+        Box::pin(self.existing(cluster, name, attempts)).await
     }
 
     /// Looks up a collection linearizably, and waits for a drop in progress to finish.

@@ -37,7 +37,7 @@ impl Router {
         if let Range::Keys(it) = &scan.range
             && it.end.iter().chain([&it.start, &it.prefix]).any(|it| it.len() > KEY_BYTES_MAX_V3)
         {
-            Box::pin(self.require_version(cluster, version::LONG_KEYS, attempts.left())).await?;
+            self.require_version(cluster, version::LONG_KEYS, attempts.left()).await?;
         }
         let name = &scan.collection;
         loop {

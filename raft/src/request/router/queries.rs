@@ -84,7 +84,7 @@ impl Router {
     ) -> Result<Option<Target<'n>>, RequestError> {
         match Target::of(&*cluster.meta()?, name) {
             Some(target) if target.layout() == Layout::Ordered => Ok(Some(target)),
-            _ => self.existing(cluster, name, attempts).await,
+            _ => Box::pin(self.existing(cluster, name, attempts)).await,
         }
     }
 
@@ -103,7 +103,7 @@ impl Router {
         loop {
             let mut map = cluster.meta()?;
             if !is_stale && missing.iter().any(|shard| map.owner(shard).is_none()) {
-                map = self.fresh_meta_view(cluster, attempts).await?;
+                map = Box::pin(self.fresh_meta_view(cluster, attempts)).await?;
             }
             let owners = map.owners_of(missing);
             missing = owners.values().fold(ShardSet::default(), |all, shards| all | *shards);
@@ -113,7 +113,11 @@ impl Router {
                 lookup::send(&self.node, gid, query, freshness, deadline).map(move |it| (gid, it))
             };
             let (mut failed, mut is_unopened) = (None, false);
-            for (gid, result) in join_all(Vec::from_iter(owners.iter().map(send))).await {
+            let results = match owners.first_key_value() {
+                Some(only) if owners.len() == 1 => vec![send(only).await],
+                _ => join_all(Vec::from_iter(owners.iter().map(send))).await,
+            };
+            for (gid, result) in results {
                 match result {
                     Ok(Ok(Reply { revision: 0, .. }))
                     | Ok(Err(QueryError::NoHistory | QueryError::FutureRevision { current: 0 }))
@@ -145,7 +149,7 @@ impl Router {
                 attempts.pause(&access).await?;
             } else {
                 let owner = map.owner(shard).unwrap_or_default();
-                attempts.wait_for_shard(cluster.watch_meta()?, owner, shard).await?;
+                Box::pin(attempts.wait_for_shard(cluster.watch_meta()?, owner, shard)).await?;
             }
         }
     }

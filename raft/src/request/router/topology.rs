@@ -36,7 +36,7 @@ impl Router {
         }
         cluster.check_supported(version)?;
         let raise = Change::RaiseTo(version);
-        let raised = self.meta_write(cluster, Call::within(timeout), raise).await;
+        let raised = Box::pin(self.meta_write(cluster, Call::within(timeout), raise)).await;
         // Whether or not the version was raised, the caller's own request has not begun.
         raised.map(drop).map_err(|_| Unavailable::NoLeader { group: GroupId::META }.into())
     }

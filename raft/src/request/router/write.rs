@@ -58,7 +58,7 @@ impl Router {
         let (cluster, attempts) = (&self.node.cluster()?, &mut self.attempts(call));
         let version = action.cluster_version();
         if version > 0 {
-            Box::pin(self.require_version(cluster, version, attempts.left())).await?;
+            self.require_version(cluster, version, attempts.left()).await?;
         }
         let mut submission = Submission {
             name,
