@@ -10,7 +10,8 @@ use tonic::{Request, Response, Status};
 
 use api::encode::Encode;
 use api::limits::TXN_CHANGED_BYTES_MAX;
-use api::query::{Query, QueryError, Reply};
+use api::query::{Query, QueryError, Read, Reply};
+use api::txn::{RangeRead, Txn, TxnOp};
 use api::wire::peer;
 use api::wire::peer::lookup_client::LookupClient;
 use api::wire::peer::lookup_response::Result as Wire;
@@ -29,6 +30,9 @@ const _: () = assert!(REPLY_BYTES_MAX as u64 >= 3 * TXN_CHANGED_BYTES_MAX);
 
 /// How long a replica waits for the next log entry before it responds anyway.
 const LONG_POLL: Duration = Duration::from_millis(500);
+
+/// The most keys that a short read looks up. An update by Kubernetes has two.
+const SHORT_KEYS_MAX: usize = 4;
 
 /// How current a replica must be before it serves a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +62,8 @@ pub async fn send(
         Access::Remote(remote) => {
             let query = query.to_bytes();
             let call = |to, timeout| forward(cluster, (gid, to), query.clone(), freshness, timeout);
-            remote.call(cluster, freshness != Freshness::Linearizable, deadline, call).await
+            let is_stale = freshness != Freshness::Linearizable;
+            Box::pin(remote.call(cluster, is_stale, deadline, call)).await
         }
     }
 }
@@ -87,15 +92,35 @@ async fn serve(
     // A replica that closes leaves the request to another one.
     let gone = Unavailable::NoLeader { group: gid };
     waiting.await.map_err(|error| if group.is_closed() { gone.clone() } else { error })?;
-    let permit = timeout_at(deadline, Arc::clone(&node.queries).acquire_owned()).await;
-    let permit = permit.map_err(|_| Unavailable::Busy { group: gid })?;
-    let read = disk::blocking::run(move || {
-        let _permit = permit;
-        group.state()?.map(|view| view.query(&query)).transpose()
-    });
-    let read = timeout_at(deadline, read).await;
-    let read = read.map_err(|_| Unavailable::Expired { group: gid, waited })?;
-    read.map_err(|_| Unavailable::Stopping)?.map_err(|fault| node.fault(&fault))?.ok_or(gone)
+    let is_short = is_short(&query.read);
+    let run = move || group.state()?.map(|view| view.query(&query)).transpose();
+    let read = if is_short {
+        run()
+    } else {
+        let permit = timeout_at(deadline, Arc::clone(&node.queries).acquire_owned()).await;
+        let permit = permit.map_err(|_| Unavailable::Busy { group: gid })?;
+        let read = disk::blocking::run(move || (run(), permit).0);
+        let read = Box::pin(timeout_at(deadline, read)).await;
+        let read = read.map_err(|_| Unavailable::Expired { group: gid, waited })?;
+        read.map_err(|_| Unavailable::Stopping)?
+    };
+    read.map_err(|fault| node.fault(&fault))?.ok_or(gone)
+}
+
+/// Whether a read only looks up a few keys. It then runs on the worker thread, as a get does,
+/// because the trip to the blocking pool would cost more than the read.
+fn is_short(read: &Read) -> bool {
+    let Read::Txn { txn: Txn { compare, then, otherwise }, .. } = read else { return false };
+    let is_one_key = |op: &TxnOp| match op {
+        TxnOp::Read(RangeRead { range, .. })
+        | TxnOp::Select(RangeRead { range, .. })
+        | TxnOp::Delete { range, .. } => range.as_key().is_some(),
+        TxnOp::Write { .. } => true,
+        TxnOp::Txn(_) => false,
+    };
+    compare.len() + then.len().max(otherwise.len()) <= SHORT_KEYS_MAX
+        && compare.iter().all(|it| it.range.as_key().is_some())
+        && then.iter().chain(otherwise).all(is_one_key)
 }
 
 async fn forward(
@@ -157,5 +182,35 @@ impl Lookup for LookupService {
             Err(error) => Wire::Refused((&error).into()),
         };
         Ok(Response::new(peer::LookupResponse { result: Some(result) }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::row::KeyRange;
+    use api::txn::{Compare, Operand, Relation};
+
+    use super::*;
+
+    #[test]
+    fn only_a_few_single_keys_are_read_on_the_worker_thread() {
+        let (key, prefix) = (KeyRange::key("k".into()), KeyRange::prefix("k".into()));
+        let read = |range: &KeyRange| {
+            TxnOp::Read(RangeRead { range: range.clone(), ..RangeRead::key("k".into()) })
+        };
+        let short = |compared: &KeyRange, otherwise| {
+            let (range, relation) = (compared.clone(), Relation::Equal);
+            let compare = vec![Compare { range, relation, operand: Operand::Version(1) }];
+            is_short(&Read::Txn {
+                txn: Txn { compare, then: Vec::new(), otherwise },
+                outcome: None,
+            })
+        };
+        assert!(short(&key, vec![read(&key); SHORT_KEYS_MAX - 1]));
+        assert!(!short(&key, vec![read(&key); SHORT_KEYS_MAX]));
+        assert!(!short(&key, vec![read(&prefix)]));
+        assert!(!short(&prefix, Vec::new()));
+        assert!(!short(&key, vec![TxnOp::Txn(Txn::default())]));
+        assert!(!is_short(&Read::Stats));
     }
 }
