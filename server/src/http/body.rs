@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use crate::http::error::HttpError;
 use crate::net::activity::Busy;
-use crate::options::Options;
+use crate::options::{Options, body_bytes_max};
 
 /// A body from a socket (left) or from the gateway's stream (right). One type for both, so
 /// that the routes are compiled once.
@@ -26,6 +26,8 @@ pub(crate) enum Kind {
     Json,
     /// A row's raw value.
     Value,
+    /// A step of a bulk load in JSON, whose values may exceed the node's limit.
+    Load,
 }
 
 /// Reads all of `body` and charges it to `budget`.
@@ -35,10 +37,11 @@ pub(crate) async fn receive(
     kind: Kind,
     options: &Options,
 ) -> Result<(Bytes, Reservation), HttpError> {
-    let (value, time) = (options.value_bytes_max, options.timeouts.body);
-    let bytes_max = match kind {
-        Kind::Json => options.body_bytes_max(),
-        Kind::Value => value,
+    let time = options.timeouts.body;
+    let (value, bytes_max) = match kind {
+        Kind::Json => (options.value_bytes_max, options.body_bytes_max()),
+        Kind::Value => (options.value_bytes_max, options.value_bytes_max),
+        Kind::Load => (options.etcd_bytes_max(), body_bytes_max(options.etcd_bytes_max())),
     };
     let too_long = || {
         let text = format!("at most {bytes_max} bytes, enough for a value of {value} bytes");

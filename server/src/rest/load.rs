@@ -9,6 +9,7 @@ use super::collections::done;
 use super::fields::Encoding;
 use super::request::Request;
 use crate::bounds;
+use crate::http::body::Kind;
 use crate::http::error::HttpError;
 use crate::http::json;
 use crate::http::reply::Reply;
@@ -70,7 +71,8 @@ pub(crate) struct LoadedRow {
 pub(super) async fn run<S: Service>(mut request: Request<'_, S>) -> Result<Reply, HttpError> {
     request.query(&[])?;
     let name = request.collection()?;
-    let step: LoadStep = json::row(&request.load_body().await?, r#"{"begin": {"revision": 7}}"#)?;
+    let body = request.body(Kind::Load).await?;
+    let step: LoadStep = json::row(&body, r#"{"begin": {"revision": 7}}"#)?;
     let step = step.convert()?;
     request.run(|guard, call| async move { guard.load(call, name, step).await.map(done) }).await
 }

@@ -6,7 +6,6 @@ use api::budget::Reservation;
 use api::service::{Call, Service};
 use axum::http::request::Parts;
 use bytes::Bytes;
-use futures::FutureExt;
 
 use crate::auth::Guard;
 use crate::bounds;
@@ -15,7 +14,6 @@ use crate::http::error::HttpError;
 use crate::http::proxy::Caller;
 use crate::http::query::{self, Query};
 use crate::http::reply::Reply;
-use crate::options::Options;
 
 /// An admitted request to a path of the form `/v1/RESOURCE[/COLLECTION[/REST]]`.
 pub(super) struct Request<'r, S> {
@@ -62,20 +60,8 @@ impl<'r, S: Service> Request<'r, S> {
 
     /// Reads the body. Its memory stays reserved until the call ends.
     pub(super) async fn body(&mut self, kind: body::Kind) -> Result<Bytes, HttpError> {
-        let guard = Arc::clone(&self.guard);
-        self.receive(kind, &guard.state.options).await
-    }
-
-    /// Reads the body of a bulk load, whose values may exceed the node's limit.
-    pub(super) async fn load_body(&mut self) -> Result<Bytes, HttpError> {
-        let mut options = self.guard.state.options.clone();
-        options.value_bytes_max = options.etcd_bytes_max();
-        self.receive(body::Kind::Json, &options).await
-    }
-
-    async fn receive(&mut self, kind: body::Kind, options: &Options) -> Result<Bytes, HttpError> {
         let Some(body) = self.body.take() else { return Ok(Bytes::new()) };
-        let budget = self.guard.body_budget();
+        let (budget, options) = (self.guard.body_budget(), &self.guard.state.options);
         let (bytes, reservation) = body::receive(body, budget, kind, options).await?;
         self.reservation = reservation;
         Ok(bytes)
@@ -103,7 +89,7 @@ impl<'r, S: Service> Request<'r, S> {
         F: Future<Output = Result<Reply, HttpError>> + Send + 'static,
     {
         let (guard, timeout) = (self.guard, self.call.timeout);
-        let call = call(Arc::clone(&guard), self.call).boxed();
+        let call = call(Arc::clone(&guard), self.call);
         let reply = guard.state.execute(timeout, writes, self.reservation, call).await?;
         reply.private().reserve(guard.response_budget(), writes)
     }
