@@ -11,13 +11,13 @@ mod bursts;
 
 use std::time::{Duration, Instant};
 
+use ::tests::scrape::scrape;
+use ::tests::{Cluster, process};
 use api::cluster::{AdminOp, Overview};
 use clap::{Args, value_parser};
 use load::Action;
 use nix::time::clock_getcpuclockid;
 use nix::unistd::Pid;
-use tests::scrape::scrape;
-use tests::{Cluster, process};
 use tokio::time::sleep;
 
 use self::bursts::Bursts;
