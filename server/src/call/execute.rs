@@ -1,55 +1,81 @@
 //! Runs one call within its timeout. A write finishes even if its client disconnects (H2).
+//!
+//! A call runs in the task of its request. A write moves to a task of its own only if the request
+//! stops waiting for it.
 
-use std::panic::AssertUnwindSafe;
+use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use api::Applied;
 use api::budget::Reservation;
 use api::service::Service;
 use axum::http::StatusCode;
-use futures::FutureExt;
-use futures::future::Either;
+use futures::future::BoxFuture;
+use tokio::runtime::Handle;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::error;
 
 use crate::http::error::HttpError;
 use crate::options::RESPONSE_GRACE;
 use crate::state::ServerState;
 
+/// A call that was admitted.
+pub(crate) struct Started<T: 'static> {
+    /// `None` once the call has ended.
+    running: Option<Running<T>>,
+    time: Duration,
+}
+
+/// A call, and what it holds until it ends.
+struct Running<T> {
+    call: BoxFuture<'static, Result<T, HttpError>>,
+    /// A write has this, which makes a node that stops wait for it.
+    write: Option<TaskTrackerToken>,
+    _admission: (OwnedSemaphorePermit, Reservation),
+}
+
 impl<S: Service> ServerState<S> {
-    /// Starts `call` and waits slightly longer than its own timeout, `time`. A call that
-    /// `writes` gets its own task. The memory of its `body` stays reserved until it ends.
-    pub(crate) fn execute<T: Send + 'static>(
+    /// Runs `call`, and waits slightly longer than its own timeout, `time`. The memory of its
+    /// `body` stays reserved until it ends. The result must be polled until it is ready or dropped,
+    /// so it must not wait for a client to read.
+    pub(crate) fn execute<T: 'static>(
         &self,
         time: Duration,
         writes: bool,
         body: Reservation,
         call: impl Future<Output = Result<T, HttpError>> + Send + 'static,
     ) -> impl Future<Output = Result<T, HttpError>> {
-        // A call's future takes kilobytes. This is no async fn, so that the caller's future
-        // does not contain it, and `inspect` avoids the second copy that an async block would
-        // hold.
-        let begun = self.permit().map(|permit| {
-            let call = call.inspect(move |_result| drop((permit, body)));
-            match writes {
-                true => Either::Left(self.calls.spawn(call).map(Result::ok)),
-                false => {
-                    Either::Right(AssertUnwindSafe(call).catch_unwind().boxed().map(Result::ok))
-                }
-            }
-        });
-        self.wait(begun, time, writes)
+        // A call's future takes kilobytes. This is no async fn, so that the caller's future does
+        // not contain it.
+        self.wait(self.start(time, writes, body, call))
     }
 
-    /// Waits for a call, which yields `None` if it panics.
-    async fn wait<T>(
+    /// The first half of [`Self::execute`], which admits the call.
+    pub(crate) fn start<T>(
         &self,
-        begun: Result<impl Future<Output = Option<Result<T, HttpError>>>, HttpError>,
         time: Duration,
         writes: bool,
+        body: Reservation,
+        call: impl Future<Output = Result<T, HttpError>> + Send + 'static,
+    ) -> Result<Started<T>, HttpError> {
+        let (permit, write) = (self.permit()?, writes.then(|| self.calls.token()));
+        let running = Running { call: Box::pin(call), write, _admission: (permit, body) };
+        Ok(Started { running: Some(running), time })
+    }
+
+    /// The second half of [`Self::execute`], which runs the call.
+    pub(crate) async fn wait<T>(
+        &self,
+        started: Result<Started<T>, HttpError>,
     ) -> Result<T, HttpError> {
-        let applied = if writes { Applied::Unknown } else { Applied::No };
-        match timeout(time + RESPONSE_GRACE, begun?).await {
+        let mut started = started?;
+        let writes = started.running.as_ref().is_some_and(|it| it.write.is_some());
+        let (time, applied) = (started.time, if writes { Applied::Unknown } else { Applied::No });
+        match timeout(time + RESPONSE_GRACE, poll_fn(|cx| started.poll(cx))).await {
             Ok(Some(result)) => result,
             Ok(None) => {
                 self.counters.panics.add();
@@ -64,6 +90,34 @@ impl<S: Service> ServerState<S> {
                 let error = HttpError::new(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", text);
                 Err(HttpError { applied, retryable: true, ..error })
             }
+        }
+    }
+}
+
+impl<T> Started<T> {
+    /// Polls the call, which yields `None` if it panics.
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<T, HttpError>>> {
+        let call = &mut self.running.as_mut().expect("it is not polled after its end").call;
+        let result = match catch_unwind(AssertUnwindSafe(|| call.as_mut().poll(cx))) {
+            Ok(Poll::Pending) => return Poll::Pending,
+            Ok(Poll::Ready(result)) => Some(result),
+            Err(_) => None,
+        };
+        self.running = None;
+        Poll::Ready(result)
+    }
+}
+
+impl<T> Drop for Started<T> {
+    fn drop(&mut self) {
+        // Without a runtime, the process is ending.
+        if let Some(mut running) = self.running.take().filter(|it| it.write.is_some())
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(async move {
+                drop(running.call.as_mut().await);
+                drop(running);
+            });
         }
     }
 }

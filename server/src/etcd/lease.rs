@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api::limits::LEASE_TTL_MS;
 use api::service::{Grant, Service};
 use api::wire::etcd as wire;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use prost::Message;
 use tonic::Code;
 
@@ -89,14 +89,16 @@ pub(super) fn keep_alive<S: Service>(
     let (permit, draining) = (store.state.admit_watch()?, store.state.draining.clone());
     let requests = inbox.stream().take_until(draining.clone().cancelled_owned());
     let renewals = requests.map_ok(move |request: wire::LeaseKeepAliveRequest| {
-        let (store, _held) = (Arc::clone(&store), &permit);
-        async move {
+        let (calls, store, _held) = (&store.state.calls, Arc::clone(&store), &permit);
+        // The stream is polled only while its client reads, so a renewal needs its own task.
+        let renewal = calls.spawn(async move {
             let mut timer = store.state.etcd_requests.begin();
             timer.set_op("lease");
             let response = renew(&store, request.id).await;
             store.state.record(timer, response.as_ref().map(|_| OK).map_err(Error::cause));
             Ok(response?.encode_to_vec().into())
-        }
+        });
+        renewal.unwrap_or_else(|_| Err(Error::stopping()))
     });
     let stopped = stream::once(async move {
         stream::iter(draining.is_cancelled().then(|| Err(Error::stopping())))
