@@ -7,6 +7,7 @@ use api::service::{Ack, Call, Consistency, Created, Description, RequestError, R
 
 use super::Guard;
 use super::kv::{of_read, of_write};
+use super::principal::Principal;
 use crate::http::error::HttpError;
 
 impl<S: Service> Guard<S> {
@@ -28,16 +29,6 @@ impl<S: Service> Guard<S> {
         let call = self.checked(call, |it| it.may_write_some(&name).map_err(missing))?;
         let created = self.state.service.create_collection(call, name, Some(Settings::ORDERED));
         created.await.map(drop).map_err(of_read)
-    }
-
-    /// Reads the size of a store of etcd's API, in which the principal may read or write some row.
-    pub(crate) async fn describe_store(
-        &self,
-        call: Call,
-        name: String,
-    ) -> Result<Description, HttpError> {
-        let call = self.checked(call, |principal| principal.may_see(&name))?;
-        self.state.service.describe_collection(call, name).await.map_err(of_read)
     }
 
     /// Drops a collection, which requires `admin` on it.
@@ -84,7 +75,30 @@ impl<S: Service> Guard<S> {
         call: Call,
         name: String,
     ) -> Result<Description, HttpError> {
-        let call = self.checked(call, |principal| principal.may(Permission::Read, &name, None))?;
+        self.describe(call, name, |principal, name| principal.may(Permission::Read, name, None))
+            .await
+    }
+
+    /// Like [`Self::describe_collection`], for a store of etcd's API. Any of its clients may ask.
+    pub(crate) async fn describe_store(
+        &self,
+        call: Call,
+        name: String,
+    ) -> Result<Description, HttpError> {
+        let described = self.describe(call, name.clone(), Principal::may_see).await?;
+        match described.settings.layout {
+            Layout::Ordered => Ok(described),
+            Layout::Hashed => Err(of_read(RequestError::NeedsOrdered { collection: name })),
+        }
+    }
+
+    async fn describe(
+        &self,
+        call: Call,
+        name: String,
+        check: fn(&Principal, &str) -> Result<(), HttpError>,
+    ) -> Result<Description, HttpError> {
+        let call = self.checked(call, |principal| check(principal, &name))?;
         self.state.service.describe_collection(call, name).await.map_err(of_read)
     }
 

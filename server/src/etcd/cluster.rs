@@ -88,9 +88,7 @@ fn client_url<S>(exchange: &Exchange<'_, S>, node: &Node) -> String {
 pub(super) async fn status<S: Service>(
     session: &Arc<Session<S>>,
 ) -> Result<wire::StatusResponse, Error> {
-    // This creates the store if it does not exist.
-    session.revision().await?;
-    let described = session.run(false, |session, call, name| async move {
+    let described = session.run_creating(false, |session, call, name| async move {
         session.guard.describe_store(call, name).await
     });
     let described = described.await?;

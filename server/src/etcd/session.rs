@@ -113,9 +113,30 @@ impl<S: Service> Session<S> {
         F: Future<Output = Result<T, HttpError>> + Send + 'static,
     {
         let store = &self.store;
-        // The future is boxed, because it would otherwise be a part of every method's future.
-        let call = Box::pin(call(Arc::clone(self), store.call.clone(), store.name.clone()));
+        let call = call(Arc::clone(self), store.call.clone(), store.name.clone());
         Ok(store.state.execute(store.call.timeout, writes, Reservation::default(), call).await?)
+    }
+
+    /// Like [`Self::run`], for a call that fails if the store does not exist. The store is then
+    /// created, and the call is made again.
+    pub(super) async fn run_creating<T, F>(
+        self: &Arc<Self>,
+        writes: bool,
+        attempt: impl Fn(Arc<Self>, Call, String) -> F + Send + 'static,
+    ) -> Result<T, Error>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, HttpError>> + Send + 'static,
+    {
+        self.run(writes, move |session, call, name| async move {
+            match attempt(Arc::clone(&session), call.clone(), name.clone()).await {
+                Err(error) if error.code == "no_such_collection" => {}
+                result => return result,
+            }
+            session.guard.create_store(Call::within(call.timeout), name.clone()).await?;
+            attempt(session, call, name).await
+        })
+        .await
     }
 
     /// Runs a transaction. A store that does not exist is created, because every response must have
@@ -133,7 +154,8 @@ impl<S: Service> Session<S> {
                 if done.revision > 0 {
                     return Ok(done);
                 }
-                session.guard.create_store(Call::within(call.timeout), name.clone()).await?;
+                let create = session.guard.create_store(Call::within(call.timeout), name.clone());
+                Box::pin(create).await?;
             }
         })
         .await

@@ -72,9 +72,7 @@ pub(super) async fn compact<S: Service>(
 ) -> Result<wire::CompactionResponse, Error> {
     let revision =
         u64::try_from(request.revision).map_err(|_| Error::new(Code::OutOfRange, COMPACTED))?;
-    // A compaction alone would not create the store.
-    session.revision().await?;
-    let compacted = session.run(true, |session, call, name| async move {
+    let compacted = session.run_creating(true, move |session, call, name| async move {
         session.guard.compact(call, name, revision).await
     });
     Ok(wire::CompactionResponse { header: session.store.header(compacted.await?.revision) })

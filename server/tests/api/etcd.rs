@@ -133,6 +133,21 @@ async fn a_transaction_whose_results_are_lost_has_an_unknown_outcome() {
 }
 
 #[tokio::test]
+async fn the_status_of_a_missing_store_creates_it_and_a_hashed_one_has_none() {
+    let node = start().await;
+    let status = |store| {
+        let node = &node;
+        async move {
+            node.send("POST /v3/maintenance/status", &[("rdb-collection", store)], b"{}").await
+        }
+    };
+    assert_eq!(status("missing").await.status, 200);
+    assert_eq!(node.get("/v1/collections/missing").await.json()["layout"], "ordered");
+    node.send("PUT /v1/kv/hashed/k", &[], b"v").await;
+    assert_eq!(status("hashed").await.header("rdb-error"), Some("needs_ordered"));
+}
+
+#[tokio::test]
 async fn a_malformed_request_is_rejected_before_it_reaches_the_node() {
     let node = start().await;
     let nested = r#"{"success": [{"request_txn": "#.repeat(200) + "{}" + &"}]}".repeat(200);
