@@ -1,6 +1,7 @@
 //! Admits a request, and holds its identity and quota while it runs.
 
 use std::borrow::Cow;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use api::auth::TokenHash;
@@ -40,9 +41,7 @@ impl<S: Service> Guard<S> {
     ) -> Result<Self, HttpError> {
         let address = credentials.address;
         match Self::new(state, credentials, has_own_id, need) {
-            Err(error) if error.code == UNKNOWN_TOKEN => {
-                Err(Box::pin(state.auth_throttle.slow_down(address, error)).await)
-            }
+            Err(error) => Err(Box::pin(state.throttled(address, error)).await),
             admitted => admitted,
         }
     }
@@ -119,6 +118,14 @@ impl<S: Service> Guard<S> {
 }
 
 impl<S: Service> ServerState<S> {
+    /// Delays an error of [`Guard::new`], if it is for an unknown token from `address`.
+    pub(crate) async fn throttled(&self, address: IpAddr, error: HttpError) -> HttpError {
+        match error.code {
+            UNKNOWN_TOKEN => self.auth_throttle.slow_down(address, error).await,
+            _ => error,
+        }
+    }
+
     /// Returns the name of the token with this secret, or `None` if auth is disabled. The error for
     /// an unknown secret is throttled by the address in `sender`.
     pub(crate) async fn token_name(

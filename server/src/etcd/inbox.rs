@@ -8,19 +8,16 @@ use axum::http::StatusCode;
 use bytes::{Buf, Bytes, BytesMut};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
-use http_body_util::BodyExt;
 use prost::Message;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::timeout;
 
 use super::error::{Error, TOO_MANY_OPS};
 use super::json;
 use super::method::{Encoding, Method};
+use crate::grpc::intake::{Intake, Unread, split_grpc};
 use crate::http::body::RequestBody;
 use crate::http::error::HttpError;
 use crate::options::Options;
-
-/// A gRPC message follows a byte that says whether it is compressed, and its length.
-pub(super) const GRPC_PREFIX_BYTES: usize = 5;
 
 /// The most objects in a JSON message, because each takes far more memory than text. The largest
 /// transaction has one for each compare, and two for each operation.
@@ -28,16 +25,17 @@ const JSON_OBJECTS_MAX: usize = 4 * TXN_OPS_MAX;
 
 /// The messages of one request, in protobuf.
 pub(super) struct Inbox {
-    body: RequestBody,
+    intake: Intake,
+    splitter: Splitter,
+    timeout: Duration,
+}
+
+/// Finds the messages in what has arrived.
+struct Splitter {
     method: Method,
     encoding: Encoding,
-    /// What has arrived of the next message, and the memory that is reserved for it.
-    buffer: BytesMut,
-    reservation: Reservation,
     scanner: JsonScanner,
-    budget: MemoryBudget,
     bytes_max: usize,
-    timeout: Duration,
 }
 
 /// Finds the end of a JSON object that arrives in pieces, looking at each byte once.
@@ -57,23 +55,22 @@ impl Inbox {
         budget: &MemoryBudget,
         options: &Options,
     ) -> Self {
-        let (buffer, reservation, scanner) = Default::default();
         let (bytes_max, timeout) = (options.etcd_bytes_max(), options.timeouts.body);
-        let budget = budget.clone();
-        Self { body, method, encoding, buffer, reservation, scanner, budget, bytes_max, timeout }
+        let splitter = Splitter { method, encoding, scanner: JsonScanner::default(), bytes_max };
+        Self { intake: Intake::new(body, budget, timeout), splitter, timeout }
     }
 
     /// Reads the request of a unary method. An empty body is a message with no fields.
-    pub(super) async fn only(mut self) -> Result<(Bytes, Reservation), Error> {
+    pub(super) async fn only(&mut self) -> Result<(Bytes, Reservation), Error> {
         let time = self.timeout;
         let read = async {
             let message = self.next().await?.unwrap_or_default();
             match self.next().await? {
                 Some(_) => Err(Error::invalid("this method takes only one message")),
-                None => Ok(message),
+                None => Ok((message, self.intake.take())),
             }
         };
-        timeout(time, read).await.map_err(|_| too_slow(time))?
+        timeout(time, read).await.map_err(|_| Unread::Slow(time))?
     }
 
     /// Reads the requests of a streaming method. There is no deadline between them.
@@ -81,77 +78,32 @@ impl Inbox {
         self,
     ) -> BoxStream<'static, Result<M, Error>> {
         let messages = stream::try_unfold(self, |mut inbox| async move {
-            Ok(inbox.next().await?.map(|(message, _)| (message, inbox)))
+            let message = inbox.next().await?;
+            drop(inbox.intake.take());
+            Ok(message.map(|message| (message, inbox)))
         });
         messages.and_then(|message| std::future::ready(super::decode(message))).boxed()
     }
 
-    async fn next(&mut self) -> Result<Option<(Bytes, Reservation)>, Error> {
-        let mut deadline = None;
-        loop {
-            if let Some(message) = self.split()? {
-                return Ok(Some((message, std::mem::take(&mut self.reservation))));
-            }
-            let frame = if self.buffer.is_empty() {
-                self.reservation = Reservation::default();
-                self.body.frame().await
-            } else {
-                let deadline = *deadline.get_or_insert_with(|| Instant::now() + self.timeout);
-                timeout_at(deadline, self.body.frame()).await.map_err(|_| too_slow(self.timeout))?
-            };
-            let data = match frame {
-                None if self.buffer.is_empty() => return Ok(None),
-                Some(Ok(frame)) => frame.into_data().unwrap_or_default(),
-                None | Some(Err(_)) => return Err(Error::invalid("the request is incomplete")),
-            };
-            if !self.budget.grow(&mut self.reservation, data.len()) {
-                return Err(HttpError::busy("busy: too many large requests; try again").into());
-            }
-            self.buffer.extend_from_slice(&data);
-        }
+    fn next(&mut self) -> impl Future<Output = Result<Option<Bytes>, Error>> {
+        self.intake.next(|buffer| self.splitter.split(buffer))
     }
+}
 
+impl Splitter {
     /// Removes the first message from the buffer, if all of it has arrived.
-    fn split(&mut self) -> Result<Option<Bytes>, Error> {
-        let message = match self.encoding {
-            Encoding::Grpc => self.split_grpc()?,
-            Encoding::Json => self.split_json()?,
-        };
-        if message.is_some() && self.buffer.is_empty() {
-            // A stream that is idle must not keep the memory of its largest message.
-            self.buffer = BytesMut::new();
+    fn split(&mut self, buffer: &mut BytesMut) -> Result<Option<Bytes>, Error> {
+        if self.encoding == Encoding::Grpc {
+            return Ok(split_grpc(buffer, self.bytes_max)?);
         }
-        Ok(message)
-    }
-
-    fn split_grpc(&mut self) -> Result<Option<Bytes>, Error> {
-        let Some(&[compressed, ref length @ ..]) = self.buffer.first_chunk::<GRPC_PREFIX_BYTES>()
-        else {
-            return Ok(None);
-        };
-        let length = u32::from_be_bytes(*length) as usize;
-        if compressed != 0 {
-            return Err(Error::unimplemented("compressed messages".to_owned()));
-        }
-        if length > self.bytes_max {
-            return Err(Error::too_large());
-        }
-        if self.buffer.len() < GRPC_PREFIX_BYTES + length {
-            return Ok(None);
-        }
-        self.buffer.advance(GRPC_PREFIX_BYTES);
-        Ok(Some(self.buffer.split_to(length).freeze()))
-    }
-
-    fn split_json(&mut self) -> Result<Option<Bytes>, Error> {
-        self.buffer.advance(self.buffer.len() - self.buffer.trim_ascii_start().len());
-        let Some(end) = self.scanner.end_of_object(&self.buffer)? else {
+        buffer.advance(buffer.len() - buffer.trim_ascii_start().len());
+        let Some(end) = self.scanner.end_of_object(buffer)? else {
             // Base64 adds a third, and some encoders escape its slashes.
-            let fits = self.buffer.len() <= 2 * self.bytes_max + BODY_BYTES_FRAME;
+            let fits = buffer.len() <= 2 * self.bytes_max + BODY_BYTES_FRAME;
             return if fits { Ok(None) } else { Err(Error::too_large()) };
         };
         self.scanner = JsonScanner::default();
-        let message = json::to_protobuf(self.method, &self.buffer.split_to(end))?;
+        let message = json::to_protobuf(self.method, &buffer.split_to(end))?;
         if message.len() <= self.bytes_max { Ok(Some(message)) } else { Err(Error::too_large()) }
     }
 }
@@ -181,9 +133,19 @@ impl JsonScanner {
     }
 }
 
-fn too_slow(time: Duration) -> Error {
-    let text = format!("the request did not arrive within {time:?}");
-    HttpError::new(StatusCode::REQUEST_TIMEOUT, "body_timeout", text).into()
+impl From<Unread> for Error {
+    fn from(unread: Unread) -> Self {
+        match unread {
+            Unread::Compressed(_) => Self::unimplemented("compressed messages".to_owned()),
+            Unread::TooLarge { .. } => Self::too_large(),
+            Unread::Truncated | Unread::Interrupted => Self::invalid("the request is incomplete"),
+            Unread::Busy => HttpError::busy("busy: too many large requests; try again").into(),
+            Unread::Slow(time) => {
+                let text = format!("the request did not arrive within {time:?}");
+                HttpError::new(StatusCode::REQUEST_TIMEOUT, "body_timeout", text).into()
+            }
+        }
+    }
 }
 
 #[cfg(test)]

@@ -9,8 +9,6 @@
 //! * [`range`], [`txn`], [`watch`], [`lease`] and [`cluster`] implement the methods. They share
 //!   [`keys`] and [`selection`].
 //! * [`error`] gives each error etcd's code and text.
-//!
-//! gRPC is framed here and not by tonic, because a large response must be sent in parts.
 
 mod cluster;
 mod error;
@@ -30,8 +28,8 @@ use std::sync::Arc;
 
 use api::service::Service;
 use api::wire::etcd as wire;
+use axum::http::Method as HttpMethod;
 use axum::http::request::Parts;
-use axum::http::{Method as HttpMethod, Request};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use prost::Message;
@@ -61,19 +59,18 @@ const NESTED_TXN: &[u32] = &[4];
 /// checks that all routes share.
 pub(crate) async fn handle<S: Service>(
     state: &Arc<ServerState<S>>,
-    (listener, caller): (&Listener, &Caller),
+    listener: &Listener,
     checked: Result<(), HttpError>,
-    request: Request<RequestBody>,
+    (caller, head, body): (&Caller, &Parts, RequestBody),
 ) -> Response {
-    let (head, body) = request.into_parts();
     let Some(encoding) = Encoding::of(head.uri.path()) else {
         return match checked {
-            Ok(()) => cluster::probe(state, &head).into_response(),
+            Ok(()) => cluster::probe(state, head).into_response(),
             Err(error) => output::error(Encoding::Json, &error.into()),
         };
     };
     let mut timer = state.etcd_requests.begin();
-    let exchange = Exchange { state, listener, caller, head: &head, encoding };
+    let exchange = Exchange { state, listener, caller, head, encoding };
     let result = async {
         checked?;
         exchange.serve(body, &mut timer).await
@@ -113,7 +110,7 @@ impl<S: Service> Exchange<'_, S> {
         let store = Store::of(self)?;
         let need = if method.is_public() { Need::Nothing } else { Need::Any };
         let guard = Guard::admit(state, store.credentials(), store.has_own_id(), need).await?;
-        let inbox = Inbox::new(body, (method, encoding), guard.body_budget(), &state.options);
+        let mut inbox = Inbox::new(body, (method, encoding), guard.body_budget(), &state.options);
         let budget = guard.response_budget().clone();
         let output = match method {
             Method::Watch => Output::Stream(watch::serve(store, inbox, &self.head.headers)?),
@@ -136,11 +133,23 @@ impl<S: Service> Exchange<'_, S> {
         Ok(match method {
             Method::Range => range::range(session, decode(request)?).await?,
             Method::Put => txn::put(session, decode(request)?).await?.into(),
-            Method::DeleteRange => txn::delete(session, decode(request)?).await?.into(),
             Method::Txn => {
                 txn_codec::check_txn(&request, NESTED_TXN)?;
                 txn::txn(session, decode(request)?).await?.into()
             }
+            _ => Box::pin(self.other(method, session, request)).await?,
+        })
+    }
+
+    /// Serves the less busy methods, whose futures would enlarge those of the others.
+    async fn other(
+        &self,
+        method: Method,
+        session: &Arc<Session<S>>,
+        request: Bytes,
+    ) -> Result<Output, Error> {
+        Ok(match method {
+            Method::DeleteRange => txn::delete(session, decode(request)?).await?.into(),
             Method::Compact => txn::compact(session, decode(request)?).await?.into(),
             Method::LeaseGrant => lease::grant(session, decode(request)?).await?.into(),
             Method::LeaseRevoke => lease::revoke(session, decode(request)?).await?.into(),
@@ -156,7 +165,9 @@ impl<S: Service> Exchange<'_, S> {
             Method::Authenticate => {
                 cluster::authenticate(&session.store, decode(request)?).await?.into()
             }
-            Method::Watch | Method::LeaseKeepAlive => unreachable!("streams are not unary"),
+            Method::Range | Method::Put | Method::Txn | Method::Watch | Method::LeaseKeepAlive => {
+                unreachable!("the callers serve these")
+            }
         })
     }
 }

@@ -5,13 +5,11 @@ use std::convert::Infallible;
 use api::budget::{MemoryBudget, Reservation};
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt, TryStreamExt};
-use http_body_util::StreamBody;
-use hyper::body::Frame;
 use prost::Message;
 use serde_json::json;
 use tonic::{Code, Status};
@@ -19,7 +17,8 @@ use tonic::{Code, Status};
 use super::error::Error;
 use super::json;
 use super::method::{Encoding, Method};
-use crate::grpc;
+use crate::grpc::intake::PREFIX_BYTES;
+use crate::grpc::{self, response};
 use crate::http::error::HttpError;
 use crate::http::header;
 use crate::http::reply::Reply;
@@ -31,7 +30,8 @@ pub(super) type Messages = BoxStream<'static, Result<Bytes, Error>>;
 
 /// What a method returns, in protobuf.
 pub(super) enum Output {
-    Message(Bytes),
+    /// A message after its gRPC prefix.
+    Message(Vec<u8>),
     /// A `RangeResponse` that is too large to hold in memory. `head` has all fields but `kvs`, and
     /// each of the `pages` has only some of those. Protobuf merges messages that are concatenated.
     Range {
@@ -56,7 +56,7 @@ impl AsRef<[u8]> for Reserved {
 
 impl<M: Message> From<M> for Output {
     fn from(message: M) -> Self {
-        Self::Message(message.encode_to_vec().into())
+        Self::Message(response::framed(&message))
     }
 }
 
@@ -76,10 +76,9 @@ impl Output {
             Ok(Bytes::from_owner(Reserved { bytes, _reservation: reservation }))
         };
         Ok(match (self, encoding) {
-            (Self::Message(message), Encoding::Grpc) => {
-                grpc_response(stream::iter([Ok(reserve(framed(&message, 0)?)?)]))
-            }
-            (Self::Message(message), Encoding::Json) => {
+            (Self::Message(framed), Encoding::Grpc) => response::whole(reserve(framed)?),
+            (Self::Message(framed), Encoding::Json) => {
+                let message = Bytes::from(framed).slice(PREFIX_BYTES..);
                 Reply::of(JSON, reserve(json::from_protobuf(method, message))?).into_response()
             }
             (Self::Range { head, pages, pages_bytes }, Encoding::Grpc) => {
@@ -89,7 +88,9 @@ impl Output {
             (Self::Stream(messages), Encoding::Grpc) => {
                 grpc_response(messages.map(|message| Ok(framed(&message?, 0)?.into())))
             }
-            (Self::Stream(messages), Encoding::Json) => json_stream(method, messages).await?,
+            (Self::Stream(messages), Encoding::Json) => {
+                Box::pin(json_stream(method, messages)).await?
+            }
         })
     }
 }
@@ -119,21 +120,11 @@ fn framed(start: &[u8], more: usize) -> Result<Vec<u8>, Error> {
 }
 
 fn grpc_response(data: impl Stream<Item = Result<Bytes, Error>> + Send + 'static) -> Response {
-    let frames = stream::unfold(Some(data.boxed()), |data| async move {
-        let mut data = data?;
-        let (code, text) = match data.next().await {
-            Some(Ok(bytes)) => return Some((Frame::data(bytes), Some(data))),
-            Some(Err(error)) => error.status(),
-            None => (Code::Ok, String::new()),
-        };
-        let mut trailers = HeaderMap::new();
-        let added = Status::new(code, text).add_header(&mut trailers);
-        added.expect("the text is percent-encoded");
-        Some((Frame::trailers(trailers), None))
-    });
-    let mut response = Response::new(Body::new(StreamBody::new(frames.map(Ok::<_, Infallible>))));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-    response
+    let status = |error: Error| {
+        let (code, text) = error.status();
+        Status::new(code, text)
+    };
+    response::parts(data.map_err(status).boxed())
 }
 
 /// Sends a large range. After an error the body just ends, so that it is not valid JSON.

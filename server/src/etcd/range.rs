@@ -48,8 +48,10 @@ pub(super) async fn range<S: Service>(
 ) -> Result<Output, Error> {
     let mut selection = Selection::new(request)?;
     let mut pages = Pages::new(session, selection.clone());
-    let (kvs, pages_bytes) =
-        if selection.is_sorted() { (pages.sorted().await?, 0) } else { pages.measure().await? };
+    let (kvs, pages_bytes) = match selection.is_sorted() {
+        true => (Box::pin(pages.sorted()).await?, 0),
+        false => pages.measure().await?,
+    };
     selection.revision = pages.selection.revision;
     let count = match pages.is_exhausted {
         true => pages.seen,

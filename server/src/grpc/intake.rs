@@ -1,97 +1,132 @@
-//! Bounds the memory and time that an incoming gRPC message takes.
+//! Reads the messages of a request's body, within limits on their size, time and memory.
 //!
-//! tonic buffers a whole message before our code sees it. This wrapper charges the bytes to the
-//! memory budget as they arrive, and ends a call whose message takes too long.
+//! Bytes are charged to the memory budget as they arrive. A message has a deadline from its first
+//! byte on, and there is none between messages. `rdb.v1` and etcd's API share this reader, and each
+//! words its own errors.
 
+use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use api::budget::{MemoryBudget, Reservation};
-use axum::http::Request;
-use bytes::Bytes;
-use hyper::body::{Body, Frame, SizeHint};
-use parking_lot::Mutex;
+use bytes::{Buf, Bytes, BytesMut};
+use hyper::body::Body;
 use tokio::time::{Sleep, sleep};
-use tonic::Status;
 
 use crate::http::body::RequestBody;
 
-/// The memory reservation and deadline of the message that a call is receiving.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Intake(Arc<Mutex<Read>>);
+/// A gRPC message follows a byte that says whether it is compressed, and its length.
+pub(crate) const PREFIX_BYTES: usize = 5;
 
-#[derive(Debug, Default)]
-struct Read {
+/// Why a message could not be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Unread {
+    /// Its compression flag has this value, and not 0.
+    Compressed(u8),
+    TooLarge {
+        length: usize,
+        max: usize,
+    },
+    /// The body ended within the message.
+    Truncated,
+    /// The client reset the request, or its connection failed.
+    Interrupted,
+    /// The memory budget is used up.
+    Busy,
+    /// It did not arrive within this time.
+    Slow(Duration),
+}
+
+/// A request's body, and what has arrived of its next message.
+pub(crate) struct Intake {
+    body: RequestBody,
+    buffer: BytesMut,
+    budget: MemoryBudget,
+    timeout: Duration,
+    /// The memory for what has arrived since the last [`Self::take`].
     reservation: Reservation,
-    /// The message's deadline, which starts when it is first waited for.
+    /// Whether a message was returned since then.
+    has_message: bool,
+    /// The deadline, which starts when the rest of a message is first waited for.
     due: Option<Pin<Box<Sleep>>>,
 }
 
-/// A request's body whose bytes are charged to the memory budget.
-pub(super) struct Counted {
-    body: RequestBody,
-    budget: MemoryBudget,
-    intake: Intake,
-    timeout: Duration,
-}
-
-/// Wraps the request's body, and adds its [`Intake`] to the extensions.
-pub(super) fn counted(
-    request: Request<RequestBody>,
-    budget: &MemoryBudget,
-    timeout: Duration,
-) -> Request<Counted> {
-    let intake = Intake::default();
-    let mut request = request.map(|body| {
-        let (budget, intake) = (budget.clone(), intake.clone());
-        Counted { body, budget, intake, timeout }
-    });
-    request.extensions_mut().insert(intake);
-    request
-}
-
 impl Intake {
-    /// Takes the reservation of the message that was just decoded.
-    pub(super) fn take(&self) -> Reservation {
-        std::mem::take(&mut *self.0.lock()).reservation
+    pub(crate) fn new(body: RequestBody, budget: &MemoryBudget, timeout: Duration) -> Self {
+        let (buffer, reservation, has_message, due) = Default::default();
+        Self { body, buffer, budget: budget.clone(), timeout, reservation, has_message, due }
+    }
+
+    /// Returns the next message, or `None` at the end of the body. `split` removes the first
+    /// message from the buffer, if all of it has arrived. Dropping the future loses nothing.
+    pub(crate) fn next<E: From<Unread>>(
+        &mut self,
+        mut split: impl FnMut(&mut BytesMut) -> Result<Option<Bytes>, E>,
+    ) -> impl Future<Output = Result<Option<Bytes>, E>> {
+        poll_fn(move |cx| {
+            loop {
+                let message = split(&mut self.buffer)?;
+                self.has_message |= message.is_some();
+                if self.buffer.is_empty() {
+                    // A stream that is idle must not keep the memory of its largest message.
+                    self.buffer = BytesMut::new();
+                }
+                if message.is_some() || !ready!(self.poll_more(cx))? {
+                    return Poll::Ready(Ok(message));
+                }
+            }
+        })
+    }
+
+    /// Takes the reservation of the messages that were returned, and ends their deadline. Until
+    /// then, that deadline applies to the rest of the body too.
+    pub(crate) fn take(&mut self) -> Reservation {
+        (self.has_message, self.due) = (false, None);
+        std::mem::take(&mut self.reservation)
+    }
+
+    /// Adds the next piece of the body to the buffer. Returns false at the end of the body.
+    fn poll_more(&mut self, cx: &mut Context<'_>) -> Poll<Result<bool, Unread>> {
+        let is_idle = self.buffer.is_empty() && !self.has_message;
+        if is_idle {
+            // Only padding can have arrived, such as the line break after a JSON message.
+            drop(self.take());
+        }
+        let data = match Pin::new(&mut self.body).poll_frame(cx) {
+            Poll::Ready(Some(Ok(frame))) => frame.into_data().unwrap_or_default(),
+            Poll::Ready(Some(Err(_))) => return Poll::Ready(Err(Unread::Interrupted)),
+            Poll::Ready(None) if self.buffer.is_empty() => return Poll::Ready(Ok(false)),
+            Poll::Ready(None) => return Poll::Ready(Err(Unread::Truncated)),
+            Poll::Pending if is_idle => return Poll::Pending,
+            Poll::Pending => {
+                let due = self.due.get_or_insert_with(|| Box::pin(sleep(self.timeout)));
+                return due.as_mut().poll(cx).map(|()| Err(Unread::Slow(self.timeout)));
+            }
+        };
+        if !self.budget.grow(&mut self.reservation, data.len()) {
+            return Poll::Ready(Err(Unread::Busy));
+        }
+        self.buffer.extend_from_slice(&data);
+        Poll::Ready(Ok(true))
     }
 }
 
-impl Body for Counted {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let this = &mut *self;
-        if let Poll::Ready(frame) = Pin::new(&mut this.body).poll_frame(cx) {
-            let early = |_| Status::cancelled("the request is incomplete");
-            let Some(frame) = frame.transpose().map_err(early)? else { return Poll::Ready(None) };
-            let bytes = frame.data_ref().map_or(0, Bytes::len);
-            let fits = this.budget.grow(&mut this.intake.0.lock().reservation, bytes);
-            let busy = || Status::resource_exhausted("busy: too many large requests; try again");
-            return Poll::Ready(Some(if fits { Ok(frame) } else { Err(busy()) }));
-        }
-        let mut read = this.intake.0.lock();
-        // Between two messages there is no deadline.
-        if read.reservation.is_empty() {
-            return Poll::Pending;
-        }
-        let due = read.due.get_or_insert_with(|| Box::pin(sleep(this.timeout)));
-        ready!(due.as_mut().poll(cx));
-        let text = format!("the message did not arrive within {:?}", this.timeout);
-        Poll::Ready(Some(Err(Status::deadline_exceeded(text))))
+/// Removes the first gRPC message from the buffer, if all of it has arrived.
+pub(crate) fn split_grpc(buffer: &mut BytesMut, max: usize) -> Result<Option<Bytes>, Unread> {
+    let Some(&[flag, ref length @ ..]) = buffer.first_chunk::<PREFIX_BYTES>() else {
+        return Ok(None);
+    };
+    let length = u32::from_be_bytes(*length) as usize;
+    if flag != 0 {
+        return Err(Unread::Compressed(flag));
     }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+    if length > max {
+        return Err(Unread::TooLarge { length, max });
     }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+    if buffer.len() < PREFIX_BYTES + length {
+        return Ok(None);
     }
+    buffer.advance(PREFIX_BYTES);
+    Ok(Some(buffer.split_to(length).freeze()))
 }

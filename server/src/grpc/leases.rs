@@ -1,98 +1,104 @@
 //! Implements the services `rdb.v1.Lease` and `rdb.v1.Lock`.
 
+use std::sync::Arc;
+
 use api::query;
 use api::row::{LeaseId, Lifetime};
-use api::service::{Grant, Granted, Holder, LockLease, LockName, LockRequest, LockState, Service};
+use api::service::{
+    Call, Grant, Granted, Holder, LockLease, LockName, LockRequest, LockState, Service,
+};
 use api::wire::kv;
-use api::wire::kv::lease_server::Lease;
-use api::wire::kv::lock_server::Lock;
 use bytes::Bytes;
 use futures::TryStreamExt;
 use tonic::Request;
 
+use crate::auth::Guard;
 use crate::grpc::fields::{self, ack, collection};
 use crate::grpc::watch::Messages;
 use crate::grpc::{Calls, Reply};
 use crate::http::error::HttpError;
 
-#[tonic::async_trait]
-impl<S: Service> Lease for Calls<S> {
-    async fn grant(&self, request: Request<kv::GrantLeaseRequest>) -> Reply<kv::LeaseResponse> {
-        self.change("lease", request, |guard, call, message| async move {
-            let name = collection(message.collection)?;
-            guard.grant_lease(call, name, grant(message.ttl_ms)).await.map(granted)
-        })
-        .await
-    }
-
-    async fn renew(&self, request: Request<kv::LeaseRequest>) -> Reply<kv::LeaseResponse> {
-        self.change("lease", request, |guard, call, message| async move {
-            let (name, id) = named(message)?;
-            guard.renew_lease(call, name, id).await.map(granted)
-        })
-        .await
-    }
-
-    async fn revoke(&self, request: Request<kv::LeaseRequest>) -> Reply<kv::Ack> {
-        self.change("lease", request, |guard, call, message| async move {
-            let (name, id) = named(message)?;
-            guard.revoke_lease(call, name, id).await.map(ack)
-        })
-        .await
-    }
-
-    async fn get(&self, request: Request<kv::LeaseRequest>) -> Reply<kv::LeaseInfo> {
-        self.read("lease", request, |guard, call, message| async move {
-            let (name, id) = named(message)?;
-            guard.lease(call, name, id, true).await.map(info)
-        })
-        .await
-    }
-
-    async fn list(&self, request: Request<kv::ListLeasesRequest>) -> Reply<kv::ListLeasesResponse> {
-        self.read("lease", request, |guard, call, message| async move {
-            let leases = guard.list_leases(call, collection(message.collection)?).await?;
-            Ok(kv::ListLeasesResponse { leases: leases.into_iter().map(info).collect() })
-        })
-        .await
-    }
+pub(super) async fn grant(
+    guard: Arc<Guard<impl Service>>,
+    call: Call,
+    message: kv::GrantLeaseRequest,
+) -> Result<kv::LeaseResponse, HttpError> {
+    let name = collection(message.collection)?;
+    guard.grant_lease(call, name, new_lease(message.ttl_ms)).await.map(granted)
 }
 
-#[tonic::async_trait]
-impl<S: Service> Lock for Calls<S> {
-    type ObserveStream = Messages<kv::HolderResponse>;
+pub(super) async fn renew(
+    guard: Arc<Guard<impl Service>>,
+    call: Call,
+    message: kv::LeaseRequest,
+) -> Result<kv::LeaseResponse, HttpError> {
+    let (name, id) = named(message)?;
+    guard.renew_lease(call, name, id).await.map(granted)
+}
 
-    async fn lock(&self, request: Request<kv::LockRequest>) -> Reply<kv::LockResponse> {
-        self.change("lock", request, |guard, call, message| async move {
-            let request = lock_request(message)?;
-            let LockState { lease, ttl_ms, key, token } = guard.lock(call, request).await?;
-            Ok(kv::LockResponse { lease: lease.get(), ttl_ms, key, token })
-        })
-        .await
-    }
+pub(super) async fn revoke(
+    guard: Arc<Guard<impl Service>>,
+    call: Call,
+    message: kv::LeaseRequest,
+) -> Result<kv::Ack, HttpError> {
+    let (name, id) = named(message)?;
+    guard.revoke_lease(call, name, id).await.map(ack)
+}
 
-    async fn unlock(&self, request: Request<kv::UnlockRequest>) -> Reply<kv::Ack> {
-        self.change("lock", request, |guard, call, message| async move {
-            let lock = lock_name(message.collection, message.name)?;
-            guard.unlock(call, lock, fields::lease(message.lease)?).await.map(ack)
-        })
-        .await
-    }
+pub(super) async fn get(
+    guard: Arc<Guard<impl Service>>,
+    call: Call,
+    message: kv::LeaseRequest,
+) -> Result<kv::LeaseInfo, HttpError> {
+    let (name, id) = named(message)?;
+    guard.lease(call, name, id, true).await.map(info)
+}
 
-    async fn holder(&self, request: Request<kv::HolderRequest>) -> Reply<kv::HolderResponse> {
-        self.read("lock", request, |guard, call, message| async move {
-            guard.lock_holder(call, lock_name(message.collection, message.name)?).await.map(holder)
-        })
-        .await
-    }
+pub(super) async fn list(
+    guard: Arc<Guard<impl Service>>,
+    call: Call,
+    message: kv::ListLeasesRequest,
+) -> Result<kv::ListLeasesResponse, HttpError> {
+    let leases = guard.list_leases(call, collection(message.collection)?).await?;
+    Ok(kv::ListLeasesResponse { leases: leases.into_iter().map(info).collect() })
+}
 
-    async fn observe(&self, request: Request<kv::HolderRequest>) -> Reply<Self::ObserveStream> {
-        self.follow("lock", request, |guard, call, message| async move {
-            let lock = lock_name(message.collection, message.name)?;
-            Ok(guard.observe_lock(call, lock).await?.map_ok(holder))
-        })
-        .await
-    }
+pub(super) async fn lock(
+    guard: Arc<Guard<impl Service>>,
+    call: Call,
+    message: kv::LockRequest,
+) -> Result<kv::LockResponse, HttpError> {
+    let request = lock_request(message)?;
+    let LockState { lease, ttl_ms, key, token } = guard.lock(call, request).await?;
+    Ok(kv::LockResponse { lease: lease.get(), ttl_ms, key, token })
+}
+
+pub(super) async fn unlock(
+    guard: Arc<Guard<impl Service>>,
+    call: Call,
+    message: kv::UnlockRequest,
+) -> Result<kv::Ack, HttpError> {
+    let lock = lock_name(message.collection, message.name)?;
+    guard.unlock(call, lock, fields::lease(message.lease)?).await.map(ack)
+}
+
+pub(super) async fn holder(
+    guard: Arc<Guard<impl Service>>,
+    call: Call,
+    message: kv::HolderRequest,
+) -> Result<kv::HolderResponse, HttpError> {
+    guard.lock_holder(call, lock_name(message.collection, message.name)?).await.map(held_by)
+}
+
+pub(super) async fn observe<S: Service>(
+    calls: &Calls<S>,
+    request: Request<kv::HolderRequest>,
+) -> Reply<Messages<kv::HolderResponse>> {
+    let open = |guard: Arc<Guard<S>>, call, message: kv::HolderRequest| async move {
+        let lock = lock_name(message.collection, message.name)?;
+        Ok(guard.observe_lock(call, lock).await?.map_ok(held_by))
+    };
+    calls.follow("lock", request, open).await
 }
 
 fn named(message: kv::LeaseRequest) -> Result<(String, LeaseId), HttpError> {
@@ -100,7 +106,7 @@ fn named(message: kv::LeaseRequest) -> Result<(String, LeaseId), HttpError> {
 }
 
 /// Builds a request for a new lease. The guard validates the TTL, and sets the owner.
-fn grant(ttl_ms: u64) -> Grant {
+fn new_lease(ttl_ms: u64) -> Grant {
     Grant { id: None, ttl_ms, owner: String::new() }
 }
 
@@ -120,7 +126,7 @@ fn lock_name(collection: String, name: Bytes) -> Result<LockName, HttpError> {
 fn lock_request(message: kv::LockRequest) -> Result<LockRequest, HttpError> {
     let kv::LockRequest { collection, name, ttl_ms, lease, value, wait } = message;
     let lease = match fields::lifetime(ttl_ms, lease)? {
-        Lifetime::Ttl(ttl_ms) => LockLease::New(grant(ttl_ms)),
+        Lifetime::Ttl(ttl_ms) => LockLease::New(new_lease(ttl_ms)),
         Lifetime::Lease(id) => LockLease::Existing(id),
         Lifetime::Forever => {
             return Err(HttpError::bad_request("a lock needs a lease: give ttl_ms or lease"));
@@ -129,7 +135,7 @@ fn lock_request(message: kv::LockRequest) -> Result<LockRequest, HttpError> {
     Ok(LockRequest { lock: lock_name(collection, name)?, lease, value, wait })
 }
 
-fn holder(holder: Option<Holder>) -> kv::HolderResponse {
+fn held_by(holder: Option<Holder>) -> kv::HolderResponse {
     let holder = holder.map(|Holder { key, lease, value, token }| kv::LockHolder {
         key,
         value,

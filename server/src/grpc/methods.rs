@@ -9,19 +9,18 @@ use api::service::{
     Bounds, Call, Count, Get, Range, Route, Scan, Service, Transaction, Write, WriteResult, Written,
 };
 use api::wire::kv;
-use api::wire::kv::kv_server::Kv;
 use api::wire::kv::put_request::Condition as Given;
 use api::wire::kv::stream_request::Action;
 use api::wire::kv::write_response::Result as Done;
 use api::{Condition, Operation};
 use bytes::Bytes;
 use futures::future::Either;
-use tonic::{Request, Response, Streaming};
+use prost::Message;
 
 use crate::auth::Guard;
 use crate::bounds;
 use crate::grpc::fields::{self, consistency, lifetime};
-use crate::grpc::{Calls, Reply, ResponseStream, status, txn};
+use crate::grpc::txn;
 use crate::http::error::HttpError;
 use crate::metrics::requests::{MISMATCH, OK};
 use crate::options::Options;
@@ -31,51 +30,6 @@ pub(crate) type Checked<A> = (&'static str, Result<A, HttpError>);
 
 /// A response, and where its row was served.
 pub(super) type Routed<A> = Result<(A, Option<Route>), HttpError>;
-
-#[tonic::async_trait]
-impl<S: Service> Kv for Calls<S> {
-    type StreamStream = ResponseStream;
-
-    async fn put(&self, request: Request<kv::PutRequest>) -> Reply<kv::WriteResponse> {
-        self.unary(request.map(|message| ("put", put(message, &self.0.options)))).await
-    }
-
-    async fn delete(&self, request: Request<kv::DeleteRequest>) -> Reply<kv::WriteResponse> {
-        self.unary(request.map(|message| ("delete", delete(message, &self.0.options)))).await
-    }
-
-    async fn append(&self, request: Request<kv::AppendRequest>) -> Reply<kv::WriteResponse> {
-        self.unary(request.map(|message| ("append", append(message, &self.0.options)))).await
-    }
-
-    async fn increment(&self, request: Request<kv::IncrementRequest>) -> Reply<kv::WriteResponse> {
-        self.unary(request.map(|message| ("increment", increment(message, &self.0.options)))).await
-    }
-
-    async fn get(&self, request: Request<kv::GetRequest>) -> Reply<kv::GetResponse> {
-        self.unary(request.map(|message| ("get", get(message)))).await
-    }
-
-    async fn range(&self, request: Request<kv::RangeRequest>) -> Reply<kv::RangeResponse> {
-        self.unary(request.map(|message| ("range", range(message)))).await
-    }
-
-    async fn count(&self, request: Request<kv::CountRequest>) -> Reply<kv::CountResponse> {
-        self.unary(request.map(|message| ("count", count(message)))).await
-    }
-
-    async fn txn(&self, request: Request<kv::TxnRequest>) -> Reply<kv::TxnResponse> {
-        let value_bytes_max = self.0.options.value_bytes_max;
-        self.unary(request.map(|message| ("txn", txn::request(message, value_bytes_max)))).await
-    }
-
-    async fn stream(
-        &self,
-        request: Request<Streaming<kv::StreamRequests>>,
-    ) -> Reply<ResponseStream> {
-        self.open(request).map(Response::new).map_err(|error| status::of(&error))
-    }
-}
 
 /// Validates one request of a stream.
 pub(super) fn streamed(action: Action, options: &Options) -> Either<Checked<Write>, Checked<Get>> {
@@ -88,7 +42,7 @@ pub(super) fn streamed(action: Action, options: &Options) -> Either<Checked<Writ
     }
 }
 
-fn put(message: kv::PutRequest, options: &Options) -> Result<Write, HttpError> {
+pub(super) fn put(message: kv::PutRequest, options: &Options) -> Result<Write, HttpError> {
     let kv::PutRequest { collection, key, value, condition, ttl_ms, lease } = message;
     let condition = match condition {
         None => Condition::Always,
@@ -98,18 +52,21 @@ fn put(message: kv::PutRequest, options: &Options) -> Result<Write, HttpError> {
     write(collection, Operation::Put { key, value, condition }, lifetime(ttl_ms, lease)?, options)
 }
 
-fn delete(message: kv::DeleteRequest, options: &Options) -> Result<Write, HttpError> {
+pub(super) fn delete(message: kv::DeleteRequest, options: &Options) -> Result<Write, HttpError> {
     let condition = bounds::delete_condition(message.if_version, "if_version")?;
     let operation = Operation::Delete { key: message.key, condition };
     write(message.collection, operation, Lifetime::Forever, options)
 }
 
-fn append(message: kv::AppendRequest, options: &Options) -> Result<Write, HttpError> {
+pub(super) fn append(message: kv::AppendRequest, options: &Options) -> Result<Write, HttpError> {
     let kv::AppendRequest { collection, key, value, ttl_ms, lease } = message;
     write(collection, Operation::append(key, value), lifetime(ttl_ms, lease)?, options)
 }
 
-fn increment(message: kv::IncrementRequest, options: &Options) -> Result<Write, HttpError> {
+pub(super) fn increment(
+    message: kv::IncrementRequest,
+    options: &Options,
+) -> Result<Write, HttpError> {
     let kv::IncrementRequest { collection, key, by, ttl_ms, lease } = message;
     let operation = Operation::Increment { key, by: by.unwrap_or(1) };
     write(collection, operation, lifetime(ttl_ms, lease)?, options)
@@ -125,24 +82,25 @@ fn write(
     bounds::with_lifetime(write, lifetime)
 }
 
-fn get(message: kv::GetRequest) -> Result<Get, HttpError> {
+pub(super) fn get(message: kv::GetRequest) -> Result<Get, HttpError> {
     bounds::collection(&message.collection, "collection")?;
     bounds::row_key(&message.key, "key")?;
     let (key, consistency) = (message.key, consistency(message.stale));
     Ok(Get { collection: message.collection, key, revision: message.revision, consistency })
 }
 
-fn range(message: kv::RangeRequest) -> Result<Scan, HttpError> {
-    let kv::RangeRequest { collection, start, end, prefix, limit, cursor, stale, revision } =
-        message;
+pub(super) fn range(message: kv::RangeRequest) -> Result<Scan, HttpError> {
+    let kv::RangeRequest { collection, start, end, prefix, limit, cursor, revision, .. } = message;
     bounds::collection(&collection, "collection")?;
+    let projection = bounds::projection(&prefix, message.delimiter, message.keys_only)?;
     let range = Range::Keys(key_bounds(start, end, prefix)?);
     let limit = bounds::rows((limit != 0).then_some(limit.into()), "limit")?;
     let cursor = (!cursor.is_empty()).then_some(cursor);
-    Ok(Scan { collection, range, limit, cursor, revision, consistency: consistency(stale) })
+    let consistency = consistency(message.stale);
+    Ok(Scan { collection, range, projection, limit, cursor, revision, consistency })
 }
 
-fn count(message: kv::CountRequest) -> Result<Count, HttpError> {
+pub(super) fn count(message: kv::CountRequest) -> Result<Count, HttpError> {
     let kv::CountRequest { collection, start, end, prefix, stale, revision } = message;
     bounds::collection(&collection, "collection")?;
     let range = KeyRange::from(&key_bounds(start, end, prefix)?);
@@ -160,7 +118,7 @@ fn key_bounds(start: Bytes, end: Bytes, prefix: Bytes) -> Result<Bounds, HttpErr
 /// A validated request to the service.
 pub(crate) trait KvRequest: Send + 'static {
     /// The response message.
-    type Response: Send + 'static;
+    type Response: Message + 'static;
     /// Whether it may change anything.
     const WRITES: bool = false;
 
@@ -205,9 +163,11 @@ impl KvRequest for Scan {
     type Response = kv::RangeResponse;
 
     async fn execute(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Response> {
-        let page = guard.scan(call, self).await?;
+        let projection = self.projection.clone();
+        let mut page = guard.scan(call, self).await?;
+        let prefixes = page.take_prefixes(&projection);
         let (rows, cursor) = (fields::rows(page.rows), page.cursor.unwrap_or_default());
-        Ok((kv::RangeResponse { rows, cursor, revision: page.revision }, None))
+        Ok((kv::RangeResponse { rows, cursor, revision: page.revision, prefixes }, None))
     }
 }
 

@@ -1,22 +1,27 @@
 //! Serves the gRPC API `rdb.v1`, which has binary keys and values, and request streams.
 //!
 //! It calls the same service as `/command`, within the same limits. The messages are in
-//! `api/proto/kv.proto`.
+//! `api/proto/kv.proto`. They are framed here and not by tonic, whose buffers and boxes take a
+//! large part of a small call's time.
 //!
+//! * [`exchange`] takes a call from its request to its response.
 //! * [`methods`] validates and executes the methods of `Kv`. [`txn`] converts transactions, and
 //!   [`txn_codec`] bounds their decoding.
 //! * [`collections`], [`watch`] and [`leases`] implement the other services.
 //! * [`fields`] converts the fields that several messages share.
-//! * [`intake`] bounds the memory and time of incoming messages.
+//! * [`intake`] reads messages within limits, [`inbox`] decodes them, and [`response`] sends them.
 //! * [`stream`] runs many concurrent requests on one stream.
 //! * [`status`] converts errors to gRPC statuses.
 //! * [`standard`] serves health checks and reflection.
 
 mod collections;
+mod exchange;
 mod fields;
-mod intake;
+mod inbox;
+pub(crate) mod intake;
 mod leases;
 pub(crate) mod methods;
+pub(crate) mod response;
 pub(crate) mod standard;
 pub(crate) mod status;
 mod stream;
@@ -24,269 +29,144 @@ mod txn;
 pub(crate) mod txn_codec;
 mod watch;
 
-use std::convert::Infallible;
+use std::future::ready;
 use std::sync::Arc;
-use std::time::Duration;
 
-use api::RequestId;
-use api::limits::{BODY_BYTES_FRAME, IDEMPOTENCY_KEY_BYTES_MAX};
-use api::service::{Call, OutsideId, Service};
-use api::wire::dkv::cluster_service_server::ClusterServiceServer;
-use api::wire::dkv::kv_store_server::KvStoreServer;
-use api::wire::kv;
-use api::wire::kv::collections_server::{self, CollectionsServer};
-use api::wire::kv::kv_server::{self, Kv, KvServer};
-use api::wire::kv::lease_server::{self, LeaseServer};
-use api::wire::kv::lock_server::{self, LockServer};
-use api::wire::kv::watch_server::{self, WatchServer};
-use axum::http::{HeaderMap, HeaderName, Request as HttpRequest, Response as HttpResponse};
-use futures::TryFutureExt;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::codegen::BoxFuture;
-use tonic::server::Grpc;
-use tonic::{Extensions, Request, Response, Status, Streaming};
-use tower::{Service as _, service_fn};
+use api::limits::BODY_BYTES_FRAME;
+use api::service::{Call, Service};
+use api::wire::dkv::cluster_service_server::ClusterService;
+use api::wire::dkv::kv_store_server::KvStore;
+use api::wire::kv::watch_server::Watch;
+use axum::http::HeaderMap;
+use axum::http::request::Parts;
+use axum::response::Response;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use prost::Message;
+use tonic::Status;
 
-use crate::auth::Guard;
-use crate::clock::now_ms;
+use crate::auth::credentials::Credentials;
+use crate::auth::{Guard, Need};
 use crate::http::body::RequestBody;
 use crate::http::error::HttpError;
-use crate::http::header;
 use crate::http::proxy::Caller;
-use crate::http::route::DKV_STATUS;
-use crate::metrics::requests::OK;
-use crate::options::GRPC_STREAMS_MAX;
+use crate::http::route::GRPC_WATCHES;
+use crate::http::{header, relayed};
+use crate::net::activity::Endless;
 use crate::state::ServerState;
-use intake::{Counted, Intake};
-use methods::{Checked, KvRequest, Routed};
-use stream::RequestStream;
-use txn_codec::TxnCodec;
+use exchange::{Admitted, Exchange};
+use inbox::{Inbox, decode};
+use intake::Intake;
 
-/// Names a stream's client: 1 to 255 visible ASCII characters.
-const CLIENT: HeaderName = HeaderName::from_static("rdb-client");
+/// gRPC's default limit on a message.
+const MESSAGE_BYTES_DEFAULT: usize = 4 << 20;
 
-/// The most response messages that may wait for a client. More would only hide that it is slow.
-const RESPONSES_WAITING: usize = 1;
-
-/// The implementation of the gRPC services.
+/// The implementation of the services that use tonic's generated traits.
 #[derive(Debug)]
 pub(crate) struct Calls<S>(pub(crate) Arc<ServerState<S>>);
 
-/// Handles a gRPC request.
-pub(crate) async fn handle<S: Service>(
-    calls: &Arc<Calls<S>>,
-    caller: &Caller,
-    admitted: Result<Guard<S>, HttpError>,
-    request: HttpRequest<RequestBody>,
-) -> HttpResponse<tonic::body::Body> {
-    let (state, is_repeat) = (&calls.0, caller.repeats(request.headers()));
-    let guard = match admitted {
-        Ok(guard) => Arc::new(guard),
-        Err(error) => {
-            state.record(state.grpc_requests.begin(), Err(&error));
-            return status::of(&if is_repeat { error.unknown() } else { error }).into_http();
-        }
-    };
-    let mut request = intake::counted(request, guard.body_budget(), state.options.timeouts.body);
-    request.extensions_mut().insert(Admitted { caller: caller.clone(), guard });
-    let mut response = dispatch(Arc::clone(calls), request).await;
-    status::complete(response.headers_mut(), is_repeat);
-    response
-}
-
-/// Passes a request to the service that its path names.
-async fn dispatch<S: Service>(
-    calls: Arc<Calls<S>>,
-    request: HttpRequest<Counted>,
-) -> HttpResponse<tonic::body::Body> {
-    // A conditional write has two values.
-    let max = 2 * calls.0.options.value_bytes_max + BODY_BYTES_FRAME;
-    let path = request.uri().path();
-    let result: BoxFuture<_, Infallible> =
-        match path.trim_start_matches('/').split_once('/').unwrap_or_default() {
-            (kv_server::SERVICE_NAME, "Txn") => {
-                let txn = service_fn(move |request| {
-                    let calls = Arc::clone(&calls);
-                    async move { calls.txn(request).await }
-                });
-                let max = txn_codec::MESSAGE_BYTES_MAX;
-                let mut server = Grpc::new(TxnCodec).max_decoding_message_size(max);
-                Box::pin(async move { Ok(server.unary(txn, request).await) })
-            }
-            (collections_server::SERVICE_NAME, _) => {
-                CollectionsServer::from_arc(calls).max_decoding_message_size(max).call(request)
-            }
-            (watch_server::SERVICE_NAME, _) => {
-                WatchServer::from_arc(calls).max_decoding_message_size(max).call(request)
-            }
-            (lease_server::SERVICE_NAME, _) => {
-                LeaseServer::from_arc(calls).max_decoding_message_size(max).call(request)
-            }
-            (lock_server::SERVICE_NAME, _) => {
-                LockServer::from_arc(calls).max_decoding_message_size(max).call(request)
-            }
-            _ if path.starts_with(kv::PACKAGE_PATH) => {
-                KvServer::from_arc(calls).max_decoding_message_size(max).call(request)
-            }
-            _ if path.starts_with(DKV_STATUS) => {
-                ClusterServiceServer::from_arc(calls).call(request)
-            }
-            _ => KvStoreServer::from_arc(calls).max_decoding_message_size(max).call(request),
-        };
-    result.await.unwrap_or_else(|never| match never {})
-}
-
-/// The caller and its guard, which reach a method through the request's extensions.
-struct Admitted<S> {
-    caller: Caller,
-    guard: Arc<Guard<S>>,
-}
-
-impl<S> Clone for Admitted<S> {
-    fn clone(&self) -> Self {
-        Self { caller: self.caller.clone(), guard: Arc::clone(&self.guard) }
-    }
-}
-
-impl<S: Service> Admitted<S> {
-    fn of(extensions: &mut Extensions) -> Self {
-        extensions.remove().expect("`handle` inserts it into every request")
-    }
-}
-
-/// The result of a call.
-pub(crate) type Reply<T> = Result<Response<T>, Status>;
+/// The result of one of their calls.
+pub(crate) type Reply<T> = Result<tonic::Response<T>, Status>;
 
 /// The future of a call that is being executed.
 trait Executing<R>: Future<Output = Result<R, HttpError>> + Send + 'static {}
 
 impl<R, F: Future<Output = Result<R, HttpError>> + Send + 'static> Executing<R> for F {}
 
-/// How a method with the response `R` is executed and counted.
-struct Method<R> {
-    /// Its label `op` in metrics.
-    op: &'static str,
-    /// Whether it may change anything.
-    writes: bool,
-    /// Returns a response's label `code` in metrics.
-    code: fn(&R) -> &'static str,
-}
-
-/// The responses on a stream.
-type ResponseStream = ReceiverStream<Result<kv::StreamAnswers, Status>>;
-
-impl<S: Service> Calls<S> {
-    /// Starts the task that serves a stream of requests.
-    fn open(
-        &self,
-        request: Request<Streaming<kv::StreamRequests>>,
-    ) -> Result<ResponseStream, HttpError> {
-        let state = &self.0;
-        let Ok(permit) = Arc::clone(&state.grpc_streams).try_acquire_owned() else {
-            let text = format!("busy: {GRPC_STREAMS_MAX} streams are open; try another node");
-            return Err(HttpError::busy(text));
-        };
-        let (metadata, mut extensions, inbox) = request.into_parts();
-        let Admitted { guard, .. } = Admitted::<S>::of(&mut extensions);
-        let share = guard.stream().inspect_err(|error| state.count(error))?;
-        let intake = extensions.get::<Intake>().cloned().unwrap_or_default();
-        let headers = metadata.into_headers();
-        let client = client(&headers)?;
-        let timeout = self.timeout(&headers)?;
-        let (outbox, responses) = mpsc::channel(RESPONSES_WAITING);
-        let (credentials, opened_ms) = (guard.identity.credentials.clone(), now_ms());
-        let state = Arc::clone(state);
-        let stream =
-            RequestStream { state, credentials, client, timeout, opened_ms, intake, outbox };
-        self.0.calls.spawn(async move {
-            stream.run(inbox).await;
-            drop((permit, share));
-        });
-        Ok(ReceiverStream::new(responses))
-    }
-
-    /// Executes one unary call of `Kv`.
-    pub(crate) async fn unary<A: KvRequest>(
-        &self,
-        request: Request<Checked<A>>,
-    ) -> Reply<A::Response> {
-        let method = Method { op: request.get_ref().0, writes: A::WRITES, code: A::code };
-        self.run(method, request, |guard, call, (_, checked)| async move {
-            checked?.execute(&guard, call).await
-        })
-        .await
-    }
-
-    /// Executes a unary call that changes nothing.
-    async fn read<M, R: Send + 'static, F: Executing<R>>(
-        &self,
-        op: &'static str,
-        request: Request<M>,
-        execute: impl FnOnce(Arc<Guard<S>>, Call, M) -> F,
-    ) -> Reply<R> {
-        let execute = |guard, call, message| execute(guard, call, message).map_ok(|it| (it, None));
-        self.run(Method { op, writes: false, code: |_| OK }, request, execute).await
-    }
-
-    /// Executes a unary call that may change something.
-    async fn change<M, R: Send + 'static, F: Executing<R>>(
-        &self,
-        op: &'static str,
-        request: Request<M>,
-        execute: impl FnOnce(Arc<Guard<S>>, Call, M) -> F,
-    ) -> Reply<R> {
-        let execute = |guard, call, message| execute(guard, call, message).map_ok(|it| (it, None));
-        self.run(Method { op, writes: true, code: |_| OK }, request, execute).await
-    }
-
-    /// Executes a call within its timeout and the node's limits, and records its result.
-    async fn run<M, R: Send + 'static, F: Future<Output = Routed<R>> + Send + 'static>(
-        &self,
-        Method { op, writes, code }: Method<R>,
-        request: Request<M>,
-        execute: impl FnOnce(Arc<Guard<S>>, Call, M) -> F,
-    ) -> Reply<R> {
-        let (metadata, mut extensions, message) = request.into_parts();
-        let mut timer = self.0.grpc_requests.begin();
-        timer.set_op(op);
-        let reservation = extensions.get::<Intake>().map(Intake::take).unwrap_or_default();
-        let Admitted { caller, guard } = Admitted::<S>::of(&mut extensions);
-        let headers = metadata.as_ref();
-        let result = async {
-            let request_id = caller.outside_id(headers)?;
-            let timeout = self.timeout(headers)?;
-            let call = Call { request_id, ..Call::within(timeout) };
-            self.0.execute(timeout, writes, reservation, execute(guard, call, message)).await
-        };
-        let mut result = result.await;
-        // If the proxy repeats a write, another node may have applied it already (H4).
-        if writes && caller.repeats(headers) {
-            result = result.map_err(HttpError::unknown);
+/// Admits a gRPC request, and starts to handle it.
+pub(crate) fn handle<S: Service>(
+    state: &Arc<ServerState<S>>,
+    (caller, head, body): (&Caller, &Parts, RequestBody),
+    need: Need,
+) -> BoxFuture<'static, Response> {
+    let (headers, options) = (&head.headers, &state.options);
+    let (credentials, is_repeat) = (Credentials::of(caller, headers), caller.repeats(headers));
+    let address = credentials.address;
+    let is_relayed = matches!(body, RequestBody::Right(_));
+    let admitted = match is_relayed && GRPC_WATCHES.contains(&head.uri.path()) {
+        true => Err(relayed::no_streams()),
+        false => {
+            Guard::new(state, credentials, headers.contains_key(header::IDEMPOTENCY_KEY), need)
         }
-        self.0.record(timer, result.as_ref().map(|(response, _)| code(response)));
-        let (message, route) = result.map_err(|error| status::of(&error))?;
-        let mut response = Response::new(message);
-        if let Some(route) = route {
-            header::insert_route(response.metadata_mut().as_mut(), &route);
+    };
+    let guard = match admitted {
+        Ok(guard) => Arc::new(guard),
+        Err(error) => {
+            let state = Arc::clone(state);
+            return Box::pin(async move {
+                let error = state.throttled(address, error).await;
+                state.record(state.grpc_requests.begin(), Err(&error));
+                status::of(&if is_repeat { error.unknown() } else { error }).into_http()
+            });
         }
-        Ok(response)
+    };
+    if let Err(status) = inbox::check_encoding(headers) {
+        return ready(status::response(status, is_repeat)).boxed();
     }
+    let call = caller.outside_id(headers).and_then(|request_id| {
+        let timeout = header::grpc_timeout(headers, options.request_timeout)?;
+        Ok(Call { request_id, ..Call::within(timeout) })
+    });
+    let intake = Intake::new(body, guard.body_budget(), options.timeouts.body);
+    // A conditional write has two values.
+    let inbox = Inbox { intake, bytes_max: 2 * options.value_bytes_max + BODY_BYTES_FRAME };
+    let admitted = Admitted { guard, call: call.map_err(Box::new), is_repeat };
+    dispatch(Exchange { admitted, inbox }, head.uri.path(), headers)
+}
 
-    fn timeout(&self, headers: &HeaderMap) -> Result<Duration, HttpError> {
-        header::grpc_timeout(headers, self.0.options.request_timeout)
+/// Passes a call to the method that its path names.
+fn dispatch<S: Service>(
+    it: Exchange<S>,
+    path: &str,
+    headers: &HeaderMap,
+) -> BoxFuture<'static, Response> {
+    let is_repeat = it.admitted.is_repeat;
+    let done = |result: Result<Response, Status>| {
+        ready(result.unwrap_or_else(|status| status::response(status, is_repeat))).boxed()
+    };
+    match path {
+        "/rdb.v1.Kv/Get" => it.kv("get", decode, |message, _| methods::get(message)),
+        "/rdb.v1.Kv/Put" => it.kv("put", decode, methods::put),
+        "/rdb.v1.Kv/Delete" => it.kv("delete", decode, methods::delete),
+        "/rdb.v1.Kv/Append" => it.kv("append", decode, methods::append),
+        "/rdb.v1.Kv/Increment" => it.kv("increment", decode, methods::increment),
+        "/rdb.v1.Kv/Range" => it.kv("range", decode, |message, _| methods::range(message)),
+        "/rdb.v1.Kv/Count" => it.kv("count", decode, |message, _| methods::count(message)),
+        "/rdb.v1.Kv/Txn" => {
+            it.up_to(txn_codec::MESSAGE_BYTES_MAX).kv("txn", txn_codec::decode, txn::request)
+        }
+        "/rdb.v1.Kv/Stream" => done(stream::open(it, headers).map_err(|error| status::of(&error))),
+        "/rdb.v1.Collections/Create" => it.change("collection", collections::create),
+        "/rdb.v1.Collections/Delete" => it.change("collection", collections::delete),
+        "/rdb.v1.Collections/List" => it.read("collection", collections::list),
+        "/rdb.v1.Collections/Describe" => it.read("collection", collections::describe),
+        "/rdb.v1.Collections/SetHistory" => it.change("collection", collections::set_history),
+        "/rdb.v1.Collections/Compact" => it.change("collection", collections::compact),
+        "/rdb.v1.Lease/Grant" => it.change("lease", leases::grant),
+        "/rdb.v1.Lease/Renew" => it.change("lease", leases::renew),
+        "/rdb.v1.Lease/Revoke" => it.change("lease", leases::revoke),
+        "/rdb.v1.Lease/Get" => it.read("lease", leases::get),
+        "/rdb.v1.Lease/List" => it.read("lease", leases::list),
+        "/rdb.v1.Lock/Lock" => it.change("lock", leases::lock),
+        "/rdb.v1.Lock/Unlock" => it.change("lock", leases::unlock),
+        "/rdb.v1.Lock/Holder" => it.read("lock", leases::holder),
+        "/rdb.v1.Lock/Observe" => {
+            it.generated(|calls, request| leases::observe(calls, request).boxed(), endless)
+        }
+        "/rdb.v1.Watch/Watch" => it.generated(|calls, request| calls.watch(request), endless),
+        "/dkv.v0.KVStore/Put" => {
+            it.generated(|calls, request| calls.put(request), response::message)
+        }
+        "/dkv.v0.KVStore/Get" => {
+            it.generated(|calls, request| calls.get(request), response::message)
+        }
+        "/dkv.v0.ClusterService/Status" => it
+            .up_to(MESSAGE_BYTES_DEFAULT)
+            .generated(|calls, request| calls.status(request), response::message),
+        _ => done(Err(Status::unimplemented(""))),
     }
 }
 
-/// The name of a stream's client, if it gives one.
-fn client(headers: &HeaderMap) -> Result<Option<Arc<[u8]>>, HttpError> {
-    let Some(name) = header::single(headers, &CLIENT)? else { return Ok(None) };
-    header::name(name, IDEMPOTENCY_KEY_BYTES_MAX, "Rdb-Client").map(|name| Some(name.into()))
-}
-
-/// Returns the id of a stream's request, if its client may retry it.
-fn stream_id(client: Option<&[u8]>, request: &kv::StreamRequest) -> Option<OutsideId> {
-    let id = RequestId::from_sequence(client?, request.sequence);
-    let sent_at_ms = request.sent_at_ms;
-    (sent_at_ms != 0).then_some(OutsideId::Dated { id, sent_at_ms })
+fn endless<M: Message + 'static>(messages: watch::Messages<M>) -> Response {
+    Endless::mark(response::messages(messages))
 }

@@ -3,17 +3,12 @@
 use api::Applied;
 use api::wire::kv;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use axum::response::Response;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use crate::http::error::HttpError;
 use crate::http::header;
-
-/// The status is in the response headers only if the call failed before its first message.
-const STATUS: HeaderName = HeaderName::from_static("grpc-status");
-
-/// `OUT_OF_RANGE`, which tonic returns for a message over the limit.
-const TOO_LARGE: &str = "11";
 
 /// The error code.
 const CODE: HeaderName = HeaderName::from_static("rdb-code");
@@ -39,19 +34,17 @@ pub(crate) fn of(error: &HttpError) -> Status {
     Status::with_metadata(code(error), error.text.clone(), trailers)
 }
 
-/// Adds our headers to an error that tonic produced itself. Such a request never reached the
-/// service here, but if the proxy repeats it, another node may have applied it.
-pub(super) fn complete(headers: &mut HeaderMap, is_repeat: bool) {
-    let Some(status) = headers.get(STATUS).cloned() else { return };
-    if !headers.contains_key(header::APPLIED) {
-        let applied = if is_repeat { "unknown" } else { "no" };
-        headers.insert(header::APPLIED, HeaderValue::from_static(applied));
+/// Returns the response to a call that failed before its first message. A status that is not [`of`]
+/// an error means that the request was unreadable, and never reached the service here. But if the
+/// proxy repeats it, another node may have applied it.
+pub(super) fn response(status: Status, is_repeat: bool) -> Response {
+    let code = if status.code() == Code::OutOfRange { "too_large" } else { "bad_request" };
+    let applied = if is_repeat { "unknown" } else { "no" };
+    let mut response = status.into_http();
+    for (name, value) in [(header::APPLIED, applied), (CODE, code)] {
+        response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }
-    if !headers.contains_key(CODE) {
-        let is_too_large = status == TOO_LARGE;
-        let code = if is_too_large { "too_large" } else { "bad_request" };
-        headers.insert(CODE, HeaderValue::from_static(code));
-    }
+    response
 }
 
 /// Returns the response to a failed request on a stream.

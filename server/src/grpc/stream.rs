@@ -12,24 +12,33 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::RequestId;
 use api::budget::Reservation;
-use api::service::{Call, Service};
+use api::limits::IDEMPOTENCY_KEY_BYTES_MAX;
+use api::service::{Call, OutsideId, Service};
 use api::wire::kv;
 use api::wire::kv::stream_answer::Result as StreamResult;
+use axum::http::{HeaderMap, HeaderName};
+use axum::response::Response;
 use futures::FutureExt;
 use futures::future::Either;
 use futures::stream::{FuturesUnordered, StreamExt};
 use prost::Message;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
-use tonic::{Status, Streaming};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
 
 use crate::auth::credentials::Credentials;
 use crate::auth::{AUTH_ERRORS, Guard, Need};
-use crate::grpc::intake::Intake;
+use crate::clock::now_ms;
+use crate::grpc::exchange::Exchange;
+use crate::grpc::inbox::Inbox;
 use crate::grpc::methods::{Checked, KvRequest, streamed};
-use crate::grpc::{status, stream_id};
+use crate::grpc::{response, status};
 use crate::http::error::HttpError;
+use crate::http::header;
+use crate::options::GRPC_STREAMS_MAX;
 use crate::state::ServerState;
 
 /// The most concurrent requests of one stream.
@@ -44,24 +53,53 @@ const RESPONSE_BYTES_MAX: usize = 256 << 10;
 /// After this much silence an empty message is sent, so that proxies keep the stream open.
 pub(super) const QUIET_MAX: Duration = Duration::from_secs(5);
 
+/// The most response messages that may wait for a client. More would only hide that it is slow.
+const RESPONSES_WAITING: usize = 1;
+
+/// Names a stream's client: 1 to 255 visible ASCII characters.
+const CLIENT: HeaderName = HeaderName::from_static("rdb-client");
+
 /// One stream, from its first request to its last response.
-pub(super) struct RequestStream<S> {
-    pub(super) state: Arc<ServerState<S>>,
+struct RequestStream<S> {
+    state: Arc<ServerState<S>>,
     /// The client's name, if it gave one.
-    pub(super) client: Option<Arc<[u8]>>,
+    client: Option<Arc<[u8]>>,
     /// The credentials in the stream's headers. Each request is authorized with them again (Z2).
-    pub(super) credentials: Credentials,
+    credentials: Credentials,
     /// When the stream was opened, by this node's clock.
-    pub(super) opened_ms: u64,
+    opened_ms: u64,
     /// How long each request may take.
-    pub(super) timeout: Duration,
-    pub(super) intake: Intake,
-    pub(super) outbox: mpsc::Sender<Result<kv::StreamAnswers, Status>>,
+    timeout: Duration,
+    outbox: mpsc::Sender<Result<kv::StreamAnswers, Status>>,
+}
+
+/// Starts the task that serves a stream of requests.
+pub(super) fn open<S: Service>(
+    Exchange { admitted, inbox }: Exchange<S>,
+    headers: &HeaderMap,
+) -> Result<Response, HttpError> {
+    let guard = admitted.guard;
+    let state = Arc::clone(&guard.state);
+    let Ok(permit) = Arc::clone(&state.grpc_streams).try_acquire_owned() else {
+        let text = format!("busy: {GRPC_STREAMS_MAX} streams are open; try another node");
+        return Err(HttpError::busy(text));
+    };
+    let share = guard.stream().inspect_err(|error| state.count(error))?;
+    let client = client(headers)?;
+    let timeout = header::grpc_timeout(headers, state.options.request_timeout)?;
+    let (outbox, responses) = mpsc::channel(RESPONSES_WAITING);
+    let (credentials, opened_ms) = (guard.identity.credentials.clone(), now_ms());
+    let stream = RequestStream { state, credentials, client, timeout, opened_ms, outbox };
+    guard.state.calls.spawn(async move {
+        stream.run(inbox).await;
+        drop((permit, share));
+    });
+    Ok(response::messages(ReceiverStream::new(responses)))
 }
 
 impl<S: Service> RequestStream<S> {
     /// Serves requests until the client ends the stream, or the node shuts down.
-    pub(super) async fn run(self, mut inbox: Streaming<kv::StreamRequests>) {
+    async fn run(self, mut inbox: Inbox) {
         let mut sent_at = Instant::now();
         let greeting = kv::StreamAnswers { answers: Vec::new(), now_ms: self.opened_ms };
         let mut end = None;
@@ -80,10 +118,9 @@ impl<S: Service> RequestStream<S> {
                     reads &= self.outbox.send(Ok(batch)).await.is_ok();
                     sent_at = Instant::now();
                 }
-                message = inbox.message(), if reads && open.len() < REQUESTS_OPEN_MAX => {
-                    let reservation = Arc::new(self.intake.take());
+                message = inbox.next(), if reads && open.len() < REQUESTS_OPEN_MAX => {
                     match message.and_then(|message| message.map(bounded).transpose()) {
-                        Ok(Some(requests)) => {
+                        Ok(Some((requests, reservation))) => {
                             let handle = |request| self.handle(request, Arc::clone(&reservation));
                             open.extend(requests.into_iter().map(handle));
                         }
@@ -146,13 +183,28 @@ impl<S: Service> RequestStream<S> {
     }
 }
 
-/// Returns the requests of a message, or an error if there are too many.
-fn bounded(message: kv::StreamRequests) -> Result<Vec<kv::StreamRequest>, Status> {
+/// The name of a stream's client, if it gives one.
+fn client(headers: &HeaderMap) -> Result<Option<Arc<[u8]>>, HttpError> {
+    let Some(name) = header::single(headers, &CLIENT)? else { return Ok(None) };
+    header::name(name, IDEMPOTENCY_KEY_BYTES_MAX, "Rdb-Client").map(|name| Some(name.into()))
+}
+
+/// Returns the id of a stream's request, if its client may retry it.
+fn stream_id(client: Option<&[u8]>, request: &kv::StreamRequest) -> Option<OutsideId> {
+    let id = RequestId::from_sequence(client?, request.sequence);
+    let sent_at_ms = request.sent_at_ms;
+    (sent_at_ms != 0).then_some(OutsideId::Dated { id, sent_at_ms })
+}
+
+/// Returns the requests of a message and their memory, or an error if there are too many.
+fn bounded(
+    (message, reservation): (kv::StreamRequests, Reservation),
+) -> Result<(Vec<kv::StreamRequest>, Arc<Reservation>), Status> {
     if message.requests.len() > REQUESTS_PER_MESSAGE_MAX {
         let text = format!("a message may hold at most {REQUESTS_PER_MESSAGE_MAX} requests");
         return Err(status::of(&HttpError::bad_request(text)));
     }
-    Ok(message.requests)
+    Ok((message.requests, Arc::new(reservation)))
 }
 
 /// Batches `first` with the other responses that are ready, until the message is full.

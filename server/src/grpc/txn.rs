@@ -14,6 +14,7 @@ use crate::bounds;
 use crate::grpc::fields::{self, lifetime};
 use crate::grpc::methods::Routed;
 use crate::http::error::HttpError;
+use crate::options::Options;
 
 /// Runs a transaction.
 pub(super) async fn run(
@@ -31,11 +32,11 @@ pub(super) async fn run(
 /// Validates a request.
 pub(super) fn request(
     message: kv::TxnRequest,
-    value_bytes_max: usize,
+    options: &Options,
 ) -> Result<Transaction, HttpError> {
     let collection = fields::collection(message.collection)?;
     let txn = txn(message.txn.unwrap_or_default())?;
-    bounds::transaction(collection, txn, value_bytes_max)
+    bounds::transaction(collection, txn, options.value_bytes_max)
 }
 
 fn txn(message: kv::Transaction) -> Result<Txn, HttpError> {

@@ -6,11 +6,10 @@
 use api::limits::{BODY_BYTES_FRAME, TXN_BYTES_MAX, TXN_DEPTH_MAX, TXN_OPS_MAX};
 use api::txn::InvalidTxn;
 use api::wire::kv;
-use bytes::Buf;
+use bytes::Bytes;
 use prost::Message;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use tonic::Status;
-use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
 use crate::grpc::status;
 use crate::http::error::HttpError;
@@ -25,44 +24,11 @@ const TXN_THEN: u32 = 2;
 const TXN_OTHERWISE: u32 = 3;
 const OP_TXN: &[u32] = &[7];
 
-/// The protobuf codec of `Kv.Txn`.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct TxnCodec;
-
-impl Codec for TxnCodec {
-    type Encode = kv::TxnResponse;
-    type Decode = kv::TxnRequest;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        Self
-    }
-
-    fn decoder(&mut self) -> Self {
-        Self
-    }
-}
-
-impl Encoder for TxnCodec {
-    type Item = kv::TxnResponse;
-    type Error = Status;
-
-    fn encode(&mut self, item: Self::Item, to: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        item.encode(to).map_err(|error| Status::internal(error.to_string()))
-    }
-}
-
-impl Decoder for TxnCodec {
-    type Item = kv::TxnRequest;
-    type Error = Status;
-
-    fn decode(&mut self, from: &mut DecodeBuf<'_>) -> Result<Option<Self::Item>, Status> {
-        let message = from.copy_to_bytes(from.remaining());
-        let reject = |text: String| status::of(&HttpError::bad_request(text));
-        check_counts(&message).map_err(|invalid| reject(invalid.to_string()))?;
-        kv::TxnRequest::decode(message).map(Some).map_err(|error| reject(error.to_string()))
-    }
+/// Decodes the request, if its parts are not too many.
+pub(super) fn decode(message: Bytes) -> Result<kv::TxnRequest, Status> {
+    let reject = |text: String| status::of(&HttpError::bad_request(text));
+    check_counts(&message).map_err(|invalid| reject(invalid.to_string()))?;
+    kv::TxnRequest::decode(message).map_err(|error| reject(error.to_string()))
 }
 
 /// Checks the number of compares and operations in an encoded request, and their depth.

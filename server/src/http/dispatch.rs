@@ -1,22 +1,26 @@
 //! Finds a request's route, admits or rejects the request, and passes it to its handler.
 
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use api::service::Service;
 use api::wire::error::Format;
+use api::wire::etcd::is_route;
 use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::header::{ALLOW, CONTENT_LENGTH};
 use axum::http::request::Parts;
-use axum::http::{Method, StatusCode, Uri};
+use axum::http::{HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use http_body_util::Full;
 use tower::ServiceExt;
 
-use crate::admin::{backups, cluster, health, snapshots, status};
+use crate::admin::{backups, cluster, health, reports, snapshots, status};
 use crate::auth::Guard;
 use crate::auth::credentials::Credentials;
 use crate::compat::{dkv, ravel};
@@ -25,110 +29,141 @@ use crate::http::error::HttpError;
 use crate::http::origin::Origin;
 use crate::http::proxy::Caller;
 use crate::http::reply::Reply;
-use crate::http::route::{GRPC_WATCHES, OPENAPI, Resource, Route, Target};
+use crate::http::route::{OPENAPI, Resource, Route, Target};
 use crate::http::{header, json, relayed};
 use crate::metrics::requests::RequestTimer;
 use crate::net::Listener;
-use crate::net::activity::Endless;
 use crate::state::ServerState;
-use crate::{auth, command, etcd, grpc, metrics, rest};
+use crate::{auth, command, console, etcd, grpc, metrics, rest};
 
 /// Every route of one listener.
 #[derive(Debug)]
 pub(crate) struct Routes<S> {
     pub(crate) state: Arc<ServerState<S>>,
     listener: Listener,
-    calls: Arc<grpc::Calls<S>>,
     /// gRPC's standard services, which are public, and the fallback for unknown paths.
     others: Router,
 }
 
-impl<S: Service> Routes<S> {
-    pub(crate) fn of(state: &Arc<ServerState<S>>, listener: Listener) -> Self {
-        let calls = Arc::new(grpc::Calls(Arc::clone(state)));
-        let others = grpc::standard::services(state).fallback(unknown_path);
-        Self { state: Arc::clone(state), listener, calls, others }
-    }
+/// The future of a response. It is small, because the runtime copies a task's future when the task
+/// starts and ends.
+pub(crate) struct Responding<S> {
+    state: Arc<ServerState<S>>,
+    handler: BoxFuture<'static, Response>,
+    origin: Origin,
+    request_id: Option<HeaderValue>,
+    is_head: bool,
+}
 
-    /// Handles a request. The future is boxed because it takes kilobytes, and the runtime
-    /// copies a task's future when the task starts and ends.
-    pub(crate) fn handle(
-        self: &Arc<Self>,
-        caller: Caller,
-        request: Request<RequestBody>,
-    ) -> BoxFuture<'static, Response> {
-        Box::pin(Arc::clone(self).dispatch(caller, request))
-    }
+impl<S> Future for Responding<S> {
+    type Output = Response;
 
-    /// Picks the route, and adds the node's name and the request's id to the response.
-    async fn dispatch(self: Arc<Self>, caller: Caller, request: Request<RequestBody>) -> Response {
-        // A request on the gateway's stream cannot open another such stream.
-        let is_direct = matches!(request.body(), RequestBody::Left(_));
-        let request_id = header::request_id(request.headers());
-        let (path, is_head) = (request.uri().path(), request.method() == Method::HEAD);
-        let allowed = &self.state.options.allowed_origins;
-        let is_etcd_only = self.listener.etcd_store.is_some();
-        let origin = match is_etcd_only && !self.listener.is_tls {
-            true => Origin::without_tls(request.headers()),
-            false => Origin::of(&caller, &request, allowed),
-        };
-        let checked = header::check_transfer_coding(request.headers())
-            .and_then(|()| origin.check(request.method()));
-        let mut response = match (origin.preflight(&request), Route::at(path), checked) {
-            (Some(preflight), ..) => preflight.into_response(),
-            (None, None, checked) if api::wire::etcd::is_route(path) => {
-                let (state, from) = (&self.state, (&self.listener, &caller));
-                Box::pin(etcd::handle(state, from, checked, request)).await
-            }
-            _ if is_etcd_only && !matches!(path, "/livez" | "/readyz") => {
-                (StatusCode::NOT_FOUND, "this port serves only etcd's API").into_response()
-            }
-            (None, Some(route), checked) => self.serve(&caller, route, checked, request).await,
-            (None, None, Err(error)) => {
-                error.reply(Format::of(path, request.headers())).into_response()
-            }
-            _ if path == relayed::PATH && is_direct && caller.relays(request.headers()) => {
-                self.relay(caller, request).await
-            }
-            _ => self.others.clone().oneshot(request.map(Body::new)).await.into_response(),
-        };
-        if is_head {
+    /// Adds the node's name and the request's id to the handler's response.
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Response> {
+        let mut response = std::task::ready!(self.handler.as_mut().poll(cx));
+        if self.is_head {
             let length = std::mem::take(response.body_mut()).size_hint().exact();
             if let Some(length) = length.filter(|_| response.status() != StatusCode::NOT_MODIFIED) {
                 response.headers_mut().entry(CONTENT_LENGTH).or_insert(length.into());
             }
         }
         let headers = response.headers_mut();
-        origin.annotate(headers, allowed);
+        let origin = std::mem::replace(&mut self.origin, Origin::Same);
+        origin.annotate(headers, &self.state.options.allowed_origins);
         headers.insert(header::SERVED_BY, self.state.served_by.clone());
-        if let Some(request_id) = request_id {
+        if let Some(request_id) = self.request_id.take() {
             headers.insert(header::REQUEST_ID, request_id);
         }
-        response
+        Poll::Ready(response)
+    }
+}
+
+impl<S: Service> Routes<S> {
+    pub(crate) fn of(state: &Arc<ServerState<S>>, listener: Listener) -> Self {
+        let others = grpc::standard::services(state).fallback(unknown_path);
+        Self { state: Arc::clone(state), listener, others }
+    }
+
+    /// Starts to handle a request.
+    pub(crate) fn handle(
+        self: &Arc<Self>,
+        caller: &Caller,
+        request: Request<RequestBody>,
+    ) -> Responding<S> {
+        let origin = match self.listener.etcd_store.is_some() && !self.listener.is_tls {
+            true => Origin::without_tls(request.headers()),
+            false => Origin::of(caller, &request, &self.state.options.allowed_origins),
+        };
+        let request_id = header::request_id(request.headers());
+        let is_head = request.method() == Method::HEAD;
+        let handler = self.dispatch(caller, &origin, request);
+        Responding { state: Arc::clone(&self.state), handler, origin, request_id, is_head }
+    }
+
+    /// Picks the route. Each has its own box, so that a large future does not enlarge the others.
+    fn dispatch(
+        self: &Arc<Self>,
+        caller: &Caller,
+        origin: &Origin,
+        request: Request<RequestBody>,
+    ) -> BoxFuture<'static, Response> {
+        if let Some(preflight) = origin.preflight(&request) {
+            return done(preflight);
+        }
+        // A request on the gateway's stream cannot open another such stream.
+        let is_direct = matches!(request.body(), RequestBody::Left(_));
+        let (head, body) = request.into_parts();
+        let (path, headers) = (head.uri.path(), &head.headers);
+        let checked = header::check_transfer_coding(headers).and(origin.check(&head.method));
+        if is_route(path) {
+            let (routes, caller) = (Arc::clone(self), caller.clone());
+            return Box::pin(async move {
+                let parts = (&caller, &head, body);
+                etcd::handle(&routes.state, &routes.listener, checked, parts).await
+            });
+        }
+        if self.listener.etcd_store.is_some() && !matches!(path, "/livez" | "/readyz") {
+            return done((StatusCode::NOT_FOUND, "this port serves only etcd's API"));
+        }
+        match (Route::at(path), checked) {
+            (Some((_, Target::Grpc)), Err(error)) => {
+                let is_repeat = caller.repeats(headers) && !head.method.is_safe();
+                let error = if is_repeat { error.unknown() } else { error };
+                done(error.reply(Format::of(path, headers)))
+            }
+            (Some((route, Target::Grpc)), Ok(())) => {
+                let need = route.need(&head.method).expect("gRPC's routes take any method");
+                grpc::handle(&self.state, (caller, &head, body), need)
+            }
+            (Some(route), checked) => {
+                let (routes, caller) = (Arc::clone(self), caller.clone());
+                Box::pin(async move { routes.serve(route, checked, (&caller, &head, body)).await })
+            }
+            (None, Err(error)) => done(error.reply(Format::of(path, headers))),
+            _ if path == relayed::PATH && is_direct && caller.relays(headers) => {
+                self.relay(caller.clone(), Request::from_parts(head, Body::new(body)))
+            }
+            _ => {
+                let response =
+                    self.others.clone().oneshot(Request::from_parts(head, Body::new(body)));
+                response.map(IntoResponse::into_response).boxed()
+            }
+        }
     }
 
     async fn serve(
         &self,
-        caller: &Caller,
         (route, target): (&Route, Target),
         checked: Result<(), HttpError>,
-        request: Request<RequestBody>,
+        parts: (&Caller, &Parts, RequestBody),
     ) -> Response {
-        let state = &self.state;
-        let (head, body) = request.into_parts();
+        let (state, caller, head) = (&self.state, parts.0, parts.1);
         // Another node may have applied it already (H4).
         let is_repeat = caller.repeats(&head.headers) && !head.method.is_safe();
         let ambiguous = |error: HttpError| if is_repeat { error.unknown() } else { error };
         let format = || Format::of(head.uri.path(), &head.headers);
-        let is_grpc_watch = GRPC_WATCHES.contains(&head.uri.path());
         let mut admitted = match (checked, route.need(&head.method)) {
-            (Err(error), _) if matches!(target, Target::Grpc) => {
-                return ambiguous(error).reply(format()).into_response();
-            }
             (Err(error), _) => Err(error),
-            _ if is_grpc_watch && matches!(body, RequestBody::Right(_)) => {
-                Err(relayed::no_streams())
-            }
             (Ok(()), None) => Err(HttpError::wrong_method()),
             (Ok(()), Some(need)) => {
                 let has_own_id = head.headers.contains_key(header::IDEMPOTENCY_KEY);
@@ -138,16 +173,9 @@ impl<S: Service> Routes<S> {
         if let Ok(guard) = &mut admitted {
             guard.sends_values = sends_values(&target, &head.method);
         }
-        let (parts, mut timer) = ((caller, &head, body), None);
-        // All but the two busiest are boxed, so that they do not enlarge every request's future.
+        let mut timer = None;
+        // All but the busiest are boxed, so that they do not enlarge its future.
         let result = match (target, admitted) {
-            (Target::Grpc, admitted) => {
-                let body = parts.2;
-                let request = Request::from_parts(head, body);
-                let response = grpc::handle(&self.calls, caller, admitted, request).await;
-                return if is_grpc_watch { Endless::mark(response) } else { response }
-                    .map(Body::new);
-            }
             (Target::Command, admitted) => {
                 let timer = timer.insert(state.requests.begin());
                 // Only the handler knows whether the request writes, once it has read the body.
@@ -179,13 +207,17 @@ impl<S: Service> Routes<S> {
     }
 
     /// Opens the gateway's stream. Each request on it is handled like one from a socket.
-    async fn relay(self: &Arc<Self>, caller: Caller, request: Request<RequestBody>) -> Response {
+    fn relay(self: &Arc<Self>, caller: Caller, request: Request) -> BoxFuture<'static, Response> {
         let routes = Arc::clone(self);
         let relayed = relayed::service(move |request: Request<Bytes>| {
-            routes.handle(caller.clone(), request.map(|body| RequestBody::Right(Full::new(body))))
+            routes.handle(&caller, request.map(|body| RequestBody::Right(Full::new(body))))
         });
-        relayed.oneshot(request.map(Body::new)).await.into_response()
+        relayed.oneshot(request).map(IntoResponse::into_response).boxed()
     }
+}
+
+fn done(response: impl IntoResponse) -> BoxFuture<'static, Response> {
+    std::future::ready(response.into_response()).boxed()
 }
 
 /// Whether the response can carry the value of a row.
@@ -226,6 +258,8 @@ async fn node<S: Service>(
         Resource::Ready => health::ready(&state, head.uri.query()),
         Resource::Metrics => metrics::scrape(state, &head.headers).await,
         Resource::Status => status::status(&state),
+        Resource::Reports(topic) => reports::handle(guard, head, topic).await?,
+        Resource::Console => console::serve(state.options.console, head)?,
         Resource::Limits => status::limits(&state.options),
         Resource::OpenApi => Reply::of("application/json", OPENAPI),
         Resource::Snapshots => snapshots::request(&state)?,

@@ -22,6 +22,7 @@ use axum::body::Body as ResponseBody;
 use bytes::Bytes;
 use certificates::Expiry;
 use certificates::handshake::{self, PLAIN_HTTP};
+use futures::FutureExt;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::service::service_fn;
 use hyper::{Request, Version};
@@ -133,16 +134,14 @@ impl<S: Service> ListenerContext<S> {
             let http2 = request.version() == Version::HTTP_2;
             let busy = activity.begin(Instant::now(), http2);
             let (request, arrival) = linger::watch(request, busy);
-            let future = self.routes.handle(caller.clone(), request.map(RequestBody::Left));
-            async move {
-                let mut response = future.await;
+            self.routes.handle(&caller, request.map(RequestBody::Left)).map(|mut response| {
                 arrival.set_connection_header(&mut response);
                 arrival.kept.progressed(Instant::now());
                 if response.extensions().get::<Endless>().is_some() {
                     arrival.kept.set_endless();
                 }
                 Ok::<_, Infallible>(response.map(|body| TrackedBody { body, arrival }))
-            }
+            })
         });
         activity.ready(Instant::now());
         let http = http();
