@@ -2,5 +2,6 @@
 
 pub mod backup;
 pub mod cluster;
+pub mod health;
 pub mod snapshot;
 pub mod status;

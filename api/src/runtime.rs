@@ -4,5 +4,6 @@ pub mod budget;
 pub mod exit;
 pub mod meter;
 pub mod metrics;
+pub mod size;
 pub mod terminal;
 pub mod throttle;

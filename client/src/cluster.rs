@@ -22,7 +22,7 @@ pub use api::cluster::Order;
 pub use api::cluster::{
     Action, AdminOp, Group, GroupState, Handover, Map, MapGroup, Moves, Node, NodeState, Overview,
     Plan, Progress, Removed, Replica, Role, Setting, Settings, Stage, Step, Transfer, Warning,
-    WarningCode,
+    WarningCode, freshness,
 };
 pub use api::reshard::Size;
 pub use api::shard::BadShards;
@@ -116,16 +116,6 @@ impl Client {
     pub async fn moves(&self) -> Result<Moves, Error> {
         self.manage(Request::new("moves", Method::GET, &["moves"])).await
     }
-}
-
-/// Returns a sort key for the overviews of different nodes. The newest has the greatest key.
-///
-/// The key compares the number of topology and shard map changes that the node has seen, and then
-/// the number of nodes that it can reach.
-#[must_use]
-pub fn freshness(overview: &Overview) -> (u64, usize) {
-    let changes = overview.version.saturating_add(overview.config);
-    (changes, overview.nodes.iter().filter(|node| node.reachable).count())
 }
 
 fn body(op: &AdminOp) -> Value {

@@ -377,6 +377,16 @@ impl Overview {
     }
 }
 
+/// Returns a sort key for the overviews of different nodes. The newest has the greatest key.
+///
+/// The key compares the number of topology and shard map changes that the node has seen, and then
+/// the number of nodes that it can reach.
+#[must_use]
+pub fn freshness(overview: &Overview) -> (u64, usize) {
+    let changes = overview.version.saturating_add(overview.config);
+    (changes, overview.nodes.iter().filter(|node| node.reachable).count())
+}
+
 // The names in release 0.2.0.
 #[doc(hidden)]
 pub use self::AdminOp as Order;

@@ -1,5 +1,6 @@
 //! Converts errors into a message, a hint about what to do next, and an exit code.
 
+use api::health::{ADD_A_GROUP, SEE_MOVES};
 use api::limits::CLIENT_ID_TTL;
 use client::Error;
 use client::lease::Loss;
@@ -7,8 +8,6 @@ use client::lease::Loss;
 use crate::exit::Exit;
 
 const STATUS: &str = "`rdbctl status` shows what is wrong";
-pub(crate) const ADD_A_GROUP: &str = "create a group with `rdbctl group add`; it starts empty";
-pub(crate) const SEE_MOVES: &str = "`rdbctl moves` shows what the shards are waiting for";
 
 /// The error of a failed command.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,9 +1,9 @@
 //! Parses and formats byte counts such as `64MiB`. All units are binary.
 
-use crate::units;
+use api::size::UNITS;
+pub use api::size::approximate;
 
-const UNITS: [(&str, u64); 5] =
-    [("B", 1), ("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30), ("TiB", 1 << 40)];
+use crate::units;
 
 /// Parses a whole number followed by `B`, `KiB`, `MiB`, `GiB` or `TiB`.
 #[must_use]
@@ -17,16 +17,6 @@ pub fn format(bytes: u64) -> String {
     units::format(bytes, &UNITS)
 }
 
-/// Formats `bytes` with one decimal, as in `1.2 MiB`. It rounds down, so it never overstates
-/// free space.
-#[must_use]
-pub fn approximate(bytes: u64) -> String {
-    match UNITS.into_iter().rfind(|(_, scale)| bytes >= *scale) {
-        None | Some((_, 1)) => format!("{bytes} B"),
-        Some((unit, scale)) => format!("{}.{} {unit}", bytes / scale, bytes % scale * 10 / scale),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -37,21 +27,6 @@ mod tests {
             [("0B", 0), ("65537B", 65_537), ("1536KiB", 1_536 << 10), ("2TiB", 2 << 40)]
         {
             assert_eq!((parse(text), &*format(bytes)), (Some(bytes), text));
-        }
-    }
-
-    #[test]
-    fn an_approximate_size_uses_the_largest_unit_and_rounds_down() {
-        for (bytes, expected) in [
-            (0, "0 B"),
-            (1023, "1023 B"),
-            (1024, "1.0 KiB"),
-            (1_300_000, "1.2 MiB"),
-            ((1 << 20) - 1, "1023.9 KiB"),
-            (5 << 30, "5.0 GiB"),
-            (u64::MAX, "16777215.9 TiB"),
-        ] {
-            assert_eq!(approximate(bytes), expected);
         }
     }
 }

@@ -4,7 +4,7 @@ use clap::Args;
 use client::{Held, Located, Row};
 use serde_json::{Value, json};
 
-use super::status::Report;
+use super::status::report;
 use crate::context::Connection;
 use crate::error::{CommandError, error_reason, read_error};
 use crate::exit::Exit;
@@ -39,7 +39,7 @@ pub(super) async fn run(
     let client = &connection.client;
     let (located, seen) = tokio::join!(client.locate(collection, key), client.statuses());
     let located = located.map_err(read_error)?;
-    let report = Report::of(&seen);
+    let report = report::of(&seen);
     let group = report.groups.iter().find(|group| Some(group.gid) == located.group);
     // The stale reads follow the linearizable one, so an older version means that a replica lags.
     let held = if *replicas { Some(client.locate_everywhere(collection, key).await) } else { None };

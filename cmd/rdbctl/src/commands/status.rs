@@ -1,16 +1,9 @@
 //! `rdbctl status`: shows the state of the cluster and its problems on one screen.
 //!
-//! It fetches the status of every endpoint, and then takes three pure steps:
-//!
-//! * [`report`] merges the responses into one view of the cluster.
-//! * [`problem`] finds the problems in that view, each with a hint.
-//! * [`screen`] formats both. [`list`] shows only the nodes or the groups.
-//!
-//! The endpoints respond at slightly different times while the cluster keeps running, so a lag of a
-//! few entries is normal.
+//! It fetches the status of every endpoint, and [`api::health`] merges them into a [`report`] and
+//! finds its problems. [`screen`] formats both, and [`list`] shows only the nodes or the groups.
 
 pub(super) mod list;
-mod problem;
 pub(super) mod report;
 mod screen;
 #[cfg(test)]
@@ -18,6 +11,7 @@ mod tests;
 
 use std::time::Duration;
 
+use api::health::{self, Report};
 use clap::Args;
 use tokio::time::{Instant, sleep};
 
@@ -26,7 +20,6 @@ use crate::error::{CommandError, all_failed};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::refresh::{self, RefreshFlags};
-pub(super) use report::Report;
 
 /// Nodes detect a failed peer within this time: they send a hello every second, with a timeout of
 /// one second.
@@ -56,13 +49,13 @@ pub(super) async fn run(
     let format = connection.format();
     if args.refresh.watch {
         let render = async || {
-            let report = Report::diagnosed(connection.client.diagnose().await);
-            screen::render(&report, &problem::problems(&report), format)
+            let report = report::diagnosed(connection.client.diagnose().await);
+            screen::render(&report, &health::problems(&report), format)
         };
         return refresh::repeat(&args.refresh, render).await;
     }
     let report = fetch_report(connection).await?;
-    let problems = problem::problems(&report);
+    let problems = health::problems(&report);
     let text = screen::render(&report, &problems, format);
     let is_unhealthy = args.check && !problems.is_empty();
     let exit = if is_unhealthy { Exit::Unhealthy } else { Exit::Success };
@@ -82,7 +75,7 @@ async fn fetch_report(connection: &Connection) -> Result<Report, CommandError> {
         if let Some(failure) = all_failed(silent, NO_STATUS) {
             return Err(failure);
         }
-        let report = Report::diagnosed(seen);
+        let report = report::diagnosed(seen);
         if is_last || !report.may_miss_a_failure() {
             return Ok(report);
         }

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use api::health::{Node, Report};
 use api::limits::SHARDS;
 use clap::Args;
 use client::cluster::{GroupState, NodeState, WarningCode};
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::status::report::Node;
-use super::status::{FAILURE_DETECTION_TIME, NO_STATUS, Report};
+use super::status::{FAILURE_DETECTION_TIME, NO_STATUS, report};
 use crate::admin::progress::steps_left;
 use crate::context::{Connection, POLL_INTERVAL};
 use crate::error::{CommandError, all_failed};
@@ -54,7 +54,7 @@ pub(super) async fn run(connection: &Connection, args: &WaitArgs) -> Result<Outp
         if let Some(denied) = all_failed(silent, NO_STATUS).filter(|it| it.exit == Exit::Denied) {
             return Err(denied);
         }
-        let report = Report::of(&seen);
+        let report = report::of(&seen);
         let is_early = started.elapsed() < FAILURE_DETECTION_TIME.min(args.max_wait / 4);
         match missing(&report, args.nodes) {
             None if is_early && report.may_miss_a_failure() => {
@@ -86,7 +86,7 @@ pub(super) fn missing(report: &Report, nodes: Option<u32>) -> Option<String> {
         .or_else(|| groups(report))
         .or_else(|| members(report, nodes))
         .or_else(|| steps_left(&report.steps).filter(|_| nodes.is_none()))
-        .or_else(|| report.resharding().filter(|_| nodes.is_none()))
+        .or_else(|| report::resharding(report).filter(|_| nodes.is_none()))
         .as_deref()
         .map(escape_field)
 }
@@ -187,7 +187,7 @@ fn because(what: &str, report: &Report) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::status::report::{Endpoint, Group};
+    use api::health::{Endpoint, Group};
 
     fn node(name: &str, ready: Option<bool>, reachable: bool) -> Node {
         Node { name: name.to_owned(), ready, reachable, ..Node::default() }

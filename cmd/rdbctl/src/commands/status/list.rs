@@ -1,11 +1,11 @@
 //! `rdbctl nodes` and `rdbctl groups`: list the nodes or the groups of a status report.
 
+use api::health::{Node, Report};
 use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::fetch_report;
-use super::report::{Node, Report};
 use super::screen::{free_size, group_table, log_size, reachable, ready};
 use crate::context::Connection;
 use crate::error::CommandError;

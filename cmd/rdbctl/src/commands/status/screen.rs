@@ -3,12 +3,12 @@
 //! The table format fits about 100 columns. It has a table of nodes with one lag column per group,
 //! a table of groups, and a table of round trips. The JSON formats have the whole report.
 
-use client::cluster::{GroupState, Step, Transfer, Warning, WarningCode};
+use api::health::{Group, Node, Notice, Problem, Report, notices, summary};
+use client::cluster::{GroupState, Step, Transfer};
 use client::status::PeerLatency;
 use serde::Serialize;
 
-use super::problem::{Problem, of_warning};
-use super::report::{Group, Node, Report};
+use super::report::resharding;
 use crate::admin::progress::steps_left;
 use crate::flags::OutputFormat;
 use crate::size::shown;
@@ -43,7 +43,7 @@ pub(super) fn render(report: &Report, problems: &[Problem], format: OutputFormat
 }
 
 fn screen(report: &Report, problems: &[Problem]) -> String {
-    let mut text = format!("{}\n{}\n", cluster_line(report), health_line(report, problems));
+    let mut text = format!("{}\n{}\n", cluster_line(report), summary(report, problems));
     let is_blocked = |step: &Step| report.without_majority().any(|group| group.gid == step.gid);
     let (blocked, moving): (Vec<_>, Vec<_>) = report.steps.iter().cloned().partition(is_blocked);
     for (steps, what) in [(moving, "are moving"), (blocked, "cannot move without a majority")] {
@@ -51,7 +51,7 @@ fn screen(report: &Report, problems: &[Problem]) -> String {
             text += &format!("replicas {what}; {}\n", escape_field(&left));
         }
     }
-    if let Some(left) = report.resharding() {
+    if let Some(left) = resharding(report) {
         let moving = if report.transfers.is_empty() { "" } else { "shards are moving; " };
         text += &format!("{moving}{}\n", escape_field(&left));
     }
@@ -68,18 +68,10 @@ fn screen(report: &Report, problems: &[Problem]) -> String {
         let (what, hint) = (escape_field(&problem.what), escape_field(&problem.hint));
         text += &format!("\nproblem: {what}\n   hint: {hint}\n");
     }
-    for (_, warning) in mere_warnings(report) {
-        text += &format!("\nwarning: {}\n", escape_field(warning));
+    for Notice { message, .. } in notices(report) {
+        text += &format!("\nwarning: {}\n", escape_field(&message));
     }
     text
-}
-
-/// Returns the code and message of each warning that no problem covers.
-fn mere_warnings(report: &Report) -> impl Iterator<Item = (String, &String)> {
-    let is_mere = |it: &&Warning| it.code != WarningCode::NoMajority && of_warning(it).is_none();
-    let own = report.warnings.iter().filter(is_mere).map(|it| (it.code.to_string(), &it.message));
-    own.chain(report.auth_warnings.iter().map(|message| ("auth".to_owned(), message)))
-        .chain(report.history_warnings.iter().map(|message| ("history".to_owned(), message)))
 }
 
 fn cluster_line(report: &Report) -> String {
@@ -90,22 +82,6 @@ fn cluster_line(report: &Report) -> String {
     let shards: usize = report.groups.iter().map(|group| group.shards).sum();
     let (nodes, groups) = (report.nodes.len(), report.groups.len());
     format!("cluster {id}: {nodes} nodes, {groups} groups, {shards} shards")
-}
-
-fn health_line(report: &Report, problems: &[Problem]) -> String {
-    let health = match problems.len() {
-        0 => "healthy".to_owned(),
-        1 => "1 problem".to_owned(),
-        many => format!("{many} problems"),
-    };
-    let spare = match report.spare() {
-        _ if report.groups.is_empty() => return health,
-        None => "a group has no majority".to_owned(),
-        Some(0) => "tolerates no further loss".to_owned(),
-        Some(1) => "tolerates the loss of 1 more node".to_owned(),
-        Some(spare) => format!("tolerates the loss of {spare} more nodes"),
-    };
-    format!("{health}; {spare}")
 }
 
 fn node_table(report: &Report) -> Table {
@@ -277,8 +253,8 @@ fn plain(report: &Report, problems: &[Problem]) -> String {
         let (from, to) = (from.to_string(), to.to_string());
         lines.push(vec!["move".to_owned(), from, to, shards.to_string(), stage.to_string()]);
     }
-    for (code, message) in mere_warnings(report) {
-        lines.push(vec!["warning".to_owned(), code, message.clone()]);
+    for Notice { code, message } in notices(report) {
+        lines.push(vec!["warning".to_owned(), code, message]);
     }
     for problem in problems {
         lines.push(vec!["problem".to_owned(), problem.what.clone(), problem.hint.clone()]);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::health::{LAG_ENTRIES_MAX, RECENT_ELECTIONS_MAX, Report, UNAPPLIED_ENTRIES_MAX, problems};
 use client::Error;
 use client::cluster::{
     self, Action, GroupState, NodeState, Overview, Removed, Role, Step, Transfer, Warning,
@@ -12,10 +13,7 @@ use client::status::{
     SnapshotStatus, Status, StorageStatus,
 };
 
-use crate::commands::status::problem::{
-    LAG_ENTRIES_MAX, RECENT_ELECTIONS_MAX, UNAPPLIED_ENTRIES_MAX, problems,
-};
-use crate::commands::status::report::Report;
+use crate::commands::status::report;
 use crate::commands::status::screen::render;
 use crate::commands::wait::missing;
 use crate::flags::OutputFormat;
@@ -83,12 +81,12 @@ fn silent(name: &str) -> Seen {
 }
 
 fn shown(seen: &[Seen], format: OutputFormat) -> String {
-    let report = Report::of(seen);
+    let report = report::of(seen);
     render(&report, &problems(&report), format)
 }
 
 fn problem_texts(seen: &[Seen]) -> Vec<String> {
-    problems(&Report::of(seen)).into_iter().map(|problem| problem.what).collect()
+    problems(&report::of(seen)).into_iter().map(|problem| problem.what).collect()
 }
 
 #[test]
@@ -194,7 +192,7 @@ fn of_two_views_the_higher_term_wins() {
     let mut new = status("b", &NAMES, 50);
     new.groups[1].term = 3;
     new.groups[1].leader = Some("b".to_owned());
-    let report = Report::of(&[seen(status("a", &NAMES, 60)), seen(new)]);
+    let report = report::of(&[seen(status("a", &NAMES, 60)), seen(new)]);
     let group = &report.groups[1];
     assert_eq!(
         (group.leader.as_deref(), group.term, group.committed),
@@ -213,7 +211,7 @@ fn a_missing_leader_is_not_reported_as_a_lost_majority() {
 #[test]
 fn of_sizes_the_leaders_counts_or_else_the_most_that_is_known() {
     let sizes = |seen: &[Seen]| {
-        let group = Report::of(seen).groups.remove(1);
+        let group = report::of(seen).groups.remove(1);
         (group.state_bytes.unwrap(), group.snapshot.unwrap().index)
     };
     let [a, b] = ["a", "b"].map(|name| seen(status(name, &NAMES, 99)));
@@ -261,7 +259,7 @@ fn a_node_that_takes_no_part_counts_for_no_group() {
     let idle = Status { node_id: 3, cluster_id: "c1".to_owned(), ..lost.clone() };
     for (out, reached) in [(lost, vec!["a", "b"]), (idle, NAMES.into())] {
         let all = [status("a", &reached, 99), status("b", &reached, 99), out].map(seen);
-        let report = Report::of(&all);
+        let report = report::of(&all);
         assert_eq!(report.spare(), Some(0));
         let replica = &report.groups[1].replicas[2];
         assert_eq!((replica.up, replica.applied, replica.lag), (false, None, None));
@@ -278,7 +276,7 @@ fn a_node_that_takes_no_part_counts_for_no_group() {
         assert!(missing(&report, Some(2)).is_none());
         // A second node fails.
         let [_, _, out] = all;
-        assert_eq!(Report::of(&[seen(status("a", &[], 99)), silent("b"), out]).spare(), None);
+        assert_eq!(report::of(&[seen(status("a", &[], 99)), silent("b"), out]).spare(), None);
     }
 }
 
@@ -327,7 +325,7 @@ fn two_clusters_are_not_mixed() {
     foreign.cluster_id = "c2".to_owned();
     let all = [seen(status("a", &NAMES, 9)), seen(foreign), seen(status("b", &NAMES, 9))];
     assert_eq!(problem_texts(&all), ["https://c:1 belongs to another cluster: c2"]);
-    assert_eq!(Report::of(&all).groups[1].committed, Some(9));
+    assert_eq!(report::of(&all).groups[1].committed, Some(9));
 }
 
 #[test]
@@ -396,7 +394,7 @@ GROUP     LEADER  TERM  COMMITTED  APPLIED  SHARDS  REPLICAS           SIZE     
 1         a       -     -          -        1024    3 of 3             -        -
 ";
     assert_eq!(shown(&seen, OutputFormat::Table), expected);
-    assert_eq!(missing(&Report::of(&seen), None), None);
+    assert_eq!(missing(&report::of(&seen), None), None);
 }
 
 #[test]
@@ -410,7 +408,7 @@ fn a_wiped_node_does_not_count_for_its_old_id_and_may_lag_while_it_copies() {
     let at_risk =
         |gid| format!("group {gid} loses its majority if one of its 2 live replicas fails");
     assert_eq!(problem_texts(&seen), [0, 1].map(at_risk));
-    let report = Report::of(&seen);
+    let report = report::of(&seen);
     assert_eq!(problems(&report)[0].hint, "replicas being replaced: c");
     assert_eq!(missing(&report, None).unwrap(), "1 step left: copy group 1 to c");
     assert_eq!(missing(&report, Some(3)), None);
@@ -423,7 +421,7 @@ fn a_removed_node_is_no_member_whatever_it_believes() {
     newer.nodes.pop();
     let seen = [knowing("a", &newer), knowing("b", &overview()), knowing("d", &overview())];
     assert_eq!(problem_texts(&seen), ["https://d:1 is d, which was removed from the cluster"]);
-    assert_eq!(Report::of(&seen).nodes.len(), 3);
+    assert_eq!(report::of(&seen).nodes.len(), 3);
 }
 
 #[test]
@@ -450,8 +448,8 @@ fn a_group_that_forms_is_no_problem_and_its_shards_are_waited_for() {
     for part in ["\nhealthy; ", "\nshards are moving; ", left, "\n7 (forming) "] {
         assert!(text.contains(part), "{text}");
     }
-    assert_eq!(missing(&Report::of(&seen), None).unwrap(), left);
-    assert_eq!(missing(&Report::of(&seen), Some(3)), None);
+    assert_eq!(missing(&report::of(&seen), None).unwrap(), left);
+    assert_eq!(missing(&report::of(&seen), Some(3)), None);
 }
 
 #[test]
@@ -462,7 +460,7 @@ fn the_last_group_has_ended_whatever_a_node_that_lags_believes() {
     newer.nodes.iter_mut().for_each(|node| node.replicas.truncate(1));
     let seen = [knowing("a", &newer), knowing("b", &overview())];
     assert_eq!(problem_texts(&seen), ["none"]);
-    assert_eq!((Report::of(&seen).groups.len(), missing(&Report::of(&seen), None)), (1, None));
+    assert_eq!((report::of(&seen).groups.len(), missing(&report::of(&seen), None)), (1, None));
 }
 
 /// This happens if a removal was accepted just before the group lost its majority.
@@ -493,7 +491,7 @@ fn diagnosed(offsets_ms: [i64; 2], elections: u32) -> Report {
     // The others run an older release.
     let diagnostics = [diagnostics, Diagnostics::default(), Diagnostics::default()];
     let seen = NAMES.map(|me| knowing(me, &overview()));
-    Report::diagnosed(seen.into_iter().zip(diagnostics).collect())
+    report::diagnosed(seen.into_iter().zip(diagnostics).collect())
 }
 
 #[test]
@@ -526,7 +524,7 @@ fn a_short_history_is_one_warning_and_no_problem() {
     let mut diagnostics = Diagnostics::default();
     diagnostics.short_histories.insert("jobs".to_owned());
     let seen = NAMES.map(|me| (knowing(me, &overview()), diagnostics.clone()));
-    let report = Report::diagnosed(seen.into());
+    let report = report::diagnosed(seen.into());
     assert_eq!(problems(&report), []);
     let table = render(&report, &[], OutputFormat::Table);
     assert_eq!(table.matches("\"jobs\" keeps less than ten minutes").count(), 1, "{table}");
@@ -541,7 +539,7 @@ fn an_etcd_port_with_different_collections_is_a_problem_but_a_missing_one_is_not
             diagnostics.etcd_ports.extend(store.map(|store| (2381, store.to_owned())));
             (knowing(me, &overview()), diagnostics)
         });
-        problems(&Report::diagnosed(responses.collect()))
+        problems(&report::diagnosed(responses.collect()))
     };
     assert_eq!(found([Some("events"), None, Some("events")]), []);
     let [problem] = &found([Some("events"), Some("jobs"), Some("events")])[..] else { panic!() };

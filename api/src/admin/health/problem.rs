@@ -3,34 +3,40 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cli::size::approximate;
-use client::cluster::{GroupState, NodeState, Role, Warning, WarningCode};
-use client::status::ELECTIONS_WINDOW;
 use serde::Serialize;
 
-use crate::commands::status::report::{Group, Node, Replica, Report};
-use crate::error::{ADD_A_GROUP, SEE_MOVES};
+use super::report::{Group, Node, Replica, Report};
+use crate::cluster::{GroupState, NodeState, Role, Warning, WarningCode};
+use crate::size::approximate;
+use crate::status::ELECTIONS_WINDOW;
 
 /// The largest lag that is not a problem. It may only mean that nodes responded at different times.
-pub(super) const LAG_ENTRIES_MAX: u64 = 1_000;
+pub const LAG_ENTRIES_MAX: u64 = 1_000;
 
 /// The largest apply backlog that is not a problem. A replica delays entries that no local request
 /// waits for by up to four seconds, which is thousands of entries under load. The alert rule has
 /// the same limit.
-pub(super) const UNAPPLIED_ENTRIES_MAX: u64 = 10_000;
+pub const UNAPPLIED_ENTRIES_MAX: u64 = 10_000;
 
 /// A start, a rolling restart of five nodes and the rebalancing after it stay within this many
 /// leader changes.
-pub(super) const RECENT_ELECTIONS_MAX: u32 = 7;
+pub const RECENT_ELECTIONS_MAX: u32 = 7;
 
 /// Synchronized clocks differ by far less. At five seconds, nodes reject the proxy's requests.
-pub(super) const CLOCK_OFFSET_MAX_MS: u64 = 1_000;
+const CLOCK_OFFSET_MAX_MS: u64 = 1_000;
+
+/// The hint for a cluster without a data group.
+pub const ADD_A_GROUP: &str = "create a group with `rdbctl group add`; it starts empty";
+
+/// The hint for shards that do not finish moving.
+pub const SEE_MOVES: &str = "`rdbctl moves` shows what the shards are waiting for";
 
 const ADD_A_NODE: &str = "`rdbctl node --help` explains how to add a node";
 
 /// A problem of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(super) struct Problem {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ClusterProblem"))]
+pub struct Problem {
     /// What is wrong.
     pub what: String,
     /// What the operator should do.
@@ -45,7 +51,7 @@ impl Problem {
 
 /// Returns all problems, the most severe first.
 #[must_use]
-pub(super) fn problems(report: &Report) -> Vec<Problem> {
+pub fn problems(report: &Report) -> Vec<Problem> {
     let mut problems = Vec::new();
     cluster(report, &mut problems);
     for group in &report.groups {
@@ -161,9 +167,7 @@ fn etcd_ports(report: &Report, problems: &mut Vec<Problem>) {
 fn nodes(report: &Report, problems: &mut Vec<Problem>) {
     for node in &report.nodes {
         let name = &node.name;
-        let votes = |group: &&Group| group.voters().any(|voter| voter.node == *name);
-        let needed_by = report.without_majority().find(votes);
-        if let Some(Group { gid, .. }) = needed_by.filter(|_| !node.reachable) {
+        if let Some(Group { gid, .. }) = report.needed_by(node).filter(|_| !node.reachable) {
             problems.push(Problem::new(
                 format!("{name} is not reachable"),
                 format!("keep its disk and start it again: group {gid} needs its data"),

@@ -1,0 +1,450 @@
+//! Merges the statuses of several nodes into one report.
+//!
+//! A node is authoritative about itself, and a leader about its group. If responses about a group
+//! differ, the higher term wins, then the leader's own view, then the higher commit index. The
+//! newest overview determines which nodes, groups and replicas exist. Nodes of release 0.1.0 send
+//! no overview.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+use crate::cluster::{
+    self, GroupState, NodeState, Overview, Role, Settings, Step, Transfer, Warning,
+};
+use crate::status::{
+    Diagnostics, GroupStatus, PeerLatency, ReplicaState, ReplicaStatus, SnapshotStatus, Status,
+    StorageStatus,
+};
+
+/// The result of asking one endpoint for its status.
+#[derive(Clone, Debug)]
+pub struct Response {
+    /// How problems refer to the endpoint, usually by its URL.
+    pub endpoint: String,
+    /// The node's status, or the reason why there is none.
+    pub status: Result<Status, String>,
+    /// The node's diagnostics. They are empty without a status, and for an older release.
+    pub diagnostics: Diagnostics,
+}
+
+/// The state of the cluster, merged from the responses of all endpoints.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Report {
+    /// The cluster's id. Empty if no response has one.
+    pub cluster_id: String,
+    /// All endpoints that were queried.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(skip))]
+    pub endpoints: Vec<Endpoint>,
+    /// All nodes, sorted by name.
+    pub nodes: Vec<Node>,
+    /// All groups, sorted by id.
+    pub groups: Vec<Group>,
+    /// The cluster's settings, if a node reports them.
+    pub settings: Option<Settings>,
+    /// The steps that remain until every replica is placed correctly.
+    pub steps: Vec<Step>,
+    /// The shards that are moving or will move.
+    pub transfers: Vec<Transfer>,
+    /// The warnings in the newest overview.
+    pub warnings: Vec<Warning>,
+    /// Warnings about access control, each prefixed with the nodes that report it.
+    pub auth_warnings: Vec<String>,
+    /// Warnings about collections whose size limit leaves them little history.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub history_warnings: Vec<String>,
+}
+
+/// An endpoint that was queried.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Endpoint {
+    /// The endpoint's URL.
+    pub address: String,
+    /// The name of the node that responded.
+    pub node: Option<String>,
+    /// The id of that node's cluster.
+    pub cluster_id: String,
+    /// The error, if the endpoint returned no status.
+    pub silence: Option<String>,
+    /// Whether the node was removed from the cluster.
+    pub removed: bool,
+}
+
+/// A node of the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "NodeHealth"))]
+pub struct Node {
+    /// The node's name.
+    pub name: String,
+    /// The node's id, or 0 before it has one.
+    pub node_id: u64,
+    /// The node's membership state, if an overview reports it.
+    pub state: Option<NodeState>,
+    /// Whether the node accepts requests. `None` if it was not queried.
+    pub ready: Option<bool>,
+    /// Why the node is not ready.
+    pub reason: Option<String>,
+    /// Whether the node responded, or another node that responded can reach it.
+    pub reachable: bool,
+    /// The other responding nodes that cannot reach this one.
+    pub unreachable_from: Vec<String>,
+    /// The node's used and free disk space, if it was queried.
+    pub storage: Option<StorageStatus>,
+    /// Whether `node.controller` is set, so that the node holds no data group.
+    pub controller: bool,
+    /// The round trip and clock offset to each peer, if the node was queried.
+    pub peers: BTreeMap<String, PeerLatency>,
+    /// The collection that each etcd listener serves, by port, if the node was queried.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, String>"))]
+    pub etcd_ports: BTreeMap<u16, String>,
+}
+
+/// A Raft group of the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "GroupHealth"))]
+pub struct Group {
+    /// The group's id. 0 is the meta group.
+    pub gid: u32,
+    /// Whether the group is forming, active or being removed.
+    pub state: GroupState,
+    /// The name of the leader, if known.
+    pub leader: Option<String>,
+    /// The current term. `None` if no node with a replica was queried.
+    pub term: Option<u64>,
+    /// The highest commit index in any response.
+    pub committed: Option<u64>,
+    /// The applied index in the most authoritative response.
+    pub applied: Option<u64>,
+    /// The number of shards that the group owns.
+    pub shards: usize,
+    /// The size of the leader's state, or the largest size if the leader was not queried.
+    pub state_bytes: Option<u64>,
+    /// The leader's newest snapshot, or the newest of any node if the leader was not queried.
+    pub snapshot: Option<SnapshotStatus>,
+    /// The replicas, sorted by node name.
+    pub replicas: Vec<Replica>,
+    /// How many more voters may fail before the majority is lost. `None` if it is lost already.
+    pub spare: Option<usize>,
+    /// The highest number of recent leader changes that any node has seen.
+    pub recent_elections: u32,
+}
+
+/// A replica of a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ReplicaHealth"))]
+pub struct Replica {
+    /// The name of the replica's node.
+    pub node: String,
+    /// The replica's Raft state, such as leader or follower.
+    pub state: ReplicaState,
+    /// Whether the replica is a voter, and if not, why.
+    pub role: Role,
+    /// Whether the replica participates in the group. A node that was queried reports that itself.
+    /// Any other node counts as up if a participating node can reach it.
+    pub up: bool,
+    /// The last index known to be applied on the replica, or replicated to it.
+    pub applied: Option<u64>,
+    /// The number of committed entries that the replica is not known to have.
+    pub lag: Option<u64>,
+}
+
+impl Report {
+    /// Merges the responses. The report covers only the cluster that most responses belong to.
+    /// Removed nodes and nodes of other clusters appear only in the list of endpoints.
+    #[must_use]
+    pub fn of(responses: Vec<Response>) -> Self {
+        let mut report = Self::of_statuses(&responses);
+        report.add_diagnostics(responses.into_iter().map(|response| response.diagnostics));
+        report
+    }
+
+    fn of_statuses(seen: &[Response]) -> Self {
+        let cluster_id = cluster_of_most(seen);
+        let ours =
+            |status: &&Status| status.cluster_id.is_empty() || status.cluster_id == cluster_id;
+        let all = || seen.iter().filter_map(|seen| seen.status.as_ref().ok()).filter(ours);
+        let overviews = all().filter_map(|status| status.cluster.as_ref());
+        let newest = overviews.max_by_key(|overview| cluster::freshness(overview));
+        let unknown = Overview::default();
+        let overview = newest.unwrap_or(&unknown);
+        let is_gone = |status: &Status| ours(&status) && has_ended(overview, status.node_id);
+        // Deduplicate by name: several endpoints, such as a proxy, may lead to one node.
+        let statuses: BTreeMap<&str, &Status> =
+            all().filter(|status| !is_gone(status)).map(|status| (&*status.node, status)).collect();
+        let statuses: Vec<_> = statuses.into_values().collect();
+        let endpoints = seen.iter().map(|seen| endpoint(seen, is_gone)).collect();
+        if statuses.is_empty() {
+            return Self { cluster_id, endpoints, ..Self::default() };
+        }
+        let nodes = nodes(&statuses, overview);
+        Self {
+            cluster_id,
+            endpoints,
+            groups: groups(&statuses, &nodes, overview),
+            nodes,
+            settings: newest.map(|overview| overview.settings),
+            steps: overview.steps.clone(),
+            transfers: overview.transfers.clone(),
+            warnings: overview.warnings.clone(),
+            auth_warnings: auth_warnings(&statuses),
+            history_warnings: Vec::new(),
+        }
+    }
+
+    /// Adds each endpoint's latencies, elections, controllers, etcd ports and short histories.
+    fn add_diagnostics(&mut self, diagnostics: impl Iterator<Item = Diagnostics>) {
+        let mut short_histories = BTreeSet::new();
+        for (endpoint, mut diagnostics) in self.endpoints.iter().zip(diagnostics) {
+            if endpoint.removed || endpoint.cluster_id != self.cluster_id {
+                continue;
+            }
+            for node in &mut self.nodes {
+                node.controller |= diagnostics.controllers.contains(&node.name);
+                if endpoint.node.as_ref() == Some(&node.name) {
+                    node.peers = std::mem::take(&mut diagnostics.peers);
+                    node.etcd_ports = std::mem::take(&mut diagnostics.etcd_ports);
+                }
+            }
+            for group in &mut self.groups {
+                let seen = diagnostics.recent_elections.get(&group.gid).copied().unwrap_or(0);
+                group.recent_elections = group.recent_elections.max(seen);
+            }
+            short_histories.append(&mut diagnostics.short_histories);
+        }
+        self.history_warnings = Vec::from_iter(short_histories.iter().map(|name| {
+            format!(
+                "the collection {name:?} keeps less than ten minutes of history, so slow watches \
+                 fail; raise its limit with `rdbctl collections set NAME --max-bytes SIZE`"
+            )
+        }));
+    }
+
+    /// Whether an endpoint that did not respond could be a node that counts as up only because
+    /// other nodes have not detected its failure yet.
+    #[must_use]
+    pub fn may_miss_a_failure(&self) -> bool {
+        self.endpoints.iter().any(|endpoint| endpoint.silence.is_some())
+            && self.nodes.iter().any(|node| node.reachable && node.ready.is_none())
+    }
+
+    /// The groups that can neither serve requests nor replace replicas until a voter returns.
+    pub fn without_majority(&self) -> impl Iterator<Item = &Group> {
+        self.groups.iter().filter(|group| group.spare.is_none())
+    }
+
+    /// The names of the unreachable nodes that vote in a group without a majority, sorted.
+    #[must_use]
+    pub fn to_bring_back(&self) -> Vec<String> {
+        let down = self.nodes.iter().filter(|node| !node.reachable);
+        down.filter(|node| self.needed_by(node).is_some()).map(|node| node.name.clone()).collect()
+    }
+
+    /// Returns a group without a majority in which the node votes.
+    pub(super) fn needed_by(&self, node: &Node) -> Option<&Group> {
+        self.without_majority().find(|group| group.voters().any(|voter| voter.node == node.name))
+    }
+
+    /// Whether any endpoint responded.
+    #[must_use]
+    pub fn has_responses(&self) -> bool {
+        self.endpoints.iter().any(|endpoint| endpoint.node.is_some())
+    }
+
+    /// How many more node failures every group tolerates. `None` if a group has no majority.
+    #[must_use]
+    pub fn spare(&self) -> Option<usize> {
+        self.groups.iter().map(|group| group.spare).min().flatten()
+    }
+}
+
+impl Group {
+    /// The replicas that count in majorities.
+    pub fn voters(&self) -> impl Iterator<Item = &Replica> {
+        self.replicas.iter().filter(|replica| replica.role == Role::Voter)
+    }
+
+    /// Returns the number of voters that are up, and the total number of voters.
+    #[must_use]
+    pub fn voters_up(&self) -> (usize, usize) {
+        (self.voters().filter(|replica| replica.up).count(), self.voters().count())
+    }
+}
+
+fn auth_warnings(statuses: &[&Status]) -> Vec<String> {
+    let mut nodes = BTreeMap::<_, Vec<&str>>::new();
+    for status in statuses {
+        for warning in status.auth.unwrap_or_default().warnings() {
+            nodes.entry(warning).or_default().push(&status.node);
+        }
+    }
+    nodes.iter().map(|(warning, nodes)| format!("{}: {warning}", nodes.join(", "))).collect()
+}
+
+/// Whether the node id was removed, or a newer id has taken over its name.
+fn has_ended(overview: &Overview, node_id: u64) -> bool {
+    let node = overview.nodes.iter().find(|node| node.node_id == node_id);
+    overview.removed.iter().any(|removed| removed.node_id == node_id)
+        || node.is_some_and(|node| overview.node(&node.name) != Some(node))
+}
+
+fn endpoint(seen: &Response, is_gone: impl Fn(&Status) -> bool) -> Endpoint {
+    let address = seen.endpoint.clone();
+    match &seen.status {
+        Ok(status) => Endpoint {
+            address,
+            node: Some(status.node.clone()),
+            cluster_id: status.cluster_id.clone(),
+            silence: None,
+            removed: is_gone(status),
+        },
+        Err(why) => Endpoint { address, silence: Some(why.clone()), ..Endpoint::default() },
+    }
+}
+
+fn cluster_of_most(seen: &[Response]) -> String {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for status in seen.iter().filter_map(|seen| seen.status.as_ref().ok()) {
+        if !status.cluster_id.is_empty() {
+            *counts.entry(&status.cluster_id).or_default() += 1;
+        }
+    }
+    let most = counts.into_iter().max_by_key(|(_, count)| *count);
+    most.map_or_else(String::new, |(id, _)| id.to_owned())
+}
+
+fn nodes(statuses: &[&Status], overview: &Overview) -> Vec<Node> {
+    let have_groups = statuses.iter().any(|status| !status.groups.is_empty());
+    let mut nodes: BTreeMap<&str, Node> = BTreeMap::new();
+    for status in statuses {
+        let own = nodes.entry(&status.node).or_default();
+        own.node_id = own.node_id.max(status.node_id);
+        own.ready = Some(status.ready);
+        own.reason.clone_from(&status.reason);
+        own.reachable = true;
+        own.storage = status.storage;
+        // A node that runs no group does not talk to its peers, so its view is ignored.
+        let is_idle = have_groups && status.groups.is_empty();
+        for other in status.nodes.iter().filter(|it| !is_idle && !has_ended(overview, it.node_id)) {
+            let node = nodes.entry(&other.name).or_default();
+            node.node_id = node.node_id.max(other.node_id);
+            node.reachable |= other.reachable;
+            if !other.reachable && other.name != status.node {
+                node.unreachable_from.push(status.node.clone());
+            }
+        }
+    }
+    for member in &overview.nodes {
+        let node = nodes.entry(&member.name).or_default();
+        (node.node_id, node.state) = (member.node_id, Some(member.state));
+    }
+    let named = nodes.into_iter().map(|(name, node)| Node { name: name.to_owned(), ..node });
+    named.collect()
+}
+
+fn groups(statuses: &[&Status], nodes: &[Node], overview: &Overview) -> Vec<Group> {
+    let mut views: BTreeMap<u32, Vec<View<'_>>> =
+        overview.groups.iter().map(|group| (group.gid, Vec::new())).collect();
+    for status in statuses {
+        for group in &status.groups {
+            // A node that lags may still run a group that has ended.
+            if overview.groups.is_empty() || views.contains_key(&group.gid) {
+                views.entry(group.gid).or_default().push(View { from: &status.node, group });
+            }
+        }
+    }
+    views.iter().map(|(gid, views)| merged(*gid, views, nodes, overview)).collect()
+}
+
+/// One node's view of a group.
+#[derive(Clone, Copy)]
+struct View<'a> {
+    from: &'a str,
+    group: &'a GroupStatus,
+}
+
+impl View<'_> {
+    fn precedence(&self) -> (u64, bool, bool, u64) {
+        let leader = self.group.leader.as_deref();
+        let leads = leader == Some(self.from);
+        (self.group.term, leader.is_some(), leads, self.group.committed)
+    }
+}
+
+fn best<'a>(views: &[View<'a>]) -> Option<&'a GroupStatus> {
+    views.iter().max_by_key(|view| view.precedence()).map(|view| view.group)
+}
+
+fn merged(gid: u32, views: &[View<'_>], nodes: &[Node], overview: &Overview) -> Group {
+    let best = best(views);
+    let listed = overview.groups.iter().find(|group| group.gid == gid);
+    let leader = best.map(|it| &it.leader).or(listed.map(|it| &it.leader)).cloned().flatten();
+    // Each replica reports its own sizes. Prefer the leader's.
+    let at_leader = views.iter().find(|view| Some(view.from) == leader.as_deref());
+    let preferred = || at_leader.map_or(views, std::slice::from_ref).iter().map(|view| view.group);
+    // While shards move, the counts add up only if they all come from the same map.
+    let mapped = listed.filter(|_| overview.config > 0 || best.is_none());
+    let mut group = Group {
+        gid,
+        state: listed.map(|it| it.state).unwrap_or_default(),
+        leader,
+        term: best.map(|it| it.term),
+        committed: views.iter().map(|view| view.group.committed).max(),
+        applied: best.map(|it| it.applied),
+        shards: mapped.map(|it| it.shards).or(best.map(|it| it.shards)).unwrap_or(0),
+        state_bytes: preferred().filter_map(|group| group.state_bytes).max(),
+        snapshot: preferred()
+            .filter_map(|it| it.snapshot.as_ref())
+            .max_by_key(|it| it.index)
+            .cloned(),
+        ..Group::default()
+    };
+    for node in &overview.nodes {
+        let Some(held) = node.replicas.iter().find(|held| held.gid == gid) else { continue };
+        group.replicas.push(if has_ended(overview, node.node_id) {
+            Replica { node: node.name.clone(), role: held.role, ..Replica::default() }
+        } else {
+            replica(&group, &node.name, held.role, views, nodes)
+        });
+    }
+    for held in best.filter(|_| listed.is_none()).iter().flat_map(|it| &it.replicas) {
+        let role = if held.state == ReplicaState::Learner { Role::Learner } else { Role::Voter };
+        group.replicas.push(replica(&group, &held.node, role, views, nodes));
+    }
+    group.replicas.sort_by(|a, b| a.node.cmp(&b.node));
+    let (up, of) = group.voters_up();
+    Group { spare: up.checked_sub(crate::majority::of(of)), ..group }
+}
+
+/// Describes the replica of `group` on the node with this name.
+fn replica(group: &Group, name: &str, role: Role, views: &[View<'_>], nodes: &[Node]) -> Replica {
+    let own = views.iter().find(|view| view.from == name).map(|view| view.group);
+    // A wiped node's new id comes after its old one.
+    let known: Option<&ReplicaStatus> = (own.into_iter().chain(best(views)))
+        .find_map(|view| view.replicas.iter().rfind(|replica| replica.node == name));
+    let node = nodes.iter().find(|node| node.name == name);
+    let was_queried = node.is_some_and(|node| node.ready.is_some());
+    // A queried node that does not report the group has no replica, as after a wipe. The exception
+    // is a forming group, which the node may not know about yet.
+    let is_there = own.is_some() || !was_queried || group.state == GroupState::Forming;
+    let applied = known.and_then(|known| known.applied).filter(|_| is_there);
+    // Entries that a node knows to be committed are in its log, even if they are not applied yet.
+    let has = own.map(|view| view.committed).or(applied);
+    let state = match (known, group.leader.as_deref()) {
+        _ if role != Role::Voter => ReplicaState::Learner,
+        (Some(known), _) => known.state,
+        (None, Some(leader)) if leader == name => ReplicaState::Leader,
+        (None, Some(_)) => ReplicaState::Follower,
+        (None, None) => ReplicaState::Unknown,
+    };
+    Replica {
+        node: name.to_owned(),
+        state,
+        role,
+        up: is_there && node.is_some_and(|node| node.reachable),
+        applied,
+        lag: has.zip(group.committed).map(|(has, committed)| committed.saturating_sub(has)),
+    }
+}
