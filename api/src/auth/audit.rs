@@ -14,6 +14,15 @@ use crate::reshard::Reshard;
 use crate::topology::{self, State, Topology};
 use crate::{GroupId, MetaOperation};
 
+/// Where a page of the audit log starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    /// After the record with this number.
+    After(u64),
+    /// This many records before the end.
+    Last(u64),
+}
+
 /// The latest time that RFC 3339 can represent.
 const TIME_MAX_MS: u64 = 253_402_300_799_999;
 

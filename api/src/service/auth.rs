@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{Call, Response};
-use crate::auth::audit::Record;
+use crate::auth::audit::{Record, Start};
 use crate::auth::{AuthStore, Change, Changed, Enforcement, TokenId};
 
 /// Stores the access control rules that the server authorizes each request against.
@@ -14,8 +14,8 @@ pub trait Auth {
     /// Reads the roles, tokens and certificates linearizably.
     fn auth_store(&self, call: Call) -> impl Response<Arc<AuthStore>>;
 
-    /// Returns a page of the audit records with numbers above `after`; an empty one at the end.
-    fn audit(&self, call: Call, after: u64) -> impl Response<Vec<Record>>;
+    /// Returns a page of audit records, oldest first; an empty one at the end.
+    fn audit(&self, call: Call, start: Start) -> impl Response<Vec<Record>>;
 
     /// Returns the rules that this node enforces now. It is called for every request, so it must
     /// be cheap.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use api::auth::audit::Record;
+use api::auth::audit::{Record, Start};
 use api::auth::{AuthStore, Change, Changed};
 use api::service::{Call, RequestError};
 use api::{NodeId, Verdict};
@@ -72,10 +72,10 @@ pub(crate) async fn read_store(
 pub(crate) async fn read_audit(
     router: &Router,
     call: Call,
-    after: u64,
+    start: Start,
 ) -> Result<Vec<Record>, RequestError> {
     read_store(router, call).await?;
     let cluster = router.node.cluster()?;
     let meta = cluster.meta()?;
-    Ok(router.scan_meta(&cluster, move |state| state.audit(after, &meta.topology)).await?)
+    Ok(router.scan_meta(&cluster, move |state| state.audit(start, &meta.topology)).await?)
 }

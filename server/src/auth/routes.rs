@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::auth::audit::Start;
 use api::auth::{AuthStore, Change, Named, Token, TokenHash};
 use api::budget::Reservation;
 use api::service::{Call, Consistency, RequestError, Service};
@@ -43,13 +44,13 @@ pub(crate) async fn handle<S: Service>(
     resource: Resource,
 ) -> Result<Reply, HttpError> {
     let state = Arc::clone(&guard.state);
-    let known: &[_] = if matches!(resource, Resource::Audit) { &["after"] } else { &[] };
-    let after = Query::parse(head.uri.query(), known)?.number("after")?.unwrap_or(0);
+    let known: &[_] = if matches!(resource, Resource::Audit) { &["after", "last"] } else { &[] };
+    let start = audit_start(&Query::parse(head.uri.query(), known)?)?;
     let (call, service) = (state.call(caller, &head.headers)?, Arc::clone(&state.service));
     if head.method.is_safe() {
         let call = as_administrator(&guard, call)?;
         let (timeout, reservation) = (call.timeout, Reservation::default());
-        let shown = async move { show(&*service, call, resource, after).await };
+        let shown = async move { show(&*service, call, resource, start).await };
         let reply = state.execute(timeout, false, reservation, shown).await?;
         return reply.reserve(guard.response_budget(), false);
     }
@@ -75,6 +76,14 @@ pub(crate) async fn handle<S: Service>(
     };
     let changed = state.execute(timeout, true, reservation, changed).await?;
     Ok(Reply::json(&ChangeResponse { changed, id, token: secret }).private())
+}
+
+fn audit_start(query: &Query<'_>) -> Result<Start, HttpError> {
+    match (query.number("after")?, query.number("last")?) {
+        (after, None) => Ok(Start::After(after.unwrap_or(0))),
+        (None, Some(count)) => Ok(Start::Last(count)),
+        _ => Err(HttpError::bad_request("after and last are both given: give one")),
+    }
 }
 
 /// The error for a retry of a request whose secret the node generates. Each attempt has a new
@@ -169,11 +178,11 @@ async fn show(
     service: &impl Service,
     call: Call,
     resource: Resource,
-    after: u64,
+    start: Start,
 ) -> Result<Reply, HttpError> {
     let failed = |failure| HttpError::from_service(&failure, false);
     if matches!(resource, Resource::Audit) {
-        return Ok(Reply::lines(service.audit(call, after).await.map_err(failed)?).private());
+        return Ok(Reply::lines(service.audit(call, start).await.map_err(failed)?).private());
     }
     let AuthStore { roles, tokens, certificates, .. } =
         &*service.auth_store(call).await.map_err(failed)?;

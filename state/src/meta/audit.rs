@@ -5,14 +5,14 @@
 
 use std::ops::Bound;
 
-use api::auth::audit::Record;
+use api::auth::audit::{Record, Start};
 use api::limits::RANGE_BYTES_MAX;
 use api::topology::Topology;
 use api::{GroupId, MetaCommand};
 use bytes::Bytes;
 use disk::Fault;
 use disk::fault::OrFault;
-use heed::RwTxn;
+use heed::{RoTxn, RwTxn};
 
 use super::rows::KIND_AUDIT;
 use super::state::MetaState;
@@ -28,6 +28,12 @@ fn number(key: &[u8]) -> Option<u64> {
     key.strip_prefix(&[KIND_AUDIT])?.try_into().ok().map(u64::from_be_bytes)
 }
 
+/// Returns the number of the newest record, or 0 if there is none.
+fn last_number(tables: &Tables, txn: &RoTxn<'_>) -> Result<u64, Fault> {
+    let last = tables.meta.get_lower_than(txn, &[KIND_AUDIT + 1]);
+    Ok(last.or_fault("read audit", tables.path())?.and_then(|(key, _)| number(key)).unwrap_or(0))
+}
+
 /// Appends the command that produced `state`, and deletes the oldest record beyond `kept_max`.
 pub(super) fn record(
     tables: &Tables,
@@ -37,8 +43,7 @@ pub(super) fn record(
     kept_max: u64,
 ) -> Result<(), Fault> {
     let path = tables.path();
-    let last = tables.meta.get_lower_than(txn, &[KIND_AUDIT + 1]).or_fault("read audit", path)?;
-    let next = last.and_then(|(key, _)| number(key)).unwrap_or(0) + 1;
+    let next = last_number(tables, txn)? + 1;
     let body = [&state.topology.last_group().0.to_be_bytes()[..], &command.encode()].concat();
     tables
         .meta
@@ -49,8 +54,12 @@ pub(super) fn record(
 }
 
 impl View {
-    /// Returns one page of the meta group's audit records, starting after the number `after`.
-    pub fn audit(&self, after: u64, topology: &Topology) -> Result<Vec<Record>, Fault> {
+    /// Returns one page of the meta group's audit records.
+    pub fn audit(&self, start: Start, topology: &Topology) -> Result<Vec<Record>, Fault> {
+        let after = match start {
+            Start::After(number) => number,
+            Start::Last(count) => last_number(&self.tables, &self.txn)?.saturating_sub(count),
+        };
         let (after, path) = (key(after), self.path());
         let bounds = (Bound::Excluded(&after[..]), Bound::Excluded(&[KIND_AUDIT + 1][..]));
         let (mut records, mut bytes) = (Vec::new(), 0);

@@ -54,7 +54,9 @@ impl Run {
                 self.actor = Some(Actor { principal: words[1].to_owned(), address, node });
             }
             "audit" => {
-                for it in self.harness.view().audit(0, &self.harness.state().topology).unwrap() {
+                let start = api::auth::audit::Start::After(0);
+                for it in self.harness.view().audit(start, &self.harness.state().topology).unwrap()
+                {
                     let (number, who) = (it.number, it.actor.principal);
                     writeln!(output, "{number} {} {who} {} {}", it.time, it.action, it.detail)
                         .unwrap();
