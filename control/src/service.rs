@@ -5,19 +5,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use api::auth::audit::Record;
+use api::auth::audit::{Record, Start};
 use api::auth::{self, AuthStore, Changed, Enforcement, TokenId};
 use api::backup::{Backup, BackupId, Spool};
 use api::cluster::{AdminOp, Map, Moves, Plan};
 use api::metrics::Metrics;
 use api::service::{
-    Admin, Auth, Call, Check, Count, Counted, Found, Get, Kv, Monitor, Page, RequestError,
-    Response, Scan, Transacted, Transaction, Write, Written,
+    Admin, Auth, Call, Check, Count, Counted, Found, Get, Kv, Monitor, Page, PeerReport, Reporter,
+    RequestError, Response, Scan, Topic, Transacted, Transaction, Write, Written,
 };
 use api::snapshot::SnapshotRequested;
 use api::status::{Diagnostics, Status};
 
-use crate::{Control, backup, coordination, placement, sharding};
+use crate::{Control, backup, coordination, placement, reports, sharding};
 
 impl Kv for Control {
     fn write(&self, call: Call, write: Write) -> impl Response<Written> {
@@ -89,8 +89,8 @@ impl Auth for Control {
         crate::auth::admin::read_store(&self.router, call)
     }
 
-    fn audit(&self, call: Call, after: u64) -> impl Response<Vec<Record>> {
-        crate::auth::admin::read_audit(&self.router, call, after)
+    fn audit(&self, call: Call, start: Start) -> impl Response<Vec<Record>> {
+        crate::auth::admin::read_audit(&self.router, call, start)
     }
 
     fn enforcement(&self) -> Enforcement {
@@ -121,5 +121,13 @@ impl Monitor for Control {
 
     fn metrics(&self) -> Metrics {
         self.node.metrics()
+    }
+
+    fn set_reporter(&self, reporter: Reporter) {
+        self.reporter.get_or_init(|| reporter);
+    }
+
+    async fn peer_reports(&self, topic: Topic) -> Vec<PeerReport> {
+        reports::collect(&self.node, topic).await
     }
 }

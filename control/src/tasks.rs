@@ -8,6 +8,7 @@ use tonic::service::Routes;
 
 use api::GroupId;
 use api::wire::peer::backup_server::BackupServer;
+use api::wire::peer::monitoring_server::MonitoringServer;
 use api::wire::peer::sharding_server::ShardingServer;
 use raft::group::Group;
 use raft::group::view::{Cluster, View};
@@ -21,6 +22,7 @@ use crate::placement::driver::Driver;
 use crate::placement::replica::ReplicaReconciler;
 use crate::placement::{controller, leaders, overview, planner};
 use crate::reconciler::Reconciler;
+use crate::reports::MonitoringService;
 use crate::sharding::Mover;
 use crate::sharding::source::ShardingService;
 use crate::{Control, auth};
@@ -36,6 +38,8 @@ impl Control {
         let backup = BackupServer::new(BackupService(Arc::clone(&self.spools)))
             .max_decoding_message_size(MESSAGE_BYTES_MAX);
         let sharding = ShardingServer::new(ShardingService(Arc::clone(&self.node)));
+        let (node, reporter) = (Arc::clone(&self.node), Arc::clone(&self.reporter));
+        let monitoring = MonitoringServer::new(MonitoringService { node, reporter });
         let control = Arc::clone(self);
         let on_open = move |cluster: &Arc<Cluster>, adopted: Adopted| {
             let node = Arc::clone(&control.node);
@@ -46,7 +50,7 @@ impl Control {
         };
         self.node.start(
             Arc::clone(&self.router),
-            Routes::new(backup).add_service(sharding),
+            Routes::new(backup).add_service(sharding).add_service(monitoring),
             on_open,
         );
     }

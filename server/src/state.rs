@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use api::budget::MemoryBudget;
 use api::meter::Counter;
@@ -56,7 +57,10 @@ pub(crate) struct ServerState<S> {
     /// Permits for scrapes of `/metrics`.
     pub(crate) scrapes: Arc<Semaphore>,
     /// When the server was created, in Unix time.
-    pub(crate) start_seconds: f64,
+    pub(crate) started_ms: u64,
+    pub(crate) started: Instant,
+    /// The requests for rows that failed through no fault of their client.
+    pub(crate) failed_row_requests: Counter,
     pub(crate) failures_log: Throttle,
     /// Permits for calls to the service.
     pub(crate) permits: Arc<Semaphore>,
@@ -94,7 +98,9 @@ impl<S: Service> ServerState<S> {
             is_exposed: AtomicBool::new(false),
             expiries: Arc::default(),
             scrapes: Arc::new(Semaphore::new(SCRAPES_MAX)),
-            start_seconds: clock::now_seconds(),
+            started_ms: clock::now_ms(),
+            started: Instant::now(),
+            failed_row_requests: Counter::default(),
             failures_log: Throttle::default(),
             permits: Arc::new(Semaphore::new(options.requests_max.min(Semaphore::MAX_PERMITS))),
             grpc_streams: Arc::new(Semaphore::new(GRPC_STREAMS_MAX)),

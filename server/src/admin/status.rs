@@ -11,10 +11,7 @@ use crate::state::ServerState;
 
 /// `GET /v1/status`.
 pub(crate) fn status<S: Service>(state: &ServerState<S>) -> Reply {
-    let status = Status { auth: Some(state.auth_status()), ..state.service.status() };
-    let mut diagnostics = state.service.diagnostics();
-    diagnostics.etcd_ports = state.etcd_ports.lock().clone();
-    Reply::json(&FullStatus { status, diagnostics })
+    Reply::json(&FullStatus::of(state))
 }
 
 /// One node's view of the cluster.
@@ -22,9 +19,18 @@ pub(crate) fn status<S: Service>(state: &ServerState<S>) -> Reply {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Status"))]
 pub(crate) struct FullStatus {
     #[serde(flatten)]
-    status: Status,
+    pub(super) status: Status,
     #[serde(flatten)]
-    diagnostics: Diagnostics,
+    pub(super) diagnostics: Diagnostics,
+}
+
+impl FullStatus {
+    pub(super) fn of<S: Service>(state: &ServerState<S>) -> Self {
+        let status = Status { auth: Some(state.auth_status()), ..state.service.status() };
+        let mut diagnostics = state.service.diagnostics();
+        diagnostics.etcd_ports = state.etcd_ports.lock().clone();
+        Self { status, diagnostics }
+    }
 }
 
 /// `GET /v1/limits`.

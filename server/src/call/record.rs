@@ -8,7 +8,7 @@ use tracing::warn;
 
 use crate::auth::AUTH_ERRORS;
 use crate::http::error::HttpError;
-use crate::metrics::requests::RequestTimer;
+use crate::metrics::requests::{RequestTimer, is_row_op};
 use crate::state::ServerState;
 
 impl<S: Service> ServerState<S> {
@@ -30,6 +30,9 @@ impl<S: Service> ServerState<S> {
         // A panic was logged where it was caught.
         let logged_before = *status == StatusCode::INTERNAL_SERVER_ERROR;
         let ours = status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS;
+        if ours && is_row_op(op) {
+            self.failed_row_requests.add();
+        }
         if !ours || logged_before {
             return;
         }

@@ -36,7 +36,7 @@ pub(super) fn write<S: Service>(state: &ServerState<S>, format: Format) -> Strin
 
 fn of_node<S: Service>(page: &mut Exposition, state: &ServerState<S>) {
     page.family(&metric::BUILD).sample(&[env!("CARGO_PKG_VERSION")], 1);
-    page.family(&metric::SERVER_START).sample(&[], state.start_seconds);
+    page.family(&metric::SERVER_START).sample(&[], state.started_ms as f64 / 1e3);
     let mut checks = page.family(&metric::HEALTH);
     for check in health::checks(state) {
         checks.sample(&["readyz", check.name], u8::from(check.failure.is_none()));

@@ -35,6 +35,13 @@ pub(crate) const MISMATCH: &str = "mismatch";
 /// The result of a request whose client disconnected before the response.
 const CLIENT_GONE: &str = "client_gone";
 
+/// Whether an operation reads or writes rows. A request that was rejected before its operation was
+/// known counts too, because an overloaded node rejects requests that early.
+pub(crate) fn is_row_op(op: &str) -> bool {
+    let writes = ["put", "cas", "delete", "append", "increment", "txn"];
+    writes.contains(&op) || ["get", "range", "find", "count", NO_OP].contains(&op)
+}
+
 /// The request metrics of one API, by operation.
 #[derive(Debug)]
 pub(crate) struct Requests {

@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
 
+use crate::admin::reports;
 use crate::http::dispatch::Routes;
 use crate::metrics::counters::Counters;
 use crate::metrics::expiry::Expiries;
@@ -66,6 +67,7 @@ impl<S: Service> Server<S> {
         options.validate()?;
         let slots = ConnectionSlots::new(options.connections_max, options.connections_per_peer_max);
         let state = Arc::new(ServerState::new(service, options));
+        state.service.set_reporter(reports::reporter(&state));
         let (slots_log, accept_log) = (Throttle::default(), Throttle::default());
         Ok(Self { state, slots, slots_log, accept_log })
     }

@@ -86,6 +86,8 @@ mod releases;
 #[cfg(test)]
 mod repeats;
 #[cfg(test)]
+mod reports;
+#[cfg(test)]
 mod rgkv;
 #[cfg(test)]
 mod scripts;

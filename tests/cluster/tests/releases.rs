@@ -89,6 +89,7 @@ async fn nodes_of_0_2_and_of_this_build_serve_as_one_cluster() {
     let while_mixed = async |cluster: &mut Cluster| {
         changes_and_backups_work_beside(cluster, 4).await;
         coordination_waits_for(cluster, 4).await;
+        crate::reports::work_beside(cluster, 4).await;
     };
     let cluster = rolling_upgrade(V0_2, while_mixed).await;
     assert_eq!(cluster.overview().await.level, api::version::COORDINATION);

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use api::auth::audit::Record;
+use api::auth::audit::{Record, Start};
 use api::auth::{self, AuthStore, Changed, Enforcement, TokenId};
 use api::cluster::{AdminOp, Map, Moves, Overview, Plan};
 use api::metrics::Metrics;
-use api::service::{Admin, Auth, Call, Check, Monitor, RequestError};
+use api::service::{Admin, Auth, Call, Check, Monitor, PeerReport, Reporter, RequestError, Topic};
 use api::snapshot::{Goal, SnapshotRequested};
 use api::status::{Diagnostics, GroupStatus, Status};
 use api::{GroupId, MetaOperation};
@@ -107,8 +107,12 @@ impl Auth for Fake {
     }
 
     /// Returns pages of two records.
-    async fn audit(&self, call: Call, after: u64) -> Result<Vec<Record>, RequestError> {
+    async fn audit(&self, call: Call, start: Start) -> Result<Vec<Record>, RequestError> {
         self.fault(call).await?;
+        let after = match start {
+            Start::After(number) => number,
+            Start::Last(count) => (self.audit.lock().len() as u64).saturating_sub(count),
+        };
         Ok(self.audit.lock().iter().filter(|it| it.number > after).take(2).cloned().collect())
     }
 
@@ -140,5 +144,17 @@ impl Monitor for Fake {
 
     fn metrics(&self) -> Metrics {
         self.metrics.lock().clone()
+    }
+
+    fn set_reporter(&self, reporter: Reporter) {
+        *self.reporter.lock() = Some(reporter);
+    }
+
+    async fn peer_reports(&self, topic: Topic) -> Vec<PeerReport> {
+        let report = |peer: &Arc<Self>| PeerReport {
+            node: peer.status().node,
+            body: peer.reporter.lock().as_ref().and_then(|report| report(topic)),
+        };
+        self.peers.lock().iter().map(report).collect()
     }
 }

@@ -1,0 +1,107 @@
+//! Serves `/v1/health` and `/v1/stats`, which combine the reports of all nodes.
+//!
+//! Nodes send each other their reports as JSON, so a later release may add fields. A node that
+//! gives no report is left to what the others know about it.
+
+use std::sync::Arc;
+
+use api::budget::Reservation;
+use api::health::{self, Notice, Problem, Report, Response};
+use api::service::{PeerReport, Reporter, Service, Topic};
+use axum::http::request::Parts;
+use serde::Serialize;
+
+use super::stats;
+use super::status::FullStatus;
+use crate::auth::Guard;
+use crate::http::error::HttpError;
+use crate::http::query::Query;
+use crate::http::reply::Reply;
+use crate::state::ServerState;
+
+/// The health of the cluster, merged from all nodes that the responding node can reach.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct Health {
+    /// The name of the responding node.
+    node: String,
+    /// One line with the number of problems, and how many more nodes may fail.
+    summary: String,
+    /// How many more nodes may fail. `None` if a group has no majority, or there is no cluster yet.
+    spare: Option<usize>,
+    /// The unreachable nodes that vote in a group without a majority.
+    bring_back: Vec<String>,
+    /// The problems, the most severe first.
+    problems: Vec<Problem>,
+    /// The warnings that are not problems.
+    notices: Vec<Notice>,
+    /// Whether auth is enabled.
+    auth_enabled: bool,
+    #[serde(flatten)]
+    report: Report,
+}
+
+/// Returns the source of the reports that this node gives to the others.
+pub(crate) fn reporter<S: Service>(state: &Arc<ServerState<S>>) -> Reporter {
+    // The state owns the service, which keeps the reporter.
+    let state = Arc::downgrade(state);
+    Box::new(move |topic| {
+        let state = state.upgrade()?;
+        let reply = match topic {
+            Topic::Status => Reply::json(&FullStatus::of(&state)),
+            Topic::Stats => Reply::json(&stats::Stats::of(&state)),
+        };
+        Some(reply.body)
+    })
+}
+
+/// Handles `GET /v1/health` or `GET /v1/stats`. Both contact other nodes, and so take a permit.
+pub(crate) async fn handle<S: Service>(
+    guard: Guard<S>,
+    head: &Parts,
+    topic: Topic,
+) -> Result<Reply, HttpError> {
+    Query::parse(head.uri.query(), &[])?;
+    let (state, timeout) = (Arc::clone(&guard.state), guard.state.options.request_timeout);
+    let combined = async move {
+        let peers = state.service.peer_reports(topic).await;
+        Ok(match topic {
+            Topic::Status => Reply::json(&Health::of(&state, peers)),
+            Topic::Stats => Reply::json(&stats::ClusterStats::of(&state, peers)),
+        })
+    };
+    // The service bounds its own wait, which may exceed a short request timeout.
+    let timeout = timeout.max(api::limits::REQUEST_TIMEOUT_DEFAULT);
+    let reply = guard.state.execute(timeout, false, Reservation::default(), combined).await?;
+    reply.private().reserve(guard.response_budget(), false)
+}
+
+impl Health {
+    fn of<S: Service>(state: &ServerState<S>, peers: Vec<PeerReport>) -> Self {
+        let FullStatus { status, diagnostics } = FullStatus::of(state);
+        let (node, auth_enabled) = (status.node.clone(), status.auth.is_some_and(|it| it.enabled));
+        let own = Response { endpoint: "this node".to_owned(), status: Ok(status), diagnostics };
+        let mut report = Report::of(peers.iter().filter_map(parse).chain([own]).collect());
+        let problems = health::problems(&report);
+        report.endpoints.clear();
+        Self {
+            node,
+            summary: health::summary(&report, &problems),
+            spare: report.spare(),
+            bring_back: report.to_bring_back(),
+            problems,
+            notices: health::notices(&report),
+            auth_enabled,
+            report,
+        }
+    }
+}
+
+fn parse(peer: &PeerReport) -> Option<Response> {
+    let json = peer.body.as_ref()?;
+    Some(Response {
+        endpoint: "a peer".to_owned(),
+        status: Ok(serde_json::from_slice(json).ok()?),
+        diagnostics: serde_json::from_slice(json).ok()?,
+    })
+}

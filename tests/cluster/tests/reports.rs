@@ -1,0 +1,68 @@
+//! Tests the routes that describe the whole cluster, through the proxy and while nodes fail.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tests::deadline::until;
+use tests::proxy::Proxy;
+use tests::{Client, Cluster, Command, Options, Protocol};
+
+const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// Polls a route until its JSON passes `check`.
+async fn wait(client: &Client, path: &str, check: impl Fn(&Value) -> bool) -> Value {
+    until(path, WAIT_MAX, async || match client.request("GET", path, "").await {
+        Ok(response) if response.status == 200 && check(&response.json()) => Ok(response.json()),
+        other => Err(format!("{other:?}")),
+    })
+    .await
+}
+
+/// Returns the value at `pointer` for each node.
+fn of_nodes(body: &Value, pointer: &str) -> Value {
+    let nodes = body["nodes"].as_array().unwrap().iter();
+    nodes.map(|node| node.pointer(pointer).cloned().unwrap_or_default()).collect()
+}
+
+/// Checks that a node of this build reports on a cluster in which only `old` gives no reports.
+pub(crate) async fn work_beside(cluster: &Cluster, old: usize) {
+    let client = &cluster.beside(cluster.node(old)).client;
+    let ready = Value::from_iter((0..cluster.nodes.len()).map(|n| (n != old).then_some(true)));
+    let is_whole = |it: &Value| of_nodes(it, "/ready") == ready && it["spare"] == 2;
+    wait(client, "/v1/health", is_whole).await;
+    let stats = wait(client, "/v1/stats", |it| it["nodes"][0]["stats"].is_object()).await;
+    assert_eq!(stats["nodes"][old]["stats"], Value::Null);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn health_stats_and_the_console_are_served_through_the_proxy_without_a_quorum() {
+    let cluster = Cluster::start_with(Options::default().nodes(3)).await;
+    let console = format!("{}/console/", cluster.node(0).client.base());
+    assert!(cluster.dev_output().contains(&console), "{}", cluster.dev_output());
+    let proxy = Proxy::before(&cluster).await;
+    let client = &proxy.client(Protocol::Http2);
+    let all_report = |it: &Value| of_nodes(it, "/ready") == json!([true, true, true]);
+    wait(client, "/v1/health", |it| all_report(it) && it["spare"] == 1).await;
+    cluster.node(1).client.ok(&Command::put_key("c", "k", "v")).await;
+    let counted = |it: &Value| {
+        let requests = of_nodes(it, "/stats/requests");
+        requests[0] == 0 && requests[1].as_u64() >= Some(1) && requests[2] == 0
+    };
+    wait(client, "/v1/stats", counted).await;
+
+    cluster.node(0).kill();
+    cluster.node(1).pause();
+    let down = json!([cluster.node(0).name, cluster.node(1).name]);
+    let lost = |it: &Value| it["spare"].is_null() && it["bring_back"] == down;
+    wait(client, "/v1/health", lost).await;
+
+    // A node that starts without a quorum is never ready.
+    cluster.node(1).kill();
+    cluster.node(2).kill();
+    cluster.node(2).start();
+    wait(client, "/v1/health", |it| lost(it) && it["nodes"][2]["ready"] == false).await;
+    let requests = |it: &Value| of_nodes(it, "/stats/requests") == json!([null, null, 0]);
+    wait(client, "/v1/stats", requests).await;
+    let page = client.request("GET", "/console/", "").await.unwrap();
+    assert_eq!((page.status, page.header("content-type")), (200, "text/html; charset=utf-8"));
+}
