@@ -379,6 +379,10 @@ Try it:${pass:+$(token_line)}
 
   docker exec $pass${RDB_PREFIX:-}${members%%[[:space:]]*} rdbctl status     shows the cluster's status
   ./stopDev.sh                             stops it and keeps the data
+
+The web console is at $base/console/
+  Accept the browser's certificate warning, or import this CA in its settings:
+  $ca
 TEXT
 }
 

@@ -3,7 +3,7 @@
 # what has changed. Usage: sources.sh manifests|used|changed FROM TO
 #
 # manifests  the workspace without its code, which is enough to build the dependencies
-# used       the product's crates, and the scripts that the build runs
+# used       the product's crates, the console's files, and the scripts that the build runs
 # changed    only the files that changed since the last call, because cargo compares mtimes
 set -eu
 what=$1 from=$2 to=$3
@@ -26,6 +26,8 @@ manifests)
     ;;
 used)
     cp deploy/rootfs.sh deploy/sources.sh "$to"
+    mkdir -p "$to/console"
+    cp -R console/static "$to/console"
     find ./*/ -name Cargo.toml | sed -E '\,^\./(tests|bench|xtask)/,d; s,/Cargo\.toml$,,' |
         while read -r member; do
             mkdir -p "$to/$member"

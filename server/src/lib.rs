@@ -9,7 +9,7 @@
 //! 2. `http` finds the route, and has `auth` identify the principal. Requests from the gateway
 //!    arrive through [`relayed`], and take the same routes.
 //! 3. A front end validates the request: `command`, `rest`, `grpc`, `etcd`, `admin`, or one in
-//!    `compat`.
+//!    `compat`. `console` serves the files of the web console.
 //! 4. `call` runs it against the service, through the request's `auth::Guard`.
 //!
 //! Every error becomes an `HttpError`, which says whether the request took effect. [`options`] has
@@ -38,6 +38,7 @@ mod call;
 mod clock;
 mod command;
 mod compat;
+mod console;
 mod etcd;
 mod grpc;
 mod http;

@@ -102,7 +102,12 @@ pub struct Options {
     pub drain_time: Duration,
     /// The timeouts of a connection.
     pub timeouts: Timeouts,
+    /// The files of the web console.
+    pub console: ConsoleFiles,
 }
+
+/// The files to serve under `/console/`: each one's path below that, and its content.
+pub type ConsoleFiles = &'static [(&'static str, &'static str)];
 
 /// The timeouts for each phase of a connection.
 #[derive(Clone, Copy, Debug)]
@@ -166,6 +171,7 @@ impl Options {
             admin_code_file: None,
             drain_time: DRAIN_TIME_DEFAULT,
             timeouts: Timeouts::default(),
+            console: &[],
         }
     }
 
@@ -216,7 +222,7 @@ fn check(holds: bool, name: &'static str, problem: &str) -> Result<(), BadOption
     if holds { Ok(()) } else { Err(BadOption { name, problem: problem.to_owned() }) }
 }
 
-const fn body_bytes_max(value_bytes_max: usize) -> usize {
+pub(crate) const fn body_bytes_max(value_bytes_max: usize) -> usize {
     value_bytes_max * BODY_BYTES_PER_VALUE_BYTE + BODY_BYTES_FRAME
 }
 

@@ -33,6 +33,9 @@ use crate::signals::{self, StopSignals};
 /// the node does not verify client certificates.
 const ADMIN_CODE_FILE: &str = "admin-code";
 
+/// The files of the web console, which `build.rs` lists.
+const CONSOLE: server::options::ConsoleFiles = include!(concat!(env!("OUT_DIR"), "/console.rs"));
+
 /// Runs the node until SIGTERM or SIGINT, a fatal error, its removal, or the end of `restore`.
 #[must_use]
 pub(crate) fn run(config: Config, restore: Option<Restore>) -> Exit {
@@ -91,7 +94,7 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
     };
     let node = raft::Node::open(claim, world)?;
     let control = Control::new(Arc::clone(&node), SystemEntropy.number());
-    let mut options = config.server;
+    let mut options = server::Options { console: CONSOLE, ..config.server };
     options.connections_max = descriptors::connections(options.connections_max)?;
     // Behind a proxy, all clients come from one address.
     options.connections_per_peer_max = options.connections_max;

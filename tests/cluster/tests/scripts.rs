@@ -182,6 +182,7 @@ fn layers_of_the_image_follow_only_what_their_build_reads() {
         printed(Command::new("sh").current_dir(folder.path()).args(["-ec", line]).arg(root()))
     };
     shell(r#"mkdir all; cp -R "$0/api" "$0/deploy" "$0/xtask" "$0/Cargo.lock" all"#);
+    shell("mkdir -p all/console/static all/console/tests");
     let layers = || {
         ["manifests", "used"].map(|layer| {
             let lay_out = format!(r#"rm -rf to; all/deploy/sources.sh {layer} all "$PWD/to""#);
@@ -191,6 +192,8 @@ fn layers_of_the_image_follow_only_what_their_build_reads() {
     for (file, changes) in [
         ("README.md", [false, false]),
         ("xtask/src/main.rs", [false, false]),
+        ("console/tests/page.js", [false, false]),
+        ("console/static/main.js", [false, true]),
         ("api/src/lib.rs", [false, true]),
         ("api/Cargo.toml", [true, true]),
     ] {

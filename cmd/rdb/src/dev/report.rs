@@ -104,6 +104,17 @@ pub fn curl(report: &Report) -> String {
     format!("curl --cacert {ca} {url} -H 'Content-Type: application/json' -d '{body}'")
 }
 
+/// Returns the address of the web console, and how to make a browser trust its certificate.
+#[must_use]
+pub fn console(report: &Report) -> String {
+    let url = report.nodes.first().map(|node| node.https.as_str()).unwrap_or_default();
+    format!(
+        "The web console is at {url}/console/\n  Accept the browser's certificate warning, or \
+         import this CA in its settings:\n  {}",
+        report.ca
+    )
+}
+
 /// Returns an `rdbctl status` command, with flags for whatever `rdbctl` cannot discover itself.
 #[must_use]
 pub fn rdbctl(root: &Path, report: &Report) -> String {

@@ -220,6 +220,7 @@ impl Supervisor {
         output::data(report::table(&report));
         output::data(format_args!("\nTry it in another terminal:\n  {}", report::curl(&report)));
         output::data(format_args!("  {}", report::rdbctl(&self.plan.root, &report)));
+        output::data(format_args!("\n{}", report::console(&report)));
         etcd::announce(&self.plan, &report);
         output::data("\nPress Ctrl-C to stop the cluster. Its data is kept for the next run.");
         report::write(&self.plan.root, &report)

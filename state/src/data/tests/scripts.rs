@@ -150,6 +150,7 @@ fn scan(harness: &Harness, arguments: &Arguments) -> String {
     let request = ScanRequest {
         collection: arguments.collection(),
         range: &range,
+        projection: &Default::default(),
         after: after.as_ref(),
         limit,
         shards: shards.as_deref(),
