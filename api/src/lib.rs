@@ -4,10 +4,11 @@
 //! The source is grouped by subject, and every module is exported at the root:
 //!
 //! * The client contract: [`service`], [`auth`], [`limits`] and [`wire`].
-//! * The data model: [`collection`], [`row`], [`txn`], [`watch`] and [`query`].
+//! * The data model: [`collection`], [`row`], [`listing`], [`txn`], [`watch`] and [`query`].
 //! * `log/`, the formats of the Raft log: [`payload`] is one entry, which holds [`command`]s or
 //!   [`meta`] commands. Each of those has an [`outcome`].
-//! * `admin/`, the administrative APIs: [`cluster`], [`status`], [`snapshot`] and [`backup`].
+//! * `admin/`, the administrative APIs: [`cluster`], [`status`], [`health`], [`snapshot`] and
+//!   [`backup`].
 //! * `runtime/`, process utilities such as [`meter`], [`budget`] and [`exit`].
 //! * Basics: [`id`], [`shard`], [`majority`] and [`version`].
 
@@ -18,6 +19,7 @@ pub mod collection;
 mod fuzz;
 pub mod id;
 pub mod limits;
+pub mod listing;
 mod log;
 pub mod majority;
 pub mod query;
@@ -29,11 +31,11 @@ pub mod version;
 pub mod watch;
 pub mod wire;
 
-pub use admin::{backup, cluster, snapshot, status};
+pub use admin::{backup, cluster, health, snapshot, status};
 pub use log::{
     action, codec, command, encode, load, meta, moves, outcome, payload, reshard, topology, txn,
 };
-pub use runtime::{budget, exit, meter, metrics, terminal, throttle};
+pub use runtime::{budget, exit, meter, metrics, size, terminal, throttle};
 
 pub use command::{Command, Condition, Header, Operation, RequestClass};
 pub use id::{

@@ -236,6 +236,9 @@ pub const ETCD_REQUEST_BYTES_MAX: usize = 3 << 19;
 /// The maximum length of a lock's name. A contender's key adds a slash and a lease id.
 pub const LOCK_NAME_BYTES_MAX: usize = KEY_BYTES_MAX - 17;
 
+/// The most waiters that a list of locks shows for each lock, so that a page holds many locks.
+pub const LOCK_WAITERS_LISTED: usize = 100;
+
 /// The default limit on the size of a collection's history.
 pub const HISTORY_BYTES_DEFAULT: u64 = 1 << 30;
 

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 
+use crate::listing::Delimiter;
 use crate::row::{KeyRange, LeaseId, Row};
 use crate::txn::{RangeRead, Txn, TxnOutcome, TxnResults};
 use crate::watch::{Event, Positions};
@@ -23,7 +24,8 @@ pub struct Query {
 
 encode_struct!(Query { collection, shards, read });
 
-/// What a [`Query`] reads. Each variant has the [`Found`] variant of the same name as its result.
+/// What a [`Query`] reads. Its result is the [`Found`] variant of the same name, unless the variant
+/// says otherwise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Read {
     /// The size of the collection and of its history.
@@ -65,6 +67,15 @@ pub enum Read {
         /// Whether events include the previous row.
         previous: bool,
     },
+    /// A page of an ordered collection with one row for each common prefix, as [`Found::Rows`].
+    Delimited {
+        /// The page.
+        read: RangeRead,
+        /// What ends a common prefix.
+        delimiter: Delimiter,
+    },
+    /// A page of the locks that are held, in the order of their names.
+    Locks(LockFilter),
 }
 
 encode_enum!(Read {
@@ -75,7 +86,49 @@ encode_enum!(Read {
     5 => Leases { after },
     6 => Lease { id, keys },
     7 => Changes { range, after, previous },
+    8 => Delimited { read, delimiter },
+    9 => Locks(filter),
 });
+
+/// Selects a page of locks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LockFilter {
+    /// The names to list.
+    pub names: KeyRange,
+    /// A lock is listed only if all keys of its queue start with one of these prefixes.
+    pub readable: Vec<Bytes>,
+    /// The most locks. A page also ends at [`RANGE_BYTES_MAX`](crate::limits::RANGE_BYTES_MAX).
+    pub limit: u32,
+}
+
+encode_struct!(LockFilter { names, readable, limit });
+
+/// A page of locks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LockPage {
+    /// The locks, in the order of their names.
+    pub locks: Vec<Lock>,
+    /// Whether there are locks after these.
+    pub more: bool,
+}
+
+encode_struct!(LockPage { locks, more });
+
+/// A lock that is held.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lock {
+    /// Its name.
+    pub name: Bytes,
+    /// The holder's row, without its value.
+    pub holder: Row,
+    /// The rows of the first [`LOCK_WAITERS_LISTED`](crate::limits::LOCK_WAITERS_LISTED) waiters in
+    /// the order of the queue, without their values.
+    pub queue: Vec<Row>,
+    /// The number of all waiters.
+    pub waiting: u64,
+}
+
+encode_struct!(Lock { name, holder, queue, waiting });
 
 /// A replica's response to a [`Query`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,6 +181,8 @@ pub enum Found {
         /// Whether the replica has changes after the position.
         more: bool,
     },
+    /// A page of locks.
+    Locks(LockPage),
 }
 
 encode_enum!(Found {
@@ -138,6 +193,7 @@ encode_enum!(Found {
     5 => Leases { leases, more },
     6 => Lease(lease),
     7 => Changes { events, position, more },
+    8 => Locks(page),
 });
 
 /// The size of a collection.

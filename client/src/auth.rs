@@ -112,7 +112,7 @@ impl Client {
     /// Lists the tokens that have not been revoked, without their secrets. The list may include
     /// expired tokens.
     pub async fn tokens(&self) -> Result<Vec<Listed>, Error> {
-        self.list("tokens").await
+        self.list_auth("tokens").await
     }
 
     /// Revokes a token, so that requests which present it are rejected.
@@ -153,7 +153,7 @@ impl Client {
 
     /// Lists all roles with their rules and limits.
     pub async fn roles(&self) -> Result<Vec<Named<Role>>, Error> {
-        self.list("roles").await
+        self.list_auth("roles").await
     }
 
     /// Deletes a role.
@@ -179,7 +179,7 @@ impl Client {
 
     /// Lists the common names that have been assigned a role.
     pub async fn certificates(&self) -> Result<Vec<Named<Binding>>, Error> {
-        self.list("certs").await
+        self.list_auth("certs").await
     }
 
     /// Removes the role of the client certificates whose common name is `name`. Their requests then
@@ -216,7 +216,7 @@ impl Client {
         Ok(NewToken { id: hash.id(), token, changed: self.manage(request).await? })
     }
 
-    async fn list<T: DeserializeOwned>(&self, kind: &str) -> Result<Vec<T>, Error> {
+    async fn list_auth<T: DeserializeOwned>(&self, kind: &str) -> Result<Vec<T>, Error> {
         let lists: Value = self.manage(Request::new(kind, Method::GET, &["auth", kind])).await?;
         json(lists.get(kind).unwrap_or(&lists).to_string().as_bytes())
     }

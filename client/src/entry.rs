@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use reqwest::Method;
 use reqwest::header::HeaderMap;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 use crate::calls::{Client, Range, STALE};
 use crate::error::{Error, absent};
@@ -49,6 +49,33 @@ pub struct Entries {
     pub revision: Option<u64>,
 }
 
+/// One page of [`Client::list`].
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Listing {
+    /// The rows whose keys have no delimiter after the prefix, in key order.
+    pub rows: Vec<Entry>,
+    /// The common prefixes of all other keys, in order. Each ends with the delimiter.
+    #[serde(default, deserialize_with = "prefixes")]
+    pub prefixes: Vec<Bytes>,
+    /// The position at which the next page starts, or `None` if this is the last page.
+    pub cursor: Option<String>,
+    /// The revision at which the rows were read, if the collection is ordered.
+    pub revision: Option<u64>,
+}
+
+/// The options of [`Client::list`]. The default lists every row with its value.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ListOptions<'o> {
+    /// Reports the keys that contain this after the range's prefix once, as a common prefix.
+    pub delimiter: Option<&'o str>,
+    /// Leaves the values empty.
+    pub keys_only: bool,
+    /// Reads this past revision of an ordered collection.
+    pub revision: Option<u64>,
+}
+
 /// The result of [`Client::count`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]
@@ -81,6 +108,17 @@ struct WireRow {
     lease: Option<LeaseId>,
     created: Option<u64>,
     writes: Option<u64>,
+}
+
+#[derive(Deserialize)]
+struct WirePrefix {
+    prefix: String,
+    encoding: Encoding,
+}
+
+fn prefixes<'de, D: Deserializer<'de>>(json: D) -> Result<Vec<Bytes>, D::Error> {
+    let all = Vec::<WirePrefix>::deserialize(json)?.into_iter();
+    all.map(|it| it.encoding.decode(it.prefix).map_err(serde::de::Error::custom)).collect()
 }
 
 impl Encoding {
@@ -205,6 +243,40 @@ impl Client {
             return Ok(Entries { rows: rows.collect(), cursor: body.cursor, revision: None });
         }
         let query = self.read_query(range, revision);
+        let (path, query) = (["kv", collection], borrowed(&query));
+        self.manage(Request { query: &query, ..Request::new("range", Method::GET, &path) }).await
+    }
+
+    /// Returns one page like [`Self::entries`], with keys grouped by a delimiter or without values.
+    ///
+    /// The limit of `range` counts rows and common prefixes together. Pass the same options for
+    /// every page.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Self::entry_at`], and for the collections `.` and `..`.
+    ///
+    /// # Example
+    ///
+    /// ```no_run
+    /// # async fn example(client: client::Client) -> Result<(), client::Error> {
+    /// let mut options = client::ListOptions::default();
+    /// options.delimiter = Some("/");
+    /// let range = client::Range { prefix: Some("photos/"), ..client::Range::default() };
+    /// let page = client.list("files", range, options).await?;
+    /// println!("{} files and {} folders", page.rows.len(), page.prefixes.len());
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn list(
+        &self,
+        collection: &str,
+        range: Range<'_>,
+        options: ListOptions<'_>,
+    ) -> Result<Listing, Error> {
+        let mut query = self.read_query(range, options.revision);
+        query.extend(options.delimiter.map(|delimiter| ("delimiter", delimiter.to_owned())));
+        query.extend(options.keys_only.then(|| ("keys_only", "true".to_owned())));
         let (path, query) = (["kv", collection], borrowed(&query));
         self.manage(Request { query: &query, ..Request::new("range", Method::GET, &path) }).await
     }

@@ -108,7 +108,7 @@ pub mod watch;
 pub use api::row::LeaseId;
 pub use builder::{BuildError, Builder};
 pub use calls::{Client, Expected, Range};
-pub use entry::{Count, Entries, Entry};
+pub use entry::{Count, Entries, Entry, ListOptions, Listing};
 pub use error::Error;
 pub use keys::Keys;
 pub use limits::Limits;

@@ -291,8 +291,12 @@ fn fuzz_reads_of_other_nodes() {
         after,
         limit: 10,
         shards: Some("3,7-9".into()),
+        ..Scan::default()
     };
-    let seeds = [Rows::One(Get { shard: 7, key: "k".into() }), Rows::Page(page)].map(|rows| {
+    let range = Some(scan::Range::Keys(peer::Bounds::default()));
+    let tree = Scan { range, delimiter: "/".into(), delimiter_offset: 2, ..page.clone() };
+    let one = Rows::One(Get { shard: 7, key: "k".into() });
+    let seeds = [one, Rows::Page(page), Rows::Page(tree)].map(|rows| {
         peer::ReadRequest { rows: Some(rows), collection: 3, ..Default::default() }.encode_to_vec()
     });
     Target::new("reads", seeds).memory(MESSAGE_MEMORY).run(|input| {

@@ -6,11 +6,13 @@ use api::limits::{
     COLLECTION_NAME_BYTES_MAX, KEY_BYTES_MAX, LEASE_TTL_MS, LOCK_NAME_BYTES_MAX,
     RANGE_ROWS_DEFAULT, RANGE_ROWS_MAX, TTL_MS_MAX,
 };
+use api::listing::{Delimiter, Projection};
 use api::row::{LeaseId, Lifetime};
 use api::service::{Consistency, InvalidWrite, Transaction, Write};
 use api::txn::{InvalidTxn, Txn};
 use api::{Condition, Operation};
 use axum::http::StatusCode;
+use bytes::Bytes;
 
 use crate::http::error::{HttpError, Limit};
 
@@ -130,6 +132,16 @@ pub(crate) fn row_key(key: &[u8], field: &str) -> Result<(), HttpError> {
 /// Checks the length of a key, or of a bound of a range of keys.
 pub(crate) fn key(length: usize, field: &str) -> Result<(), HttpError> {
     at_most(length, KEY_BYTES_MAX, field)
+}
+
+/// Builds the projection of a list of the keys with `prefix`. An empty delimiter counts as absent.
+pub(crate) fn projection(
+    prefix: &[u8],
+    delimiter: Bytes,
+    keys_only: bool,
+) -> Result<Projection, HttpError> {
+    key(delimiter.len(), "delimiter")?;
+    Ok(Projection { keys_only, delimiter: Delimiter::below(prefix, delimiter) })
 }
 
 /// Checks the length of a value that is searched for.

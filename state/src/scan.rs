@@ -16,28 +16,39 @@
 //!
 //! # Limits
 //!
-//! A page ends at its row limit or at [`RANGE_BYTES_MAX`] of keys and values, but has at least one
+//! A page ends at its row limit or at `RANGE_BYTES_MAX` of keys and values, but has at least one
 //! row. The rows of a class are sorted as references into the transaction's pages, and only as many
 //! are held as fit the page.
+//!
+//! With a delimiter, every shard seeks past a common prefix after its first row. Seeks and omitted
+//! values do not fill a page, so a page also ends after `WORK_BYTES_MAX` of them.
+
+mod page;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
 use std::ops::Bound;
 
-use api::limits::RANGE_BYTES_MAX;
-use api::row::Attributes;
+use api::listing::Projection;
 use api::service::{self, Range};
 use api::{CollectionId, Epoch, ShardId};
 use bytes::Bytes;
 use disk::Fault;
 use disk::fault::OrFault;
 
+use self::page::{Candidate, Page, Sorting};
 use crate::data::counts::Counts;
 use crate::data::index;
 use crate::key::{self, PREFIX_BYTES};
 use crate::read::ReadError;
 use crate::row::{self, Row};
 use crate::view::View;
+
+/// The most work for one page, in bytes read.
+const WORK_BYTES_MAX: usize = 64 << 20;
+
+/// What a seek counts towards [`WORK_BYTES_MAX`].
+const SEEK_BYTES: usize = 1 << 10;
 
 /// The parameters of a scan.
 #[derive(Clone, Debug)]
@@ -46,6 +57,8 @@ pub struct ScanRequest<'r> {
     pub collection: CollectionId,
     /// The range of keys or values to scan, which also determines the order.
     pub range: &'r Range,
+    /// What to return of the rows. It must be the default unless the range is by key.
+    pub projection: &'r Projection,
     /// The last row of the previous page. The scan resumes after it.
     pub after: Option<&'r Position>,
     /// The most rows to return. A limit of 0 is treated as 1.
@@ -104,38 +117,27 @@ impl View {
             return Ok(Err(ReadError::Unindexed));
         }
         let mut merge = Merge::open(self, request, &span, &served)?;
-        let mut page = Page::new(request.limit);
+        let (mut page, mut work) = (Page::new(request.limit), 0);
         while let Some(class) = merge.next_class() {
-            if page.is_full() {
+            if page.is_full() || (work >= WORK_BYTES_MAX && !page.rows.is_empty()) {
                 page.more = true;
                 break;
             }
-            let mut sorting = Sorting::new(&page);
-            merge.read_class(class, |candidate| {
-                if span.holds(&candidate) {
-                    sorting.add(candidate);
+            let (mut sorting, mut common_prefix) = (Sorting::new(&page), None);
+            merge.read_class(class, |row| {
+                if span.holds(&row) {
+                    work += row.bytes();
+                    common_prefix = request.projection.common_prefix(row.key);
+                    let has_value = request.projection.has_value(row.key);
+                    sorting.add(if has_value { row } else { Candidate { value: &[], ..row } });
                 }
             })?;
             page.append(sorting, &|| self.now_ms());
+            if let Some(prefix) = common_prefix {
+                work += SEEK_BYTES * merge.skip(prefix)?;
+            }
         }
         Ok(Ok(ScanPart { rows: page.rows, served, more: page.more }))
-    }
-}
-
-/// A row that may be included in the page. Candidates sort in scan order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Candidate<'t> {
-    /// Empty if the scan is not by value.
-    order: &'t [u8],
-    key: &'t [u8],
-    value: &'t [u8],
-    version: u64,
-    attributes: Attributes,
-}
-
-impl Candidate<'_> {
-    fn bytes(&self) -> usize {
-        self.key.len() + self.value.len()
     }
 }
 
@@ -276,23 +278,51 @@ impl<'v, 's> Merge<'v, 's> {
     }
 
     fn add(&mut self, shard: ShardId) -> Result<(), Fault> {
+        let entries = self.entries(shard, &self.span.classes.0)?;
+        self.cursors.push(Cursor { shard, entries, next: None });
+        self.advance(self.cursors.len() - 1)
+    }
+
+    /// Moves all cursors past the keys with `prefix`, which none of them may be before. Returns how
+    /// many had to seek.
+    fn skip(&mut self, prefix: &[u8]) -> Result<usize, Fault> {
+        let end = self.span.classes.1.as_ref();
+        let first = key::past_prefix(prefix).filter(|first| end.is_none_or(|end| first < end));
+        let Some(first) = first else {
+            self.heap.clear();
+            return Ok(0);
+        };
+        let mut seeks = 0;
+        while self.next_class().is_some_and(|class| class.starts_with(prefix)) {
+            let Some(Reverse((_, number))) = self.heap.pop() else { break };
+            let shard = self.cursor(number).shard;
+            self.cursor(number).entries = self.entries(shard, &first)?;
+            self.advance(number)?;
+            seeks += 1;
+        }
+        Ok(seeks)
+    }
+
+    fn cursor(&mut self, number: usize) -> &mut Cursor<'v> {
+        self.cursors.get_mut(number).expect("the heap holds valid cursor indexes")
+    }
+
+    /// Opens a shard's range, from the class `first` to the end of the span.
+    fn entries(&self, shard: ShardId, first: &[u8]) -> Result<Entries<'v>, Fault> {
         let prefix = key::prefix(shard, self.collection);
-        let (first, past) = &self.span.classes;
-        let first = [&prefix, &first[..]].concat();
-        let past = match past {
+        let first = [&prefix, first].concat();
+        let past = match &self.span.classes.1 {
             Some(past) => Some([&prefix, &past[..]].concat()),
             None => key::past_prefix(&prefix),
         };
         let past = past.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let bounds = (Bound::Included(&first[..]), past);
         let View { txn, tables, .. } = self.view;
-        let entries: Entries<'v> = if self.span.by_value {
+        Ok(if self.span.by_value {
             Box::new(tables.values.range(txn, &bounds).or_fault("open scan", tables.path())?)
         } else {
             Box::new(self.view.range(&bounds)?)
-        };
-        self.cursors.push(Cursor { shard, entries, next: None });
-        self.advance(self.cursors.len() - 1)
+        })
     }
 
     /// Returns the smallest remaining class, if any.
@@ -366,89 +396,5 @@ impl<'v, 's> Merge<'v, 's> {
             version: row.version,
             attributes: row.attributes,
         })
-    }
-}
-
-/// Collects the smallest rows of one class, as many as fit the page.
-struct Sorting<'t> {
-    /// A max-heap, so that the largest row is evicted first.
-    heap: BinaryHeap<Candidate<'t>>,
-    bytes: usize,
-    rows_left: usize,
-    bytes_left: usize,
-    /// Whether any row was dropped because it does not fit the page.
-    dropped: bool,
-}
-
-impl<'t> Sorting<'t> {
-    fn new(page: &Page<'_>) -> Self {
-        Self {
-            heap: BinaryHeap::new(),
-            bytes: 0,
-            rows_left: page.limit - page.rows.len(),
-            bytes_left: RANGE_BYTES_MAX.saturating_sub(page.bytes),
-            dropped: false,
-        }
-    }
-
-    fn add(&mut self, candidate: Candidate<'t>) {
-        self.bytes += candidate.bytes();
-        self.heap.push(candidate);
-        // Drop the largest row if the smaller ones already fill the page.
-        while let Some(largest) = self.heap.peek() {
-            let before = self.bytes - largest.bytes();
-            let fits = self.heap.len() <= self.rows_left && before < self.bytes_left.max(1);
-            if fits || self.heap.len() == 1 {
-                break;
-            }
-            self.bytes = before;
-            self.heap.pop();
-            self.dropped = true;
-        }
-    }
-}
-
-/// The page being built.
-struct Page<'t> {
-    rows: Vec<service::Row>,
-    last: Option<Candidate<'t>>,
-    bytes: usize,
-    limit: usize,
-    /// Whether a row did not fit. No later row may then be added.
-    more: bool,
-}
-
-impl<'t> Page<'t> {
-    fn new(limit: usize) -> Self {
-        let limit = limit.max(1);
-        Self { rows: Vec::new(), last: None, bytes: 0, limit, more: false }
-    }
-
-    fn is_full(&self) -> bool {
-        self.more || self.rows.len() >= self.limit
-    }
-
-    /// Appends the rows of the next class, until one does not fit.
-    fn append(&mut self, sorting: Sorting<'t>, now_ms: &dyn Fn() -> u64) {
-        let dropped = sorting.dropped;
-        for row in sorting.heap.into_sorted_vec() {
-            let bytes = self.bytes + row.bytes();
-            let fits = self.rows.len() < self.limit && bytes <= RANGE_BYTES_MAX;
-            if self.more || !(fits || self.rows.is_empty()) {
-                self.more = true;
-                return;
-            }
-            // This is only a debug assertion. A key that a router sent to two shards would appear
-            // twice, which is wrong, but no reason to fail a read.
-            let ascends = |last: Candidate<'_>| (last.order, last.key) < (row.order, row.key);
-            debug_assert!(self.last.is_none_or(ascends), "K5: rows out of order");
-            self.last = Some(row);
-            self.bytes = bytes;
-            let Candidate { key, value, version, attributes, .. } = row;
-            self.rows.push(Row { version, check: 0, attributes, value }.to_api(key, now_ms));
-        }
-        if dropped {
-            self.more = true;
-        }
     }
 }

@@ -9,9 +9,12 @@ use crate::action::{Action, LeaseOp, Maintenance};
 use crate::codec::Reader;
 use crate::encode::Encode;
 use crate::limits::TXN_DEPTH_MAX;
+use crate::listing::Delimiter;
 use crate::load::Load;
 use crate::moves::{self, Part};
-use crate::query::{Found, Lease, Query, QueryError, Read, Reply, Stats};
+use crate::query::{
+    Found, Lease, Lock, LockFilter, LockPage, Query, QueryError, Read, Reply, Stats,
+};
 use crate::row::{Attributes, KeyRange, LeaseId, Lifetime, Lineage, Row};
 use crate::topology::{self, Change};
 use crate::txn::{Compare, Keep, OpResult, Operand, RangeRead, Relation, Txn, TxnOp};
@@ -263,6 +266,12 @@ fn fuzz_queries() {
         Read::Leases { after: Some(lease()) },
         Read::Lease { id: lease(), keys: true },
         Read::Changes { range: KeyRange::default(), after: Some(positions()), previous: true },
+        Read::Delimited { read: read(), delimiter: Delimiter { text: "/".into(), offset: 1 } },
+        Read::Locks(LockFilter {
+            names: KeyRange::default(),
+            readable: vec!["a".into()],
+            limit: 3,
+        }),
     ];
     let query = |read| Query { collection: CollectionId(8), shards: ShardSet::ALL, read };
     fuzz_encoding("queries", &reads.map(query));
@@ -284,7 +293,9 @@ fn fuzz_replies() {
         OpResult::Txn(TxnResults::default()),
     ];
     let events = [EventKind::Put, EventKind::Delete(Cause::Ttl)].map(event).into();
+    let lock = Lock { name: "l".into(), holder: row(), queue: vec![row()], waiting: 2 };
     let found = [
+        Found::Locks(LockPage { locks: vec![lock], more: true }),
         Found::Stats(Stats::default()),
         Found::Count(2),
         Found::Rows { rows: vec![row()], more: false },

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::{Call, Response, Transacted, Transaction, Write, Written};
 use crate::id::{GroupId, ShardId};
+use crate::listing::Projection;
 use crate::row::{KeyRange, Row};
 
 /// Reads and writes rows.
@@ -60,6 +61,8 @@ pub struct Scan {
     pub collection: String,
     /// The rows to read, and their order.
     pub range: Range,
+    /// What to return of the rows. It must be the default unless the range is by key.
+    pub projection: Projection,
     /// The maximum number of rows, in `1..=RANGE_ROWS_MAX`.
     pub limit: usize,
     /// The [`Page::cursor`] of the previous page, or `None` for the first page.
@@ -128,6 +131,19 @@ pub struct Page {
     pub cursor: Option<String>,
     /// The revision that all pages are read at, for a scan by key of an ordered collection.
     pub revision: Option<u64>,
+}
+
+impl Page {
+    /// Removes the rows that stand for common prefixes, and returns those prefixes in order.
+    pub fn take_prefixes(&mut self, projection: &Projection) -> Vec<Bytes> {
+        let mut prefixes = Vec::new();
+        self.rows.retain(|Row { key, .. }| {
+            let prefix = projection.common_prefix(key);
+            prefixes.extend(prefix.map(|prefix| key.slice(..prefix.len())));
+            prefix.is_none()
+        });
+        prefixes
+    }
 }
 
 /// A count of rows.

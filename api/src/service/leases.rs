@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 
 use super::{Ack, Call, RequestError, Response, Revised};
-use crate::query::Lease;
+use crate::query::{Lease, LockFilter, LockPage};
 use crate::row::LeaseId;
 
 /// Grants leases. Rows that are bound to a lease are deleted together when it ends.
@@ -70,6 +70,15 @@ pub trait Locks {
 
     /// Returns the lock's holder.
     fn lock_holder(&self, call: Call, lock: LockName) -> impl Response<Option<Holder>>;
+
+    /// Lists a page of the locks that are held under a lease. A collection that does not exist
+    /// counts as empty.
+    fn list_locks(
+        &self,
+        call: Call,
+        collection: String,
+        filter: LockFilter,
+    ) -> impl Response<LockPage>;
 
     /// Streams the lock's holder: the current one first, and then each change. `None` means that
     /// the lock is free. The last item repeats every few seconds while nothing changes.

@@ -10,6 +10,7 @@ use disk::Fault;
 use tokio::time::{Instant, timeout_at};
 
 use api::limits::{RANGE_ROWS_MAX, SHARDS};
+use api::listing::{Delimiter, Projection};
 use api::row::{LeaseId, Lineage};
 use api::service::{Bounds, Range, Row};
 use api::wire::peer;
@@ -34,8 +35,17 @@ pub(crate) struct Query {
 /// The rows that a query reads.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Rows {
-    One { shard: ShardId, key: Bytes },
-    Page { range: Range, after: Option<Position>, limit: usize, shards: Vec<ShardId> },
+    One {
+        shard: ShardId,
+        key: Bytes,
+    },
+    Page {
+        range: Range,
+        projection: Box<Projection>,
+        after: Option<Position>,
+        limit: usize,
+        shards: Vec<ShardId>,
+    },
 }
 
 /// The rows that a replica returned, or the reason why it does not serve them.
@@ -51,11 +61,12 @@ impl Query {
             Rows::One { shard, key } => state
                 .get(*shard, collection, key)?
                 .map(|row| ScanPart { rows: Vec::from_iter(row), ..ScanPart::default() }),
-            Rows::Page { range, after, limit, shards } => {
+            Rows::Page { range, projection, after, limit, shards } => {
                 let (after, limit) = (after.as_ref(), *limit);
                 state.scan(&ScanRequest {
                     collection,
                     range,
+                    projection,
                     after,
                     limit,
                     shards: Some(shards),
@@ -94,7 +105,9 @@ impl Query {
             Rows::One { shard, key } => {
                 read_request::Rows::One(read_request::Get { shard: shard.0.into(), key })
             }
-            Rows::Page { range, after, limit, shards } => {
+            Rows::Page { range, projection, after, limit, shards } => {
+                let (delimiter, delimiter_offset) =
+                    projection.delimiter.map(|it| (it.text, it.offset)).unwrap_or_default();
                 read_request::Rows::Page(read_request::Scan {
                     range: Some(match range {
                         Range::Values(values) => scan::Range::Values(bounds(values)),
@@ -108,6 +121,9 @@ impl Query {
                     }),
                     limit: limit as u64,
                     shards: Some(ShardSet::from_iter(shards).to_string()),
+                    keys_only: projection.keys_only,
+                    delimiter,
+                    delimiter_offset,
                 })
             }
         };
@@ -121,6 +137,7 @@ impl Query {
         let rows = match message.rows? {
             read_request::Rows::One(get) => Rows::One { shard: shard(get.shard)?, key: get.key },
             read_request::Rows::Page(page) => Rows::Page {
+                projection: Box::new(projection(&page)?),
                 range: match page.range? {
                     scan::Range::Values(values) => Range::Values(bounds(values)),
                     scan::Range::Keys(keys) => Range::Keys(bounds(keys)),
@@ -138,6 +155,15 @@ impl Query {
         };
         Some(Self { collection: CollectionId(message.collection), stale: message.stale, rows })
     }
+}
+
+/// Returns `None` if a scan by value has a projection.
+fn projection(page: &read_request::Scan) -> Option<Projection> {
+    let delimiter = Delimiter { text: page.delimiter.clone(), offset: page.delimiter_offset };
+    let delimiter = Some(delimiter).filter(|it| !it.text.is_empty());
+    let projection = Projection { keys_only: page.keys_only, delimiter };
+    let is_by_key = matches!(page.range, Some(scan::Range::Keys(_)));
+    (is_by_key || projection == Projection::default()).then_some(projection)
 }
 
 fn shard(number: u32) -> Option<ShardId> {

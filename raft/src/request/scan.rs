@@ -10,11 +10,15 @@
 //! A page begins after the position that the previous page's last row had, even if that row has
 //! since changed. If it is no longer possible to tell which rows follow that position, the cursor
 //! is rejected.
+//!
+//! The merge applies the scan's projection again: several groups may return a row for the same
+//! common prefix, and a node of an older release ignores the projection.
 
 use std::sync::Arc;
 
 use api::limits::{KEY_BYTES_MAX, RANGE_BYTES_MAX};
-use api::service::{Consistency, Get, Page, Range, RequestError, Row, Scan};
+use api::row::KeyRange;
+use api::service::{Bounds, Consistency, Get, Page, Range, RequestError, Row, Scan};
 use api::{CollectionId, GroupId, ShardSet, Unavailable};
 use bytes::Bytes;
 use disk::Fault;
@@ -41,10 +45,15 @@ impl Router {
     ) -> Result<Option<Page>, RequestError> {
         let begin = self.begin(cluster, collection, scan, attempts).await?;
         let stale = scan.consistency == Consistency::Stale;
+        let (range, after) = remaining(scan, begin.after.clone());
         let query = |shards: ShardSet| {
-            let (range, after) = (scan.range.clone(), begin.after.clone());
-            let rows =
-                Rows::Page { range, after, limit: scan.limit, shards: shards.iter().collect() };
+            let rows = Rows::Page {
+                range: range.clone(),
+                projection: Box::new(scan.projection.clone()),
+                after: after.clone(),
+                limit: scan.limit,
+                shards: shards.iter().collect(),
+            };
             Query { collection, stale, rows }
         };
         let (mut parts, mut missing) = (Vec::new(), ShardSet::ALL);
@@ -230,6 +239,18 @@ impl Begin {
     }
 }
 
+/// Returns the range and the position for a page that follows `after`. If that row stands for a
+/// common prefix, the range starts past the prefix.
+fn remaining(scan: &Scan, after: Option<Position>) -> (Range, Option<Position>) {
+    match (&scan.range, after) {
+        (Range::Keys(bounds), Some(last)) if scan.projection.common_prefix(&last.key).is_some() => {
+            let KeyRange { start, end } = scan.projection.after(bounds.into(), &last.key);
+            (Range::Keys(Bounds { start, end, prefix: Bytes::new() }), None)
+        }
+        (range, after) => (range.clone(), after),
+    }
+}
+
 /// Merges sorted parts into one page. The page ends as soon as a part that has more rows is
 /// exhausted, because its next row might sort first.
 fn merge(parts: Vec<ScanPart>, collection: CollectionId, scan: &Scan) -> Page {
@@ -249,12 +270,19 @@ fn merge(parts: Vec<ScanPart>, collection: CollectionId, scan: &Scan) -> Page {
             })
             .min_by(|(one, _), (other, _)| one.cmp(other));
         let Some((_, rows)) = next else { return page };
+        let listed = page.rows.last().and_then(|last| scan.projection.common_prefix(&last.key));
+        if rows.next_if(|row| listed.is_some_and(|prefix| row.key.starts_with(prefix))).is_some() {
+            continue;
+        }
         let full =
             page.rows.len() >= scan.limit || (!page.rows.is_empty() && bytes >= RANGE_BYTES_MAX);
         if full {
             break;
         }
-        if let Some(row) = rows.next() {
+        if let Some(mut row) = rows.next() {
+            if !scan.projection.has_value(&row.key) {
+                row.value.clear();
+            }
             bytes += row.key.len() + row.value.len();
             page.rows.push(row);
         }
@@ -271,7 +299,7 @@ fn order(range: &Range, row: &Row) -> (Bytes, Bytes) {
 #[cfg(test)]
 mod tests {
     use api::limits::RANGE_ROWS_DEFAULT;
-    use api::service::{Bounds, Consistency};
+    use api::listing::{Delimiter, Projection};
 
     use super::*;
 
@@ -280,6 +308,7 @@ mod tests {
             revision: None,
             collection: "c".into(),
             range: Range::Keys(Bounds::default()),
+            projection: Projection::default(),
             limit,
             cursor: None,
             consistency: Consistency::Linearizable,
@@ -322,6 +351,24 @@ mod tests {
         let page = merge(parts, CollectionId(1), &scan(10));
         assert_eq!(keys(&page), ["a"]);
         assert!(page.cursor.is_some());
+    }
+
+    #[test]
+    fn a_common_prefix_is_listed_once_even_if_a_node_ignores_the_delimiter() {
+        let projection =
+            Projection { delimiter: Delimiter::below(b"", "/".into()), keys_only: false };
+        let scan = Scan { projection, ..scan(2) };
+        let parts = vec![part(&["a", "b/2"], false), part(&["b/1", "b/3"], false)];
+        let page = merge(parts, CollectionId(1), &scan);
+        assert_eq!((keys(&page), &page.cursor), (vec!["a", "b/1"], &None));
+        assert_eq!(Vec::from_iter(page.rows.iter().map(|row| &row.value)), ["v", ""]);
+
+        let parts = vec![part(&["b/1", "b/3"], true), part(&["c"], false)];
+        let page = merge(parts, CollectionId(1), &scan);
+        assert_eq!(keys(&page), ["b/1"]);
+        let last = cursor::read(&page.cursor.unwrap(), CollectionId(1), &scan.range).unwrap();
+        let rest = Range::Keys(Bounds { start: "b0".into(), ..Bounds::default() });
+        assert_eq!(remaining(&scan, Some(last.position)), (rest, None));
     }
 
     #[test]

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use api::auth::Permission::{Read, Write};
-use api::query::Lease;
+use api::query::{Lease, LockFilter, LockPage};
 use api::row::{KeyRange, LeaseId};
 use api::service::{
     Ack, Call, Consistency, Grant, Granted, Holder, LockLease, LockName, LockRequest, LockState,
@@ -15,9 +15,9 @@ use api::service::{
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::Guard;
 use super::kv::{of_read, of_write};
 use super::principal::Principal;
+use super::{Guard, range};
 use crate::bounds;
 use crate::http::error::HttpError;
 
@@ -141,6 +141,30 @@ impl<S: Service> Guard<S> {
         Ok(holder)
     }
 
+    /// Lists the locks with these names whose holder the principal may read (Z3).
+    pub(crate) async fn list_locks(
+        &self,
+        call: Call,
+        collection: String,
+        names: KeyRange,
+        limit: usize,
+    ) -> Result<LockPage, HttpError> {
+        let mut readable = vec![Bytes::new()];
+        if let Some(principal) = self.principal(Consistency::Linearizable)? {
+            readable = range::cut(principal.role.prefixes(Read, &collection), b"");
+            if readable.is_empty() {
+                return Err(principal.lacks(Read, &format!("collection {collection:?}")));
+            }
+        }
+        let _permit = self.allowance.take(|quota| &quota.scans, 1)?;
+        let filter = LockFilter { names, readable, limit: limit.try_into().unwrap_or(u32::MAX) };
+        let page =
+            self.state.service.list_locks(call, collection, filter).await.map_err(of_read)?;
+        let keys = page.locks.iter().map(|it| it.holder.key.len() + range::bytes(&it.queue));
+        self.spend_on_response(keys.sum());
+        Ok(page)
+    }
+
     /// Like [`Self::checked`], for a call that also uses these leases.
     ///
     /// A lease that does not exist passes. The service then reports that, replays an earlier
@@ -160,8 +184,9 @@ impl<S: Service> Guard<S> {
         let (deadline, mut found) = (Instant::now() + call.timeout, Vec::new());
         let left = || deadline.saturating_duration_since(Instant::now());
         for id in leases {
-            match self.state.service.lease(Call::within(left()), collection.into(), id, false).await
-            {
+            let lease =
+                self.state.service.lease(Call::within(left()), collection.into(), id, false);
+            match Box::pin(lease).await {
                 Ok(lease) => found.push(lease),
                 Err(RequestError::NoSuchLease { .. } | RequestError::NoSuchCollection { .. }) => {}
                 Err(failure) => return Err(of_read(failure)),

@@ -3,6 +3,9 @@
 //! Each prefix is scanned separately, so no other row is read even with a forged cursor. A cursor
 //! consists of the prefix in hex, a dot, and the cursor of that prefix's scan. In an ordered
 //! collection all prefixes are read at one revision, which follows the hex digits after a dash.
+//!
+//! With a delimiter, several of the prefixes may lie within one common prefix. The first that has a
+//! row stands for it, and the others are skipped.
 
 use api::limits::RANGE_BYTES_MAX;
 use api::row::KeyRange;
@@ -55,6 +58,10 @@ pub(super) async fn page(
     let mut revision = pinned.or(scan.revision);
     let (mut rows, deadline) = (Vec::new(), Instant::now() + call.timeout);
     for prefix in prefixes.iter().skip(first) {
+        let listed = rows.last().and_then(|row: &Row| scan.projection.common_prefix(&row.key));
+        if listed.is_some_and(|listed| prefix.starts_with(listed)) {
+            continue;
+        }
         let paused = |rows, revision: Option<u64>, inner: &str| {
             let at = revision.map(|revision| format!("-{revision}")).unwrap_or_default();
             Page { rows, cursor: Some(format!("{}{at}.{inner}", hex::encode(prefix))), revision }
@@ -71,8 +78,9 @@ pub(super) async fn page(
         if !rows.is_empty() && bytes(&rows) + bytes(&part.rows) > RANGE_BYTES_MAX {
             return Ok(paused(rows, revision, ""));
         }
+        let is_done = !part.rows.is_empty() && scan.projection.common_prefix(prefix).is_some();
         rows.extend(part.rows);
-        if let Some(inner) = part.cursor {
+        if let Some(inner) = part.cursor.filter(|_| !is_done) {
             return Ok(paused(rows, revision, &inner));
         }
     }

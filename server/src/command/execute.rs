@@ -37,7 +37,8 @@ pub(crate) async fn execute<S: Service>(
         }
         Action::Scan { range, limit, cursor } => {
             let collection_name = collection.clone();
-            let scan = Scan { collection, range, limit, cursor, revision: None, consistency };
+            let (projection, revision) = (Default::default(), None);
+            let scan = Scan { collection, range, projection, limit, cursor, revision, consistency };
             let page = guard.scan(call, scan).await?;
             reply::page(&collection_name, &page)
         }

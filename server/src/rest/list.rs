@@ -1,12 +1,16 @@
 //! Lists or counts rows by key, and renders a page as JSON or JSON lines.
 
+use std::borrow::Cow;
+
+use api::listing::Projection;
 use api::service::{Bounds, Call, Count, Counted, Page, Range, Scan, Service};
 use api::wire::headers::quality;
 use axum::http::HeaderValue;
 use axum::http::request::Parts;
+use bytes::Bytes;
 use serde::Serialize;
 
-use super::fields::JsonRow;
+use super::fields::{Encoding, JsonRow};
 use crate::auth::Guard;
 use crate::bounds;
 use crate::http::error::HttpError;
@@ -35,6 +39,9 @@ pub(crate) struct Rows<'r> {
     /// The rows. They are absent only with `count=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     rows: Option<Vec<JsonRow<'r>>>,
+    /// The common prefixes, in order. They are present only with a `delimiter`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    prefixes: Option<Vec<CommonPrefix<'r>>>,
     /// The cursor for the next page. It is absent after the last row.
     #[serde(skip_serializing_if = "Option::is_none")]
     cursor: Option<&'r str>,
@@ -46,16 +53,52 @@ pub(crate) struct Rows<'r> {
     revision: Option<u64>,
 }
 
-/// Parses the query. An empty parameter counts as absent, except for `count`, which is a flag.
+/// The start that one or more keys share, up to and including the delimiter.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct CommonPrefix<'p> {
+    /// The prefix, from the first byte of the keys.
+    prefix: Cow<'p, str>,
+    encoding: Encoding,
+}
+
+impl<'p> From<&'p Bytes> for CommonPrefix<'p> {
+    fn from(prefix: &'p Bytes) -> Self {
+        let encoding = Encoding::of([prefix]);
+        Self { prefix: encoding.encode(prefix), encoding }
+    }
+}
+
+/// One line of a page in JSON lines.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Line<'l> {
+    Row(JsonRow<'l>),
+    Prefix(CommonPrefix<'l>),
+}
+
+const PARAMETERS: [&str; 11] = [
+    "prefix",
+    "start",
+    "end",
+    "delimiter",
+    "keys_only",
+    "limit",
+    "cursor",
+    "consistency",
+    "format",
+    "revision",
+    "count",
+];
+
+/// Parses the query. An empty parameter counts as absent, unless it is a flag.
 pub(super) fn request(
     collection: String,
     head: &Parts,
     timer: &mut RequestTimer,
 ) -> Result<Listing, HttpError> {
     timer.set_op("range");
-    let known =
-        ["prefix", "start", "end", "limit", "cursor", "consistency", "format", "revision", "count"];
-    let query = Query::parse(head.uri.query(), &known)?;
+    let query = Query::parse(head.uri.query(), &PARAMETERS)?;
     let key = |name| {
         let key = query.bytes(name).unwrap_or_default();
         bounds::key(key.len(), name).map(|()| key)
@@ -65,10 +108,16 @@ pub(super) fn request(
     let end = Some(key("end")?).filter(|end| !end.is_empty());
     let keys = Bounds { start: key("start")?, end, prefix: key("prefix")? };
     let (revision, consistency) = (number("revision")?, query.consistency()?);
+    let delimiter = query.bytes("delimiter").unwrap_or_default();
+    let projection = bounds::projection(&keys.prefix, delimiter, query.flag("keys_only")?)?;
     if query.flag("count")? {
         timer.set_op("count");
         if text("limit")?.or(text("cursor")?).or(text("format")?).is_some() {
             let text = "count takes no limit, cursor or format: leave them out";
+            return Err(HttpError::bad_request(text));
+        }
+        if projection != Projection::default() {
+            let text = "count takes no delimiter or keys_only: leave them out";
             return Err(HttpError::bad_request(text));
         }
         let range = (&keys).into();
@@ -84,7 +133,8 @@ pub(super) fn request(
         Some("ndjson" | "jsonl") => Format::Lines,
         Some(_) => return Err(HttpError::bad_request("format is unknown: give json or ndjson")),
     };
-    Ok(Listing::Page(Scan { collection, range, limit, cursor, revision, consistency }, format))
+    let scan = Scan { collection, range, projection, limit, cursor, revision, consistency };
+    Ok(Listing::Page(scan, format))
 }
 
 impl Listing {
@@ -95,7 +145,10 @@ impl Listing {
         call: Call,
     ) -> Result<Reply, HttpError> {
         match self {
-            Self::Page(scan, format) => Ok(reply(&guard.scan(call, scan).await?, format)),
+            Self::Page(scan, format) => {
+                let projection = scan.projection.clone();
+                Ok(reply(guard.scan(call, scan).await?, &projection, format))
+            }
             Self::Count(count) => {
                 let Counted { rows, revision } = guard.count(call, count).await?;
                 Ok(Reply::json(&Rows { count: Some(rows), revision, ..Rows::default() }))
@@ -106,14 +159,18 @@ impl Listing {
 
 /// Renders a page. The cursor and the revision are also in headers, because JSON lines have no
 /// place for them.
-fn reply(page: &Page, format: Format) -> Reply {
-    let rows = page.rows.iter().map(JsonRow::from);
+fn reply(mut page: Page, projection: &Projection, format: Format) -> Reply {
+    let taken = page.take_prefixes(projection);
+    let rows = page.rows.iter().map(|row| JsonRow::from(row).keys_only(projection.keys_only));
+    let prefixes = taken.iter().map(CommonPrefix::from);
     let (cursor, revision) = (page.cursor.as_deref(), page.revision);
     let mut reply = match format {
         Format::Json => {
-            Reply::json(&Rows { rows: Some(rows.collect()), cursor, count: None, revision })
+            let prefixes = projection.delimiter.is_some().then(|| prefixes.collect());
+            let rows = Some(rows.collect());
+            Reply::json(&Rows { rows, prefixes, cursor, count: None, revision })
         }
-        Format::Lines => Reply::lines(rows),
+        Format::Lines => Reply::lines(prefixes.map(Line::Prefix).chain(rows.map(Line::Row))),
     };
     if let Some(Ok(cursor)) = cursor.map(HeaderValue::from_str) {
         reply.headers.insert(header::CURSOR, header::unindexed(cursor));

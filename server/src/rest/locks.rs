@@ -2,8 +2,11 @@
 
 use std::borrow::Cow;
 
-use api::row::Lifetime;
-use api::service::{Grant, Holder, LockLease, LockName, LockRequest, LockState, Service};
+use api::query::{Lock, LockPage};
+use api::row::{KeyRange, Lifetime, Row};
+use api::service::{
+    Grant, Holder, LockLease, LockName, LockRequest, LockState, RequestError, Service,
+};
 use api::wire::error::Format;
 use axum::http::StatusCode;
 use serde::Serialize;
@@ -12,10 +15,14 @@ use super::collections::done;
 use super::fields::Encoding;
 use super::request::Request;
 use super::stream::{Framing, Opening};
+use crate::bounds;
 use crate::http::body::Kind;
 use crate::http::error::HttpError;
 use crate::http::reply::Reply;
 use crate::http::{header, query};
+
+/// The locks in a page, if the request sets no limit.
+const LOCKS_DEFAULT: u64 = 100;
 
 /// A contender's place in a lock's queue.
 #[derive(Serialize)]
@@ -62,6 +69,79 @@ impl<'h> From<&'h Holder> for LockHolder<'h> {
         let (key, value) = (encoding.encode(key), encoding.encode(value));
         Self { key, value, encoding, lease: lease.map(String::from), token: *token }
     }
+}
+
+/// A page of the locks that are held.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct LockList<'l> {
+    /// The locks, in the order of their names.
+    locks: Vec<ListedLock<'l>>,
+    /// The cursor for the next page. It is absent after the last lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cursor: Option<String>,
+}
+
+/// A lock with its holder and its queue.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct ListedLock<'l> {
+    /// The lock's name.
+    name: Cow<'l, str>,
+    encoding: Encoding,
+    /// The holder.
+    holder: ListedContender<'l>,
+    /// The first 100 waiters, in the order in which they will get the lock.
+    queue: Vec<ListedContender<'l>>,
+    /// The number of all waiters.
+    waiting: u64,
+}
+
+/// The holder of a lock, or a waiter.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct ListedContender<'c> {
+    /// The key of its row.
+    key: Cow<'c, str>,
+    encoding: Encoding,
+    /// Its lease, or `null` if its row was written directly and has none.
+    lease: Option<String>,
+    /// The revision that created its row. That is its fencing token while it holds the lock.
+    created: u64,
+}
+
+impl<'l> From<&'l Lock> for ListedLock<'l> {
+    fn from(Lock { name, holder, queue, waiting }: &'l Lock) -> Self {
+        let (encoding, queue) = (Encoding::of([name]), queue.iter().map(Into::into).collect());
+        let name = encoding.encode(name);
+        Self { name, encoding, holder: holder.into(), queue, waiting: *waiting }
+    }
+}
+
+impl<'c> From<&'c Row> for ListedContender<'c> {
+    fn from(row: &'c Row) -> Self {
+        let (encoding, lease) = (Encoding::of([&row.key]), row.lease().map(String::from));
+        let created = row.lineage.map_or(0, |lineage| lineage.created);
+        Self { key: encoding.encode(&row.key), encoding, lease, created }
+    }
+}
+
+/// Handles `GET /v1/locks/C`. A cursor is the name of the previous page's last lock, in hex.
+pub(super) async fn list<S: Service>(request: Request<'_, S>) -> Result<Reply, HttpError> {
+    let (collection, query) =
+        (request.collection()?, request.query(&["prefix", "limit", "cursor"])?);
+    let prefix = query.bytes("prefix").unwrap_or_default();
+    bounds::key(prefix.len(), "prefix")?;
+    let limit = bounds::rows(query.number("limit")?.or(Some(LOCKS_DEFAULT)), "limit")?;
+    let last = hex::decode(query.bytes("cursor").unwrap_or_default());
+    let last = last.map_err(|_| HttpError::from_service(&RequestError::BadCursor, false))?;
+    let names = KeyRange::prefix(prefix).after(&last);
+    let listed = request.run(|guard, call| async move {
+        let LockPage { locks, more } = guard.list_locks(call, collection, names, limit).await?;
+        let cursor = locks.last().filter(|_| more).map(|lock| hex::encode(&lock.name));
+        Ok(Reply::json(&LockList { locks: locks.iter().map(Into::into).collect(), cursor }))
+    });
+    listed.await
 }
 
 /// Handles `POST /v1/locks/C/NAME`.

@@ -45,6 +45,7 @@ pub(crate) enum Resource {
     Leases,
     Lease,
     Renewal,
+    Locks,
     Lock,
 }
 
@@ -61,7 +62,7 @@ pub(crate) async fn handle<S: Service>(
         Resource::Txn => "txn",
         Resource::Watch => "watch",
         Resource::Leases | Resource::Lease | Resource::Renewal => "lease",
-        Resource::Lock => "lock",
+        Resource::Locks | Resource::Lock => "lock",
     });
     let request = Request::new(guard, parts)?;
     // Each handler is boxed, so that it does not enlarge the future of a request for a row.
@@ -80,6 +81,7 @@ pub(crate) async fn handle<S: Service>(
         (Resource::Lease, &Method::DELETE) => leases::revoke(request).boxed(),
         (Resource::Lease, _) => leases::get(request).boxed(),
         (Resource::Renewal, _) => leases::renew(request).boxed(),
+        (Resource::Locks, _) => locks::list(request).boxed(),
         (Resource::Lock, &Method::POST) => locks::lock(request).boxed(),
         (Resource::Lock, &Method::DELETE) => locks::unlock(request).boxed(),
         (Resource::Lock, _) => locks::holder(request).boxed(),

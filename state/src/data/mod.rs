@@ -43,6 +43,7 @@ pub(crate) mod indexed;
 pub(crate) mod indexing;
 pub(crate) mod lease;
 pub(crate) mod lifecycle;
+mod listing;
 mod load;
 pub mod moves;
 mod mutation;

@@ -1,5 +1,6 @@
 //! Tests TTLs, transactions, revisions, watches, leases and locks on real clusters.
 
+mod lists;
 mod locks;
 mod rows;
 mod watches;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use api::ShardSet;
 use api::load::Load;
-use api::query::Lease;
+use api::query::{Lease, LockFilter, LockPage};
 use api::row::LeaseId;
 use api::service::{
     Ack, Call, Grant, Granted, Holder, Holders, Leases, LockLease, LockName, LockRequest,
@@ -40,6 +40,8 @@ pub enum Received {
     Unlock(LockName, LeaseId),
     /// A watch of a lock's holder.
     Observe(LockName),
+    /// A list of locks.
+    ListLocks(String, LockFilter),
 }
 
 /// What the node responds with. To fail a call, use [`Fake::plan`].
@@ -58,6 +60,8 @@ pub struct Script {
     pub holder: Option<Holder>,
     /// The streams of the next observers. Without one, an observer gets [`Self::holder`] once.
     pub holders: VecDeque<Holders>,
+    /// The response to every list of locks.
+    pub locks: LockPage,
     /// The number of leases granted so far. Their ids count from 1.
     granted: u64,
 }
@@ -203,6 +207,16 @@ impl Locks for Fake {
     async fn lock_holder(&self, call: Call, _: LockName) -> Result<Option<Holder>, RequestError> {
         self.fault(call).await?;
         Ok(self.script.lock().holder.clone())
+    }
+
+    async fn list_locks(
+        &self,
+        call: Call,
+        collection: String,
+        filter: LockFilter,
+    ) -> Result<LockPage, RequestError> {
+        self.receive(call, Received::ListLocks(collection, filter)).await?;
+        Ok(self.script.lock().locks.clone())
     }
 
     async fn observe_lock(&self, call: Call, lock: LockName) -> Result<Holders, RequestError> {

@@ -19,8 +19,8 @@ use api::query::Stats;
 use api::row::Lifetime;
 use api::service::{
     Ack, Bounds, Call, Collections, Consistency, Count, Counted, Created, Description, Found, Get,
-    Kv, Monitor, OutsideId, Page, Range, RequestError, Revised, Route, Row, Scan, Transacted,
-    Transaction, Write, WriteResult, Written,
+    Kv, Monitor, OutsideId, Page, Range, Reporter, RequestError, Revised, Route, Row, Scan,
+    Transacted, Transaction, Write, WriteResult, Written,
 };
 use api::status::{Diagnostics, Status};
 use api::{GroupId, RequestId, Verdict};
@@ -72,6 +72,9 @@ pub struct Fake {
     pub enforcement: Mutex<Option<Enforcement>>,
     /// The nodes to report as unconfirmed after an auth change.
     pub unconfirmed: Mutex<Vec<String>>,
+    /// The other nodes. One without a server does not respond.
+    pub peers: Mutex<Vec<Arc<Self>>>,
+    reporter: Mutex<Option<Reporter>>,
     audit: Mutex<Vec<Record>>,
 }
 
@@ -245,6 +248,11 @@ impl Kv for Fake {
         if let Range::Values(_) = scan.range {
             rows.sort_by(|a, b| (&a.value, &a.key).cmp(&(&b.value, &b.key)));
         }
+        let projection = &scan.projection;
+        rows.dedup_by(|row, kept| {
+            projection.common_prefix(&kept.key).is_some_and(|prefix| row.key.starts_with(prefix))
+        });
+        rows.iter_mut().filter(|it| !projection.has_value(&it.key)).for_each(|it| it.value.clear());
         let mut bytes = 0;
         let all = rows.len();
         let page: Vec<Row> = rows

@@ -64,6 +64,7 @@ pub(super) enum KvCommand {
   rdbctl cas users alice 3 --if-version 7")]
     Cas(CasArgs),
     Scan(scan::ScanArgs),
+    List(scan::ListArgs),
     Find(scan::FindArgs),
 }
 
@@ -236,7 +237,7 @@ impl KvCommand {
                 std::iter::once(&mut cas.value).chain(&mut cas.condition.expect).collect()
             }
             Self::Find(find) => vec![&mut find.value],
-            Self::Increment(_) | Self::Scan(_) => Vec::new(),
+            Self::Increment(_) | Self::Scan(_) | Self::List(_) => Vec::new(),
         }
     }
 }
@@ -276,6 +277,7 @@ pub(super) fn run(context: Context, mut command: KvCommand) -> Result<Output, Co
             KvCommand::Increment(args) => increment(client, args, plain).await,
             KvCommand::Cas(args) => cas(client, args, table).await,
             KvCommand::Scan(args) => scan::scan(client, args, table).await,
+            KvCommand::List(args) => scan::list(client, args, table).await,
             KvCommand::Find(args) => scan::find(client, args, table).await,
         }
     })

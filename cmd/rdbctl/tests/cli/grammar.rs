@@ -9,7 +9,7 @@ use rdbctl::flags::OutputFormat;
 use crate::process::ran;
 
 /// The top-level commands, in the order of `--help`.
-const COMMANDS: [&str; 38] = [
+const COMMANDS: [&str; 39] = [
     "put",
     "get",
     "del",
@@ -17,6 +17,7 @@ const COMMANDS: [&str; 38] = [
     "increment",
     "cas",
     "scan",
+    "list",
     "find",
     "count",
     "txn",

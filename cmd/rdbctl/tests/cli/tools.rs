@@ -82,6 +82,20 @@ fn a_certificate_that_is_none_is_said() {
 }
 
 #[test]
+fn list_shows_keys_and_common_prefixes_in_one_order() {
+    let servers = Servers::open(1);
+    for key in ["a", "b/1", "b/2/x", "c:1"] {
+        servers.fake.plant("c", key.as_bytes(), b"\xff");
+    }
+    let list =
+        |args: &[&str]| ran(&[&["list", "c", "-e", &servers.endpoints], args].concat(), b"").1;
+    assert_eq!(list(&["-o", "table"]), "KEY  VERSION\na    1\nb/   (prefix)\nc:1  4\n");
+    assert_eq!(list(&["--delimiter", ":", "-o", "plain"]), "a\nb/1\nb/2/x\nc:\n");
+    let json = r#"{"cursor":null,"items":[{"key":"b/1","version":2},{"prefix":"b/2/"}]}"#;
+    assert_eq!(list(&["b/", "-o", "json"]).trim_end(), json);
+}
+
+#[test]
 fn long_lists_come_line_by_line() {
     let servers = Servers::open(1);
     let put = |n: u32| servers.fake.plant("c", format!("{n:05}").as_bytes(), b"v");

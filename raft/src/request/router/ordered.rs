@@ -3,6 +3,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use api::codec::Reader;
+use api::listing::Delimiter;
 use api::query::{self, QueryError, Read};
 use api::row::KeyRange;
 use api::service::{Bounds, Consistency, Found, Get, Page, RequestError, Row, Scan};
@@ -33,10 +34,11 @@ impl Router {
             if revision.replace(first).is_some_and(|requested| requested != first) {
                 return Err(RequestError::BadCursor);
             }
-            range = range.after(&last_key);
+            range = scan.projection.after(range, &last_key);
         }
         let limit = u32::try_from(scan.limit).unwrap_or(u32::MAX);
-        let read = RangeRead { range, revision, limit, keys_only: false };
+        let read = RangeRead { range, revision, limit, keys_only: scan.projection.keys_only };
+        let read = (read, scan.projection.delimiter.clone());
         let page = self.read_page(cluster, target, read, scan.consistency, attempts).await?;
         Ok(page.map(|(rows, more, revision)| {
             let last = rows.last().filter(|_| more);
@@ -56,7 +58,8 @@ impl Router {
             let target = self.existing_ordered_or_fresh(cluster, &get.collection, attempts).await?;
             let Some(target) = target else { return Ok(Found { row: None, route: None }) };
             let read = RangeRead { revision: get.revision, ..RangeRead::key(get.key.clone()) };
-            let page = self.read_page(cluster, target.ordered()?, read, get.consistency, attempts);
+            let page =
+                self.read_page(cluster, target.ordered()?, (read, None), get.consistency, attempts);
             if let Some((mut rows, ..)) = page.await? {
                 return Ok(Found { row: rows.pop(), route: None });
             }
@@ -69,11 +72,15 @@ impl Router {
         &self,
         cluster: &Cluster,
         target: Target<'_>,
-        read: RangeRead,
+        (read, delimiter): (RangeRead, Option<Delimiter>),
         consistency: Consistency,
         attempts: &mut Attempts,
     ) -> Result<Option<(Vec<Row>, bool, u64)>, RequestError> {
-        let (revision, read) = (read.revision, Read::Rows(read));
+        let revision = read.revision;
+        let read = match delimiter {
+            None => Read::Rows(read),
+            Some(delimiter) => Read::Delimited { read, delimiter },
+        };
         match self.gather(cluster, (target, target.shards()), &read, consistency, attempts).await? {
             Ok(mut replies) => Ok(Some(match replies.pop() {
                 Some(query::Reply {

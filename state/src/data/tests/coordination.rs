@@ -3,6 +3,7 @@
 mod history;
 mod lifetimes;
 mod limits;
+mod listing;
 mod load;
 mod model;
 mod random;

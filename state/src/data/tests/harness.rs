@@ -211,7 +211,8 @@ impl Harness {
         limit: usize,
     ) -> Result<ScanPart, ReadError> {
         let collection = CollectionId(collection);
-        let request = ScanRequest { collection, range, after, limit, shards: None };
+        let projection = &Default::default();
+        let request = ScanRequest { collection, range, projection, after, limit, shards: None };
         self.view().scan(&request).unwrap()
     }
 

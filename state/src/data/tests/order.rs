@@ -121,6 +121,7 @@ fn a_scan_names_the_shards_it_covers_and_passes_over_others() {
     let request = ScanRequest {
         collection: CollectionId(1),
         range: &range,
+        projection: &Default::default(),
         after: None,
         limit: 10,
         shards: Some(&only),

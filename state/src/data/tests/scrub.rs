@@ -88,6 +88,7 @@ fn a_scan_meets_damage_as_a_fault() {
     let request = crate::scan::ScanRequest {
         collection: CollectionId(1),
         range: &range,
+        projection: &Default::default(),
         after: None,
         limit: 100,
         shards: None,

@@ -154,8 +154,15 @@ async fn list(
     revision: Option<u64>,
 ) -> Result<Response, RequestError> {
     let (range, consistency) = (Range::Keys(Bounds::default()), Consistency::Linearizable);
-    let mut scan =
-        Scan { collection, range, limit: PAGE_ROWS, cursor: None, revision, consistency };
+    let mut scan = Scan {
+        collection,
+        range,
+        projection: Default::default(),
+        limit: PAGE_ROWS,
+        cursor: None,
+        revision,
+        consistency,
+    };
     let mut rows = Vec::new();
     loop {
         let page = service.scan(call.clone(), scan.clone()).await?;

@@ -91,8 +91,15 @@ impl Scene<'_, '_> {
         range: Range,
     ) -> CallResult<Vec<Row>> {
         let (collection, consistency) = (collection.to_owned(), Consistency::Linearizable);
-        let mut scan =
-            Scan { collection, range, limit: PAGE_ROWS, cursor: None, revision: None, consistency };
+        let mut scan = Scan {
+            collection,
+            range,
+            projection: Default::default(),
+            limit: PAGE_ROWS,
+            cursor: None,
+            revision: None,
+            consistency,
+        };
         self.call(n, async move |it| {
             let mut rows = Vec::new();
             loop {

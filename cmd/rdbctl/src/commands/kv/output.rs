@@ -1,11 +1,12 @@
 //! Formats rows and the results of writes.
 
+use bytes::Bytes;
 use client::{Entry, Row, Written};
 use serde_json::{Value, json};
 
 use crate::entry::{attributes, lossy};
 use crate::flags::OutputFormat;
-use crate::table::Table;
+use crate::table::{Table, plain_line};
 
 /// The placeholder for a value that the JSON response could not carry.
 const NOT_SHOWN: &str = "(not shown)";
@@ -91,6 +92,34 @@ pub(super) fn many(rows: &[Row], cursor: Option<&str>, format: OutputFormat) -> 
             line(&json!({"rows": rows, "cursor": cursor}))
         }
         OutputFormat::Ndjson => rows.iter().map(|row| line(&object(row))).collect(),
+    }
+}
+
+/// A key or a common prefix in a list.
+pub(super) struct Item {
+    pub(super) name: Bytes,
+    /// The row's version, or `None` for a common prefix.
+    pub(super) version: Option<u64>,
+}
+
+/// Formats keys and common prefixes. The plain format has only their names.
+#[must_use]
+pub(super) fn items(items: &[Item], cursor: Option<&str>, format: OutputFormat) -> String {
+    let objects = items.iter().map(|Item { name, version }| match version {
+        Some(version) => json!({"key": lossy(name), "version": version}),
+        None => json!({"prefix": lossy(name)}),
+    });
+    match format {
+        OutputFormat::Table => {
+            let mut table = Table::new(["KEY", "VERSION"]);
+            for Item { name, version } in items {
+                table.add([lossy(name), version.map_or("(prefix)".into(), |it| it.to_string())]);
+            }
+            table.aligned()
+        }
+        OutputFormat::Plain => items.iter().map(|it| plain_line(&[lossy(&it.name)])).collect(),
+        OutputFormat::Json => line(&json!({"items": Vec::from_iter(objects), "cursor": cursor})),
+        OutputFormat::Ndjson => objects.map(|object| line(&object)).collect(),
     }
 }
 

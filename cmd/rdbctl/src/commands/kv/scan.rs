@@ -1,13 +1,13 @@
-//! `rdbctl scan` and `rdbctl find`: list rows page by page.
+//! `rdbctl scan`, `rdbctl list` and `rdbctl find`: list rows page by page.
 
 use std::ops::ControlFlow;
 
 use api::limits::{RANGE_ROWS_DEFAULT, RANGE_ROWS_MAX};
 use clap::{Args, ValueEnum};
-use client::{Client, Entries, Error, Page};
+use client::{Client, Entries, Error, ListOptions, Listing, Page, Row};
 
 use super::ConsistencyFlags;
-use super::output::{as_row, many};
+use super::output::{Item, as_row, items, many};
 use crate::error::{CommandError, read_error, usage};
 use crate::flags::OutputFormat;
 use crate::output::{self, Output};
@@ -60,6 +60,35 @@ enum SortOrder {
     Value,
 }
 
+/// List keys without their values, like the files and folders of a directory.
+#[derive(Debug, Args)]
+#[command(
+    visible_alias = "ls",
+    after_help = "Examples:
+  rdbctl list files
+  rdbctl list files photos/2026/
+  rdbctl list cache --delimiter :
+  rdbctl list files --delimiter '' -o plain   every key, one per line
+
+Keys that contain the delimiter after the prefix are listed once, up to and including it."
+)]
+pub(crate) struct ListArgs {
+    /// Collection name.
+    collection: String,
+    /// List only keys with this prefix.
+    prefix: Option<String>,
+    /// Text that separates the levels of a key.
+    #[arg(long, value_name = "TEXT", default_value = "/")]
+    delimiter: String,
+    /// Read this past revision of an ordered collection.
+    #[arg(long, value_name = "REVISION")]
+    revision: Option<u64>,
+    #[command(flatten)]
+    paging: PageFlags,
+    #[command(flatten)]
+    consistency: ConsistencyFlags,
+}
+
 /// List the rows that have exactly the given value.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:
@@ -97,7 +126,7 @@ pub(super) async fn scan(
     if args.revision.is_some() && args.by == SortOrder::Value {
         return Err(usage("past revisions are only sorted by key".to_owned(), "omit --by value"));
     }
-    list(&args.paging, format, async |limit, cursor| {
+    print(&args.paging, format, many, async |limit, cursor| {
         let range = client::Range {
             start: &args.start,
             end: args.end.as_deref(),
@@ -109,10 +138,10 @@ pub(super) async fn scan(
             SortOrder::Key if args.revision.is_some() => {
                 let Entries { rows, cursor, .. } =
                     client.entries(&args.collection, range, args.revision).await?;
-                Ok(Page { rows: rows.iter().map(as_row).collect(), cursor })
+                Ok((rows.iter().map(as_row).collect(), cursor))
             }
-            SortOrder::Key => client.range_by_key(&args.collection, range).await,
-            SortOrder::Value => client.range(&args.collection, range).await,
+            SortOrder::Key => client.range_by_key(&args.collection, range).await.map(split),
+            SortOrder::Value => client.range(&args.collection, range).await.map(split),
         }
     })
     .await
@@ -124,26 +153,52 @@ pub(super) async fn find(
     format: OutputFormat,
 ) -> Result<Output, CommandError> {
     let client = args.consistency.client(client);
-    list(&args.paging, format, async |limit, cursor| {
-        client.find(&args.collection, &args.value, Some(limit), cursor).await
+    print(&args.paging, format, many, async |limit, cursor| {
+        client.find(&args.collection, &args.value, Some(limit), cursor).await.map(split)
     })
     .await
 }
 
+pub(super) async fn list(
+    client: &Client,
+    args: &ListArgs,
+    format: OutputFormat,
+) -> Result<Output, CommandError> {
+    let (client, mut options) = (args.consistency.client(client), ListOptions::default());
+    (options.delimiter, options.revision) = (Some(&*args.delimiter), args.revision);
+    options.keys_only = true;
+    print(&args.paging, format, items, async |limit, cursor| {
+        let (prefix, limit) = (args.prefix.as_deref(), Some(limit));
+        let range = client::Range { prefix, limit, cursor, ..client::Range::default() };
+        let Listing { rows, prefixes, cursor, .. } =
+            client.list(&args.collection, range, options).await?;
+        let rows = rows.into_iter().map(|row| Item { name: row.key, version: Some(row.version) });
+        let prefixes = prefixes.into_iter().map(|name| Item { name, version: None });
+        let mut all = Vec::from_iter(rows.chain(prefixes));
+        all.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok((all, cursor))
+    })
+    .await
+}
+
+fn split(Page { rows, cursor }: Page) -> (Vec<Row>, Option<String>) {
+    (rows, cursor)
+}
+
 /// Reads pages until it has `--limit` rows or there are no more. The line-based formats are printed
 /// page by page; a table and a JSON value are returned whole.
-async fn list(
+async fn print<T>(
     paging: &PageFlags,
     format: OutputFormat,
-    page: impl AsyncFn(usize, Option<&str>) -> Result<Page, Error>,
+    render: fn(&[T], Option<&str>, OutputFormat) -> String,
+    page: impl AsyncFn(usize, Option<&str>) -> Result<(Vec<T>, Option<String>), Error>,
 ) -> Result<Output, CommandError> {
     let mut kept = Vec::new();
     let mut count = 0;
     let mut cursor = paging.cursor.clone();
     loop {
         let wanted = paging.limit.saturating_sub(count).min(RANGE_ROWS_MAX);
-        let Page { rows, cursor: next } =
-            page(wanted, cursor.as_deref()).await.map_err(read_error)?;
+        let (rows, next) = page(wanted, cursor.as_deref()).await.map_err(read_error)?;
         cursor = next;
         count += rows.len();
         // A page without rows ends the loop even if a cursor says that there is more.
@@ -151,7 +206,7 @@ async fn list(
         match format {
             OutputFormat::Table | OutputFormat::Json => kept.extend(rows),
             OutputFormat::Plain | OutputFormat::Ndjson => {
-                if output::text(&many(&rows, None, format))? == ControlFlow::Break(()) {
+                if output::text(&render(&rows, None, format))? == ControlFlow::Break(()) {
                     return Ok(Output::default());
                 }
             }
@@ -163,7 +218,7 @@ async fn list(
     let more = |cursor| format!("note: there may be more rows; continue with --cursor={cursor}");
     let note = cursor.as_ref().map(more);
     let text = match format {
-        OutputFormat::Table | OutputFormat::Json => many(&kept, cursor.as_deref(), format),
+        OutputFormat::Table | OutputFormat::Json => render(&kept, cursor.as_deref(), format),
         OutputFormat::Plain | OutputFormat::Ndjson => String::new(),
     };
     Ok(Output { text, note, ..Output::default() })
