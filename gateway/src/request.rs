@@ -108,10 +108,13 @@ impl PendingRequest {
         };
         is_dialect
             || is_new_call
+            || path.split('/').nth(1) == Some("console")
             || etcd::is_route(path)
             || matches!(
                 route.unwrap_or_default(),
                 "cluster"
+                    | "health"
+                    | "stats"
                     | "nodes"
                     | "groups"
                     | "shards"
@@ -232,8 +235,9 @@ pub(crate) fn is_watch(method: &Method, uri: &Uri) -> bool {
     let path = uri.path();
     let has_query = uri.query().is_some_and(|query| !query.is_empty());
     let is_read = matches!(*method, Method::GET | Method::HEAD);
+    let is_lock = path.strip_prefix("/v1/locks/").is_some_and(|rest| rest.contains('/'));
     path.starts_with("/v1/watch/")
-        || (path.starts_with("/v1/locks/") && is_read && has_query)
+        || (is_lock && is_read && has_query)
         || matches!(path, "/rdb.v1.Watch/Watch" | "/rdb.v1.Lock/Observe")
         || etcd::is_endless(path)
 }

@@ -63,7 +63,10 @@ fn responses(schemas: &mut SchemaGenerator) {
     schemas.subschema_for::<rest::leases::LeaseInfo<'_>>();
     schemas.subschema_for::<rest::locks::Contender<'_>>();
     schemas.subschema_for::<rest::locks::HolderMessage<'_>>();
+    schemas.subschema_for::<rest::locks::LockList<'_>>();
     schemas.subschema_for::<admin::status::FullStatus>();
+    schemas.subschema_for::<admin::reports::Health>();
+    schemas.subschema_for::<admin::stats::ClusterStats>();
     schemas.subschema_for::<admin::status::Limits>();
     schemas.subschema_for::<api::snapshot::SnapshotRequested>();
     schemas.subschema_for::<api::backup::Backup>();

@@ -4,6 +4,7 @@
 //! services, and etcd's API in `etcd/method.rs`.
 
 use api::cluster::AdminOp;
+use api::service::Topic;
 use api::wire::{dkv, kv};
 use axum::http::Method;
 
@@ -35,6 +36,9 @@ pub(crate) enum Resource {
     Ready,
     Metrics,
     Status,
+    /// The reports of all nodes on this topic.
+    Reports(Topic),
+    Console,
     Limits,
     OpenApi,
     Snapshots,
@@ -49,7 +53,8 @@ pub(crate) enum Resource {
 /// One path.
 #[derive(Debug)]
 pub(crate) struct Route {
-    /// `{key}` and `{lock}` match the rest of the path, and any other name in braces one segment.
+    /// `{key}`, `{lock}` and `{file}` match the rest of the path, and any other name in braces one
+    /// segment.
     path: &'static str,
     /// The methods, formatted for the header `Allow`.
     pub(crate) methods: &'static str,
@@ -89,6 +94,7 @@ const ROUTES: &[Route] = &[
     route("/v1/leases/{collection}", "GET, HEAD, POST", DATA, |_| Target::Rest(Rest::Leases)),
     route("/v1/leases/{collection}/{id}", "GET, HEAD, DELETE", DATA, |_| Target::Rest(Rest::Lease)),
     route("/v1/leases/{collection}/{id}/renew", "POST", DATA, |_| Target::Rest(Rest::Renewal)),
+    route("/v1/locks/{collection}", READ, DATA, |_| Target::Rest(Rest::Locks)),
     route("/v1/locks/{collection}/{lock}", "GET, HEAD, POST, DELETE", DATA, |_| {
         Target::Rest(Rest::Lock)
     }),
@@ -109,9 +115,13 @@ const ROUTES: &[Route] = &[
     route("/livez", READ, PUBLIC, |_| Target::Node(Resource::Live)),
     route("/readyz", READ, PUBLIC, |_| Target::Node(Resource::Ready)),
     route("/v1/openapi.json", READ, PUBLIC, |_| Target::Node(Resource::OpenApi)),
+    route("/console", READ, PUBLIC, |_| Target::Node(Resource::Console)),
+    route("/console/{file}", READ, PUBLIC, |_| Target::Node(Resource::Console)),
     route("/v1/limits", READ, DATA, |_| Target::Node(Resource::Limits)),
     route("/metrics", READ, CLUSTER, |_| Target::Node(Resource::Metrics)),
     route("/v1/status", READ, CLUSTER, |_| Target::Node(Resource::Status)),
+    route("/v1/health", READ, CLUSTER, |_| Target::Node(Resource::Reports(Topic::Status))),
+    route("/v1/stats", READ, CLUSTER, |_| Target::Node(Resource::Reports(Topic::Stats))),
     route("/v1/snapshots", "POST", CLUSTER, |_| Target::Node(Resource::Snapshots)),
     route("/v1/cluster", READ, CLUSTER, |_| cluster(Cluster::Cluster)),
     route("/v1/cluster/settings", "GET, HEAD, PATCH", CLUSTER, |_| cluster(Cluster::Settings)),
@@ -182,7 +192,7 @@ impl Route {
         let (mut given, mut first) = (path.split('/'), None);
         for wanted in self.path.split('/') {
             match (wanted, given.next()?) {
-                ("{key}" | "{lock}", _) => return Some(first.unwrap_or_default()),
+                ("{key}" | "{lock}" | "{file}", _) => return Some(first.unwrap_or_default()),
                 (wanted, segment) if wanted.starts_with('{') => first = first.or(Some(segment)),
                 (wanted, segment) if wanted == segment => {}
                 _ => return None,

@@ -175,7 +175,7 @@ async fn outcome(client: &Client, request: &str) -> char {
             let key = if target.starts_with("/v0/") { "YS8x" } else { "a/1" };
             let id = "0123456789abcdef".repeat(if target.contains("backups") { 2 } else { 1 });
             let examples = [("collection", "c"), ("key", key), ("name", "x"), ("gid", "1")];
-            let examples = examples.into_iter().chain([("id", &*id), ("lock", "a")]);
+            let examples = examples.into_iter().chain([("id", &*id), ("lock", "a"), ("file", "")]);
             let fill = |path: String, (name, it)| path.replace(&format!("{{{name}}}"), it);
             client.request(method, &examples.fold(target.to_owned(), fill), body.to_owned()).await
         }
@@ -188,7 +188,7 @@ async fn outcome(client: &Client, request: &str) -> char {
         _ if ["rdb-error", "rdb-code"].iter().any(|it| response.header(it) == "bad_cursor") => '+',
         401 => '1',
         403 => '3',
-        200..300 | 404 | 409 => '+',
+        200..300 | 308 | 404 | 409 => '+',
         _ => panic!("{request}: {response:?}"),
     }
 }
