@@ -2,7 +2,8 @@
 //!
 //! [`Control`] wraps a [`raft::Node`], and is the [`Service`](api::service::Service) that the
 //! server calls. Requests for rows pass straight through to the node's router. `coordination`
-//! builds transactions, leases and locks on the router, and `watch` streams changes.
+//! builds transactions, leases and locks on the router, `watch` streams changes, and `reports`
+//! collects the status of other nodes.
 //!
 //! All other work is done by control loops, which read replicated state and take the next missing
 //! step:
@@ -23,18 +24,21 @@ mod coordination;
 mod maintenance;
 mod placement;
 mod reconciler;
+mod reports;
 mod service;
 mod sharding;
 mod tasks;
 mod watch;
 
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
+use api::service::Reporter;
 use raft::{Node, Router};
 
 use crate::auth::AuthState;
 use crate::backup::spool::Spools;
 use crate::coordination::count::RecentCounts;
+use crate::coordination::renewals::Renewals;
 use crate::maintenance::ShortHistories;
 use crate::watch::Feeds;
 
@@ -46,7 +50,9 @@ pub struct Control {
     spools: Arc<Spools>,
     feeds: Arc<Feeds>,
     counts: RecentCounts,
+    renewals: Renewals,
     short_histories: ShortHistories,
+    reporter: Arc<OnceLock<Reporter>>,
     this: Weak<Self>,
 }
 
@@ -57,7 +63,7 @@ impl Control {
     pub fn new(node: Arc<Node>, nonce: u64) -> Arc<Self> {
         let router = Arc::new(Router::new(Arc::clone(&node), nonce));
         let spools = Arc::new(Spools::new(Arc::clone(&node)));
-        let (auth, feeds, counts, short_histories) = Default::default();
+        let (auth, feeds, counts, renewals, short_histories) = Default::default();
         Arc::new_cyclic(|this| Self {
             node,
             router,
@@ -65,7 +71,9 @@ impl Control {
             spools,
             feeds,
             counts,
+            renewals,
             short_histories,
+            reporter: Arc::default(),
             this: this.clone(),
         })
     }

@@ -29,7 +29,9 @@ impl Leases for Control {
         collection: String,
         id: LeaseId,
     ) -> Result<Granted, RequestError> {
-        self.change_lease(call, &collection, LeaseOp::Renew(id)).await
+        let steps = Steps::new(call);
+        self.renewals.gather(&collection, steps.read().timeout).await;
+        self.change_lease(steps.write(), &collection, LeaseOp::Renew(id)).await
     }
 
     async fn revoke_lease(
@@ -74,7 +76,7 @@ impl Leases for Control {
 }
 
 impl Control {
-    async fn change_lease(
+    pub(super) async fn change_lease(
         &self,
         call: Call,
         collection: &str,

@@ -19,7 +19,8 @@ use failpoints::InjectedBug;
 use futures::StreamExt;
 use tokio::time::{sleep, timeout_at};
 
-use api::query::{Found, Read};
+use api::action::LeaseOp;
+use api::query::{Found, LockFilter, LockPage, Read};
 use api::row::{KeyRange, LeaseId, Lifetime, Row};
 use api::service::{
     Ack, Applied, Call, Granted, Holder, Holders, Leases, LockLease, LockName, LockRequest,
@@ -49,7 +50,10 @@ impl Locks for Control {
             LockLease::New(grant) => {
                 self.grant_lease(steps.write_step("grant"), collection, grant).await?
             }
-            LockLease::Existing(id) => self.renew_lease(steps.read(), collection, id).await?,
+            // This renewal does not wait for others, because the lock would wait with it.
+            LockLease::Existing(id) => {
+                self.change_lease(steps.read(), &collection, LeaseOp::Renew(id)).await?
+            }
         };
         // After the first write, only a failure that leaves nothing behind is "not applied".
         let unknown = |error: RequestError| match error {
@@ -87,6 +91,18 @@ impl Locks for Control {
         let steps = Steps::new(call);
         let Some(queue) = self.read_queue(&steps, &lock, None).await? else { return Ok(None) };
         self.read_holder(steps.read(), &lock, &queue).await
+    }
+
+    async fn list_locks(
+        &self,
+        call: Call,
+        collection: String,
+        filter: LockFilter,
+    ) -> Result<LockPage, RequestError> {
+        match self.read_ordered(call, &collection, Read::Locks(filter)).await? {
+            Some((Found::Locks(page), _)) => Ok(page),
+            _ => Ok(LockPage::default()),
+        }
     }
 
     fn observe_lock(&self, call: Call, lock: LockName) -> impl Response<Holders> {

@@ -8,6 +8,7 @@ pub(crate) mod count;
 mod leases;
 mod locks;
 mod observe;
+pub(crate) mod renewals;
 pub(crate) mod transaction;
 
 use tokio::time::Instant;
