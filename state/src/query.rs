@@ -3,12 +3,15 @@
 use api::limits::TXN_OPS_MAX;
 use api::query::{Found, Query, QueryError, Read, Reply, Stats};
 use api::row::KeyRange;
+use api::txn::{OpResult, RangeRead, Txn, TxnOp, TxnResults};
 use api::{CollectionId, RowKind, ShardId};
+use bytes::Bytes;
 use disk::Fault;
 
 use crate::data::history::Metadata;
 use crate::data::history::changes::ChangeRequest;
 use crate::data::history::past::{Point, end_of};
+use crate::data::partition::PartitionReader;
 use crate::data::shards::Shard;
 use crate::data::txn::results::{Failed, ResultReader};
 use crate::seal::Record;
@@ -63,18 +66,21 @@ impl View {
                 let (rows, more) = reader.page_at(read, point(metadata, read.revision)?, now_ms)?;
                 Found::Rows { rows, more }
             }
+            Read::Delimited { read, delimiter } => {
+                let point = point(metadata, read.revision)?;
+                let (rows, more) = reader.delimited_page_at((read, delimiter), point, now_ms)?;
+                Found::Rows { rows, more }
+            }
+            Read::Locks(filter) => Found::Locks(reader.list_locks(filter, now_ms)?),
             // Operations are numbered in 16 bits, and the decoder of queries has no such limit.
             Read::Txn { txn, .. } if txn.all_ops().count() > TXN_OPS_MAX => {
                 return Err(QueryError::TooLarge.into());
             }
-            Read::Txn { txn, outcome } => {
-                let results = ResultReader { reader, now_ms };
-                Found::Txn(
-                    outcome
-                        .as_ref()
-                        .map_or_else(|| results.evaluate(txn), |it| results.read(txn, it))?,
-                )
-            }
+            Read::Txn { txn, outcome } => Found::Txn(match (outcome, lone_get(txn)) {
+                (Some(outcome), _) => ResultReader { reader, now_ms }.read(txn, outcome)?,
+                (None, Some(key)) => get(reader, key, now_ms)?,
+                (None, None) => ResultReader { reader, now_ms }.evaluate(txn)?,
+            }),
             Read::Leases { after } => {
                 let (leases, more) = reader.list_leases(*after, now_ms())?;
                 Found::Leases { leases, more }
@@ -87,7 +93,11 @@ impl View {
                 self.changes(&ChangeRequest { collection, range, after, previous }, &served)??
             }
         };
-        let applied = system::read_position(&self.tables, &self.txn)?.last;
+        // Reading the position decodes the membership too, which costs more than a short read.
+        let applied = match read {
+            Read::Txn { .. } => None,
+            _ => system::read_position(&self.tables, &self.txn)?.last,
+        };
         Ok(Reply {
             served: served.iter().map(|(shard, _)| *shard).collect(),
             applied: applied.map_or(0, |entry| entry.index),
@@ -130,6 +140,32 @@ impl View {
         }
         Ok(count)
     }
+}
+
+/// The key of a transaction that only reads one current row, which is how etcd's API gets a key.
+fn lone_get(txn: &Txn) -> Option<&Bytes> {
+    match (&txn.compare[..], &txn.then[..], &txn.otherwise[..]) {
+        (
+            [],
+            [TxnOp::Read(RangeRead { range, revision: None, limit: 1.., keys_only: false })],
+            [],
+        ) => range.as_key(),
+        _ => None,
+    }
+}
+
+/// Evaluates a [`lone_get`] with one lookup.
+fn get(
+    reader: PartitionReader<'_>,
+    key: &[u8],
+    now_ms: &dyn Fn() -> u64,
+) -> Result<TxnResults, Failed> {
+    let row = reader.get(RowKind::User, key)?.map(|row| row.to_api(key, now_ms));
+    if row.as_ref().is_some_and(|row| row.ttl_ms == Some(0)) {
+        return Err(QueryError::Due.into());
+    }
+    let read = OpResult::Read { rows: Vec::from_iter(row), more: false };
+    Ok(TxnResults { succeeded: true, results: vec![read] })
 }
 
 /// The point at which a client's `revision` is read, if it may be.
