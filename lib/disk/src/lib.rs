@@ -8,7 +8,7 @@
 //! * [`sealed`] reads and writes small files with a checksum.
 //! * [`blocking`] runs blocking disk I/O off the async worker threads.
 //! * [`mod@file`] writes small files atomically, and [`bulk`] writes large ones without delaying
-//!   log syncs.
+//!   log syncs. [`direct`] overwrites the log's journal.
 //! * [`lock`] keeps a second process out of a data directory.
 //!
 //! This crate does not interpret the stored data: `wal` and `state` define their own tables.
@@ -21,6 +21,7 @@
 
 pub mod blocking;
 pub mod bulk;
+pub mod direct;
 pub mod environment;
 pub mod fault;
 pub mod file;

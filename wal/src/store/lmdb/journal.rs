@@ -18,11 +18,11 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use disk::Fault;
+use disk::direct::DirectFile;
 use disk::fault::OrFault;
 use failpoints::CrashPoint;
 
@@ -42,7 +42,7 @@ const HALF_SECTORS: usize = HALF_BYTES / SECTOR_BYTES;
 /// The journal, open for writing.
 #[derive(Debug)]
 pub(super) struct Journal {
-    file: File,
+    file: DirectFile,
     path: PathBuf,
     salt: u64,
     /// The half that is being filled, 0 or 1.
@@ -75,7 +75,7 @@ impl Journal {
     /// Opens the journal in `directory`, which must be fully checkpointed.
     pub(super) fn open(directory: &Path, salt: u64) -> Result<Self, Fault> {
         let path = directory.join(FILE);
-        let file = File::options().write(true).open(&path).or_fault("open journal", &path)?;
+        let file = DirectFile::open(&path).or_fault("open journal", &path)?;
         Ok(Self { file, path, salt, half: 0, free: 0 })
     }
 
