@@ -27,14 +27,16 @@ where
     let Some(request) = requests.next().await else { return Ok(Box::pin(stream::empty())) };
     let message = message::append(link.route(), &request);
     let peer = link.peer()?;
-    let open = async |beats| ReplicationClient::new(peer.control.clone()).heartbeat(beats).await;
-    let response = Exchange::call(&mut link.heartbeats, message, open);
+    // The stream is reused only after a success. The follower's openraft closes it after an error
+    // response, and a stream that timed out may be stuck.
+    let exchange = link.heartbeats.take().filter(Exchange::is_open).unwrap_or_else(|| {
+        let mut client = ReplicationClient::new(peer.control.clone());
+        Exchange::new(|heartbeats| async move { client.heartbeat(heartbeats).await })
+    });
+    let response = exchange.call(message);
     let response = tokio::time::timeout(ttl, response).await.map_err(unreachable)?;
     let result =
         message::read_append_result(response.map_err(unreachable)?).map_err(unreachable)?;
-    if result.is_err() {
-        // The follower's openraft closes the stream after an error response.
-        link.heartbeats = None;
-    }
+    link.heartbeats = result.is_ok().then_some(exchange);
     Ok(Box::pin(stream::once(async { Ok(result) })))
 }

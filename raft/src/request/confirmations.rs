@@ -35,7 +35,7 @@ use crate::group::LogReader;
 use crate::group::view::Cluster;
 use crate::transport::exchange::Exchange;
 
-type ConfirmStream = Exchange<peer::ConfirmRequest, peer::ConfirmResponse>;
+type ConfirmStream = Arc<Exchange<peer::ConfirmRequest, peer::ConfirmResponse>>;
 
 /// Runs the leadership checks of one group.
 pub struct Confirmations {
@@ -43,9 +43,9 @@ pub struct Confirmations {
     cluster: Arc<Cluster>,
     log: LogReader,
     quorum: Quorum,
-    /// The idle stream to each member. The lock is held to take one out or to put it back, never
-    /// across an await.
-    streams: Mutex<BTreeMap<NodeId, ConfirmStream>>,
+    /// The stream to each member, and the vote that all of its requests carry. So the response to
+    /// a later request also confirms an earlier round. The lock is never held across an await.
+    streams: Mutex<BTreeMap<NodeId, (peer::Vote, ConfirmStream)>>,
 }
 
 impl Confirmations {
@@ -82,16 +82,27 @@ impl Confirmations {
         member: NodeId,
         vote: peer::Vote,
     ) -> Result<peer::ConfirmResponse, Status> {
-        let not_a_member = || Status::not_found("not a member");
-        let peer = self.cluster.peer(member).ok_or_else(not_a_member)?;
+        let stream = self.stream(member, vote).ok_or_else(|| Status::not_found("not a member"))?;
         let route = Some(self.cluster.route(self.group, member));
-        let request = peer::ConfirmRequest { route, vote: Some(vote) };
-        let mut stream = self.streams.lock().remove(&member);
-        let open =
-            async |outgoing| CampaignClient::new(peer.control.clone()).confirm(outgoing).await;
-        let response = Exchange::call(&mut stream, request, open).await;
-        self.streams.lock().extend(stream.map(|stream| (member, stream)));
+        let response = stream.call(peer::ConfirmRequest { route, vote: Some(vote) }).await;
+        if response.is_err() {
+            self.streams.lock().retain(|_, (_, kept)| !Arc::ptr_eq(kept, &stream));
+        }
         response
+    }
+
+    fn stream(&self, member: NodeId, vote: peer::Vote) -> Option<ConfirmStream> {
+        let mut streams = self.streams.lock();
+        if let Some((carried, stream)) = streams.get(&member)
+            && *carried == vote
+            && stream.is_open()
+        {
+            return Some(Arc::clone(stream));
+        }
+        let mut client = CampaignClient::new(self.cluster.peer(member)?.control.clone());
+        let stream = Arc::new(Exchange::new(|checks| async move { client.confirm(checks).await }));
+        streams.insert(member, (vote, Arc::clone(&stream)));
+        Some(stream)
     }
 }
 

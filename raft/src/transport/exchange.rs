@@ -1,50 +1,70 @@
-//! Sends requests to a peer one at a time, over a stream that stays open.
+//! Sends requests to a peer over a stream that stays open, and that responds to them in order.
 //!
 //! A leader sends hundreds of these per second. A separate gRPC call for each would cost more than
 //! the reads that they confirm.
 //!
 //! # Invariants
 //!
-//! * R4: a response is matched only with its own request. One request is in flight at a time, and a
-//!   stream is never reused after a call on it was cancelled.
+//! * R4: a call never gets the response to an earlier request, even if that one was cancelled.
 
+use futures::stream::BoxStream;
+use futures::{StreamExt, TryFutureExt};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, Streaming};
 
-/// An open stream to one peer, with no request in flight.
+use crate::transport::peers::DEPTH_MAX;
+
+/// A stream to one peer. It must be replaced after a call has failed.
 pub struct Exchange<Req, Resp> {
-    requests: mpsc::Sender<Req>,
-    responses: Streaming<Resp>,
+    /// The lock keeps the number of requests in step with their order on the stream.
+    requests: Mutex<(mpsc::Sender<Req>, u64)>,
+    /// The caller that holds the lock reads responses for all callers.
+    responses: tokio::sync::Mutex<Responses<Resp>>,
 }
 
-impl<Req, Resp> Exchange<Req, Resp> {
-    /// Sends a request and waits for its response. Reuses the stream in `last` if there is one, and
-    /// otherwise calls `open`.
-    pub async fn call(
-        last: &mut Option<Self>,
-        request: Req,
-        open: impl AsyncFnOnce(ReceiverStream<Req>) -> Result<Response<Streaming<Resp>>, Status>,
-    ) -> Result<Resp, Status> {
-        let ended = || Status::unavailable("the peer closed the stream");
-        // Take the stream out of `last`: cancellation then drops it, so a late response cannot
-        // match the next request (R4).
-        let mut exchange = match last.take().filter(|exchange| !exchange.requests.is_closed()) {
-            Some(exchange) => {
-                exchange.requests.send(request).await.map_err(|_| ended())?;
-                exchange
-            }
-            None => {
-                // Queued before the stream opens, which saves a round trip.
-                let (requests, outgoing) = mpsc::channel(1);
-                requests.try_send(request).map_err(|_| ended())?;
-                let responses = open(ReceiverStream::new(outgoing)).await?.into_inner();
-                Self { requests, responses }
-            }
+struct Responses<Resp> {
+    stream: BoxStream<'static, Result<Resp, Status>>,
+    received: u64,
+    last: Option<Resp>,
+}
+
+impl<Req, Resp: Clone + 'static> Exchange<Req, Resp> {
+    /// Creates the stream. The first call opens it, with its request already queued, which saves a
+    /// round trip.
+    pub fn new<F>(open: impl FnOnce(ReceiverStream<Req>) -> F) -> Self
+    where
+        F: Future<Output = Result<Response<Streaming<Resp>>, Status>> + Send + 'static,
+    {
+        let (requests, outgoing) = mpsc::channel(2 * DEPTH_MAX);
+        let opened = open(ReceiverStream::new(outgoing)).map_ok(Response::into_inner);
+        let stream = opened.try_flatten_stream().fuse().boxed();
+        let responses = Responses { stream, received: 0, last: None };
+        Self { requests: Mutex::new((requests, 0)), responses: responses.into() }
+    }
+
+    /// Whether the stream can still take requests.
+    pub fn is_open(&self) -> bool {
+        !self.requests.lock().0.is_closed()
+    }
+
+    /// Sends a request and waits for its response. If calls overlap, the result may be the response
+    /// to a later request.
+    pub async fn call(&self, request: Req) -> Result<Resp, Status> {
+        let ended = || Status::unavailable("the stream is closed or stalled");
+        let number = {
+            let (requests, sent) = &mut *self.requests.lock();
+            requests.try_send(request).map_err(|_| ended())?;
+            *sent += 1;
+            *sent
         };
-        let response = exchange.responses.message().await?.ok_or_else(ended)?;
-        *last = Some(exchange);
-        Ok(response)
+        let mut responses = self.responses.lock().await;
+        while responses.received < number {
+            responses.last = Some(responses.stream.next().await.ok_or_else(ended)??);
+            responses.received += 1;
+        }
+        responses.last.clone().ok_or_else(ended)
     }
 }
 
@@ -127,17 +147,14 @@ mod tests {
         tokio::spawn(Server::builder().add_service(service).serve_with_incoming(incoming));
         let transport: Arc<dyn Transport> = Arc::new(Wires(wires));
         let peer = Peers::new(transport, "me", [].into()).unregistered("n2", "there");
-        let open =
-            async |outgoing| ReplicationClient::new(peer.control.clone()).heartbeat(outgoing).await;
-        let request =
-            |index| peer::AppendRequest { committed: Some(id(index)), ..Default::default() };
-        let mut exchange = None;
-        let late = Exchange::call(&mut exchange, request(1), open);
-        assert!(tokio::time::timeout(SECOND / 2, late).await.is_err());
-        for index in 2..4 {
-            let response = Exchange::call(&mut exchange, request(index), open).await.unwrap();
-            assert_eq!(response.log_id, Some(id(index)));
-            assert!(exchange.is_some(), "the stream is kept for the next request");
-        }
+        let mut client = ReplicationClient::new(peer.control.clone());
+        let exchange = Exchange::new(|outgoing| async move { client.heartbeat(outgoing).await });
+        let call = async |index| {
+            let request = peer::AppendRequest { committed: Some(id(index)), ..Default::default() };
+            exchange.call(request).await.unwrap().log_id.unwrap().index
+        };
+        assert!(tokio::time::timeout(SECOND / 2, call(1)).await.is_err());
+        assert_eq!(call(2).await, 2);
+        assert_eq!(tokio::join!(call(3), call(4), call(5)), (3, 4, 5));
     }
 }

@@ -17,16 +17,22 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::transport::server::Connected;
 
+use api::limits::GROUPS_MAX;
 use api::throttle::Throttle;
 
-use crate::transport::peers::Peers;
+use crate::transport::peers::{DEPTH_MAX, Peers};
 use crate::transport::{BoxStream, Incoming, PeerName, Transport};
 
 /// The limit on concurrent handshakes. Further callers wait in the listen backlog.
 const HANDSHAKES_MAX: usize = 64;
 
 /// The limit on concurrent calls per connection, which the streams and calls of all groups share.
-const CALLS_PER_CONNECTION_MAX: u32 = 1024;
+const CALLS_PER_CONNECTION_MAX: u32 = 8192;
+
+const _: () = assert!(
+    CALLS_PER_CONNECTION_MAX as usize >= 2 * GROUPS_MAX as usize * DEPTH_MAX,
+    "the read rounds of all groups must leave room for votes and heartbeats"
+);
 
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;

@@ -33,6 +33,9 @@ const _: () = assert!(
 /// The largest read request: three bounds and a position, each as long as a value.
 pub const READ_BYTES_MAX: usize = 2 * MESSAGE_BYTES_MAX;
 
+/// The most write batches, and the most read rounds, that one group has in flight from a node.
+pub(crate) const DEPTH_MAX: usize = 64;
+
 /// HTTP/2 windows: enough for a pipelined stream of append messages.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
