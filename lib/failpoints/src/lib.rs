@@ -1,15 +1,17 @@
-//! Bugs and crashes that tests enable through environment variables.
+//! Bugs, crashes and delays that tests enable.
 //!
 //! * An [`InjectedBug`] breaks one invariant, to prove that the tests detect it. The affected
 //!   code checks [`InjectedBug::is_active`]. Example: `RDB_INJECTED_BUG=ack-before-sync`.
 //! * A [`CrashPoint`] aborts the process between two steps, to test recovery. The code there
 //!   calls [`CrashPoint::reached`]. Example: `RDB_CRASH_AT=log-synced:3`.
+//! * A [`preemption`] delays a task in the simulation, so that others overtake it.
 //!
-//! Both compile to nothing without the feature `armed` and debug assertions, so a release
+//! All compile to nothing without the feature `armed` and debug assertions, so a release
 //! build ignores the variables.
 
 mod crash_point;
 mod injected_bug;
+pub mod preemption;
 
 pub use crash_point::CrashPoint;
 pub use injected_bug::InjectedBug;

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::{Stream, StreamExt};
-use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{
     ClientWriteError, Fatal, ForwardToLeader, InitializeError, LinearizableReadError, RaftError,
@@ -17,7 +16,7 @@ use openraft::raft::{
     AppendEntriesRequest, Precondition, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::{LinearizerOption, ReadPolicy};
+use openraft::{LinearizerOption, Raft};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -67,19 +66,10 @@ impl Handle {
     /// Returns the entry that a linearizable read must wait for.
     ///
     /// The result is only valid if the entry's leader still led after this call began, which
-    /// [`crate::request::confirmations`] checks. Set `notify_followers` if a follower will serve
-    /// the read, so that it learns the commit index at once.
-    pub async fn read_index(
-        &self,
-        group: GroupId,
-        notify_followers: bool,
-    ) -> Result<LogId, Unavailable> {
-        let linearizer = if notify_followers {
-            self.0.get_read_linearizer(ReadPolicy::ReadIndex).await
-        } else {
-            // Sends no heartbeat, unless the last acknowledged one is too old.
-            self.0.get_read_linearizer(LinearizerOption::new(None, true)).await
-        };
+    /// [`crate::request::confirmations`] checks.
+    pub async fn read_index(&self, group: GroupId) -> Result<LogId, Unavailable> {
+        // Sends no heartbeat, unless the last acknowledged one is too old.
+        let linearizer = self.0.get_read_linearizer(LinearizerOption::new(None, true)).await;
         match linearizer {
             Ok(linearizer) => Ok(*linearizer.read_log_id().log_id()),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {

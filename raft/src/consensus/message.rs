@@ -97,7 +97,7 @@ pub fn append_result(result: &AppendResult) -> peer::AppendResponse {
         Err(StreamAppendError::Conflict(at)) => (Kind::Conflict, Some(log_id(at)), None),
         Err(StreamAppendError::HigherVote(higher)) => (Kind::HigherVote, None, Some(vote(higher))),
     };
-    peer::AppendResponse { result: kind.into(), log_id: id, vote: higher }
+    peer::AppendResponse { result: kind.into(), log_id: id, vote: higher, awaits_commit: false }
 }
 
 /// Decodes an append result.

@@ -8,6 +8,7 @@ use api::wire::peer;
 use api::{GroupId, NodeId};
 
 use super::LogReader;
+use super::commit_demand::CommitDemand;
 use super::view::Cluster;
 use crate::consensus::{Timers, Types, Vote};
 use crate::host::space::Space;
@@ -22,6 +23,7 @@ pub struct Network {
     pub(crate) log: LogReader,
     pub(crate) space: Arc<Space>,
     pub(crate) timers: Timers,
+    pub(crate) commit_demand: CommitDemand,
 }
 
 /// The route to one other member of one group.

@@ -7,9 +7,11 @@
 pub mod access;
 mod batching;
 pub(crate) mod changes;
+pub(crate) mod commit_demand;
 mod leadership;
 pub mod link;
 pub mod outbound;
+mod pipeline;
 pub mod read_index;
 pub mod reader;
 pub mod registry;
@@ -31,6 +33,7 @@ use api::{GroupId, NodeId, Unavailable};
 use state::{Applied, Store};
 
 use self::changes::LeaderChanges;
+use self::commit_demand::CommitDemand;
 use self::link::Network;
 use self::outbound::Outbound;
 use self::read_index::ReadIndex;
@@ -88,6 +91,8 @@ pub struct Group {
     /// Each proposal holds this for reading until it is applied. A backup's cut holds it for
     /// writing.
     pub proposals: Arc<RwLock<()>>,
+    /// The followers whose readers wait for this leader's commits.
+    pub(crate) commit_demand: CommitDemand,
     shared: Arc<Shared>,
     /// A reader of the replica's log.
     pub(crate) log: LogReader,
@@ -110,7 +115,7 @@ impl Group {
         clock: Arc<ClusterClock>,
         proposer: impl FnOnce(Arc<Shared>) -> P,
     ) -> Arc<Self> {
-        let Network { group: gid, cluster, log, space, .. } = network;
+        let Network { group: gid, cluster, log, space, commit_demand, .. } = network;
         let leader_changes = Arc::<LeaderChanges>::default();
         let changes = Arc::clone(&leader_changes);
         let leadership = leadership::watch_leadership(gid, &handle, Arc::clone(&cluster), changes);
@@ -153,6 +158,7 @@ impl Group {
             last_contact: Arc::default(),
             outbound: Arc::clone(&shared.outbound),
             proposals: Arc::clone(&shared.proposals),
+            commit_demand,
             shared,
             opened_with_entries: log.flushed_index() > Some(0),
             log,
@@ -238,6 +244,11 @@ impl Group {
             },
             () = self.stopped() => Err(Unavailable::Stopping),
         }
+    }
+
+    /// Whether a reader waits for an entry that this replica does not know to be committed.
+    pub(crate) fn awaits_commit(&self) -> bool {
+        self.store.wanted() > self.committed().map_or(0, |entry| entry.index)
     }
 
     /// Starts applying the committed entries at once, and does not wait for them.

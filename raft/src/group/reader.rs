@@ -2,8 +2,8 @@
 //!
 //! This is ReadIndex (Raft thesis, 6.4). The leader records its commit index and confirms with a
 //! majority that it still leads. Any replica that has applied that index may then serve the read.
-//! One round runs at a time. A reader that arrives during a round waits for the *next* one, because
-//! the round in flight may miss a write that was acknowledged after it began.
+//! A reader that arrives during a round waits for the *next* one, because the round in flight may
+//! miss a write that was acknowledged after it began. The `pipeline` decides when that one starts.
 //!
 //! # Invariants
 //!
@@ -28,6 +28,7 @@ use api::meter::DurationHistogram;
 use api::{GroupId, Unavailable};
 
 use super::batching::GroupCommit;
+use super::pipeline::{Pipeline, Size};
 use super::read_index::ReadIndex;
 use crate::transport::BoxFuture;
 
@@ -49,6 +50,9 @@ pub trait Confirm: Send + Sync + 'static {
 
     /// Returns how much a timeout must add per round trip.
     fn round_trip(&self) -> Duration;
+
+    /// Returns the round trip that a round has to wait for; zero on a local network.
+    fn distance(&self) -> Duration;
 }
 
 /// One group's read rounds on one node.
@@ -56,18 +60,20 @@ pub struct Reader {
     group: GroupId,
     confirmer: Arc<dyn Confirm>,
     queue: Mutex<Queue>,
-    group_commit: GroupCommit,
+    pipeline: Pipeline,
     /// How long readers waited for their index.
     pub(crate) waits: DurationHistogram,
 }
 
+type Waiter = oneshot::Sender<Result<ReadIndex, Unavailable>>;
+
 #[derive(Default)]
 struct Queue {
-    waiting: Vec<oneshot::Sender<Result<ReadIndex, Unavailable>>>,
+    waiting: Vec<Waiter>,
     /// Whether a waiting reader came from another node, in which case the round must not be
     /// forwarded.
     for_peer: bool,
-    round_runs: bool,
+    has_task: bool,
 }
 
 impl Reader {
@@ -75,13 +81,8 @@ impl Reader {
     #[must_use]
     pub fn new(group: GroupId, confirmer: Arc<dyn Confirm>) -> Arc<Self> {
         let (queue, waits) = (Mutex::default(), DurationHistogram::default());
-        Arc::new(Self {
-            group,
-            confirmer,
-            queue,
-            group_commit: GroupCommit::new(LINGER_FROM),
-            waits,
-        })
+        let pipeline = Pipeline::new(GroupCommit::new(LINGER_FROM));
+        Arc::new(Self { group, confirmer, queue, pipeline, waits })
     }
 
     /// Returns a read index that covers every write acknowledged before this call.
@@ -97,9 +98,9 @@ impl Reader {
                 return Err(Unavailable::Busy { group: self.group });
             }
             queue.waiting.push(done);
-            self.group_commit.set_queued(queue.waiting.len());
+            self.pipeline.group_commit.set_queued(queue.waiting.len());
             queue.for_peer |= for_peer;
-            !std::mem::replace(&mut queue.round_runs, true)
+            !std::mem::replace(&mut queue.has_task, true)
         };
         if start {
             tokio::spawn(Arc::clone(self).run());
@@ -113,33 +114,33 @@ impl Reader {
         }
     }
 
-    /// Runs rounds until the queue is empty.
+    /// Starts rounds until the queue is empty.
     async fn run(self: Arc<Self>) {
         loop {
-            let (mut readers, for_peer) = {
+            let (readers, for_peer) = {
                 let mut queue = self.queue.lock();
                 if queue.waiting.is_empty() {
-                    queue.round_runs = false;
+                    queue.has_task = false;
                     return;
                 }
-                self.group_commit.set_queued(0);
+                self.pipeline.group_commit.set_queued(0);
                 (std::mem::take(&mut queue.waiting), std::mem::take(&mut queue.for_peer))
             };
-            let started = Instant::now();
-            let round = self.confirmer.confirm(!for_peer);
-            let limit = ROUND_MAX + ROUND_TRIPS * self.confirmer.round_trip();
-            let result = match tokio::time::timeout(limit, round).await {
-                Ok(result) => result,
-                Err(_) => Err(Unavailable::NoLeader { group: self.group }),
-            };
-            if InjectedBug::JoinRoundInFlight.is_active() {
-                readers.append(&mut self.queue.lock().waiting);
-            }
-            let served = readers.len();
-            for reader in readers {
-                let _gone = reader.send(result.clone());
-            }
-            self.group_commit.linger(served, started.elapsed()).await;
+            let size = Size { requests: readers.len(), bytes: 0 };
+            let round = Arc::clone(&self).round(readers, for_peer);
+            self.pipeline.start(round, size, self.confirmer.distance()).await;
+        }
+    }
+
+    async fn round(self: Arc<Self>, mut readers: Vec<Waiter>, for_peer: bool) {
+        let limit = ROUND_MAX + ROUND_TRIPS * self.confirmer.round_trip();
+        let result = tokio::time::timeout(limit, self.confirmer.confirm(!for_peer)).await;
+        let result = result.unwrap_or(Err(Unavailable::NoLeader { group: self.group }));
+        if InjectedBug::JoinRoundInFlight.is_active() {
+            readers.append(&mut self.queue.lock().waiting);
+        }
+        for reader in readers {
+            let _gone = reader.send(result.clone());
         }
     }
 }

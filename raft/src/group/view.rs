@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use api::majority::Voters;
+use api::majority::{self, Voters};
 use api::service::RequestError;
 use api::topology::{Phase, State, Topology};
 use api::wire::peer;
@@ -140,6 +140,24 @@ impl Cluster {
     /// once for each round trip that its operation may take.
     pub fn round_trip(&self) -> Duration {
         self.peers.round_trips().cluster
+    }
+
+    /// Returns the round trip from this node to the group's `leader` and to a majority of its
+    /// voters, whichever is longer. It is zero on a local network, even if a minority is distant.
+    pub(crate) fn distance(&self, group: GroupId, leader: Option<NodeId>) -> Duration {
+        if self.round_trip().is_zero() {
+            return Duration::ZERO;
+        }
+        let to = |id| self.peer(id).map_or(Duration::ZERO, |peer| peer.contact.distance());
+        let to_majority = |voters: &BTreeSet<NodeId>| {
+            let reachable = voters.iter().copied().filter(|id| self.is_reachable(*id));
+            let mut distances = Vec::from_iter(reachable.map(to));
+            distances.sort_unstable();
+            distances.get(majority::of(voters.len()) - 1).copied()
+        };
+        let view = self.view();
+        let distances = view.voters(group).iter().filter_map(to_majority).chain(leader.map(to));
+        distances.max().unwrap_or_default()
     }
 
     /// Returns the names of the nodes that keep the cluster below this cluster version, because

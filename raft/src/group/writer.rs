@@ -1,9 +1,9 @@
 //! Batches commands into log entries, by flat combining.
 //!
 //! There is no permanent batching task. A caller that finds the slot free starts a task, which
-//! submits batches until the queue is empty. The next batch fills while one is in flight. On the
-//! leader, a batch becomes one log entry. On any other node, it is forwarded to the leader in one
-//! call.
+//! submits batches until the queue is empty. The next batch fills until the `pipeline` lets it
+//! start. On the leader, a batch becomes one log entry. On any other node, it is forwarded to the
+//! leader in one call.
 //!
 //! # Invariants
 //!
@@ -36,12 +36,8 @@ use api::meter::{Counter, DurationHistogram};
 use api::{CommandResult, GroupId, Unavailable};
 
 use super::batching::GroupCommit;
+use super::pipeline::{Pipeline, Size};
 use crate::transport::BoxFuture;
-
-/// How long a batch without a result blocks the next one. This is long enough for any healthy
-/// round. After it, a group that lost its quorum rejects new commands quickly, instead of letting
-/// each wait out its deadline.
-const SLOT_HELD_MAX: Duration = Duration::from_secs(2);
 
 /// The next batch lingers only if the last one had at least this many commands. A single client
 /// would only be waiting for itself.
@@ -72,6 +68,9 @@ pub trait Propose: Send + Sync + 'static {
 
     /// Whether any of the commands can grow the state, and so may be rejected for lack of space.
     fn grows_state(&self, commands: &[Bytes]) -> bool;
+
+    /// Returns the round trip that a batch has to wait for; zero on a local network.
+    fn distance(&self) -> Duration;
 }
 
 /// One group's writes on one node.
@@ -79,7 +78,7 @@ pub struct Writer {
     group: GroupId,
     proposer: Arc<dyn Propose>,
     queue: Mutex<Queue>,
-    group_commit: GroupCommit,
+    pipeline: Pipeline,
     /// The number of commands whose batch was rejected or got no response.
     pub(crate) failed: Counter,
     /// How long units waited for their batch.
@@ -121,8 +120,8 @@ impl Writer {
     pub(crate) fn new(group: GroupId, proposer: Arc<dyn Propose>) -> Arc<Self> {
         let (queue, failed) = (Mutex::default(), Counter::default());
         let (waits, batches) = (DurationHistogram::default(), DurationHistogram::default());
-        let group_commit = GroupCommit::new(LINGER_FROM);
-        Arc::new(Self { group, proposer, queue, group_commit, failed, waits, batches })
+        let pipeline = Pipeline::new(GroupCommit::new(LINGER_FROM));
+        Arc::new(Self { group, proposer, queue, pipeline, failed, waits, batches })
     }
 
     /// Proposes the commands, waits until they are applied, and returns their results in order.
@@ -166,7 +165,7 @@ impl Writer {
         if !queue.waiting.is_empty() && (commands > QUEUE_COMMANDS_MAX || bytes > QUEUE_BYTES_MAX) {
             return Err(Unavailable::Busy { group: self.group });
         }
-        self.group_commit.set_queued(commands);
+        self.pipeline.group_commit.set_queued(commands);
         queue.commands = commands;
         queue.bytes = bytes;
         queue.waiting.push_back(unit);
@@ -176,21 +175,20 @@ impl Writer {
     /// Takes the next batch and holds the slot for it. Frees the slot if the queue is empty.
     fn next_batch(&self, queue: &mut Queue) -> Option<Vec<Unit>> {
         let batch = queue.take();
-        self.group_commit.set_queued(queue.commands);
+        self.pipeline.group_commit.set_queued(queue.commands);
         queue.slot_taken = !batch.is_empty();
         queue.slot_taken.then_some(batch)
     }
 
-    /// Submits batches one after the other until the queue is empty.
+    /// Submits batches until the queue is empty.
     async fn run(self: Arc<Self>, mut batch: Vec<Unit>) {
         loop {
             let started = Instant::now();
-            let commands = batch.iter().map(|unit| unit.commands.len()).sum();
+            let requests = batch.iter().map(|unit| unit.commands.len()).sum();
+            let size = Size { requests, bytes: batch.iter().map(|unit| unit.bytes).sum() };
             batch.iter().for_each(|unit| self.waits.record(started - unit.since));
-            let running = tokio::spawn(Arc::clone(&self).submit(batch));
-            // A batch that takes too long keeps running, but no longer holds the slot.
-            let _held = tokio::time::timeout(SLOT_HELD_MAX, running).await;
-            self.group_commit.linger(commands, started.elapsed()).await;
+            let round = Arc::clone(&self).submit(batch);
+            self.pipeline.start(round, size, self.proposer.distance()).await;
             let Some(next) = self.next_batch(&mut self.queue.lock()) else { return };
             batch = next;
         }

@@ -28,13 +28,14 @@ use openraft::raft::AppendEntriesRequest;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
-use api::GroupId;
 use api::wire::peer;
 use api::wire::peer::replication_client::ReplicationClient;
 use api::wire::peer::replication_server::Replication;
+use api::{GroupId, NodeId};
 
 use crate::consensus::message;
 use crate::consensus::{AppendResult, Types};
+use crate::group::commit_demand::CommitDemand;
 use crate::group::link::{Link, unreachable};
 use crate::group::registry::{GroupRegistry, peer_name};
 use crate::transport::PeerName;
@@ -44,7 +45,7 @@ use crate::transport::peers::MESSAGE_BYTES_MAX;
 const OPEN_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 
 /// How long a request that only advances the commit index may be held back. The next entries carry
-/// the commit index too, and so does the heartbeat for a read that a follower serves.
+/// the commit index too.
 const COMMIT_HELD_MAX: Duration = Duration::from_millis(50);
 
 /// A follower's results for a stream of append requests, in order.
@@ -65,9 +66,10 @@ where
     let leads = link.leads_by(&first.vote);
     // The meta group's commit index is never held back, because clients of moving shards wait until
     // every node has it.
+    let (demand, to) = (link.network.commit_demand.clone(), link.to);
     let requests = match link.route().group == GroupId::META.0 {
         true => while_leading(requests, leads).left_stream(),
-        false => holding_commits(while_leading(requests, leads)).right_stream(),
+        false => holding_commits(while_leading(requests, leads), demand, to).right_stream(),
     };
     let requests = stream::once(ready(first)).chain(requests);
     let peer = link.peer()?;
@@ -86,10 +88,13 @@ where
     let opened = tokio::time::timeout(ttl, client.append(messages)).await;
     let responses = opened.map_err(unreachable)?.map_err(unreachable)?.into_inner();
     Ok(Box::pin(responses.map(move |response| match response {
-        Ok(response) => reversion::check_append(
-            link,
-            message::read_append_result(response).map_err(unreachable)?,
-        ),
+        Ok(response) => {
+            if response.awaits_commit {
+                link.network.commit_demand.record(to, link.network.cluster.round_trip());
+            }
+            let result = message::read_append_result(response).map_err(unreachable)?;
+            reversion::check_append(link, result)
+        }
         Err(status) => Err(RPCError::Network(NetworkError::from_string(status))),
     })))
 }
@@ -116,20 +121,26 @@ fn while_leading<S: Stream + Unpin>(
 
 /// Drops a request that only advances the commit index if another request follows soon, since every
 /// request carries that index. Otherwise followers would get two requests for each round of
-/// entries.
+/// entries. A follower whose readers wait gets the request at once.
 fn holding_commits(
     requests: impl Stream<Item = AppendEntriesRequest<Types>>,
+    demand: CommitDemand,
+    follower: NodeId,
 ) -> impl Stream<Item = AppendEntriesRequest<Types>> {
-    stream::unfold(Box::pin(requests.fuse()), |mut requests| async move {
+    let state = (Box::pin(requests.fuse()), demand);
+    stream::unfold(state, move |(mut requests, demand)| async move {
         let mut request = requests.next().await?;
         let until = Instant::now() + COMMIT_HELD_MAX;
         while request.entries.is_empty() {
-            match tokio::time::timeout_at(until, requests.next()).await {
-                Ok(Some(next)) => request = next,
-                Ok(None) | Err(_) => break,
-            }
+            let next = tokio::select! {
+                biased;
+                next = tokio::time::timeout_at(until, requests.next()) => next.ok().flatten(),
+                () = demand.wait(follower) => None,
+            };
+            let Some(next) = next else { break };
+            request = next;
         }
-        Some((request, requests))
+        Some((request, (requests, demand)))
     })
 }
 
@@ -220,7 +231,8 @@ async fn open(
         }
         Ok(result) => {
             *group.last_contact.lock() = result.is_ok().then(Instant::now);
-            Ok(message::append_result(&result))
+            let awaits_commit = group.awaits_commit();
+            Ok(peer::AppendResponse { awaits_commit, ..message::append_result(&result) })
         }
         Err(fatal) => Err(Status::unavailable(fatal.to_string())),
     });
@@ -231,7 +243,6 @@ async fn open(
 mod tests {
     use std::cell::Cell;
 
-    use api::NodeId;
     use openraft::entry::RaftEntry;
     use tokio_stream::wrappers::ReceiverStream;
 
@@ -253,7 +264,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_commit_waits_for_entries_to_travel_with_but_not_for_long() {
         let (sender, requests) = tokio::sync::mpsc::channel(8);
-        let mut sent = Box::pin(holding_commits(ReceiverStream::new(requests)));
+        let (requests, demand) = (ReceiverStream::new(requests), CommitDemand::default());
+        let mut sent = Box::pin(holding_commits(requests, demand, NodeId(2)));
         let start = Instant::now();
         for made in [request(1, 1), request(0, 2), request(0, 3), request(2, 4), request(0, 5)] {
             sender.try_send(made).unwrap();
@@ -270,6 +282,23 @@ mod tests {
         drop(sender);
         assert_eq!(next().await, Some((0, 6, COMMIT_HELD_MAX)));
         assert_eq!(next().await, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_follower_whose_readers_wait_gets_commits_at_once() {
+        let (sender, requests) = tokio::sync::mpsc::channel(8);
+        let (requests, demand) = (ReceiverStream::new(requests), CommitDemand::default());
+        let mut sent = Box::pin(holding_commits(requests, demand.clone(), NodeId(2)));
+        sender.try_send(request(0, 1)).unwrap();
+        demand.record(NodeId(3), Duration::ZERO);
+        assert!(sent.next().now_or_never().is_none());
+        demand.record(NodeId(2), Duration::ZERO);
+        assert!(sent.next().now_or_never().is_some(), "the held commit is released");
+        sender.try_send(request(0, 2)).unwrap();
+        assert!(sent.next().now_or_never().is_some(), "the next one is not held");
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        sender.try_send(request(0, 3)).unwrap();
+        assert!(sent.next().now_or_never().is_none(), "the demand has ended");
     }
 
     #[tokio::test]

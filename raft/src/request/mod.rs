@@ -35,7 +35,7 @@ use api::limits::{
 use api::service::Call;
 use api::wire::peer;
 use api::wire::peer::request_server;
-use api::{Command, CommandResults, GroupId, MetaCommand};
+use api::{Command, CommandResults, GroupId, MetaCommand, NodeId};
 use state::membership::encode_log_id;
 
 use crate::group::writer::Origin;
@@ -76,7 +76,11 @@ impl request_server::Request for RequestService {
     ) -> Result<Response<peer::ReadIndexResponse>, Status> {
         use peer::read_index_response::Result as Outcome;
         let group = self.0.groups.group(&request, |message| message.route.as_ref())?;
-        let timeout = timeout(request.into_inner().timeout_ms);
+        let peer::ReadIndexRequest { route, timeout_ms } = request.into_inner();
+        if let Some(route) = route {
+            group.commit_demand.record(NodeId(route.from), self.0.peers.round_trips().cluster);
+        }
+        let timeout = timeout(timeout_ms);
         let (result, entry) = match group.reader.read_index(true, timeout).await {
             Ok(read) => (Outcome::Index(read.index), read.entry()),
             Err(error) => (Outcome::Refused((&error).into()), None),

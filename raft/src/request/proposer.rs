@@ -83,6 +83,9 @@ impl Propose for Proposer {
                     (self.group.handle.clone(), Arc::clone(&self.group.commits));
                 let proposals = Arc::clone(&self.group.proposals);
                 Box::pin(async move {
+                    if let Some(delay) = failpoints::preemption::delay() {
+                        tokio::time::sleep(delay).await;
+                    }
                     let _under_way = proposals.read().await;
                     Ok(rejected.merge(handle.propose(group, payload, commits).await?.0))
                 })
@@ -111,6 +114,11 @@ impl Propose for Proposer {
             _ => Command::grows_state(command),
         })
     }
+
+    fn distance(&self) -> Duration {
+        let leader = self.group.leadership.borrow().leader;
+        self.group.cluster.distance(self.group.gid, leader)
+    }
 }
 
 impl Confirm for Proposer {
@@ -135,7 +143,7 @@ impl Confirm for Proposer {
                         let confirmed = timeout(limit, confirmations.confirm(&handle)).await;
                         confirmed.ok().flatten().ok_or_else(no_leader)
                     };
-                    let named = handle.read_index(group, !may_forward);
+                    let named = handle.read_index(group);
                     let (named, confirmed) = tokio::try_join!(named, confirmed)?;
                     ReadIndex::if_confirmed(named, confirmed).ok_or_else(no_leader)
                 })
@@ -151,5 +159,9 @@ impl Confirm for Proposer {
 
     fn round_trip(&self) -> Duration {
         self.group.cluster.round_trip()
+    }
+
+    fn distance(&self) -> Duration {
+        Propose::distance(self)
     }
 }

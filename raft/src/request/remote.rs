@@ -214,4 +214,9 @@ impl Propose for Path {
     fn grows_state(&self, commands: &[Bytes]) -> bool {
         commands.iter().any(|command| Command::grows_state(command))
     }
+
+    fn distance(&self) -> Duration {
+        let leader = self.leadership.borrow().leader;
+        self.cluster.distance(self.gid, leader)
+    }
 }

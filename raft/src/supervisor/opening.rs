@@ -18,13 +18,14 @@ use disk::Fault;
 use crate::consensus::Types;
 use crate::consensus::codec::Codec;
 use crate::consensus::handle::Handle;
+use crate::group::commit_demand::CommitDemand;
 use crate::group::link::Network;
 use crate::group::view::Cluster;
 use crate::group::{Group, LogReader};
 use crate::host::maps;
 use crate::host::storage::{LOG_FOLDER, STATE_FOLDER};
 use crate::identity::Adopted;
-use crate::node::{Fatal, Node, Opened, Options};
+use crate::node::{Fatal, MemoryShare, Node, Opened, Options};
 use crate::request::proposer::Proposer;
 
 /// The capacity of openraft's API queue. Senders wait while it is full.
@@ -161,18 +162,44 @@ impl Node {
         let folder = self.options.data.join(STATE_FOLDER).join(gid.to_string());
         let store = blocking(move || state::Store::open(&folder, options)).await;
         let store = store.map_err(|error| OpenError::State { group: gid, error })?;
+        // Starting openraft replays the log, which must stay within the budget too.
+        store.limit_memory(self.memory_share(cluster, gid).state_bytes);
         let config = Arc::new(config(&self.options, cluster.id, gid));
         let space = Arc::clone(&self.space);
         let (log_reader, timers) = (log.reader(), self.options.timers);
-        let network =
-            Network { group: gid, cluster: Arc::clone(cluster), log: log_reader, space, timers };
+        let network = Network {
+            group: gid,
+            cluster: Arc::clone(cluster),
+            log: log_reader,
+            space,
+            timers,
+            commit_demand: CommitDemand::default(),
+        };
         let raft = Raft::new(cluster.me, config, network.clone(), log, store.clone()).await;
         let raft =
             raft.map_err(|why| OpenError::Consensus { group: gid, what: why.to_string() })?;
         let group =
             Group::new(network, Handle(raft), store, Arc::clone(&self.clock), Proposer::new);
         cluster.update(|view| drop(view.groups.insert(gid, Arc::clone(&group))));
+        self.divide_memory(cluster);
         Ok(group)
+    }
+
+    /// Gives each open group its share of the memory budget.
+    fn divide_memory(&self, cluster: &Cluster) {
+        for group in cluster.view().groups.values() {
+            let share = self.memory_share(cluster, group.gid);
+            group.log.keep_in_memory(share.tail_bytes);
+            group.store.limit_memory(share.state_bytes);
+        }
+    }
+
+    /// Returns a group's share of the memory budget. Replicas that are not open yet count too.
+    fn memory_share(&self, cluster: &Cluster, gid: GroupId) -> MemoryShare {
+        let is_data = |gid: &GroupId| *gid != GroupId::META;
+        let placed = cluster.topology().replicas_of(cluster.me).filter(|it| is_data(&it.0)).count();
+        let open = cluster.view().groups.keys().copied().filter(is_data).count();
+        MemoryShare::of(self.options.memory_bytes, gid, placed.max(open))
     }
 
     /// Waits until no request holds the closed replica any more.
@@ -241,6 +268,7 @@ impl Node {
         close(&group).await;
         group.stopped().await;
         cluster.update(|view| drop(view.memberships.remove(&gid)));
+        self.divide_memory(&cluster);
     }
 }
 

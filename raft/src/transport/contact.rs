@@ -60,6 +60,11 @@ impl Contact {
         self.history.lock().samples.estimate()
     }
 
+    /// Returns the round trip of the network alone; zero on a local network.
+    pub(crate) fn distance(&self) -> Duration {
+        self.history.lock().samples.distance()
+    }
+
     /// Records a hello from the peer, sent as a cluster member with this topology version.
     pub(crate) fn called(&self, incarnation: Incarnation, version: u64) {
         let mut history = self.history.lock();

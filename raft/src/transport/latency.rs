@@ -10,6 +10,10 @@ use std::time::Duration;
 /// seconds.
 const WINDOW: usize = 5;
 
+/// The number of hellos that give the distance. It is larger, because an overloaded node must not
+/// look distant: its rounds would then overlap, which costs even more CPU time.
+const DISTANCE_WINDOW: usize = 60;
+
 /// Every fixed timeout already allows for round trips shorter than this.
 const NEGLIGIBLE: Duration = Duration::from_millis(5);
 
@@ -46,15 +50,22 @@ pub(super) struct Samples(VecDeque<Latency>);
 
 impl Samples {
     pub(super) fn record(&mut self, sample: Latency) {
-        self.0.truncate(WINDOW - 1);
+        self.0.truncate(DISTANCE_WINDOW - 1);
         self.0.push_front(sample);
     }
 
     /// Returns the fastest sample, or `None` before the second hello, because the first one
     /// includes connection setup.
     pub(super) fn estimate(&self) -> Option<Latency> {
-        let fastest = self.0.iter().min_by_key(|sample| sample.round_trip);
+        let fastest = self.0.iter().take(WINDOW).min_by_key(|sample| sample.round_trip);
         fastest.copied().filter(|_| self.0.len() > 1)
+    }
+
+    /// Returns the shortest round trip of the last minute, or zero if that is negligible or not
+    /// known yet.
+    pub(super) fn distance(&self) -> Duration {
+        let shortest = self.0.iter().map(|sample| sample.round_trip).min();
+        shortest.filter(|_| self.0.len() > 1).map_or(Duration::ZERO, allowance)
     }
 }
 
@@ -78,6 +89,17 @@ mod tests {
     fn timeouts_ignore_a_local_network_and_have_a_bound() {
         let allowed = [1, 150, 900].map(|ms| allowance(Duration::from_millis(ms)).as_millis());
         assert_eq!(allowed, [0, 150, 500]);
+    }
+
+    #[test]
+    fn a_peer_is_distant_only_after_a_minute_without_a_fast_response() {
+        let mut samples = Samples::default();
+        samples.record(sample(1, 0));
+        for _ in 0..DISTANCE_WINDOW {
+            assert_eq!(samples.distance(), Duration::ZERO);
+            samples.record(sample(30, 0));
+        }
+        assert_eq!(samples.distance(), Duration::from_millis(30));
     }
 
     #[test]

@@ -111,6 +111,12 @@ impl Store {
         }
     }
 
+    /// Returns the highest index that was passed to [`want`](Self::want).
+    #[must_use]
+    pub fn wanted(&self) -> u64 {
+        self.backlog.wanted.load(Ordering::Acquire)
+    }
+
     /// Applies and commits all received entries, and waits until they are visible.
     pub async fn settle(&self) -> Result<(), Fault> {
         self.submit(None, |_| true).await

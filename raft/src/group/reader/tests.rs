@@ -32,6 +32,10 @@ impl Confirm for Leader {
     fn round_trip(&self) -> Duration {
         Duration::ZERO
     }
+
+    fn distance(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 fn in_round(index: u64) -> ReadIndex {

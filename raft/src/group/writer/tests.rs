@@ -7,6 +7,7 @@ use tokio::sync::Semaphore;
 
 use super::*;
 use crate::group::batching::LINGER_MIN;
+use crate::group::pipeline::BLOCKED_MAX;
 
 /// Commands of at least this length count as growing the state.
 const GROWING_BYTES: usize = 100;
@@ -62,6 +63,10 @@ impl Propose for Log {
 
     fn grows_state(&self, commands: &[Bytes]) -> bool {
         commands.iter().any(|command| command.len() >= GROWING_BYTES)
+    }
+
+    fn distance(&self) -> Duration {
+        Duration::ZERO
     }
 }
 
@@ -184,7 +189,7 @@ async fn a_batch_without_a_result_does_not_block_the_next_one_forever() {
         let writer = Arc::clone(&writer);
         tokio::spawn(async move { writer.write(command(1), Origin::Here, 9 * SECOND).await })
     };
-    tokio::time::sleep(SLOT_HELD_MAX + SECOND).await;
+    tokio::time::sleep(BLOCKED_MAX + SECOND).await;
     assert_eq!(log.submitted.load(Ordering::SeqCst), 2);
     log.gate.add_permits(2);
     stuck.await.unwrap().unwrap();
