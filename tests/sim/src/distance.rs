@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use raft::Timers;
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
 
 /// The longest round trip that the default settings are for.
 pub const DEFAULTS_UP_TO: Duration = Duration::from_millis(150);
@@ -27,5 +29,15 @@ impl Distance {
         let election_min =
             if self.round_trip <= DEFAULTS_UP_TO { ms(400) } else { 3 * self.round_trip };
         Timers { heartbeat: ms(100), election_min, election_max: 2 * election_min }
+    }
+
+    /// Delays every fourth proposal of this thread's leaders by up to a tenth of the round trip, so
+    /// that overlapping batches overtake each other.
+    pub fn preempt_proposals(self, seed: u64) {
+        let mut rng = SmallRng::seed_from_u64(seed ^ 0xde1a);
+        failpoints::preemption::set_delays(move || match rng.random_ratio(1, 4) {
+            true => self.round_trip * rng.random_range(1..=10) / 100,
+            false => Duration::ZERO,
+        });
     }
 }

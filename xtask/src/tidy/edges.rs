@@ -79,7 +79,7 @@ const CRATES: [Crate; 26] = [
     Crate { name: "oracle", uses: &[], tests_use: &[] },
     Crate {
         name: "sim",
-        uses: &["api", "backup", "control", "disk", "oracle", "raft", "state", "wal"],
+        uses: &["api", "backup", "control", "disk", "failpoints", "oracle", "raft", "state", "wal"],
         tests_use: &[],
     },
     Crate {

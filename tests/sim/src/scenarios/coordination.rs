@@ -21,9 +21,12 @@ use crate::scenario::Scenario;
 use crate::scene::{Checked, Scene};
 
 /// TTLs, transactions, leases and locks.
-pub const ALL: [Scenario; 6] = [
+pub const ALL: [Scenario; 7] = [
     Scenario::pair("coordination_under_moves", under_moves)
         .about("Transactions, watches and locks go on through moves, crashes and a backup"),
+    Scenario::pair("distant_coordination", |scene| scene.under_load(under_moves))
+        .with_distance(3, Duration::from_millis(40))
+        .about("Coordination, moves and a backup work while batches overtake each other"),
     Scenario::new("coordination_with_a_fast_clock", 3, fast_clock)
         .about("A leader's clock jumps an hour ahead: no lease ends early, and no TTL by over 5 s"),
     Scenario::new("staggered_ttls", 3, staggered_ttls)

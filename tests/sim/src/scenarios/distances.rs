@@ -1,23 +1,29 @@
 //! Scenarios with long round trips: the cluster keeps its leaders, serves, and pauses no longer
 //! than the manual says.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api::service::{Admin, Call, Kv};
+use api::service::{Admin, Call, Kv, RequestError, WriteResult};
 use api::{Condition, GroupId};
+use futures::future::try_join;
+use tokio::time::Instant;
 
 use crate::distance::DEFAULTS_UP_TO;
 use crate::frontend::COLLECTION;
 use crate::scenario::Scenario;
 use crate::scenarios::moves::WAIT_MAX;
-use crate::scene::calls::{LONG_CALL, put};
+use crate::scene::calls::{LONG_CALL, get, put};
 use crate::scene::group::GROUP;
 use crate::scene::moves::{At, moving_row, moving_rows};
 use crate::scene::writing::COMMIT_MAX;
 use crate::scene::{Checked, Scene, ensure, same};
 
 /// Clusters with distant nodes.
-pub const ALL: [Scenario; 9] = [
+pub const ALL: [Scenario; 10] = [
+    Scenario::new("distant_pipeline", 3, pipeline)
+        .with_distance(3, DEFAULTS_UP_TO)
+        .about("Batches and read rounds overlap, so a request takes one round trip, or two"),
     Scenario::pair("distant_idle", idle)
         .with_distance(3, DEFAULTS_UP_TO)
         .about("Idle groups keep their leaders at 150 ms round trips"),
@@ -84,6 +90,38 @@ fn idle(scene: &mut Scene<'_, '_>) -> Checked {
     ensure(is_right, || format!("node 0 was measured as {measured:?}"))?;
     scene.testbed.node(0).set_skew_ms(0);
     (0..scene.size()).try_for_each(|n| scene.serves(n))
+}
+
+/// A steady stream of requests takes one round trip each at the leader, and two at a follower.
+fn pipeline(scene: &mut Scene<'_, '_>) -> Checked {
+    // The nodes need a few hellos to measure their distance.
+    scene.pass(Duration::from_secs(3))?;
+    let (leader, round_trip) = (scene.leader_of(GROUP)?, scene.testbed.plan.distance.round_trip);
+    for (n, trips) in [(leader, 1), ((leader + 1) % scene.size(), 2)] {
+        scene.serves(n)?;
+        let mut calls = Vec::new();
+        for _ in 0..100 {
+            calls.push(scene.testbed.node(n).call(async |it| {
+                let (begun, write) = (Instant::now(), put(COLLECTION, "k", "v", Condition::Always));
+                let (write, read) = (it.write(LONG_CALL, write), get(COLLECTION, "k"));
+                let (written, _) = try_join(write, it.get(LONG_CALL, read)).await?;
+                Ok::<_, RequestError>((written.result, begun.elapsed()))
+            }));
+            scene.pass(round_trip / 30)?;
+        }
+        let mut versions = Vec::new();
+        for call in calls {
+            let (result, took) = scene.wait_for(call)??;
+            let limit = trips * round_trip + round_trip / 3;
+            ensure(took < limit, || format!("a request at node {n} took {took:?}"))?;
+            if let WriteResult::Stored { version, .. } = result {
+                versions.push(version);
+            }
+        }
+        ensure(!versions.is_sorted(), || "no batch overtook another".to_owned())?;
+        same("the distinct versions", BTreeSet::from_iter(versions).len(), 100)?;
+    }
+    Ok(())
 }
 
 /// A crashed leader is replaced in one election, without waiting for its lease.
