@@ -69,7 +69,7 @@ async fn evaluate(
             }
             Err(QueryError::Due) => return Ok(None),
             Err(QueryError::Dropping) => {
-                router.catch_up_with_meta(&*router.node.cluster()?, steps.read()).await?;
+                Box::pin(router.catch_up_with_meta(&*router.node.cluster()?, steps.read())).await?;
             }
             Err(error) => return Err(error.into()),
         }
