@@ -72,7 +72,7 @@ const DATA: (Need, Need) = (Any, Any);
 const CLUSTER: (Need, Need) = (Monitor, Admin);
 const AUTH: (Need, Need) = (KnownAdmin, KnownAdmin);
 
-/// The gRPC services, by path prefix. tonic rejects wrong methods itself.
+/// The gRPC services, by path prefix. Their methods are in `grpc/mod.rs`.
 const GRPC: &[Route] = &[
     route(kv::PACKAGE_PATH, "", DATA, |_| Target::Grpc),
     route(DKV_STATUS, "", (Monitor, Monitor), |_| Target::Grpc),
@@ -83,7 +83,7 @@ const GRPC: &[Route] = &[
 pub(crate) const GRPC_WATCHES: [&str; 2] = ["/rdb.v1.Watch/Watch", "/rdb.v1.Lock/Observe"];
 
 /// The path prefix of dkv's `ClusterService`.
-pub(crate) const DKV_STATUS: &str = "/dkv.v0.ClusterService/";
+const DKV_STATUS: &str = "/dkv.v0.ClusterService/";
 
 const ROUTES: &[Route] = &[
     route("/command", "POST", DATA, |_| Target::Command),
