@@ -7,8 +7,8 @@
 //! # Layout
 //!
 //! There is one [`row`] per entry and request class, so that a batch of commands costs one write.
-//! The rows of a class are in log order, oldest first. An in-memory [`index`] points from each id to
-//! the address of its item, and the item itself is read from the row.
+//! The rows of a class are in log order, oldest first. An in-memory [`index`] points from each id
+//! to the address of its item, and the item itself is read from the row.
 //!
 //! # Invariants
 //!
