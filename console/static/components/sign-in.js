@@ -32,7 +32,7 @@ export function signIn() {
         setToken(secret);
       },
       explain: (error) =>
-        notice("error", "Not signed in", h("p", {}, sentence(Object(error).message))),
+        notice("error", "Not signed in", h("p", {}, prose(sentence(Object(error).message)))),
     },
   });
 }
