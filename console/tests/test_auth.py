@@ -1,0 +1,87 @@
+"""The console on a cluster with access control."""
+
+import re
+
+from browser import ConsoleTest
+
+
+class Auth(ConsoleTest):
+    CLUSTER = (1,)
+
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        cls.cluster.create("app", "ordered")
+        for collection, key in [("app", "public/a"), ("app", "secret/b"), ("other", "c")]:
+            cls.cluster.put(collection, key, "old")
+        cls.cluster.enable_auth()
+        rule = {"collection": "app", "prefix": "public/", "allow": ["read"]}
+        cls.cluster.json("PUT", "/v1/auth/roles/reader", {"rules": [rule]})
+
+    def setUp(self):
+        super().setUp()
+        self.expect_failed_requests(401)
+
+    def sign_in(self, token):
+        self.page.fill("token", token)
+        self.page.click("Sign in")
+
+    def test_a_token_is_asked_for_and_kept_for_the_tab_only(self):
+        self.visit("overview")
+        self.sign_in("rdb_wrong")
+        self.page.see("dialog", "Not signed in")
+        self.sign_in(self.cluster.token)
+        self.page.see("#health")
+        self.page.driver.refresh()
+        self.page.see("#health")
+        elsewhere = "return JSON.stringify([localStorage, document.cookie, location.href])"
+        self.assertNotIn(self.cluster.token, self.page.run(elsewhere))
+
+        tab = self.page.driver.current_window_handle
+        self.page.driver.switch_to.new_window("tab")
+        self.visit("overview")
+        self.page.see("dialog", "Sign in")
+        self.page.driver.close()
+        self.page.driver.switch_to.window(tab)
+
+        self.page.click("Sign out")
+        self.page.see("main", "Sign in to continue")
+        self.page.gone("#health")
+        self.assertEqual(self.page.run("return sessionStorage.length"), 0)
+
+    def test_a_restricted_token_sees_its_part_and_is_told_why_not_more(self):
+        self.expect_failed_requests(403)
+        made = self.cluster.json("POST", "/v1/auth/tokens", {"role": "reader", "name": "web"})
+        self.visit("overview")
+        self.sign_in(made["token"])
+        self.page.see("main", re.compile("(?s)You do not have permission.*monitor"))
+        self.page.click("Browse the data")
+        self.page.see_all("#collections td a", ["app"])
+        self.page.click("app")
+        self.page.see_all(".entry", ["public/"])
+        self.page.find("[name=live]").click()
+        self.page.see("main", "open a prefix that you may read")
+        self.page.click("public/")
+        self.page.click("a")
+        self.page.find("[name=live]").click()
+        self.page.see(".connected")
+        self.cluster.put("app", "public/a", "new")
+        self.page.see("#row pre", "new")
+        self.page.click("Edit")
+        self.page.click("Save")
+        self.page.see("dialog", re.compile("(?s)You do not have permission.*write"))
+        self.page.click("Cancel")
+
+        self.cluster.json("DELETE", f"/v1/auth/tokens/{made['id']}")
+        self.page.see("main", "Your token is no longer valid")
+
+    def test_the_audit_log_shows_the_newest_changes_first(self):
+        for number in range(30):
+            self.cluster.create(f"<i>{number}</i>")
+        self.visit("operations")
+        self.sign_in(self.cluster.token)
+        self.page.see("#audit tbody tr:first-child", re.compile("token:.*create coll.*<i>29</i>"))
+        self.page.see("#audit tbody tr:last-child", "<i>5</i>")
+        self.page.click("Older")
+        self.page.see("#audit tbody tr:first-child", "<i>4</i>")
+        self.page.see("#audit tbody tr:last-child", "enable")
