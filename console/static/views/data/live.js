@@ -51,7 +51,8 @@ export function liveSwitch({ collection, signal }, onChange) {
     } catch (error) {
       if (watchSignal.aborted) return;
       if (failedWith(error, "compacted")) return watch(prefix, watchSignal);
-      patch(problem, failure(error, adviceFor(error)));
+      // The list of keys asks for a token.
+      if (!failedWith(error, 401)) patch(problem, failure(error, adviceFor(error)));
       switchOff(watchSignal);
       changes.all();
     }

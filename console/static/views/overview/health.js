@@ -8,8 +8,8 @@ import { count, list, sentence } from "../../lib/format.js";
 
 /** @import { Health } from "../../api/cluster.js" */
 
-/** Further problems are folded, because each of 64 groups may report the same one. */
-const PROBLEMS_UNFOLDED = 5;
+/** Further entries are folded, so that they do not push the rest of the view away. */
+const ENTRIES_UNFOLDED = 5;
 
 /** @param {Health} health */
 export function healthBanner(health) {
@@ -44,20 +44,39 @@ function bringBack({ bring_back: names }) {
 /** @param {Health} health */
 export function problemList({ problems, notices }) {
   if (problems.length + notices.length === 0) return null;
-  /** @type {(tone: "warning" | "info", what: string, remedy?: string) => HTMLElement} */
-  const item = (tone, what, remedy) => {
-    const text = [h("div", "what", prose(what)), remedy && h("p", {}, prose(sentence(remedy)))];
-    return h("li", tone, icon(tone), h("div", {}, text));
-  };
-  const items = [
-    ...problems.map((problem) => item("warning", problem.what, problem.hint)),
-    ...notices.map((notice) => item("info", notice.message)),
+  // Each of 64 groups may report the same thing, so problems with one remedy share an entry.
+  const byRemedy = Map.groupBy(problems, (problem) => problem.hint);
+  const entries = [
+    ...[...byRemedy].map(([remedy, alike]) =>
+      entry(
+        "warning",
+        alike.map((it) => it.what),
+        remedy,
+      ),
+    ),
+    ...notices.map((notice) => entry("info", [notice.message])),
   ];
-  const folded = items.splice(PROBLEMS_UNFOLDED);
-  const summary = h("summary", {}, count(folded.length, "more item"));
+  const folded = entries.splice(ENTRIES_UNFOLDED);
+  const summary = h("summary", {}, `${folded.length} more`);
   return card(
     { id: "problems", title: problems.length > 0 ? "Problems" : "Notices" },
-    h("ul", "problems", items),
+    h("ul", "problems", entries),
     folded.length > 0 && h("details", {}, summary, h("ul", "problems", folded)),
   );
+}
+
+/**
+ * @param {"warning" | "info"} tone
+ * @param {string[]} findings
+ * @param {string} [remedy]
+ */
+function entry(tone, findings, remedy) {
+  const [first, ...others] = findings.map((text) => h("div", "what", prose(text)));
+  const summary = h("summary", {}, count(others.length, "more problem"), " with this remedy");
+  const text = [
+    first,
+    remedy && h("p", {}, prose(sentence(remedy))),
+    others.length > 0 && h("details", {}, summary, others),
+  ];
+  return h("li", tone, icon(tone), h("div", {}, text));
 }
