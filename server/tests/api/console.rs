@@ -54,8 +54,9 @@ async fn a_browser_revalidates_each_file_by_its_content() {
 #[tokio::test]
 async fn a_stored_value_is_never_served_as_a_page_or_a_script() {
     let node = start().await;
+    // Ravel's values must be JSON.
     for collection in ["c", "ravel", "dkv"] {
-        node.fake.plant(collection, b"a.html", b"<script>alert(1)</script>");
+        node.fake.plant(collection, b"a.html", br#""<script>alert(1)</script>""#);
     }
     for (path, media_type) in [
         ("/v1/kv/c/a.html", "application/octet-stream"),

@@ -34,8 +34,8 @@ async fn keys_are_grouped_by_the_delimiter_in_rest_and_grpc() {
     assert_eq!(page.rows[0].value, "v");
 
     let long = format!("delimiter={}", "x".repeat(1_537));
-    for (query, status) in [("count&delimiter=/", 400), ("count&keys_only", 400), (&long, 413)] {
-        assert_eq!(node.get(&format!("/v1/kv/c?{query}")).await.status, status, "{query}");
+    for query in ["count&delimiter=/", "count&keys_only", &long] {
+        assert_eq!(node.get(&format!("/v1/kv/c?{query}")).await.status, 400, "{query}");
     }
 }
 
