@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tests::deadline::until;
 use tests::proxy::Proxy;
-use tests::{Client, Cluster, Command, Options, Protocol};
+use tests::{Client, Cluster, Command, Protocol};
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
@@ -36,32 +36,29 @@ pub(crate) async fn work_beside(cluster: &Cluster, old: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn health_stats_and_the_console_are_served_through_the_proxy_without_a_quorum() {
-    let cluster = Cluster::start_with(Options::default().nodes(3)).await;
+    let cluster = Cluster::start().await;
     let console = format!("{}/console/", cluster.node(0).client.base());
     assert!(cluster.dev_output().contains(&console), "{}", cluster.dev_output());
     let proxy = Proxy::before(&cluster).await;
     let client = &proxy.client(Protocol::Http2);
-    let all_report = |it: &Value| of_nodes(it, "/ready") == json!([true, true, true]);
-    wait(client, "/v1/health", |it| all_report(it) && it["spare"] == 1).await;
+    let all_report = |it: &Value| of_nodes(it, "/ready") == Value::from(vec![true; 5]);
+    wait(client, "/v1/health", |it| all_report(it) && it["spare"] == 2).await;
     cluster.node(1).client.ok(&Command::put_key("c", "k", "v")).await;
-    let counted = |it: &Value| {
-        let requests = of_nodes(it, "/stats/requests");
-        requests[0] == 0 && requests[1].as_u64() >= Some(1) && requests[2] == 0
-    };
-    wait(client, "/v1/stats", counted).await;
+    wait(client, "/v1/stats", |it| of_nodes(it, "/stats/requests")[1].as_u64() >= Some(1)).await;
 
     cluster.node(0).kill();
-    cluster.node(1).pause();
-    let down = json!([cluster.node(0).name, cluster.node(1).name]);
+    cluster.node(1).kill();
+    cluster.node(2).pause();
+    let down = Value::from_iter(cluster.nodes[..3].iter().map(|node| node.name.as_str()));
     let lost = |it: &Value| it["spare"].is_null() && it["bring_back"] == down;
     wait(client, "/v1/health", lost).await;
 
-    // A node that starts without a quorum is never ready.
-    cluster.node(1).kill();
-    cluster.node(2).kill();
-    cluster.node(2).start();
-    wait(client, "/v1/health", |it| lost(it) && it["nodes"][2]["ready"] == false).await;
-    let requests = |it: &Value| of_nodes(it, "/stats/requests") == json!([null, null, 0]);
+    // Nodes that start without a quorum are never ready.
+    cluster.nodes[2..].iter().for_each(tests::Node::kill);
+    cluster.nodes[3..].iter().for_each(tests::Node::start);
+    let unready = json!([null, null, null, false, false]);
+    wait(client, "/v1/health", |it| lost(it) && of_nodes(it, "/ready") == unready).await;
+    let requests = |it: &Value| of_nodes(it, "/stats/requests") == json!([null, null, null, 0, 0]);
     wait(client, "/v1/stats", requests).await;
     let page = client.request("GET", "/console/", "").await.unwrap();
     assert_eq!((page.status, page.header("content-type")), (200, "text/html; charset=utf-8"));
