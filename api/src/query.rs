@@ -135,9 +135,9 @@ encode_struct!(Lock { name, holder, queue, waiting });
 pub struct Reply {
     /// The requested shards that the replica serves, which is never none.
     pub served: ShardSet,
-    /// The last log entry that the replica had applied.
+    /// The last log entry that the replica had applied; 0 for a transaction, which needs none.
     pub applied: u64,
-    /// The term of that entry.
+    /// The term of that entry; 0 for a transaction.
     pub term: u64,
     /// The current revision of an ordered collection, and 0 for a hashed one.
     pub revision: u64,

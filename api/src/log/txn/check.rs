@@ -1,5 +1,7 @@
 //! Validates a transaction by itself, without looking at any row.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use super::{Operand, RangeRead, Txn, TxnOp};
@@ -44,7 +46,7 @@ pub enum InvalidTxn {
 /// What a list of operations may change.
 #[derive(Default)]
 struct Changes<'t> {
-    writes: Vec<&'t Bytes>,
+    writes: BTreeSet<&'t Bytes>,
     deletes: Vec<&'t KeyRange>,
 }
 
@@ -96,12 +98,12 @@ fn branch_changes(ops: &[TxnOp], depth: usize) -> Result<Changes<'_>, InvalidTxn
         let next = match op {
             TxnOp::Read(_) | TxnOp::Select(_) => continue,
             TxnOp::Write { operation, .. } => {
-                Changes { writes: vec![operation.key()], deletes: Vec::new() }
+                Changes { writes: BTreeSet::from([operation.key()]), deletes: Vec::new() }
             }
-            TxnOp::Delete { range, .. } => Changes { writes: Vec::new(), deletes: vec![range] },
+            TxnOp::Delete { range, .. } => Changes { deletes: vec![range], ..Changes::default() },
             TxnOp::Txn(nested) => nested.changes(depth + 1)?,
         };
-        if let Some(key) = all.conflict(&next).or_else(|| next.conflict(&all)) {
+        if let Some(key) = all.conflict(&next) {
             return Err(InvalidTxn::DuplicateKey(key.clone()));
         }
         all.extend(next);
@@ -115,12 +117,15 @@ impl<'t> Changes<'t> {
         self.deletes.extend(other.deletes);
     }
 
-    /// Returns a key that these changes write, and that `other` writes or deletes.
-    fn conflict(&self, other: &Self) -> Option<&'t Bytes> {
-        let is_changed = |key: &&Bytes| {
-            other.writes.contains(key) || other.deletes.iter().any(|range| range.contains(key))
-        };
-        self.writes.iter().copied().find(is_changed)
+    /// Returns a key that one of the two writes, and that the other writes or deletes.
+    fn conflict(&self, next: &Self) -> Option<&'t Bytes> {
+        let rewritten = next.writes.iter().copied().find(|key| self.writes.contains(key));
+        rewritten.or_else(|| self.deleted_by(next)).or_else(|| next.deleted_by(self))
+    }
+
+    fn deleted_by(&self, other: &Self) -> Option<&'t Bytes> {
+        let within = |range: &KeyRange| self.writes.iter().copied().find(|key| range.contains(key));
+        other.deletes.iter().copied().find_map(within)
     }
 }
 
