@@ -109,6 +109,11 @@ impl Responses {
                 return Err("the stream has ended".to_owned());
             };
             self.body.flow_control().release_capacity(piece.len()).map_err(failed)?;
+            // With thousands of streams, a stream's own buffer is rarely in the CPU cache.
+            let length = piece.get(1..PREFIX_BYTES).map(|mut it| it.get_u32() as usize);
+            if self.buffer.is_empty() && length.is_some_and(|it| PREFIX_BYTES + it == piece.len()) {
+                return A::decode(piece.slice(PREFIX_BYTES..)).map_err(|error| error.to_string());
+            }
             self.buffer.extend_from_slice(&piece);
         }
     }
