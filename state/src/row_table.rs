@@ -17,6 +17,7 @@
 mod bulk;
 mod cache;
 pub(crate) mod limits;
+mod run;
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -39,6 +40,7 @@ use crate::row::{self, Row};
 use crate::summary::Summary;
 use crate::tables::Tables;
 use cache::Cache;
+use run::Run;
 
 pub(crate) use limits::Limits;
 pub(crate) use memtable::{RowKey, Rows};
@@ -58,6 +60,8 @@ pub(crate) struct RowTable {
     pub(crate) limits: Limits,
     /// The number of index entries that were written or removed since the last commit.
     index_changes: usize,
+    user_run: Run,
+    undo_run: Run,
     memtable: Memtable,
 }
 
@@ -132,6 +136,8 @@ impl RowTable {
             work: 0,
             limits: Limits::default(),
             index_changes: 0,
+            user_run: Run::default(),
+            undo_run: Run::default(),
             memtable,
         }
     }
@@ -240,13 +246,15 @@ impl RowTable {
 
     /// Whether the row is likely to share its page with other changes of the transaction. The
     /// change log and the expiry index grow at their ends, one end for each shard.
-    fn is_appended(&self, target: &Target<'_>) -> bool {
+    fn is_appended(&mut self, target: &Target<'_>) -> bool {
         let metadata = || self.summary.metadata((target.shard, target.collection.base()));
         match target.collection.kind() {
             Some(RowKind::Change | RowKind::Metadata) => {
                 self.memtable.is_busy() || metadata().is_some_and(|it| it.ordered)
             }
             Some(RowKind::Expiry) => self.memtable.is_busy(),
+            Some(RowKind::User) => self.user_run.push(target.row_key),
+            Some(RowKind::Undo) => self.undo_run.push(target.row_key),
             _ => false,
         }
     }
