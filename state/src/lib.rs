@@ -73,5 +73,6 @@ pub use flush::{Flush, LmdbFlush};
 pub use meta::{MetaState, MetaView};
 pub use recovery::OpenError;
 pub use snapshot::{BadSnapshot, SnapshotFile};
+pub use store::backlog::payload_bytes;
 pub use store::{Applied, Driver, LogWatermark, OpenOptions, Store};
 pub use view::{GroupClock, View};

@@ -9,6 +9,7 @@ use api::{GroupId, NodeId};
 
 use super::LogReader;
 use super::commit_demand::CommitDemand;
+use super::pacing::Pacing;
 use super::view::Cluster;
 use crate::consensus::{Timers, Types, Vote};
 use crate::host::space::Space;
@@ -24,6 +25,7 @@ pub struct Network {
     pub(crate) space: Arc<Space>,
     pub(crate) timers: Timers,
     pub(crate) commit_demand: CommitDemand,
+    pub(crate) pacing: Arc<Pacing>,
 }
 
 /// The route to one other member of one group.

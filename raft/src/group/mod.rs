@@ -11,6 +11,7 @@ pub(crate) mod commit_demand;
 mod leadership;
 pub mod link;
 pub mod outbound;
+pub(crate) mod pacing;
 mod pipeline;
 pub mod read_index;
 pub mod reader;
@@ -36,6 +37,7 @@ use self::changes::LeaderChanges;
 use self::commit_demand::CommitDemand;
 use self::link::Network;
 use self::outbound::Outbound;
+use self::pacing::Pacing;
 use self::read_index::ReadIndex;
 use self::reader::{Confirm, Reader};
 use self::time::GroupTime;
@@ -115,7 +117,7 @@ impl Group {
         clock: Arc<ClusterClock>,
         proposer: impl FnOnce(Arc<Shared>) -> P,
     ) -> Arc<Self> {
-        let Network { group: gid, cluster, log, space, commit_demand, .. } = network;
+        let Network { group: gid, cluster, log, space, commit_demand, pacing, .. } = network;
         let leader_changes = Arc::<LeaderChanges>::default();
         let changes = Arc::clone(&leader_changes);
         let leadership = leadership::watch_leadership(gid, &handle, Arc::clone(&cluster), changes);
@@ -131,6 +133,7 @@ impl Group {
             time: Arc::clone(&time),
             space,
             log: log.clone(),
+            pacing,
             outbound: Arc::default(),
             proposals: Arc::default(),
             forwarded: Counter::default(),
@@ -320,6 +323,7 @@ pub(crate) struct Shared {
     clock: Arc<ClusterClock>,
     time: Arc<GroupTime>,
     space: Arc<Space>,
+    pub(crate) pacing: Arc<Pacing>,
     pub(crate) outbound: Arc<Outbound>,
     pub(crate) proposals: Arc<RwLock<()>>,
     /// Commands that were forwarded to the leader.

@@ -36,7 +36,8 @@ use api::{GroupId, NodeId};
 use crate::consensus::message;
 use crate::consensus::{AppendResult, Types};
 use crate::group::commit_demand::CommitDemand;
-use crate::group::link::{Link, unreachable};
+use crate::group::link::{Link, Network, unreachable};
+use crate::group::pacing::{PAUSE, Pacing};
 use crate::group::registry::{GroupRegistry, peer_name};
 use crate::transport::PeerName;
 use crate::transport::peers::MESSAGE_BYTES_MAX;
@@ -47,6 +48,10 @@ const OPEN_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 /// How long a request that only advances the commit index may be held back. The next entries carry
 /// the commit index too.
 const COMMIT_HELD_MAX: Duration = Duration::from_millis(50);
+
+/// A follower that gets this much in one request may be catching up, so the next one is not paced.
+const PACED_BYTES_MAX: usize = 256 << 10;
+const PACED_ENTRIES_MAX: usize = 64;
 
 /// A follower's results for a stream of append requests, in order.
 pub type AppendResults<'a> = BoxStream<'a, Result<AppendResult, RPCError<Types>>>;
@@ -66,10 +71,14 @@ where
     let leads = link.leads_by(&first.vote);
     // The meta group's commit index is never held back, because clients of moving shards wait until
     // every node has it.
-    let (demand, to) = (link.network.commit_demand.clone(), link.to);
+    let (Network { commit_demand, pacing, cluster, log, .. }, to) = (&link.network, link.to);
     let requests = match link.route().group == GroupId::META.0 {
         true => while_leading(requests, leads).left_stream(),
-        false => holding_commits(while_leading(requests, leads), demand, to).right_stream(),
+        false => {
+            let requests =
+                holding_commits(while_leading(requests, leads), commit_demand.clone(), to);
+            paced(requests, Arc::clone(pacing), commit_demand.clone(), to).right_stream()
+        }
     };
     let requests = stream::once(ready(first)).chain(requests);
     let peer = link.peer()?;
@@ -90,9 +99,12 @@ where
     Ok(Box::pin(responses.map(move |response| match response {
         Ok(response) => {
             if response.awaits_commit {
-                link.network.commit_demand.record(to, link.network.cluster.round_trip());
+                commit_demand.record(to, cluster.round_trip());
             }
             let result = message::read_append_result(response).map_err(unreachable)?;
+            if result.as_ref().is_ok_and(|matched| *matched > log.committed()) {
+                pacing.acknowledged_in_time(to);
+            }
             reversion::check_append(link, result)
         }
         Err(status) => Err(RPCError::Network(NetworkError::from_string(status))),
@@ -141,6 +153,26 @@ fn holding_commits(
             request = next;
         }
         Some((request, (requests, demand)))
+    })
+}
+
+/// Pauses before each request to a paced follower, so that the request holds more entries. A
+/// follower whose readers wait gets no pause, and neither does one whose requests are large anyway.
+fn paced(
+    requests: impl Stream<Item = AppendEntriesRequest<Types>>,
+    pacing: Arc<Pacing>,
+    demand: CommitDemand,
+    follower: NodeId,
+) -> impl Stream<Item = AppendEntriesRequest<Types>> {
+    let state = (Box::pin(requests), pacing, demand, false);
+    stream::unfold(state, move |(mut requests, pacing, demand, was_small)| async move {
+        if was_small && pacing.is_paced(follower) {
+            let _paused = tokio::time::timeout(PAUSE, demand.wait(follower)).await;
+        }
+        let request = requests.next().await?;
+        let bytes: usize = request.entries.iter().map(state::payload_bytes).sum();
+        let is_small = bytes < PACED_BYTES_MAX && request.entries.len() < PACED_ENTRIES_MAX;
+        Some((request, (requests, pacing, demand, is_small)))
     })
 }
 

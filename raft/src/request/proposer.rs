@@ -77,6 +77,8 @@ impl Propose for Proposer {
                 if let Err(error) = self.admit(&commands) {
                     return Box::pin(async { Err(error) });
                 }
+                let Shared { cluster, pacing, .. } = &*self.group;
+                pacing.proposed(commands.len(), cluster.me, cluster.view().voters(group));
                 let content = Content::Commands(commands);
                 let payload = Payload::encode(self.group.stamp_ms(0), &content);
                 let (handle, commits) =

@@ -174,6 +174,7 @@ impl Node {
             space,
             timers,
             commit_demand: CommitDemand::default(),
+            pacing: Arc::default(),
         };
         let raft = Raft::new(cluster.me, config, network.clone(), log, store.clone()).await;
         let raft =

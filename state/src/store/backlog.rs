@@ -195,7 +195,8 @@ impl Store {
 }
 
 /// Returns the size of an entry's payload. Blank and membership entries count as 0.
-pub(crate) fn payload_bytes(entry: &Entry) -> usize {
+#[must_use]
+pub fn payload_bytes(entry: &Entry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(payload) => payload.0.len(),
         EntryPayload::Blank | EntryPayload::Membership(_) => 0,
