@@ -6,7 +6,10 @@ import { count, list } from "../../lib/format.js";
 
 /** @import { Plan } from "../../api/changes.js" */
 
-/** @type {Record<string, (groups: string, node: string) => string>} */
+/**
+ * The actions, in the order in which a group takes them.
+ * @type {Record<string, (groups: string, node: string) => string>}
+ */
 const ACTIONS = {
   copy: (groups, node) => `Copy ${groups} to ${node}`,
   promote: (groups, node) => `Make ${node} a voter of ${groups}`,
@@ -19,7 +22,9 @@ const ACTIONS = {
  * @param {Plan} plan
  */
 export function stepList({ steps, transfers = [] }) {
-  const alike = Map.groupBy(steps, ({ action, node }) => `${action} ${node}`);
+  const order = Object.keys(ACTIONS);
+  const sorted = steps.toSorted((a, b) => order.indexOf(a.action) - order.indexOf(b.action));
+  const alike = Map.groupBy(sorted, ({ action, node }) => `${action} ${node}`);
   const replicas = [...alike.values()].map((same) => {
     const { action = "", node = "" } = same[0] ?? {};
     const groups = groupNames(same.map((step) => step.gid));
