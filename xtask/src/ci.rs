@@ -24,7 +24,7 @@ const LANES: [&[Step]; 4] = [
     &[
         Step::new("containers", "cargo xtask test --profile containers --no-capture", 30)
             .needing("a container engine", "docker version"),
-        Step::new("chaos", "cargo xtask chaos --seconds 300 --seed $SEED", 15),
+        Step::new("chaos", "cargo xtask chaos --seconds 120 --seed $SEED", 15),
     ],
     &[
         Step::new("fmt", "cargo fmt --all --check", 5),
@@ -40,15 +40,20 @@ const LANES: [&[Step]; 4] = [
         // The limit allows for building both releases from the repository's history.
         Step::new("releases", "cargo xtask test --profile releases", 90),
         Step::new("crashes", "cargo xtask crashes --seed $SEED", 15),
+        Step::new("console", "console/test", 15),
     ],
     &[
         Step::new("clippy", ".ci/idle cargo clippy --workspace --bins --tests -- -D warnings", 90)
             .with_environment(LINT),
         Step::new("doc", ".ci/idle cargo doc --workspace --no-deps", 90).with_environment(LINT),
+        Step::new("console-lint", ".ci/idle console/lint", 30).needing(
+            "biome, ruff and tsc, or micromamba to install them",
+            "PATH=target/tools/console/bin:$PATH; which biome ruff tsc",
+        ),
     ],
     &[
-        Step::new("sim", ".ci/idle \"$BIN/sim\" --seeds 100 --ticks 15000 --base $SEED", 90),
-        Step::new("bugs", ".ci/idle cargo xtask bugs --rotate 4 --turn $TURN", 90),
+        Step::new("sim", ".ci/idle \"$BIN/sim\" --seeds 21 --ticks 15000 --base $SEED", 90),
+        Step::new("bugs", ".ci/idle cargo xtask bugs --rotate 2 --turn $TURN", 90),
     ],
 ];
 

@@ -1,8 +1,10 @@
 //! Installs the programs that tests start, and that do not come with Rust.
 //!
 //! Debian's packages are installed with `apt-get`; without it, setup fails and names the missing
-//! programs. Schemathesis, cargo's plugins and a recent etcd are installed under `target`.
+//! programs. Schemathesis, cargo's plugins, the console's linters and a recent etcd are installed
+//! under `target`.
 
+mod console;
 mod etcd;
 
 use std::fs;
@@ -16,7 +18,7 @@ const SYSTEM: [&str; 2] = ["/usr/sbin", "/sbin"];
 
 const REQUIREMENTS: &str = "tests/cluster/schemathesis/requirements.txt";
 
-/// Where cargo's plugins and etcd are installed, each in a folder of its own.
+/// Where cargo's plugins, linters and etcd are installed, each in a folder of its own.
 const TOOLS: &str = "target/tools";
 
 /// A cargo plugin.
@@ -48,6 +50,8 @@ enum Need {
     Root,
     /// CI tests the deployment in containers if there is an engine.
     Engine,
+    /// CI tests the web console in a browser.
+    Browser,
 }
 
 const FAKETIME: [&str; 2] = [
@@ -56,7 +60,7 @@ const FAKETIME: [&str; 2] = [
 ];
 
 /// Each dependency: when it is needed, how to detect it, and its Debian package.
-const NEEDED: [(Need, Sign, &str); 20] = [
+const NEEDED: [(Need, Sign, &str); 23] = [
     (Need::Always, Sign::Program("curl"), "curl"),
     (Need::Always, Sign::Program("git"), "git"),
     (Need::Always, Sign::Program("haproxy"), "haproxy"),
@@ -81,6 +85,13 @@ const NEEDED: [(Need, Sign, &str); 20] = [
     // Builds the base images if they cannot be pulled.
     (Need::Engine, Sign::Program("debootstrap"), "debootstrap"),
     (Need::Engine, Sign::Program("objcopy"), "binutils"),
+    (Need::Browser, Sign::Program("chromium"), "chromium"),
+    (Need::Browser, Sign::Program("chromedriver"), "chromium-driver"),
+    (
+        Need::Browser,
+        Sign::Works("/usr/bin/python3", &["-c", "import selenium"]),
+        "python3-selenium",
+    ),
 ];
 
 /// Installs what the tests need, and returns whether everything is there.
@@ -92,7 +103,9 @@ pub(crate) fn for_tests(root: &Path) -> bool {
 /// Installs what all steps of CI need, and returns whether everything is there.
 pub(crate) fn for_ci(root: &Path) -> bool {
     etcd::install_kube_apiserver(root);
+    console::install_linters(root);
     for_tests(root)
+        && packages(&[Need::Browser])
         && (!works("docker", &["version"]) || packages(&[Need::Engine]))
         && DENY.install(root)
 }
