@@ -29,6 +29,8 @@ class Failures(ConsoleTest):
         self.cluster.signal(2, signal.SIGKILL)
         self.page.see("#health", "tolerates no further loss")
         self.page.see("#problems li", re.compile(r"rdb_replica_2 .*\n+Check that"))
+        self.page.click("2 more problems with this remedy")
+        self.page.see("#problems details", "group 2 loses its majority")
         self.page.see_all(".replica.down", ["down"] * 3)
 
         self.cluster.signal(1, signal.SIGKILL)

@@ -146,7 +146,7 @@ class Browsing(ConsoleTest):
         self.visit("data", "missing", key="row")
         self.page.see("#row", "There is no such row")
         self.visit("data", "..")
-        self.page.see("#keys", "use rdbctl for this collection")
+        self.page.see("#keys", "use rdbctl instead")
         self.visit("nowhere")
         self.page.see("h1", "Not found")
 

@@ -57,7 +57,11 @@ import { json } from "./http.js";
  * @property {number} free_bytes
  */
 
-/** @typedef {{latency_bounds_ms: number[], nodes: {name: string, stats: Counters | null}[]}} Stats */
+/**
+ * @typedef {object} Stats
+ * @property {number[]} latency_bounds_ms
+ * @property {{name: string, stats: Counters | null}[]} nodes
+ */
 
 /**
  * @typedef {object} Member

@@ -135,7 +135,7 @@ export function once(request) {
  */
 export function pathOf(api, collection) {
   if (collection === "." || collection === "..") {
-    const message = `a browser removes "${collection}" from URLs; use \`rdbctl\` for this collection`;
+    const message = `a browser removes "${collection}" from URLs; use \`rdbctl\` instead`;
     throw new ApiError("bad_request", message);
   }
   return `/v1/${api}/${encodeURIComponent(collection)}`;

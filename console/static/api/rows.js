@@ -10,7 +10,7 @@ import { connected, failedWith, json, once, pathOf, send } from "./http.js";
 
 /**
  * A row of a list or, with `folder`, the common prefix of some rows.
- * @typedef {{key: Bytes, folder?: boolean, version?: Integer, ttl_ms?: number, lease?: string}} Entry
+ * @typedef {{key: Bytes, folder?: boolean, version?: Integer} & Lifetime} Entry
  */
 
 /**

@@ -6,7 +6,12 @@ import { ApiError, connected, pathOf, send } from "./http.js";
 
 /** @import { Bytes } from "../lib/bytes.js" */
 
-/** @typedef {{cursor: string, events: {key: string, encoding: string}[], error?: object}} Message */
+/**
+ * @typedef {object} Message
+ * @property {string} cursor
+ * @property {{key: string, encoding: string}[]} events
+ * @property {object} [error] The problem that ends the stream, in place of the other fields.
+ */
 
 /** A node reports progress every 5 s, so a connection that is silent for this long is dead. */
 const SILENCE_MAX_MS = 20_000;
