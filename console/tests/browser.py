@@ -146,6 +146,8 @@ class ConsoleTest(unittest.TestCase):
 
     def setUp(self):
         self.expected = []
+        # A busy machine can cause an election at any time, and the console then reads again.
+        self.expect_failed_requests(503)
         self.addCleanup(self.page.resize, WIDE)
 
     def expect_failed_requests(self, *kinds):

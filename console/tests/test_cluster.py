@@ -41,7 +41,6 @@ class Failures(ConsoleTest):
         self.page.click("Shards")
         self.page.see("#owners", "0-511")
 
-        self.expect_failed_requests(503)
         self.visit("data", "rows", key="key")
         self.page.see("#keys", "The cluster cannot serve this now")
         self.page.click("Read this node's copy")
