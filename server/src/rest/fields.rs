@@ -55,9 +55,8 @@ impl Encoding {
 pub(super) struct JsonRow<'r> {
     /// The row's key.
     key: Cow<'r, str>,
-    /// The row's value. It is absent only in a list with `keys_only=true`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    value: Option<Cow<'r, str>>,
+    /// The row's value.
+    value: Cow<'r, str>,
     encoding: Encoding,
     /// The row's version. In an ordered collection, it is the revision of the last write.
     version: u64,
@@ -75,19 +74,12 @@ pub(super) struct JsonRow<'r> {
     writes: Option<u64>,
 }
 
-impl JsonRow<'_> {
-    /// Omits the value if the row was read without it.
-    pub(super) fn keys_only(self, keys_only: bool) -> Self {
-        Self { value: self.value.filter(|_| !keys_only), ..self }
-    }
-}
-
 impl<'r> From<&'r Row> for JsonRow<'r> {
     fn from(row: &'r Row) -> Self {
         let encoding = Encoding::of([&row.key, &row.value]);
         Self {
             key: encoding.encode(&row.key),
-            value: Some(encoding.encode(&row.value)),
+            value: encoding.encode(&row.value),
             encoding,
             version: row.version,
             ttl_ms: row.ttl_ms,

@@ -161,7 +161,7 @@ impl Listing {
 /// place for them.
 fn reply(mut page: Page, projection: &Projection, format: Format) -> Reply {
     let taken = page.take_prefixes(projection);
-    let rows = page.rows.iter().map(|row| JsonRow::from(row).keys_only(projection.keys_only));
+    let rows = page.rows.iter().map(JsonRow::from);
     let prefixes = taken.iter().map(CommonPrefix::from);
     let (cursor, revision) = (page.cursor.as_deref(), page.revision);
     let mut reply = match format {

@@ -16,7 +16,7 @@ async fn keys_are_grouped_by_the_delimiter_in_rest_and_grpc() {
     for key in [&b"a/1"[..], b"a/b/1", b"a/b/2", b"a/\xff/1", b"z"] {
         node.fake.plant("c", key, b"v");
     }
-    let row = json!({"key": "a/1", "encoding": "text", "version": 1});
+    let row = json!({"key": "a/1", "value": "", "encoding": "text", "version": 1});
     let prefixes = [("a/b/", "text"), ("YS//Lw==", "base64")]
         .map(|(prefix, encoding)| json!({"prefix": prefix, "encoding": encoding}));
     let path = "/v1/kv/c?prefix=a/&delimiter=/&keys_only";
