@@ -17,7 +17,7 @@ use api::majority::{self, Voters};
 use api::service::RequestError;
 use api::topology::{Phase, State, Topology};
 use api::wire::peer;
-use api::{ClusterId, GroupId, Incarnation, Member, NodeId, Unavailable};
+use api::{ClusterId, GroupId, Incarnation, Member, NodeId, Unavailable, version};
 use state::MetaView;
 
 use crate::consensus::StoredMembership;
@@ -145,7 +145,8 @@ impl Cluster {
     /// Returns the round trip from this node to the group's `leader` and to a majority of its
     /// voters, whichever is longer. It is zero on a local network, even if a minority is distant.
     pub(crate) fn distance(&self, group: GroupId, leader: Option<NodeId>) -> Duration {
-        if self.round_trip().is_zero() {
+        // Older releases accept too few concurrent calls for overlapping rounds.
+        if self.round_trip().is_zero() || self.topology().cluster_version < version::COORDINATION {
             return Duration::ZERO;
         }
         let to = |id| self.peer(id).map_or(Duration::ZERO, |peer| peer.contact.distance());
