@@ -17,6 +17,7 @@ use api::wire::peer::monitoring_server::Monitoring;
 use api::wire::peer::{ReportRequest, ReportResponse, report_request};
 use api::{GroupId, NodeId};
 use raft::Node;
+use raft::group::registry::{check_route, peer_name};
 use raft::group::view::Cluster;
 
 /// How long a node may take to report, plus the round trips to connect and call.
@@ -60,7 +61,12 @@ impl Monitoring for MonitoringService {
         &self,
         request: Request<ReportRequest>,
     ) -> Result<Response<ReportResponse>, Status> {
-        self.node.groups.group(&request, |message| message.route.as_ref())?;
+        // This needs no open group, so a node that started without a quorum reports too.
+        let no_cluster = || Status::failed_precondition("node has no cluster yet");
+        let (cluster, name) =
+            (self.node.member.get().ok_or_else(no_cluster)?, peer_name(&request)?);
+        let route = request.get_ref().route.as_ref();
+        check_route(cluster, route, &name.0).map_err(Status::permission_denied)?;
         let topic = match request.get_ref().topic() {
             report_request::Topic::Status => Topic::Status,
             report_request::Topic::Stats => Topic::Stats,

@@ -1,7 +1,7 @@
 //! Finds the group that a peer's message is for, and checks the sender.
 //!
 //! The peer listener starts before the node belongs to a cluster, so that nodes can find each
-//! other. Until the groups are open, every request except hello, adopt and join is rejected.
+//! other. Until the groups are open, every request for a group is rejected.
 
 use std::sync::Arc;
 
@@ -46,7 +46,7 @@ impl GroupRegistry {
     ) -> Result<Arc<Group>, Status> {
         let no_cluster = || Status::failed_precondition("node has no cluster yet");
         let cluster = self.cluster().ok_or_else(no_cluster)?;
-        let gid = check(&cluster, route, &name.0).map_err(Status::permission_denied)?;
+        let gid = check_route(&cluster, route, &name.0).map_err(Status::permission_denied)?;
         let not_here = |_| Status::failed_precondition(format!("group {gid} is not on this node"));
         cluster.group(gid).map_err(not_here)
     }
@@ -54,7 +54,7 @@ impl GroupRegistry {
 
 /// Checks that a message is for this node and from the member that the certificate names. Returns
 /// the message's group.
-fn check(
+pub fn check_route(
     cluster: &Cluster,
     route: Option<&peer::Route>,
     certified: &str,
