@@ -1,8 +1,8 @@
 //! Holds frequent renewals back for a moment, so that they share log entries.
 //!
 //! Renewals arrive evenly spread, so each would get an entry of its own, and an entry costs far
-//! more than a renewal. While many arrive, those of one [`WINDOW`] are proposed together at its end.
-//! A renewal is acknowledged only after it was applied, so a lease still never expires early.
+//! more than a renewal. While many arrive, those of one [`WINDOW`] are proposed together at its
+//! end. A renewal is acknowledged only after it was applied, so a lease still never expires early.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
