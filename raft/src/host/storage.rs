@@ -65,8 +65,8 @@ pub struct StorageOptions {
 /// The thresholds at which a group takes a snapshot.
 #[derive(Clone, Copy, Debug)]
 pub struct SnapshotTrigger {
-    /// A snapshot is due after this many bytes of log, or after the size of the last snapshot if
-    /// that is larger.
+    /// A snapshot is due after this many bytes of log, or after more if the last snapshot was
+    /// large.
     pub log_bytes: u64,
     /// The log budget of a node, divided evenly among its groups so that their logs fit the map. A
     /// snapshot is due at the latest when a group has used its share. A log also keeps no more than

@@ -1,7 +1,7 @@
 //! Decides when each group takes a snapshot and purges its log.
 //!
 //! One task per node builds snapshots, one at a time. A snapshot is due after a configured amount
-//! of log, and no less than the size of the last snapshot. That keeps the cost of snapshots
+//! of log, and no less than the [`weight`] of the last snapshot. That keeps the cost of snapshots
 //! proportional to the write volume, however large the state is (Ongaro's dissertation, 5.1.3). The
 //! replicas of a group stagger their snapshots.
 //!
@@ -47,6 +47,9 @@ const TIGHT_DIVISOR: u64 = 8;
 
 /// Divides the amount of log that a group keeps behind its snapshot when the shared log is long.
 const LONG_DIVISOR: u64 = 4;
+
+/// A state of up to this size is mostly empty space in pages, and is copied in milliseconds.
+const SMALL_STATE_BYTES: u64 = 1 << 20;
 
 /// Takes the snapshots of a node.
 pub struct Housekeeper {
@@ -239,8 +242,15 @@ fn step(goal: u64, indexes: &Indexes) -> Step {
 fn is_due(group: &Group, free_bytes: u64, trigger: SnapshotTrigger, turn: Turn) -> bool {
     let log_bytes = group.log_bytes_behind_snapshot();
     let held_bytes = log_bytes + group.store.used_bytes().unwrap_or(0);
-    let snapshot_bytes = group.store.listed_snapshot().map_or(0, |snapshot| snapshot.bytes());
+    let last = group.store.listed_snapshot();
+    let snapshot_bytes = last.map_or(0, |last| weight(last.bytes(), last.header().raw_bytes));
     due(trigger.after(snapshot_bytes, turn), log_bytes, held_bytes, free_bytes)
+}
+
+/// Returns the amount of log that justifies the work of a snapshot. A build reads and compresses
+/// the whole state, so a state that compresses well costs more than its file suggests.
+fn weight(file_bytes: u64, state_bytes: u64) -> u64 {
+    file_bytes.max(state_bytes.saturating_sub(SMALL_STATE_BYTES) / 2)
 }
 
 impl SnapshotTrigger {
@@ -365,6 +375,26 @@ mod tests {
         let turn = Turn { before: 0, replicas: 5 };
         let next_due = |snapshot_bytes| TRIGGER.after(snapshot_bytes, turn).log_bytes;
         assert_eq!([0, 800, 2_000, 9_000].map(next_due), [800, 800, 2_000, 2_500]);
+    }
+
+    #[test]
+    fn the_bytes_copied_stay_proportional_to_the_log_however_well_a_state_compresses() {
+        let trigger = SnapshotTrigger { log_bytes: 64 << 20, log_bytes_max: 1 << 40, ..TRIGGER };
+        let turn = Turn { before: 0, replicas: 3 };
+        for compression in [1, 2, 20, 200] {
+            // Every write adds a row, so the state is as large as all log so far.
+            let (mut state, mut copied) = (0, 0);
+            while state < 10 << 30 {
+                state += trigger.after(weight(state / compression, state), turn).log_bytes;
+                copied += state;
+            }
+            assert!(copied < 4 * state, "{copied} of {state} at {compression} to 1");
+        }
+    }
+
+    #[test]
+    fn a_small_state_weighs_as_much_as_its_file() {
+        assert_eq!(weight(3_000, SMALL_STATE_BYTES), 3_000);
     }
 
     #[test]
