@@ -26,12 +26,12 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Asks all other nodes at once, except those that are known to be down.
 pub(crate) async fn collect(node: &Node, topic: Topic) -> Vec<PeerReport> {
     let Some(cluster) = node.member.get() else { return Vec::new() };
-    let (view, patience) = (cluster.view(), REPORT_TIMEOUT + 3 * cluster.round_trip());
+    let (view, limit) = (cluster.view(), REPORT_TIMEOUT + 3 * cluster.round_trip());
     // A wiped node has two ids for a while, and the later one counts.
     let ids = BTreeMap::from_iter(view.nodes.iter().map(|(id, member)| (&member.name, *id)));
     let others = ids.into_iter().filter(|(name, _)| **name != cluster.name(cluster.me));
     let reports = Vec::from_iter(others.map(|(name, id)| async move {
-        let body = timeout(patience, ask(cluster, id, topic)).await.ok().flatten();
+        let body = timeout(limit, ask(cluster, id, topic)).await.ok().flatten();
         PeerReport { node: name.clone(), body }
     }));
     join_all(reports).await
