@@ -9,7 +9,9 @@ use std::time::Duration;
 use api::snapshot::{Goal, SnapshotRequested};
 use api::status::SnapshotStatus;
 use flate2::read::GzDecoder;
+use serde_json::Value;
 use sha2::{Digest, Sha256};
+use tests::binary::inspect;
 use tests::bulk::Bulk;
 use tests::deadline::until;
 use tests::scrape::scrape;
@@ -30,10 +32,13 @@ async fn a_follower_behind_the_purged_log_catches_up_by_snapshot() {
     BULK.load(&others).await;
     others[0].ok(&Command::drop_collection("ids")).await;
     for gid in [1, 2] {
+        let last = log_position(&cluster.nodes[away], gid, "last");
         let leader = cluster.leader(gid).await;
-        until(&format!("a snapshot of group {gid}"), READY_MAX, async || {
-            let found = leader.snapshots(gid);
-            if found.is_empty() { Err("none yet".to_owned()) } else { Ok(()) }
+        // A snapshot from the start of the load would not allow a long enough purge.
+        request_snapshots(leader).await;
+        until(&format!("a purge of group {gid} beyond {last:?}"), READY_MAX, async || {
+            let purged = log_position(leader, gid, "purged");
+            if purged > last { Ok(()) } else { Err(format!("purged up to {purged:?}")) }
         })
         .await;
     }
@@ -60,6 +65,13 @@ async fn a_follower_behind_the_purged_log_catches_up_by_snapshot() {
     cluster.kill_all();
     cluster.resume(&[]).await;
     BULK.verify(&cluster.clients(), 200).await;
+}
+
+/// Reads an index of a group's log from the node's data directory.
+fn log_position(node: &Node, gid: u32, column: &str) -> Option<u64> {
+    let output = inspect(&node.data, &["summary", "-o", "json"]);
+    let summary: Value = serde_json::from_slice(&output.stdout).ok()?;
+    summary["log"].as_array()?.iter().find(|log| log["group"] == gid)?[column].as_u64()
 }
 
 /// Uses stale reads, so that only the node's own state is checked.
