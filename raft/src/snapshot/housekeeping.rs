@@ -1,7 +1,7 @@
 //! Decides when each group takes a snapshot and purges its log.
 //!
 //! One task per node builds snapshots, one at a time. A snapshot is due after a configured amount
-//! of log, and no less than the [`weight`] of the last snapshot. That keeps the cost of snapshots
+//! of log, and no less than the `weight` of the last snapshot. That keeps the cost of snapshots
 //! proportional to the write volume, however large the state is (Ongaro's dissertation, 5.1.3). The
 //! replicas of a group stagger their snapshots.
 //!
