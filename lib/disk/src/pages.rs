@@ -7,7 +7,7 @@
 //!
 //! * [`check`] checks a file that has no writer.
 //! * [`check_pinned`] checks a file that may have a writer, as a read transaction sees it.
-//! * [`Start`] gives the length of a compacted copy before the copy is complete.
+//! * [`CompactCopy`] reads a compacted copy while LMDB writes it.
 //!
 //! Bytes that LMDB never reads are not checked: unused space within a page, free pages, and the
 //! field that LMDB leaves unset in page headers.
@@ -25,6 +25,7 @@
 //! A check needs one bit of memory per page of the file, and one page per level of a tree.
 
 mod census;
+mod copy;
 mod damage;
 mod field;
 mod free;
@@ -34,13 +35,13 @@ mod source;
 mod tree;
 
 use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
 use crate::fault::{Fault, OrFault};
 use census::Census;
+pub use copy::CompactCopy;
 use damage::Damage;
 use free::FreeList;
 use meta::{Meta, Metas};
@@ -64,22 +65,6 @@ pub struct Summary {
     pub free: u64,
     /// Rows of all named tables.
     pub rows: u64,
-}
-
-/// The start of a compacted copy of an environment.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Start {
-    /// The two meta pages.
-    pub bytes: Vec<u8>,
-    /// The length of the complete copy, including the meta pages.
-    pub file_bytes: u64,
-}
-
-impl Start {
-    /// Reads the meta pages from `copy`. `path` names the source environment in errors.
-    pub fn read(copy: &mut impl Read, path: &Path) -> Result<Self, Fault> {
-        meta::read_start(copy).map_err(|damage| damage.into_fault("copy environment", path))
-    }
 }
 
 /// Checks the file at `path`, which must have no writer. Returns `None` if the file is missing,

@@ -14,7 +14,8 @@ use std::thread;
 
 use disk::fault::OrFault;
 use disk::file::rename_durably;
-use disk::{Environment, Fault, pages};
+use disk::pages::CompactCopy;
+use disk::{Environment, Fault};
 use failpoints::CrashPoint;
 
 use super::{Header, SnapshotFile, pack};
@@ -67,19 +68,18 @@ fn pack_copy(shared: &Shared, environment: &Environment, to: &Path) -> Result<Sn
             let mut end = File::from(OwnedFd::from(end));
             shared.options.flush.copy(environment, &mut end)
         });
-        let start = pages::Start::read(&mut copy, environment.path());
+        let opened = CompactCopy::open(&mut copy, environment.path());
         drop(nothing_is_committed);
 
-        let packed = start.and_then(|start| {
+        let packed = opened.and_then(|copy| {
             let header = Header {
                 cluster: shared.options.cluster,
                 group: shared.options.group,
                 last: position.last,
                 membership: position.membership,
-                raw_bytes: start.file_bytes,
+                raw_bytes: copy.file_bytes(),
             };
-            let rest = WhileOpen { copy: &mut copy, shared };
-            pack::pack(&mut start.bytes.chain(rest), &header, to)
+            pack::pack(&mut WhileOpen { copy, shared }, &header, to)
         });
         // Drain the pipe, because LMDB writes the whole copy even if packing failed.
         let _left = io::copy(&mut copy, &mut io::sink()).or_fault("read copy", to)?;

@@ -7,7 +7,6 @@ use std::fs::File;
 use std::io::Read;
 use std::os::unix::fs::FileExt;
 
-use super::Start;
 use super::damage::{Damage, expect};
 use super::field::{u16_at, u32_at, u64_at};
 use super::source::HEADER_BYTES;
@@ -188,8 +187,8 @@ impl Metas {
     }
 }
 
-/// Reads the two meta pages of a compacted copy, and derives the copy's length from them.
-pub(super) fn read_start(copy: &mut impl Read) -> Result<Start, Damage> {
+/// Reads the two meta pages of a compacted copy, and returns them with the length of the copy.
+pub(super) fn read_start(copy: &mut impl Read) -> Result<(Vec<u8>, u64), Damage> {
     let mut bytes = vec![0; META_BYTES];
     copy.read_exact(&mut bytes).map_err(short)?;
     let page_bytes = page_bytes(&bytes)?;
@@ -199,7 +198,7 @@ pub(super) fn read_start(copy: &mut impl Read) -> Result<Start, Damage> {
     // A copy contains only transaction 1, which uses meta page 1.
     let meta = Meta::read(bytes.get(page_bytes..).unwrap_or_default(), 1)?;
     meta.expect_usable()?;
-    Ok(Start { bytes, file_bytes: (meta.last_page + 1) * page_bytes as u64 })
+    Ok((bytes, (meta.last_page + 1) * page_bytes as u64))
 }
 
 /// Reads and validates the file's page size, which is stored on the first page.

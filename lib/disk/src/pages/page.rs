@@ -38,6 +38,20 @@ pub(super) enum Value<'b> {
     Tree(&'b [u8]),
 }
 
+/// Fills the free space of a branch or leaf page with zeros. A page with an invalid header stays as
+/// it is, for the check to report.
+pub(super) fn clear_free_space(bytes: &mut [u8]) {
+    let (lower, upper) = free_space(bytes);
+    if matches!(u16_at(bytes, 10), BRANCH | LEAF) && lower >= HEADER_BYTES {
+        bytes.get_mut(lower..upper).unwrap_or_default().fill(0);
+    }
+}
+
+/// Returns the end of a page's node offsets and the start of its nodes.
+fn free_space(bytes: &[u8]) -> (usize, usize) {
+    (u16_at(bytes, 12).into(), u16_at(bytes, 14).into())
+}
+
 impl<'b> Page<'b> {
     /// Parses and checks page `number`. `scratch` is a buffer to reuse.
     pub(super) fn open(
@@ -49,7 +63,7 @@ impl<'b> Page<'b> {
         expect(own == number, number, || format!("header has page number {own}"))?;
         let flags = u16_at(bytes, 10);
         expect(matches!(flags, BRANCH | LEAF), number, || format!("invalid flags {flags:#x}"))?;
-        let (lower, upper) = (usize::from(u16_at(bytes, 12)), usize::from(u16_at(bytes, 14)));
+        let (lower, upper) = free_space(bytes);
         let bounds = HEADER_BYTES <= lower && lower <= upper && upper <= bytes.len();
         expect(bounds && lower % 2 == 0 && upper % 2 == 0, number, || {
             format!("invalid free space bounds {lower}..{upper}")

@@ -10,7 +10,7 @@ use super::field::{u16_at, u32_at, u64_at};
 pub(super) const HEADER_BYTES: usize = 16;
 
 /// The flag of the first page of an overflow value.
-const OVERFLOW: u16 = 0x04;
+pub(super) const OVERFLOW: u16 = 0x04;
 
 /// A data file, addressed by page number.
 pub(super) struct Source<'f> {

@@ -1,14 +1,17 @@
 //! Tests that the page check accepts every file that LMDB itself writes.
 
 use std::fs::{self, File};
+use std::io::Read;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
+use heed::types::Bytes;
+
 use super::generated::{Generated, check, options, read};
 use crate::environment::DATA_FILE;
-use crate::pages::Start;
+use crate::pages::CompactCopy;
 use crate::{Environment, Sync};
 
 #[test]
@@ -54,6 +57,46 @@ fn readers_that_keep_old_pages_do_not_make_a_file_wrong() {
     }
 }
 
+fn compact_copy(environment: &Environment) -> Vec<u8> {
+    let mut file = tempfile::NamedTempFile::new().unwrap();
+    environment.copy_to(file.as_file_mut()).unwrap();
+    let mut copy = CompactCopy::open(File::open(file.path()).unwrap(), file.path()).unwrap();
+    let mut bytes = Vec::new();
+    copy.read_to_end(&mut bytes).unwrap();
+    assert_eq!(copy.file_bytes(), bytes.len() as u64);
+    bytes
+}
+
+fn write_rows(path: &Path, rows: impl Iterator<Item = (u32, Vec<u8>)>) -> Environment {
+    let environment = Environment::open(path, &options(Sync::OnRequest)).unwrap();
+    let mut txn = environment.heed().write_txn().unwrap();
+    let table = environment.heed().create_database::<Bytes, Bytes>(&mut txn, Some("rows")).unwrap();
+    for (key, value) in rows {
+        table.put(&mut txn, &key.to_be_bytes(), &value).unwrap();
+    }
+    txn.commit().unwrap();
+    environment
+}
+
+#[test]
+fn a_compacted_copy_has_each_value_once() {
+    let (dir, value) = (tempfile::tempdir().unwrap(), vec![0xa5; 200]);
+    // Ascending keys fill their pages, and descending ones leave them half empty.
+    let keys = (0..20_000).chain((20_000..40_000).rev());
+    let copy = compact_copy(&write_rows(dir.path(), keys.map(|key| (key, value.clone()))));
+    let runs = copy.split(|byte| *byte != 0xa5).filter(|run| run.len() > 16);
+    assert_eq!(runs.count(), 40_000);
+}
+
+#[test]
+fn a_compacted_copy_keeps_a_long_value_that_looks_like_pages() {
+    // The header of a leaf without nodes, at every offset at which a page can start.
+    let header = [0, 0, 0, 0, 0, 2, 16, 4_000].map(u16::to_le_bytes);
+    let (dir, value) = (tempfile::tempdir().unwrap(), header.as_flattened().repeat(10_000));
+    let copy = compact_copy(&write_rows(dir.path(), [(1, value.clone())].into_iter()));
+    assert!(copy.windows(value.len()).any(|bytes| bytes == value));
+}
+
 #[test]
 fn compacted_copies_pass_and_what_is_written_to_them() {
     for seed in 100..106 {
@@ -65,9 +108,7 @@ fn compacted_copies_pass_and_what_is_written_to_them() {
         let copy = dir.path().join("copy");
         fs::create_dir(&copy).unwrap();
         let data = copy.join(DATA_FILE);
-        generated.environment.copy_to(&mut File::create(&data).unwrap()).unwrap();
-        let start = Start::read(&mut File::open(&data).unwrap(), &data).unwrap();
-        assert_eq!(start.file_bytes, data.metadata().unwrap().len());
+        fs::write(&data, compact_copy(&generated.environment)).unwrap();
         check(&copy).unwrap();
         let rows = generated.close();
         let mut copied = Generated::new(&copy, seed);
