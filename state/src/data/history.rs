@@ -7,8 +7,9 @@
 //! * The change log: `version:8 | operation:2 | user key` -> [`ChangeRecord`].
 //! * The undo log: `escaped user key | version:8` -> `operation:2 | the row that was replaced`.
 //!
-//! The value that a change wrote is in the key's next undo row, or else in its live row. So each
-//! value is stored once. [`past`] reads old revisions from this, and [`changes`] reads events.
+//! The value that a change wrote is in the key's next undo row, or else in its live row. [`past`]
+//! reads old revisions from this, and [`changes`] reads events. The change log also has a copy of
+//! each short value, so that a watch reads it in order instead of looking it up.
 //!
 //! # Invariants
 //!
@@ -19,8 +20,12 @@
 pub(crate) mod changes;
 pub(crate) mod past;
 
+use api::codec::{Malformed, Reader};
+use api::encode::Encode;
+use api::row::Attributes;
 use api::watch::EventKind;
 use api::{Outcome, RowKind, Verdict, encode_struct};
+use bytes::{Bytes, BytesMut};
 use disk::Fault;
 use failpoints::InjectedBug;
 
@@ -31,6 +36,10 @@ use crate::row::Row;
 
 /// An escaped key consists of groups of this many bytes, each followed by a length byte.
 const GROUP_BYTES: u8 = 8;
+
+/// The longest value that is copied into the change log. A longer one takes about as long to send
+/// as to look up.
+pub(crate) const COPIED_BYTES_MAX: usize = 1 << 10;
 
 /// The state of a partition's history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -71,14 +80,36 @@ impl Metadata {
 }
 
 /// The value of a change log row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ChangeRecord {
     /// The group time of the change.
     pub(crate) time_ms: u64,
     pub(crate) kind: EventKind,
+    /// What a put wrote, unless its value is longer than [`COPIED_BYTES_MAX`].
+    pub(crate) copy: Option<(Attributes, Bytes)>,
 }
 
-encode_struct!(ChangeRecord { time_ms, kind });
+impl ChangeRecord {
+    pub(super) fn new(time_ms: u64, kind: EventKind, written: Option<Row<'_>>) -> Self {
+        let short = written.filter(|row| row.value.len() <= COPIED_BYTES_MAX);
+        let copy = short.map(|row| (row.attributes, Bytes::copy_from_slice(row.value)));
+        Self { time_ms, kind, copy }
+    }
+}
+
+/// The copy has no flag byte: it is present if any bytes follow the kind.
+impl Encode for ChangeRecord {
+    fn put(&self, to: &mut BytesMut) {
+        (self.time_ms, self.kind).put(to);
+        self.copy.iter().for_each(|copy| copy.put(to));
+    }
+
+    fn take(reader: &mut Reader) -> Result<Self, Malformed> {
+        let (time_ms, kind) = Encode::take(reader)?;
+        let copy = (!reader.is_empty()).then(|| Encode::take(reader)).transpose()?;
+        Ok(Self { time_ms, kind, copy })
+    }
+}
 
 /// A decoded key of the change log.
 #[derive(Clone, Copy, Debug)]

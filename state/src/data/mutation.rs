@@ -68,6 +68,15 @@ pub(super) enum Edit {
     Delete(Cause),
 }
 
+impl Edit {
+    fn kind(&self) -> EventKind {
+        match self {
+            Self::Put(_) => EventKind::Put,
+            Self::Delete(cause) => EventKind::Delete(*cause),
+        }
+    }
+}
+
 impl Slot {
     pub(super) fn key(&self) -> &[u8] {
         self.row_key.get(PREFIX_BYTES..).unwrap_or_default()
@@ -137,9 +146,6 @@ impl<'a, 't> Mutation<'a, 't> {
             let what = format!("K2: version {} is not below {version}", slot.version());
             return Err(self.reader().corrupt(&what));
         }
-        if self.metadata.is_some() {
-            self.record(slot, edit, (version, operation))?;
-        }
         let new = match edit {
             Edit::Put(NewRow { value, expiry_ms, lease }) => {
                 let lineage = self.is_ordered().then(|| Lineage {
@@ -152,6 +158,10 @@ impl<'a, 't> Mutation<'a, 't> {
             }
             Edit::Delete(_) => None,
         };
+        if self.metadata.is_some() {
+            let change = ChangeRecord::new(self.now_ms, edit.kind(), new);
+            self.record(slot, &change, (version, operation))?;
+        }
         self.rows.set(self.txn, &slot.row_key, slot.old.as_ref(), new)?;
         let after = new.map(|row| row.attributes).unwrap_or_default();
         if before.expiry_ms != after.expiry_ms {
@@ -273,19 +283,20 @@ impl<'a, 't> Mutation<'a, 't> {
     }
 
     /// Writes the change log row and the undo row of a change that is about to be made (HISTORY-1).
-    fn record(&mut self, slot: &Slot, edit: &Edit, point: (u64, u16)) -> Result<(), Fault> {
-        let (version, operation) = point;
-        let kind = match edit {
-            Edit::Put(_) => EventKind::Put,
-            Edit::Delete(cause) => EventKind::Delete(*cause),
-        };
-        let change = ChangeRecord { time_ms: self.now_ms, kind }.to_bytes();
+    fn record(
+        &mut self,
+        slot: &Slot,
+        change: &ChangeRecord,
+        (version, operation): (u64, u16),
+    ) -> Result<(), Fault> {
+        let change = change.to_bytes();
         let previous = slot.old.as_ref().map(|_| self.rows.get(self.txn, &slot.row_key));
         let undo = history::undo_value(operation, previous.transpose()?.flatten());
         let change_key = history::change_key(version, operation, slot.key());
         self.insert_system(RowKind::Change, &change_key, &change)?;
         self.insert_system(RowKind::Undo, &history::undo_key(slot.key(), version), &undo)?;
-        self.rows.work += super::batch::work(1, (change_key.len() + undo.len()) as u64);
+        let bytes = change_key.len() + change.len() + undo.len();
+        self.rows.work += super::batch::work(1, bytes as u64);
         Ok(())
     }
 

@@ -94,15 +94,19 @@ impl View {
         record: &Row<'_>,
         with_previous: bool,
     ) -> Result<Event, Fault> {
-        let kind = reader.decode::<ChangeRecord>(record)?.kind;
+        let ChangeRecord { kind, copy, .. } = reader.decode(record)?;
         let owned = |row: Row<'_>| row.to_api(key, &|| self.now_ms());
-        let row = match kind {
-            EventKind::Put => {
+        let row = match (kind, copy) {
+            // The checksum of the change log row has covered the copy.
+            (EventKind::Put, Some((attributes, value))) => {
+                owned(Row { version, check: 0, attributes, value: &value })
+            }
+            (EventKind::Put, None) => {
                 let written =
                     reader.row_at(key, end_of(version))?.filter(|it| it.version == version);
                 owned(written.ok_or_else(|| reader.corrupt("HISTORY-1: a put has no value"))?)
             }
-            EventKind::Delete(_) => {
+            (EventKind::Delete(_), _) => {
                 row::Row { key: Bytes::copy_from_slice(key), version, ..row::Row::default() }
             }
         };

@@ -365,7 +365,7 @@ fn reshard(change: Reshard) -> Proposal {
 
 /// Appends an `x`, so that the value's length shows how often the operation ran.
 pub(super) fn append(key: impl Into<Bytes>) -> Operation {
-    Operation::Append { key: key.into(), value: "x".into(), bytes_max: 1 << 10 }
+    Operation::Append { key: key.into(), value: "x".into(), bytes_max: 1 << 12 }
 }
 
 pub(super) fn delete(key: impl Into<Bytes>) -> Operation {

@@ -6,12 +6,19 @@ use api::watch::{Cause, EventKind};
 use api::{CollectionId, RowKind, ShardId, Verdict};
 
 use super::*;
+use crate::data::history::COPIED_BYTES_MAX;
 use crate::data::moves::Stage;
 use crate::data::tests::cluster::{Cluster, delete};
 
 fn stored(view: &View, shard: u16, collection: u32) -> [u64; 7] {
     let count = |kind| view.shard_counts(ShardId(shard), CollectionId(collection).with_kind(kind));
     RowKind::ALL.map(|kind| count(kind).unwrap().rows)
+}
+
+fn rows_opened(work: impl FnOnce()) -> u64 {
+    crate::row::OPENED.set(0);
+    work();
+    crate::row::OPENED.get()
 }
 
 /// HISTORY-1.
@@ -214,21 +221,34 @@ fn the_work_of_a_read_or_a_step_does_not_grow_with_history() {
         group.time_ms += 1;
         let range = KeyRange { start: "0".into(), end: Some("5".into()) };
         let past = RangeRead { range, revision: Some(12), limit: 5, keys_only: false };
-        let counted = |work: &mut dyn FnMut()| {
-            crate::row::OPENED.set(0);
-            work();
-            crate::row::OPENED.get()
-        };
         let recent = group.revision() - 10;
         let trim = Action::Maintain(Maintenance::Trim { before_ms: u64::MAX, through: 12 });
         [
-            counted(&mut || drop(group.query(Read::Rows(past.clone())).unwrap())),
-            counted(&mut || assert_eq!(group.events(recent).unwrap().len(), 10)),
-            counted(&mut || drop(group.act(trim.clone()))),
-            counted(&mut || drop(group.act(EXPIRE))),
+            rows_opened(|| drop(group.query(Read::Rows(past.clone())).unwrap())),
+            rows_opened(|| assert_eq!(group.events(recent).unwrap().len(), 10)),
+            rows_opened(|| drop(group.act(trim.clone()))),
+            rows_opened(|| drop(group.act(EXPIRE))),
         ]
     };
     let (short, long) = (work(10), work(100));
     assert!(short.iter().all(|rows| *rows > 0), "{short:?}");
     assert_eq!(short, long, "rows opened by a past read, a watch page, a trim and an expiry");
+}
+
+#[test]
+fn a_watch_looks_up_only_the_values_that_are_too_long_to_copy() {
+    for bytes in [0, COPIED_BYTES_MAX, COPIED_BYTES_MAX + 1] {
+        let mut group = Harness::serving(&[0]);
+        let values = [1, 2, 3].map(|byte| Bytes::from(vec![byte; bytes]));
+        group.act_all(values.clone().map(|value| write(put("a", value), Lifetime::Ttl(9))));
+        let expected = [2, 3, 4].map(|it| group.rows_at(Some(it)).unwrap().remove(0));
+        let after = Some(Positions::uniform(shard_set(&[0]), 1));
+        let read = Read::Changes { range: KeyRange::default(), after, previous: false };
+        let opened = rows_opened(|| {
+            let Found::Changes { events, .. } = group.query(read).unwrap().found else { panic!() };
+            assert_eq!(Vec::from_iter(events.into_iter().map(|it| it.row)), expected);
+        });
+        assert_eq!(opened > 3, bytes > COPIED_BYTES_MAX, "{opened} rows for {bytes} bytes");
+        assert_eq!(expected.map(|it| it.value), values);
+    }
 }

@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 
 use api::action::{Action, LeaseOp, Maintenance};
+use api::limits::REPLAY_RESULT_BYTES_MAX;
+use api::outcome::Value;
 use api::query::{Found, QueryError, Read};
 use api::row::{KeyRange, LeaseId, Lifetime};
 use api::txn::{Compare, Keep, Operand, RangeRead, Relation, Txn, TxnOp, TxnOutcome, TxnResults};
@@ -17,6 +19,7 @@ use rand::{RngExt, SeedableRng};
 use super::model::{Model, aged};
 use super::{EXPIRE, START_HISTORY, STOP_HISTORY, describe, elapse, grant, lease, leased};
 use super::{put, query, watch};
+use crate::data::history::COPIED_BYTES_MAX;
 use crate::data::shards::Shard;
 use crate::data::tests::cluster::{Cluster, SHARDS, append, delete, first};
 use crate::seal::Record;
@@ -91,6 +94,7 @@ impl Run {
         let operation = match self.below(5) {
             0 => append(self.key()),
             1 => Operation::Increment { key: self.key(), by: 3 },
+            2 if self.flip() => put(self.key(), "x".repeat(COPIED_BYTES_MAX + 1)),
             _ => put(self.key(), self.below(4).to_string()),
         };
         let lifetime = match self.below(4) {
@@ -228,7 +232,11 @@ impl Run {
         assert_eq!(first(self.cluster.send(&command)), expected, "{action:?}");
         self.seen.insert(format!("{:?}", expected.verdict));
         if action.is_deduplicated() && self.below(8) == 0 {
-            self.cluster.assert_replayed(&(command, expected.clone()));
+            let mut kept = expected.clone();
+            if matches!(&kept.value, Value::Bytes(it) if it.len() > REPLAY_RESULT_BYTES_MAX) {
+                kept.value = Value::Omitted;
+            }
+            self.cluster.assert_replayed(&(command, kept));
         }
         if let (Action::Txn(txn), Some(results)) = (action, results) {
             let outcome = TxnOutcome::decode(&expected).unwrap();

@@ -81,9 +81,10 @@ fn the_bytes_of_system_rows_never_change() {
     let number = |number: u64| format!("{number:016x}");
     let [zero, one, two, three] = [0, 1, 2, 3].map(number);
     let (now, ttl) = (number(1_000_000), number(2_000));
+    let attributes = format!("00 01 {two} {one} 01 {one}");
     for (kind, key, value) in [
         (RowKind::Metadata, String::new(), format!("01 {three} {one} {zero} 00 00")),
-        (RowKind::Change, format!("{two} 0000 61"), format!("{now} 01")),
+        (RowKind::Change, format!("{two} 0000 61"), format!("{now} 01 {attributes} 00000001 76")),
         (RowKind::Undo, format!("6100000000000000 01 {two}"), "0000".into()),
         (RowKind::Expiry, format!("{} 62", number(1_000_009)), String::new()),
         (RowKind::Lease, one.clone(), format!("{ttl} {ttl} {two} {now} 00000001 6f {one} {two}")),
