@@ -49,8 +49,9 @@ impl Mutation<'_, '_> {
         &mut self,
         keys: impl IntoIterator<Item = &'k [u8]>,
     ) -> Result<bool, Fault> {
-        let (now_ms, mut bytes) = (self.now_ms, 0);
-        if self.reader().first(RowKind::Expiry, b"")?.is_none() {
+        let (reader, now_ms, mut bytes) = (self.reader(), self.now_ms, 0);
+        let Some((earliest, _)) = reader.first(RowKind::Expiry, b"")? else { return Ok(true) };
+        if reader.split_number(earliest)?.0 > now_ms {
             return Ok(true);
         }
         for key in BTreeSet::from_iter(keys) {

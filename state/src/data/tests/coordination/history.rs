@@ -252,3 +252,14 @@ fn a_watch_looks_up_only_the_values_that_are_too_long_to_copy() {
         assert_eq!(expected.map(|it| it.value), values);
     }
 }
+
+#[test]
+fn a_transaction_does_not_check_its_rows_for_expiry_while_none_is_due() {
+    let work = |lifetime| {
+        let mut group = Harness::serving(&[0]);
+        let puts = || txn((0..100).map(|it| write_op(put(vec![it], ""), Lifetime::Forever)));
+        group.act_all([puts(), write(put("other", ""), lifetime)]);
+        rows_opened(|| drop(group.act(puts())))
+    };
+    assert_eq!(work(Lifetime::Ttl(1_000)), work(Lifetime::Forever) + 1);
+}
