@@ -104,10 +104,7 @@ impl Against {
             let found = path::absolute(binary).ok().filter(|path| path.is_file());
             options = options.binary(&found.ok_or(format!("{} is no file", binary.display()))?);
         }
-        for setting in &self.other_set {
-            let (name, value) = setting.split_once('=').ok_or("--other-set takes NAME=VALUE")?;
-            options = options.set(name, value);
-        }
+        options = settings::change(options, &self.other_set)?;
         let (mut this, other) = tokio::try_join!(
             Box::pin(self.start_side("this", settings::defaults().groups(groups), keys)),
             Box::pin(self.start_side("the other", options, self.other_keys.unwrap_or(keys))),

@@ -126,7 +126,6 @@ enum Benchmark {
     /// Add groups without load, and measure what each costs a node.
     Idle(idle::Idle),
     /// Measure watchers, leases, expiry or history, at a tenth of the size and at the full size.
-    #[command(subcommand)]
     Scale(scale::Scale),
     /// Measure the etcd API: against etcd, with large lists, or under constant overwrites.
     #[command(subcommand)]

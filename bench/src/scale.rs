@@ -10,8 +10,10 @@ mod tenths;
 mod watchers;
 
 use bytes::Bytes;
-use clap::Subcommand;
+use clap::{Args, Subcommand, value_parser};
 
+use crate::row::median;
+use crate::settings;
 use crate::table::{self, mib};
 use crate::trio::{Cost, Trio};
 
@@ -20,9 +22,21 @@ const COLLECTION: &str = "ordered";
 
 const VALUE_BYTES: usize = 100;
 
-/// The workloads of `bench scale`.
+/// The arguments of `bench scale`.
+#[derive(Debug, Args)]
+pub(crate) struct Scale {
+    #[command(subcommand)]
+    workload: Workload,
+    /// Runs of each size, in turn. A result is their median.
+    #[arg(long, global = true, default_value_t = 1, value_parser = value_parser!(u32).range(1..))]
+    rounds: u32,
+    /// A setting of the nodes at both sizes, such as `storage.snapshot_log_bytes=1MiB`.
+    #[arg(long, global = true, value_name = "NAME=VALUE")]
+    set: Vec<String>,
+}
+
 #[derive(Debug, Subcommand)]
-pub(crate) enum Scale {
+enum Workload {
     /// Deliver writes to many watchers, and measure the rate and the latency of events.
     Watchers(watchers::Watchers),
     /// Keep many leases alive, and measure the nodes' CPU time.
@@ -39,7 +53,12 @@ struct Report(Vec<(String, f64)>);
 
 impl Scale {
     pub(crate) async fn run(&self) -> Result<(), String> {
-        let (tenth, full) = (self.run_part(10).await?, self.run_part(1).await?);
+        let (mut tenths, mut fulls) = (Vec::new(), Vec::new());
+        for _ in 0..self.rounds {
+            tenths.push(self.run_part(10).await?);
+            fulls.push(self.run_part(1).await?);
+        }
+        let (tenth, full) = (Report::median(&tenths), Report::median(&fulls));
         table::print_head(&["result", "a tenth", "full size", "ratio"]);
         for ((name, tenth), (_, full)) in tenth.0.iter().zip(&full.0) {
             table::print_row(name, &[*tenth, *full, full / tenth]);
@@ -50,13 +69,13 @@ impl Scale {
     /// Runs the workload with its size divided by `divisor`.
     async fn run_part(&self, divisor: u32) -> Result<Report, String> {
         eprintln!("bench: starting three nodes for 1/{divisor} of the size");
-        let trio = Trio::start().await?;
+        let trio = Trio::start_with(settings::change(settings::defaults(), &self.set)?).await?;
         trio.create(COLLECTION, None).await?;
-        let report = match self {
-            Self::Watchers(it) => it.run(&trio, divisor).await?,
-            Self::Leases(it) => it.run(&trio, divisor).await?,
-            Self::Expiry(it) => it.run(&trio, divisor).await?,
-            Self::History(it) => it.run(&trio, divisor).await?,
+        let report = match &self.workload {
+            Workload::Watchers(it) => it.run(&trio, divisor).await?,
+            Workload::Leases(it) => it.run(&trio, divisor).await?,
+            Workload::Expiry(it) => it.run(&trio, divisor).await?,
+            Workload::History(it) => it.run(&trio, divisor).await?,
         };
         report.0.iter().for_each(|(name, value)| eprintln!("bench:   {name}: {value:.3}"));
         Ok(report)
@@ -64,6 +83,14 @@ impl Scale {
 }
 
 impl Report {
+    /// Takes the median of each result separately.
+    fn median(rounds: &[Self]) -> Self {
+        let names = rounds.first().into_iter().flat_map(|first| &first.0).map(|(name, _)| name);
+        let values = |at: usize| rounds.iter().filter_map(move |round| Some(round.0.get(at)?.1));
+        let result = |(at, name): (usize, &String)| (name.clone(), median(values(at).collect()));
+        Self(names.enumerate().map(result).collect())
+    }
+
     fn add(&mut self, name: &str, value: impl Into<f64>) {
         self.0.push((name.to_owned(), value.into()));
     }
@@ -85,7 +112,11 @@ fn key(row: u32) -> Bytes {
 
 /// A value that starts with these numbers.
 fn value(numbers: &[u64]) -> Bytes {
+    value_of(VALUE_BYTES, numbers)
+}
+
+fn value_of(bytes: usize, numbers: &[u64]) -> Bytes {
     let mut value = Vec::from_iter(numbers.iter().flat_map(|number| number.to_be_bytes()));
-    value.resize(VALUE_BYTES, b'.');
+    value.resize(bytes, b'.');
     value.into()
 }

@@ -18,3 +18,11 @@ pub(crate) fn defaults() -> Options {
     let workers = available_parallelism().map_or(1, usize::from).min(WORKERS_MAX);
     Options::default().replicas(REPLICAS).set("runtime.workers", &workers.to_string())
 }
+
+/// Applies settings of the form `NAME=VALUE` from the command line.
+pub(crate) fn change(options: Options, settings: &[String]) -> Result<Options, String> {
+    settings.iter().try_fold(options, |options, setting| match setting.split_once('=') {
+        Some((name, value)) => Ok(options.set(name, value)),
+        None => Err(format!("the setting `{setting}` is not of the form NAME=VALUE")),
+    })
+}

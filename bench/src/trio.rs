@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use api::wire::kv;
 use load::RunResult;
-use tests::{Cluster, process};
+use tests::{Cluster, Options, process};
 use tokio::time::timeout;
 
 use crate::grpc::{CONNECTIONS_PER_NODE, Nodes, port};
@@ -47,7 +47,11 @@ pub(crate) struct Memory {
 impl Trio {
     /// Starts the nodes with default settings.
     pub(crate) async fn start() -> Result<Self, String> {
-        let cluster = Cluster::start_with(settings::defaults().nodes(NODES.into())).await;
+        Self::start_with(settings::defaults()).await
+    }
+
+    pub(crate) async fn start_with(options: Options) -> Result<Self, String> {
+        let cluster = Cluster::start_with(options.nodes(NODES.into())).await;
         let server =
             |node: &tests::Node| Server::secure(port(node.client.base())?, &cluster.ca, "h2");
         let servers = cluster.nodes.iter().map(server).collect::<Result<Vec<_>, _>>()?;
@@ -80,20 +84,24 @@ impl Trio {
         self.pool.call(0, "/rdb.v1.Collections/Describe", &request).await
     }
 
+    /// The CPU time that all nodes have used so far.
+    pub(crate) fn cpu_time(&self) -> Duration {
+        self.pids.iter().filter_map(|pid| process::cpu_time(*pid)).sum()
+    }
+
     /// Runs `work`, and samples the nodes meanwhile.
     pub(crate) async fn measure<T>(
         &self,
         work: impl Future<Output = Result<T, String>>,
     ) -> Result<(T, Cost), String> {
-        let cpu = || self.pids.iter().filter_map(|pid| process::cpu_time(*pid)).sum::<Duration>();
         let sample = || self.pids.iter().map(|pid| process::anonymous_bytes(*pid).unwrap_or(0));
         let mut memory = Vec::from_iter(sample().map(|before| Memory { before, peak: before }));
-        let (start, cpu_before, mut work) = (Instant::now(), cpu(), pin!(work));
+        let (start, cpu_before, mut work) = (Instant::now(), self.cpu_time(), pin!(work));
         loop {
             let ended = timeout(POLL_INTERVAL, &mut work).await;
             memory.iter_mut().zip(sample()).for_each(|(it, now)| it.peak = it.peak.max(now));
             if let Ok(result) = ended {
-                let (wall, cpu) = (start.elapsed(), cpu().saturating_sub(cpu_before));
+                let (wall, cpu) = (start.elapsed(), self.cpu_time().saturating_sub(cpu_before));
                 return Ok((result?, Cost { wall, cpu, memory }));
             }
         }

@@ -21,7 +21,7 @@ const LOADERS: u32 = 4;
 const SAMPLE_DIVISOR: u32 = 10;
 
 /// Added to the estimate, because small loads vary the most.
-const MARGIN: Duration = Duration::from_secs(4);
+const MARGIN: Duration = Duration::from_secs(6);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const REMOVAL_MAX: Duration = Duration::from_secs(600);
@@ -42,7 +42,7 @@ pub(crate) struct Expiry {
     #[arg(long, default_value_t = 4, value_parser = value_parser!(u64).range(1..))]
     seconds: u64,
     /// The deadline allows this many times the estimated time for loading.
-    #[arg(long, default_value_t = 2)]
+    #[arg(long, default_value_t = 3)]
     slack: u32,
 }
 

@@ -7,7 +7,7 @@ use clap::{Args, value_parser};
 use tokio::time::timeout;
 
 use super::tenths::{self, Progress};
-use super::{COLLECTION, Report, key, value};
+use super::{COLLECTION, Report, VALUE_BYTES, key, value_of};
 use crate::pool::Pool;
 use crate::trio::{Trio, verify};
 
@@ -25,6 +25,9 @@ pub(crate) struct History {
     /// Rows, at both sizes.
     #[arg(long, default_value_t = 10_000, value_parser = value_parser!(u32).range(1..))]
     keys: u32,
+    /// The length of a value.
+    #[arg(long, default_value_t = VALUE_BYTES)]
+    value_bytes: usize,
 }
 
 impl History {
@@ -64,11 +67,12 @@ impl History {
         generation: u64,
         progress: Progress,
     ) -> Result<(), String> {
-        let keys = self.keys;
+        let (keys, value_bytes) = (self.keys, self.value_bytes);
         let put = move |pool: Pool, number: u32| {
             let progress = progress.clone();
             async move {
-                let (key, value) = (key(number % keys), value(&[generation, number.into()]));
+                let key = key(number % keys);
+                let value = value_of(value_bytes, &[generation, number.into()]);
                 let collection = COLLECTION.to_owned();
                 let put = kv::PutRequest { collection, key, value, ..Default::default() };
                 pool.call::<kv::WriteResponse>(number % WRITERS, "/rdb.v1.Kv/Put", &put).await?;
@@ -87,7 +91,8 @@ impl History {
         loop {
             let page: kv::RangeResponse = pool.call(0, "/rdb.v1.Kv/Range", &request).await?;
             for row in page.rows {
-                verify("a row", (row.key, row.value), (key(listed), value(&[0, listed.into()])))?;
+                let first = value_of(self.value_bytes, &[0, listed.into()]);
+                verify("a row", (row.key, row.value), (key(listed), first))?;
                 listed += 1;
             }
             if page.cursor.is_empty() {

@@ -8,10 +8,17 @@ use std::time::Duration;
 
 use api::wire::kv;
 use tokio::sync::Semaphore;
+use tokio::time::sleep;
 
 use super::COLLECTION;
 use crate::table;
 use crate::trio::{Cost, NODES, Trio};
+
+/// A node starts a snapshot within this time after it becomes due.
+const IDLE_INTERVAL: Duration = Duration::from_millis(1_200);
+
+/// The nodes are idle if they use less CPU time than this in an [`IDLE_INTERVAL`].
+const IDLE_CPU: Duration = Duration::from_millis(120);
 
 /// Counts the finished steps of a phase.
 #[derive(Clone)]
@@ -28,7 +35,7 @@ impl Progress {
 }
 
 /// Runs a phase of this many steps, and prints the cost of a step in each tenth. Returns the total
-/// cost.
+/// cost, whose CPU time includes the snapshots that the phase leaves unfinished.
 pub(super) async fn measure(
     trio: &Trio,
     (phase, steps): (&str, u32),
@@ -46,13 +53,27 @@ pub(super) async fn measure(
         Ok(costs)
     };
     catch_up(trio).await?;
-    let (((), total), costs) = tokio::try_join!(trio.measure(work(progress.clone())), parts)?;
+    wait_until_idle(trio).await;
+    let (((), mut total), costs) = tokio::try_join!(trio.measure(work(progress.clone())), parts)?;
+    total.cpu += wait_until_idle(trio).await;
     let head = format!("{phase}: us for each of {steps}, by tenth");
     table::print_head(&[&head, "1", "2", "3", "4", "5", "6", "7", "8", "9", "10"]);
     let each = |time: Duration| time.as_secs_f64() * 1e6 / f64::from(tenth);
     table::print_row("wall time", &Vec::from_iter(costs.iter().map(|it| each(it.wall))));
     table::print_row("CPU time of all nodes", &Vec::from_iter(costs.iter().map(|it| each(it.cpu))));
     Ok(total)
+}
+
+/// Waits until the nodes have finished their background work, and returns its CPU time.
+async fn wait_until_idle(trio: &Trio) -> Duration {
+    let start = trio.cpu_time();
+    loop {
+        let before = trio.cpu_time();
+        sleep(IDLE_INTERVAL).await;
+        if trio.cpu_time().saturating_sub(before) < IDLE_CPU {
+            return before.saturating_sub(start);
+        }
+    }
 }
 
 /// Makes every replica apply and commit all writes so far, with a linearizable read at each node.
