@@ -5,6 +5,8 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use serde_json::Value;
+
 /// The environment variable that names another binary.
 pub const VARIABLE: &str = "TEST_RDB_BINARY";
 
@@ -65,4 +67,11 @@ pub(crate) fn quiet(mut command: Command) -> Command {
 #[must_use]
 pub fn inspect(directory: &Path, args: &[&str]) -> Output {
     command().arg("inspect").arg(directory).args(args).output().expect("start rdb inspect")
+}
+
+/// Runs `rdb inspect DIRECTORY VIEW -o json`, and parses its output.
+pub fn inspect_json(directory: &Path, view: &str) -> Result<Value, String> {
+    let output = inspect(directory, &[view, "-o", "json"]);
+    let parsed = serde_json::from_slice(&output.stdout).ok().filter(|_| output.status.success());
+    parsed.ok_or_else(|| format!("rdb inspect {view}: {output:?}"))
 }

@@ -24,11 +24,7 @@ pub struct Replica {
 /// Inspects every replica in a data directory, whether or not its node runs. Returns `None` if the
 /// node applied entries meanwhile, so that digests and indexes do not match.
 pub fn inspect(data: &Path) -> Result<Option<BTreeMap<u64, Replica>>, String> {
-    let inspected = |what: &str| -> Result<Value, String> {
-        let output = binary::inspect(data, &[what, "-o", "json"]);
-        serde_json::from_slice(&output.stdout)
-            .map_err(|error| format!("{error}: {}", String::from_utf8_lossy(&output.stderr)))
-    };
+    let inspected = |view| binary::inspect_json(data, view);
     let [before, verified, after] =
         [inspected("state")?, inspected("verify")?, inspected("state")?];
     if verified.get("problems").and_then(Value::as_array).is_none_or(|found| !found.is_empty()) {

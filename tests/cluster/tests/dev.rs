@@ -215,9 +215,7 @@ async fn one_node_grows_by_add_node_and_its_wiped_initial_member_heals() {
 }
 
 fn inspected(node: &Node, what: &str) -> Value {
-    let output = binary::inspect(&node.data, &[what, "-o", "json"]);
-    assert!(output.status.success(), "{output:?}");
-    serde_json::from_slice(&output.stdout).unwrap()
+    binary::inspect_json(&node.data, what).unwrap()
 }
 
 fn holds_only_the_meta_group(node: &Node) {

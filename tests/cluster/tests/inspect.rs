@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use api::limits::KEY_BYTES_MAX;
 use serde_json::Value;
-use tests::binary::inspect;
+use tests::binary::{inspect, inspect_json};
 use tests::bulk::Bulk;
 use tests::damage::{flip, group_of, positions};
 use tests::{Cluster, Command, Node, Options};
@@ -30,10 +30,7 @@ fn shown(directory: &Path, args: &[&str]) -> String {
 }
 
 fn json(directory: &Path, what: &str) -> Value {
-    let output = inspect(directory, &[what, "-o", "json"]);
-    assert!(output.status.success(), "{what}: {}", text(&output));
-    serde_json::from_slice(&output.stdout)
-        .unwrap_or_else(|error| panic!("{what}: {error}: {}", text(&output)))
+    inspect_json(directory, what).unwrap()
 }
 
 fn every_view(node: &Node, cluster: &Cluster) {

@@ -9,9 +9,8 @@ use std::time::Duration;
 use api::snapshot::{Goal, SnapshotRequested};
 use api::status::SnapshotStatus;
 use flate2::read::GzDecoder;
-use serde_json::Value;
 use sha2::{Digest, Sha256};
-use tests::binary::inspect;
+use tests::binary::inspect_json;
 use tests::bulk::Bulk;
 use tests::deadline::until;
 use tests::scrape::scrape;
@@ -69,8 +68,7 @@ async fn a_follower_behind_the_purged_log_catches_up_by_snapshot() {
 
 /// Reads an index of a group's log from the node's data directory.
 fn log_position(node: &Node, gid: u32, column: &str) -> Option<u64> {
-    let output = inspect(&node.data, &["summary", "-o", "json"]);
-    let summary: Value = serde_json::from_slice(&output.stdout).ok()?;
+    let summary = inspect_json(&node.data, "summary").ok()?;
     summary["log"].as_array()?.iter().find(|log| log["group"] == gid)?[column].as_u64()
 }
 
