@@ -50,7 +50,8 @@ impl Expiry {
     pub(super) async fn run(&self, trio: &Trio, divisor: u32) -> Result<Report, String> {
         let (rows, start) = (self.rows / divisor, Instant::now());
         fill(&trio.pool, rows / SAMPLE_DIVISOR, start + REMOVAL_MAX, Progress::new()).await?;
-        let allowed = start.elapsed() * SAMPLE_DIVISOR * self.slack + MARGIN;
+        // Both sizes allow for the full load, so that idle pages have as long to leave the cache.
+        let allowed = start.elapsed() * SAMPLE_DIVISOR * divisor * self.slack + MARGIN;
         let (loaded_by, time) = (Instant::now() + allowed, Duration::from_secs(self.seconds));
         let deadline = loaded_by + WARMUP + time;
         eprintln!("bench: loading {rows} rows that are due in {:.0?}", allowed + time);
