@@ -115,12 +115,13 @@ async fn fill(pool: &Pool, rows: u32, deadline: Instant, progress: Progress) -> 
     pool.for_each(rows.div_ceil(ROWS_PER_TXN), LOADERS, write).await
 }
 
-/// A collection's description counts stored rows, so it includes expired ones until they are gone.
+/// Waits until every replica has deleted the rows. A collection's description counts stored rows,
+/// so it includes expired ones until they are gone.
 async fn wait_until_empty(trio: &Trio) -> Result<(), String> {
     let start = Instant::now();
     loop {
         match trio.describe(COLLECTION).await?.rows {
-            0 => return Ok(()),
+            0 => return tenths::catch_up(trio).await,
             rows if start.elapsed() > REMOVAL_MAX => return Err(format!("{rows} rows remain")),
             _ => sleep(POLL_INTERVAL).await,
         }
