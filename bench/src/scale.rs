@@ -1,11 +1,13 @@
-//! Measures how the cost of watchers, leases, expiry and history grows with their number.
+//! Measures how the cost of watchers, leases, locks, expiry and history grows with their number.
 //!
 //! Each workload runs at a tenth of its size and at its full size, each time on a fresh cluster of
 //! three nodes. A cost that grows no faster than the work has a ratio of at most ten.
 
 mod expiry;
 mod history;
+mod lease_expiry;
 mod leases;
+mod locks;
 mod tenths;
 mod watchers;
 
@@ -41,6 +43,10 @@ enum Workload {
     Watchers(watchers::Watchers),
     /// Keep many leases alive, and measure the nodes' CPU time.
     Leases(leases::Leases),
+    /// Let many leases expire at once, and measure their removal.
+    LeaseExpiry(lease_expiry::LeaseExpiry),
+    /// Take and release a few locks many times, and list many locks.
+    Locks(locks::Locks),
     /// Let many rows expire at once, and measure their removal and the effect on clients.
     Expiry(expiry::Expiry),
     /// Write a long history, replay it in a watch, and list the oldest revision.
@@ -74,6 +80,8 @@ impl Scale {
         let report = match &self.workload {
             Workload::Watchers(it) => it.run(&trio, divisor).await?,
             Workload::Leases(it) => it.run(&trio, divisor).await?,
+            Workload::LeaseExpiry(it) => it.run(&trio, divisor).await?,
+            Workload::Locks(it) => it.run(&trio, divisor).await?,
             Workload::Expiry(it) => it.run(&trio, divisor).await?,
             Workload::History(it) => it.run(&trio, divisor).await?,
         };

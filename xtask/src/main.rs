@@ -64,7 +64,7 @@ const USAGE: &str = "usage: cargo xtask <command>
          measure how fast rows move to a new group, and the effect on clients
   bench idle
          measure the cost of idle groups
-  bench scale watchers|leases|expiry|history [--rounds N] [--set NAME=VALUE]
+  bench scale watchers|leases|lease-expiry|locks|expiry|history [--rounds N] [--set NAME=VALUE]
          measure how the cost grows from a tenth of the size to the full size
   bench etcd compare|lists|churn
          measure the etcd API: against etcd, with large lists, or under constant overwrites

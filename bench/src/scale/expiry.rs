@@ -115,14 +115,15 @@ async fn fill(pool: &Pool, rows: u32, deadline: Instant, progress: Progress) -> 
     pool.for_each(rows.div_ceil(ROWS_PER_TXN), LOADERS, write).await
 }
 
-/// Waits until every replica has deleted the rows. A collection's description counts stored rows,
-/// so it includes expired ones until they are gone.
-async fn wait_until_empty(trio: &Trio) -> Result<(), String> {
+/// Waits until every replica has deleted all rows and leases. A collection's description counts
+/// what is stored, so it includes expired ones until they are gone.
+pub(super) async fn wait_until_empty(trio: &Trio) -> Result<(), String> {
     let start = Instant::now();
     loop {
-        match trio.describe(COLLECTION).await?.rows {
+        let stored = trio.describe(COLLECTION).await?;
+        match stored.rows + stored.leases.unwrap_or(0) {
             0 => return tenths::catch_up(trio).await,
-            rows if start.elapsed() > REMOVAL_MAX => return Err(format!("{rows} rows remain")),
+            left if start.elapsed() > REMOVAL_MAX => return Err(format!("{left} did not expire")),
             _ => sleep(POLL_INTERVAL).await,
         }
     }

@@ -40,6 +40,9 @@ pub(crate) struct Watchers {
     /// Seconds of writes.
     #[arg(long, default_value_t = 15, value_parser = value_parser!(u32).range(1..))]
     seconds: u32,
+    /// Watch a short range that starts at the key, and is not a prefix.
+    #[arg(long)]
+    ranges: bool,
 }
 
 impl Watchers {
@@ -69,6 +72,14 @@ impl Watchers {
         self.rate.saturating_mul(self.seconds)
     }
 
+    fn watched(self, row: u32) -> kv::keys::Kind {
+        let end = [&key(row)[..], b"~"].concat().into();
+        match self.ranges {
+            true => kv::keys::Kind::Span(kv::keys::Span { start: key(row), end }),
+            false => kv::keys::Kind::Key(key(row)),
+        }
+    }
+
     /// Opens the watches, and waits for the first message of each.
     async fn open(self, pool: &Pool, watchers: u32) -> Result<Vec<Responses>, String> {
         let mut watches = Vec::new();
@@ -76,7 +87,7 @@ impl Watchers {
             let mut tasks = JoinSet::new();
             for watcher in first..watchers.min(first + OPENERS) {
                 let pool = pool.clone();
-                let kind = Some(kv::keys::Kind::Key(key(watcher % self.keys)));
+                let kind = Some(self.watched(watcher % self.keys));
                 let (collection, keys) = (COLLECTION.to_owned(), Some(kv::Keys { kind }));
                 let request = kv::WatchRequest { collection, keys, ..Default::default() };
                 tasks.spawn(async move {

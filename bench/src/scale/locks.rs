@@ -1,0 +1,77 @@
+//! Takes and releases a few locks over and over, and then holds many locks and lists them.
+//!
+//! Each contender has a key of its own, so every release leaves a deleted key in the history.
+
+use api::wire::kv;
+use clap::{Args, value_parser};
+use serde_json::Value;
+
+use super::tenths::{self, Progress};
+use super::{COLLECTION, Report, key};
+use crate::pool::Pool;
+use crate::trio::{Trio, verify};
+
+/// Each client reuses one lock.
+const CLIENTS: u32 = 16;
+
+/// No lease ends during a run.
+const TTL_MS: u64 = 3_600_000;
+
+/// The arguments of `bench scale locks`.
+#[derive(Debug, Args)]
+pub(crate) struct Locks {
+    /// Releases at the full size, and also the locks that are listed.
+    #[arg(long, default_value_t = 30_000, value_parser = value_parser!(u32).range(100..))]
+    locks: u32,
+}
+
+impl Locks {
+    pub(super) async fn run(&self, trio: &Trio, divisor: u32) -> Result<Report, String> {
+        let (locks, pool) = (self.locks / divisor, &trio.pool);
+        let reuse = async |progress: Progress| {
+            let once = move |pool, turn| lock_and_release(pool, turn % CLIENTS, progress.clone());
+            pool.for_each(locks, CLIENTS, once).await
+        };
+        let reusing = tenths::measure(trio, ("lock and release", locks), reuse).await?;
+        eprintln!("bench: taking {locks} locks");
+        let hold = |pool, number| async move { lock(&pool, number).await.map(drop) };
+        pool.for_each(locks, 256, hold).await?;
+        let listed = async |progress| verify("locks", list(trio, progress).await?, locks as usize);
+        let listing = tenths::measure(trio, ("listing", locks), listed).await?;
+        let mut report = Report::default();
+        report.add("locks", locks);
+        report.add_cost("lock and release", &reusing);
+        report.add_cost("listing", &listing);
+        Ok(report)
+    }
+}
+
+/// Takes a free lock with a new lease, and returns that lease.
+async fn lock(pool: &Pool, number: u32) -> Result<u64, String> {
+    let (collection, name, ttl_ms) = (COLLECTION.to_owned(), key(number), Some(TTL_MS));
+    let request = kv::LockRequest { collection, name, ttl_ms, ..Default::default() };
+    let taken: kv::LockResponse = pool.call(number, "/rdb.v1.Lock/Lock", &request).await?;
+    verify("a free lock is granted", taken.token.is_some(), true).map(|()| taken.lease)
+}
+
+async fn lock_and_release(pool: Pool, number: u32, progress: Progress) -> Result<(), String> {
+    let lease = lock(&pool, number).await?;
+    let request = kv::LeaseRequest { collection: COLLECTION.to_owned(), lease };
+    pool.call::<kv::Ack>(number, "/rdb.v1.Lease/Revoke", &request).await?;
+    progress.add(1);
+    Ok(())
+}
+
+/// Lists all locks in pages of the default size, and returns their number.
+async fn list(trio: &Trio, progress: Progress) -> Result<usize, String> {
+    let client = &trio.cluster.nodes.first().ok_or("there is no node")?.client;
+    let (mut path, mut listed) = (format!("/v1/locks/{COLLECTION}"), 0);
+    loop {
+        let page = client.page(&path).await.map_err(|why| format!("{path}: {why:?}"))?.json();
+        let locks = page.get("locks").and_then(Value::as_array).ok_or_else(|| page.to_string())?;
+        listed += locks.len();
+        progress.add(locks.len());
+        let Some(cursor) = page.get("cursor").and_then(Value::as_str) else { return Ok(listed) };
+        path = format!("/v1/locks/{COLLECTION}?cursor={cursor}");
+    }
+}
