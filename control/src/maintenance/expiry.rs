@@ -36,7 +36,7 @@ impl Maintainer<'_> {
             return Ok(Step::Parked);
         }
         let now_ms = group.stamp_ms(0);
-        let due = || group.read(|view| due(view, &timers.lock(), now, now_ms));
+        let due = || group.read(|view| due(view, &mut timers.lock(), now, now_ms));
         // What becomes due meanwhile waits for the next poll, so that steps stay large.
         Ok(Step::after(self.propose(due()?).await? && !due()?.is_empty()))
     }
@@ -45,16 +45,15 @@ impl Maintainer<'_> {
 /// The steps that are due at `now`, which is `now_ms` in group time.
 fn due(
     view: &View,
-    timers: &Timers,
+    timers: &mut Timers,
     now: Instant,
     now_ms: u64,
 ) -> Result<Vec<(Partition, Maintenance)>, Fault> {
     let (summary, mut served, mut steps) = (view.summary(), Served::new(view), Vec::new());
-    for (key @ (shard, collection, lease), renewal, ms) in timers.fired(now) {
-        let is_current = summary.lease(key).is_some_and(|it| it.id == renewal);
+    for ((shard, collection, lease), renewal, ms) in timers.fired(now, |key| summary.lease(key)) {
         if steps.len() == COMMANDS_MAX {
             break;
-        } else if is_current && served.contains((shard, collection))? {
+        } else if served.contains((shard, collection))? {
             steps.push(((shard, collection), Maintenance::Elapse { lease, renewal, ms }));
         }
     }
