@@ -184,12 +184,6 @@ impl KeyRange {
         (*last == 0 && rest == self.start).then_some(&self.start)
     }
 
-    /// The prefix whose keys make up the range, if it is such a range.
-    #[must_use]
-    pub fn as_prefix(&self) -> Option<&Bytes> {
-        (past_prefix(&self.start).as_deref() == self.end.as_deref()).then_some(&self.start)
-    }
-
     /// Whether `key` is in the range.
     #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {
@@ -256,11 +250,9 @@ mod tests {
     }
 
     #[test]
-    fn keys_and_prefixes_are_recognized_in_ranges() {
+    fn the_range_of_a_key_differs_from_that_of_its_prefix() {
         let (key, prefix) = (KeyRange::key("a".into()), KeyRange::prefix("a".into()));
-        assert_eq!((key.as_key(), key.as_prefix()), (Some(&"a".into()), None));
-        assert_eq!((prefix.as_key(), prefix.as_prefix()), (None, Some(&"a".into())));
-        assert_eq!(KeyRange::default().as_prefix(), Some(&Bytes::new()));
+        assert_eq!((key.as_key(), prefix.as_key()), (Some(&"a".into()), None));
         assert!(prefix.contains(b"a\xff") && !prefix.contains(b"b") && !key.contains(b"a\0"));
         assert!(key.after(b"a").is_empty());
     }

@@ -14,6 +14,7 @@ mod cursor;
 mod feed;
 mod lane;
 mod pace;
+mod range_index;
 mod subscribers;
 mod watcher;
 

@@ -1,17 +1,14 @@
 //! Queues a feed's events for the subscribers whose keys they concern.
-//!
-//! Subscribers of a key or a prefix are found by lookups, so an event costs little however many
-//! others there are. Only those of other ranges are checked one by one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
-
-use bytes::Bytes;
 
 use api::ShardSet;
 use api::row::KeyRange;
 use api::watch::{Event, Positions};
+
+use super::range_index::RangeIndex;
 
 /// A subscriber with this much queued is detached at the end of the current version.
 const QUEUE_BYTES_MAX: usize = 256 << 10;
@@ -22,7 +19,7 @@ pub(super) struct Subscribers {
     all: BTreeMap<u64, Subscriber>,
     next_id: u64,
     /// The attached subscribers.
-    index: Index,
+    index: RangeIndex,
 }
 
 struct Subscriber {
@@ -35,14 +32,6 @@ struct Subscriber {
     waker: Waker,
     /// Its positions after the queued events, once it is detached.
     detached_at: Option<Positions>,
-}
-
-#[derive(Default)]
-struct Index {
-    keys: BTreeMap<Bytes, BTreeSet<u64>>,
-    /// By the length of the prefix.
-    prefixes: BTreeMap<usize, BTreeMap<Bytes, BTreeSet<u64>>>,
-    ranges: BTreeMap<u64, KeyRange>,
 }
 
 impl Subscribers {
@@ -62,8 +51,7 @@ impl Subscribers {
     }
 
     pub(super) fn any_attached(&self) -> bool {
-        let Index { keys, prefixes, ranges } = &self.index;
-        !(keys.is_empty() && prefixes.is_empty() && ranges.is_empty())
+        !self.index.is_empty()
     }
 
     /// Ready when a subscriber has events, or is detached.
@@ -142,46 +130,6 @@ impl Subscribers {
         subscriber.detached_at = Some(feed.of(subscriber.joined.shards()));
         subscriber.waker.wake_by_ref();
         self.index.remove(id, &subscriber.range);
-    }
-}
-
-impl Index {
-    fn insert(&mut self, id: u64, range: &KeyRange) {
-        if let Some(key) = range.as_key() {
-            self.keys.entry(key.clone()).or_default().insert(id);
-        } else if let Some(prefix) = range.as_prefix() {
-            self.prefixes
-                .entry(prefix.len())
-                .or_default()
-                .entry(prefix.clone())
-                .or_default()
-                .insert(id);
-        } else {
-            self.ranges.insert(id, range.clone());
-        }
-    }
-
-    fn remove(&mut self, id: u64, range: &KeyRange) {
-        let remove_from = |map: &mut BTreeMap<Bytes, BTreeSet<u64>>| {
-            if map.get_mut(&range.start).is_some_and(|ids| ids.remove(&id) && ids.is_empty()) {
-                map.remove(&range.start);
-            }
-            map.is_empty()
-        };
-        remove_from(&mut self.keys);
-        if self.prefixes.get_mut(&range.start.len()).is_some_and(remove_from) {
-            self.prefixes.remove(&range.start.len());
-        }
-        self.ranges.remove(&id);
-    }
-
-    fn matching(&self, key: &[u8]) -> impl Iterator<Item = u64> {
-        let prefixes = self
-            .prefixes
-            .range(..=key.len())
-            .filter_map(|(length, it)| it.get(key.get(..*length)?));
-        let ranges = self.ranges.iter().filter(|(_, range)| range.contains(key)).map(|(id, _)| id);
-        self.keys.get(key).into_iter().chain(prefixes).flatten().chain(ranges).copied()
     }
 }
 
