@@ -17,6 +17,7 @@
 //! * HISTORY-3: an ordered collection's revision increases by exactly one for each step that
 //!   changes user rows, and the shard's sequence is never below it.
 
+mod changed_keys;
 pub(crate) mod changes;
 pub(crate) mod past;
 

@@ -1,14 +1,15 @@
 //! Reads an ordered collection as it was at an earlier point.
 //!
 //! A key's state at a point is in its first undo row at or after that point. If it has none, the
-//! live row has not changed since. A read therefore costs two lookups for each key in its range,
-//! however much was written afterwards.
+//! live row has not changed since. A read of a range merges the live rows with the keys that may
+//! have changed ([`ChangedKeys`]).
 
 use api::limits::RANGE_BYTES_MAX;
 use api::row::{self, KeyRange};
 use api::txn::RangeRead;
 use disk::Fault;
 
+use super::changed_keys::ChangedKeys;
 use crate::data::partition::PartitionReader;
 use crate::row::Row;
 
@@ -38,10 +39,8 @@ impl<'t> PartitionReader<'t> {
     ) -> Result<(), Fault> {
         let revision = self.rows.summary.metadata(self.partition).map_or(0, |it| it.revision);
         let point = point.filter(|(version, _)| *version <= revision);
-        let next_undone = |start: &[u8]| -> Result<_, Fault> {
-            let key = if point.is_some() { self.next_undone_key(start)? } else { None };
-            Ok(key.filter(|key| range.contains(key)))
-        };
+        let mut changed = point.map(|point| ChangedKeys::since(self, range, point)).transpose()?;
+        let mut next_undone = |start: &[u8]| changed.as_mut().map_or(Ok(None), |it| it.seek(start));
         let mut live_rows = self.user_rows(range)?.fuse();
         let (mut live, mut undone) = (live_rows.next().transpose()?, next_undone(&range.start)?);
         loop {

@@ -90,6 +90,12 @@ fn describe(summary: &Summary) -> String {
     format!("{:#?}", (summary.highest_sequence, recording, oldest, expiries, leases))
 }
 
+fn rows_opened(work: impl FnOnce()) -> u64 {
+    crate::row::OPENED.set(0);
+    work();
+    crate::row::OPENED.get()
+}
+
 fn shard_set(shards: &[u16]) -> ShardSet {
     shards.iter().copied().map(ShardId).collect()
 }

@@ -15,12 +15,6 @@ fn stored(view: &View, shard: u16, collection: u32) -> [u64; 7] {
     RowKind::ALL.map(|kind| count(kind).unwrap().rows)
 }
 
-fn rows_opened(work: impl FnOnce()) -> u64 {
-    crate::row::OPENED.set(0);
-    work();
-    crate::row::OPENED.get()
-}
-
 /// HISTORY-1.
 #[test]
 fn every_change_is_recorded_while_there_is_a_metadata_row() {
@@ -233,6 +227,25 @@ fn the_work_of_a_read_or_a_step_does_not_grow_with_history() {
     let (short, long) = (work(10), work(100));
     assert!(short.iter().all(|rows| *rows > 0), "{short:?}");
     assert_eq!(short, long, "rows opened by a past read, a watch page, a trim and an expiry");
+}
+
+/// Every contender of a lock has a new key, and reads the queue at the revision at which it joined.
+#[test]
+fn the_work_of_a_recent_read_does_not_grow_with_the_keys_that_were_deleted_before() {
+    let work = |deleted: u32, later: u32| {
+        let mut group = Harness::serving(&[0]);
+        group.act_all((0..deleted).map(|it| set(format!("{it:03}"), "")));
+        group.act(txn([delete_all()]));
+        group.act_all(["000", "050", "x", "y", "z"].map(|key| set(key, "then")));
+        let (revision, expected) = (group.revision(), group.rows_at(None));
+        group.act_all((0..later).map(|_| set("new", "")));
+        group.act_all(["000", "050", "y"].map(|key| write(delete(key), Lifetime::Forever)));
+        group.act(set("x", "now"));
+        rows_opened(|| assert_eq!(group.rows_at(Some(revision)), expected))
+    };
+    for later in [0, 20, 300] {
+        assert_eq!(work(100, later), work(1_000, later), "with {later} later changes");
+    }
 }
 
 #[test]
