@@ -45,6 +45,7 @@ pub(crate) mod lease;
 pub(crate) mod lifecycle;
 mod listing;
 mod load;
+mod locks;
 pub mod moves;
 mod mutation;
 pub(crate) mod partition;

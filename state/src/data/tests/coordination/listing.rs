@@ -137,3 +137,50 @@ fn locks_are_listed_by_name_with_their_queues_in_the_order_of_arrival() {
     assert_eq!(names(locks(&group, all(), "b/c", 1)), (vec!["b/c".into()], false));
     assert_eq!(names(locks(&group, all(), "a/1", 1)), (Vec::new(), false));
 }
+
+/// Follows the pages of a list of locks, and returns all names.
+fn all_locks(group: &Harness, mut range: KeyRange, limit: u32) -> Vec<Bytes> {
+    let mut names = Vec::new();
+    loop {
+        let page = locks(group, range.clone(), "", limit);
+        names.extend(page.locks.into_iter().map(|lock| lock.name));
+        if !page.more {
+            return names;
+        }
+        range = range.after(names.last().unwrap());
+    }
+}
+
+/// The lock `a` precedes `a-` and `a/-`, but its key `a/1` follows theirs.
+#[test]
+fn pages_have_every_lock_although_names_and_keys_sort_differently() {
+    let rename = |key: &Bytes| key.iter().map(|it| if *it == b'0' { b'-' } else { *it }).collect();
+    let mut names: Vec<Bytes> = all_keys().iter().map(rename).collect();
+    names.sort();
+    for (step, other_leased_rows) in [(1, 0), (1, 500), (2, 500), (7, 0), (7, 500)] {
+        let (mut group, names) = (Harness::serving(&[0]), names.iter().step_by(step));
+        group.act_all([grant(1, 9_000), grant(2, 9_000)]);
+        group.act_all((0..other_leased_rows).map(|it| write(put(format!("!{it}"), ""), leased(1))));
+        group.act_all(names.clone().map(|it| write(put([it, &b"/2"[..]].concat(), ""), leased(2))));
+        for prefix in [&b""[..], b"-", b"/-", b"\xff"] {
+            let expected = Vec::from_iter(names.clone().filter(|name| name.starts_with(prefix)));
+            for limit in [1, 5, 1_000] {
+                assert_eq!(all_locks(&group, KeyRange::prefix(prefix.into()), limit), expected);
+            }
+        }
+    }
+}
+
+#[test]
+fn the_work_of_listing_locks_grows_only_with_their_number() {
+    let work = |locks: usize, other_rows: u32| {
+        let mut group = Harness::serving(&[0]);
+        group.act(grant(1, 9_000));
+        group.act_all((0..locks).map(|it| write(put(format!("job/{it:03}/1"), ""), leased(1))));
+        group.act_all((0..other_rows).map(|it| set(format!("data/{it}"), "")));
+        rows_opened(|| assert_eq!(all_locks(&group, KeyRange::default(), 10).len(), locks))
+    };
+    let (few, many) = (work(100, 0), work(1_000, 0));
+    assert!(many < 11 * few, "{few} and {many} rows");
+    assert_eq!(work(10, 100), work(10, 1_000));
+}
