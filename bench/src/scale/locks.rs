@@ -11,7 +11,7 @@ use super::{COLLECTION, Report, key};
 use crate::pool::Pool;
 use crate::trio::{Trio, verify};
 
-/// Each client reuses one lock.
+/// Each client reuses one lock. It calls the nodes in turn, so that all clients finish together.
 const CLIENTS: u32 = 16;
 
 /// No lease ends during a run.
@@ -29,12 +29,12 @@ impl Locks {
     pub(super) async fn run(&self, trio: &Trio, divisor: u32) -> Result<Report, String> {
         let (locks, pool) = (self.locks / divisor, &trio.pool);
         let reuse = async |progress: Progress| {
-            let once = move |pool, turn| lock_and_release(pool, turn % CLIENTS, progress.clone());
+            let once = move |pool, turn| lock_and_release(pool, turn, progress.clone());
             pool.for_each(locks, CLIENTS, once).await
         };
         let reusing = tenths::measure(trio, ("lock and release", locks), reuse).await?;
         eprintln!("bench: taking {locks} locks");
-        let hold = |pool, number| async move { lock(&pool, number).await.map(drop) };
+        let hold = |pool, turn| async move { lock(&pool, turn, turn).await.map(drop) };
         pool.for_each(locks, 256, hold).await?;
         let listed = async |progress| verify("locks", list(trio, progress).await?, locks as usize);
         let listing = tenths::measure(trio, ("listing", locks), listed).await?;
@@ -47,17 +47,17 @@ impl Locks {
 }
 
 /// Takes a free lock with a new lease, and returns that lease.
-async fn lock(pool: &Pool, number: u32) -> Result<u64, String> {
+async fn lock(pool: &Pool, turn: u32, number: u32) -> Result<u64, String> {
     let (collection, name, ttl_ms) = (COLLECTION.to_owned(), key(number), Some(TTL_MS));
     let request = kv::LockRequest { collection, name, ttl_ms, ..Default::default() };
-    let taken: kv::LockResponse = pool.call(number, "/rdb.v1.Lock/Lock", &request).await?;
+    let taken: kv::LockResponse = pool.call(turn, "/rdb.v1.Lock/Lock", &request).await?;
     verify("a free lock is granted", taken.token.is_some(), true).map(|()| taken.lease)
 }
 
-async fn lock_and_release(pool: Pool, number: u32, progress: Progress) -> Result<(), String> {
-    let lease = lock(&pool, number).await?;
+async fn lock_and_release(pool: Pool, turn: u32, progress: Progress) -> Result<(), String> {
+    let lease = lock(&pool, turn, turn % CLIENTS).await?;
     let request = kv::LeaseRequest { collection: COLLECTION.to_owned(), lease };
-    pool.call::<kv::Ack>(number, "/rdb.v1.Lease/Revoke", &request).await?;
+    pool.call::<kv::Ack>(turn, "/rdb.v1.Lease/Revoke", &request).await?;
     progress.add(1);
     Ok(())
 }
