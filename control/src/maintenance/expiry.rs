@@ -22,7 +22,7 @@ const THROTTLE_PERCENT: u32 = 100;
 impl Maintainer<'_> {
     /// Runs on every replica, because followers time leases too. Only the leader proposes.
     pub(super) async fn run_expiry(self) {
-        let timers = Mutex::new(Timers::default());
+        let timers = Mutex::new(Timers::new());
         let control_loop = ControlLoop::on_apply(self.group, POLL_INTERVAL);
         control_loop.throttled(THROTTLE_PERCENT).run(|| self.expire(&timers)).await;
     }

@@ -17,11 +17,15 @@ use state::summary::{LeaseKey, Renewal, RenewalCursor, Summary};
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// One timer for each lease of a group.
-#[derive(Default)]
 pub(super) struct Timers {
     cursor: RenewalCursor,
     timers: BTreeMap<LeaseKey, Timer>,
-    by_deadline: BTreeSet<(Instant, LeaseKey)>,
+    /// The timers that have not been seen to fire, by their deadlines.
+    running: BTreeSet<(Instant, LeaseKey)>,
+    /// The others, by the second of their deadline since `epoch`. A backlog is thus expired oldest
+    /// first, but mostly in key order, so that the leases of one step share pages.
+    fired: BTreeSet<(u64, LeaseKey)>,
+    epoch: Instant,
 }
 
 struct Timer {
@@ -31,6 +35,11 @@ struct Timer {
 }
 
 impl Timers {
+    pub(super) fn new() -> Self {
+        let (cursor, timers, running, fired) = Default::default();
+        Self { cursor, timers, running, fired, epoch: Instant::now() }
+    }
+
     /// Starts a timer for each new renewal.
     pub(super) fn observe(&mut self, summary: &Summary) {
         let now = Instant::now();
@@ -51,12 +60,15 @@ impl Timers {
         now: Instant,
         current: impl Fn(LeaseKey) -> Option<Renewal>,
     ) -> impl Iterator<Item = (LeaseKey, u64, u64)> {
+        while let Some(&(deadline, key)) = self.running.first().filter(|(at, _)| *at <= now) {
+            self.running.pop_first();
+            self.fired.insert((self.second(deadline), key));
+        }
         let mut after = Bound::Unbounded;
         std::iter::from_fn(move || {
             loop {
-                let next = self.by_deadline.range((after, Bound::Unbounded)).next();
-                let &(deadline, key) = next.filter(|(deadline, _)| *deadline <= now)?;
-                after = Bound::Excluded((deadline, key));
+                let &(second, key) = self.fired.range((after, Bound::Unbounded)).next()?;
+                after = Bound::Excluded((second, key));
                 let &Timer { renewal, started, .. } = self.timers.get(&key)?;
                 if current(key).is_some_and(|it| it.id == renewal) {
                     return Some((key, renewal, u64::try_from((now - started).as_millis()).ok()?));
@@ -74,13 +86,18 @@ impl Timers {
         let deadline =
             started + Duration::from_millis(renewal.remaining_ms).min(CHECKPOINT_INTERVAL);
         self.timers.insert(key, Timer { renewal: renewal.id, started, deadline });
-        self.by_deadline.insert((deadline, key));
+        self.running.insert((deadline, key));
     }
 
     fn remove(&mut self, key: LeaseKey) {
         if let Some(timer) = self.timers.remove(&key) {
-            self.by_deadline.remove(&(timer.deadline, key));
+            self.running.remove(&(timer.deadline, key));
+            self.fired.remove(&(self.second(timer.deadline), key));
         }
+    }
+
+    fn second(&self, deadline: Instant) -> u64 {
+        (deadline - self.epoch).as_secs()
     }
 }
 
@@ -100,7 +117,7 @@ mod tests {
     }
 
     fn timers(leases: u64, started: Instant) -> Timers {
-        let mut timers = Timers::default();
+        let mut timers = Timers::new();
         (1..=leases).for_each(|lease| timers.start(key(lease), RENEWAL, started));
         timers
     }
@@ -135,9 +152,19 @@ mod tests {
     }
 
     #[test]
+    fn a_backlog_is_in_key_order_within_each_second() {
+        let mut timers = Timers::new();
+        for (lease, ms) in [(4, 0), (3, 900), (2, 1_000), (1, 1_900)] {
+            timers.start(key(lease), RENEWAL, timers.epoch + Duration::from_millis(ms));
+        }
+        let fired = timers.fired(timers.epoch + CHECKPOINT_INTERVAL, |_| Some(RENEWAL));
+        assert_eq!(Vec::from_iter(fired.map(|(lease, ..)| lease)), [3, 4, 1, 2].map(key));
+    }
+
+    #[test]
     fn the_timers_of_revoked_leases_are_dropped_before_they_fire() {
         let mut timers = timers(3, Instant::now());
         timers.observe(&Summary::default());
-        assert!(timers.timers.is_empty() && timers.by_deadline.is_empty());
+        assert!(timers.timers.is_empty() && timers.running.is_empty());
     }
 }
