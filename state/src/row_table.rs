@@ -14,6 +14,7 @@
 //!   version than the last, even after a delete.
 //! * K3, K4: a row, its index entry and its counts change together.
 
+mod activity;
 mod bulk;
 mod cache;
 pub(crate) mod limits;
@@ -39,6 +40,7 @@ use crate::memtable::{self, Memtable, Place};
 use crate::row::{self, Row};
 use crate::summary::Summary;
 use crate::tables::Tables;
+use activity::Activity;
 use cache::Cache;
 use run::Run;
 
@@ -62,6 +64,7 @@ pub(crate) struct RowTable {
     index_changes: usize,
     user_run: Run,
     undo_run: Run,
+    activity: Activity,
     memtable: Memtable,
 }
 
@@ -73,9 +76,8 @@ struct Target<'k> {
     row_key: &'k [u8],
     /// Whether the row has an index entry while it exists.
     indexed: bool,
-    /// Whether the row is written in key order with its neighbours, so that buffering gains
-    /// nothing.
-    in_order: bool,
+    /// Whether the row shares its page with other changes, so that buffering gains nothing.
+    shares_page: bool,
 }
 
 /// What is needed to remove an overwritten or deleted row from the counts and the index.
@@ -138,6 +140,7 @@ impl RowTable {
             index_changes: 0,
             user_run: Run::default(),
             undo_run: Run::default(),
+            activity: Activity::default(),
             memtable,
         }
     }
@@ -240,23 +243,27 @@ impl RowTable {
             recorder.record(&self.tables, txn, version.unwrap_or(0), row_key)?;
         }
         let target = self.target(txn, row_key)?;
-        let in_order = self.is_appended(&target);
-        self.replace(txn, &Target { in_order, ..target }, old, new)
+        let shares_page = self.shares_page(txn, &target)?;
+        self.replace(txn, &Target { shares_page, ..target }, old, new)
     }
 
     /// Whether the row is likely to share its page with other changes of the transaction. The
     /// change log and the expiry index grow at their ends, one end for each shard.
-    fn is_appended(&mut self, target: &Target<'_>) -> bool {
-        let metadata = || self.summary.metadata((target.shard, target.collection.base()));
-        match target.collection.kind() {
-            Some(RowKind::Change | RowKind::Metadata) => {
-                self.memtable.is_busy() || metadata().is_some_and(|it| it.ordered)
-            }
+    fn shares_page(&mut self, txn: &RoTxn<'_>, target: &Target<'_>) -> Result<bool, Fault> {
+        let partition = (target.shard, target.collection.base());
+        let is_ordered = || self.summary.metadata(partition).is_some_and(|it| it.ordered);
+        Ok(match target.collection.kind() {
+            Some(RowKind::Change | RowKind::Metadata) => self.memtable.is_busy() || is_ordered(),
             Some(RowKind::Expiry) => self.memtable.is_busy(),
+            Some(RowKind::User) if is_ordered() => {
+                let size = self.counts.get(txn, partition)?.unwrap_or_default();
+                let is_dense = self.activity.push(partition, size);
+                self.user_run.push(target.row_key) || is_dense
+            }
             Some(RowKind::User) => self.user_run.push(target.row_key),
             Some(RowKind::Undo) => self.undo_run.push(target.row_key),
             _ => false,
-        }
+        })
     }
 
     /// Advances a shard's sequence by one, or to `at_least` if that is higher, and returns it.
@@ -319,6 +326,7 @@ impl RowTable {
         self.indexed.limit(self.limits.cached_records);
         self.counts.limit(self.limits.cached_records);
         (self.work, self.index_changes) = (0, 0);
+        self.activity.end_transaction();
         if self.summary.needs_refresh() {
             let mut summary = std::mem::take(&mut self.summary);
             summary.refresh(self, txn)?;
@@ -338,7 +346,7 @@ impl RowTable {
         let Target { shard, collection, user_key, row_key, .. } = *target;
         let tables = &self.tables;
         // A long row is replaced directly, which frees its pages at once.
-        let directly = target.in_order || old.is_some_and(|old| old.is_long);
+        let directly = target.shares_page || old.is_some_and(|old| old.is_long);
         let place = old.map(|old| old.place);
         if let Some(row) = &new {
             self.memtable.write(tables, txn, (row_key, row), place, directly)?;
@@ -384,12 +392,17 @@ impl RowTable {
         let (shard, collection, user_key) = self.split(row_key)?;
         let indexed = self.indexed.get(txn, collection)?;
         let indexed = indexed.as_ref().is_some_and(|indexed| indexed.covers(row_key));
-        Ok(Target { shard, collection, user_key, row_key, indexed, in_order: false })
+        Ok(Target { shard, collection, user_key, row_key, indexed, shares_page: false })
     }
 
     fn split<'k>(&self, row_key: &'k [u8]) -> Result<(ShardId, CollectionId, &'k [u8]), Fault> {
         key::split(row_key)
             .ok_or_else(|| row::broken(row_key, "key is too short", self.tables.path()))
+    }
+
+    #[cfg(test)]
+    pub(crate) fn is_buffered(&self, txn: &RoTxn<'_>, row_key: &[u8]) -> bool {
+        matches!(self.locate(txn, row_key).unwrap(), Some((_, Place::Buffered(_))))
     }
 
     /// Moves every row out of the memtable.

@@ -30,7 +30,7 @@ impl RowTable {
                 .next()
                 .is_none();
             for moves::Row { key, version, value, attributes } in run {
-                let target = Target { in_order: true, ..self.target(txn, key)? };
+                let target = Target { shares_page: true, ..self.target(txn, key)? };
                 let old = if are_new { None } else { self.locate(txn, key)? };
                 let old = old.map(|row| target.old(&row));
                 let new = (*version > 0).then(|| {

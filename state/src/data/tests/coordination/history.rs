@@ -276,3 +276,23 @@ fn a_transaction_does_not_check_its_rows_for_expiry_while_none_is_due() {
     };
     assert_eq!(work(Lifetime::Ttl(1_000)), work(Lifetime::Forever) + 1);
 }
+
+#[test]
+fn a_long_history_does_not_put_a_small_busy_collection_into_the_memtable() {
+    let mut group = Harness::serving(&[0]);
+    let keys = |count| (0..count).rev().map(|key: u8| vec![key]);
+    let buffered = |group: &mut Harness, count| {
+        for round in 0..2 {
+            group.act_all(keys(count).map(|key| set(key, vec![round; 500])));
+        }
+        let (view, (shard, collection)) = (group.view(), PARTITION);
+        let row_keys = keys(count).map(|key| crate::key::row(shard, collection, &key));
+        row_keys.filter(|row_key| view.rows.is_buffered(&view.txn, row_key)).count()
+    };
+    for _ in 0..40 {
+        group.act_all(keys(100).map(|key| set(key, vec![9; 500])));
+    }
+    // The rows fill 14 pages.
+    assert_eq!([3, 20, 3, 20].map(|count| buffered(&mut group, count)), [3, 0, 3, 0]);
+    group.assert_reproducible();
+}
