@@ -1,9 +1,9 @@
 //! Decides when each group takes a snapshot and purges its log.
 //!
 //! One task per node builds snapshots, one at a time. A snapshot is due after a configured amount
-//! of log, and no less than the `weight` of the last snapshot. That keeps the cost of snapshots
-//! proportional to the write volume, however large the state is (Ongaro's dissertation, 5.1.3). The
-//! replicas of a group stagger their snapshots.
+//! of log, and no less than its own `weight`. That keeps the cost of snapshots proportional to the
+//! write volume, however large the state is (Ongaro's dissertation, 5.1.3). The replicas of a group
+//! stagger their snapshots.
 //!
 //! A snapshot is due sooner if log and state together are large compared with the free disk space
 //! (rdbv2's rule). Requested snapshots ([`SnapshotRequests`]) have priority, and do not wait for
@@ -48,8 +48,8 @@ const TIGHT_DIVISOR: u64 = 8;
 /// Divides the amount of log that a group keeps behind its snapshot when the shared log is long.
 const LONG_DIVISOR: u64 = 4;
 
-/// A state of up to this size is mostly empty space in pages, and is copied in milliseconds.
-const SMALL_STATE_BYTES: u64 = 1 << 20;
+/// A state of up to this size is copied in a fraction of a second, so its size delays no snapshot.
+const SMALL_STATE_BYTES: u64 = 16 << 20;
 
 /// Takes the snapshots of a node.
 pub struct Housekeeper {
@@ -113,7 +113,7 @@ impl Housekeeper {
             // Measuring touches the disk, which may stall.
             let (measured, free_bytes) = (Arc::clone(group), self.space.metrics().free_bytes);
             let (trigger, turn) = (self.share(), Turn::of(&self.cluster, gid));
-            let check = move || is_due(&measured, free_bytes, trigger, turn);
+            let check = move || is_due(Sizes::of(&measured, free_bytes), trigger, turn);
             let may_be_due = group.log_bytes_behind_snapshot() >= trigger.log_bytes / TIGHT_DIVISOR;
             let is_due = may_be_due && disk::blocking::run(check).await.unwrap_or(false);
             if (is_due || longest == Some(group.gid)) && Indexes::of(group).has_new_entries() {
@@ -239,26 +239,47 @@ fn step(goal: u64, indexes: &Indexes) -> Step {
     }
 }
 
-fn is_due(group: &Group, free_bytes: u64, trigger: SnapshotTrigger, turn: Turn) -> bool {
-    let log_bytes = group.log_bytes_behind_snapshot();
-    let held_bytes = log_bytes + group.store.used_bytes().unwrap_or(0);
-    let last = group.store.listed_snapshot();
-    let snapshot_bytes = last.map_or(0, |last| weight(last.bytes(), last.header().raw_bytes));
-    due(trigger.after(snapshot_bytes, turn), log_bytes, held_bytes, free_bytes)
+/// The sizes that decide whether a group's snapshot is due, in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+struct Sizes {
+    /// The log since the last snapshot.
+    log: u64,
+    /// The state as it is now.
+    state: u64,
+    /// The file of the last snapshot.
+    snapshot: u64,
+    /// The free space on the disk.
+    free: u64,
 }
 
-/// Returns the amount of log that justifies the work of a snapshot. A build reads and compresses
-/// the whole state, so a state that compresses well costs more than its file suggests.
-fn weight(file_bytes: u64, state_bytes: u64) -> u64 {
-    file_bytes.max(state_bytes.saturating_sub(SMALL_STATE_BYTES) / 2)
+impl Sizes {
+    fn of(group: &Group, free: u64) -> Self {
+        Self {
+            log: group.log_bytes_behind_snapshot(),
+            state: group.store.used_bytes().unwrap_or(0),
+            snapshot: group.store.listed_snapshot().map_or(0, |last| last.bytes()),
+            free,
+        }
+    }
+
+    /// Returns the amount of log that justifies the work of the next snapshot. A build reads and
+    /// compresses the whole state, so the last file alone would underestimate it: the state may
+    /// compress well, and with history it grows several times as fast as the log.
+    fn weight(self) -> u64 {
+        self.snapshot.max(self.state.saturating_sub(SMALL_STATE_BYTES) / 2)
+    }
+}
+
+fn is_due(sizes: Sizes, trigger: SnapshotTrigger, turn: Turn) -> bool {
+    due(trigger.for_weight(sizes.weight(), turn), sizes.log, sizes.log + sizes.state, sizes.free)
 }
 
 impl SnapshotTrigger {
-    /// Returns the thresholds for the snapshot that follows one of `snapshot_bytes`.
-    fn after(self, snapshot_bytes: u64, turn: Turn) -> Self {
+    /// Returns the thresholds for a snapshot of this weight.
+    fn for_weight(self, weight: u64, turn: Turn) -> Self {
         // Cap at half, so that replicas still stagger when the state exceeds their share of the
         // log.
-        let first = snapshot_bytes.max(self.log_bytes).min(self.log_bytes_max / 2);
+        let first = weight.max(self.log_bytes).min(self.log_bytes_max / 2);
         let log_bytes = turn.delay(first).min(self.log_bytes_max).max(self.log_bytes);
         Self { log_bytes, ..self }
     }
@@ -373,35 +394,56 @@ mod tests {
     #[test]
     fn a_large_state_is_copied_after_as_much_log_within_bounds() {
         let turn = Turn { before: 0, replicas: 5 };
-        let next_due = |snapshot_bytes| TRIGGER.after(snapshot_bytes, turn).log_bytes;
+        let next_due = |weight| TRIGGER.for_weight(weight, turn).log_bytes;
         assert_eq!([0, 800, 2_000, 9_000].map(next_due), [800, 800, 2_000, 2_500]);
     }
 
-    #[test]
-    fn the_bytes_copied_stay_proportional_to_the_log_however_well_a_state_compresses() {
-        let trigger = SnapshotTrigger { log_bytes: 64 << 20, log_bytes_max: 1 << 40, ..TRIGGER };
-        let turn = Turn { before: 0, replicas: 3 };
-        for compression in [1, 2, 20, 200] {
-            // Every write adds a row, so the state is as large as all log so far.
-            let (mut state, mut copied) = (0, 0);
-            while state < 10 << 30 {
-                state += trigger.after(weight(state / compression, state), turn).log_bytes;
-                copied += state;
+    /// Writes `mib` of log with the default thresholds, into a state that grows `growth` times as
+    /// fast until it reaches 4 GiB. Returns the sizes at each snapshot.
+    fn snapshots(mib: u64, growth: u64, compression: u64) -> Vec<Sizes> {
+        let trigger = SnapshotTrigger { log_bytes: 64 << 20, log_bytes_max: 5 << 30, ..TRIGGER };
+        let (mut sizes, mut taken) = (Sizes { free: u64::MAX, ..Sizes::default() }, Vec::new());
+        for _ in 0..mib {
+            sizes.log += 1 << 20;
+            sizes.state = (sizes.state + (growth << 20)).min(4 << 30);
+            if is_due(sizes, trigger, Turn { before: 0, replicas: 3 }) {
+                taken.push(sizes);
+                (sizes.log, sizes.snapshot) = (0, sizes.state / compression);
             }
-            assert!(copied < 4 * state, "{copied} of {state} at {compression} to 1");
+        }
+        taken
+    }
+
+    #[test]
+    fn a_snapshot_copies_about_twice_its_log_at_most_however_the_state_grows_and_compresses() {
+        for growth in [1, 2, 5, 50] {
+            for compression in [1, 2, 20, 200] {
+                let taken = snapshots(20_000, growth, compression);
+                assert!(taken.len() >= 4, "{taken:?}");
+                for sizes in taken {
+                    assert!(sizes.state <= 2 * sizes.log + SMALL_STATE_BYTES, "{sizes:?}");
+                }
+            }
         }
     }
 
     #[test]
+    fn a_state_that_outgrows_its_log_takes_its_first_snapshot_when_the_log_has_caught_up() {
+        let logs = Vec::from_iter(snapshots(3_000, 5, 20).iter().map(|sizes| sizes.log));
+        assert_eq!(logs, [((4 << 30) - SMALL_STATE_BYTES) / 2]);
+    }
+
+    #[test]
     fn a_small_state_weighs_as_much_as_its_file() {
-        assert_eq!(weight(3_000, SMALL_STATE_BYTES), 3_000);
+        let sizes = Sizes { snapshot: 3_000, state: SMALL_STATE_BYTES, ..Sizes::default() };
+        assert_eq!(sizes.weight(), 3_000);
     }
 
     #[test]
     fn replicas_take_turns_to_copy_their_state() {
-        let next_due = |snapshot_bytes| {
+        let next_due = |weight| {
             [0, 1, 2, 3, 4]
-                .map(|before| TRIGGER.after(snapshot_bytes, Turn { before, replicas: 5 }).log_bytes)
+                .map(|before| TRIGGER.for_weight(weight, Turn { before, replicas: 5 }).log_bytes)
         };
         assert_eq!(next_due(2_000), [2_000, 2_400, 2_800, 3_200, 3_600]);
         assert_eq!(next_due(9_000), [2_500, 3_000, 3_500, 4_000, 4_500]);

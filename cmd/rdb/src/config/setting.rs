@@ -145,9 +145,8 @@ settings! {
          caches, at least 16MiB. It does not cover mapped files, connections, requests in flight \
          or remembered request ids.";
     STORAGE_SNAPSHOT_LOG_BYTES: "storage" "snapshot_log_bytes", Kind::Size, Some("64MiB"), "",
-        "A group takes a snapshot once its log has grown by this much, or by the size of its last \
-         snapshot if that is larger. That size counts as at least about half of the uncompressed \
-         size.";
+        "A group takes a snapshot once its log has grown by this much, by the size of its last \
+         snapshot, or by about half the size of its state, whichever is largest.";
     STORAGE_SNAPSHOT_DISK_FRACTION: "storage" "snapshot_disk_fraction",
         Kind::Fraction, Some("10%"), "",
         "If a group's log and state exceed this fraction of the free disk space, the group takes \
