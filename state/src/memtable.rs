@@ -31,8 +31,8 @@ mod writer;
 
 use std::iter::Peekable;
 
-use disk::Fault;
 use disk::fault::OrFault;
+use disk::{Fault, ReadAhead};
 use heed::types::Bytes;
 use heed::{MdbError, RoRange, RoTxn};
 
@@ -111,6 +111,7 @@ impl Memtable {
         Ok(Rows {
             placed: tables.rows.range(txn, bounds)?.peekable(),
             buffered: self.buffered.range(*bounds).peekable(),
+            read_ahead: ReadAhead::default(),
             recent: tables.recent,
             txn,
         })
@@ -133,6 +134,7 @@ fn recorded<'t>(
 pub(crate) struct Rows<'t> {
     placed: Peekable<RoRange<'t, Bytes, Bytes>>,
     buffered: Peekable<Entries<'t>>,
+    read_ahead: ReadAhead,
     recent: Table,
     txn: &'t RoTxn<'t>,
 }
@@ -141,6 +143,9 @@ impl<'t> Iterator for Rows<'t> {
     type Item = heed::Result<(&'t [u8], &'t [u8])>;
 
     fn next(&mut self) -> Option<Self::Item> {
+        if let Some(Ok((_, row))) = self.placed.peek() {
+            self.read_ahead.visit(row);
+        }
         let buffered = self.buffered.peek().map(|(row_key, _)| &row_key[..]);
         match (self.placed.peek(), buffered) {
             (Some(Ok((placed, _))), Some(buffered)) if *placed == buffered => {

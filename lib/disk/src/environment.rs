@@ -100,7 +100,7 @@ impl Environment {
         let flags = match options.sync {
             Sync::EveryCommit => EnvFlags::empty(),
             // Access is random. With more data than memory, read-ahead would load 128 KiB for
-            // each page of 4 KiB, and evict as much.
+            // each page of 4 KiB, and evict as much. Scans use `ReadAhead` instead.
             Sync::OnRequest => EnvFlags::NO_SYNC | EnvFlags::NO_READ_AHEAD,
             Sync::ReadOnly => EnvFlags::READ_ONLY,
         };

@@ -1,10 +1,11 @@
 //! Low-level storage: LMDB environments, crash-safe files and storage faults.
 //!
-//! * [`Environment`] is an open LMDB environment. Opening one, and one system call in [`bulk`],
-//!   are the only `unsafe` code in the workspace.
+//! * [`Environment`] is an open LMDB environment. Opening one, and a system call each in [`bulk`]
+//!   and [`ReadAhead`], are the only `unsafe` code in the workspace.
 //! * [`Fault`] records which operation failed on which path. A fault is never retried: it stops
 //!   the process.
 //! * [`pages`] checks the structure of a data file before LMDB reads it.
+//! * [`ReadAhead`] loads the pages that a long scan is about to read.
 //! * [`sealed`] reads and writes small files with a checksum.
 //! * [`blocking`] runs blocking disk I/O off the async worker threads.
 //! * [`mod@file`] writes small files atomically, and [`bulk`] writes large ones without delaying
@@ -28,9 +29,11 @@ pub mod file;
 pub mod lock;
 pub mod machine;
 pub mod pages;
+mod read_ahead;
 pub mod sealed;
 
 pub use bulk::BulkFile;
 pub use environment::{Environment, Options, Sync};
 pub use fault::Fault;
 pub use lock::DirectoryLock;
+pub use read_ahead::ReadAhead;

@@ -156,3 +156,31 @@ fn a_band_that_is_emptied_during_its_pass_keeps_no_record() {
     }
     assert_eq!(records(txn), 0);
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_scan_of_uncached_rows_does_not_wait_for_each_page() {
+    use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
+    use nix::sys::resource::{UsageWho, getrusage};
+
+    const ROWS: u32 = 8_000;
+    let dir = tempfile::tempdir().unwrap();
+    let (environment, tables) = crate::tests::open(dir.path());
+    let mut txn = environment.heed().write_txn().unwrap();
+    for number in 0..ROWS {
+        tables.rows.put(&mut txn, &number.to_be_bytes(), &[7; 900]).unwrap();
+    }
+    txn.commit().unwrap();
+    environment.sync().unwrap();
+    // The pages were written with system calls and are not mapped yet, so the kernel can drop them.
+    let file = std::fs::File::open(dir.path().join(disk::environment::DATA_FILE)).unwrap();
+    posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED).unwrap();
+
+    let faults = || getrusage(UsageWho::RUSAGE_THREAD).unwrap().major_page_faults();
+    let (memtable, txn) = (Memtable::default(), environment.heed().read_txn().unwrap());
+    let before = faults();
+    let rows = memtable.range(&tables, &txn, &(Bound::Unbounded, Bound::Unbounded)).unwrap();
+    assert_eq!(rows.map(Result::unwrap).count(), ROWS as usize);
+    let (waits, pages) = (faults() - before, tables.rows.stat(&txn).unwrap().leaf_pages);
+    assert!(usize::try_from(waits).unwrap() < pages / 4, "{waits} faults for {pages} pages");
+}
