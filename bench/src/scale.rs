@@ -24,6 +24,10 @@ const COLLECTION: &str = "ordered";
 
 const VALUE_BYTES: usize = 100;
 
+/// A limit that no workload reaches. With the default, only a large run would trim its history,
+/// and so do more than ten times the work of its tenth.
+const HISTORY_BYTES: u64 = 1 << 40;
+
 /// The arguments of `bench scale`.
 #[derive(Debug, Args)]
 pub(crate) struct Scale {
@@ -76,7 +80,7 @@ impl Scale {
     async fn run_part(&self, divisor: u32) -> Result<Report, String> {
         eprintln!("bench: starting three nodes for 1/{divisor} of the size");
         let trio = Trio::start_with(settings::change(settings::defaults(), &self.set)?).await?;
-        trio.create(COLLECTION, None).await?;
+        trio.create(COLLECTION, Some(HISTORY_BYTES)).await?;
         let report = match &self.workload {
             Workload::Watchers(it) => it.run(&trio, divisor).await?,
             Workload::Leases(it) => it.run(&trio, divisor).await?,

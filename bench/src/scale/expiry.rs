@@ -12,6 +12,7 @@ use super::tenths::{self, Progress};
 use super::{COLLECTION, Report, key, value};
 use crate::cell::{Cell, WARMUP, Way};
 use crate::pool::Pool;
+use crate::table::mib;
 use crate::trio::{Trio, verify, verify_calls};
 
 const ROWS_PER_TXN: u32 = 500;
@@ -73,18 +74,21 @@ impl Expiry {
         let before = load::run(&nodes, &plan, &watch).await?;
         let plan = Plan { warmup: Duration::ZERO, time: REMOVAL_MAX, ..plan };
         let removal = async {
-            let removed = trio.measure(wait_until_empty(trio)).await;
+            let remove = async |progress| wait_until_empty(trio, rows, progress).await;
+            let removed = tenths::measure_now(trio, ("expiry and puts", rows), remove).await;
             watch.stop();
-            removed.map(|((), cost)| (cost, deadline.elapsed()))
+            removed.map(|cost| (cost, deadline.elapsed()))
         };
         let (during, (cost, took)) = tokio::try_join!(load::run(&nodes, &plan, &watch), removal)?;
         verify_calls(&before).and(verify_calls(&during))?;
+        let stored = trio.describe(COLLECTION).await?;
         let mut report = Report::default();
         report.add("rows", rows);
         report.add("from the deadline until all are gone, s", took.as_secs_f64());
         report.add("other clients' puts/s before", before.per_second());
         report.add("other clients' puts/s during", during.per_second());
         report.add("their relative throughput", during.per_second() / before.per_second());
+        report.add("history at the end, MiB", mib(stored.history_bytes));
         report.add_cost("loading", &loading);
         report.add_cost("expiry and puts", &cost);
         Ok(report)
@@ -115,15 +119,22 @@ async fn fill(pool: &Pool, rows: u32, deadline: Instant, progress: Progress) -> 
     pool.for_each(rows.div_ceil(ROWS_PER_TXN), LOADERS, write).await
 }
 
-/// Waits until every replica has deleted all rows and leases. A collection's description counts
-/// what is stored, so it includes expired ones until they are gone.
-pub(super) async fn wait_until_empty(trio: &Trio) -> Result<(), String> {
-    let start = Instant::now();
+/// Waits until every replica has deleted all rows and leases, which are `total` together. A
+/// collection's description counts what is stored, so it includes expired ones until they are gone.
+pub(super) async fn wait_until_empty(
+    trio: &Trio,
+    total: u32,
+    progress: Progress,
+) -> Result<(), String> {
+    let (start, mut last) = (Instant::now(), u64::from(total));
     loop {
         let stored = trio.describe(COLLECTION).await?;
-        match stored.rows + stored.leases.unwrap_or(0) {
+        let left = stored.rows + stored.leases.unwrap_or(0);
+        let gone = std::mem::replace(&mut last, left).saturating_sub(left);
+        progress.add(usize::try_from(gone).map_err(|error| error.to_string())?);
+        match left {
             0 => return tenths::catch_up(trio).await,
-            left if start.elapsed() > REMOVAL_MAX => return Err(format!("{left} did not expire")),
+            _ if start.elapsed() > REMOVAL_MAX => return Err(format!("{left} did not expire")),
             _ => sleep(POLL_INTERVAL).await,
         }
     }

@@ -34,9 +34,22 @@ impl Progress {
     }
 }
 
-/// Runs a phase of this many steps, and prints the cost of a step in each tenth. Returns the total
-/// cost, whose CPU time includes the snapshots that the phase leaves unfinished.
+/// Runs a phase on idle nodes, like [`measure_now`]. The CPU time includes the snapshots that the
+/// phase leaves unfinished.
 pub(super) async fn measure(
+    trio: &Trio,
+    phase: (&str, u32),
+    work: impl AsyncFnOnce(Progress) -> Result<(), String>,
+) -> Result<Cost, String> {
+    catch_up(trio).await?;
+    wait_until_idle(trio).await;
+    let mut total = measure_now(trio, phase, work).await?;
+    total.cpu += wait_until_idle(trio).await;
+    Ok(total)
+}
+
+/// Runs a phase of this many steps, prints the cost of a step in each tenth, and returns the total.
+pub(super) async fn measure_now(
     trio: &Trio,
     (phase, steps): (&str, u32),
     work: impl AsyncFnOnce(Progress) -> Result<(), String>,
@@ -52,10 +65,7 @@ pub(super) async fn measure(
         }
         Ok(costs)
     };
-    catch_up(trio).await?;
-    wait_until_idle(trio).await;
-    let (((), mut total), costs) = tokio::try_join!(trio.measure(work(progress.clone())), parts)?;
-    total.cpu += wait_until_idle(trio).await;
+    let (((), total), costs) = tokio::try_join!(trio.measure(work(progress.clone())), parts)?;
     let head = format!("{phase}: us for each of {steps}, by tenth");
     table::print_head(&[&head, "1", "2", "3", "4", "5", "6", "7", "8", "9", "10"]);
     let each = |time: Duration| time.as_secs_f64() * 1e6 / f64::from(tenth);
