@@ -80,7 +80,7 @@ impl Scale {
     async fn run_part(&self, divisor: u32) -> Result<Report, String> {
         eprintln!("bench: starting three nodes for 1/{divisor} of the size");
         let trio = Trio::start_with(settings::change(settings::defaults(), &self.set)?).await?;
-        trio.create(COLLECTION, Some(HISTORY_BYTES)).await?;
+        trio.create(COLLECTION, HISTORY_BYTES).await?;
         let report = match &self.workload {
             Workload::Watchers(it) => it.run(&trio, divisor).await?,
             Workload::Leases(it) => it.run(&trio, divisor).await?,

@@ -65,12 +65,12 @@ impl Trio {
         Nodes::of(&self.cluster)
     }
 
-    /// Creates an ordered collection, with the default history limit unless one is given.
-    pub(crate) async fn create(&self, name: &str, max_bytes: Option<u64>) -> Result<(), String> {
+    /// Creates an ordered collection, which keeps up to `max_bytes` of history.
+    pub(crate) async fn create(&self, name: &str, max_bytes: u64) -> Result<(), String> {
         let request = kv::CreateCollectionRequest {
             collection: name.to_owned(),
             layout: kv::Layout::Ordered.into(),
-            history: max_bytes.map(|_| kv::History { max_bytes, ..Default::default() }),
+            history: Some(kv::History { max_bytes: Some(max_bytes), ..Default::default() }),
         };
         let path = "/rdb.v1.Collections/Create";
         self.pool.call::<kv::CreateCollectionResponse>(0, path, &request).await.map(drop)

@@ -59,7 +59,7 @@ pub(crate) struct Churn {
 impl Churn {
     pub(super) async fn run(&self) -> Result<(), String> {
         let trio = Trio::start().await?;
-        trio.create(DEFAULT_STORE, Some(self.history_bytes)).await?;
+        trio.create(DEFAULT_STORE, self.history_bytes).await?;
         let first = trio.describe(DEFAULT_STORE).await?.revision.unwrap_or(0);
         let time = Duration::from_secs(self.seconds) * self.intervals;
         let plan = paced(self.keys, self.value_bytes, self.rate, time);
