@@ -1,5 +1,7 @@
 //! Opens, sizes, syncs and copies LMDB environments.
 
+mod replacement;
+
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,6 +11,8 @@ use heed::{CompactionOption, Env, EnvFlags, EnvOpenOptions, WithoutTls};
 
 use crate::fault::{Fault, OrFault};
 use crate::pages::{self, Summary};
+
+pub use replacement::Replacement;
 
 /// The name LMDB gives its data file.
 pub const DATA_FILE: &str = "data.mdb";
@@ -27,6 +31,23 @@ const PAGE_BYTES_MAX: usize = 64 << 10;
 pub struct Environment {
     heed: Env<WithoutTls>,
     path: PathBuf,
+}
+
+/// The size of a data file, and how much of it holds data.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FileUsage {
+    /// The length of the file.
+    pub file_bytes: u64,
+    /// The size of the pages that hold data.
+    pub used_bytes: u64,
+}
+
+impl FileUsage {
+    /// The size of the free pages, which LMDB reuses before it extends the file.
+    #[must_use]
+    pub fn reusable_bytes(self) -> u64 {
+        self.file_bytes.saturating_sub(self.used_bytes)
+    }
 }
 
 /// Options for opening an [`Environment`].
@@ -113,8 +134,8 @@ impl Environment {
         let open = unsafe { open.flags(flags) };
         #[expect(unsafe_code, reason = "heed marks this unsafe because LMDB maps the file")]
         // SAFETY: nothing else truncates or writes the file while it is mapped:
-        // the data directory is held by a `DirectoryLock`, and an environment
-        // is replaced only after `close` returned.
+        // the data directory is held by a `DirectoryLock`, and a data file is
+        // replaced only by a rename, which leaves the mapped one as it is.
         let heed = unsafe { open.open(path) }.or_fault("open environment", path)?;
         Ok(Self { heed, path: path.to_owned() })
     }
@@ -144,8 +165,13 @@ impl Environment {
     }
 
     /// Loads as much of the file as fits into the page cache. A full scan then takes a tenth of
-    /// the time that faulting the pages in one by one would take.
+    /// the time that faulting the pages in one by one would take, so a file with less data than
+    /// that is not loaded.
     pub fn read_ahead(&self) -> Result<(), Fault> {
+        let usage = self.usage()?;
+        if usage.used_bytes < usage.file_bytes / 10 {
+            return Ok(());
+        }
         let path = self.path.join(DATA_FILE);
         let mut file = fs::File::open(&path).or_fault("open data file", &path)?;
         let _bytes = io::copy(&mut file, &mut io::sink()).or_fault("read data file", &path)?;
@@ -160,7 +186,9 @@ impl Environment {
             let number = txn.id() as u64;
             Ok((txn, number))
         };
-        pages::check_pinned(&self.path.join(DATA_FILE), begin)
+        // The path may name a replacement by now.
+        let file = self.heed.try_clone_inner_file().or_fault("open data file", &self.path)?;
+        pages::check_pinned(&file, &self.path.join(DATA_FILE), begin)
     }
 
     /// Returns the size of the pages that hold data, excluding free pages.
@@ -168,11 +196,31 @@ impl Environment {
         self.heed.non_free_pages_size().or_fault("get environment size", &self.path)
     }
 
+    /// Returns the size of the data file and of its data.
+    pub fn usage(&self) -> Result<FileUsage, Fault> {
+        let file_bytes = self.heed.real_disk_size().or_fault("stat data file", &self.path)?;
+        Ok(FileUsage { file_bytes, used_bytes: self.used_bytes()? })
+    }
+
+    /// Whether `other` is a clone of this environment.
+    #[must_use]
+    pub fn is_same(&self, other: &Self) -> bool {
+        std::ptr::eq(self.heed.path(), other.heed.path())
+    }
+
     /// Closes the environment, waiting until every clone and transaction is dropped.
     /// Returns whether that happened within `timeout`.
     #[must_use]
     pub fn close(self, timeout: Duration) -> bool {
         self.heed.prepare_for_closing().wait_timeout(timeout)
+    }
+
+    /// Waits until the directory `path` can be opened again. An environment that a [`Replacement`]
+    /// took over from stays open for its last readers. Returns `false` after `timeout`.
+    #[must_use]
+    pub fn wait_until_closed(path: &Path, timeout: Duration) -> bool {
+        let open = fs::canonicalize(path).ok().and_then(heed::env_closing_event);
+        open.is_none_or(|closed| closed.wait_timeout(timeout))
     }
 }
 

@@ -33,7 +33,7 @@ mod read_ahead;
 pub mod sealed;
 
 pub use bulk::BulkFile;
-pub use environment::{Environment, Options, Sync};
+pub use environment::{Environment, FileUsage, Options, Replacement, Sync};
 pub use fault::Fault;
 pub use lock::DirectoryLock;
 pub use read_ahead::ReadAhead;

@@ -101,20 +101,20 @@ pub fn check_start(path: &Path) -> Result<(), Fault> {
     }
 }
 
-/// Checks the file at `path` as a read transaction sees it. `begin` opens one and returns its
+/// Checks `file`, named `path`, as a read transaction sees it. `begin` opens one and returns its
 /// number. The transaction protects its pages but not its meta page, which the second commit
 /// after it overwrites, so several attempts may be needed.
 pub fn check_pinned<T>(
+    file: &File,
     path: &Path,
     begin: impl Fn() -> Result<(T, u64), Fault>,
 ) -> Result<Summary, Fault> {
-    let file = File::open(path).or_fault("open data file", path)?;
     let mut tries = 1;
     loop {
         let (_pinned, transaction) = begin()?;
-        match read_stable_metas(&file, transaction) {
+        match read_stable_metas(file, transaction) {
             Ok(metas) => {
-                let checked = check_transaction(&file, &metas, transaction);
+                let checked = check_transaction(file, &metas, transaction);
                 return checked.map_err(|damage| damage.into_fault(OPERATION, path));
             }
             Err(_moved) if tries < META_TRIES => tries += 1,

@@ -71,6 +71,9 @@ crash_points! {
     StateUnlocked "state-unlocked" "The data file's rename and the old lock's removal are durable.";
     StateReopened "state-reopened" "The new state is open, but not reported yet.";
 
+    ShrinkCopied "shrink-copied" "A compacted copy of a data file is complete, but unused.";
+    ShrinkRenamed "shrink-renamed" "A compacted data file is in place, beside the old lock file.";
+
     EntriesSending "entries-sending" "A leader is about to send entries.";
     EntriesAcknowledging "entries-acknowledging" "A follower is about to acknowledge entries.";
     VoteResponding "vote-answering" "A member is about to respond to a vote request.";

@@ -30,6 +30,8 @@ pub enum Scenario {
     Snapshot,
     /// A node installs a snapshot, because the others have purged the entries it lacks.
     Install,
+    /// A node shrinks a state file after its rows were deleted.
+    Reclaim,
     /// A node shuts down gracefully.
     Stop,
     /// An empty node joins.
@@ -62,7 +64,7 @@ pub struct CrashCase {
 }
 
 impl Scenario {
-    const ALL: [Self; 19] = [
+    const ALL: [Self; 20] = [
         Self::Bootstrap,
         Self::Start,
         Self::PowerLoss,
@@ -72,6 +74,7 @@ impl Scenario {
         Self::Truncation,
         Self::Snapshot,
         Self::Install,
+        Self::Reclaim,
         Self::Stop,
         Self::Join,
         Self::Remove,
@@ -97,6 +100,7 @@ impl Scenario {
             Self::Truncation => "truncation",
             Self::Snapshot => "snapshot",
             Self::Install => "install",
+            Self::Reclaim => "reclaim",
             Self::Stop => "stop",
             Self::Join => "join",
             Self::Remove => "remove",
@@ -180,7 +184,11 @@ impl CrashCase {
             (Scenario::Leading, _) => rng.random_range(1..=20),
             (Scenario::Election | Scenario::Snapshot, _) => rng.random_range(1..=2),
             (
-                Scenario::Bootstrap | Scenario::Truncation | Scenario::Install | Scenario::Stop,
+                Scenario::Bootstrap
+                | Scenario::Truncation
+                | Scenario::Install
+                | Scenario::Reclaim
+                | Scenario::Stop,
                 _,
             ) => 1,
             (Scenario::Join | Scenario::Remove | Scenario::Drain | Scenario::Undrain, _) => 1,
@@ -234,6 +242,7 @@ fn scenarios(point: CrashPoint) -> &'static [Scenario] {
         | P::StateReplaced
         | P::StateUnlocked
         | P::StateReopened => &[Scenario::Install],
+        P::ShrinkCopied | P::ShrinkRenamed => &[Scenario::Reclaim],
         P::StateSynced | P::StateMarkedClean | P::LogMarkedClean => &[Scenario::Stop],
         P::ClusterAdopting
         | P::ClusterAdopted

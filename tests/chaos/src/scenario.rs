@@ -103,6 +103,12 @@ impl Testbed {
                 self.leave_behind(&victims).await?;
                 self.start_armed(triggers);
             }
+            Scenario::Reclaim => {
+                self.restart_armed(triggers).await;
+                self.free_pages(&victims, rng).await?;
+                // The files must stay free for a while, and the nodes then take turns.
+                self.until_dead(&victims, async || {}).await;
+            }
             Scenario::Stop => {
                 self.restart_armed(triggers).await;
                 self.until_ready(&victims).await;

@@ -19,6 +19,8 @@ const SMALL_MAP: &str = "RDB_STORAGE_MAP_SIZE=20MiB";
 /// The number of candidate keys. Each group owns about a quarter of them or more.
 const KEYS: u32 = 200;
 const VALUE_BYTES: usize = 1_000_000;
+/// The number of rows whose pages are enough to make a node shrink its state file.
+const FREED_ROWS: usize = 32;
 const AT_ONCE: usize = 8;
 const EMPTIED_MAX: Duration = Duration::from_secs(60);
 
@@ -63,6 +65,28 @@ impl Testbed {
             true => Ok(self.names(&[n])),
             false => Err(format!("{} rows did not fill the map", rows.keys.len())),
         }
+    }
+
+    /// Writes large rows to one group and deletes them, so that its state files are mostly free.
+    pub(crate) async fn free_pages(
+        &self,
+        victims: &[usize],
+        rng: &mut SmallRng,
+    ) -> Result<(), String> {
+        let survivor = *self.others(rng, victims).first().ok_or("all nodes are victims")?;
+        let client = &self.member(survivor).node.client;
+        self.wait_serving(EMPTIED_MAX).await?;
+        let collection = format!("filler-{}", rng.random::<u32>());
+        let mut rows = Rows::choose(client, self.some_group(rng), collection).await;
+        rows.keys.truncate(FREED_ROWS);
+        for key in rows.keys.chunks(1) {
+            rows.put(client, key).await;
+        }
+        let start = Instant::now();
+        while !rows.are_deleted(client).await && start.elapsed() < EMPTIED_MAX {
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
     }
 }
 
