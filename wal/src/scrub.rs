@@ -50,7 +50,7 @@ impl Wal {
     /// Estimates the number of steps in a pass.
     pub fn scrub_steps(&self) -> u64 {
         // Assumes at least 64 bytes per record, so this is usually an overestimate.
-        let bytes = self.shared().store.used_bytes().unwrap_or_default();
+        let bytes = self.shared().store.usage().unwrap_or_default().used_bytes;
         2 + bytes / (STEP_RECORDS * 64)
     }
 

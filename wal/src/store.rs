@@ -16,7 +16,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use disk::Fault;
+use disk::{Fault, FileUsage};
 
 use crate::key::Key;
 
@@ -99,8 +99,14 @@ pub trait Store: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Returns the size of the stored data, for metrics.
-    fn used_bytes(&self) -> Result<u64, Fault>;
+    /// Returns the size of the stored data, and of the file that holds it.
+    fn usage(&self) -> Result<FileUsage, Fault>;
+
+    /// Returns the free pages of the data file, if there is one, to the file system. Writes wait
+    /// meanwhile. A fault has the same meaning as one of [`apply`](Self::apply).
+    fn shrink(&self) -> Result<(), Fault> {
+        Ok(())
+    }
 
     /// Closes the store, waiting for reads in progress. Returns whether they finished within
     /// `timeout`. Later calls return faults.

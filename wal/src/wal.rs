@@ -154,8 +154,22 @@ impl Wal {
             sync: sync.read(),
             entries: entries.read(),
             // Ignore a fault here: the writer will hit it too, and report it.
-            used_bytes: store.used_bytes().ok(),
+            used_bytes: store.usage().ok().map(|usage| usage.used_bytes),
         }
+    }
+
+    /// Returns the size of the logs and of their file. Blocks on the disk briefly.
+    pub fn usage(&self) -> Result<disk::FileUsage, Fault> {
+        self.inner.shared.store.usage()
+    }
+
+    /// Returns the file's free pages to the file system. Appends wait until all entries are copied,
+    /// so the logs should be short. A fault stops the logs.
+    ///
+    /// Blocks on the disk.
+    pub fn shrink(&self) -> Result<(), Stop> {
+        let shared = &self.inner.shared;
+        shared.store.shrink().map_err(|fault| shared.fail(fault))
     }
 
     /// Runs one turn of the writer, which writes and completes at most one batch. Returns whether

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use disk::Fault;
+use disk::{Fault, FileUsage};
 
 use crate::key::Key;
 use crate::store::{Change, Store, Table, Visit};
@@ -69,8 +69,8 @@ impl Store for FailingStore {
         self.inner.check_pages()
     }
 
-    fn used_bytes(&self) -> Result<u64, Fault> {
-        self.inner.used_bytes()
+    fn usage(&self) -> Result<FileUsage, Fault> {
+        self.inner.usage()
     }
 
     fn close(&self, timeout: Duration) -> bool {

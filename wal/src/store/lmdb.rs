@@ -32,7 +32,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use disk::environment::DATA_FILE;
-use disk::{Fault, pages};
+use disk::{Fault, FileUsage, pages};
 use parking_lot::Mutex;
 
 use self::base::{Base, Checkpoint};
@@ -195,8 +195,22 @@ impl Store for LmdbStore {
         self.base.check_pages()
     }
 
-    fn used_bytes(&self) -> Result<u64, Fault> {
-        self.base.used_bytes()
+    fn usage(&self) -> Result<FileUsage, Fault> {
+        self.base.usage()
+    }
+
+    fn shrink(&self) -> Result<(), Fault> {
+        let mut writing = self.writing.lock();
+        if writing.is_none() {
+            return Ok(());
+        }
+        // With the lock held, no checkpoint starts, so the copy and the journal have every batch.
+        let replaced = self.recent.wait_for_checkpoint().and_then(|()| self.base.shrink());
+        let old = replaced.inspect_err(|_| *writing = None)?;
+        // Freeing a large file is slow, and writes need not wait for it.
+        drop(writing);
+        drop(old);
+        Ok(())
     }
 
     fn close(&self, timeout: Duration) -> bool {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use disk::Fault;
+use disk::{Fault, FileUsage};
 use parking_lot::Mutex;
 
 use crate::key::Key;
@@ -76,9 +76,11 @@ impl Store for MemoryStore {
         Ok(())
     }
 
-    fn used_bytes(&self) -> Result<u64, Fault> {
+    fn usage(&self) -> Result<FileUsage, Fault> {
         let disk = self.disk.lock();
-        Ok(disk.iter().map(|((_, key), record)| (key.as_slice().len() + record.len()) as u64).sum())
+        let sizes = disk.iter().map(|((_, key), record)| key.as_slice().len() + record.len());
+        let bytes = sizes.sum::<usize>() as u64;
+        Ok(FileUsage { file_bytes: bytes, used_bytes: bytes })
     }
 
     fn close(&self, _timeout: Duration) -> bool {

@@ -206,8 +206,8 @@ impl Store for Panics {
         Ok(())
     }
 
-    fn used_bytes(&self) -> Result<u64, Fault> {
-        Ok(0)
+    fn usage(&self) -> Result<disk::FileUsage, Fault> {
+        Ok(disk::FileUsage::default())
     }
 
     fn close(&self, _timeout: Duration) -> bool {

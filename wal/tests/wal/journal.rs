@@ -225,3 +225,29 @@ fn j1_j3_reads_see_every_batch_through_turns_and_crashes() {
         }
     }
 }
+
+#[test]
+fn a_shrink_keeps_checkpointed_and_journaled_batches_and_an_open_scan() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let key = |index| Key::entry(GroupId(1), index);
+    for round in [10, 20] {
+        store.apply(&[entry(1, &vec![7; 4 << 20]), entry(round, b"checkpointed")]).unwrap();
+        store.apply(&[Change::Delete { table: Table::Log, from: key(1), to: key(1) }]).unwrap();
+        store.apply(&[entry(round + 1, b"journaled")]).unwrap();
+        let mut shrink = |_: &[u8], record: &[u8]| {
+            store.shrink()?;
+            assert_eq!(record, b"checkpointed");
+            Ok(ControlFlow::Break(()))
+        };
+        store.scan(Table::Log, &key(round), &key(round), &mut shrink).unwrap();
+        assert!(fs::metadata(dir.path().join(DATA_FILE)).unwrap().len() < 1 << 20);
+        store.check_pages().unwrap();
+        store.apply(&[entry(round + 2, b"later")]).unwrap();
+    }
+    let expected = ["checkpointed", "journaled", "later"].repeat(2);
+    assert_eq!(texts(&store), expected);
+    let journal = fs::read(dir.path().join(FILE)).unwrap();
+    let crashed = torn(dir.path(), &journal, &journal, 0);
+    assert_eq!(texts(&open(crashed.path())), expected);
+}

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use api::GroupId;
 use bytes::Bytes;
-use disk::Fault;
+use disk::{Fault, FileUsage};
 use openraft::entry::RaftEntry;
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
@@ -94,8 +94,8 @@ impl Store for Interrupted {
         Ok(())
     }
 
-    fn used_bytes(&self) -> Result<u64, Fault> {
-        self.inner.used_bytes()
+    fn usage(&self) -> Result<FileUsage, Fault> {
+        self.inner.usage()
     }
 
     fn close(&self, timeout: Duration) -> bool {

@@ -1,12 +1,15 @@
 //! The LMDB environment behind the journal, with its three tables. Every commit is synced.
 
+use std::fs::{self, File};
 use std::ops::Bound;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut};
+use disk::environment::DATA_FILE;
 use disk::fault::OrFault;
-use disk::{Environment, Fault};
+use disk::{Environment, Fault, FileUsage, Replacement};
 use failpoints::CrashPoint;
 use heed::types::{Bytes as Raw, DecodeIgnore};
 use heed::{Database, RoTxn, WithoutTls};
@@ -22,6 +25,9 @@ const READERS_MAX: u32 = 512;
 
 /// The row of table `system` that holds the last checkpoint.
 const JOURNAL_ROW: &str = "journal";
+
+/// The folder for compacted copies, within the log's directory.
+const SCRATCH_FOLDER: &str = "scratch";
 
 /// How much of the journal the environment contains: `salt:8 | last:8 | in use:1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,15 +76,10 @@ pub(super) struct View {
 impl Base {
     /// Opens the environment, which is created if missing.
     pub(super) fn open(path: &Path, map_bytes: usize) -> Result<Self, Fault> {
-        let environment = environment(path, map_bytes, disk::Sync::EveryCommit)?;
+        let environment = Environment::open(path, &options(map_bytes, disk::Sync::EveryCommit))?;
         clear_dead_readers(&environment, path)?;
-        let mut txn = environment.heed().write_txn().or_fault("begin opening log", path)?;
-        expect_tables(&environment, &txn, path)?;
-        let tables = Tables::open(|table| {
-            let made = environment.heed().create_database::<Raw, Raw>(&mut txn, Some(table.name()));
-            made.or_fault("create log table", path)
-        })?;
-        txn.commit().or_fault("create log tables", path)?;
+        let tables = Tables::create(&environment)?;
+        disk::file::remove_folder(&path.join(SCRATCH_FOLDER))?;
         // LMDB syncs the file but not its directory entry. If a power loss removed the whole
         // file, this node would mistake its log for an empty one.
         disk::file::sync_directory(path)?;
@@ -90,7 +91,7 @@ impl Base {
     /// Opens an existing environment read-only. Another process may be using it.
     pub(super) fn open_read_only(path: &Path) -> Result<Self, Fault> {
         // With a map size of 0, LMDB uses the size that the writer recorded.
-        let environment = environment(path, 0, disk::Sync::ReadOnly)?;
+        let environment = Environment::open(path, &options(0, disk::Sync::ReadOnly))?;
         let txn = environment.heed().read_txn().or_fault("begin reading log", path)?;
         let tables = Tables::open(|table| {
             let found = environment
@@ -173,8 +174,24 @@ impl Base {
         self.opened()?.environment.check_pages().map(drop)
     }
 
-    pub(super) fn used_bytes(&self) -> Result<u64, Fault> {
-        self.opened()?.environment.used_bytes()
+    pub(super) fn usage(&self) -> Result<FileUsage, Fault> {
+        self.opened()?.environment.usage()
+    }
+
+    /// Replaces the environment with a compacted copy, and returns the old one. No checkpoint may
+    /// run meanwhile. A copy that fails changes nothing, and so is not a fault.
+    pub(super) fn shrink(&self) -> Result<Environment, Fault> {
+        let old = self.opened()?.environment;
+        let scratch = self.path.join(SCRATCH_FOLDER);
+        match copy(&old, &scratch) {
+            Ok((replacement, tables)) => {
+                let environment = replacement.install()?;
+                *self.open.write() = Some(Open { environment, tables });
+            }
+            Err(error) => tracing::warn!(%error, "cannot shrink the log's file"),
+        }
+        let _removed_now_or_at_the_next_open = fs::remove_dir_all(scratch);
+        Ok(old)
     }
 
     pub(super) fn close(&self, timeout: Duration) -> bool {
@@ -240,6 +257,19 @@ impl View {
 }
 
 impl Tables {
+    /// Opens the tables for writing, or creates them in a new environment.
+    fn create(environment: &Environment) -> Result<Self, Fault> {
+        let path = environment.path();
+        let mut txn = environment.heed().write_txn().or_fault("begin opening log", path)?;
+        expect_tables(environment, &txn, path)?;
+        let tables = Self::open(|table| {
+            let made = environment.heed().create_database::<Raw, Raw>(&mut txn, Some(table.name()));
+            made.or_fault("create log table", path)
+        })?;
+        txn.commit().or_fault("create log tables", path)?;
+        Ok(tables)
+    }
+
     fn open(mut open: impl FnMut(Table) -> Result<RawTable, Fault>) -> Result<Self, Fault> {
         Ok(Self {
             system: open(Table::System)?,
@@ -257,10 +287,26 @@ impl Tables {
     }
 }
 
-fn environment(path: &Path, map_bytes: usize, sync: disk::Sync) -> Result<Environment, Fault> {
+fn options(map_bytes: usize, sync: disk::Sync) -> disk::Options {
     // Leave capacity for tables that later releases add.
     let databases = 8;
-    Environment::open(path, &disk::Options { map_bytes, databases, readers: READERS_MAX, sync })
+    disk::Options { map_bytes, databases, readers: READERS_MAX, sync }
+}
+
+/// Writes a compacted copy of `environment` below `scratch`, syncs it, and opens it.
+fn copy(environment: &Environment, scratch: &Path) -> Result<(Replacement, Tables), Fault> {
+    let staging = scratch.join(format!("shrink-{:016x}", rand::random::<u64>()));
+    fs::create_dir_all(&staging).or_fault("create directory", &staging)?;
+    let data = staging.join(DATA_FILE);
+    let file = File::options().write(true).create_new(true).mode(0o600).open(&data);
+    let mut file = file.or_fault("create data file", &data)?;
+    environment.copy_to(&mut file)?;
+    file.sync_all().or_fault("sync data file", &data)?;
+    CrashPoint::ShrinkCopied.reached();
+    let options = options(environment.heed().info().map_size, disk::Sync::EveryCommit);
+    let replacement = Replacement::open(&staging, environment.path(), &options)?;
+    let tables = Tables::create(replacement.environment())?;
+    Ok((replacement, tables))
 }
 
 /// Checks that the environment has either no tables (it is new) or exactly the expected ones.

@@ -66,12 +66,19 @@ impl Recent {
         state.expect_no_fault()
     }
 
-    /// Waits until the older generation is checkpointed, and makes the newer one the older.
-    pub(super) fn rotate(&self) -> Result<Arc<Generation>, Fault> {
+    /// Waits until the older generation is checkpointed.
+    pub(super) fn wait_for_checkpoint(&self) -> Result<(), Fault> {
         let mut state = self.state.lock();
         let is_busy = |state: &mut State| state.checkpointing.is_some() && state.fault.is_none();
         self.checkpointed.wait_while(&mut state, is_busy);
-        state.expect_no_fault()?;
+        state.expect_no_fault()
+    }
+
+    /// Waits until the older generation is checkpointed, and makes the newer one the older. Only
+    /// the one writer calls this.
+    pub(super) fn rotate(&self) -> Result<Arc<Generation>, Fault> {
+        self.wait_for_checkpoint()?;
+        let mut state = self.state.lock();
         let checkpointing = Arc::new(std::mem::take(&mut state.new));
         state.checkpointing = Some(Arc::clone(&checkpointing));
         Ok(checkpointing)
