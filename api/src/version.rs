@@ -31,5 +31,8 @@ pub const COORDINATION: u32 = 4;
 /// Keys longer than [`KEY_BYTES_MAX_V3`](crate::limits::KEY_BYTES_MAX_V3).
 pub const LONG_KEYS: u32 = 4;
 
+/// Trimming the newest revision of an ordered collection.
+pub const TRIM_NEWEST: u32 = 5;
+
 /// The highest version that this build supports.
-pub const LATEST: u32 = 4;
+pub const LATEST: u32 = 5;

@@ -102,6 +102,9 @@ pub enum Maintenance {
         /// Only changes up to this version are deleted.
         through: u64,
     },
+    /// Gives up the changes of an ordered collection up to this revision, which may be the newest.
+    /// [`Self::Trim`] then deletes them.
+    DiscardHistory(u64),
 }
 
 encode_enum!(Maintenance {
@@ -111,6 +114,7 @@ encode_enum!(Maintenance {
     4 => StartHistory { ordered },
     5 => StopHistory,
     6 => Trim { before_ms, through },
+    7 => DiscardHistory(through),
 });
 
 impl From<Operation> for Action {
@@ -180,6 +184,9 @@ impl Action {
         match self.as_plain() {
             Some(operation) if operation.key().len() > KEY_BYTES_MAX_V3 => version::LONG_KEYS,
             Some(operation) => operation.cluster_version(),
+            None if matches!(self, Self::Maintain(Maintenance::DiscardHistory(_))) => {
+                version::TRIM_NEWEST
+            }
             None => version::COORDINATION,
         }
     }
@@ -223,6 +230,7 @@ impl Action {
             Self::Maintain(Maintenance::StartHistory { .. }) => "start history",
             Self::Maintain(Maintenance::StopHistory) => "stop history",
             Self::Maintain(Maintenance::Trim { .. }) => "trim history",
+            Self::Maintain(Maintenance::DiscardHistory(_)) => "discard history",
             Self::Load(_) => "load",
         }
     }

@@ -160,6 +160,7 @@ impl Batch {
             Maintenance::Elapse { lease, renewal, ms } => mutation.elapse(lease, renewal, ms),
             Maintenance::StartHistory { ordered } => mutation.start_history(ordered),
             Maintenance::StopHistory => mutation.stop_history(),
+            Maintenance::DiscardHistory(through) => mutation.discard_history(through),
             Maintenance::Trim { before_ms, through } => {
                 mutation.trim(before_ms, through, &mut self.steps)
             }

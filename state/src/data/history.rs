@@ -265,6 +265,14 @@ impl Mutation<'_, '_> {
         self.finish().map(|_| Outcome::bare(Verdict::Done, self.revision()))
     }
 
+    /// Makes the changes of an ordered collection unreachable up to the revision `through`.
+    pub(super) fn discard_history(&mut self, through: u64) -> Result<(), Fault> {
+        if let Some(metadata) = self.metadata.as_mut().filter(|metadata| metadata.ordered) {
+            metadata.trimmed = metadata.trimmed.max(through.min(metadata.revision));
+        }
+        self.finish().map(drop)
+    }
+
     /// Deletes the oldest changes that precede `before_ms` and are not above version `through`, and
     /// any that are unreachable already. The newest revision stays, because clients start watches
     /// there.

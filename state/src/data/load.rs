@@ -38,7 +38,10 @@ impl Mutation<'_, '_> {
     }
 
     fn begin_load(&mut self, metadata: Metadata, source: u64) -> Result<Outcome, Fault> {
-        // The newest change is never trimmed, so a collection that was written has one.
+        // A collection that was written has its newest change, unless that was discarded.
+        if metadata.trimmed == metadata.revision {
+            return Ok(Outcome::bare(Verdict::Conflict, 0));
+        }
         for kind in [RowKind::User, RowKind::Change, RowKind::Lease] {
             if self.count(kind)? > 0 {
                 return Ok(Outcome::bare(Verdict::Conflict, 0));

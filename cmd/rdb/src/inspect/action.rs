@@ -48,6 +48,7 @@ fn maintenance(step: &Maintenance) -> String {
         }
         Maintenance::StartHistory { ordered } => layout(*ordered).to_owned(),
         Maintenance::StopHistory => String::new(),
+        Maintenance::DiscardHistory(through) => format!(" through revision {through}"),
         Maintenance::Trim { before_ms, through: u64::MAX } => format!(" before time {before_ms}"),
         Maintenance::Trim { before_ms, through } => {
             format!(" before time {before_ms}, through version {through}")

@@ -66,6 +66,22 @@ fn a_partly_trimmed_revision_cannot_be_watched_and_the_newest_stays() {
     group.assert_sound();
 }
 
+#[test]
+fn discarding_the_newest_revision_keeps_current_reads_and_watches() {
+    let mut group = Harness::serving(&[0]);
+    group.act(set("a", "1"));
+    assert_eq!(group.act(set("a", "2")).number, 3);
+    group.act(Action::Maintain(Maintenance::DiscardHistory(u64::MAX)));
+    group.act(TRIM_ALL);
+    assert_eq!(stored(&group.view(), 0, 1)[2..4], [0, 0]);
+    assert_eq!(group.events(2), Err(QueryError::Compacted { oldest: 3 }));
+    assert_eq!(group.events(3), Ok(Vec::new()));
+    group.act(set("a", "3"));
+    assert_eq!(group.rows_at(Some(3)).unwrap()[0].value, "2");
+    assert_eq!(group.events(3).unwrap()[0].row.value, "3");
+    group.assert_sound();
+}
+
 /// HISTORY-3.
 #[test]
 fn only_a_change_of_user_rows_advances_the_revision() {

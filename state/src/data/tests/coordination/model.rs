@@ -329,6 +329,11 @@ impl Model {
             }
             Maintenance::StopHistory if self.ordered => {}
             Maintenance::StopHistory => (self.recording, self.log) = (false, Vec::new()),
+            Maintenance::DiscardHistory(_) if !self.ordered || !self.recording => {}
+            Maintenance::DiscardHistory(through) => {
+                self.trimmed = self.trimmed.max(through.min(self.revision));
+                self.log.retain(|(_, event)| event.row.version > self.trimmed);
+            }
             Maintenance::Trim { before_ms, through } => {
                 let through = if self.ordered { through.min(self.revision - 1) } else { through };
                 let is_old =

@@ -165,6 +165,9 @@ impl Run {
             },
             11 => EXPIRE,
             12 => Action::Maintain(Maintenance::ExpireKey(self.key())),
+            13 if self.below(4) == 0 => {
+                Action::Maintain(Maintenance::DiscardHistory(self.revision()))
+            }
             13 => Action::Maintain(Maintenance::Trim {
                 before_ms: self.cluster.group(1).time_ms - self.below(200),
                 through: if self.flip() { u64::MAX } else { self.revision() },
