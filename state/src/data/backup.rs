@@ -3,7 +3,7 @@
 //! History is left out, and so are the rows of an unfinished bulk load, which would otherwise look
 //! complete after a restore. The other system rows are exported and counted like user rows.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use api::moves::Part;
 use api::reshard::Size;
@@ -32,33 +32,61 @@ pub struct Selection {
     pub dropped: BTreeSet<CollectionId>,
 }
 
+/// The progress of exporting a selection from one view. The parts with the rows and dedup items
+/// come first, and then one final part for each shard.
+pub struct Export {
+    selection: Selection,
+    time_ms: u64,
+    /// An empty part with the position of the next one, until all rows and items are exported.
+    next: Option<Part>,
+    /// The shards that lack their final part.
+    unfinished: VecDeque<ShardId>,
+}
+
+impl Export {
+    /// Starts an export from `view`.
+    pub fn new(view: &View, mut selection: Selection) -> Result<Self, Fault> {
+        selection.dropped.extend(view.loading());
+        let time_ms = view.group_time_ms()?;
+        let next = Some(Part { time_ms, ..Part::default() });
+        Ok(Self { unfinished: selection.shards.iter().collect(), selection, time_ms, next })
+    }
+
+    /// Returns the next part from the same view, or `None` after the last one.
+    pub fn next_part(&mut self, view: &View) -> Result<Option<Part>, Fault> {
+        let empty = Part { time_ms: self.time_ms, ..Part::default() };
+        if let Some(start) = self.next.take() {
+            let mut builder = PartBuilder::new(start, self.selection.shards, PART_BYTES);
+            let is_all = view.export_rows(&mut builder)? && view.export_requests(&mut builder)?;
+            let mut part = builder.part;
+            let mut next = std::mem::take(&mut part.next);
+            skip_history(&mut next.row);
+            self.next = (!is_all).then_some(Part { next, ..empty });
+            part.rows.retain(|row| row.place().is_some_and(|(_, id, _)| self.includes(id)));
+            return Ok(Some(part));
+        }
+        let Some(shard) = self.unfinished.pop_front() else { return Ok(None) };
+        let mut end = view.end(ShardSet::from_iter([shard]))?;
+        end.counts.retain(|(id, ..)| self.includes(*id));
+        Ok(Some(Part { end: Some(end), ..empty }))
+    }
+
+    fn includes(&self, id: CollectionId) -> bool {
+        let Selection { next_collection, dropped, .. } = &self.selection;
+        !is_history(id) && id.base() < *next_collection && !dropped.contains(&id.base())
+    }
+}
+
 impl View {
-    /// Calls `emit` with the parts that hold the rows and dedup items, and then with one final part
-    /// for each shard.
+    /// Calls `emit` with each part of an [`Export`].
     pub fn back_up<E: From<Fault>>(
         &self,
         selection: &Selection,
         mut emit: impl FnMut(&Part) -> Result<(), E>,
     ) -> Result<(), E> {
-        let Selection { shards, next_collection, dropped } = selection;
-        let left_out = &self.loading() | dropped;
-        let is_kept = |id: CollectionId| {
-            !is_history(id) && id.base() < *next_collection && !left_out.contains(&id.base())
-        };
-        let mut empty = Part { time_ms: self.group_time_ms()?, ..Part::default() };
-        let mut is_all = false;
-        while !is_all {
-            let mut builder = PartBuilder::new(empty.clone(), *shards, PART_BYTES);
-            is_all = self.export_rows(&mut builder)? && self.export_requests(&mut builder)?;
-            empty.next = std::mem::take(&mut builder.part.next);
-            skip_history(&mut empty.next.row);
-            builder.part.rows.retain(|row| row.place().is_some_and(|(_, id, _)| is_kept(id)));
-            emit(&builder.part)?;
-        }
-        for shard in shards.iter() {
-            let mut end = self.end(ShardSet::from_iter([shard]))?;
-            end.counts.retain(|(id, ..)| is_kept(*id));
-            emit(&Part { time_ms: empty.time_ms, end: Some(end), ..Part::default() })?;
+        let mut export = Export::new(self, selection.clone())?;
+        while let Some(part) = export.next_part(self)? {
+            emit(&part)?;
         }
         Ok(())
     }
