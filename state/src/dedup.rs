@@ -38,6 +38,7 @@
 //! [`DEDUP_ROWS_EXPIRED_PER_ENTRY`] rows per class, and overdue rows still serve retries. Values
 //! above [`REPLAY_RESULT_BYTES_MAX`](api::limits::REPLAY_RESULT_BYTES_MAX) are not stored.
 
+mod expiry;
 mod export;
 mod index;
 mod row;
@@ -47,15 +48,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use api::codec::Malformed;
-use api::limits::{
-    CLIENT_ID_SKEW, CLIENT_ID_TTL, DEDUP_ITEMS_MAX, DEDUP_ROWS_EXPIRED_PER_ENTRY, INTERNAL_ID_SKEW,
-    INTERNAL_ID_TTL,
-};
+use api::limits::{DEDUP_ITEMS_MAX, DEDUP_ROWS_EXPIRED_PER_ENTRY};
 use api::{ApplyError, CommandResult, Header, Outcome, RequestClass, RequestId};
 use disk::Fault;
 use disk::fault::OrFault;
 use heed::{RoTxn, RwTxn};
 
+use self::expiry::Lifetime;
 use self::index::{Address, Index};
 use self::row::{Item, Pending, item_at, row_key};
 pub(crate) use self::row::{RowReader, parse_key};
@@ -270,14 +269,11 @@ impl Dedup {
 
 impl Class {
     fn load(class: RequestClass, tables: &Tables, txn: &RoTxn<'_>) -> Result<Self, Fault> {
-        let (ttl, skew) = match class {
-            RequestClass::Internal => (INTERNAL_ID_TTL, INTERNAL_ID_SKEW),
-            RequestClass::Client => (CLIENT_ID_TTL, CLIENT_ID_SKEW),
-        };
+        let lifetime = Lifetime::of(class);
         let mut loaded = Self {
             class,
-            ttl_ms: millis(ttl),
-            skew_ms: millis(skew),
+            ttl_ms: lifetime.ttl_ms,
+            skew_ms: lifetime.skew_ms,
             floor_ms: read_number(tables, txn, floor_key(class))?,
             rows: VecDeque::new(),
             // Close to the wraparound, so that it is not a rare event.

@@ -6,7 +6,7 @@
 use api::limits::KEY_BYTES_MAX;
 use api::reshard::Size;
 use api::service;
-use api::{CollectionId, Epoch, ShardId, ShardSet};
+use api::{CollectionId, Epoch, RowKind, ShardId, ShardSet};
 use disk::Fault;
 
 use crate::data::counts::{self, Counts};
@@ -118,6 +118,13 @@ impl View {
     /// The counts of a collection in one shard.
     pub fn shard_counts(&self, shard: ShardId, collection: CollectionId) -> Result<Counts, Fault> {
         Ok(Counts::read(&self.tables, &self.txn, (shard, collection))?.unwrap_or_default())
+    }
+
+    /// The size of a collection's history in one shard.
+    pub fn history_bytes(&self, shard: ShardId, collection: CollectionId) -> Result<u64, Fault> {
+        let changes = self.shard_counts(shard, collection.with_kind(RowKind::Change))?;
+        let undo = self.shard_counts(shard, collection.with_kind(RowKind::Undo))?;
+        Ok(changes.bytes + undo.bytes)
     }
 
     /// Whether the collection can be searched by value: all of its current and future rows are
