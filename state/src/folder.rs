@@ -60,15 +60,15 @@ impl Folder {
     }
 
     /// Creates an empty temporary directory.
-    pub(crate) fn workdir(&self, name: &str) -> Result<PathBuf, Fault> {
+    pub(crate) fn workdir(&self, name: &str) -> Result<Workdir, Fault> {
         let path = self.scratch().join(name);
         self.clear(&path)?;
         fs::create_dir_all(&path).or_fault("create directory", &path)?;
-        Ok(path)
+        Ok(Workdir(path))
     }
 
     /// Removes a temporary directory.
-    pub(crate) fn clear(&self, path: &Path) -> Result<(), Fault> {
+    fn clear(&self, path: &Path) -> Result<(), Fault> {
         assert!(path.starts_with(self.scratch()), "{} is outside scratch/", path.display());
         match fs::remove_dir_all(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -103,5 +103,26 @@ impl Folder {
 
     fn scratch(&self) -> PathBuf {
         self.path.join("scratch")
+    }
+}
+
+/// A temporary directory that is removed on drop or, failing that, at the next open.
+#[derive(Debug)]
+pub(crate) struct Workdir(PathBuf);
+
+impl Workdir {
+    pub(crate) fn path(&self) -> &Path {
+        &self.0
+    }
+
+    /// The data file of an environment in this directory.
+    pub(crate) fn data(&self) -> PathBuf {
+        self.0.join(DATA_FILE)
+    }
+}
+
+impl Drop for Workdir {
+    fn drop(&mut self) {
+        let _gone_or_at_the_next_open = fs::remove_dir_all(&self.0);
     }
 }

@@ -74,5 +74,5 @@ pub use meta::{MetaState, MetaView};
 pub use recovery::OpenError;
 pub use snapshot::{BadSnapshot, SnapshotFile};
 pub use store::backlog::payload_bytes;
-pub use store::{Applied, Driver, LogWatermark, OpenOptions, Store};
+pub use store::{Applied, DiskLimits, Driver, LogWatermark, OpenOptions, Store};
 pub use view::{GroupClock, View};

@@ -11,12 +11,16 @@ use api::{
 };
 use disk::Fault;
 use heed::{RoTxn, RwTxn};
+use openraft::EntryPayload;
 
 use crate::data::batch::Batch;
 use crate::data::{fences, indexing, lifecycle, moves, shards, sweep};
 use crate::dedup::Dedup;
+use crate::membership::StoredMembership;
 use crate::meta::MetaMachine;
 use crate::row_table::RowTable;
+use crate::store::Entry;
+use crate::system::Position;
 use crate::tables::Tables;
 use crate::time::GroupTime;
 
@@ -44,6 +48,27 @@ impl Machine {
         self.time = GroupTime::load(tables, txn)?;
         self.dedup = Dedup::load(tables, txn)?;
         Ok(())
+    }
+
+    /// Applies a log entry of any kind, and advances `position` to it.
+    pub(crate) fn apply_entry(
+        &mut self,
+        rows: &mut RowTable,
+        txn: &mut RwTxn<'_>,
+        entry: &Entry,
+        position: &mut Position,
+    ) -> Result<CommandResults, Fault> {
+        let id = entry.log_id;
+        assert!(Some(id) > position.last, "entry {id} is not after {:?}", position.last);
+        position.last = Some(id);
+        match &entry.payload {
+            EntryPayload::Blank => Ok(CommandResults::default()),
+            EntryPayload::Membership(membership) => {
+                position.membership = StoredMembership::new(Some(id), membership.clone());
+                Ok(CommandResults::default())
+            }
+            EntryPayload::Normal(payload) => self.apply(rows, txn, id.index, payload),
+        }
     }
 
     /// Applies the entry at `index`, and returns one result per command or move step. Every valid

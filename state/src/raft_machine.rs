@@ -17,7 +17,7 @@ use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, Raf
 use openraft::{EntryPayload, OptionalSend, RaftTypeConfig};
 
 use crate::membership::{LeaderId, LogId};
-use crate::snapshot::SnapshotFile;
+use crate::snapshot::{SnapshotFile, build};
 use crate::store::backlog::payload_bytes;
 use crate::store::{Entry, Store};
 
@@ -26,9 +26,6 @@ pub const CHUNK_ENTRIES_MAX: usize = 1024;
 
 /// The most payload bytes applied at once, unless a single entry is larger.
 pub const CHUNK_BYTES_MAX: usize = 4 << 20;
-
-/// The disk space that must remain free after a snapshot is built.
-const BUILD_RESERVE_BYTES: u64 = 64 << 20;
 
 /// An openraft type configuration that uses rdb's types.
 pub trait Binding:
@@ -62,6 +59,9 @@ impl<C> Binding for C where
 /// Builds snapshots of a store, concurrently with its state thread.
 pub struct Builder {
     store: Store,
+    /// The result of a build that runs out of disk space. openraft stops at an error, but ignores a
+    /// snapshot that it already has.
+    fallback: Option<SnapshotFile>,
 }
 
 impl<C: Binding> RaftStateMachine<C> for Store {
@@ -88,16 +88,16 @@ impl<C: Binding> RaftStateMachine<C> for Store {
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
-        if !force && !has_space_to_build(self) {
-            tracing::warn!(group = %self.group(), "snapshot deferred: the disk is nearly full");
-            self.shared.meter.builds_deferred.add();
+        if !force && !build::is_likely_to_fit(&self.shared) {
+            self.defer_build();
             return None;
         }
-        Some(Builder { store: self.clone() })
+        let fallback = self.listed_snapshot().filter(|_| !force);
+        Some(Builder { store: self.clone(), fallback })
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder { store: self.clone() }
+        Builder { store: self.clone(), fallback: None }
     }
 
     async fn install_snapshot(
@@ -124,7 +124,8 @@ impl<C: Binding> RaftSnapshotBuilder<C> for Builder {
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<C, SnapshotFile>, io::Error> {
         self.store.settle().await?;
         let store = self.store.clone();
-        let built = blocking(move || Ok(store.build_snapshot()?)).await?;
+        let fallback = self.fallback.take();
+        let built = blocking(move || Ok(store.build_snapshot_or(fallback)?)).await?;
         Ok(to_openraft::<C>(built))
     }
 }
@@ -187,15 +188,6 @@ impl<C: Binding> Chunk<C> {
         };
         Ok(store.apply(self.entries, on_results).await?)
     }
-}
-
-/// Whether the disk has space for a snapshot, which at worst is as large as the state.
-fn has_space_to_build(store: &Store) -> bool {
-    let (Ok(used), Ok(space)) = (store.used_bytes(), disk::machine::space(store.directory()))
-    else {
-        return true; // The build will hit the same fault and report it.
-    };
-    space.free_bytes > used + BUILD_RESERVE_BYTES
 }
 
 async fn blocking<T: Send + 'static>(

@@ -59,6 +59,8 @@ pub(crate) struct RowTable {
     pub(crate) recorder: Option<ChangeRecorder>,
     /// The work that history and transactions have caused since the last commit, in bytes.
     pub(crate) work: u64,
+    /// The size of the history that was written since the store last reset this.
+    pub(crate) history_bytes: u64,
     pub(crate) limits: Limits,
     /// The number of index entries that were written or removed since the last commit.
     index_changes: usize,
@@ -136,6 +138,7 @@ impl RowTable {
             summary,
             recorder: None,
             work: 0,
+            history_bytes: 0,
             limits: Limits::default(),
             index_changes: 0,
             user_run: Run::default(),

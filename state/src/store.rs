@@ -2,7 +2,8 @@
 //!
 //! A store owns the group's directory and its environment. Every change runs on a dedicated thread,
 //! `state-<group>`, which receives messages from a bounded queue: apply entries, install a
-//! snapshot, or close. Reads take a [`View`] and run concurrently with it.
+//! snapshot, switch to a compacted file, or close. Reads take a [`View`] and run concurrently with
+//! it.
 //!
 //! # Invariants
 //!
@@ -22,23 +23,25 @@
 //! The store does not interpret entries. The module `machine` does.
 
 pub(crate) mod backlog;
+pub(crate) mod copy;
 mod gate;
 mod health;
 mod mailbox;
 mod meter;
 mod open;
 mod options;
+mod shrink;
 pub(crate) mod thread;
 mod write_behind;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;
 
 use api::GroupId;
 use api::metrics::StateMetrics;
-use disk::Fault;
+use disk::{Fault, FileUsage};
 use failpoints::InjectedBug;
 use openraft::EntryPayload;
 use parking_lot::Mutex;
@@ -57,13 +60,14 @@ use crate::step::Steps;
 use crate::system::Position;
 use crate::view::{View, begin_read};
 use backlog::Backlog;
+use copy::OnLowSpace;
 use gate::Gate;
 use health::Health;
 use mailbox::Mailbox;
 use meter::Meter;
 use thread::{Done, Message, StateWorker};
 
-pub use options::{Driver, LogWatermark, MAP_BYTES_DEFAULT, OpenOptions};
+pub use options::{DiskLimits, Driver, LogWatermark, MAP_BYTES_DEFAULT, OpenOptions};
 
 /// One entry of a group's log.
 pub type Entry = openraft::Entry<LeaderId, EntryPayload<api::Payload, api::NodeId, api::Member>>;
@@ -115,6 +119,10 @@ pub(crate) struct Shared {
     pub(crate) position: Mutex<Position>,
     /// The most recently accepted snapshot, unpacked.
     pub(crate) prepared: Mutex<Option<Prepared>>,
+    /// The entries that the copy of a running shrink still lacks.
+    replay: shrink::ReplayQueue,
+    /// The size of the history that was written since [`Store::take_history_bytes`].
+    history_bytes: AtomicU64,
     /// The state's share of the node's memory budget.
     memory_bytes: AtomicUsize,
     meta: Option<watch::Receiver<MetaView>>,
@@ -160,6 +168,8 @@ impl Store {
             applied: watch::Sender::new(applied),
             position: Mutex::new(opened.position),
             prepared: Mutex::new(None),
+            replay: shrink::ReplayQueue::default(),
+            history_bytes: AtomicU64::new(0),
             memory_bytes: MEMORY_BYTES_DEFAULT.into(),
             meta: machine.meta.as_ref().map(|meta| meta.views.subscribe()),
             _write_behind: write_behind,
@@ -228,6 +238,25 @@ impl Store {
         self.shared.gate.environment()?.used_bytes()
     }
 
+    /// Returns the size of the data file and of its data.
+    pub fn usage(&self) -> Result<FileUsage, Fault> {
+        self.shared.gate.environment()?.usage()
+    }
+
+    /// Returns the size of the history that entries have written since the last call, whether or
+    /// not it is committed yet.
+    #[must_use]
+    pub fn take_history_bytes(&self) -> u64 {
+        self.shared.history_bytes.swap(0, Ordering::Relaxed)
+    }
+
+    /// Whether the state's disk can take this many bytes, and keep [`DiskLimits::spare_bytes`].
+    /// Blocks briefly on the disk.
+    #[must_use]
+    pub fn has_space_for(&self, bytes: u64) -> bool {
+        self.shared.has_space_for(bytes)
+    }
+
     /// Returns the store's metrics. Blocks briefly on the disk.
     #[must_use]
     pub fn metrics(&self) -> StateMetrics {
@@ -264,12 +293,34 @@ impl Store {
     /// Builds a snapshot of the applied state. Blocks while the state is copied and compressed.
     /// Entries continue to be applied in the meantime.
     pub fn build_snapshot(&self) -> Result<SnapshotFile, Fault> {
+        self.build_snapshot_or(None)
+    }
+
+    /// Builds a snapshot. With a `fallback`, the build is deferred if the disk runs low, and
+    /// returns that snapshot instead.
+    pub(crate) fn build_snapshot_or(
+        &self,
+        fallback: Option<SnapshotFile>,
+    ) -> Result<SnapshotFile, Fault> {
         self.shared.health.check()?;
         let started = Instant::now();
-        let built = build::build(&self.shared);
+        let on_low_space = if fallback.is_some() { OnLowSpace::Fail } else { OnLowSpace::Continue };
+        let built = build::build(&self.shared, on_low_space);
+        if let Some(fallback) = fallback
+            && built.as_ref().is_err_and(Fault::is_out_of_space)
+        {
+            self.defer_build();
+            return Ok(fallback);
+        }
         let built = built.inspect_err(|fault| self.shared.health.fail_unless_closing(fault))?;
         self.shared.meter.build.record(started.elapsed());
         Ok(built)
+    }
+
+    /// Records that a snapshot did not fit on the disk.
+    pub(crate) fn defer_build(&self) {
+        tracing::warn!(group = %self.group(), "snapshot deferred: the disk is nearly full");
+        self.shared.meter.builds_deferred.add();
     }
 
     /// Returns the path at which to receive the snapshot with this name. Bytes that are already
@@ -343,6 +394,16 @@ impl Store {
 }
 
 impl Shared {
+    /// Returns the free space on the state's disk. If that cannot be measured, the next write will
+    /// report the fault.
+    pub(crate) fn free_bytes(&self) -> u64 {
+        disk::machine::space(self.folder.path()).map_or(u64::MAX, |space| space.free_bytes)
+    }
+
+    pub(crate) fn has_space_for(&self, bytes: u64) -> bool {
+        self.free_bytes() >= bytes.saturating_add(self.options.disk_limits.spare_bytes)
+    }
+
     /// Unpacks and verifies the snapshot, and stores it. Returns `None` if it is not ahead of the
     /// state.
     fn prepare_to_install(&self, snapshot: &SnapshotFile) -> Result<Option<Prepared>, BadSnapshot> {

@@ -1,43 +1,53 @@
 //! Builds a snapshot of a running group's state.
 //!
-//! The build runs concurrently with the state thread: it copies one read transaction while later
-//! entries are applied. The environment cannot close during the copy.
+//! A [`copy`] of the state is streamed straight into the compressor. A temporary copy on disk would
+//! need as much space as the state itself, and the log's syncs would have to wait for it.
 //!
-//! The copy is streamed straight into the compressor. A temporary copy on disk would need as much
-//! space as the state itself, and the log's syncs would have to wait for it to be written.
+//! Only a snapshot lets the log be purged, so a nearly full disk must still allow one. The older of
+//! the two kept snapshots holds the space for that: it is deleted just before such a build.
 
-use std::fs::File;
-use std::io::{self, BufReader, Read};
-use std::os::fd::OwnedFd;
-use std::path::Path;
-use std::thread;
-
-use disk::fault::OrFault;
+use disk::Fault;
 use disk::file::rename_durably;
-use disk::pages::CompactCopy;
-use disk::{Environment, Fault};
 use failpoints::CrashPoint;
 
 use super::{Header, SnapshotFile, pack};
 use crate::store::Shared;
-use crate::system;
+use crate::store::copy::{self, OnLowSpace};
+
+/// Whether the disk has space for a snapshot that compresses as well as the last one.
+pub(crate) fn is_likely_to_fit(shared: &Shared) -> bool {
+    let Ok(used_bytes) = shared.gate.environment().and_then(|state| state.used_bytes()) else {
+        return true; // The build will hit the same fault and report it.
+    };
+    let files = shared.snapshots.files();
+    let percent =
+        |last: &SnapshotFile| (last.bytes() * 100).div_ceil(last.header().raw_bytes.max(1));
+    let expected_bytes = used_bytes * files.first().map_or(100, percent) / 100;
+    let older_bytes: u64 = files.iter().skip(1).map(SnapshotFile::bytes).sum();
+    let needed_bytes = expected_bytes.saturating_add(shared.options.disk_limits.spare_bytes);
+    shared.free_bytes().saturating_add(older_bytes) >= needed_bytes
+}
 
 /// Builds a snapshot of the applied state, stores it, and prunes old snapshots.
-pub(crate) fn build(shared: &Shared) -> Result<SnapshotFile, Fault> {
+pub(crate) fn build(shared: &Shared, on_low_space: OnLowSpace) -> Result<SnapshotFile, Fault> {
     let snapshots = &shared.snapshots;
     let _one_at_a_time = snapshots.building.lock();
+    let used_bytes = shared.gate.environment()?.used_bytes()?;
+    if shared.free_bytes().saturating_sub(2 * used_bytes) < shared.options.disk_limits.reserve_bytes
+    {
+        snapshots.keep_only_newest()?;
+    }
     let workdir = shared.folder.workdir("build")?;
-    let packed = {
-        let _environment_stays = snapshots.copying.lock();
-        let environment = shared.gate.environment()?;
-        let packed = pack_copy(shared, &environment, &workdir.join("packed"))?;
-        // The reader slot of a killed `rdb inspect` process must not pin pages forever.
-        let _cleared = environment
-            .heed()
-            .clear_stale_readers()
-            .or_fault("clear readers", workdir.as_path())?;
-        packed
-    };
+    let packed = copy::stream(shared, on_low_space, |copy, position| {
+        let header = Header {
+            cluster: shared.options.cluster,
+            group: shared.options.group,
+            last: position.last,
+            membership: position.membership,
+            raw_bytes: copy.file_bytes(),
+        };
+        pack::pack(copy, &header, &workdir.path().join("packed"))
+    })?;
     shared.steps.reach(CrashPoint::SnapshotSynced)?;
 
     let place = snapshots.place(&packed);
@@ -47,58 +57,7 @@ pub(crate) fn build(shared: &Shared) -> Result<SnapshotFile, Fault> {
     shared.steps.reach(CrashPoint::SnapshotNamed)?;
 
     snapshots.prune()?;
-    shared.folder.clear(&workdir)?;
+    drop(workdir);
     shared.steps.reach(CrashPoint::SnapshotPruned)?;
     Ok(kept)
-}
-
-/// Copies the last commit, and compresses it into the new file `to` as it is copied.
-fn pack_copy(shared: &Shared, environment: &Environment, to: &Path) -> Result<SnapshotFile, Fault> {
-    environment.read_ahead()?;
-    thread::scope(|scope| {
-        let (copy, end) = io::pipe().or_fault("create pipe", to)?;
-        let mut copy = BufReader::with_capacity(1 << 18, copy);
-        // N2: no commit may fall between reading the position and the start of the copy.
-        let nothing_is_committed = shared.snapshots.committing.lock();
-        let position = {
-            let view = shared.gate.view()?;
-            system::read_position(&view.tables, &view.txn)?
-        };
-        let copying = scope.spawn(move || {
-            let mut end = File::from(OwnedFd::from(end));
-            shared.options.flush.copy(environment, &mut end)
-        });
-        let opened = CompactCopy::open(&mut copy, environment.path());
-        drop(nothing_is_committed);
-
-        let packed = opened.and_then(|copy| {
-            let header = Header {
-                cluster: shared.options.cluster,
-                group: shared.options.group,
-                last: position.last,
-                membership: position.membership,
-                raw_bytes: copy.file_bytes(),
-            };
-            pack::pack(&mut WhileOpen { copy, shared }, &header, to)
-        });
-        // Drain the pipe, because LMDB writes the whole copy even if packing failed.
-        let _left = io::copy(&mut copy, &mut io::sink()).or_fault("read copy", to)?;
-        // The copy's error comes first: it is the cause if packing failed too.
-        copying.join().expect("the copy thread does not panic")?;
-        packed
-    })
-}
-
-/// A reader that fails once the store is closed, so that a stopping node does not wait for a
-/// snapshot.
-struct WhileOpen<'s, R> {
-    copy: R,
-    shared: &'s Shared,
-}
-
-impl<R: Read> Read for WhileOpen<'_, R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.shared.health.check()?;
-        self.copy.read(buffer)
-    }
 }

@@ -5,20 +5,18 @@
 //! is stored leaves the old state. A crash after that leads to the new state, because the next open
 //! finds a snapshot that is ahead of the environment and installs it.
 
-use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use api::GroupId;
-use disk::environment::DATA_FILE;
 use disk::fault::OrFault;
 use disk::{Environment, Fault, Options, Sync};
 use failpoints::{CrashPoint, InjectedBug};
 
 use super::store::SnapshotStore;
 use super::{BadSnapshot, SnapshotFile, pack};
-use crate::folder::Folder;
+use crate::folder::{Folder, Workdir};
 use crate::machine::Machine;
 use crate::step::Steps;
 use crate::system::{self, Origin, Position};
@@ -37,22 +35,6 @@ pub(crate) struct Prepared {
     pub position: Position,
     /// The snapshot that the data file was unpacked from.
     pub snapshot: SnapshotFile,
-}
-
-/// A temporary directory that is removed on drop or, failing that, at the next open.
-#[derive(Debug)]
-struct Workdir(PathBuf);
-
-impl Workdir {
-    fn data(&self) -> PathBuf {
-        self.0.join(DATA_FILE)
-    }
-}
-
-impl Drop for Workdir {
-    fn drop(&mut self) {
-        let _gone_or_at_the_next_open = fs::remove_dir_all(&self.0);
-    }
 }
 
 /// The parts of a store that an install needs.
@@ -77,12 +59,12 @@ pub(crate) fn prepare(
     if snapshot.header().raw_bytes < RAW_BYTES_MIN {
         return Err(differs("too short for a data file"));
     }
-    let workdir = Workdir(context.folder.workdir(&context.snapshots.next_workdir())?);
+    let workdir = context.folder.workdir(&context.snapshots.next_workdir())?;
     pack::unpack(snapshot, &workdir.data())?;
     if InjectedBug::SnapshotWithoutDedup.is_active() {
-        clear_dedup(&workdir.0, context.map_bytes)?;
+        clear_dedup(workdir.path(), context.map_bytes)?;
     }
-    let content = read_content(&workdir.0, context.map_bytes, snapshot.header().group);
+    let content = read_content(workdir.path(), context.map_bytes, snapshot.header().group);
     let content = content.map_err(damaged)?;
     let header = snapshot.header();
     let (origin, position) = content.ok_or_else(|| differs("no system rows"))?;

@@ -2,7 +2,7 @@
 //!
 //! # Limits
 //!
-//! [`KEPT`] snapshots are kept, and only one is received at a time.
+//! At most [`KEPT`] snapshots are kept, and only one is received at a time.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -23,6 +23,9 @@ use crate::membership::LogId;
 /// corrupt.
 pub(crate) const KEPT: usize = 2;
 
+/// A snapshot of up to this size is not worth deleting early.
+const SMALL_BYTES: u64 = 1 << 20;
+
 /// The snapshots of one group on this node.
 #[derive(Debug)]
 pub(crate) struct SnapshotStore {
@@ -31,7 +34,7 @@ pub(crate) struct SnapshotStore {
     group: GroupId,
     inventory: Mutex<Inventory>,
     workdirs: AtomicU64,
-    /// Held while a snapshot is built, so that only one build runs at a time.
+    /// Held while a snapshot is built or the data file is shrunk, so that only one runs at a time.
     pub(crate) building: Mutex<()>,
     /// Held for each commit, and by a build until its copy has started.
     pub(crate) committing: Mutex<()>,
@@ -141,11 +144,26 @@ impl SnapshotStore {
         Ok(())
     }
 
-    /// Removes all but the newest [`KEPT`].
+    /// Removes all but the newest [`KEPT`], and a previous one that mostly holds deleted data.
     pub(crate) fn prune(&self) -> Result<(), Fault> {
+        match self.files().as_slice() {
+            [newest, previous, ..] if previous.bytes() > SMALL_BYTES.max(2 * newest.bytes()) => {
+                self.keep_only_newest()
+            }
+            _ => self.keep(KEPT),
+        }
+    }
+
+    /// Removes all but the newest intact snapshot.
+    pub(crate) fn keep_only_newest(&self) -> Result<(), Fault> {
+        self.newest()?;
+        self.keep(1)
+    }
+
+    fn keep(&self, count: usize) -> Result<(), Fault> {
         let old = {
             let mut inventory = self.inventory.lock();
-            let keep = inventory.files.len().min(KEPT);
+            let keep = inventory.files.len().min(count);
             inventory.files.split_off(keep)
         };
         old.iter().try_for_each(SnapshotFile::remove)
@@ -182,9 +200,9 @@ impl SnapshotStore {
         let _gone_or_next_time = fs::remove_file(path);
     }
 
-    /// Returns a unique name for a directory to unpack a snapshot in.
+    /// Returns a unique name for a directory that will hold a new data file.
     pub(crate) fn next_workdir(&self) -> String {
-        format!("install-{}", self.workdirs.fetch_add(1, Ordering::Relaxed))
+        format!("data-{}", self.workdirs.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Checks that a file belongs to this cluster and group.

@@ -51,8 +51,9 @@ impl Gate {
     /// Opens a consistent view of the committed state.
     pub(crate) fn view(&self) -> Result<View, Fault> {
         loop {
-            let txn = begin_read(&self.environment()?)?;
-            if let Some(rows) = self.rows_of(txn.id()) {
+            let environment = self.environment()?;
+            let txn = begin_read(&environment)?;
+            if let Some(rows) = self.rows_of(&environment, txn.id()) {
                 return Ok(View::new(txn, rows));
             }
             // More transactions have committed, or the environment was replaced. Try again.
@@ -73,9 +74,13 @@ impl Gate {
         };
     }
 
-    fn rows_of(&self, number: usize) -> Option<Arc<RowTable>> {
+    fn rows_of(&self, environment: &Environment, number: usize) -> Option<Arc<RowTable>> {
         let state = self.state.lock();
         let State::Open(open) = &*state else { return None };
+        // A compacted file counts its transactions from the start again.
+        if !open.environment.is_same(environment) {
+            return None;
+        }
         let found = open.versions.iter().find(|(of, _)| *of == number);
         found.map(|(_, rows)| rows.clone())
     }
@@ -112,10 +117,10 @@ impl Gate {
         }
     }
 
-    /// Installs the new environment, and wakes blocked callers.
+    /// Installs the new environment, and wakes blocked callers. Open views keep the old one.
     pub(crate) fn reopen(&self, environment: Environment, rows: Arc<RowTable>) {
         let open = Open::new(environment, rows);
-        *self.state.lock() = State::Open(open);
+        let _old = std::mem::replace(&mut *self.state.lock(), State::Open(open));
         self.changed.notify_all();
     }
 

@@ -92,6 +92,16 @@ fn prepare_newer(
     Ok(None)
 }
 
+/// The options of the environment that a store writes to.
+pub(super) fn environment_options(options: &OpenOptions) -> Options {
+    Options {
+        map_bytes: options.map_bytes,
+        databases: TABLES_MAX,
+        readers: READERS_MAX,
+        sync: Sync::OnRequest,
+    }
+}
+
 /// [`Environment::open`], or [`Environment::open_checked`].
 type OpenPages = fn(&Path, &Options) -> Result<Environment, Fault>;
 
@@ -103,13 +113,7 @@ pub(super) fn open_environment(
     open_pages: OpenPages,
 ) -> Result<(Environment, Arc<Tables>, Position), OpenError> {
     let path = folder.path();
-    let open = Options {
-        map_bytes: options.map_bytes,
-        databases: TABLES_MAX,
-        readers: READERS_MAX,
-        sync: Sync::OnRequest,
-    };
-    let environment = open_pages(path, &open)?;
+    let environment = open_pages(path, &environment_options(options))?;
     let mut txn = environment.heed().write_txn().or_fault("begin write", path)?;
     let tables = Tables::create(&environment, &mut txn)?;
     let own = Origin { format: FORMAT, cluster: options.cluster, group: options.group };

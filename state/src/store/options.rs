@@ -42,6 +42,16 @@ pub enum Driver {
     Inline,
 }
 
+/// The amounts of free disk space at which a store holds back with snapshots and other copies.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DiskLimits {
+    /// The free space that clients' writes need. A snapshot that would come close to it first
+    /// deletes the older of the two that are kept.
+    pub reserve_bytes: u64,
+    /// The free space that every copy must leave.
+    pub spare_bytes: u64,
+}
+
 /// The options for opening a store.
 #[derive(Clone)]
 pub struct OpenOptions {
@@ -57,6 +67,8 @@ pub struct OpenOptions {
     pub map_bytes: usize,
     /// The largest unpacked size accepted for a peer's snapshot.
     pub snapshot_raw_bytes_max: u64,
+    /// The free disk space that copies of the state respect.
+    pub disk_limits: DiskLimits,
     /// How long an install or a close waits for open views to be dropped.
     pub drain_timeout: Duration,
     /// The thread on which the state is changed.
@@ -86,6 +98,7 @@ impl OpenOptions {
             boot_id,
             map_bytes: MAP_BYTES_DEFAULT,
             snapshot_raw_bytes_max: SNAPSHOT_RAW_BYTES_MAX,
+            disk_limits: DiskLimits::default(),
             drain_timeout: DRAIN_TIMEOUT_DEFAULT,
             driver: Driver::default(),
             flush: Arc::new(LmdbFlush),

@@ -12,3 +12,4 @@ mod lab;
 mod memory;
 mod openraft_calls;
 mod recover;
+mod space;

@@ -11,12 +11,11 @@ use disk::fault::OrFault;
 use disk::{Environment, Fault};
 use failpoints::{CrashPoint, InjectedBug};
 use heed::RwTxn;
-use openraft::EntryPayload;
 use tokio::sync::{mpsc, oneshot};
 
+use super::shrink::Compacted;
 use super::{Applied, Entry, Shared, open};
 use crate::machine::Machine;
-use crate::membership::StoredMembership;
 use crate::recovery::{self, OpenError};
 use crate::row_table::{Limits, RowTable};
 use crate::snapshot::install::{self, Prepared};
@@ -42,6 +41,13 @@ pub(crate) enum Message {
         /// The verified data file, whose snapshot is already stored.
         prepared: Box<Prepared>,
         /// Notified when the new state is visible.
+        done: Done,
+    },
+    /// Continue in a compacted copy of the environment.
+    Switch {
+        /// The copy, which lacks only the entries in the replay queue.
+        compacted: Box<Compacted>,
+        /// Notified when the copy is in use, or was abandoned.
         done: Done,
     },
     /// Sync and close the environment, and end the thread.
@@ -141,6 +147,11 @@ impl StateWorker {
             }
             Message::Install { prepared, mut done } => {
                 done.send(self.guarded(|state| state.install(&prepared)));
+            }
+            Message::Switch { mut compacted, mut done } => {
+                // Until the switch, an error concerns only the copy, and is not a fault.
+                let caught_up = compacted.replay(&self.shared);
+                done.send(caught_up.and_then(|_| self.guarded(|state| state.switch(*compacted))));
             }
             Message::Close { mut done } => done.send(self.close()),
         }
@@ -275,19 +286,11 @@ impl StateWorker {
         entry: &Entry,
         position: &mut Position,
     ) -> Result<CommandResults, Fault> {
-        let id = entry.log_id;
-        assert!(Some(id) > position.last, "entry {id} is not after {:?}", position.last);
-        position.last = Some(id);
-        match &entry.payload {
-            EntryPayload::Blank => Ok(CommandResults::default()),
-            EntryPayload::Membership(membership) => {
-                position.membership = StoredMembership::new(Some(id), membership.clone());
-                Ok(CommandResults::default())
-            }
-            EntryPayload::Normal(payload) => {
-                self.machine.apply(&mut self.rows, txn, id.index, payload)
-            }
-        }
+        let results = self.machine.apply_entry(&mut self.rows, txn, entry, position)?;
+        let history_bytes = std::mem::take(&mut self.rows.history_bytes);
+        self.shared.history_bytes.fetch_add(history_bytes, Ordering::Relaxed);
+        self.shared.replay.push(entry);
+        Ok(results)
     }
 
     /// Waits until the log has flushed `index`, so that no entry is committed that the log could
@@ -313,15 +316,29 @@ impl StateWorker {
         {
             let _no_copy_is_running = shared.snapshots.copying.lock();
             let Some(environment) = shared.gate.take() else { return Err(shared.health.gone()) };
-            if !environment.close(shared.options.drain_timeout) {
+            let timeout = shared.options.drain_timeout;
+            if !environment.close(timeout) || !Environment::wait_until_closed(path, timeout) {
                 shared.gate.close();
                 let error = io::Error::other("timed out waiting for open views");
                 return Err(Fault::io("drain views", path, error));
             }
         }
         let position = self.swap(prepared).inspect_err(|_| drop(shared.gate.close()))?;
+        // The copy of a running shrink cannot follow across a snapshot.
+        shared.replay.stop();
         self.publish(position);
         shared.snapshots.prune()
+    }
+
+    /// Continues in a compacted copy that has applied the same entries (G6).
+    fn switch(&mut self, compacted: Compacted) -> Result<(), Fault> {
+        assert_eq!(compacted.position, self.position, "G6: the copy must have caught up");
+        let environment = compacted.replacement.install()?;
+        self.rows = compacted.rows;
+        // The rest of the machine does not refer to the file, and keeps its subscribers.
+        self.machine.dedup = compacted.machine.dedup;
+        self.shared.gate.reopen(environment, self.rows.frozen());
+        Ok(())
     }
 
     /// Replaces the closed environment and opens the gate again.

@@ -1,0 +1,205 @@
+//! Shrinks the data file of a running group.
+//!
+//! LMDB reuses free pages, but never returns them to the file system. A shrink writes a compacted
+//! copy while the state thread continues, and applies the same entries to the copy until it has
+//! nearly caught up. The state thread then applies the last few, and renames the copy into place.
+//! Open views keep reading the old file, so nothing waits for them.
+//!
+//! # Invariants
+//!
+//! * G6: a compacted copy replaces the data file only at the same applied position. A crash leaves
+//!   one of the two, and a shrink that fails earlier changes nothing.
+//!
+//! # Limits
+//!
+//! The entries that the copy lacks wait in memory. If they exceed the state's share of the memory
+//! budget, the shrink is abandoned.
+
+use std::fs;
+use std::io::{self, Read, Write};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use disk::fault::OrFault;
+use disk::{BulkFile, Fault, Replacement};
+use failpoints::CrashPoint;
+use parking_lot::Mutex;
+
+use super::backlog::payload_bytes;
+use super::copy::{self, OnLowSpace};
+use super::thread::{Done, Message};
+use super::{Entry, Shared, Store, open};
+use crate::folder::Workdir;
+use crate::machine::Machine;
+use crate::row_table::{Limits, RowTable};
+use crate::system::{self, Position};
+use crate::tables::Tables;
+
+/// How much is written to the copy at a time.
+const WRITE_BYTES: u64 = 1 << 20;
+
+/// The copy has nearly caught up once a round replays at most this many entries.
+const CAUGHT_UP_ENTRIES: usize = 16;
+
+/// After this many rounds, the state thread replays the rest, however much it is.
+const ROUNDS_MAX: usize = 16;
+
+impl Store {
+    /// Replaces the data file with a compacted copy, while entries are applied and views are
+    /// opened. `copy_bytes` follows the size of the copy. Only one call may run at a time.
+    ///
+    /// An error stops the store only if it occurred while the files were renamed.
+    pub async fn shrink(&self, copy_bytes: Arc<AtomicU64>) -> Result<(), Fault> {
+        let replay = &self.shared.replay;
+        replay.start(self.shared.memory_bytes.load(Ordering::Relaxed));
+        // The entries that were applied before the queue started must be in the copied commit.
+        self.settle().await?;
+        let store = self.clone();
+        let shrunk = disk::blocking::run(move || store.copy_and_switch(&copy_bytes)).await;
+        replay.stop();
+        shrunk.map_err(io::Error::other).or_fault("shrink state", self.directory())?
+    }
+
+    fn copy_and_switch(&self, copy_bytes: &AtomicU64) -> Result<(), Fault> {
+        let shared = &*self.shared;
+        let _no_snapshot_is_built = shared.snapshots.building.lock();
+        shared.health.check()?;
+        let workdir = shared.folder.workdir(&shared.snapshots.next_workdir())?;
+        let data = workdir.data();
+        copy::stream(shared, OnLowSpace::Fail, |copy, _| {
+            write_file(copy, &data, copy_bytes).or_fault("copy data file", &data)
+        })?;
+        // Freeing a large file is slow. With this handle, the state thread is not the one to do it.
+        let old =
+            fs::File::open(shared.folder.data()).or_fault("open data file", self.directory())?;
+        let permitted =
+            old.metadata().and_then(|old| fs::set_permissions(&data, old.permissions()));
+        permitted.or_fault("set permissions", &data)?;
+        shared.steps.reach(CrashPoint::ShrinkCopied)?;
+
+        let mut compacted = Box::new(Compacted::open(shared, &workdir)?);
+        for _ in 0..ROUNDS_MAX {
+            if compacted.replay(shared)? <= CAUGHT_UP_ENTRIES {
+                break;
+            }
+        }
+        let (done, mut switched) = Done::new();
+        let gone = || shared.health.gone();
+        self.mailbox.send_blocking(Message::Switch { compacted, done }).ok_or_else(gone)?;
+        // An inline store has already switched at this point.
+        switched.try_recv().or_else(|_| switched.blocking_recv()).map_err(|_| gone())?
+    }
+}
+
+fn write_file(from: &mut impl Read, to: &Path, written_bytes: &AtomicU64) -> io::Result<()> {
+    let mut file = BulkFile::create(to)?;
+    let mut chunk = Vec::new();
+    while from.by_ref().take(WRITE_BYTES).read_to_end(&mut chunk)? > 0 {
+        file.write_all(&chunk)?;
+        written_bytes.fetch_add(chunk.len() as u64, Ordering::Relaxed);
+        chunk.clear();
+    }
+    file.sync()
+}
+
+/// A compacted copy of the state, with everything that is needed to apply entries to it.
+pub(crate) struct Compacted {
+    pub(super) replacement: Replacement,
+    pub(super) machine: Machine,
+    pub(super) rows: RowTable,
+    pub(super) position: Position,
+}
+
+impl Compacted {
+    fn open(shared: &Shared, workdir: &Workdir) -> Result<Self, Fault> {
+        let staging = workdir.path();
+        let options = open::environment_options(&shared.options);
+        let replacement = Replacement::open(staging, shared.folder.path(), &options)?;
+        let environment = replacement.environment();
+        let mut txn = environment.heed().write_txn().or_fault("begin write", staging)?;
+        let tables = Tables::create(environment, &mut txn)?;
+        let machine = Machine::load(shared.options.group, &tables, &txn)?;
+        let rows = RowTable::load(&tables, &txn)?;
+        let position = system::read_position(&tables, &txn)?;
+        txn.commit().or_fault("open state tables", staging)?;
+        Ok(Self { replacement, machine, rows, position })
+    }
+
+    /// Applies the queued entries that the copy lacks, and returns their number.
+    pub(super) fn replay(&mut self, shared: &Shared) -> Result<usize, Fault> {
+        shared.health.check()?;
+        let path = shared.folder.path();
+        let mut entries = shared.replay.take().or_fault("shrink state", path)?;
+        entries.retain(|entry| Some(entry.log_id) > self.position.last);
+        self.rows.limits = Limits::of(shared.memory_bytes.load(Ordering::Relaxed));
+        let mut rest = entries.iter();
+        while rest.len() > 0 {
+            if !shared.has_space_for(0) {
+                return Err(Fault::io("shrink state", path, io::ErrorKind::StorageFull.into()));
+            }
+            self.commit_some(&mut rest)?;
+        }
+        Ok(entries.len())
+    }
+
+    /// Applies entries in one transaction, until that reaches its memory limit.
+    fn commit_some<'e>(&mut self, entries: impl Iterator<Item = &'e Entry>) -> Result<(), Fault> {
+        let Self { replacement, machine, rows, position } = self;
+        let path = replacement.environment().path();
+        let mut txn = replacement.environment().heed().write_txn().or_fault("begin write", path)?;
+        machine.dedup.written_bytes = 0;
+        for entry in entries {
+            machine.apply_entry(rows, &mut txn, entry, position)?;
+            if rows.is_full(&txn, machine.dedup.written_bytes)? {
+                break;
+            }
+        }
+        // The state thread has already reported this history.
+        rows.history_bytes = 0;
+        rows.write_back(&mut txn)?;
+        let last = position.last.expect("entries were applied");
+        system::write_applied(&rows.tables, &mut txn, &last)?;
+        system::write_membership(&rows.tables, &mut txn, &position.membership)?;
+        txn.commit().or_fault("commit copy", path)
+    }
+}
+
+/// The entries that the state thread applies during a shrink. The lock is held only to add or take
+/// entries. It holds `None` if no shrink runs, or if its copy can no longer catch up.
+#[derive(Default)]
+pub(super) struct ReplayQueue(Mutex<Option<Queued>>);
+
+struct Queued {
+    entries: Vec<Entry>,
+    bytes: usize,
+    bytes_max: usize,
+}
+
+impl ReplayQueue {
+    fn start(&self, bytes_max: usize) {
+        *self.0.lock() = Some(Queued { entries: Vec::new(), bytes: 0, bytes_max });
+    }
+
+    pub(super) fn stop(&self) {
+        *self.0.lock() = None;
+    }
+
+    pub(super) fn push(&self, entry: &Entry) {
+        let mut slot = self.0.lock();
+        let Some(queued) = &mut *slot else { return };
+        queued.bytes += size_of::<Entry>() + payload_bytes(entry);
+        queued.entries.push(entry.clone());
+        if queued.bytes > queued.bytes_max {
+            *slot = None;
+        }
+    }
+
+    fn take(&self) -> io::Result<Vec<Entry>> {
+        let mut slot = self.0.lock();
+        let overrun = || io::Error::other("the state changed faster than its copy could follow");
+        let queued = slot.as_mut().ok_or_else(overrun)?;
+        queued.bytes = 0;
+        Ok(std::mem::take(&mut queued.entries))
+    }
+}
