@@ -79,6 +79,9 @@ pub struct Writer {
     proposer: Arc<dyn Propose>,
     queue: Mutex<Queue>,
     pipeline: Pipeline,
+    /// Since when all writes that need space have been rejected. The lock is held only to read or
+    /// replace it.
+    out_of_space_since: Mutex<Option<Instant>>,
     /// The number of commands whose batch was rejected or got no response.
     pub(crate) failed: Counter,
     /// How long units waited for their batch.
@@ -121,7 +124,17 @@ impl Writer {
         let (queue, failed) = (Mutex::default(), Counter::default());
         let (waits, batches) = (DurationHistogram::default(), DurationHistogram::default());
         let pipeline = Pipeline::new(GroupCommit::new(LINGER_FROM));
-        Arc::new(Self { group, proposer, queue, pipeline, failed, waits, batches })
+        let out_of_space_since = Mutex::default();
+        Arc::new(Self {
+            group,
+            proposer,
+            queue,
+            pipeline,
+            out_of_space_since,
+            failed,
+            waits,
+            batches,
+        })
     }
 
     /// Proposes the commands, waits until they are applied, and returns their results in order.
@@ -155,6 +168,11 @@ impl Writer {
     #[must_use]
     pub fn pending(&self) -> usize {
         self.queue.lock().commands
+    }
+
+    /// Returns for how long the group has rejected all of this node's writes that need space.
+    pub(crate) fn out_of_space_for(&self) -> Duration {
+        self.out_of_space_since.lock().map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Adds a unit, and takes the slot if it is free.
@@ -205,8 +223,15 @@ impl Writer {
         let results = self.propose(&units).await;
         self.batches.record(started.elapsed());
         match results {
-            Ok(results) => self.send_results(units, results),
-            Err(error) if error.is_out_of_space() => self.submit_deletes(units, &error).await,
+            Ok(results) => {
+                let needs_space = |unit: &Unit| self.proposer.grows_state(&unit.commands);
+                self.out_of_space_since.lock().take_if(|_| units.iter().any(needs_space));
+                self.send_results(units, results);
+            }
+            Err(error) if error.is_out_of_space() => {
+                self.out_of_space_since.lock().get_or_insert(started);
+                self.submit_deletes(units, &error).await;
+            }
             Err(error) => self.reject(units, &error),
         }
     }

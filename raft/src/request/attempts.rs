@@ -46,6 +46,14 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// which writes are served.
 const FROZEN_PAUSE_MS: Range<u64> = 41..70;
 
+/// For this long after a group has run out of space, writes wait for trimming and snapshots to free
+/// some. A burst of writes is then slowed down instead of rejected.
+const SPACE_WAIT_MAX: Duration = Duration::from_secs(4);
+
+/// A write stops waiting for space this long before its deadline, so that its last attempt still
+/// gets a definite response.
+const SPACE_WAIT_MARGIN: Duration = Duration::from_millis(500);
+
 /// Generates ids for requests that have none.
 pub(super) struct RequestIds {
     nonce: u64,
@@ -308,6 +316,14 @@ pub(super) async fn attempt(
     let result = match result {
         Ok(results) => results.into_iter().next(),
         Err(Unavailable::Stopping) if group.is_closed() => return Ok(AttemptResult::Again),
+        Err(error)
+            if error.is_out_of_space()
+                && group.writer().out_of_space_for() < SPACE_WAIT_MAX
+                && attempts.left() > SPACE_WAIT_MARGIN =>
+        {
+            attempts.last = Some(error);
+            return Ok(AttemptResult::Again);
+        }
         Err(error) => {
             let was_ambiguous = attempts.ambiguous;
             attempts.handle_error(group.gid(), error)?;
