@@ -99,7 +99,7 @@ pub struct LogMetrics {
 }
 
 /// The space on the disk that holds a node's data.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskSpace {
     /// The free space.
     pub free_bytes: u64,

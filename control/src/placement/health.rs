@@ -35,7 +35,8 @@ impl Health {
         let view = cluster.view();
         let bytes = view.remotes.iter().map(|(gid, remote)| (*gid, remote.state_bytes()));
         let mut health = Self { bytes: bytes.collect(), ..Self::default() };
-        health.bytes.extend(node.sizes.lock().states.clone());
+        let states = node.space.usage().states.into_iter();
+        health.bytes.extend(states.map(|(gid, state)| (gid, state.used_bytes)));
         let own = node.space.metrics();
         health.usable_bytes.insert(cluster.me, own.free_bytes.saturating_sub(own.reserve_bytes));
         health.machines.insert(cluster.me, node.machine.clone());

@@ -162,8 +162,12 @@ impl Mover<'_> {
     async fn import(&self, id: MoveId, part: Part) -> Result<Option<Copied>, RequestError> {
         let Self { router, cluster, group } = *self;
         let bytes = group.store.used_bytes().unwrap_or(0) + part.bytes() as u64;
-        let admitted =
-            router.node.space.admit_move(bytes, cluster.me, cluster.view().voters(group.gid));
+        let admitted = router.node.space.admit_move(
+            group.gid,
+            bytes,
+            cluster.me,
+            cluster.view().voters(group.gid),
+        );
         if let Err(why) = admitted {
             return Ok(Some(Copied::Failed(format!("group {} is out of space: {why}", group.gid))));
         }

@@ -132,6 +132,7 @@ impl Group {
             clock,
             time: Arc::clone(&time),
             space,
+            store: store.clone(),
             log: log.clone(),
             pacing,
             outbound: Arc::default(),
@@ -323,6 +324,7 @@ pub(crate) struct Shared {
     clock: Arc<ClusterClock>,
     time: Arc<GroupTime>,
     space: Arc<Space>,
+    store: Store,
     pub(crate) pacing: Arc<Pacing>,
     pub(crate) outbound: Arc<Outbound>,
     pub(crate) proposals: Arc<RwLock<()>>,
@@ -348,7 +350,8 @@ impl Shared {
     }
 
     pub(crate) fn admit_bytes(&self, bytes: u64) -> Result<(), Unavailable> {
-        self.space.admit(bytes, self.cluster.me, self.cluster.view().voters(self.gid))
+        self.space.count_history(self.gid, self.store.take_history_bytes());
+        self.space.admit(self.gid, bytes, self.cluster.me, self.cluster.view().voters(self.gid))
     }
 }
 

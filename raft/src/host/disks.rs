@@ -14,7 +14,8 @@ use tokio::time::Instant;
 
 use api::majority::{self, Voters};
 use api::metrics::DiskSpace;
-use api::{NodeId, Unavailable};
+use api::wire::peer::{HelloResponse, ReusableSpace};
+use api::{GroupId, NodeId, Unavailable};
 
 /// How long a voter's report stays valid, which is a few hellos. A voter that is silent for longer
 /// may not be accepting entries.
@@ -31,12 +32,58 @@ pub struct Disks {
     reports: Mutex<BTreeMap<NodeId, Report>>,
 }
 
+/// What a node reports about its disk.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DiskReport {
+    /// The free space of the file system, and the reserve.
+    pub space: DiskSpace,
+    /// The free pages in each state that count as free space for writes to that group.
+    pub reusable_bytes: BTreeMap<GroupId, u64>,
+    /// The most history that a collection may keep in one group, if the disk limits that.
+    pub history_bytes_max: Option<u64>,
+}
+
+impl DiskReport {
+    /// Reads the report in a hello response. Release 0.1.0 sends none.
+    #[must_use]
+    pub fn from_hello(hello: &HelloResponse) -> Option<Self> {
+        let HelloResponse { free_bytes, reserve_bytes, history_bytes_max, .. } = *hello;
+        let reusable = hello.reusable.iter().map(|state| (GroupId(state.group), state.bytes));
+        (reserve_bytes > 0).then(|| Self {
+            space: DiskSpace { free_bytes, reserve_bytes },
+            reusable_bytes: reusable.collect(),
+            history_bytes_max,
+        })
+    }
+
+    /// Adds the report to a hello response.
+    pub fn add_to(self, hello: &mut HelloResponse) {
+        hello.free_bytes = self.space.free_bytes;
+        hello.reserve_bytes = self.space.reserve_bytes;
+        hello.history_bytes_max = self.history_bytes_max;
+        for (GroupId(group), bytes) in self.reusable_bytes {
+            hello.reusable.push(ReusableSpace { group, bytes });
+        }
+    }
+
+    /// Returns the space for writes to `group`, once `growth_bytes` more are used. The meta group
+    /// hardly grows, and accepts writes whenever some data group does.
+    #[must_use]
+    pub fn space_for(&self, group: GroupId, growth_bytes: u64) -> DiskSpace {
+        let reusable_bytes = match group {
+            GroupId::META => self.reusable_bytes.values().max(),
+            _ => self.reusable_bytes.get(&group),
+        };
+        let free_bytes = self.space.free_bytes.saturating_add(*reusable_bytes.unwrap_or(&0));
+        DiskSpace { free_bytes: free_bytes.saturating_sub(growth_bytes), ..self.space }
+    }
+}
+
 /// A voter's latest report.
-#[derive(Clone, Copy)]
 struct Report {
     at: Instant,
     /// `None` if the voter runs a release that does not report its free space.
-    disk: Option<DiskSpace>,
+    disk: Option<DiskReport>,
 }
 
 impl Report {
@@ -53,7 +100,7 @@ pub fn with_margin(disk: DiskSpace) -> DiskSpace {
 
 impl Disks {
     /// Records a voter's free space, or `None` if its hello response did not include it.
-    pub fn record(&self, voter: NodeId, disk: Option<DiskSpace>) {
+    pub fn record(&self, voter: NodeId, disk: Option<DiskReport>) {
         self.reports.lock().insert(voter, Report { at: Instant::now(), disk });
     }
 
@@ -66,42 +113,36 @@ impl Disks {
     /// Whether the voter recently reported enough free space for its reserve and the margin.
     #[must_use]
     pub fn has_headroom(&self, voter: NodeId) -> bool {
-        let recent = self.reports.lock().get(&voter).copied().filter(Report::is_recent);
-        recent.and_then(|report| report.disk).is_some_and(|disk| !with_margin(disk).is_short())
+        let is_recent = self.reports.lock().get(&voter).is_some_and(Report::is_recent);
+        is_recent && self.disk_of(voter).is_some_and(|disk| !with_margin(disk).is_short())
     }
 
     fn disk_of(&self, voter: NodeId) -> Option<DiskSpace> {
-        self.reports.lock().get(&voter)?.disk
+        Some(self.reports.lock().get(&voter)?.disk.as_ref()?.space)
     }
 
-    /// Rejects writes unless a majority of the voters has free space. `own` is the disk of `me`.
-    /// Writes are never rejected while no voter is known to be low on space.
-    pub fn admit(&self, me: NodeId, own: DiskSpace, voters: &Voters) -> Result<(), Unavailable> {
-        self.check(me, own, voters, |disk| disk)
+    /// Returns the lowest limit on history that any of the voters has recently reported.
+    pub(super) fn history_bytes_max(&self, voters: &Voters) -> Option<u64> {
+        let reports = self.reports.lock();
+        let known = voters.iter().flatten().filter_map(|voter| reports.get(voter));
+        let recent = known.filter(|report| report.is_recent());
+        recent.filter_map(|report| report.disk.as_ref()?.history_bytes_max).min()
     }
 
-    /// Like [`admit`](Self::admit), but for a shard move, which also needs the headroom margin: the
-    /// file that a move fills does not shrink again.
-    pub fn admit_move(
+    /// Rejects writes unless a majority of the voters has free space, as `space` reads it from
+    /// their reports. `own` is the report of `me`. Writes are never rejected while no voter is
+    /// known to be low on space.
+    pub(super) fn admit(
         &self,
         me: NodeId,
-        own: DiskSpace,
+        own: &DiskReport,
         voters: &Voters,
-    ) -> Result<(), Unavailable> {
-        self.check(me, own, voters, with_margin)
-    }
-
-    fn check(
-        &self,
-        me: NodeId,
-        own: DiskSpace,
-        voters: &Voters,
-        need: fn(DiskSpace) -> DiskSpace,
+        space: impl Fn(&DiskReport) -> DiskSpace,
     ) -> Result<(), Unavailable> {
         let reports = self.reports.lock();
         // A node of release 0.1.0 reports nothing, and is assumed to have the leader's free space.
-        let disk =
-            |id| Some(need(if id == me { own } else { reports.get(&id)?.disk.unwrap_or(own) }));
+        let report = |id| Some(reports.get(&id)?.disk.as_ref().unwrap_or(own));
+        let disk = |id| if id == me { Some(space(own)) } else { report(id).map(&space) };
         let is_there = |id| id == me || reports.get(&id).is_some_and(Report::is_recent);
         let has_space = |id| is_there(id) && disk(id).is_some_and(|disk| !disk.is_short());
         match voters.iter().flatten().filter_map(|id| disk(*id)).find(|disk| disk.is_short()) {
@@ -127,10 +168,24 @@ mod tests {
         [(1..=5).map(NodeId).collect()]
     }
 
+    fn report(space: DiskSpace) -> DiskReport {
+        DiskReport { space, ..DiskReport::default() }
+    }
+
+    impl Disks {
+        /// Admits a write on voter 1, whose disk is `own`.
+        fn admit_on(&self, own: DiskSpace) -> Result<(), Unavailable> {
+            self.admit(NodeId(1), &report(own), &five(), |report| report.space)
+        }
+    }
+
     /// Returns the state after voters 2 to 5 have sent these reports.
     fn reports(spaces: [Option<DiskSpace>; VOTERS - 1]) -> Disks {
         let disks = Disks::default();
-        (2..).map(NodeId).zip(spaces).for_each(|(voter, disk)| disks.record(voter, disk));
+        (2..)
+            .map(NodeId)
+            .zip(spaces)
+            .for_each(|(voter, disk)| disks.record(voter, disk.map(report)));
         disks
     }
 
@@ -144,21 +199,17 @@ mod tests {
             (FREE, [free, short, short, short], false),
             (SHORT, [free, free, short, short], false),
         ] {
-            assert_eq!(
-                reports(others).admit(NodeId(1), own, &five()).is_ok(),
-                admitted,
-                "{own:?} {others:?}"
-            );
+            assert_eq!(reports(others).admit_on(own).is_ok(), admitted, "{own:?} {others:?}");
         }
         let error = Unavailable::DiskFull { free_bytes: 799, reserve_bytes: 800 };
-        assert_eq!(reports([short; 4]).admit(NodeId(1), FREE, &five()), Err(error));
+        assert_eq!(reports([short; 4]).admit_on(FREE), Err(error));
     }
 
     #[test]
     fn among_nodes_that_say_nothing_of_their_disks_the_leaders_decides() {
         let silent = reports([None; 4]);
-        assert_eq!(silent.admit(NodeId(1), FREE, &five()), Ok(()));
-        assert!(silent.admit(NodeId(1), SHORT, &five()).is_err());
+        assert_eq!(silent.admit_on(FREE), Ok(()));
+        assert!(silent.admit_on(SHORT).is_err());
         assert!(!silent.has_headroom(NodeId(2)) && !silent.is_short(NodeId(2)));
     }
 
@@ -167,25 +218,26 @@ mod tests {
         let [free, short] = [FREE, SHORT].map(Some);
         let disks = reports([free, free, short, free]);
         tokio::time::advance(2 * REPORT_TTL).await;
-        disks.record(NodeId(2), free);
+        disks.record(NodeId(2), free.map(report));
         assert!(!disks.has_headroom(NodeId(3)));
         // Voters 1 and 2 have free space, 4 had none, and the reports of 3 and 5 have expired.
-        assert!(disks.admit(NodeId(1), FREE, &five()).is_err());
-        disks.record(NodeId(3), free);
-        assert_eq!(disks.admit(NodeId(1), FREE, &five()), Ok(()));
+        assert!(disks.admit_on(FREE).is_err());
+        disks.record(NodeId(3), free.map(report));
+        assert_eq!(disks.admit_on(FREE), Ok(()));
         // Silent voters do not block writes while no disk is known to be low on space.
         let calm = reports([free; 4]);
         tokio::time::advance(2 * REPORT_TTL).await;
-        assert_eq!(calm.admit(NodeId(1), FREE, &five()), Ok(()));
+        assert_eq!(calm.admit_on(FREE), Ok(()));
     }
 
     #[test]
-    fn a_move_needs_a_majority_with_headroom() {
-        let just = DiskSpace { free_bytes: 999, ..FREE };
-        let disks = reports([FREE, FREE, just, just].map(Some));
-        assert_eq!(disks.admit_move(NodeId(1), FREE, &five()), Ok(()));
-        assert!(disks.admit_move(NodeId(1), just, &five()).is_err());
-        assert_eq!(disks.admit(NodeId(1), just, &five()), Ok(()));
+    fn a_report_survives_a_hello() {
+        let reusable_bytes = [(GroupId(2), 7)].into();
+        let sent = DiskReport { space: FREE, reusable_bytes, history_bytes_max: Some(0) };
+        let mut hello = HelloResponse::default();
+        assert_eq!(DiskReport::from_hello(&hello), None);
+        sent.clone().add_to(&mut hello);
+        assert_eq!(DiskReport::from_hello(&hello), Some(sent));
     }
 
     #[test]

@@ -1,10 +1,13 @@
 //! The machine that a node runs on: its clock and its disk.
 //!
 //! [`clock`] and [`storage`] are traits that the simulation replaces. [`space`] decides whether a
-//! write fits, from the free space on the nodes' [`disks`] and in LMDB's [`maps`].
+//! write fits, from the free space on the nodes' [`disks`] and in LMDB's [`maps`]. It goes by
+//! the [`usage`] of the data files, and limits history by [`history_limit`].
 
 pub mod clock;
 pub mod disks;
+pub mod history_limit;
 pub mod maps;
 pub mod space;
 pub mod storage;
+pub mod usage;

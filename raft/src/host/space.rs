@@ -1,81 +1,186 @@
-//! Decides whether there is enough free space for a write.
+//! Decides whether there is enough free space for a write, and what must give way if there is not.
 //!
 //! Free disk space is measured once a second, and compared with two thresholds. Below the reserve,
 //! the node avoids leading groups, and new writes continue only while a majority of the voters has
-//! free space (see [`disks`](crate::host::disks)). Below the floor, the process stops before LMDB
-//! fills the disk, because a storage error during a commit is a fault.
+//! free space (see [`disks`]). Below the floor, the process stops before LMDB fills the disk,
+//! because a storage error during a commit is a fault.
 //!
-//! [`maps`](crate::host::maps) tracks the capacity of the LMDB maps.
+//! Long before that, the space that is left limits the size of the history and of the log.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
 use api::majority::Voters;
 use api::metrics::DiskSpace;
-use api::{NodeId, Unavailable};
+use api::{GroupId, NodeId, Unavailable};
 use disk::Fault;
 
-use crate::host::disks::Disks;
-use crate::host::maps::Maps;
-use crate::host::storage::Storage;
+use crate::host::disks::{self, DiskReport, Disks};
+use crate::host::history_limit;
+use crate::host::maps::MapBound;
+use crate::host::storage::{Storage, StorageOptions};
+use crate::host::usage::{Growth, Usage};
+
+/// While a disk stays below its reserve, the budget for history is halved at this interval. The
+/// pages that trimming frees in one state do not help the other files.
+const HALVING_SECONDS: u64 = 4;
+
+/// The log may take 1/n of the disk space that is left for it.
+const LOG_PARTS: u64 = 4;
+
+/// The log may always take this much, so that a full disk does not cause constant snapshots.
+const LOG_BYTES_MIN: u64 = 16 << 20;
+
+/// The size of each collection's history, by group.
+pub type Histories = BTreeMap<GroupId, Vec<u64>>;
 
 /// The free space on this node's disk, on its peers' disks, and in its maps.
 pub struct Space {
-    disk: Arc<dyn Storage>,
+    storage: Arc<dyn Storage>,
     data: PathBuf,
-    reserve_bytes: u64,
     floor_bytes: u64,
-    free_bytes: AtomicU64,
+    map: MapBound,
+    /// Written after each measurement, and on the write path. Never held during I/O.
+    measured: Mutex<Measured>,
+    /// The size of the copy that a running shrink has written. It counts as free space, because the
+    /// shrink is about to free more than that.
+    pub copy_bytes: Arc<AtomicU64>,
     /// The disks of the other voters.
     pub disks: Disks,
-    /// The capacity left in the maps of the log and the states.
-    pub maps: Maps,
+}
+
+#[derive(Default)]
+struct Measured {
+    disk: DiskReport,
+    /// Since when the free space has been below the reserve.
+    short_since: Option<Instant>,
+    usage: Usage,
+    growth: Growth,
+    /// The limit on each collection's history, in the states whose map needs one.
+    map_history_limits: BTreeMap<GroupId, u64>,
 }
 
 impl Space {
     /// Takes the first measurement of the file systems under `data`.
     pub fn measure(
-        disk: Arc<dyn Storage>,
+        storage: Arc<dyn Storage>,
         data: PathBuf,
-        (reserve_bytes, floor_bytes): (u64, u64),
-        maps: Maps,
+        options: &StorageOptions,
     ) -> Result<Self, Fault> {
-        let free_bytes = AtomicU64::new(disk.space(&data)?.free_bytes);
-        let disks = Disks::default();
-        Ok(Self { disk, data, reserve_bytes, floor_bytes, free_bytes, disks, maps })
+        let free_bytes = storage.space(&data)?.free_bytes;
+        let mut measured = Measured::default();
+        measured.disk.space = DiskSpace { free_bytes, reserve_bytes: options.disk_reserve_bytes };
+        Ok(Self {
+            storage,
+            data,
+            floor_bytes: options.disk_floor_bytes,
+            map: MapBound { map_bytes: options.map_bytes as u64 },
+            measured: Mutex::new(measured),
+            copy_bytes: Arc::default(),
+            disks: Disks::default(),
+        })
     }
 
     /// Measures again. The inner result is `Err` with the free bytes if they are below the floor.
     pub fn refresh(&self) -> Result<Result<(), u64>, Fault> {
-        let free = self.disk.space(&self.data)?.free_bytes;
-        let before = self.free_bytes.swap(free, Ordering::Relaxed);
-        if (before < self.reserve_bytes) != (free < self.reserve_bytes) {
-            if free < self.reserve_bytes {
-                tracing::error!(free, reserve = self.reserve_bytes, "disk nearly full");
-            } else {
-                tracing::info!(free, "disk has enough free space again");
-            }
-        }
+        let free = self.storage.space(&self.data)?.free_bytes;
+        self.record_free(free + self.copy_bytes.load(Ordering::Relaxed));
         Ok(if free < self.floor_bytes { Err(free) } else { Ok(()) })
     }
 
-    /// Fails if this node's own disk or one of its maps is nearly full.
+    fn record_free(&self, free: u64) {
+        let mut measured = self.measured.lock();
+        measured.disk.space.free_bytes = free;
+        let space = measured.disk.space;
+        if space.is_short() == measured.short_since.is_some() {
+            return;
+        }
+        measured.short_since = space.is_short().then(Instant::now);
+        drop(measured);
+        if space.is_short() {
+            tracing::error!(free, reserve = space.reserve_bytes, "disk nearly full");
+        } else {
+            tracing::info!(free, "disk has enough free space again");
+        }
+    }
+
+    /// Whether histories could exceed their budget, and so are worth measuring.
+    #[must_use]
+    pub fn may_limit_history(&self, usage: &Usage) -> bool {
+        let total_bytes = usage.states.values().map(|state| state.used_bytes).sum();
+        let spare_bytes = spare_bytes(self.metrics()).min(self.map.spare_bytes(total_bytes));
+        history_limit::budget(total_bytes, spare_bytes) < total_bytes
+    }
+
+    /// Records a measurement of the data files, and derives the limits on history.
+    pub fn record_usage(&self, usage: Usage, histories: &Histories) {
+        let used_bytes = fullest_bytes(&usage);
+        let mut measured = self.measured.lock();
+        let was_full = self.map.admit(fullest_bytes(&measured.usage)).is_err();
+        // Free pages may be too scattered for a long value, or still be held by a reader. With this
+        // cap, writes stop well above the floor even then.
+        let cap_bytes = measured.disk.space.reserve_bytes.saturating_sub(self.floor_bytes) / 4 * 3;
+        let states = usage.states.iter();
+        measured.disk.reusable_bytes =
+            states.map(|(gid, state)| (*gid, state.reusable_bytes().min(cap_bytes))).collect();
+        let map_limit = |(gid, histories): (&GroupId, &Vec<u64>)| {
+            let spare_bytes = self.map.spare_bytes(usage.state_bytes(*gid)?);
+            let budget_bytes = history_limit::budget(histories.iter().sum(), spare_bytes);
+            Some((*gid, history_limit::limit(histories.clone(), budget_bytes)?))
+        };
+        measured.map_history_limits = histories.iter().filter_map(map_limit).collect();
+        measured.usage = usage;
+        measured.growth.rotate();
+        // At the end of a shrink, the old file's pages are briefly neither reusable nor free.
+        if self.copy_bytes.load(Ordering::Relaxed) == 0 {
+            measured.disk.history_bytes_max = measured.disk_history_limit(histories);
+        }
+        drop(measured);
+        let map_bytes = self.map.map_bytes;
+        match (was_full, self.map.admit(used_bytes).is_err()) {
+            (false, true) => tracing::error!(used_bytes, map_bytes, "map nearly full"),
+            (true, false) => tracing::info!(used_bytes, map_bytes, "maps have capacity again"),
+            _ => {}
+        }
+    }
+
+    /// Counts history that a group has just written, until a measurement must have seen it. Its
+    /// size is not known when the write is admitted: a short append copies the whole old value.
+    pub fn count_history(&self, group: GroupId, bytes: u64) {
+        self.measured.lock().growth.add_history(group, bytes);
+    }
+
+    /// Fails if this node's own disk has no space for any group, or one of its maps is nearly full.
     pub fn own(&self) -> Result<(), Unavailable> {
-        let disk = self.metrics();
+        let measured = self.measured.lock();
+        let disk = measured.disk.space_for(GroupId::META, 0);
         if disk.is_short() {
             let DiskSpace { free_bytes, reserve_bytes } = disk;
             return Err(Unavailable::DiskFull { free_bytes, reserve_bytes });
         }
-        self.maps.admit()
+        self.map.admit(fullest_bytes(&measured.usage))
     }
 
     /// Admits commands of `bytes` in total to a group that this node leads, or rejects them if its
-    /// `voters` lack the space. Admitted bytes count against the maps at once.
-    pub fn admit(&self, bytes: u64, me: NodeId, voters: &Voters) -> Result<(), Unavailable> {
-        self.disks.admit(me, self.metrics(), voters)?;
-        self.maps.admit()?;
-        self.maps.count(bytes);
+    /// `voters` lack the space. Admitted bytes count against the disks and maps at once.
+    pub fn admit(
+        &self,
+        group: GroupId,
+        bytes: u64,
+        me: NodeId,
+        voters: &Voters,
+    ) -> Result<(), Unavailable> {
+        let Measured { disk, usage, growth, .. } = &mut *self.measured.lock();
+        let growth_bytes = growth.total_bytes();
+        self.disks.admit(me, disk, voters, |disk| disk.space_for(group, growth_bytes))?;
+        self.map.admit(usage.log_bytes() + growth.log_bytes())?;
+        self.map.admit(usage.state_bytes(group).unwrap_or(0) + growth.state_bytes(group))?;
+        growth.add_commands(group, bytes);
         Ok(())
     }
 
@@ -84,50 +189,82 @@ impl Space {
     /// relieved.
     pub fn admit_move(
         &self,
+        group: GroupId,
         state_bytes: u64,
         me: NodeId,
         voters: &Voters,
     ) -> Result<(), Unavailable> {
-        self.disks.admit_move(me, self.metrics(), voters)?;
-        self.maps.admit_move(state_bytes)
+        let Measured { disk, usage, .. } = &*self.measured.lock();
+        self.disks.admit(me, disk, voters, |disk| disks::with_margin(disk.space_for(group, 0)))?;
+        self.map.admit_move(state_bytes.max(usage.log_bytes()))
     }
 
-    /// Returns the last measurement.
+    /// Returns the most history that a collection may keep in a group that this node leads, if its
+    /// map or the disk of any voter limits that.
+    #[must_use]
+    pub fn history_bytes_max(&self, group: GroupId, voters: &Voters) -> Option<u64> {
+        let by_peers = self.disks.history_bytes_max(voters);
+        let measured = self.measured.lock();
+        let by_map = measured.map_history_limits.get(&group).copied();
+        [by_peers, by_map, measured.disk.history_bytes_max].into_iter().flatten().min()
+    }
+
+    /// Returns the size from which the log must be shortened, to leave space on the disk.
+    #[must_use]
+    pub fn log_bytes_max(&self) -> u64 {
+        let Measured { disk, usage, .. } = &*self.measured.lock();
+        let file_bytes = usage.log.map_or(0, |log| log.file_bytes);
+        let spare_bytes = disk.space.free_bytes.checked_sub(disk.space.reserve_bytes);
+        let share_bytes = spare_bytes.map_or(0, |spare| (spare + file_bytes) / LOG_PARTS);
+        share_bytes.max(LOG_BYTES_MIN.min(disk.space.reserve_bytes / LOG_PARTS))
+    }
+
+    /// Whether the log must be shortened, because it takes half of its map or too much of the disk.
+    #[must_use]
+    pub fn log_is_long(&self) -> bool {
+        let bytes_max = self.log_bytes_max().min(self.map.map_bytes / 2);
+        self.measured.lock().usage.log_bytes() >= bytes_max
+    }
+
+    /// Returns the last measurement of the free space.
     #[must_use]
     pub fn metrics(&self) -> DiskSpace {
-        let free_bytes = self.free_bytes.load(Ordering::Relaxed);
-        DiskSpace { free_bytes, reserve_bytes: self.reserve_bytes }
+        self.measured.lock().disk.space
     }
+
+    /// Returns the last measurement of the data files.
+    #[must_use]
+    pub fn usage(&self) -> Usage {
+        self.measured.lock().usage.clone()
+    }
+
+    /// Returns what this node tells its peers about its disk.
+    #[must_use]
+    pub fn report(&self) -> DiskReport {
+        self.measured.lock().disk.clone()
+    }
+}
+
+impl Measured {
+    fn disk_history_limit(&self, histories: &Histories) -> Option<u64> {
+        let histories = Vec::from_iter(histories.values().flatten().copied());
+        let reusable_bytes = self.usage.states.values().map(|state| state.reusable_bytes()).sum();
+        let spare_bytes = spare_bytes(self.disk.space).saturating_add_unsigned(reusable_bytes);
+        let budget_bytes = history_limit::budget(histories.iter().sum(), spare_bytes);
+        let short_seconds = self.short_since.map_or(0, |since| since.elapsed().as_secs());
+        let halvings = u32::try_from(short_seconds / HALVING_SECONDS).unwrap_or(u32::MAX);
+        history_limit::limit(histories, budget_bytes.unbounded_shr(halvings))
+    }
+}
+
+/// The free space above the reserve, which is negative below it.
+fn spare_bytes(disk: DiskSpace) -> i64 {
+    disk.free_bytes.cast_signed().saturating_sub_unsigned(disk.reserve_bytes)
+}
+
+fn fullest_bytes(usage: &Usage) -> u64 {
+    usage.states.values().map(|state| state.used_bytes).fold(usage.log_bytes(), u64::max)
 }
 
 #[cfg(test)]
-mod tests {
-    use std::path::Path;
-
-    use super::*;
-    use crate::host::storage::MachineStorage;
-
-    fn measure(data: &Path, limits: (u64, u64)) -> Space {
-        Space::measure(Arc::new(MachineStorage), data.to_owned(), limits, Maps::of(1 << 30))
-            .unwrap()
-    }
-
-    #[test]
-    fn below_the_reserve_writes_are_rejected_and_the_process_keeps_running() {
-        let data = tempfile::tempdir().unwrap();
-        let space = measure(data.path(), (u64::MAX, 0));
-        assert!(matches!(space.own(), Err(Unavailable::DiskFull { .. })));
-        assert!(matches!(
-            space.admit(1, NodeId(1), &[[NodeId(1)].into()]),
-            Err(Unavailable::DiskFull { .. })
-        ));
-        assert_eq!(space.refresh().unwrap(), Ok(()));
-    }
-
-    #[test]
-    fn below_the_floor_is_reported() {
-        let data = tempfile::tempdir().unwrap();
-        let space = measure(data.path(), (0, u64::MAX));
-        assert!(space.refresh().unwrap().is_err());
-    }
-}
+mod tests;

@@ -16,6 +16,9 @@ pub const LOG_FOLDER: &str = "replication";
 /// The folder of the states and their snapshots, within the data directory.
 pub const STATE_FOLDER: &str = "state";
 
+/// The most that a copy of a state must leave free above the floor.
+const FLOOR_MARGIN_BYTES_MAX: u64 = 64 << 20;
+
 /// The storage underneath the log and the states.
 pub trait Storage: Send + Sync + 'static {
     /// Opens the node's log in `directory`.
@@ -60,6 +63,18 @@ pub struct StorageOptions {
     pub disk_floor_bytes: u64,
     /// The period within which all data on disk is read and verified again.
     pub scrub_window: Duration,
+}
+
+impl StorageOptions {
+    /// Returns the limits for copies of a state. A copy may use most of the reserve, and stops far
+    /// enough above the floor for the log entries that arrive meanwhile.
+    #[must_use]
+    pub fn disk_limits(&self) -> state::DiskLimits {
+        let reserve_bytes = self.disk_reserve_bytes;
+        let margin_bytes = reserve_bytes.saturating_sub(self.disk_floor_bytes) / 8;
+        let spare_bytes = self.disk_floor_bytes + margin_bytes.min(FLOOR_MARGIN_BYTES_MAX);
+        state::DiskLimits { reserve_bytes, spare_bytes }
+    }
 }
 
 /// The thresholds at which a group takes a snapshot.

@@ -12,12 +12,12 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use api::metrics::DiskSpace;
 use api::topology::{self, State, Topology};
-use api::wire::peer::{HelloResponse, hello_response};
+use api::wire::peer::hello_response;
 use api::{ClusterId, NodeId, majority};
 
 use crate::group::view::Cluster;
+use crate::host::disks::DiskReport;
 use crate::identity::Adopted;
 use crate::identity::generations::RAISE_INTERVAL;
 use crate::identity::registry::Registry;
@@ -106,14 +106,12 @@ async fn handle_response(
     if reachable.insert(id) {
         tracing::info!(peer = name, "{name} is reachable");
     }
-    let HelloResponse { free_bytes, reserve_bytes, wall_ms, .. } = *hello;
-    // Release 0.1.0 does not report its free space.
-    let disk = (reserve_bytes > 0).then_some(DiskSpace { free_bytes, reserve_bytes });
-    node.clock.record(id, wall_ms);
-    node.space.disks.record(id, disk);
+    node.clock.record(id, hello.wall_ms);
+    let disk = DiskReport::from_hello(&hello);
     if disk.is_none() {
         node.peers.upgrade.record();
     }
+    node.space.disks.record(id, disk);
     if hello.state() == hello_response::State::Empty && adopted.initial_members().contains_key(&id)
     {
         bootstrap::invite(adopted, id, &peer).await;

@@ -13,7 +13,6 @@ use bytes::Bytes;
 use tonic::{Request, Response, Status};
 
 use api::Incarnation;
-use api::metrics::DiskSpace;
 use api::throttle::Throttle;
 use api::topology::{self};
 use api::version;
@@ -67,8 +66,8 @@ impl Founding for MembershipService {
         }
         let incarnation = read_incarnation(&caller.incarnation)?;
         let mut hello = hello_of(&node.registry.identity(), node.wall_ms());
-        let DiskSpace { free_bytes, reserve_bytes } = node.space.metrics();
-        (hello.free_bytes, hello.reserve_bytes) = (free_bytes, reserve_bytes);
+        node.space.report().add_to(&mut hello);
+        hello.shrinking = *node.shrinking_until.lock() > Some(tokio::time::Instant::now());
         let restoring =
             node.member.get().map_or(node.options.restoring, |it| it.topology().restoring);
         hello.restoring = bootstrap::named(restoring);

@@ -6,7 +6,7 @@ pub mod claim;
 mod metrics;
 pub mod options;
 pub(crate) mod scrubber;
-pub mod sizes;
+pub(crate) mod sizes;
 pub mod snapshot_requests;
 mod status;
 
@@ -35,7 +35,6 @@ use self::snapshot_requests::SnapshotRequests;
 use crate::group::registry::GroupRegistry;
 use crate::group::view::Cluster;
 use crate::host::clock::ClusterClock;
-use crate::host::maps::Maps;
 use crate::host::space::Space;
 use crate::identity::Adopted;
 use crate::identity::registry::Registry;
@@ -64,8 +63,8 @@ pub struct Node {
     pub(crate) clock: Arc<ClusterClock>,
     /// The free space on this node's disk and on those of its peers.
     pub space: Arc<Space>,
-    /// The sizes of the log and the states at the last measurement.
-    pub sizes: Mutex<sizes::Sizes>,
+    /// Until when this node claims the turn to shrink a data file, which one node has at a time.
+    pub(crate) shrinking_until: Mutex<Option<tokio::time::Instant>>,
     /// When this node's disk was last found to be much slower than its peers' disks.
     pub(crate) slow_at: Mutex<Option<tokio::time::Instant>>,
     pub(crate) snapshot_requests: Arc<SnapshotRequests>,
@@ -93,11 +92,8 @@ impl Node {
     /// Creates a node on its claimed directory. Starts no tasks.
     pub fn open(claim: Claim, world: World) -> Result<Arc<Self>, StartError> {
         let Claim { options, identity, generations, lock } = claim;
-        let storage = options.storage;
         let data = options.data.clone();
-        let limits = (storage.disk_reserve_bytes, storage.disk_floor_bytes);
-        let maps = Maps::of(storage.map_bytes as u64);
-        let space = Space::measure(Arc::clone(&world.disk), data.clone(), limits, maps)?;
+        let space = Space::measure(Arc::clone(&world.disk), data.clone(), &options.storage)?;
         let peers = Peers::new(Arc::clone(&world.transport), &options.name, options.seeds.clone());
         let registry = Registry::new(data, identity, generations, world.on_fault());
         Ok(Arc::new(Self {
@@ -109,7 +105,7 @@ impl Node {
             registry,
             peers: Arc::new(peers),
             space: Arc::new(space),
-            sizes: Mutex::default(),
+            shrinking_until: Mutex::default(),
             slow_at: Mutex::default(),
             snapshot_requests: Arc::default(),
             scrubbed: Mutex::default(),

@@ -7,35 +7,52 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::GroupId;
+use disk::Fault;
 
 use crate::group::view::{Cluster, View};
+use crate::host::space::{Histories, Space};
+use crate::host::usage::Usage;
 use crate::node::Node;
-
-/// One measurement. Sizes that could not be measured are absent.
-#[derive(Clone, Debug, Default)]
-pub struct Sizes {
-    pub(super) log: Option<u64>,
-    /// The size of each state, in bytes.
-    pub states: BTreeMap<GroupId, u64>,
-}
 
 /// Measures the sizes once a second.
 pub(crate) async fn follow(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
     loop {
-        let (view, wal) = (cluster.view(), wal.clone());
-        let Ok(sizes) = disk::blocking::run(move || measure(&view, &wal)).await else { return };
-        if let (Some(log), Some(fullest)) = (sizes.log, sizes.states.values().max()) {
-            node.space.maps.record_used(log, *fullest);
+        let space = Arc::clone(&node.space);
+        let view = cluster.view();
+        let wal = wal.clone();
+        if disk::blocking::run(move || measure(&space, &view, &wal)).await.is_err() {
+            return;
         }
-        *node.sizes.lock() = sizes;
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
 
 /// Takes one measurement. Blocks on the disk, and on any state that a snapshot is replacing.
-fn measure(view: &View, wal: &wal::Wal) -> Sizes {
-    let states = view.groups.values();
-    let states = states.filter_map(|group| Some((group.gid, group.store.used_bytes().ok()?)));
-    Sizes { states: states.collect(), log: wal.metrics().used_bytes }
+fn measure(space: &Space, view: &View, wal: &wal::Wal) {
+    let mut usage = Usage { log: wal.usage().ok(), ..Usage::default() };
+    for (gid, group) in &view.groups {
+        space.count_history(*gid, group.store.take_history_bytes());
+        usage.states.extend(group.store.usage().map(|state| (*gid, state)));
+    }
+    // The limits on history need both from one moment. The supervisor acts on faults and the floor.
+    let _checked_elsewhere = space.refresh();
+    let mut histories = Histories::new();
+    if space.may_limit_history(&usage) {
+        for (gid, group) in &view.groups {
+            histories.extend(history_sizes(&group.store).map(|sizes| (*gid, sizes)));
+            // A follower would otherwise take seconds to commit the trims that free its space.
+            group.freshen();
+        }
+    }
+    space.record_usage(usage, &histories);
+}
+
+/// Returns the size of each collection's history in one state.
+fn history_sizes(store: &state::Store) -> Result<Vec<u64>, Fault> {
+    let state = store.view()?;
+    let mut sizes = BTreeMap::new();
+    for ((shard, collection), _) in state.summary().oldest_changes() {
+        *sizes.entry(collection).or_default() += state.history_bytes(shard, collection)?;
+    }
+    Ok(sizes.into_values().collect())
 }

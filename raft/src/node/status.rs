@@ -14,8 +14,8 @@ use state::SnapshotFile;
 
 use crate::group::Group;
 use crate::group::view::Cluster;
+use crate::host::usage::Usage;
 use crate::node::Node;
-use crate::node::sizes::Sizes;
 
 impl Node {
     /// Returns this node's view of the cluster, without the overview that the control plane adds.
@@ -23,9 +23,11 @@ impl Node {
     pub fn status(&self) -> Status {
         let reason = self.readiness().into_iter().find_map(|check| check.failure);
         let DiskSpace { free_bytes, reserve_bytes } = self.space.metrics();
-        let (sizes, member) = (self.sizes.lock().clone(), self.member.get());
+        let usage = self.space.usage();
+        let log_bytes = usage.log.map(|log| log.used_bytes);
+        let member = self.member.get();
         let groups = self.groups.cluster().map_or_else(Vec::new, |cluster| {
-            cluster.view().groups.values().map(|group| of_group(&sizes, &cluster, group)).collect()
+            cluster.view().groups.values().map(|group| of_group(&usage, &cluster, group)).collect()
         });
         Status {
             cluster_id: member.map(|cluster| cluster.id.to_string()).unwrap_or_default(),
@@ -33,7 +35,7 @@ impl Node {
             node_id: member.map_or(0, |cluster| cluster.me.0),
             ready: reason.is_none() && !groups.is_empty(),
             reason,
-            storage: Some(StorageStatus { log_bytes: sizes.log, free_bytes, reserve_bytes }),
+            storage: Some(StorageStatus { log_bytes, free_bytes, reserve_bytes }),
             nodes: self.nodes(),
             groups,
             cluster: None,
@@ -80,7 +82,7 @@ impl Node {
     }
 }
 
-fn of_group(sizes: &Sizes, cluster: &Cluster, group: &Group) -> GroupStatus {
+fn of_group(usage: &Usage, cluster: &Cluster, group: &Group) -> GroupStatus {
     // Flush the apply backlog, so that the next status shows all committed entries as applied.
     group.freshen();
     let metrics = group.handle.metrics();
@@ -113,7 +115,7 @@ fn of_group(sizes: &Sizes, cluster: &Cluster, group: &Group) -> GroupStatus {
         committed: metrics.local_committed.map_or(0, |at| at.index),
         applied: group.applied_index(),
         shards,
-        state_bytes: sizes.states.get(&group.gid).copied(),
+        state_bytes: usage.state_bytes(group.gid),
         snapshot: group.store.listed_snapshot().as_ref().and_then(of_snapshot),
         replicas: replicas.collect(),
     }

@@ -88,7 +88,7 @@ pub(super) fn updates(
         let Leadership { term, leader } = *leadership.borrow_and_update();
         let group = node.groups.cluster()?.group(gid).ok()?;
         let time_ms = group.applied.borrow().group_time_ms;
-        let state_bytes = node.sizes.lock().states.get(&gid).copied().unwrap_or(0);
+        let state_bytes = node.space.usage().state_bytes(gid).unwrap_or(0);
         let update = peer::GroupNews { term, leader: leader.map(|id| id.0), time_ms, state_bytes };
         Some((update, (node, leadership)))
     })

@@ -7,14 +7,15 @@
 //!
 //! A snapshot is due sooner if log and state together are large compared with the free disk space
 //! (rdbv2's rule). Requested snapshots ([`SnapshotRequests`]) have priority, and do not wait for
-//! the next poll. If the log, which all groups share, fills half of its map, the group with the
-//! most log takes a snapshot.
+//! the next poll. If the log, which all groups share, takes too much of its map or of the disk, the
+//! group with the most log takes a snapshot. So does a group whose last snapshot mostly holds data
+//! that was deleted since.
 //!
 //! openraft purges the log behind a durable snapshot, except for the last entries. Those may be
-//! large, so whatever exceeds a group's share of the map is purged here.
+//! large, so whatever exceeds a group's share of the map or the disk is purged here.
 //!
-//! A build that does not fit on the disk is abandoned at once, and the group backs off before the
-//! next attempt.
+//! A build that does not fit on the disk is abandoned, and the group backs off before the next
+//! attempt.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +41,7 @@ const BUILD_MAX: Duration = Duration::from_secs(600);
 const BUILD_PAUSE: Duration = Duration::from_millis(50);
 
 /// How long a group waits before the next attempt after its snapshot did not fit on the disk.
-const BACKOFF: Duration = Duration::from_secs(30);
+const BACKOFF: Duration = Duration::from_secs(10);
 
 /// Divides the snapshot threshold when disk space is tight.
 const TIGHT_DIVISOR: u64 = 8;
@@ -50,6 +51,9 @@ const LONG_DIVISOR: u64 = 4;
 
 /// A state of up to this size is copied in a fraction of a second, so its size delays no snapshot.
 const SMALL_STATE_BYTES: u64 = 16 << 20;
+
+/// A snapshot of up to this size is not replaced only to free its space.
+const SMALL_SNAPSHOT_BYTES: u64 = 2 << 20;
 
 /// Takes the snapshots of a node.
 pub struct Housekeeper {
@@ -116,22 +120,45 @@ impl Housekeeper {
             let check = move || is_due(Sizes::of(&measured, free_bytes), trigger, turn);
             let may_be_due = group.log_bytes_behind_snapshot() >= trigger.log_bytes / TIGHT_DIVISOR;
             let is_due = may_be_due && disk::blocking::run(check).await.unwrap_or(false);
-            if (is_due || longest == Some(group.gid)) && Indexes::of(group).has_new_entries() {
+            let frees_space = longest == Some(gid) || self.has_oversized_snapshot(group);
+            if (is_due || frees_space) && Indexes::of(group).has_new_entries() {
                 self.build(group).await;
             }
             self.purge(group).await;
         }
     }
 
+    /// Whether so much data was deleted since the group's last snapshot that a new one frees space.
+    fn has_oversized_snapshot(&self, group: &Group) -> bool {
+        let Some(last) = group.store.listed_snapshot() else { return false };
+        let Some(state_bytes) = self.space.usage().state_bytes(group.gid) else { return false };
+        let divisor = if self.space.metrics().is_short() { TIGHT_DIVISOR } else { 2 };
+        let raw_bytes = last.header().raw_bytes;
+        last.bytes() > SMALL_SNAPSHOT_BYTES && state_bytes < raw_bytes - raw_bytes / divisor
+    }
+
     /// Purges entries that a snapshot covers and that exceed the group's share of the log. Does
     /// nothing while a snapshot is being received, because that one replaces the log.
     async fn purge(&self, group: &Group) {
         let Ok(_permit) = group.arrival.try_acquire() else { return };
-        let upto = group.log.beyond(self.log_bytes_kept()).min(Indexes::of(group).covered());
+        let mut for_disk = group.log.beyond(self.log_bytes_kept());
+        // A follower that needs a snapshot costs far more disk space than the entries it lacks.
+        if !self.space.metrics().is_short() {
+            for_disk = for_disk.min(Some(self.replicated_index(group)));
+        }
+        let for_map = group.log.beyond(self.log_bytes_kept_in_map());
+        let upto = for_disk.max(for_map).min(Indexes::of(group).covered());
         if let Some(upto) = upto.filter(|_| upto > group.log.purged_index()) {
             // This fails only if the group has stopped.
             let _stopped = group.handle.purge_log(upto).await;
         }
+    }
+
+    /// Returns the last index that all reachable followers have, if this node leads the group.
+    fn replicated_index(&self, group: &Group) -> u64 {
+        let followers = group.handle.metrics().replication.into_iter().flatten();
+        let reachable = followers.filter(|(id, _)| self.cluster.is_reachable(*id));
+        reachable.filter_map(|(_, matched)| Some(matched?.index)).min().unwrap_or(u64::MAX)
     }
 
     fn logs(&self) -> usize {
@@ -147,13 +174,18 @@ impl Housekeeper {
 
     /// Returns how many bytes of log a group may keep although a snapshot covers them.
     fn log_bytes_kept(&self) -> u64 {
-        let divisor = if self.space.maps.log_is_long() { LONG_DIVISOR } else { 1 };
+        let on_disk = self.space.log_bytes_max() / LONG_DIVISOR / self.logs() as u64;
+        on_disk.min(self.log_bytes_kept_in_map())
+    }
+
+    fn log_bytes_kept_in_map(&self) -> u64 {
+        let divisor = if self.space.log_is_long() { LONG_DIVISOR } else { 1 };
         self.share().log_bytes_max / divisor
     }
 
     /// Returns the group whose snapshot would free the most log, if the log must be shortened.
     fn longest_log(&self) -> Option<GroupId> {
-        if !self.space.maps.log_is_long() {
+        if !self.space.log_is_long() {
             return None;
         }
         let view = self.cluster.view();

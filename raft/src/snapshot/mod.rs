@@ -75,6 +75,7 @@ async fn transfer(
         route: Some(link.route()),
         file: file.name(),
         bytes: file.bytes(),
+        raw_bytes: file.header().raw_bytes,
     };
     let offered = tokio::time::timeout(STALL_MAX, client.offer(offer)).await;
     let have_bytes = offered.map_err(stalled)?.map_err(failed)?.into_inner().have_bytes;
@@ -152,6 +153,14 @@ impl snapshot_server::Snapshot for SnapshotService {
         let have_bytes = std::fs::metadata(&path).map_or(0, |file| file.len());
         // A file longer than the offered one cannot be a prefix of it.
         let have_bytes = if have_bytes > offer.bytes { 0 } else { have_bytes };
+        // Filling the disk would stop this node, and the replicas of all other groups with it.
+        let needed_bytes = (offer.bytes - have_bytes).saturating_add(offer.raw_bytes);
+        if !group.store.has_space_for(needed_bytes) {
+            group.arrivals_failed.add();
+            let why =
+                format!("not enough free disk space: the snapshot needs {needed_bytes} bytes");
+            return Err(Status::unavailable(why));
+        }
         Ok(Response::new(peer::SnapshotOfferResponse { have_bytes }))
     }
 

@@ -127,7 +127,12 @@ impl Fixture {
     }
 
     async fn offer(&self, name: &str) -> Result<u64, Status> {
-        let offer = peer::SnapshotOfferRequest { route: route(), file: name.to_owned(), bytes: 9 };
+        let offer = peer::SnapshotOfferRequest {
+            route: route(),
+            file: name.to_owned(),
+            bytes: 9,
+            raw_bytes: 9,
+        };
         let offered = self.transferring.offer(from_peer(offer)).await;
         offered.map(|response| response.into_inner().have_bytes)
     }

@@ -6,6 +6,7 @@
 mod network;
 pub mod opening;
 mod services;
+mod shrinker;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -153,6 +154,7 @@ impl Node {
         self.spawn(idle::run(cluster(), self.options.timers));
         self.spawn(scrubber::run(node(), cluster(), opened.wal.clone()));
         self.spawn(sizes::follow(node(), cluster(), opened.wal.clone()));
+        self.spawn(shrinker::run(node(), cluster(), opened.wal.clone()));
         let (space, requests) = (Arc::clone(&self.space), Arc::clone(&self.snapshot_requests));
         self.spawn(
             Housekeeper::new(cluster(), space, self.options.storage.snapshot, requests).run(),

@@ -1,0 +1,64 @@
+//! Decides how much history fits into a disk or a map.
+//!
+//! History may be at most twice as large as the space that is left for writes. It therefore gives
+//! way gradually as the space runs out, and leaves some for the snapshots that hold copies of it.
+//! The largest histories are cut first.
+//!
+//! The result is a size limit rather than an amount to trim, so that acting on an old measurement
+//! twice does no harm.
+
+/// This much history stays in any case. Trimming it would fail watches, and free next to nothing.
+const BUDGET_BYTES_MIN: u64 = 4 << 20;
+
+/// Returns how much of `history_bytes` may stay, given `spare_bytes` for further writes. Those are
+/// negative if writes are already rejected. Trimmed history adds to the spare space.
+#[must_use]
+pub fn budget(history_bytes: u64, spare_bytes: i64) -> u64 {
+    history_bytes.saturating_add_signed(spare_bytes) / 3 * 2
+}
+
+/// Returns the size to which the largest `histories` must be cut so that all fit the budget, or
+/// `None` if they already do.
+#[must_use]
+pub fn limit(mut histories: Vec<u64>, budget_bytes: u64) -> Option<u64> {
+    histories.sort_unstable();
+    let mut left_bytes = budget_bytes.max(BUDGET_BYTES_MIN);
+    for (smaller, bytes) in histories.iter().enumerate() {
+        let share = left_bytes / (histories.len() - smaller) as u64;
+        if *bytes > share {
+            return Some(share);
+        }
+        left_bytes -= bytes;
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    #[test]
+    fn the_budget_is_twice_the_spare_space_after_trimming() {
+        assert_eq!(budget(600, 300), 600);
+        assert_eq!(budget(900, 0), 600);
+        assert_eq!(budget(900, -300), 400);
+        assert_eq!(budget(100, -300), 0);
+    }
+
+    #[test]
+    fn the_largest_histories_are_cut_first() {
+        let histories = || vec![100 * MIB, 10 * MIB, 40 * MIB];
+        assert_eq!(limit(histories(), 150 * MIB), None);
+        assert_eq!(limit(histories(), 120 * MIB), Some(70 * MIB));
+        assert_eq!(limit(histories(), 70 * MIB), Some(30 * MIB));
+        assert_eq!(limit(histories(), 15 * MIB), Some(5 * MIB));
+    }
+
+    #[test]
+    fn a_little_history_stays_without_any_space() {
+        assert_eq!(limit(vec![MIB, 2 * MIB], 0), None);
+        assert_eq!(limit(vec![MIB, 50 * MIB], 0), Some(3 * MIB));
+    }
+}

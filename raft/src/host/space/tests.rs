@@ -1,0 +1,165 @@
+//! Tests admission and the limits on history and log, with given measurements. Sizes are in MiB.
+
+use std::time::Duration;
+
+use disk::FileUsage;
+
+use super::*;
+use crate::host::storage::{MachineStorage, SnapshotTrigger};
+
+const MIB: u64 = 1 << 20;
+const ME: NodeId = NodeId(1);
+const FIRST: GroupId = GroupId(1);
+const SECOND: GroupId = GroupId(2);
+
+const OPTIONS: StorageOptions = StorageOptions {
+    map_bytes: 8000 << 20,
+    log_keep_entries: 0,
+    snapshot: SnapshotTrigger { log_bytes: 0, log_bytes_max: 0, disk_millionths: 0 },
+    disk_reserve_bytes: 500 * MIB,
+    disk_floor_bytes: 100 * MIB,
+    scrub_window: Duration::ZERO,
+};
+
+fn measure(options: &StorageOptions) -> Space {
+    Space::measure(Arc::new(MachineStorage), std::env::temp_dir(), options).unwrap()
+}
+
+fn with_free(free: u64) -> Space {
+    let space = measure(&OPTIONS);
+    space.record_free(free * MIB);
+    space
+}
+
+fn file(used: u64, reusable: u64) -> FileUsage {
+    FileUsage { file_bytes: (used + reusable) * MIB, used_bytes: used * MIB }
+}
+
+/// Records the state of the first group, and an empty second group.
+fn record_state(space: &Space, state: FileUsage, histories: &[u64]) {
+    let usage = Usage { log: None, states: [(FIRST, state), (SECOND, file(0, 0))].into() };
+    space.record_usage(usage, &[(FIRST, histories.iter().map(|size| size * MIB).collect())].into());
+}
+
+fn record_log(space: &Space, log: FileUsage) {
+    space.record_usage(Usage { log: Some(log), ..Usage::default() }, &Histories::new());
+}
+
+fn admit(space: &Space, group: GroupId, size: u64) -> Result<(), Unavailable> {
+    space.admit(group, size * MIB, ME, &[[ME].into()])
+}
+
+fn history_limit(space: &Space) -> Option<u64> {
+    space.history_bytes_max(FIRST, &[[ME, NodeId(2)].into()]).map(|bytes| bytes / MIB)
+}
+
+#[test]
+fn below_the_reserve_writes_are_rejected_and_the_process_keeps_running() {
+    let space =
+        measure(&StorageOptions { disk_reserve_bytes: u64::MAX, disk_floor_bytes: 0, ..OPTIONS });
+    assert!(matches!(space.own(), Err(Unavailable::DiskFull { .. })));
+    assert!(matches!(admit(&space, FIRST, 1), Err(Unavailable::DiskFull { .. })));
+    assert_eq!(space.refresh().unwrap(), Ok(()));
+}
+
+#[test]
+fn below_the_floor_is_reported() {
+    let space = measure(&StorageOptions { disk_floor_bytes: u64::MAX, ..OPTIONS });
+    assert!(space.refresh().unwrap().is_err());
+}
+
+#[test]
+fn reusable_pages_count_for_their_own_group_until_close_to_the_floor() {
+    let space = with_free(200);
+    record_state(&space, file(1000, 3000), &[]);
+    assert_eq!(admit(&space, FIRST, 0), Ok(()));
+    assert_eq!(admit(&space, GroupId::META, 0), Ok(()));
+    assert_eq!(space.own(), Ok(()));
+    assert!(admit(&space, SECOND, 0).is_err());
+    space.record_free(199 * MIB);
+    assert!(admit(&space, FIRST, 0).is_err());
+}
+
+#[test]
+fn admitted_writes_count_until_a_measurement_must_have_seen_them() {
+    for (free, used) in [(2000, 0), (100_000, 6000)] {
+        let space = with_free(free);
+        record_state(&space, file(used, 0), &[]);
+        assert_eq!(admit(&space, FIRST, 501), Ok(()));
+        for _ in 0..2 {
+            assert!(admit(&space, FIRST, 0).is_err());
+            assert_eq!(space.own(), Ok(()), "an estimate must not make the node unready");
+            record_state(&space, file(used, 0), &[]);
+        }
+        assert_eq!(admit(&space, FIRST, 0), Ok(()));
+    }
+}
+
+#[test]
+fn written_history_counts_against_the_disk_and_the_map() {
+    let space = with_free(600);
+    space.count_history(FIRST, 101 * MIB);
+    assert!(matches!(admit(&space, FIRST, 0), Err(Unavailable::DiskFull { .. })));
+    space.record_free(100_000 * MIB);
+    space.count_history(FIRST, 6900 * MIB);
+    assert!(matches!(admit(&space, FIRST, 0), Err(Unavailable::MapFull { .. })));
+    assert_eq!(admit(&space, SECOND, 0), Ok(()));
+}
+
+#[test]
+fn a_move_needs_headroom_on_the_disk_and_in_the_log_but_not_in_other_states() {
+    let space = with_free(625);
+    let admit_move = || space.admit_move(SECOND, 6000 * MIB, ME, &[[ME].into()]);
+    record_state(&space, file(8000, 0), &[]);
+    assert_eq!(admit_move(), Ok(()));
+    record_log(&space, file(6001, 0));
+    assert!(matches!(admit_move(), Err(Unavailable::MapFull { .. })));
+    space.record_free(624 * MIB);
+    assert!(matches!(admit_move(), Err(Unavailable::DiskFull { .. })));
+    assert_eq!(admit(&space, SECOND, 0), Ok(()));
+}
+
+#[test]
+fn a_low_disk_or_map_limits_history_while_writes_are_still_admitted() {
+    for (free, used) in [(600, 1000), (100_000, 6900)] {
+        let space = with_free(free);
+        record_state(&space, file(used, 0), &[50, 750]);
+        assert!(space.may_limit_history(&space.usage()));
+        assert_eq!(history_limit(&space), Some(550));
+        assert_eq!(admit(&space, FIRST, 0), Ok(()));
+        record_state(&space, file(used - 200, 200), &[50, 550]);
+        assert_eq!(history_limit(&space), None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn history_keeps_giving_way_while_the_disk_is_below_its_reserve() {
+    let space = with_free(400);
+    for expected in [None, Some(300), Some(150)] {
+        record_state(&space, file(600, 400), &[600]);
+        assert_eq!(history_limit(&space), expected);
+        tokio::time::advance(Duration::from_secs(HALVING_SECONDS)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_recent_report_of_a_voter_limits_history() {
+    let space = with_free(100_000);
+    let report = |size| Some(DiskReport { history_bytes_max: Some(size * MIB), ..space.report() });
+    space.disks.record(NodeId(2), report(20));
+    space.disks.record(NodeId(3), report(10));
+    assert_eq!(history_limit(&space), Some(20));
+    tokio::time::advance(Duration::from_secs(60)).await;
+    assert_eq!(history_limit(&space), None);
+}
+
+#[test]
+fn the_log_is_long_at_half_of_its_map_or_a_quarter_of_its_disk_space() {
+    for (free, long) in [(100_000, 4000), (900, 1100), (499, 16)] {
+        let space = with_free(free);
+        record_log(&space, file(long - 1, 4001 - long));
+        assert!(!space.log_is_long(), "{free}");
+        record_log(&space, file(long, 4000 - long));
+        assert!(space.log_is_long(), "{free}");
+    }
+}

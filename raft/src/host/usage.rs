@@ -1,0 +1,78 @@
+//! The sizes of a node's data files, and how much they may have grown since they were measured.
+
+use std::collections::BTreeMap;
+
+use api::GroupId;
+use disk::FileUsage;
+
+/// The space that a command takes in its state, as a multiple of its length. It covers the row, its
+/// index entries, and partly filled pages.
+const STATE_COST: u64 = 2;
+
+/// One measurement of a node's data files. Files that could not be measured are absent.
+#[derive(Clone, Debug, Default)]
+pub struct Usage {
+    /// The file with the logs of all groups.
+    pub log: Option<FileUsage>,
+    /// The file of each group's state.
+    pub states: BTreeMap<GroupId, FileUsage>,
+}
+
+impl Usage {
+    /// The size of the data in the log.
+    #[must_use]
+    pub fn log_bytes(&self) -> u64 {
+        self.log.map_or(0, |log| log.used_bytes)
+    }
+
+    /// The size of the data in a group's state.
+    #[must_use]
+    pub fn state_bytes(&self, group: GroupId) -> Option<u64> {
+        self.states.get(&group).map(|state| state.used_bytes)
+    }
+}
+
+/// The writes that the last measurement may have missed: those since, and those of the interval
+/// before it, which may not have been committed in time.
+#[derive(Debug, Default)]
+pub(super) struct Growth {
+    current: Interval,
+    previous: Interval,
+}
+
+#[derive(Debug, Default)]
+struct Interval {
+    log_bytes: u64,
+    state_bytes: BTreeMap<GroupId, u64>,
+}
+
+impl Growth {
+    pub(super) fn add_commands(&mut self, group: GroupId, bytes: u64) {
+        self.current.log_bytes += bytes;
+        *self.current.state_bytes.entry(group).or_default() += STATE_COST * bytes;
+    }
+
+    pub(super) fn add_history(&mut self, group: GroupId, bytes: u64) {
+        *self.current.state_bytes.entry(group).or_default() += bytes;
+    }
+
+    /// Starts the next interval, after a measurement.
+    pub(super) fn rotate(&mut self) {
+        self.previous = std::mem::take(&mut self.current);
+    }
+
+    pub(super) fn log_bytes(&self) -> u64 {
+        self.current.log_bytes + self.previous.log_bytes
+    }
+
+    pub(super) fn state_bytes(&self, group: GroupId) -> u64 {
+        let intervals = [&self.current, &self.previous];
+        intervals.iter().filter_map(|interval| interval.state_bytes.get(&group)).sum()
+    }
+
+    /// The growth of all files together.
+    pub(super) fn total_bytes(&self) -> u64 {
+        let states = self.current.state_bytes.values().chain(self.previous.state_bytes.values());
+        self.log_bytes() + states.sum::<u64>()
+    }
+}
