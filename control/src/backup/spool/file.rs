@@ -1,0 +1,99 @@
+//! A spool in an unlinked file, to which the view is copied at the speed of the disk.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use api::backup::LAST_FRAME;
+use raft::transport::peers::MESSAGE_BYTES_MAX;
+use state::Store;
+
+use super::frames::{Chunk, Encoder, READ_BYTES};
+
+/// How long a read waits for frames that are not written yet.
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The length of the complete frames in the file, or the error that stopped the copy.
+type Written = Result<u64, String>;
+
+/// Dropping the spool stops its copy and frees its file.
+pub(super) struct FileSpool {
+    file: Arc<File>,
+    written: watch::Receiver<Written>,
+}
+
+impl FileSpool {
+    /// Creates the file, and starts to copy a view of `store` into it.
+    pub(super) async fn start(path: PathBuf, store: Store, encoder: Encoder) -> io::Result<Self> {
+        let create = move || {
+            let file =
+                File::options().read(true).write(true).create_new(true).mode(0o600).open(&path);
+            file.and_then(|file| fs::remove_file(&path).map(|()| file))
+        };
+        let file = Arc::new(disk::blocking::run(create).await??);
+        let (progress, written) = watch::channel(Ok(0));
+        let weak = Arc::downgrade(&file);
+        tokio::spawn(disk::blocking::run(move || {
+            if let Err(why) = copy(encoder, &store, &weak, &progress) {
+                progress.send_modify(|written| *written = Err(why));
+            }
+        }));
+        Ok(Self { file, written })
+    }
+
+    /// Reads the frames from `offset`. There are none if they are not written yet.
+    pub(super) async fn read(&self, offset: u64) -> Result<Chunk, String> {
+        let mut written = self.written.clone();
+        let more = written.wait_for(|written| !written.as_ref().is_ok_and(|end| *end <= offset));
+        drop(timeout(READ_TIMEOUT, more).await);
+        let end = written.borrow().clone()?;
+        let file = Arc::clone(&self.file);
+        let read = disk::blocking::run(move || read_frames(&file, offset, end)).await;
+        read.map_err(|panic| panic.to_string())?.map_err(|error| error.to_string())
+    }
+}
+
+fn copy(
+    mut encoder: Encoder,
+    store: &Store,
+    file: &Weak<File>,
+    progress: &watch::Sender<Written>,
+) -> Result<(), String> {
+    let mut end = 0;
+    loop {
+        let chunk = encoder.next_chunk()?;
+        let file = file.upgrade().filter(|_| !store.waits_for_views());
+        let mut file = file.ok_or("the replica was closed or replaced")?;
+        file.write_all(&chunk.frames).map_err(|error| error.to_string())?;
+        end += chunk.frames.len() as u64;
+        progress.send_modify(|written| *written = Ok(end));
+        if chunk.is_last {
+            return Ok(());
+        }
+    }
+}
+
+fn read_frames(file: &File, mut offset: u64, end: u64) -> io::Result<Chunk> {
+    let mut frames = Vec::new();
+    let mut is_last = false;
+    while offset < end && frames.len() < READ_BYTES {
+        let mut length = [0; 4];
+        file.read_exact_at(&mut length, offset)?;
+        is_last = length == LAST_FRAME;
+        let bytes = length.len() + u32::from_be_bytes(length) as usize;
+        if bytes > MESSAGE_BYTES_MAX {
+            return Err(io::Error::other("no frame begins at this offset"));
+        }
+        let start = frames.len();
+        frames.resize(start + bytes, 0);
+        file.read_exact_at(frames.split_at_mut(start).1, offset)?;
+        offset += bytes as u64;
+    }
+    Ok(Chunk { frames: frames.into(), is_last })
+}
