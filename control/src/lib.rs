@@ -39,7 +39,7 @@ use crate::auth::AuthState;
 use crate::backup::spool::Spools;
 use crate::coordination::count::RecentCounts;
 use crate::coordination::renewals::Renewals;
-use crate::maintenance::ShortHistories;
+use crate::maintenance::HistoryWarnings;
 use crate::watch::Feeds;
 
 /// A node with its control plane.
@@ -51,7 +51,7 @@ pub struct Control {
     feeds: Arc<Feeds>,
     counts: RecentCounts,
     renewals: Renewals,
-    short_histories: ShortHistories,
+    history_warnings: HistoryWarnings,
     reporter: Arc<OnceLock<Reporter>>,
     this: Weak<Self>,
 }
@@ -63,7 +63,7 @@ impl Control {
     pub fn new(node: Arc<Node>, nonce: u64) -> Arc<Self> {
         let router = Arc::new(Router::new(Arc::clone(&node), nonce));
         let spools = Arc::new(Spools::new(Arc::clone(&node)));
-        let (auth, feeds, counts, renewals, short_histories) = Default::default();
+        let (auth, feeds, counts, renewals, history_warnings) = Default::default();
         Arc::new_cyclic(|this| Self {
             node,
             router,
@@ -72,7 +72,7 @@ impl Control {
             feeds,
             counts,
             renewals,
-            short_histories,
+            history_warnings,
             reporter: Arc::default(),
             this: this.clone(),
         })

@@ -111,7 +111,8 @@ impl Monitor for Control {
 
     fn diagnostics(&self) -> Diagnostics {
         let mut diagnostics = self.node.diagnostics();
-        diagnostics.short_histories = self.short_histories.names();
+        diagnostics.short_histories = self.history_warnings.short.names();
+        diagnostics.low_space_histories = self.history_warnings.low_space.names();
         diagnostics
     }
 

@@ -96,8 +96,9 @@ impl Control {
             }
             // During a restore, the restore itself gives the data groups their shards.
             drop(cluster.subscribe().wait_for(|view| view.topology.restoring.is_none()).await);
-            let (node, short_histories) = (&*self.node, &self.short_histories);
-            let maintainer = Box::pin(Maintainer { node, cluster, group, short_histories }.run());
+            let node = &*self.node;
+            let warnings = &self.history_warnings;
+            let maintainer = Box::pin(Maintainer { node, cluster, group, warnings }.run());
             tokio::join!(biased; Reconciler { router, cluster, group }.run(), mover, maintainer);
         };
         let driver = Box::pin(Driver { router, cluster, group }.run());

@@ -62,6 +62,10 @@ pub struct Diagnostics {
     /// the groups that this node leads show.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub short_histories: BTreeSet<String>,
+    /// The collections whose history was trimmed early in the last minute, because a disk or a map
+    /// is low on space, as far as the groups that this node leads show.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub low_space_histories: BTreeSet<String>,
     /// The collection that each of the node's etcd listeners serves, by port.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, String>"))]

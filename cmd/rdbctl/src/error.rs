@@ -192,10 +192,8 @@ fn rejected(status: u16, code: &str) -> (Exit, String) {
         "too_many_collections" => {
             (Exit::Limit, "drop an unused collection with `rdbctl collections drop`")
         }
-        "map_full" => {
-            (Exit::Limit, "raise storage.map_size on every node; reads and deletes still work")
-        }
-        "disk_full" => (Exit::Limit, "free disk space on the nodes; reads and deletes still work"),
+        "map_full" => (Exit::Limit, "delete data, or raise storage.map_size on every node"),
+        "disk_full" => (Exit::Limit, "delete data, or free disk space on the nodes"),
         "value_key_conflict" => {
             (Exit::Conflict, "this value's key holds other data; delete that row by key first")
         }

@@ -1,29 +1,31 @@
 //! Keeps each shard's history in line with its collection's setting.
 //!
 //! The leader starts and stops the history of hashed collections, and trims the oldest changes of
-//! any collection that exceeds its retention.
+//! any collection that exceeds its retention, or the limit that a low disk or map sets.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
+use futures::future::join_all;
 use parking_lot::Mutex;
-use tokio::time::Instant;
 
 use api::action::Maintenance;
 use api::collection::{Layout, Retention};
 use api::limits::{CLIENT_ID_SKEW, CLIENT_ID_TTL, HISTORY_SHORT, SHARDS};
-use api::{CollectionId, ConfigVersion, RowKind, ShardId, version};
+use api::{CollectionId, ConfigVersion, Content, ShardId, Unavailable, version};
 use disk::Fault;
 use state::summary::OldestChange;
 use state::{MetaState, View};
 
-use super::{COMMANDS_MAX, Maintainer, Partition, Served};
+use super::{COMMANDS_MAX, Maintainer, Partition, Served, encode};
 use crate::control_loop::{ControlLoop, Step, StepResult};
 
 /// The most recent changes stay even beyond the size limit, unless space is low. Watchers and
 /// transactions' results need them.
 const RECENT_MS: u64 = 60_000;
+
+/// The changes that stay even if space is low, so that a transaction can read its results.
+const IN_FLIGHT_MS: u64 = 1_000;
 
 /// Compacted changes stay until no retry of a transaction can ask for their results.
 const COMPACTED_KEPT_MS: u64 = (CLIENT_ID_TTL.as_secs() + CLIENT_ID_SKEW.as_secs()) * 1_000;
@@ -31,21 +33,11 @@ const COMPACTED_KEPT_MS: u64 = (CLIENT_ID_TTL.as_secs() + CLIENT_ID_SKEW.as_secs
 /// Trimming is not urgent, so it leaves clients this much more time than it takes itself.
 const THROTTLE_PERCENT: u32 = 100;
 
-/// How long a collection is reported after its size limit last cut its history short.
-const REPORTED_FOR: Duration = Duration::from_secs(60);
+/// About how much history of small rows one entry trims.
+const ENTRY_TRIM_BYTES: u64 = 256 << 10;
 
-/// The collections whose size limit leaves them less history than [`HISTORY_SHORT`], as far as the
-/// leaders on this node have seen.
-#[derive(Default)]
-pub(crate) struct ShortHistories(Mutex<BTreeMap<Arc<str>, Instant>>);
-
-impl ShortHistories {
-    pub(crate) fn names(&self) -> BTreeSet<String> {
-        let mut seen = self.0.lock();
-        seen.retain(|_, at| at.elapsed() < REPORTED_FOR);
-        seen.keys().map(ToString::to_string).collect()
-    }
-}
+/// This many entries trim more rows than the largest delete has.
+const BACKLOG_ENTRIES_MAX: u64 = 64;
 
 /// The collections that keep history, as of one configuration.
 #[derive(Default)]
@@ -78,6 +70,9 @@ impl Maintainer<'_> {
         }
         catalog.lock().update(&meta);
         let now_ms = self.group.stamp_ms(0);
+        if self.group.admit_bytes(0).is_err() {
+            self.trim_backlog(catalog, now_ms).await?;
+        }
         let due = || {
             let catalog = catalog.lock();
             self.group.read(|view| {
@@ -89,6 +84,29 @@ impl Maintainer<'_> {
         Ok(Step::after(self.propose(due()?).await? && !due()?.is_empty()))
     }
 
+    /// Trims in many entries at once. Deletes continue in a group that is out of space, and one
+    /// entry of them can write far more history than one entry trims.
+    async fn trim_backlog(&self, catalog: &Mutex<Catalog>, now_ms: u64) -> Result<(), Unavailable> {
+        let Some(limit) = self.space_limit() else { return Ok(()) };
+        let trims = self.group.read(|view| self.trims(view, &catalog.lock(), now_ms))?;
+        if trims.is_empty() {
+            return Ok(());
+        }
+        let stored = self.group.read(|view| catalog.lock().stored(view))?;
+        let excess_bytes: u64 = stored.values().map(|one| one.bytes.saturating_sub(limit)).sum();
+        let entries = (excess_bytes / ENTRY_TRIM_BYTES).min(BACKLOG_ENTRIES_MAX);
+        let commands = trims.into_iter().map(|(partition, step)| encode(partition, step));
+        let content = Content::Commands(commands.collect());
+        let proposed = join_all((0..entries).map(|_| self.group.take_step(content.clone()))).await;
+        proposed.into_iter().try_for_each(|result| result.map(drop))
+    }
+
+    /// The most history that a collection may keep in this group, if space is low.
+    fn space_limit(&self) -> Option<u64> {
+        let gid = self.group.gid;
+        self.node.space.history_bytes_max(gid, self.cluster.view().voters(gid))
+    }
+
     /// The trims that are due, oldest change first.
     fn trims(
         &self,
@@ -97,18 +115,18 @@ impl Maintainer<'_> {
         now_ms: u64,
     ) -> Result<Vec<(Partition, Maintenance)>, Fault> {
         let mut trims = Vec::new();
+        let space_limit = self.space_limit();
+        let can_trim_newest = self.cluster.topology().cluster_version >= version::TRIM_NEWEST;
         for (collection, stored) in catalog.stored(view)? {
-            let is_low =
-                || self.group.admit_bytes(0).is_err() || self.node.space.metrics().is_short();
-            let before_ms = stored.cutoff_ms(now_ms, is_low());
-            let is_cut = stored.bytes > stored.bytes_max
-                && now_ms.saturating_sub(before_ms) < HISTORY_SHORT.as_secs() * 1_000;
-            if let Some((name, ..)) = catalog.kept.get(&collection).filter(|_| is_cut) {
-                self.short_histories.0.lock().insert(Arc::clone(name), Instant::now());
+            let space_limit = space_limit.filter(|limit| stored.bytes > *limit);
+            let before_ms = stored.cutoff_ms(now_ms, space_limit);
+            if let Some((name, ..)) = catalog.kept.get(&collection) {
+                self.warn(name, &stored, now_ms.saturating_sub(before_ms), space_limit);
             }
+            let includes_newest = can_trim_newest && space_limit.is_some();
             for (shard, oldest) in stored.oldest {
                 let metadata = view.summary().metadata((shard, collection));
-                let step = trim(oldest, metadata, before_ms, now_ms);
+                let step = trim(oldest, metadata, Cutoff { before_ms, includes_newest }, now_ms);
                 trims.extend(step.map(|step| (oldest.time_ms, (shard, collection), step)));
             }
         }
@@ -119,21 +137,46 @@ impl Maintainer<'_> {
             .map(|(_, partition, step)| (partition, step))
             .collect())
     }
+
+    /// Reports a collection that loses history early, and keeps only `kept_ms` of it.
+    fn warn(&self, name: &Arc<str>, stored: &Stored, kept_ms: u64, space_limit: Option<u64>) {
+        if let Some(bytes_max) = space_limit {
+            if self.warnings.low_space.insert(name) {
+                let collection = &**name;
+                tracing::warn!(collection, bytes_max, "trimming history early: space is low");
+            }
+        } else if stored.bytes > stored.bytes_max && kept_ms < HISTORY_SHORT.as_secs() * 1_000 {
+            self.warnings.short.insert(name);
+        }
+    }
+}
+
+/// Which changes of a collection must go.
+#[derive(Clone, Copy)]
+struct Cutoff {
+    before_ms: u64,
+    /// Whether that includes the newest revision of an ordered collection. After a large delete, it
+    /// can hold the very space that the next revision needs.
+    includes_newest: bool,
 }
 
 /// The trim that a partition needs, if its oldest change can go.
 fn trim(
     oldest: OldestChange,
     metadata: Option<state::Metadata>,
-    before_ms: u64,
+    cutoff: Cutoff,
     now_ms: u64,
 ) -> Option<Maintenance> {
+    let is_old = oldest.time_ms < cutoff.before_ms;
     let (before_ms, through) = match metadata {
         // These changes are unreachable, and go whatever the bounds are.
         None => (0, 0),
         Some(it) if oldest.version <= it.trimmed => (0, 0),
-        Some(it) if it.ordered && oldest.version >= it.revision => return None,
-        Some(_) if oldest.time_ms < before_ms => (before_ms, u64::MAX),
+        Some(it) if it.ordered && oldest.version >= it.revision => {
+            let is_due = is_old && cutoff.includes_newest;
+            return is_due.then_some(Maintenance::DiscardHistory(it.revision));
+        }
+        Some(_) if is_old => (cutoff.before_ms, u64::MAX),
         Some(it)
             if oldest.version < it.compacted && oldest.time_ms + COMPACTED_KEPT_MS < now_ms =>
         {
@@ -146,26 +189,22 @@ fn trim(
 
 impl Stored {
     /// The group time before which changes are trimmed.
-    fn cutoff_ms(&self, now_ms: u64, is_space_low: bool) -> u64 {
+    fn cutoff_ms(&self, now_ms: u64, space_limit: Option<u64>) -> u64 {
         let max_age_ms = self.retention.and_then(|retention| retention.max_age_ms);
         let by_age = max_age_ms.map_or(0, |age| now_ms.saturating_sub(age));
-        let oldest_ms =
-            self.oldest.iter().map(|(_, change)| change.time_ms).min().unwrap_or(now_ms);
-        let by_size = match self.bytes.saturating_sub(self.bytes_max) {
-            0 => 0,
-            // This assumes an even rate of writes. The next step corrects it if it was too little.
-            excess => {
-                let span = u128::from(now_ms.saturating_sub(oldest_ms));
-                oldest_ms
-                    + 1
-                    + u64::try_from(span * u128::from(excess) / u128::from(self.bytes)).unwrap_or(0)
-            }
-        };
-        by_age.max(by_size).min(if is_space_low {
-            now_ms
-        } else {
-            now_ms.saturating_sub(RECENT_MS)
-        })
+        let bytes_max = self.bytes_max.min(space_limit.unwrap_or(u64::MAX));
+        let kept_ms = if space_limit.is_some() { IN_FLIGHT_MS } else { RECENT_MS };
+        by_age.max(self.cutoff_for_size(bytes_max, now_ms)).min(now_ms.saturating_sub(kept_ms))
+    }
+
+    /// Assumes an even rate of writes. The next step corrects the result if it was too early.
+    fn cutoff_for_size(&self, bytes_max: u64, now_ms: u64) -> u64 {
+        let excess_bytes = self.bytes.saturating_sub(bytes_max);
+        let oldest_ms = self.oldest.iter().map(|(_, change)| change.time_ms).min();
+        let Some(oldest_ms) = oldest_ms.filter(|_| excess_bytes > 0) else { return 0 };
+        let span_ms = u128::from(now_ms.saturating_sub(oldest_ms));
+        let excess_ms = span_ms * u128::from(excess_bytes) / u128::from(self.bytes);
+        oldest_ms + 1 + u64::try_from(excess_ms).unwrap_or(0)
     }
 }
 
@@ -230,9 +269,7 @@ impl Catalog {
             let new =
                 Stored { retention: kept.map(|it| it.2), bytes_max, bytes: 0, oldest: Vec::new() };
             let stored = all.entry(collection).or_insert(new);
-            for kind in [RowKind::Change, RowKind::Undo] {
-                stored.bytes += view.shard_counts(shard, collection.with_kind(kind))?.bytes;
-            }
+            stored.bytes += view.history_bytes(shard, collection)?;
             stored.oldest.push((shard, oldest));
         }
         Ok(all)
@@ -259,11 +296,26 @@ mod tests {
 
     #[test]
     fn the_stricter_limit_decides_but_the_last_minute_stays_while_there_is_space() {
-        assert_eq!(stored(100, None, 1_000_000).cutoff_ms(NOW, false), 0);
-        assert_eq!(stored(100, Some(90_000), 1_000_000).cutoff_ms(NOW, false), NOW - 90_000);
-        assert_eq!(stored(200, Some(900_000), 1_000_000).cutoff_ms(NOW, false), NOW - 499_999);
-        assert_eq!(stored(200, None, 10_000).cutoff_ms(NOW, false), NOW - RECENT_MS);
-        assert_eq!(stored(200, None, 10_000).cutoff_ms(NOW, true), NOW - 4_999);
+        assert_eq!(stored(100, None, 1_000_000).cutoff_ms(NOW, None), 0);
+        assert_eq!(stored(100, Some(90_000), 1_000_000).cutoff_ms(NOW, None), NOW - 90_000);
+        assert_eq!(stored(200, Some(900_000), 1_000_000).cutoff_ms(NOW, None), NOW - 499_999);
+        assert_eq!(stored(200, None, 10_000).cutoff_ms(NOW, None), NOW - RECENT_MS);
+        assert_eq!(stored(200, None, 10_000).cutoff_ms(NOW, Some(150)), NOW - 4_999);
+    }
+
+    #[test]
+    fn low_space_trims_within_the_retention_but_not_the_last_second() {
+        assert_eq!(stored(100, None, 10_000).cutoff_ms(NOW, Some(50)), NOW - 4_999);
+        assert_eq!(stored(100, None, 10_000).cutoff_ms(NOW, Some(0)), NOW - IN_FLIGHT_MS);
+    }
+
+    #[test]
+    fn low_space_discards_the_newest_revision_once_it_is_old() {
+        let metadata = Some(Metadata { ordered: true, revision: 9, ..Metadata::default() });
+        let cutoff = Cutoff { before_ms: NOW - 5, includes_newest: true };
+        let due = |time_ms| trim(OldestChange { version: 9, time_ms }, metadata, cutoff, NOW);
+        assert_eq!(due(NOW - 5), None);
+        assert_eq!(due(NOW - 6), Some(Maintenance::DiscardHistory(9)));
     }
 
     #[test]
@@ -276,7 +328,8 @@ mod tests {
             ..Metadata::default()
         });
         let due = |version, age_ms, before_ms| {
-            trim(OldestChange { version, time_ms: NOW - age_ms }, metadata, before_ms, NOW)
+            let cutoff = Cutoff { before_ms, includes_newest: false };
+            trim(OldestChange { version, time_ms: NOW - age_ms }, metadata, cutoff, NOW)
         };
         let step = |before_ms, through| Some(Maintenance::Trim { before_ms, through });
         assert_eq!((due(9, 1, NOW), due(8, 1, NOW)), (None, step(NOW, u64::MAX)));

@@ -4,9 +4,11 @@
 //! with clients' commands, and ownership and fences are checked when they are applied. Each command
 //! is harmless if it is repeated or late, so a former leader can do no damage.
 
+mod dedup;
 mod expiry;
 mod history;
 mod timers;
+mod warnings;
 
 use std::collections::BTreeMap;
 
@@ -15,6 +17,7 @@ use api::{
     CollectionId, Command, CommandResult, Fingerprint, Header, RequestClass, RequestId, ShardId,
     Unavailable,
 };
+use bytes::Bytes;
 use disk::Fault;
 use raft::Node;
 use raft::group::Group;
@@ -23,7 +26,7 @@ use raft::group::writer::Origin;
 use raft::request::INTERNAL_CALL;
 use state::View;
 
-pub(crate) use history::ShortHistories;
+pub(crate) use warnings::HistoryWarnings;
 
 /// The most commands of one kind in one step. Their log entry has a budget of rows as well.
 const COMMANDS_MAX: usize = 256;
@@ -37,13 +40,13 @@ pub(crate) struct Maintainer<'a> {
     pub(crate) node: &'a Node,
     pub(crate) cluster: &'a Cluster,
     pub(crate) group: &'a Group,
-    pub(crate) short_histories: &'a ShortHistories,
+    pub(crate) warnings: &'a HistoryWarnings,
 }
 
 impl Maintainer<'_> {
     /// Runs until the group stops.
     pub(crate) async fn run(self) {
-        tokio::join!(biased; self.run_expiry(), self.run_history());
+        tokio::join!(biased; self.run_expiry(), self.run_history(), self.run_dedup());
     }
 
     /// Proposes the steps, and waits until this node's view shows their effect. Returns whether any
@@ -52,19 +55,26 @@ impl Maintainer<'_> {
         if steps.is_empty() {
             return Ok(false);
         }
-        let encode = |((shard, collection), step)| {
-            // Maintenance is not deduplicated, so the id and the time are never read.
-            let (id, class, fingerprint) =
-                (RequestId([0; 16]), RequestClass::Internal, Fingerprint(0));
-            let header = Header { id, class, issued_at_ms: 0, fingerprint, shard, collection };
-            Command { header, action: Action::Maintain(step) }.encode()
-        };
-        let commands = steps.into_iter().map(encode).collect();
+        let commands = steps.into_iter().map(|(partition, step)| encode(partition, step)).collect();
         let results =
             self.group.writer.write(commands, Origin::Peer, INTERNAL_CALL.timeout).await?;
         self.group.store.settle().await.map_err(|_| Unavailable::Stopping)?;
         Ok(results.iter().any(|result| matches!(result, CommandResult::Executed { .. })))
     }
+}
+
+fn encode(partition: Partition, step: Maintenance) -> Bytes {
+    let (shard, collection) = partition;
+    // Maintenance is not deduplicated, so the id and the time are never read.
+    let header = Header {
+        id: RequestId([0; 16]),
+        class: RequestClass::Internal,
+        issued_at_ms: 0,
+        fingerprint: Fingerprint(0),
+        shard,
+        collection,
+    };
+    Command { header, action: Action::Maintain(step) }.encode()
 }
 
 /// Remembers for one view which partitions accept commands.

@@ -94,6 +94,8 @@ metrics! {
         "Open watches, including those of a lock's holder.";
     WATCH_EVENTS: Counter "rdb_watch_events_total" [],
         "Changes delivered to watches. A change counts once for each watch that receives it.";
+    LOW_SPACE_HISTORIES: Gauge "rdb_history_low_space_collections" [],
+        "Collections led here whose history is trimmed early for lack of disk or map space.";
     SHORT_HISTORIES: Gauge "rdb_history_short_collections" [],
         "Collections led here whose size limit leaves less than ten minutes of history.";
 

@@ -22,6 +22,7 @@ pub(super) fn write<S: Service>(state: &ServerState<S>, format: Format) -> Strin
     of_node(&mut page, state);
     of_requests(&mut page, state, &metrics);
     let diagnostics = state.service.diagnostics();
+    page.family(&metric::LOW_SPACE_HISTORIES).sample(&[], diagnostics.low_space_histories.len());
     page.family(&metric::SHORT_HISTORIES).sample(&[], diagnostics.short_histories.len());
     of_auth(&mut page, state);
     of_connections(&mut page, &state.counters);

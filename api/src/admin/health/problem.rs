@@ -214,7 +214,8 @@ fn low_disk_space(node: &Node) -> Option<Problem> {
     let (free, reserve) = (approximate(storage.free_bytes), approximate(storage.reserve_bytes));
     Some(Problem::new(
         format!("{} has {free} of free disk space, less than its reserve of {reserve}", node.name),
-        "free disk space on that node; writes continue while a majority of the nodes has enough",
+        "free disk space on that node, or delete data; history is trimmed first, and writes \
+         continue while a majority of the nodes has enough space",
     ))
 }
 

@@ -197,6 +197,7 @@ impl Report {
     /// Adds each endpoint's latencies, elections, controllers, etcd ports and short histories.
     fn add_diagnostics(&mut self, diagnostics: impl Iterator<Item = Diagnostics>) {
         let mut short_histories = BTreeSet::new();
+        let mut low_space_histories = BTreeSet::new();
         for (endpoint, mut diagnostics) in self.endpoints.iter().zip(diagnostics) {
             if endpoint.removed || endpoint.cluster_id != self.cluster_id {
                 continue;
@@ -213,11 +214,19 @@ impl Report {
                 group.recent_elections = group.recent_elections.max(seen);
             }
             short_histories.append(&mut diagnostics.short_histories);
+            low_space_histories.append(&mut diagnostics.low_space_histories);
         }
         self.history_warnings = Vec::from_iter(short_histories.iter().map(|name| {
             format!(
                 "the collection {name:?} keeps less than ten minutes of history, so slow watches \
                  fail; raise its limit with `rdbctl collections set NAME --max-bytes SIZE`"
+            )
+        }));
+        self.history_warnings.extend(low_space_histories.iter().map(|name| {
+            format!(
+                "the history of the collection {name:?} is trimmed early because a disk or a map \
+                 is low on space, so slow watches fail; delete data, add disk space, or raise \
+                 storage.map_size"
             )
         }));
     }
