@@ -7,7 +7,7 @@ use std::path::Path;
 use crate::built::Built;
 use crate::{cargo, report, setup, tidy};
 
-/// Runs every test that needs no container engine, kube-apiserver or older release.
+/// Runs every test that needs no container engine, kube-apiserver, user namespace or older release.
 pub(crate) fn test_all(root: &Path) -> bool {
     if !prepare(root) {
         return false;
@@ -15,8 +15,8 @@ pub(crate) fn test_all(root: &Path) -> bool {
     let passed = nextest(root, &[])
         & cargo::run(root, &["test", "--workspace", "--locked", "--doc", "-q"], &[]);
     println!(
-        "\nNOT RUN: the container deployment, kube-apiserver and upgrades from older releases.\n\
-         `cargo xtask ci containers kubernetes releases` runs them."
+        "\nNOT RUN: the container deployment, full disks, kube-apiserver and upgrades.\n\
+         `cargo xtask ci containers disks kubernetes releases` runs them."
     );
     passed
 }

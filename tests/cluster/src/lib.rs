@@ -72,6 +72,7 @@ pub mod response;
 pub mod scrape;
 pub mod shell;
 pub mod slot;
+pub mod small_disk;
 pub mod stand_in;
 pub mod stock;
 pub mod upstream;

@@ -1,15 +1,22 @@
 //! Tests how the cluster behaves when disks or LMDB maps are nearly full.
 
+mod disks;
+mod history;
+mod shrink;
+
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
+use rand::SeedableRng;
+use rand::distr::{Alphanumeric, SampleString};
+use rand::rngs::SmallRng;
 
 use api::cluster::AdminOp;
 use tests::bulk::Bulk;
 use tests::deadline::until;
 use tests::{Client, Cluster, Command, Options};
 
-const WAIT_MAX: Duration = Duration::from_secs(30);
+const WAIT_MAX: Duration = Duration::from_secs(60);
 const NO_SPACE: [&str; 2] = ["env", "RDB_STORAGE_DISK_RESERVE=1000000GiB"];
 /// Election timeouts so long that the node never campaigns during a test.
 const NEVER_LEADS: [&str; 3] = ["env", "RDB_RAFT_ELECTION_MIN=5m", "RDB_RAFT_ELECTION_MAX=10m"];
@@ -31,6 +38,28 @@ async fn written(client: &Client, put: &Command) -> bool {
         }
     })
     .await
+}
+
+/// Returns a value of 500 kB that hardly compresses.
+fn random_value() -> String {
+    Alphanumeric.sample_string(&mut SmallRng::seed_from_u64(1), 500_000)
+}
+
+/// Writes the rows `0`, `1` and so on until the cluster is out of space, and returns their number.
+async fn fill(client: &Client, collection: &str) -> usize {
+    let value = random_value();
+    let mut rows = 0;
+    while written(client, &Command::put_key(collection, &rows.to_string(), &value)).await {
+        rows += 1;
+        assert!(rows < 1_000, "the cluster never runs out of space");
+    }
+    rows
+}
+
+/// Writes a row, waiting for space if there is none.
+async fn write_eventually(client: &Client, put: &Command) {
+    let is_written = async || written(client, put).await.then_some(()).ok_or("full".into());
+    until("space for a write", WAIT_MAX, is_written).await;
 }
 
 /// A minority of the nodes is out of space, and leads at first.

@@ -60,6 +60,8 @@ struct Inner {
     sync: Duration,
     breaks: Breaks,
     free_bytes: u64,
+    /// The size of a disk whose free space follows the files of its node.
+    capacity_bytes: Option<u64>,
 }
 
 /// The write failure that is injected into the disk.
@@ -84,6 +86,7 @@ impl Default for Inner {
             sync: Duration::ZERO,
             breaks: Breaks::Nothing,
             free_bytes: CAPACITY_BYTES,
+            capacity_bytes: None,
         }
     }
 }
@@ -130,6 +133,11 @@ impl SimDisk {
     /// Sets the free space. `None` restores the default.
     pub fn set_free_bytes(&self, bytes: Option<u64>) {
         self.inner.lock().free_bytes = bytes.unwrap_or(CAPACITY_BYTES);
+    }
+
+    /// Makes the disk so small that the node's own files and log can fill it.
+    pub fn set_capacity(&self, bytes: u64) {
+        self.inner.lock().capacity_bytes = Some(bytes);
     }
 
     /// Copies the directory `data`, whose node is down.
@@ -191,6 +199,14 @@ fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
+/// Returns the size of a file, or of all files below a directory.
+fn size_of_tree(path: &Path) -> io::Result<u64> {
+    if path.is_dir() {
+        return list(path)?.iter().map(|child| size_of_tree(child)).sum();
+    }
+    Ok(fs::metadata(path)?.len())
+}
+
 /// Whether a state was closed and fully synced before the power loss. The node may have started
 /// since then without opening it.
 fn is_clean(group: &Path) -> bool {
@@ -243,8 +259,14 @@ impl Storage for SimDisk {
         Ok(format!("machine {}, boot {}", inner.machine, inner.boot))
     }
 
-    fn space(&self, _: &Path) -> Result<Space, Fault> {
-        Ok(Space { total_bytes: CAPACITY_BYTES, free_bytes: self.inner.lock().free_bytes })
+    fn space(&self, data: &Path) -> Result<Space, Fault> {
+        let inner = self.inner.lock();
+        let Some(total_bytes) = inner.capacity_bytes else {
+            return Ok(Space { total_bytes: CAPACITY_BYTES, free_bytes: inner.free_bytes });
+        };
+        let log_bytes = wal::Store::usage(&inner.log)?.file_bytes;
+        let used_bytes = log_bytes + size_of_tree(data).or_fault("measure files", data)?;
+        Ok(Space { total_bytes, free_bytes: total_bytes.saturating_sub(used_bytes) })
     }
 
     fn log_driver(&self) -> wal::Driver {

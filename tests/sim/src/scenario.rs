@@ -43,6 +43,8 @@ pub struct Scenario {
     pub groups: u32,
     /// Whether nodes take snapshots by themselves.
     pub snapshots: bool,
+    /// The free space that a disk needs for writes.
+    pub disk_reserve_bytes: u64,
     /// How many machines its nodes are on.
     pub machines: usize,
     /// Which of them are far from the others.
@@ -80,6 +82,7 @@ impl Scenario {
             replicas: nodes,
             groups: 1,
             snapshots: false,
+            disk_reserve_bytes: 1 << 20,
             machines: 1,
             distance: Distance::NONE,
             before_bootstrap: false,
@@ -109,6 +112,12 @@ impl Scenario {
     #[must_use]
     pub const fn with_snapshots(self) -> Self {
         Self { snapshots: true, ..self }
+    }
+
+    /// Sets the free space that a disk needs for writes.
+    #[must_use]
+    pub const fn with_disk_reserve(self, disk_reserve_bytes: u64) -> Self {
+        Self { disk_reserve_bytes, ..self }
     }
 
     /// Adds nodes that start later.
@@ -184,7 +193,7 @@ impl Scenario {
             // Logs stay as short as that, however large the state is.
             snapshot_log_bytes_max: snapshot_log_bytes * u64::from(self.groups + 1),
             log_keep_entries: 0,
-            disk_reserve_bytes: 1 << 20,
+            disk_reserve_bytes: self.disk_reserve_bytes,
             disk_floor_bytes: 0,
         };
         // Scripts choose the requests, so only the timeout matters.

@@ -255,9 +255,9 @@ impl<'a> Testbed<'a> {
         }
     }
 
-    /// Reduces the node's free disk space to half of the reserve.
+    /// Reduces the node's free disk space so far that no reusable pages make up for it.
     pub fn fill_disk(&self, n: usize) {
-        let free_bytes = self.plan.settings.disk_reserve_bytes / 2;
+        let free_bytes = self.plan.settings.disk_reserve_bytes / 8;
         self.with(n, |node| node.disk.set_free_bytes(Some(free_bytes)));
     }
 

@@ -1,20 +1,32 @@
-//! Scenarios that check that writes continue while a majority has free disk space.
+//! Scenarios that check that writes continue while a majority has free disk space, and that space
+//! comes back by itself.
 
 use std::time::Duration;
 
+use api::service::{Collections, RequestError};
+use api::{Condition, Operation};
 use oracle::workload::Reply;
 
+use crate::coordination::adapter::settings;
+use crate::frontend::valid_write;
 use crate::scenario::Scenario;
+use crate::scene::calls::{LONG_CALL, put};
 use crate::scene::writing::COMMIT_MAX;
 use crate::scene::{Checked, Scene, ensure};
 
 /// Disks that are nearly full.
-pub const ALL: [Scenario; 2] = [
+pub const ALL: [Scenario; 3] = [
+    Scenario::new("disks_fill_with_history", 3, disks_fill_with_history)
+        .with_disk_reserve(RESERVE_BYTES)
+        .about("History gives way to overwrites; after rows fill the disks, deletes free them"),
     Scenario::new("full_disks", 5, full_disks)
         .about("Writes succeed until the disks of a majority are full; deletes still do"),
     Scenario::new("full_heir", 3, full_heir)
         .about("A node with a full disk leads only until another node has caught up"),
 ];
+
+/// A reserve with space for the history of a burst of deletes.
+const RESERVE_BYTES: u64 = 32 << 20;
 
 /// How many rounds of writes every node gets. They outlast the time until all nodes know which disk
 /// is full and another node leads.
@@ -81,5 +93,51 @@ fn full_heir(scene: &mut Scene<'_, '_>) -> Checked {
     scene.until(TRANSFER_MAX, "a node with free space leads", |scene| {
         scene.reign(&[old, behind, heir]).is_some_and(|reign| reign.leader != heir)
     })?;
+    scene.agree_all().map(drop)
+}
+
+/// Overwrites take twice the usable space, and none is rejected. New rows then fill the disks,
+/// and deleting half of them is enough for writes to resume.
+fn disks_fill_with_history(scene: &mut Scene<'_, '_>) -> Checked {
+    const NAME: &str = "ordered";
+    const VALUE_BYTES: usize = 200_000;
+    const ROWS_PER_DISK: usize = 120;
+    for n in scene.all_but(&[]) {
+        scene
+            .testbed
+            .node(n)
+            .disk
+            .set_capacity(RESERVE_BYTES + (ROWS_PER_DISK * VALUE_BYTES) as u64);
+    }
+    scene.call(0, async |node| {
+        node.create_collection(LONG_CALL, NAME.into(), Some(settings(true))).await
+    })??;
+    let value = "v".repeat(VALUE_BYTES);
+    let put_row = |row: usize| put(NAME, &row.to_string(), &value, Condition::Always);
+    for round in 0..2 * ROWS_PER_DISK {
+        scene.write(round % 3, LONG_CALL, put_row(0))??;
+        scene.pass(ROUND / 2)?;
+    }
+
+    let mut rows = 0;
+    let error = loop {
+        match scene.write(0, LONG_CALL, put_row(rows))? {
+            Ok(_) => rows += 1,
+            Err(error) => break error,
+        }
+        ensure(rows < 2 * ROWS_PER_DISK, || "the disks never filled up".to_owned())?;
+    };
+    let is_full = matches!(&error, RequestError::Unavailable(why) if why.is_out_of_space());
+    ensure(is_full && rows > ROWS_PER_DISK / 2, || format!("{error} after {rows} rows"))?;
+
+    for row in 0..rows / 2 {
+        let delete =
+            Operation::Delete { key: row.to_string().into(), condition: Condition::Always };
+        scene.write(0, LONG_CALL, valid_write(NAME, delete))??;
+    }
+    scene.pass(Duration::from_secs(20))?;
+    for row in 0..rows / 8 {
+        scene.write(row % 3, LONG_CALL, put_row(row))??;
+    }
     scene.agree_all().map(drop)
 }
