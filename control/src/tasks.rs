@@ -20,7 +20,7 @@ use crate::bootstrap::Bootstrap;
 use crate::maintenance::Maintainer;
 use crate::placement::driver::Driver;
 use crate::placement::replica::ReplicaReconciler;
-use crate::placement::{controller, leaders, overview, planner};
+use crate::placement::{controller, joining, leaders, overview, planner};
 use crate::reconciler::Reconciler;
 use crate::reports::MonitoringService;
 use crate::sharding::Mover;
@@ -77,6 +77,7 @@ impl Control {
             leaders::run(node, &cluster),
             Box::pin(auth::run(&self, &cluster)),
             Box::pin(controller::run(router, &cluster)),
+            Box::pin(joining::run(router, &cluster)),
         );
     }
 
@@ -122,6 +123,11 @@ impl Control {
             while is_new && Instant::now() < until && is_settling() {
                 sleep(CATCH_UP_POLL_INTERVAL).await;
             }
+        }
+        // In an idle group, a replica is up to date even if the leader cannot connect to it, for
+        // example because of a stale DNS record. It would be of no use to a majority.
+        while !group.is_replicating() {
+            sleep(CATCH_UP_POLL_INTERVAL).await;
         }
         self.node.set_caught_up(group.gid);
     }

@@ -11,12 +11,13 @@
 //!
 //! `leaders` spreads the leaders over the machines, and `controller` records in the topology
 //! whether this node is a controller. `admin` executes admin operations, and `overview` reports the
-//! cluster's state to operators.
+//! cluster's state to operators. `joining` keeps a new node unready until it has its replicas.
 
 pub(crate) mod admin;
 pub(crate) mod controller;
 pub(crate) mod driver;
 pub(crate) mod health;
+pub(crate) mod joining;
 pub(crate) mod leaders;
 pub(crate) mod overview;
 pub(crate) mod planner;

@@ -1,5 +1,6 @@
 //! Tests the topology's rules, the placement policy and the driver together, without a network.
 
+mod joining;
 mod spreading;
 
 use std::collections::{BTreeMap, BTreeSet};

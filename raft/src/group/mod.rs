@@ -307,6 +307,12 @@ impl Group {
         self.shared.forwarded.get()
     }
 
+    /// Whether this replica leads, or has accepted the last message that a leader sent it.
+    #[must_use]
+    pub fn is_replicating(&self) -> bool {
+        self.leader() == Some(self.shared.cluster.me) || self.last_contact.lock().is_some()
+    }
+
     /// Returns the current leader, as far as this node knows.
     #[must_use]
     pub fn leader(&self) -> Option<NodeId> {

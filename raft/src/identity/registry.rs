@@ -12,9 +12,14 @@ use tokio::sync::watch;
 
 use api::Incarnation;
 use disk::Fault;
+use disk::fault::OrFault;
 
 use crate::identity::generations::{Generation, GenerationCheck, Generations};
 use crate::identity::{Adopted, Identity};
+
+/// An empty file that exists from before a node joins a running cluster until it has its replicas.
+/// It is not a field of the identity, which older releases could then not read.
+const JOINING_FILE: &str = "joining";
 
 /// This node's identity and generations.
 pub struct Registry {
@@ -105,6 +110,22 @@ impl Registry {
             return Ok(());
         }
         self.replace(identity)
+    }
+
+    /// Records durably that this node joins a running cluster.
+    pub(crate) fn begin_join(&self) -> Result<(), String> {
+        self.or_report(disk::file::write_durably(&self.data.join(JOINING_FILE), &[]))
+    }
+
+    /// Whether a join has begun and not finished, in this process or an earlier one.
+    pub(crate) fn is_joining(&self) -> Result<bool, Fault> {
+        let path = self.data.join(JOINING_FILE);
+        path.try_exists().or_fault("stat file", &path)
+    }
+
+    /// Records that the join has finished. If a crash undoes that, the next start checks again.
+    pub(crate) fn finish_join(&self) -> Result<(), String> {
+        self.or_report(disk::file::remove_if_present(&self.data.join(JOINING_FILE)))
     }
 
     /// Returns this directory's generation.

@@ -54,6 +54,7 @@ pub(super) async fn join(node: &Node, hello: &peer::HelloResponse) -> Result<(),
     let adopting = node.registry.write(move |registry| {
         // A new node has seen no generations yet, but must detect old copies of its peers (I6).
         generations.into_iter().try_for_each(|seen| registry.check_generation(seen).map(drop))?;
+        registry.begin_join()?;
         registry.adopt(adopted)
     });
     adopting.await

@@ -74,6 +74,8 @@ pub struct Node {
     pub(crate) reason: watch::Sender<String>,
     /// Groups that have not caught up since the start.
     pub(crate) behind: Mutex<BTreeSet<GroupId>>,
+    /// What a new or wiped node waits for, until it can stand in for another node.
+    joining: Mutex<Option<String>>,
     pub(crate) draining: AtomicBool,
     /// Limits concurrent scans, each of which holds a thread and a page of rows.
     pub scans: Arc<Semaphore>,
@@ -112,6 +114,7 @@ impl Node {
             groups: Arc::default(),
             reason: watch::Sender::new("starting".to_owned()),
             behind: Mutex::default(),
+            joining: Mutex::default(),
             draining: AtomicBool::new(false),
             scans: Arc::new(Semaphore::new(SCANS_MAX)),
             queries: Arc::new(Semaphore::new(SCANS_MAX)),
@@ -205,7 +208,8 @@ impl Node {
         let draining = self.draining.load(Ordering::Relaxed).then(|| "stopping".to_owned());
         vec![
             check("cluster", (!has_cluster).then_some(reason.clone())),
-            check("caught-up", if has_cluster { lagging } else { Some(reason) }),
+            check("caught-up", if has_cluster { lagging } else { Some(reason.clone()) }),
+            check("joined", if has_cluster { self.joining.lock().clone() } else { Some(reason) }),
             check("storage-writable", no_space),
             check("not-draining", draining),
         ]
@@ -269,11 +273,33 @@ impl Node {
         Ok(())
     }
 
-    /// Records that a group has caught up since the start. The node is ready once all have.
+    /// Whether this node is new or was wiped, and cannot stand in for another node yet.
+    pub fn is_joining(&self) -> bool {
+        self.joining.lock().is_some()
+    }
+
+    /// Sets the reason why a joining node is not ready, and logs it if it has changed.
+    pub fn join_waits_for(&self, reason: String) {
+        let mut joining = self.joining.lock();
+        if joining.as_ref() != Some(&reason) {
+            tracing::info!("joining: {reason}");
+            *joining = Some(reason);
+        }
+    }
+
+    /// Ends the join. Replicas that the node gets from now on do not count for its readiness.
+    pub async fn finish_join(&self) {
+        if self.registry.write(Registry::finish_join).await.is_ok() {
+            *self.joining.lock() = None;
+            tracing::info!("joined: this node has all of its replicas");
+        }
+    }
+
+    /// Records that a group has caught up since the start. The node is not ready until all have.
     pub fn set_caught_up(&self, gid: GroupId) {
         let mut behind = self.behind.lock();
         if behind.remove(&gid) && behind.is_empty() {
-            tracing::info!("ready: all groups have caught up");
+            tracing::info!("all groups have caught up since the start");
             self.reason.send_replace(String::new());
         }
     }

@@ -11,8 +11,8 @@ use failpoints::CrashPoint;
 use openraft::{Config, Raft, SnapshotPolicy};
 
 use api::limits::{APPEND_ENTRIES_MAX, GROUPS_MAX};
-use api::topology::{GroupState, Phase};
-use api::{ClusterId, GroupId};
+use api::topology::{GroupState, Phase, Topology};
+use api::{ClusterId, GroupId, NodeId};
 use disk::Fault;
 
 use crate::consensus::Types;
@@ -96,7 +96,13 @@ impl Node {
         self.opened.get_or_init(|| Opened { cluster: Arc::clone(cluster), wal, map_bytes, later });
         self.open_group(GroupId::META).await?;
         self.behind.lock().insert(GroupId::META);
-        // The replica reconciler opens new replicas, and they do not count for readiness.
+        let registry = Arc::clone(&self.registry);
+        if blocking(move || registry.is_joining()).await?
+            || awaits_first_replicas(&topology, cluster.me)
+        {
+            self.join_waits_for("waiting for the meta group to assign its replicas".to_owned());
+        }
+        // The replica reconciler opens new replicas. Only a joining node waits for them.
         for (gid, _) in topology.replicas_of(cluster.me).filter(|(_, it)| it.phase == Phase::Ready)
         {
             self.open_group(gid).await?.set_caught_up();
@@ -283,6 +289,14 @@ impl Opened {
             tracing::error!(%stop, "log was not closed cleanly");
         }
     }
+}
+
+/// Whether the node lacks a replica that it was given together with its id. This recognizes a join
+/// that began under release 0.3.0 or earlier, which kept no record of it.
+fn awaits_first_replicas(topology: &Topology, node: NodeId) -> bool {
+    let registered_at = topology.replica(GroupId::META, node).map(|replica| replica.id);
+    let mut replicas = topology.replicas_of(node);
+    replicas.any(|(_, replica)| Some(replica.id) == registered_at && replica.phase < Phase::Ready)
 }
 
 async fn close(group: &Arc<Group>) {
