@@ -70,6 +70,9 @@ pub struct Diagnostics {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, String>"))]
     pub etcd_ports: BTreeMap<u16, String>,
+    /// Why the node cannot connect to a peer, by its name, if the cause is name resolution or TLS.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub dial_errors: BTreeMap<String, String>,
 }
 
 /// The period that [`Diagnostics::recent_elections`] covers.

@@ -136,13 +136,16 @@ async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result
     if Topology::clone(&topology).apply(&change) == Verdict::TooLarge {
         return Err(format!("a cluster has at most {NODES_MAX} nodes; remove one first"));
     }
-    let hello = node.greet(&node.peers.unregistered(name, &member.peer)).await;
+    let joiner = node.peers.unregistered(name, &member.peer);
+    let hello = node.greet(&joiner).await;
     if hello.as_ref().is_some_and(|hello| hello.level < topology.cluster_version) {
         return Err("this node runs an older release than the cluster; upgrade it".to_owned());
     }
     if hello.is_none_or(|hello| *hello.incarnation != member.incarnation.0) {
+        let cause = joiner.dial_error().map(|error| format!(" ({error})")).unwrap_or_default();
         return Err(format!(
-            "the cluster cannot reach this node at {}; correct its own entry in peer.seeds",
+            "the cluster cannot reach this node at {}{cause}; a new DNS record may take a while, \
+             otherwise correct peer.advertise or the node's own entry in peer.seeds",
             member.peer
         ));
     }

@@ -175,7 +175,11 @@ impl Node {
     }
 
     /// Sets the reason that the status gives for not being ready, and logs it if it has changed.
-    pub(crate) fn waits_for(&self, why: String) {
+    /// Errors in connecting to other nodes are appended, because they are the likely cause.
+    pub(crate) fn waits_for(&self, mut why: String) {
+        for (name, error) in self.dial_errors() {
+            why += &format!("; {name}: {error}");
+        }
         if *self.reason.borrow() != why {
             tracing::info!("{why}");
             self.reason.send_replace(why);

@@ -2,6 +2,8 @@
 //!
 //! Everything comes from memory, so a node responds at once even if its disk has stalled.
 
+use std::collections::BTreeMap;
+
 use openraft::ServerState;
 
 use api::metrics::DiskSpace;
@@ -47,6 +49,7 @@ impl Node {
     #[must_use]
     pub fn diagnostics(&self) -> Diagnostics {
         let mut diagnostics = Diagnostics::default();
+        diagnostics.dial_errors = self.dial_errors();
         let Some(cluster) = self.member.get() else { return diagnostics };
         let view = cluster.view();
         for (id, member) in view.topology.members() {
@@ -61,6 +64,14 @@ impl Node {
         let elections = view.groups.values().map(|it| (it.gid.0, it.leader_changes.recent()));
         diagnostics.recent_elections = elections.collect();
         diagnostics
+    }
+
+    /// Returns the lookup and TLS errors of unreachable seeds and members, by name.
+    pub(super) fn dial_errors(&self) -> BTreeMap<String, String> {
+        let members = self.nodes().into_iter().map(|node| node.name);
+        let names = members.chain(self.peers.seeds().into_keys());
+        let peers = names.filter_map(|name| self.peers.named(&name));
+        peers.filter_map(|peer| Some((peer.name.clone(), peer.dial_error()?))).collect()
     }
 
     /// Returns the nodes of the cluster, or the seeds while this node has no cluster.

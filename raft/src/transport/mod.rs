@@ -38,6 +38,12 @@ pub trait Transport: Send + Sync + 'static {
     /// Connects to `address`, and verifies that the node there is called `name`.
     fn dial<'a>(&'a self, name: &'a str, address: &'a str) -> BoxFuture<'a, io::Result<BoxStream>>;
 
+    /// Returns why the last dial of this node and address failed, if the cause was name resolution
+    /// or TLS. A node that is merely down has no such error.
+    fn dial_error(&self, _name: &str, _address: &str) -> Option<String> {
+        None
+    }
+
     /// Returns the next incoming connection before its handshake, so that a slow peer cannot block
     /// others. After an error, the node stops accepting connections.
     fn accept(&self) -> BoxFuture<'_, io::Result<Box<dyn Incoming>>>;

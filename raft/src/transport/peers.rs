@@ -106,6 +106,15 @@ impl Peer {
         latency::allowance(self.contact.latency().map_or(Duration::ZERO, |it| it.round_trip))
     }
 
+    /// Returns the lookup or TLS error that keeps this node from reaching the peer, if any.
+    pub(crate) fn dial_error(&self) -> Option<String> {
+        if self.contact.response().is_some() {
+            return None;
+        }
+        let error = |address: &String| self.dialer.transport.dial_error(&self.name, address);
+        self.dialer.candidates().iter().find_map(error)
+    }
+
     /// Reports that a connection from the peer to this node has closed.
     pub(crate) fn notify_hung_up(&self) {
         self.hung_up.notify_one();
@@ -147,12 +156,21 @@ struct Addresses {
 }
 
 impl Dialer {
-    async fn dial(&self) -> io::Result<BoxStream> {
+    /// Returns the addresses to dial.
+    fn candidates(&self) -> Vec<String> {
         let Addresses { configured, greeted, registered } = self.addresses.lock().clone();
         let mut addresses = Vec::from_iter(configured.into_iter().chain(greeted));
         addresses.dedup();
         if addresses.is_empty() {
-            addresses.push(registered.ok_or(io::ErrorKind::NotFound)?);
+            addresses.extend(registered);
+        }
+        addresses
+    }
+
+    async fn dial(&self) -> io::Result<BoxStream> {
+        let addresses = self.candidates();
+        if addresses.is_empty() {
+            return Err(io::ErrorKind::NotFound.into());
         }
         let dials = addresses.iter().map(|address| self.transport.dial(&self.name, address));
         Ok(futures::future::select_ok(dials).await?.0)

@@ -1,8 +1,8 @@
 //! The production transport: TCP with mutual TLS, for certificates with the node role.
 //!
-//! Errors are written for the operator, and say how to fix the problem. Failed outgoing handshakes
-//! are logged here, because gRPC does not report why a dial failed. The listener logs failed
-//! incoming handshakes.
+//! Errors are written for the operator, and say how to fix the problem. Failed lookups and outgoing
+//! handshakes are logged here, because gRPC does not report why a dial failed. The listener logs
+//! failed incoming handshakes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ServerConfig};
 use tokio::io::AsyncReadExt;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpStream, lookup_host};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -62,15 +62,15 @@ pub fn load(files: Files, name: &str) -> Result<Arc<Reloading<PeerTls>>, Certifi
 pub struct TlsTransport {
     listener: TcpListener,
     tls: Arc<Reloading<PeerTls>>,
-    /// The last rejection reason per node name, so that each reason is logged once.
-    rejections: Mutex<BTreeMap<String, String>>,
+    /// The current lookup or TLS error, by node name and address. Each is logged once.
+    errors: Mutex<BTreeMap<(String, String), String>>,
 }
 
 impl TlsTransport {
     /// Creates a transport on a bound listener.
     #[must_use]
     pub fn new(listener: TcpListener, tls: Arc<Reloading<PeerTls>>) -> Self {
-        Self { listener, tls, rejections: Mutex::default() }
+        Self { listener, tls, errors: Mutex::default() }
     }
 
     /// Performs the client handshake, and verifies that the peer is the node called `name`.
@@ -87,21 +87,16 @@ impl TlsTransport {
         Ok(Box::new(stream))
     }
 
-    /// Logs a TLS failure once per node and reason. Network errors are not logged.
-    fn log_failure(&self, name: &str, address: &str, result: &io::Result<BoxStream>) {
-        let mut rejections = self.rejections.lock();
-        match result.as_ref().err() {
-            None => {
-                rejections.remove(name);
-            }
-            Some(error) if is_rejection(error) => {
-                let reason = error.to_string();
-                if rejections.get(name) != Some(&reason) {
-                    tracing::warn!(node = name, address, reason, "cannot connect to a node");
-                    rejections.insert(name.to_owned(), reason);
-                }
-            }
-            Some(_) => {}
+    /// Records the lookup or TLS error of a dial, or that it had none. A new error is logged.
+    fn record(&self, name: &str, address: &str, error: Option<&io::Error>) {
+        let key = (name.to_owned(), address.to_owned());
+        let Some(reason) = error.map(ToString::to_string) else {
+            self.errors.lock().remove(&key);
+            return;
+        };
+        let previous = self.errors.lock().insert(key, reason.clone());
+        if previous.as_ref() != Some(&reason) {
+            tracing::warn!(node = name, address, reason, "cannot connect to a node");
         }
     }
 }
@@ -110,13 +105,22 @@ impl Transport for TlsTransport {
     fn dial<'a>(&'a self, name: &'a str, address: &'a str) -> BoxFuture<'a, io::Result<BoxStream>> {
         Box::pin(async move {
             let deadline = Instant::now() + CONNECT_TIMEOUT;
-            let tcp = timeout_at(deadline, TcpStream::connect(address)).await??;
-            tcp.set_nodelay(true)?;
-            let result = timeout_at(deadline, self.client_handshake(tcp, name)).await;
-            let result = result.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(with_reason);
-            self.log_failure(name, address, &result);
+            let resolved = resolve(address, deadline).await;
+            let resolved = resolved.inspect_err(|error| self.record(name, address, Some(error)))?;
+            let connect = async {
+                let tcp = TcpStream::connect(resolved.as_slice()).await?;
+                tcp.set_nodelay(true)?;
+                self.client_handshake(tcp, name).await.map_err(with_reason)
+            };
+            let result = timeout_at(deadline, connect).await;
+            let result = result.unwrap_or_else(|elapsed| Err(elapsed.into()));
+            self.record(name, address, result.as_ref().err().filter(|error| is_rejection(error)));
             result
         })
+    }
+
+    fn dial_error(&self, name: &str, address: &str) -> Option<String> {
+        self.errors.lock().get(&(name.to_owned(), address.to_owned())).cloned()
     }
 
     fn accept(&self) -> BoxFuture<'_, io::Result<Box<dyn Incoming>>> {
@@ -135,6 +139,16 @@ impl Transport for TlsTransport {
             }
         })
     }
+}
+
+/// Looks up the IP addresses of `host:port`.
+async fn resolve(address: &str, deadline: Instant) -> io::Result<Vec<SocketAddr>> {
+    let cause = match timeout_at(deadline, lookup_host(address)).await {
+        Ok(Ok(resolved)) => return Ok(resolved.collect()),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "the DNS lookup timed out".to_owned(),
+    };
+    Err(io::Error::new(io::ErrorKind::NotFound, format!("cannot resolve {address}: {cause}")))
 }
 
 struct TlsIncoming {

@@ -190,6 +190,12 @@ fn nodes(report: &Report, problems: &mut Vec<Problem>) {
                 "check the network between these nodes, and their certificates",
             ));
         }
+        if let Some(error) = &node.dial_error {
+            problems.push(Problem::new(
+                format!("connections to {name} fail: {error}"),
+                "check its address in peer.seeds, its DNS record and its certificate",
+            ));
+        }
         if node.ready == Some(false) {
             let reason = node.reason.as_deref().unwrap_or("no reason given");
             problems.push(Problem::new(

@@ -100,6 +100,9 @@ pub struct Node {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, String>"))]
     pub etcd_ports: BTreeMap<u16, String>,
+    /// The lookup or TLS error that keeps another node from connecting to this one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dial_error: Option<String>,
 }
 
 /// A Raft group of the cluster.
@@ -194,7 +197,7 @@ impl Report {
         }
     }
 
-    /// Adds each endpoint's latencies, elections, controllers, etcd ports and short histories.
+    /// Adds the diagnostics of the endpoints that belong to this cluster.
     fn add_diagnostics(&mut self, diagnostics: impl Iterator<Item = Diagnostics>) {
         let mut short_histories = BTreeSet::new();
         let mut low_space_histories = BTreeSet::new();
@@ -204,6 +207,8 @@ impl Report {
             }
             for node in &mut self.nodes {
                 node.controller |= diagnostics.controllers.contains(&node.name);
+                node.dial_error =
+                    diagnostics.dial_errors.remove(&node.name).or(node.dial_error.take());
                 if endpoint.node.as_ref() == Some(&node.name) {
                     node.peers = std::mem::take(&mut diagnostics.peers);
                     node.etcd_ports = std::mem::take(&mut diagnostics.etcd_ports);
