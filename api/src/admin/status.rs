@@ -73,6 +73,9 @@ pub struct Diagnostics {
     /// Why the node cannot connect to a peer, by its name, if the cause is name resolution or TLS.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub dial_errors: BTreeMap<String, String>,
+    /// The cluster id of each node of another cluster that this node is in contact with, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub foreign_nodes: BTreeMap<String, String>,
 }
 
 /// The period that [`Diagnostics::recent_elections`] covers.

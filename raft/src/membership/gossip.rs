@@ -179,7 +179,8 @@ pub(super) fn wrong_cluster_error(
         others.into_iter().find(|(_, names)| names.len() >= majority::of(expected))?;
     Some(format!(
         "this data directory belongs to cluster {own}, but {} belong to cluster {}; use the \
-         correct directory, or move this one away and start with an empty one",
+         correct directory, or move this one away and start with an empty one. If those nodes \
+         were wiped and have bootstrapped a second cluster, stop them and keep this directory",
         names.join(", "),
         hex::encode(cluster),
     ))

@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tonic::{Request, Response, Status};
 
-use api::Incarnation;
 use api::throttle::Throttle;
 use api::topology::{self};
 use api::version;
@@ -20,6 +19,7 @@ use api::wire::peer;
 use api::wire::peer::founding_client::FoundingClient;
 use api::wire::peer::founding_server::Founding;
 use api::wire::peer::hello_response::State;
+use api::{ClusterId, GroupId, Incarnation, majority};
 
 use crate::group::registry::peer_name;
 use crate::group::view::Cluster;
@@ -84,7 +84,14 @@ impl Founding for MembershipService {
             Some(cluster) if is_member && is_ours => {
                 self.handle_member(cluster, caller, incarnation, &mut hello).await?;
             }
-            Some(_) => {}
+            Some(cluster) => {
+                if let Some(other) = other_cluster(cluster, &caller.cluster) {
+                    node.foreign.record(&shown, other);
+                    if caller.claims_receiver {
+                        node.foreign.record_claim(&shown, other, cluster.view().nodes.len());
+                    }
+                }
+            }
             None => {
                 if is_member {
                     let peer = node.peers.register(&shown);
@@ -169,6 +176,21 @@ impl MembershipService {
     }
 }
 
+/// Returns the cluster id in a hello, if there is one and it is not that of `own`.
+fn other_cluster(own: &Cluster, id: &[u8]) -> Option<ClusterId> {
+    ClusterId::try_from(id).ok().filter(|id| *id != own.id)
+}
+
+/// Whether the cluster has a member with this name, and a meta majority. The leftovers of a cluster
+/// that was replaced by a restore have no majority, and so cannot stop its successor.
+fn claims(cluster: &Cluster, name: &str) -> bool {
+    let view = cluster.view();
+    let voters = view.voters(GroupId::META);
+    view.nodes.values().any(|member| member.name == name)
+        && !voters.is_empty()
+        && majority::agrees(voters, |id| cluster.is_reachable(id))
+}
+
 pub(super) fn read_incarnation(bytes: &[u8]) -> Result<Incarnation, Status> {
     Incarnation::try_from(bytes).map_err(|_| Status::invalid_argument("invalid incarnation"))
 }
@@ -227,6 +249,7 @@ impl Node {
             cluster: cluster.map(|it| Bytes::copy_from_slice(&it.id.0)).unwrap_or_default(),
             topology_version: cluster.map_or(0, |cluster| cluster.topology().version),
             level: version::LATEST,
+            claims_receiver: cluster.is_some_and(|cluster| claims(cluster, &peer.name)),
         };
         let mut client = FoundingClient::new(peer.control.clone());
         let response = tokio::time::timeout(hello_timeout(peer), client.hello(request)).await;
@@ -234,6 +257,9 @@ impl Node {
         let hello = hello.filter(|hello| hello.name == peer.name);
         if let Some(hello) = &hello {
             peer.contact.measured(Latency::of_hello(sent_ms, sent.elapsed(), hello.wall_ms));
+            if let Some(other) = cluster.and_then(|own| other_cluster(own, &hello.cluster)) {
+                self.foreign.record(&peer.name, other);
+            }
         }
         peer.contact.responded(hello.as_ref());
         hello

@@ -3,6 +3,7 @@
 //! The [`supervisor`](crate::supervisor) starts and stops those tasks.
 
 pub mod claim;
+mod foreign;
 mod metrics;
 pub mod options;
 pub(crate) mod scrubber;
@@ -31,6 +32,7 @@ use disk::{DirectoryLock, Fault};
 use state::MetaView;
 
 use self::claim::{Claim, StartError};
+use self::foreign::ForeignNodes;
 use self::snapshot_requests::SnapshotRequests;
 use crate::group::registry::GroupRegistry;
 use crate::group::view::Cluster;
@@ -60,6 +62,7 @@ pub struct Node {
     pub(crate) registry: Arc<Registry>,
     /// The connections to other nodes.
     pub peers: Arc<Peers>,
+    pub(crate) foreign: ForeignNodes,
     pub(crate) clock: Arc<ClusterClock>,
     /// The free space on this node's disk and on those of its peers.
     pub space: Arc<Space>,
@@ -106,6 +109,7 @@ impl Node {
             world,
             registry,
             peers: Arc::new(peers),
+            foreign: ForeignNodes::default(),
             space: Arc::new(space),
             shrinking_until: Mutex::default(),
             slow_at: Mutex::default(),
@@ -148,8 +152,11 @@ impl Node {
     }
 
     /// Returns why a member does not serve requests: a backup is being restored (Y3), or the node
-    /// is being removed or was removed.
+    /// runs a second cluster, is being removed or was removed.
     fn not_ready_reason(&self) -> Option<String> {
+        if let Some(reason) = self.foreign.stray_reason() {
+            return Some(reason.to_owned());
+        }
         let cluster = self.member.get()?;
         let topology = cluster.topology();
         let verb = match topology.state(cluster.me)? {

@@ -50,6 +50,7 @@ impl Node {
     pub fn diagnostics(&self) -> Diagnostics {
         let mut diagnostics = Diagnostics::default();
         diagnostics.dial_errors = self.dial_errors();
+        diagnostics.foreign_nodes = self.foreign.clusters();
         let Some(cluster) = self.member.get() else { return diagnostics };
         let view = cluster.view();
         for (id, member) in view.topology.members() {

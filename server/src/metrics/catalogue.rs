@@ -142,6 +142,8 @@ metrics! {
         "The shortest round trip to the other node in the last five seconds.";
     PEER_CLOCK_OFFSET: Gauge "rdb_peer_clock_offset_seconds" ["peer"],
         "The other node's clock minus this node's, accurate to half the round trip.";
+    FOREIGN_PEERS: Gauge "rdb_foreign_peers" [],
+        "Nodes of another cluster that exchanged hellos with this node in the last five seconds.";
     HAS_LEADER: Gauge "rdb_raft_has_leader" ["group"],
         "1 if this node knows a leader of the group, else 0.";
     IS_LEADER: Gauge "rdb_raft_is_leader" ["group"],

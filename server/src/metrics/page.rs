@@ -151,6 +151,7 @@ fn of_peers(page: &mut Exposition, metrics: &Metrics, diagnostics: &Diagnostics)
     for (peer, latency) in &diagnostics.peers {
         offsets.sample(&[peer], latency.clock_offset_ms as f64 / 1e3);
     }
+    page.family(&metric::FOREIGN_PEERS).sample(&[], diagnostics.foreign_nodes.len());
 }
 
 fn of_consensus(page: &mut Exposition, metrics: &Metrics) {

@@ -88,7 +88,19 @@ fn cluster(report: &Report, problems: &mut Vec<Problem>) {
             "the cluster bootstraps once all initial members are running and can reach each other",
         ));
     }
+    for (name, cluster_id) in &report.foreign_nodes {
+        problems.push(Problem::new(
+            format!(
+                "two clusters share node names or seeds: {name} belongs to cluster {cluster_id}"
+            ),
+            "stop the nodes of the unwanted cluster, move their data directories away, and start \
+             them with the other nodes in peer.seeds; if both are wanted, correct peer.seeds",
+        ));
+    }
     for endpoint in &report.endpoints {
+        if endpoint.node.as_ref().is_some_and(|name| report.foreign_nodes.contains_key(name)) {
+            continue;
+        }
         if !endpoint.cluster_id.is_empty() && endpoint.cluster_id != report.cluster_id {
             problems.push(Problem::new(
                 format!("{} belongs to another cluster: {}", endpoint.address, endpoint.cluster_id),
@@ -126,6 +138,7 @@ fn bring_back(group: &Group, report: &Report) -> String {
     let mut hints: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for replica in group.voters().filter(|replica| !replica.up) {
         let hint = match report.nodes.iter().find(|node| node.name == replica.node) {
+            _ if report.foreign_nodes.contains_key(&replica.node) => "running in another cluster",
             // A wiped node runs again under a new id.
             Some(Node { state: Some(NodeState::Joining), reachable: true, .. }) if is_lost => {
                 "data lost (if the other nodes lost theirs too, see `rdb recover --help`)"
@@ -167,6 +180,9 @@ fn etcd_ports(report: &Report, problems: &mut Vec<Problem>) {
 fn nodes(report: &Report, problems: &mut Vec<Problem>) {
     for node in &report.nodes {
         let name = &node.name;
+        if !node.reachable && report.foreign_nodes.contains_key(name) {
+            continue;
+        }
         if let Some(Group { gid, .. }) = report.needed_by(node).filter(|_| !node.reachable) {
             problems.push(Problem::new(
                 format!("{name} is not reachable"),

@@ -55,6 +55,9 @@ pub struct Report {
     /// Warnings about collections whose size limit leaves them little history.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub history_warnings: Vec<String>,
+    /// The cluster id of each node of another cluster that a node is in contact with, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub foreign_nodes: BTreeMap<String, String>,
 }
 
 /// An endpoint that was queried.
@@ -194,6 +197,7 @@ impl Report {
             warnings: overview.warnings.clone(),
             auth_warnings: auth_warnings(&statuses),
             history_warnings: Vec::new(),
+            foreign_nodes: BTreeMap::new(),
         }
     }
 
@@ -218,6 +222,7 @@ impl Report {
                 let seen = diagnostics.recent_elections.get(&group.gid).copied().unwrap_or(0);
                 group.recent_elections = group.recent_elections.max(seen);
             }
+            self.foreign_nodes.append(&mut diagnostics.foreign_nodes);
             short_histories.append(&mut diagnostics.short_histories);
             low_space_histories.append(&mut diagnostics.low_space_histories);
         }
