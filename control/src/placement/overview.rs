@@ -39,7 +39,7 @@ pub(crate) fn of(node: &Node, cluster: &Cluster) -> Overview {
         removed.map(|(id, it)| cluster::Removed { name: it.member.name.clone(), node_id: id.0 });
     let groups = topology.groups.iter().map(|(gid, placement)| cluster::Group {
         gid: gid.0,
-        leader: cluster.leader(*gid).map(|id| cluster.name(id)),
+        leader: node.live_leader(cluster, *gid).map(|id| cluster.name(id)),
         shards: owners.get(gid).map_or(0, ShardSet::len),
         state: match placement.state {
             GroupState::Forming => cluster::GroupState::Forming,

@@ -17,7 +17,7 @@ impl Node {
         // If two node ids share a name, the newer one wins.
         let peers: BTreeMap<_, _> = others.map(|node| (node.name, node.reachable)).collect();
         Metrics {
-            groups: cluster.as_deref().map(of_groups).unwrap_or_default(),
+            groups: cluster.as_deref().map(|cluster| of_groups(self, cluster)).unwrap_or_default(),
             log: cluster.as_ref().and(self.opened.get()).map(|opened| opened.wal.metrics()),
             space: Some(self.space.metrics()),
             scrub: cluster.map(|_| *self.scrubbed.lock()),
@@ -26,18 +26,19 @@ impl Node {
     }
 }
 
-fn of_groups(cluster: &Cluster) -> Vec<GroupMetrics> {
+fn of_groups(node: &Node, cluster: &Cluster) -> Vec<GroupMetrics> {
     let view = cluster.view();
     let metrics = view.groups.values().map(|group| GroupMetrics {
         group: group.gid,
-        raft: of_raft(cluster, group),
+        raft: of_raft(node, cluster, group),
         state: group.store.metrics(),
     });
     metrics.collect()
 }
 
-fn of_raft(cluster: &Cluster, group: &Group) -> RaftMetrics {
+fn of_raft(node: &Node, cluster: &Cluster, group: &Group) -> RaftMetrics {
     let metrics = group.handle.metrics();
+    let leader = node.live_leader(cluster, group.gid);
     let committed = metrics.local_committed.map_or(0, |at| at.index);
     let others = metrics.replication.iter().flatten().filter(|(id, _)| **id != cluster.me);
     let lags = others.map(|(id, matched)| {
@@ -50,8 +51,8 @@ fn of_raft(cluster: &Cluster, group: &Group) -> RaftMetrics {
         (cluster.name(*id), lag)
     });
     RaftMetrics {
-        has_leader: metrics.current_leader.is_some(),
-        is_leader: metrics.current_leader == Some(cluster.me),
+        has_leader: leader.is_some(),
+        is_leader: leader == Some(cluster.me),
         term: metrics.current_term,
         leader_changes: group.leader_changes.total(),
         committed,

@@ -3,6 +3,7 @@
 //! Everything comes from memory, so a node responds at once even if its disk has stalled.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use openraft::ServerState;
 
@@ -11,13 +12,17 @@ use api::status::{
     Diagnostics, GroupStatus, NodeStatus, PeerLatency, ReplicaState, ReplicaStatus, SnapshotStatus,
     Status, StorageStatus,
 };
-use api::{GroupId, NodeId};
+use api::{GroupId, NodeId, majority};
 use state::SnapshotFile;
 
 use crate::group::Group;
 use crate::group::view::Cluster;
 use crate::host::usage::Usage;
 use crate::node::Node;
+
+/// How long a silence may outlast an election timeout before the leader counts as lost. It allows
+/// for one lost hello.
+const SILENCE_MARGIN: Duration = Duration::from_secs(2);
 
 impl Node {
     /// Returns this node's view of the cluster, without the overview that the control plane adds.
@@ -29,7 +34,12 @@ impl Node {
         let log_bytes = usage.log.map(|log| log.used_bytes);
         let member = self.member.get();
         let groups = self.groups.cluster().map_or_else(Vec::new, |cluster| {
-            cluster.view().groups.values().map(|group| of_group(&usage, &cluster, group)).collect()
+            cluster
+                .view()
+                .groups
+                .values()
+                .map(|group| of_group(self, &usage, &cluster, group))
+                .collect()
         });
         Status {
             cluster_id: member.map(|cluster| cluster.id.to_string()).unwrap_or_default(),
@@ -67,6 +77,28 @@ impl Node {
         diagnostics
     }
 
+    /// Returns a group's leader for reports, unless it or its majority has fallen silent.
+    ///
+    /// Raft remembers a leader until a new term begins, and with pre-votes no term begins without a
+    /// majority.
+    pub fn live_leader(&self, cluster: &Cluster, gid: GroupId) -> Option<NodeId> {
+        let view = cluster.view();
+        let limit = self.options.timers.election_max + SILENCE_MARGIN;
+        let is_live = |id| {
+            let peer = view.peers.get(&id).zip(view.nodes.get(&id));
+            cluster.is_reachable(id)
+                || peer.is_some_and(|(peer, node)| peer.contact.silence(node.incarnation) < limit)
+        };
+        let Some(group) = view.serving(gid).filter(|group| group.has_caught_up()) else {
+            let voters = std::slice::from_ref(&view.topology.groups.get(&gid)?.settled_voters);
+            return cluster.leader(gid).filter(|_| majority::agrees(voters, is_live));
+        };
+        let leader = group.leader()?;
+        let is_silent = group.last_contact.lock().is_some_and(|at| at.elapsed() >= limit);
+        let is_heard = leader == cluster.me || !is_silent;
+        (is_heard && majority::agrees(view.voters(gid), is_live)).then_some(leader)
+    }
+
     /// Returns the lookup and TLS errors of unreachable seeds and members, by name.
     pub(super) fn dial_errors(&self) -> BTreeMap<String, String> {
         let members = self.nodes().into_iter().map(|node| node.name);
@@ -94,10 +126,11 @@ impl Node {
     }
 }
 
-fn of_group(usage: &Usage, cluster: &Cluster, group: &Group) -> GroupStatus {
+fn of_group(node: &Node, usage: &Usage, cluster: &Cluster, group: &Group) -> GroupStatus {
     // Flush the apply backlog, so that the next status shows all committed entries as applied.
     group.freshen();
     let metrics = group.handle.metrics();
+    let leader = node.live_leader(cluster, group.gid).and(metrics.current_leader);
     let shards = match group.gid {
         GroupId::META => 0,
         gid => cluster.meta().map_or(0, |view| view.shards_of(gid).len()),
@@ -110,19 +143,20 @@ fn of_group(usage: &Usage, cluster: &Cluster, group: &Group) -> GroupStatus {
             node: member.name.clone(),
             applied: if here { Some(own) } else { matched.map(|at| at.index) },
             state: match metrics.state {
+                ServerState::Leader if here && leader.is_none() => ReplicaState::Unknown,
                 state if here => state_of(state),
-                _ if metrics.current_leader == Some(*id) => ReplicaState::Leader,
+                _ if leader == Some(*id) => ReplicaState::Leader,
                 _ if !metrics.membership_config.voter_ids().any(|it| it == *id) => {
                     ReplicaState::Learner
                 }
-                _ if metrics.current_leader.is_some() => ReplicaState::Follower,
+                _ if leader.is_some() => ReplicaState::Follower,
                 _ => ReplicaState::Unknown,
             },
         }
     });
     GroupStatus {
         gid: group.gid.0,
-        leader: metrics.current_leader.map(|id| cluster.name(id)),
+        leader: leader.map(|id| cluster.name(id)),
         term: metrics.current_term,
         committed: metrics.local_committed.map_or(0, |at| at.index),
         applied: group.applied_index(),

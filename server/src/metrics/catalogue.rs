@@ -145,7 +145,7 @@ metrics! {
     FOREIGN_PEERS: Gauge "rdb_foreign_peers" [],
         "Nodes of another cluster that exchanged hellos with this node in the last five seconds.";
     HAS_LEADER: Gauge "rdb_raft_has_leader" ["group"],
-        "1 if this node knows a leader of the group, else 0.";
+        "1 if this node is in contact with a leader and a majority of the group, else 0.";
     IS_LEADER: Gauge "rdb_raft_is_leader" ["group"],
         "1 if this node leads the group, else 0.";
     TERM: Gauge "rdb_raft_term" ["group"],
