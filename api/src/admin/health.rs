@@ -17,7 +17,7 @@ pub use problem::{
 };
 pub use report::{Endpoint, Group, Node, Replica, Report, Response};
 
-use crate::cluster::WarningCode;
+use crate::cluster::{GroupState, WarningCode};
 
 /// A warning that is not a problem.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -42,20 +42,50 @@ pub fn notices(report: &Report) -> Vec<Notice> {
         .collect()
 }
 
-/// Says in one line how many problems there are, and how many more nodes may fail.
+/// Says in one line how many problems there are, and how many more nodes may fail. In an outage,
+/// it says what is unavailable and what to start instead.
 #[must_use]
 pub fn summary(report: &Report, problems: &[Problem]) -> String {
+    let Some(spare) = report.spare() else { return outage(report) };
     let health = match problems.len() {
         0 => "healthy".to_owned(),
         1 => "1 problem".to_owned(),
         many => format!("{many} problems"),
     };
-    let spare = match report.spare() {
-        _ if report.groups.is_empty() => return health,
-        None => "a group has no majority".to_owned(),
-        Some(0) => "tolerates no further loss".to_owned(),
-        Some(1) => "tolerates the loss of 1 more node".to_owned(),
-        Some(spare) => format!("tolerates the loss of {spare} more nodes"),
+    let lacks_leader = |group: &Group| group.leader.is_none() && group.state != GroupState::Forming;
+    let outlook = match spare {
+        _ if report.groups.iter().any(lacks_leader) => "a group has no leader".to_owned(),
+        _ if report.nodes.iter().all(|node| node.ready == Some(false)) => {
+            "no node is ready".to_owned()
+        }
+        0 => "tolerates no further loss".to_owned(),
+        1 => "tolerates the loss of 1 more node".to_owned(),
+        _ => format!("tolerates the loss of {spare} more nodes"),
     };
-    format!("{health}; {spare}")
+    format!("{health}; {outlook}")
+}
+
+/// Summarizes a report that has no groups, or a group without a majority.
+fn outage(report: &Report) -> String {
+    if report.nodes.is_empty() {
+        return "unavailable: no member responds; start the nodes".to_owned();
+    }
+    let serves_rows = report.groups.iter().any(|group| group.shards > 0 && group.spare.is_some());
+    let extent = if serves_rows { "partly unavailable" } else { "unavailable" };
+    let cause = match Vec::from_iter(report.without_majority()).as_slice() {
+        [] => "there is no cluster yet".to_owned(),
+        [group] => format!("group {} has no majority", group.gid),
+        lost if lost.len() == report.groups.len() => "no group has a majority".to_owned(),
+        lost => format!("{} of {} groups have no majority", lost.len(), report.groups.len()),
+    };
+    let to_start = if report.groups.is_empty() {
+        report.nodes.iter().filter(|node| !node.reachable).map(|node| node.name.clone()).collect()
+    } else {
+        report.to_bring_back()
+    };
+    if to_start.is_empty() {
+        format!("{extent}: {cause}")
+    } else {
+        format!("{extent}: {cause}; start {}", to_start.join(", "))
+    }
 }

@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::report::{Group, Node, Replica, Report};
 use crate::cluster::{GroupState, NodeState, Role, Warning, WarningCode};
+use crate::majority;
 use crate::size::approximate;
 use crate::status::ELECTIONS_WINDOW;
 
@@ -30,6 +31,8 @@ pub const ADD_A_GROUP: &str = "create a group with `rdbctl group add`; it starts
 
 /// The hint for shards that do not finish moving.
 pub const SEE_MOVES: &str = "`rdbctl moves` shows what the shards are waiting for";
+
+const CHECK_THE_NETWORK: &str = "check the network between the nodes, and their certificates";
 
 const ADD_A_NODE: &str = "`rdbctl node --help` explains how to add a node";
 
@@ -114,6 +117,10 @@ fn leadership(group: &Group, report: &Report, problems: &mut Vec<Problem>) {
     let gid = group.gid;
     let (up, of) = group.voters_up();
     match (&group.leader, group.spare) {
+        (_, None) if up >= majority::of(of) => problems.push(Problem::new(
+            format!("group {gid} has no majority: {up} of {of} replicas are up, but partitioned"),
+            CHECK_THE_NETWORK,
+        )),
         (_, None) => problems.push(Problem::new(
             format!("group {gid} has no majority: {up} of {of} replicas are up"),
             bring_back(group, report),
@@ -122,6 +129,10 @@ fn leadership(group: &Group, report: &Report, problems: &mut Vec<Problem>) {
         (None, Some(_)) => problems.push(Problem::new(
             format!("group {gid} has no leader, though {up} of {of} replicas are up"),
             "an election takes about a second; if this persists, check the nodes' logs",
+        )),
+        (Some(_), Some(0)) if up > majority::of(of) => problems.push(Problem::new(
+            format!("group {gid} is partitioned, and one more failure may cost it its majority"),
+            CHECK_THE_NETWORK,
         )),
         (Some(_), Some(0)) if of > 1 => problems.push(Problem::new(
             format!("group {gid} loses its majority if one of its {up} live replicas fails"),

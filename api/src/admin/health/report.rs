@@ -433,8 +433,22 @@ fn merged(gid: u32, views: &[View<'_>], nodes: &[Node], overview: &Overview) -> 
         group.replicas.push(replica(&group, &held.node, role, views, nodes));
     }
     group.replicas.sort_by(|a, b| a.node.cmp(&b.node));
-    let (up, of) = group.voters_up();
-    Group { spare: up.checked_sub(crate::majority::of(of)), ..group }
+    let majority = crate::majority::of(group.voters().count());
+    Group { spare: connected_voters(&group, nodes).checked_sub(majority), ..group }
+}
+
+/// Returns the most live voters that any one of them reaches, including itself. In a partition, all
+/// voters may be up without forming a majority.
+fn connected_voters(group: &Group, nodes: &[Node]) -> usize {
+    let is_live = |node: &&Node| group.voters().any(|voter| voter.up && voter.node == node.name);
+    let live = Vec::from_iter(nodes.iter().filter(is_live));
+    let reaches = |from: &Node, to: &Node| match from.ready {
+        Some(_) => !to.unreachable_from.contains(&from.name),
+        // The node was not queried, so only the opposite direction is known.
+        None => !from.unreachable_from.contains(&to.name),
+    };
+    let counts = live.iter().map(|from| live.iter().filter(|to| reaches(from, to)).count());
+    counts.max().unwrap_or(0)
 }
 
 /// Describes the replica of `group` on the node with this name.

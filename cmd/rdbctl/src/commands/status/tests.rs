@@ -182,9 +182,22 @@ fn json_has_everything_and_what_is_wrong_with_it() {
 #[test]
 fn a_lost_majority_is_said_before_all_else() {
     let text = shown(&[seen(status("b", &[], 99))], OutputFormat::Table);
-    assert!(text.contains("problems; a group has no majority\n"), "{text}");
+    assert!(text.contains("\nunavailable: no group has a majority; start a, c\n"), "{text}");
     let problem_texts = problem_texts(&[seen(status("b", &[], 99))]);
     assert_eq!(problem_texts[0], "group 0 has no majority: 1 of 3 replicas are up");
+}
+
+#[test]
+fn nodes_that_respond_but_are_partitioned_do_not_count_towards_a_majority() {
+    let all_apart = NAMES.map(|name| seen(status(name, &[], 99)));
+    let text = shown(&all_apart, OutputFormat::Table);
+    assert!(text.contains("\nunavailable: no group has a majority\n"), "{text}");
+    assert!(text.contains("3 of 3 replicas are up, but partitioned"), "{text}");
+
+    let one_apart = [status("a", &["b"], 99), status("b", &["a"], 99), status("c", &[], 99)];
+    let text = shown(&one_apart.map(seen), OutputFormat::Table);
+    assert!(text.contains("; tolerates no further loss\n"), "{text}");
+    assert!(text.contains("group 1 is partitioned"), "{text}");
 }
 
 #[test]
