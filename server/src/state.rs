@@ -56,6 +56,8 @@ pub(crate) struct ServerState<S> {
     pub(crate) expiries: Arc<Expiries>,
     /// Permits for scrapes of `/metrics`.
     pub(crate) scrapes: Arc<Semaphore>,
+    /// Permits for the reads of etcd's `/health`.
+    pub(crate) health_reads: Semaphore,
     /// When the server was created, in Unix time.
     pub(crate) started_ms: u64,
     pub(crate) started: Instant,
@@ -98,6 +100,7 @@ impl<S: Service> ServerState<S> {
             is_exposed: AtomicBool::new(false),
             expiries: Arc::default(),
             scrapes: Arc::new(Semaphore::new(SCRAPES_MAX)),
+            health_reads: Semaphore::new(etcd::HEALTH_READS_MAX),
             started_ms: clock::now_ms(),
             started: Instant::now(),
             failed_row_requests: Counter::default(),

@@ -57,3 +57,12 @@ pub struct Check {
     /// Why the check fails, or `None` if it passes.
     pub failure: Option<String>,
 }
+
+impl Check {
+    /// The name of the check that the node's replicas have caught up since it started.
+    pub const CAUGHT_UP: &str = "caught-up";
+    /// The name of the check that a new or wiped node has its replicas and votes.
+    pub const JOINED: &str = "joined";
+    /// The name of the check that the node has space for writes.
+    pub const STORAGE: &str = "storage-writable";
+}

@@ -219,9 +219,12 @@ impl Node {
         let draining = self.draining.load(Ordering::Relaxed).then(|| "stopping".to_owned());
         vec![
             check("cluster", (!has_cluster).then_some(reason.clone())),
-            check("caught-up", if has_cluster { lagging } else { Some(reason.clone()) }),
-            check("joined", if has_cluster { self.joining.lock().clone() } else { Some(reason) }),
-            check("storage-writable", no_space),
+            check(Check::CAUGHT_UP, if has_cluster { lagging } else { Some(reason.clone()) }),
+            check(
+                Check::JOINED,
+                if has_cluster { self.joining.lock().clone() } else { Some(reason) },
+            ),
+            check(Check::STORAGE, no_space),
             check("not-draining", draining),
         ]
     }

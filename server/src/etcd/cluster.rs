@@ -1,45 +1,31 @@
-//! Implements the methods that are not about data: members, status, alarms, login and probes.
+//! Implements the methods that are not about data: members, status, alarms, login and version.
 
 use std::sync::Arc;
 
 use api::Unavailable;
 use api::cluster::Node;
-use api::service::Service;
+use api::service::{Check, Service};
 use api::wire::etcd::alarm_request::AlarmAction;
 use api::wire::etcd::{self as wire, AlarmType};
 use api::wire::headers::PROXY_HOST;
 use axum::http::StatusCode;
-use axum::http::header::{ALLOW, HOST};
-use axum::http::request::Parts;
+use axum::http::header::HOST;
 use serde_json::json;
 use tonic::Code;
 
 use super::Exchange;
 use super::error::Error;
 use super::session::{Session, Store};
-use crate::admin::health;
 use crate::http::error::HttpError;
 use crate::http::reply::Reply;
-use crate::state::ServerState;
 
 /// The release of etcd whose behaviour rdb is tested against. Clients enable features by it.
 const VERSION: &str = "3.5.30";
 const CLUSTER_VERSION: &str = "3.5.0";
 
-/// `GET /version` and `GET /health`.
-pub(super) fn probe<S: Service>(state: &ServerState<S>, head: &Parts) -> Reply {
-    if !head.method.is_safe() {
-        return Reply::bare(StatusCode::METHOD_NOT_ALLOWED).with(ALLOW, "GET, HEAD");
-    }
-    if head.uri.path() == "/version" {
-        return Reply::json(&json!({"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION}));
-    }
-    let no_leader = || state.service.status().leader(0).is_none().then(|| "no leader".to_owned());
-    match health::checks(state).into_iter().find_map(|check| check.failure).or_else(no_leader) {
-        None => Reply::json(&json!({"health": "true", "reason": ""})),
-        Some(reason) => Reply::json(&json!({"health": "false", "reason": reason}))
-            .status(StatusCode::SERVICE_UNAVAILABLE),
-    }
+/// `GET /version`.
+pub(super) fn version() -> Reply {
+    Reply::json(&json!({"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION}))
 }
 
 pub(super) fn members<S: Service>(
@@ -121,7 +107,9 @@ pub(super) async fn alarms<S: Service>(
 ) -> Result<wire::AlarmResponse, Error> {
     let header = session.store.header(session.revision().await?);
     let status = session.store.state.service.status();
-    let is_full = status.storage.is_some_and(|disk| disk.free_bytes < disk.reserve_bytes);
+    let checks = session.store.state.service.readiness();
+    let is_full =
+        checks.iter().any(|check| check.name == Check::STORAGE && check.failure.is_some());
     let is_listed = match AlarmAction::try_from(request.action) {
         Ok(AlarmAction::Get) => is_full && request.alarm() != AlarmType::Corrupt,
         Ok(AlarmAction::Deactivate) => false,

@@ -18,6 +18,7 @@ mod keys;
 mod lease;
 mod method;
 mod output;
+mod probe;
 mod range;
 mod selection;
 mod session;
@@ -51,6 +52,7 @@ use output::Output;
 use session::{Session, Store};
 
 pub(crate) use method::OPS;
+pub(crate) use probe::HEALTH_READS_MAX;
 
 /// The field of `RequestOp` that holds a nested transaction.
 const NESTED_TXN: &[u32] = &[4];
@@ -64,8 +66,13 @@ pub(crate) async fn handle<S: Service>(
     (caller, head, body): (&Caller, &Parts, RequestBody),
 ) -> Response {
     let Some(encoding) = Encoding::of(head.uri.path()) else {
-        return match checked {
-            Ok(()) => cluster::probe(state, head).into_response(),
+        let exchange = Exchange { state, listener, caller, head, encoding: Encoding::Json };
+        let reply = async {
+            checked?;
+            probe::handle(&exchange).await
+        };
+        return match Box::pin(reply).await {
+            Ok(reply) => reply.into_response(),
             Err(error) => output::error(Encoding::Json, &error.into()),
         };
     };

@@ -122,7 +122,9 @@ impl<S: Service> Routes<S> {
                 etcd::handle(&routes.state, &routes.listener, checked, parts).await
             });
         }
-        if self.listener.etcd_store.is_some() && !matches!(path, "/livez" | "/readyz") {
+        let is_probe =
+            || matches!(path, "/livez" | "/readyz") || path.starts_with("/grpc.health.v1.Health/");
+        if self.listener.etcd_store.is_some() && !is_probe() {
             return done((StatusCode::NOT_FOUND, "this port serves only etcd's API"));
         }
         match (Route::at(path), checked) {

@@ -1,0 +1,77 @@
+//! Serves etcd's `/health` and `/version`, which need no credentials.
+//!
+//! As in etcd, `/health` performs a linearizable read, so unlike `/readyz` it needs a majority.
+
+use api::cluster::WarningCode;
+use api::service::{Call, Check, Consistency, Get, Service};
+use axum::http::StatusCode;
+use axum::http::header::ALLOW;
+use serde_json::json;
+
+use super::session::Store;
+use super::{Exchange, cluster};
+use crate::admin::health;
+use crate::http::error::HttpError;
+use crate::http::query::Query;
+use crate::http::reply::Reply;
+
+/// The most reads of `/health` at a time. Further ones wait, so that callers without credentials
+/// cannot fill the queues that clients' reads need.
+pub(crate) const HEALTH_READS_MAX: usize = 16;
+
+/// `GET /version`, and `GET /health` with etcd's parameters `serializable` and `exclude`.
+pub(super) async fn handle<S: Service>(exchange: &Exchange<'_, S>) -> Result<Reply, HttpError> {
+    let Exchange { state, head, .. } = *exchange;
+    if !head.method.is_safe() {
+        return Ok(Reply::bare(StatusCode::METHOD_NOT_ALLOWED).with(ALLOW, "GET, HEAD"));
+    }
+    if head.uri.path() == "/version" {
+        return Ok(cluster::version());
+    }
+    let has = |name, value| Query::raw(head.uri.query()).any(|pair| pair == (name, Some(value)));
+    let is_local = has("serializable", "true");
+    let applies = |check: &Check| match check.name {
+        // Liveness probes use `serializable`, and must not kill a node that is copying its data.
+        Check::CAUGHT_UP | Check::JOINED => !is_local,
+        Check::STORAGE => !has("exclude", "NOSPACE"),
+        _ => true,
+    };
+    let mut failure =
+        health::checks(state).into_iter().filter(applies).find_map(|check| check.failure);
+    if failure.is_none() && !is_local {
+        let store = Store::of(exchange)?;
+        failure = check_store(&store).await.err();
+    }
+    Ok(match failure {
+        None => Reply::json(&json!({"health": "true", "reason": ""})),
+        Some(reason) => Reply::json(&json!({"health": "false", "reason": reason}))
+            .status(StatusCode::SERVICE_UNAVAILABLE),
+    })
+}
+
+/// Fails unless a linearizable read of the store succeeds within the request timeout.
+async fn check_store<S: Service>(store: &Store<S>) -> Result<(), String> {
+    let state = &store.state;
+    let timeout = state.options.request_timeout;
+    let get = Get {
+        collection: store.name.clone(),
+        key: "health".into(),
+        revision: None,
+        consistency: Consistency::Linearizable,
+    };
+    let read = async {
+        let _permit = state.health_reads.acquire().await;
+        state.service.get(Call::within(timeout), get).await
+    };
+    let found = tokio::time::timeout(timeout, read).await;
+    let found = found.map_err(|_| format!("no majority confirmed a read within {timeout:?}"))?;
+    if found.map_err(|error| error.to_string())?.route.is_some() {
+        return Ok(());
+    }
+    // The store does not exist yet, so only the meta group was asked. Any group may get the store.
+    let warnings = state.service.status().cluster.unwrap_or_default().warnings;
+    let outage = warnings
+        .into_iter()
+        .find(|warning| matches!(warning.code, WarningCode::NoMajority | WarningCode::NoGroups));
+    outage.map_or(Ok(()), |warning| Err(warning.message))
+}
