@@ -19,6 +19,46 @@ groups:
             linearizable reads fail. Usually a majority of its replicas is down or partitioned.
           runbook: docs/operations/troubleshooting.md#no-leader
 
+      - alert: RdbUnavailable
+        # Also covers groups that report no metrics, because none of their replicas is open.
+        expr: min(rdb_cluster_warnings{code="no_majority"}) > 0
+        for: 15s
+        labels:
+          severity: page
+        annotations:
+          summary: "The cluster is unavailable, or a part of it"
+          description: >-
+            No node reaches a majority of every group. Run rdbctl status to see which nodes to
+            start.
+          runbook: docs/operations/troubleshooting.md#no-leader
+
+      - alert: RdbNodeCutOff
+        # Such a node stays ready, and responds to scrapes.
+        expr: |
+          max by (instance) (rdb_cluster_warnings{code="no_majority"}) > 0
+            and on () min(rdb_cluster_warnings{code="no_majority"}) == 0
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.instance }} is cut off from the majority"
+          description: >-
+            Other nodes have a majority, but requests to this node fail. Check its network, DNS
+            and certificates.
+          runbook: docs/operations/troubleshooting.md#no-leader
+
+      - alert: RdbSecondCluster
+        expr: max(rdb_foreign_peers) > 0
+        for: 15s
+        labels:
+          severity: page
+        annotations:
+          summary: "Two clusters share node names or seeds"
+          description: >-
+            Clients may reach either cluster, and see different data. Run rdbctl status to see
+            which nodes belong to the other one.
+          runbook: docs/operations/troubleshooting.md#a-second-cluster
+
       - alert: RdbLeadersChangeOften
         expr: max by (group) (increase(rdb_raft_leader_changes_total[10m])) > 5
         for: 5m
@@ -44,7 +84,8 @@ groups:
           runbook: docs/operations/troubleshooting.md#a-node-is-lost
 
       - alert: RdbNodeNotReady
-        expr: min by (instance, name) (rdb_healthcheck{type="readyz"}) == 0
+        # A joining node may copy data for a long time. RdbChangeStalls covers that.
+        expr: min by (instance, name) (rdb_healthcheck{type="readyz", name!="joined"}) == 0
         for: 2m
         labels:
           severity: page

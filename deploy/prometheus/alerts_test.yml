@@ -95,6 +95,55 @@ tests:
                 reads fail. Usually a majority of its replicas is down or partitioned.
               runbook: docs/operations/troubleshooting.md#no-leader
 
+  - name: one node loses the majority, and then all do
+    interval: 1m
+    input_series:
+      - series: 'rdb_cluster_warnings{code="no_majority", instance="n0"}'
+        values: '1x10'
+      - series: 'rdb_cluster_warnings{code="no_majority", instance="n1"}'
+        values: '0x4 1x5'
+    alert_rule_test:
+      - { eval_time: 3m, alertname: RdbUnavailable }
+      - eval_time: 3m
+        alertname: RdbNodeCutOff
+        exp_alerts:
+          - exp_labels: { severity: page, instance: n0 }
+            exp_annotations:
+              summary: "n0 is cut off from the majority"
+              description: >-
+                Other nodes have a majority, but requests to this node fail. Check its network, DNS
+                and certificates.
+              runbook: docs/operations/troubleshooting.md#no-leader
+      - { eval_time: 8m, alertname: RdbNodeCutOff }
+      - eval_time: 8m
+        alertname: RdbUnavailable
+        exp_alerts:
+          - exp_labels: { severity: page }
+            exp_annotations:
+              summary: "The cluster is unavailable, or a part of it"
+              description: >-
+                No node reaches a majority of every group. Run rdbctl status to see which nodes to
+                start.
+              runbook: docs/operations/troubleshooting.md#no-leader
+
+  - name: a second cluster appears
+    interval: 1m
+    input_series:
+      - series: 'rdb_foreign_peers{instance="n0"}'
+        values: '0x4 1x5'
+    alert_rule_test:
+      - { eval_time: 3m, alertname: RdbSecondCluster }
+      - eval_time: 8m
+        alertname: RdbSecondCluster
+        exp_alerts:
+          - exp_labels: { severity: page }
+            exp_annotations:
+              summary: "Two clusters share node names or seeds"
+              description: >-
+                Clients may reach either cluster, and see different data. Run rdbctl status to see
+                which nodes belong to the other one.
+              runbook: docs/operations/troubleshooting.md#a-second-cluster
+
   - name: leaders come and go
     interval: 1m
     input_series:
