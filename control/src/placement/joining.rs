@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use tokio::time::sleep;
+use futures::future::try_join_all;
+use tokio::time::{Instant, sleep};
 
 use api::NodeId;
 use api::cluster::Action;
@@ -20,10 +21,10 @@ use super::{overview, policy};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How many checks in a row must find nothing to wait for. They span a round of hellos, after which
-/// the meta leader has seen this node. It may then give the node the replicas of a dead one, which
-/// the node cannot predict, because it has not observed that silence for long enough.
-const CHECKS_MIN: u32 = 6;
+/// How long there must be nothing to wait for. This spans a round of hellos, after which the meta
+/// leader has seen this node. It may then give the node the replicas of a dead one, which the node
+/// cannot predict, because it has not observed that silence for long enough.
+const QUIET_PERIOD: Duration = Duration::from_millis(1_250);
 
 /// Waits until this node has all of its replicas and votes, and then finishes its join.
 pub(crate) async fn run(router: &Router, cluster: &Cluster) {
@@ -31,33 +32,33 @@ pub(crate) async fn run(router: &Router, cluster: &Cluster) {
     if !node.is_joining() {
         return;
     }
-    let mut passed = 0;
-    while passed < CHECKS_MIN {
+    while let Err(error) = wait_for_replicas(router, cluster).await {
+        node.join_waits_for(format!("waiting for the cluster: {error}"));
         sleep(POLL_INTERVAL).await;
-        let checked = check(router, cluster).await;
-        match checked.unwrap_or_else(|error| Some(format!("waiting for the cluster: {error}"))) {
-            Some(reason) => {
-                node.join_waits_for(reason);
-                passed = 0;
-            }
-            None => passed += 1,
-        }
     }
     node.finish_join().await;
 }
 
-/// Returns what this node waits for, according to the newest committed topology.
-async fn check(router: &Router, cluster: &Cluster) -> Result<Option<String>, RequestError> {
-    let topology = router.topology(cluster, INTERNAL_CALL).await?;
-    let health = Health::observe(&router.node, cluster, &topology);
-    let reason = reason_to_wait(&topology, &health, cluster.me);
-    if reason.is_none() {
-        // The first replicas may have fallen behind while the last ones were copied.
-        for gid in cluster.gids() {
-            cluster.group(gid)?.catch_up(INTERNAL_CALL.timeout).await?;
+async fn wait_for_replicas(router: &Router, cluster: &Cluster) -> Result<(), RequestError> {
+    let node = &router.node;
+    let mut quiet_since = None;
+    loop {
+        let topology = router.topology(cluster, INTERNAL_CALL).await?;
+        let health = Health::observe(node, cluster, &topology);
+        if let Some(reason) = reason_to_wait(&topology, &health, cluster.me) {
+            node.join_waits_for(reason);
+            quiet_since = None;
+        } else if quiet_since.get_or_insert_with(Instant::now).elapsed() < QUIET_PERIOD {
+            node.join_waits_for("checking that its replicas are complete".to_owned());
+        } else {
+            break;
         }
+        sleep(POLL_INTERVAL).await;
     }
-    Ok(reason)
+    // The first replicas may have fallen behind while the last ones were copied.
+    let groups = cluster.view().open_groups();
+    try_join_all(groups.iter().map(|group| group.catch_up(INTERNAL_CALL.timeout))).await?;
+    Ok(())
 }
 
 /// Returns what a joining node waits for: a replica or a vote that it is going to get, or the end
