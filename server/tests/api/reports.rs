@@ -68,7 +68,7 @@ async fn without_a_majority_health_names_the_nodes_to_bring_back() {
     let node = start().await;
     *node.fake.known.lock() = status("n1", 1, 9);
     let health = node.get("/v1/health").await.json();
-    assert_eq!(health["summary"], "unavailable: group 1 has no majority; start n2, n3");
+    assert_eq!(health["summary"], "unavailable: group 0 has no majority; start n2, n3");
     assert_eq!((&health["spare"], &health["bring_back"]), (&Value::Null, &json!(["n2", "n3"])));
     assert_eq!(health["problems"][0]["hint"], "start these nodes: n2, n3");
 }

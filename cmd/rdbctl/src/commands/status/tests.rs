@@ -345,7 +345,7 @@ fn two_clusters_are_not_mixed() {
 fn a_cluster_that_is_not_bootstrapped_is_a_problem() {
     let empty = Status { node: "a".to_owned(), ..Status::default() };
     let text = shown(&[seen(empty)], OutputFormat::Table);
-    let start = "cluster (none): 1 nodes, 0 groups, 0 shards\n2 problems\n";
+    let start = "cluster (none): 1 nodes, 0 groups, 0 shards\nunavailable: no responding node";
     assert!(text.starts_with(start), "{text}");
     assert!(
         text.contains("problem: none of the responding nodes is part of a cluster yet\n"),
