@@ -73,6 +73,9 @@ async fn each_port_has_its_store_and_its_url(proxy: &Proxy) {
         for path in ["/version", "/health", "/readyz"] {
             assert_eq!(client.page(path).await.unwrap().status, 200, "{url}{path}");
         }
+        let http2 = Client::new(url, &proxy.ca, Protocol::Http2);
+        let health = http2.call("grpc.health.v1.Health/Check", &[]).await.unwrap();
+        assert!(health.body.ends_with(&[8, 1]), "{url} is not SERVING: {health:?}");
         let status = if *url == proxy.base { 200 } else { 404 };
         assert_eq!(client.page("/v1/status").await.unwrap().status, status, "{url}");
     }

@@ -38,6 +38,8 @@ mod groups;
 #[cfg(test)]
 mod grpc_coordination;
 #[cfg(test)]
+mod health;
+#[cfg(test)]
 mod idempotency;
 #[cfg(test)]
 mod identity;
