@@ -6,7 +6,15 @@ import signal
 from selenium.webdriver.common.keys import Keys
 
 from browser import ConsoleTest
+from cluster import ROOT
 from proxy import proxy
+
+
+def summary(situation):
+    """Returns a pattern for the summary in the manual's table of health signals."""
+    manual = (ROOT / "docs/operations/monitoring.md").read_text()
+    row = next(line for line in manual.splitlines() if line.startswith(f"| {situation} |"))
+    return re.compile(re.escape(row.split("|")[5].strip(" `")), re.IGNORECASE)
 
 
 class Failures(ConsoleTest):
@@ -14,7 +22,7 @@ class Failures(ConsoleTest):
         self.cluster.put("rows", "key", "value")
         proxied = self.enterContext(proxy(self.cluster))
         self.visit("overview")
-        self.page.see("#health", "Healthy; tolerates the loss of 1 more node.")
+        self.page.see("#health.ok", summary("All is well"))
         self.page.see_all(".replica.leader", ["leader"] * 3)
         self.page.see_all(".replica.follower", ["follower"] * 6)
         self.page.see("#chart-disk .reading", "iB")
@@ -27,14 +35,14 @@ class Failures(ConsoleTest):
         self.page.wait("requests and their latency", charts_show_requests)
 
         self.cluster.signal(2, signal.SIGKILL)
-        self.page.see("#health", "tolerates no further loss")
+        self.page.see("#health.warning", summary("Another node is down"))
         self.page.see("#problems li", re.compile(r"rdb_replica_2 .*\n+Check that"))
         self.page.click("2 more problems with this remedy")
         self.page.see("#problems details", "group 2 loses its majority")
         self.page.see_all(".replica.down", ["down"] * 3)
 
         self.cluster.signal(1, signal.SIGKILL)
-        self.page.see("#health", "a group has no majority")
+        self.page.see("#health.error", summary("The other two are down"))
         for url in [proxied, self.cluster.url()]:
             self.page.visit(url, "overview")
             self.page.see("#bring-back", "Bring back rdb_replica_1 and rdb_replica_2.")

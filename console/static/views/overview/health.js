@@ -14,7 +14,8 @@ const ENTRIES_UNFOLDED = 5;
 /** @param {Health} health */
 export function healthBanner(health) {
   const { nodes, groups, problems, spare } = health;
-  const tone = spare === null ? "error" : problems.length > 0 ? "warning" : "ok";
+  const isDown = spare === null || nodes.every((node) => node.ready === false);
+  const tone = isDown ? "error" : problems.length > 0 ? "warning" : "ok";
   const source = `As ${health.node} sees it. Cluster ${health.cluster_id || "not formed yet"}.`;
   return h(
     "section",
