@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use api::cluster::{AdminOp, Map, Overview, Plan, Setting};
+use api::cluster::{AdminOp, Map, Overview, Plan, Role, Setting};
 use tokio::time::{sleep, timeout};
 
 use crate::member::{Member, REMOVED};
@@ -36,6 +36,35 @@ impl Testbed {
             |now: &Overview| now.node(name).is_some_and(|new| !used.contains(&new.node_id));
         self.until(&format!("a new id for {name}"), is_new).await?;
         self.until_stable().await
+    }
+
+    /// Starts a member on an empty directory, and waits until it is ready. By then, its old id must
+    /// have no vote left.
+    pub(crate) async fn replace_volume(&self, n: usize) -> Result<(), String> {
+        let member = self.member(n);
+        let name = &member.node.name;
+        member.wipe()?;
+        member.start(&self.sandbox);
+        let ready = async {
+            loop {
+                if member.node.client.is_ready().await
+                    && let Ok(status) = member.node.status().await
+                {
+                    return status;
+                }
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        let status = timeout(CHANGE_MAX, ready).await;
+        let status = status.map_err(|_| format!("{name} is not ready after {CHANGE_MAX:?}"))?;
+        let nodes = status.cluster.iter().flat_map(|overview| &overview.nodes);
+        let old_ids = nodes.filter(|node| node.name == *name && node.node_id != status.node_id);
+        match old_ids.flat_map(|old| &old.replicas).find(|replica| replica.role == Role::Voter) {
+            Some(vote) => {
+                Err(format!("{name} is ready, but its old id votes in group {}", vote.gid))
+            }
+            None => Ok(()),
+        }
     }
 
     /// Drains a node, and waits until it has closed its replicas.

@@ -97,7 +97,7 @@ pub enum Kind {
     RemoveDrained,
     /// Kills and removes a node, restarts it, and lets it join again.
     RemoveDead,
-    /// Deletes a node's data permanently.
+    /// Deletes the data of two nodes in turn, and waits only for readiness in between.
     Wipe,
 }
 

@@ -129,9 +129,17 @@ impl Testbed {
         leader_fault.during(self.join(n)).await
     }
 
+    /// Replaces the volumes of two nodes in turn, and waits only for readiness in between, as an
+    /// orchestrator does. With three replicas, being ready too early costs a group its majority.
     async fn wipe(&self, n: usize, leader_fault: &mut LeaderFault<'_>) -> Result<(), String> {
-        self.kill(&[n], Duration::ZERO).await?;
-        leader_fault.during(self.join(n)).await
+        let groups = self.owners().into_iter().map(|gid| self.voters(gid));
+        let mut partners = groups.filter(|voters| voters.contains(&n)).flatten();
+        let next = partners.find(|other| *other != n).unwrap_or(n);
+        for victim in [n, next] {
+            self.kill(&[victim], Duration::ZERO).await?;
+            leader_fault.during(self.replace_volume(victim)).await?;
+        }
+        self.until_stable().await
     }
 
     /// Starts a node that does not know that it was removed. It must exit without deleting the
