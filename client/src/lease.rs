@@ -100,7 +100,7 @@ pub(crate) enum State {
 }
 
 impl State {
-    fn deadline(&self) -> Result<Instant, Loss> {
+    pub(crate) fn deadline(&self) -> Result<Instant, Loss> {
         match self {
             Self::ValidUntil(deadline) if Instant::now() < *deadline => Ok(*deadline),
             Self::ValidUntil(_) => Err(Loss::Unconfirmed),

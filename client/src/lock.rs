@@ -20,7 +20,7 @@
 use std::fmt;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use api::row::LeaseId;
 use bytes::Bytes;
@@ -125,6 +125,12 @@ impl Lock {
     #[must_use]
     pub fn loss(&self) -> Option<Loss> {
         self.claim.lease().loss()
+    }
+
+    /// Returns the time before which the lock cannot expire, or why it is lost. Each renewal moves
+    /// that time, so work that is slow to stop can use it to stop early.
+    pub fn valid_until(&self) -> Result<Instant, Loss> {
+        self.claim.lease().state.borrow().deadline().map(Into::into)
     }
 
     /// Waits until the lock is lost.

@@ -44,6 +44,7 @@ use crate::exit::CODES;
 use crate::flags::GlobalFlags;
 use crate::output::Output;
 use crate::runtime::block_on;
+use crate::signals;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -125,13 +126,17 @@ impl Cli {
     /// Runs the command. `matches` is what `self` was parsed from.
     pub(crate) fn run(self, matches: ArgMatches) -> Result<Output, CommandError> {
         let context = Context { global: self.global, matches };
+        // `lock` must block its signals before any thread starts.
+        if !matches!(self.command, Command::Lock(_)) {
+            signals::init();
+        }
         match self.command {
             Command::Kv(command) => kv::run(context, command),
             Command::Count(args) => block_on(count::run(&context.connect()?, &args)),
             Command::Txn(args) => txn::run(context, &args),
             Command::Watch(args) => block_on(watch::run(&context.connect()?, &args)),
             Command::Lease(command) => block_on(lease::run(&context.connect()?, &command)),
-            Command::Lock(args) => block_on(lock::run(&context.connect()?, &args)),
+            Command::Lock(args) => lock::run(&context.connect()?, &args),
             Command::Elect(args) => block_on(elect::run(&context.connect()?, &args)),
             Command::Collections(command) => {
                 block_on(collections::run(&context.connect()?, &command))

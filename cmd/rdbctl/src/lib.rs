@@ -10,6 +10,7 @@
 //! | arguments | [`flags`] (global ones), `value` (parsers), `input` (stdin), `confirm` |
 //! | reaching the cluster | `context`, `connect`, `dev` (the cluster of `rdb dev`) |
 //! | kinds of commands | `idempotency` (writes), `admin` (cluster changes), `refresh` (`--watch`) |
+//! | running a program under a lock | `job` |
 //! | output | `output`, `table`, `size`, `error` |
 //! | import and export files | [`records`] |
 
@@ -26,6 +27,7 @@ pub mod flags;
 mod follow;
 mod idempotency;
 mod input;
+mod job;
 mod output;
 pub mod records;
 mod refresh;

@@ -3,13 +3,18 @@
 use clap::{CommandFactory, FromArgMatches};
 
 use crate::commands::Cli;
+use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::{output, signals};
+use crate::flags::Verbosity;
+use crate::job::supervisor;
+use crate::output::{self, Output};
 
 /// Runs the command on this process's command line, and returns the exit code.
 #[must_use]
 pub fn run() -> Exit {
-    signals::init();
+    if supervisor::is_requested() {
+        return finish(supervisor::run(), Verbosity::Normal);
+    }
     let parsed = Cli::command()
         .try_get_matches()
         .and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches)));
@@ -26,7 +31,11 @@ pub fn run() -> Exit {
         }
     };
     let verbosity = cli.global.verbosity();
-    match cli.run(matches).and_then(|output| output.print(verbosity)) {
+    finish(cli.run(matches), verbosity)
+}
+
+fn finish(result: Result<Output, CommandError>, verbosity: Verbosity) -> Exit {
+    match result.and_then(|output| output.print(verbosity)) {
         Ok(exit) => exit,
         Err(error) => {
             output::note(&error);

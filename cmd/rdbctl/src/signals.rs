@@ -35,18 +35,18 @@ static COMMAND: OnceLock<Handle> = OnceLock::new();
 
 static TEMPORARY_FILE: OnceLock<PathBuf> = OnceLock::new();
 
-/// Whether the command uses [`Forwarded`], so that a signal must not end the process.
-static IS_FORWARDING: AtomicBool = AtomicBool::new(false);
+/// Whether the command uses [`Ending`], so that a signal must not end the process.
+static IS_HANDLED: AtomicBool = AtomicBool::new(false);
 
 /// The signals of a command that holds a lock, and must therefore decide itself when it ends.
-pub(crate) struct Forwarded(Vec<(Signal, tokio::signal::unix::Signal)>);
+pub(crate) struct Ending(Vec<(Signal, tokio::signal::unix::Signal)>);
 
-impl Forwarded {
+impl Ending {
     /// Starts catching the signals that normally end a process. Must be called on a runtime.
     pub(crate) fn catch() -> Result<Self, CommandError> {
         let kinds = [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT];
         let caught = kinds.map(|kind| Ok((kind, signal(SignalKind::from_raw(kind as i32))?)));
-        IS_FORWARDING.store(true, Ordering::Relaxed);
+        IS_HANDLED.store(true, Ordering::Relaxed);
         caught.into_iter().collect::<io::Result<_>>().map(Self).map_err(|error| {
             let hint = "the system may be out of file descriptors";
             failed(&format!("cannot catch signals: {error}"), hint)
@@ -110,7 +110,7 @@ async fn supervise(ready: SyncSender<()>) -> io::Result<()> {
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
     }
-    if IS_FORWARDING.load(Ordering::Relaxed) {
+    if IS_HANDLED.load(Ordering::Relaxed) {
         return Ok(());
     }
     INTERRUPTED.send_replace(true);

@@ -14,7 +14,7 @@ use crate::error::{CommandError, RequestKind, lost, read_error};
 use crate::exit::Exit;
 use crate::flags::OutputFormat;
 use crate::output::{self, Output};
-use crate::signals::Forwarded;
+use crate::signals::Ending;
 use crate::table::plain_line;
 use crate::{follow, value};
 
@@ -57,7 +57,7 @@ pub(super) async fn run(connection: &Connection, args: &ElectArgs) -> Result<Out
         })
         .await;
     };
-    let mut signals = Forwarded::catch()?;
+    let mut signals = Ending::catch()?;
     let elected = client.campaign_until(collection, name, value, *ttl, signals.next()).await;
     let Some(lock) = elected.map_err(|it| CommandError::from_client(&it, RequestKind::Admin))?
     else {

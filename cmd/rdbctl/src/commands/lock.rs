@@ -1,23 +1,30 @@
 //! `rdbctl lock`: runs a command while it holds a lock.
 
 use std::ffi::OsString;
-use std::io::{self, IsTerminal};
-use std::os::unix::process::ExitStatusExt;
-use std::process::ExitStatus;
-use std::time::Duration;
+use std::pin::pin;
+use std::time::{Duration, Instant};
+use std::{future, io};
 
 use clap::Args;
+use client::Client;
+use client::lease::Loss;
 use client::lock::Lock;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
-use tokio::process::Command;
+use futures::TryStreamExt;
+use tokio::time::sleep;
 
 use crate::context::Connection;
 use crate::error::{CommandError, RequestKind, failed, lost, usage};
 use crate::exit::Exit;
+use crate::job::signals::Signals;
+use crate::job::{Job, Outcome};
 use crate::output::{self, Output};
-use crate::signals::Forwarded;
+use crate::runtime::block_on;
 use crate::value;
+
+/// The command is killed a tenth of the TTL before the lease can expire, but at most this early.
+const KILL_MARGIN_MAX: Duration = Duration::from_secs(1);
+
+const KILLED: &str = "the command was killed, and may have done only a part";
 
 /// Run a command while holding a lock.
 #[derive(Debug, Args)]
@@ -26,11 +33,11 @@ use crate::value;
   rdbctl lock locks nightly --no-wait --ttl 30s -- sh -c 'report --fence $RDB_LOCK_TOKEN'
 
 Waiters get the lock in the order of their arrival. The command gets the fencing token in
-RDB_LOCK_TOKEN; every later holder gets a higher one. rdbctl forwards SIGINT, SIGTERM, SIGHUP
-and SIGQUIT, releases the lock when the command ends, and exits with the command's exit code.
+RDB_LOCK_TOKEN; every later holder gets a higher one. rdbctl forwards signals, releases the lock
+when the command and its children have ended, and exits with the command's exit code.
 
-If the lock is lost, rdbctl kills the command with SIGKILL and exits with code 6. Unless stdin is
-a terminal, the command runs in its own process group, and signals go to that whole group.")]
+If the lock is lost, rdbctl kills the command and its children with SIGKILL, and exits with code 6.
+They are also killed if rdbctl dies, or is suspended until the lock expires.")]
 pub(super) struct LockArgs {
     /// Collection name; created as ordered if it does not exist.
     collection: String,
@@ -47,14 +54,24 @@ pub(super) struct LockArgs {
     command: Vec<OsString>,
 }
 
-pub(super) async fn run(connection: &Connection, args: &LockArgs) -> Result<Output, CommandError> {
-    let (client, LockArgs { collection, name, ttl, .. }) = (&connection.client, args);
-    let mut signals = Forwarded::catch()?;
+pub(super) fn run(connection: &Connection, args: &LockArgs) -> Result<Output, CommandError> {
+    let signals = Signals::block().map_err(cannot_supervise)?;
+    block_on(lock_and_run(connection, args, signals))
+}
+
+async fn lock_and_run(
+    connection: &Connection,
+    args: &LockArgs,
+    mut signals: Signals,
+) -> Result<Output, CommandError> {
+    let client = &connection.client;
+    let LockArgs { collection, name, ttl, .. } = args;
     let acquired = match args.no_wait {
         true => client.try_lock(collection, name, *ttl).await,
-        false => client.campaign_until(collection, name, b"", *ttl, signals.next()).await,
+        false => client.campaign_until(collection, name, b"", *ttl, signals.interrupt()).await,
     };
-    let lock = match acquired.map_err(|it| CommandError::from_client(&it, RequestKind::Admin))? {
+    let acquired = acquired.map_err(|error| CommandError::from_client(&error, RequestKind::Admin));
+    let lock = match acquired? {
         Some(lock) => lock,
         None if args.no_wait => {
             let error = failed("another client holds the lock", "omit --no-wait to wait for it");
@@ -62,10 +79,10 @@ pub(super) async fn run(connection: &Connection, args: &LockArgs) -> Result<Outp
         }
         None => return Ok(Output { exit: Exit::Interrupted, ..Output::default() }),
     };
-    let status = supervise(&lock, &args.command, &mut signals).await;
+    let code = run_command(connection, args, &lock, signals).await;
     release(lock).await;
     // `Exit` has only rdbctl's own codes.
-    std::process::exit(exit_code(status?))
+    std::process::exit(code?)
 }
 
 /// Releases a lock, or warns that it stays until its lease expires.
@@ -76,49 +93,68 @@ pub(super) async fn release(lock: Lock) {
     }
 }
 
-/// Runs the command to its end, or kills it if the lock is lost.
-async fn supervise(
+/// Runs the command to its end, or kills it if the lock is lost. Returns the exit code that a shell
+/// would report.
+async fn run_command(
+    connection: &Connection,
+    args: &LockArgs,
     lock: &Lock,
-    words: &[OsString],
-    signals: &mut Forwarded,
-) -> Result<ExitStatus, CommandError> {
-    let (program, arguments) = words.split_first().expect("clap requires a command");
-    if let Some(loss) = lock.loss() {
-        return Err(lost(&loss, "the command was not started"));
-    }
-    let mut command = Command::new(program);
-    command.args(arguments).env("RDB_LOCK_TOKEN", lock.token().to_string()).kill_on_drop(true);
-    // Only the foreground process group may read from a terminal.
-    let has_group = !io::stdin().is_terminal();
-    if has_group {
-        command.process_group(0);
-    }
-    let mut child = command.spawn().map_err(|error| {
-        usage(format!("cannot run {}: {error}", program.display()), "check the command after --")
-    })?;
-    let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).expect("a new child has a pid");
-    let target = Pid::from_raw(if has_group { -pid } else { pid });
-    loop {
+    signals: Signals,
+) -> Result<i32, CommandError> {
+    let margin = KILL_MARGIN_MAX.min(args.ttl / 10);
+    let deadline = || lock.valid_until().map(|expiry: Instant| expiry - margin);
+    let first = deadline().map_err(|loss| lost(&loss, "the command was not started"))?;
+    let job = Job::start(args.command.clone(), lock.token(), first, signals, connection.verbosity);
+    let mut job = job.await.map_err(cannot_supervise)?;
+    let mut replaced = pin!(replaced(&connection.client, args, lock));
+    let loss = loop {
         tokio::select! {
             biased;
-            loss = lock.lost() => {
-                let _already_ended = kill(target, Signal::SIGKILL);
-                let _killed = child.wait().await;
-                return Err(lost(&loss, "the command was killed, and may have done only a part"));
+            loss = lock.lost() => break loss,
+            () = &mut replaced => break Loss::Released,
+            event = job.next() => {
+                if let Some(outcome) = job.handle(event).await {
+                    return exit_code(outcome, args);
+                }
             }
-            status = child.wait() => {
-                return status.map_err(|error| {
-                    failed(&format!("cannot wait for the command: {error}"), "it may still run")
-                });
-            }
-            signal = signals.next() => {
-                let _already_ended = kill(target, signal);
+            () = sleep(margin / 2) => {}
+        }
+        match deadline() {
+            Ok(deadline) => job.extend(deadline).await,
+            Err(loss) => break loss,
+        }
+    };
+    job.kill().await;
+    Err(lost(&loss, KILLED))
+}
+
+/// Returns as soon as another client has forcibly released the lock. If the lock cannot be watched,
+/// [`Lock::lost`] reports that later.
+async fn replaced(client: &Client, args: &LockArgs, lock: &Lock) {
+    if let Ok(mut holders) = client.observe(&args.collection, &args.name).await {
+        while let Ok(Some(holder)) = holders.try_next().await {
+            if holder.is_none_or(|holder| holder.token != lock.token()) {
+                return;
             }
         }
     }
+    future::pending().await
 }
 
-/// Returns the exit code that a shell would report.
-fn exit_code(status: ExitStatus) -> i32 {
-    status.code().or(status.signal().map(|signal| 128 + signal)).unwrap_or(1)
+fn exit_code(outcome: Outcome, args: &LockArgs) -> Result<i32, CommandError> {
+    match outcome {
+        Outcome::Exited(code) => Ok(code),
+        Outcome::Signaled(signal) => Ok(128 + signal),
+        Outcome::NotStarted(reason) => {
+            let program = args.command.first().expect("clap requires a command").display();
+            Err(usage(format!("cannot run {program}: {reason}"), "check the command after --"))
+        }
+        Outcome::Expired => Err(lost(&Loss::Unconfirmed, KILLED)),
+        Outcome::Unsupervised => Err(failed("the command's supervisor has died", KILLED)),
+    }
+}
+
+fn cannot_supervise(error: io::Error) -> CommandError {
+    let hint = "the system may be out of processes or file descriptors";
+    failed(&format!("cannot supervise the command: {error}"), hint)
 }

@@ -1,0 +1,171 @@
+//! Runs the command of `rdbctl lock` so that none of its processes outlives the lock.
+//!
+//! A killed or stopped process cannot clean up, so rdbctl starts the command through a second
+//! process, the [`supervisor`]. That kills the command's [`tree`] of processes when the [`channel`]
+//! to rdbctl closes, or when a deadline passes that rdbctl extends with each renewal. If the
+//! supervisor dies instead, rdbctl kills the tree. ADR 0042 has the reasons.
+
+mod channel;
+pub(crate) mod signals;
+mod spawn;
+pub(crate) mod supervisor;
+mod tree;
+
+use std::env;
+use std::ffi::OsString;
+use std::io::{self, IsTerminal};
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::PathBuf;
+use std::process::{Child, Command};
+use std::time::Instant;
+
+use nix::sys::signal::Signal;
+use nix::unistd::dup;
+
+pub(crate) use self::channel::Outcome;
+use self::channel::{Channel, Deadline, Report, Request, Start};
+use self::signals::{Received, Signals};
+use self::tree::Tree;
+use crate::flags::Verbosity;
+use crate::output;
+
+/// rdbctl's handle on a running command. Dropping it kills the command.
+pub(crate) struct Job {
+    supervisor: Child,
+    channel: Channel<Request, Report>,
+    tree: Tree,
+    signals: Signals,
+    verbosity: Verbosity,
+    deadline: Instant,
+    is_started: bool,
+    is_stopped: bool,
+}
+
+/// Something that [`Job::handle`] must act on.
+pub(crate) enum Event {
+    Report(Report),
+    Signal(Received),
+    SupervisorDied,
+}
+
+impl Job {
+    /// Starts `command` with a fencing token. It is killed at `deadline`, unless that is extended.
+    pub(crate) async fn start(
+        command: Vec<OsString>,
+        token: u64,
+        deadline: Instant,
+        signals: Signals,
+        verbosity: Verbosity,
+    ) -> io::Result<Self> {
+        let tree = Tree::new();
+        let (ours, theirs) = UnixStream::pair()?;
+        let mut channel = Channel::new(ours)?;
+        // The channel takes the place of stdin, which is inherited under another number.
+        let stdin = dup(io::stdin())?;
+        let supervisor = Command::new(own_program())
+            .arg0(supervisor::NAME)
+            .arg(supervisor::FLAG)
+            .env("RDB_LOCK_TOKEN", token.to_string())
+            .stdin(OwnedFd::from(theirs))
+            .spawn()?;
+        let start = Start {
+            command,
+            stdin: stdin.as_raw_fd(),
+            is_interactive: stdin.is_terminal(),
+            blocked: signals.inherited_mask().iter().map(|signal| signal as i32).collect(),
+            deadline: Deadline::at(deadline),
+        };
+        channel.send(&Request::Start(start)).await;
+        Ok(Self {
+            supervisor,
+            channel,
+            tree,
+            signals,
+            verbosity,
+            deadline,
+            is_started: false,
+            is_stopped: false,
+        })
+    }
+
+    /// Lets the command run until `deadline`.
+    pub(crate) async fn extend(&mut self, deadline: Instant) {
+        if deadline > self.deadline {
+            self.deadline = deadline;
+            self.channel.send(&Request::Extend(Deadline::at(deadline))).await;
+        }
+    }
+
+    /// Waits for the next event. Cancelling the wait loses none.
+    pub(crate) async fn next(&mut self) -> Event {
+        tokio::select! {
+            biased;
+            report = self.channel.receive() => report.map_or(Event::SupervisorDied, Event::Report),
+            received = self.signals.next() => Event::Signal(received),
+        }
+    }
+
+    /// Acts on an event. Returns the outcome once all of the command's processes have ended.
+    pub(crate) async fn handle(&mut self, event: Event) -> Option<Outcome> {
+        match event {
+            // The supervisor itself sends this when the command has continued.
+            Event::Signal(Received { signal: Signal::SIGCONT, .. }) if !self.is_stopped => {}
+            Event::Signal(received) => self.channel.send(&Request::Forward(received)).await,
+            Event::Report(Report::Started(command)) => {
+                self.is_started = true;
+                self.tree.set_command(command);
+            }
+            Event::Report(Report::Stopped(signal)) => {
+                self.is_stopped = true;
+                // The shell waits for rdbctl, so rdbctl must stop too. The supervisor follows its
+                // next report with SIGCONT, which cancels the stop if this check misses the report.
+                signals::raise_unless(signal, || self.channel.has_message());
+            }
+            Event::Report(Report::Continued) => self.is_stopped = false,
+            Event::Report(Report::Lingering) if self.verbosity == Verbosity::Quiet => {}
+            Event::Report(Report::Lingering) => {
+                // A stalled stderr must not delay the renewals.
+                tokio::task::spawn_blocking(|| {
+                    output::note("note: the command has ended; holding the lock for its children");
+                });
+            }
+            Event::Report(Report::Ended(outcome)) => {
+                let _reaped = self.supervisor.wait();
+                return Some(outcome);
+            }
+            Event::SupervisorDied => {
+                let signal = self.supervisor.wait().ok().and_then(|status| status.signal());
+                self.tree.kill().await;
+                let interrupt = signal.filter(|&signal| {
+                    !self.is_started
+                        && signals::ENDING.map(|ending| ending as i32).contains(&signal)
+                });
+                return Some(interrupt.map_or(Outcome::Unsupervised, Outcome::Signaled));
+            }
+        }
+        None
+    }
+
+    /// Kills all of the command's processes, and waits until they have ended.
+    pub(crate) async fn kill(mut self) {
+        self.channel.close().await;
+        while let Some(report) = self.channel.receive().await {
+            if let Report::Ended(_) = report {
+                let _reaped = self.supervisor.wait();
+                return;
+            }
+        }
+        self.tree.kill().await;
+    }
+}
+
+/// The path of this program. Linux's link also works after an upgrade has replaced the file.
+fn own_program() -> PathBuf {
+    let link = PathBuf::from("/proc/self/exe");
+    if link.exists() {
+        return link;
+    }
+    env::current_exe().unwrap_or_else(|_| env::args_os().next().unwrap_or_default().into())
+}

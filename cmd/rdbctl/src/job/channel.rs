@@ -1,0 +1,124 @@
+//! The messages between rdbctl and its supervisor, which are JSON lines on a socket pair.
+
+use std::ffi::OsString;
+use std::io;
+use std::marker::PhantomData;
+use std::os::fd::{AsFd, RawFd};
+use std::time::{Duration, Instant};
+
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::signal::Signal;
+use nix::time::ClockId;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
+use tokio::net::UnixStream;
+
+use super::signals::{self, Received};
+
+/// A message from rdbctl.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Request {
+    /// Always the first message.
+    Start(Start),
+    Extend(Deadline),
+    Forward(Received),
+}
+
+/// How to start the command.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Start {
+    pub(super) command: Vec<OsString>,
+    /// The inherited descriptor that becomes the command's stdin.
+    pub(super) stdin: RawFd,
+    /// Whether that is a terminal.
+    pub(super) is_interactive: bool,
+    /// The signals that were blocked when rdbctl started.
+    pub(super) blocked: Vec<i32>,
+    pub(super) deadline: Deadline,
+}
+
+/// A message from the supervisor.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Report {
+    /// The command has this process id.
+    Started(i32),
+    Stopped(#[serde(with = "signals::number")] Signal),
+    Continued,
+    /// The command ended a while ago, but some of its processes still run.
+    Lingering,
+    /// Always the last message.
+    Ended(Outcome),
+}
+
+/// How a job ended.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Outcome {
+    /// The command exited with this code.
+    Exited(i32),
+    /// This signal ended the command.
+    Signaled(i32),
+    /// The command could not be started, for this reason.
+    NotStarted(String),
+    /// The job was killed at its deadline.
+    Expired,
+    /// The job was killed, because rdbctl or the supervisor was gone.
+    Unsupervised,
+}
+
+/// A time on the system's monotonic clock. Unlike an [`Instant`], another process can read it.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Deadline(Duration);
+
+impl Deadline {
+    /// A pause between the two clock readings can only make the deadline earlier.
+    pub(super) fn at(instant: Instant) -> Self {
+        Self(monotonic_time() + instant.saturating_duration_since(Instant::now()))
+    }
+
+    pub(super) fn remaining(self) -> Duration {
+        self.0.saturating_sub(monotonic_time())
+    }
+}
+
+fn monotonic_time() -> Duration {
+    ClockId::CLOCK_MONOTONIC.now().expect("every system has a monotonic clock").into()
+}
+
+/// One end of the socket pair.
+pub(super) struct Channel<Out, In> {
+    lines: Lines<BufReader<UnixStream>>,
+    messages: PhantomData<(Out, In)>,
+}
+
+impl<Out: Serialize, In: DeserializeOwned> Channel<Out, In> {
+    pub(super) fn new(socket: std::os::unix::net::UnixStream) -> io::Result<Self> {
+        socket.set_nonblocking(true)?;
+        let lines = BufReader::new(UnixStream::from_std(socket)?).lines();
+        Ok(Self { lines, messages: PhantomData })
+    }
+
+    /// Sends a message. If the peer is gone, [`Self::receive`] reports that.
+    pub(super) async fn send(&mut self, message: &Out) {
+        let mut line = serde_json::to_vec(message).expect("a message is plain data");
+        line.push(b'\n');
+        let _peer_gone = self.lines.get_mut().write_all(&line).await;
+    }
+
+    /// Returns the next message, or `None` if the peer is gone. Cancelling it loses no message.
+    pub(super) async fn receive(&mut self) -> Option<In> {
+        serde_json::from_str(&self.lines.next_line().await.ok()??).ok()
+    }
+
+    /// Whether the peer has sent anything that was not received yet.
+    pub(super) fn has_message(&mut self) -> bool {
+        let reader = self.lines.get_mut();
+        let socket = PollFd::new(reader.get_ref().as_fd(), PollFlags::POLLIN);
+        !reader.buffer().is_empty() || poll(&mut [socket], PollTimeout::ZERO) == Ok(1)
+    }
+
+    /// Ends the messages to the peer, which can still send.
+    pub(super) async fn close(&mut self) {
+        let _peer_gone = self.lines.get_mut().shutdown().await;
+    }
+}

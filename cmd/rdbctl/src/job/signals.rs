@@ -1,0 +1,149 @@
+//! Receives the signals that are forwarded to the command.
+//!
+//! They are blocked and read by a thread. Handlers would replace the dispositions that the command
+//! must inherit, such as the ignored SIGHUP of `nohup`.
+
+use std::{fs, io, thread};
+
+use nix::sys::signal::Signal::{
+    self, SIGALRM, SIGCONT, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU, SIGUSR1,
+    SIGUSR2, SIGWINCH,
+};
+use nix::sys::signal::{SigSet, SigmaskHow, raise};
+use nix::unistd::{getpid, getsid};
+use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc;
+
+/// The signals that ask a job to end.
+pub(super) const ENDING: [Signal; 4] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM];
+
+/// The signals that stop and continue a job.
+pub(super) const JOB_CONTROL: [Signal; 4] = [SIGTSTP, SIGTTIN, SIGTTOU, SIGCONT];
+
+/// The signals whose meaning is up to the command.
+const NOTIFYING: [Signal; 4] = [SIGUSR1, SIGUSR2, SIGALRM, SIGWINCH];
+
+/// A signal that this process has received.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Received {
+    #[serde(with = "number")]
+    pub(super) signal: Signal,
+    /// Whether the terminal sent it, and therefore to the whole process group.
+    pub(super) is_from_terminal: bool,
+}
+
+/// The signals of this process.
+pub(crate) struct Signals {
+    received: mpsc::Receiver<Received>,
+    inherited_mask: SigSet,
+}
+
+impl Signals {
+    /// Starts to receive signals. No other thread may exist yet, because it would not block them.
+    pub(crate) fn block() -> io::Result<Self> {
+        let inherited_mask = forwarded().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
+        let read = reader(forwarded())?;
+        let leads_session = getsid(None) == Ok(getpid());
+        // Further signals stay pending in the kernel.
+        let (sender, received) = mpsc::channel(1);
+        thread::Builder::new().name("signals".to_owned()).spawn(move || {
+            while !sender.is_closed() {
+                let Some((signal, is_from_kernel)) = read() else { continue };
+                let is_to_group = match signal {
+                    // A hangup reaches only the session's leader, and the others when that exits.
+                    SIGHUP | SIGCONT => !leads_session,
+                    SIGINT | SIGQUIT | SIGTSTP | SIGTTIN | SIGTTOU | SIGWINCH => true,
+                    _ => false,
+                };
+                let is_from_terminal = is_from_kernel && is_to_group;
+                let _closed = sender.blocking_send(Received { signal, is_from_terminal });
+            }
+        })?;
+        Ok(Self { received, inherited_mask })
+    }
+
+    pub(super) fn inherited_mask(&self) -> &SigSet {
+        &self.inherited_mask
+    }
+
+    /// Waits for the next signal.
+    pub(super) async fn next(&mut self) -> Received {
+        self.received.recv().await.expect("the thread runs while it has a receiver")
+    }
+
+    /// Waits for a signal that asks this process to end. The others take their usual effect.
+    pub(crate) async fn interrupt(&mut self) {
+        loop {
+            match self.next().await.signal {
+                signal if self.inherited_mask.contains(signal) || is_ignored(signal) => {}
+                signal if ENDING.contains(&signal) => return,
+                signal => raise_unless(signal, || false),
+            }
+        }
+    }
+}
+
+/// All signals that are forwarded.
+pub(super) fn forwarded() -> SigSet {
+    [ENDING, JOB_CONTROL, NOTIFYING].into_iter().flatten().collect()
+}
+
+/// Makes a blocked signal pending, and lets it take its usual effect unless `is_obsolete`.
+pub(super) fn raise_unless(signal: Signal, is_obsolete: impl FnOnce() -> bool) {
+    raise(signal).expect("the signal is valid");
+    if !is_obsolete() {
+        deliver_pending(signal.into());
+    }
+}
+
+/// Lets those of the blocked `signals` that are pending take their usual effect.
+pub(super) fn deliver_pending(signals: SigSet) {
+    signals.thread_unblock().and(signals.thread_block()).expect("the signals are valid");
+}
+
+/// Linux queues a blocked signal even if it is ignored. macOS discards it.
+fn is_ignored(signal: Signal) -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & (1 << (signal as i32 - 1)) != 0)
+}
+
+/// Returns a function that waits for one of `signals`, and tells whether the kernel sent it.
+#[cfg(target_os = "linux")]
+fn reader(signals: SigSet) -> io::Result<impl Fn() -> Option<(Signal, bool)>> {
+    use nix::sys::signalfd::{SfdFlags, SignalFd};
+
+    let queue = SignalFd::with_flags(&signals, SfdFlags::SFD_CLOEXEC)?;
+    Ok(move || {
+        let info = queue.read_signal().ok()??;
+        let signal = Signal::try_from(info.ssi_signo.cast_signed()).ok()?;
+        Some((signal, info.ssi_code == nix::libc::SI_KERNEL))
+    })
+}
+
+/// `sigwait` does not name the sender. With a terminal, assume that its keys sent their signals.
+#[cfg(not(target_os = "linux"))]
+fn reader(signals: SigSet) -> io::Result<impl Fn() -> Option<(Signal, bool)>> {
+    let has_terminal = super::spawn::has_terminal();
+    Ok(move || {
+        let signal = signals.wait().ok()?;
+        Some((signal, has_terminal && !matches!(signal, SIGHUP | SIGCONT)))
+    })
+}
+
+/// Serializes a signal as its number.
+pub(super) mod number {
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    use super::Signal;
+
+    pub(crate) fn serialize<S: Serializer>(signal: &Signal, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_i32(*signal as i32)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Signal, D::Error> {
+        Signal::try_from(i32::deserialize(from)?).map_err(Error::custom)
+    }
+}
