@@ -3,7 +3,7 @@
 //!
 //! The source is grouped by subject, and every module is exported at the root:
 //!
-//! * The client contract: [`service`], [`auth`], [`limits`] and [`wire`].
+//! * The client contract: [`service`], [`auth`], [`limits`], [`json`] and [`wire`].
 //! * The data model: [`collection`], [`row`], [`listing`], [`txn`], [`watch`] and [`query`].
 //! * `log/`, the formats of the Raft log: [`payload`] is one entry, which holds [`command`]s or
 //!   [`meta`] commands. Each of those has an [`outcome`].
@@ -18,6 +18,7 @@ pub mod collection;
 #[cfg(test)]
 mod fuzz;
 pub mod id;
+pub mod json;
 pub mod limits;
 pub mod listing;
 mod log;

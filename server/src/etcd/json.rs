@@ -1,7 +1,8 @@
 //! Converts messages between protobuf and the JSON of etcd's gateway.
 //!
 //! Responses have the field names of `etcd.proto`, and no field at its default. Requests may also
-//! have names in camel case, numbers for strings and enums, and unknown fields.
+//! have names in camel case, numbers for strings and enums, and unknown fields. They may not
+//! repeat a field, in either spelling.
 
 use std::sync::LazyLock;
 
@@ -20,6 +21,7 @@ static POOL: LazyLock<DescriptorPool> =
 
 /// Converts a request of `method`.
 pub(super) fn to_protobuf(method: Method, json: &[u8]) -> Result<Bytes, Error> {
+    api::json::check_unique(json, camel_case).map_err(|error| Error::invalid(error.to_string()))?;
     let options = DeserializeOptions::new().deny_unknown_fields(false);
     let parser = &mut serde_json::Deserializer::from_slice(json);
     let parsed =
@@ -36,6 +38,17 @@ pub(super) fn from_protobuf(method: Method, message: Bytes) -> Vec<u8> {
         .serialize_with_options(&mut serde_json::Serializer::new(&mut json), &options)
         .expect("every message can be written as JSON");
     json
+}
+
+/// Converts a field's name as protobuf's JSON mapping does.
+fn camel_case(name: &str) -> String {
+    let mut words = name.split('_');
+    let mut converted = words.next().unwrap_or_default().to_owned();
+    for mut letters in words.map(str::chars) {
+        converted.extend(letters.next().map(|first| first.to_ascii_uppercase()));
+        converted.extend(letters);
+    }
+    converted
 }
 
 fn describe(method: Method) -> MethodDescriptor {

@@ -37,7 +37,15 @@ fn parse<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, HttpError
         serde_json::from_slice::<IgnoredAny>(body).map_err(invalid)?;
         return Err(wrong("the body is not a JSON object", example));
     }
-    serde_json::from_slice(body).map_err(invalid)
+    serde_json::from_slice(body).map_err(|error| invalid(explain(body, error)))
+}
+
+/// Serde reports a repeated variant of an enum as a syntax error.
+fn explain(body: &[u8], error: serde_json::Error) -> serde_json::Error {
+    match api::json::check_unique(body, str::to_owned) {
+        Err(repeated) if repeated.is_data() && error.is_syntax() => repeated,
+        _ => error,
+    }
 }
 
 /// Blames `Content-Encoding` for a body that is not JSON. Valid JSON is accepted whatever that

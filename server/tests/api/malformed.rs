@@ -206,3 +206,35 @@ async fn pipelined_requests_get_their_responses_in_order() {
     let statuses: Vec<_> = responses.split("HTTP/1.1 ").skip(1).map(|a| &a[..3]).collect();
     assert_eq!(statuses, ["200", "400", "200"]);
 }
+
+#[tokio::test]
+async fn every_route_rejects_a_repeated_json_member() {
+    let node = crate::auth::closed(crate::auth::rules("read", &[""])).await;
+    for (line, body) in [
+        ("POST /command", r#"{"action":"get","payload":{"collection":"c","key":"a","key":"b"}}"#),
+        ("POST /put", r#"{"key":"a","val":1,"Val":2}"#),
+        ("POST /v0/kv", r#"{"key":null,"key":"Yg=="}"#),
+        ("POST /v1/txn/c", r#"{"compare":[],"compare":[]}"#),
+        ("POST /v1/txn/c", r#"{"then":[{"get":{"key":"a"},"get":{"key":"b"}}]}"#),
+        ("PUT /v1/collections/c", r#"{"history":{"max_bytes":1,"max_bytes":2}}"#),
+        ("PATCH /v1/collections/c", r#"{"history":null,"history":{}}"#),
+        ("POST /v1/collections/c/compact", r#"{"revision":1,"revision":2}"#),
+        ("POST /v1/collections/c/load", r#"{"rows":[],"rows":[]}"#),
+        ("PATCH /v1/cluster/settings", r#"{"replicas":1,"replicas":3}"#),
+        ("POST /v1/groups", r#"{"replicas":1,"replicas":3}"#),
+        ("POST /v1/shards/move", r#"{"shards":1,"shards":2,"to":1}"#),
+        ("POST /v1/shards/unpin", r#"{"shards":1,"shards":2}"#),
+        ("PUT /v1/auth/roles/r", r#"{"rules":[{"collection":"c","prefix":"a","prefix":""}]}"#),
+        ("POST /v1/auth/tokens", r#"{"role":"app","role":"admin"}"#),
+        ("PUT /v1/auth/certs/web", r#"{"role":"app","role":"admin"}"#),
+        ("POST /v3/kv/put", r#"{"key":"YQ==","key":"Yg=="}"#),
+        ("POST /v3/kv/txn", r#"{"compare":[{"key":"YQ=="}],"compare":[]}"#),
+        ("POST /v3/kv/deleterange", r#"{"key":"YQ==","range_end":"Yg==","rangeEnd":"AA=="}"#),
+    ] {
+        let response = crate::auth::by("admin", &node, line, body).await;
+        let names_cause =
+            ["duplicate field", "twice"].iter().any(|cause| response.text.contains(cause));
+        assert!(response.status == 400 && names_cause, "{line} {body}: {response:?}");
+    }
+    assert_eq!(node.fake.calls(), 0);
+}

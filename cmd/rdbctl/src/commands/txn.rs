@@ -1,7 +1,7 @@
 //! `rdbctl txn`: runs a transaction from a JSON file.
 
-use std::io::{BufReader, Read};
-use std::path::PathBuf;
+use std::io::Read;
+use std::path::{Path, PathBuf};
 
 use api::limits::{BODY_BYTES_PER_VALUE_BYTE, TXN_BYTES_MAX};
 use clap::Args;
@@ -37,16 +37,29 @@ pub(super) struct TxnArgs {
 }
 
 pub(super) fn run(context: Context, args: &TxnArgs) -> Result<Output, CommandError> {
-    let limit = (TXN_BYTES_MAX * BODY_BYTES_PER_VALUE_BYTE) as u64;
-    let file = BufReader::new(input::open(&args.file)?.take(limit));
-    let txn: Map<String, Value> = serde_json::from_reader(file).map_err(|error| {
-        usage(format!("invalid transaction: {error}"), "`rdbctl txn --help` has an example")
-    })?;
+    let txn = read(&args.file)?;
     let connection = context.connect()?;
     block_on(async {
         let writer = Writer::new(&connection.client, &args.idempotency);
         let response = writer.check(writer.client.txn_json(&args.collection, txn.into()).await)?;
         Ok(report(&response, connection.format()))
+    })
+}
+
+fn read(file: &Path) -> Result<Map<String, Value>, CommandError> {
+    let limit = (TXN_BYTES_MAX * BODY_BYTES_PER_VALUE_BYTE) as u64;
+    let mut json = Vec::new();
+    input::open(file)?.take(limit).read_to_end(&mut json).map_err(|error| {
+        usage(format!("cannot read {}: {error}", file.display()), "give a JSON file, or `-`")
+    })?;
+    let unique = api::json::check_unique(&json, str::to_owned);
+    unique.and_then(|()| serde_json::from_slice(&json)).map_err(|error| {
+        let advice = match error.is_data() {
+            true => "give each field once, and each operation its own object",
+            false => "give one JSON object, without comments or code fences",
+        };
+        let hint = format!("{advice}; `rdbctl txn --help` has an example");
+        usage(format!("invalid transaction: {error}"), &hint)
     })
 }
 

@@ -181,11 +181,17 @@ impl Reader<'_, '_> {
 
     /// Passes on an object that is a row.
     fn object(&mut self, line: u64, fields: &Fields, place: Place) -> Result<(), String> {
-        if let Some(name) = fields.duplicate {
-            return Err(format!("the row has the field {name:?} twice"));
+        let mut repeated = fields.repeated.iter();
+        if let Some(name) = repeated.find(|name| self.format == Etcd || ROW.contains(name)) {
+            let object = if ETCD_RESPONSE.contains(name) { "dump" } else { "row" };
+            return Err(format!("the {object} has the field {name:?} twice"));
         }
         let is_response = fields.has("header") || fields.has("kvs");
         if self.format == Etcd && is_response && fields.count_except(&ETCD_RESPONSE) == 0 {
+            if let Some(json) = fields.json("header") {
+                let unique = api::json::check_unique(json.as_bytes(), str::to_owned);
+                unique.map_err(|error| format!("{error} of the dump's header"))?;
+            }
             let header = &mut self.sink.etcd;
             header.revision = header.revision.max(fields.etcd_revision());
             header.has_more |= fields.json("more") == Some("true");

@@ -323,3 +323,14 @@ fn fuzz_files_of_rows() {
         result.map_or_else(Taken::refused, |()| Taken::Read)
     });
 }
+
+#[test]
+fn an_etcd_dump_with_a_repeated_field_is_rejected() {
+    for (dump, cause) in [
+        (r#"{"kvs":[{"key":"YQ==","lease":0,"lease":7}]}"#, "row has the field \"lease\" twice"),
+        (r#"{"kvs":[],"more":false,"more":true}"#, "dump has the field \"more\" twice"),
+        (r#"{"header":{"revision":9,"revision":1}}"#, "duplicate field `revision`"),
+    ] {
+        fails(dump, "--format etcd", cause);
+    }
+}

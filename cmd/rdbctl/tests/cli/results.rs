@@ -98,3 +98,16 @@ fn what_cannot_be_read_is_said() {
     assert_eq!(code, 2);
     assert!(err.contains("stdin is empty"), "{err}");
 }
+
+#[test]
+fn a_transaction_file_that_is_ambiguous_or_not_json_is_never_sent() {
+    for (file, cause) in [
+        (r#"{"compare": [], "compare": []}"#, "duplicate field `compare`"),
+        (r#"{"then": [{"get": {"key": "a"}, "get": {"key": "b"}}]}"#, "duplicate field `get`"),
+        (r#"{"then": [{"delete": {"key": "a", "key": "b"}}]}"#, "duplicate field `key`"),
+        ("// transfer\n{}", "without comments"),
+    ] {
+        let (code, _, err) = ran(&["txn", "c", "-", "-e", &unused_address()], file.as_bytes());
+        assert!(code == 2 && err.contains(cause), "{code}: {err}");
+    }
+}

@@ -1,6 +1,7 @@
 //! Collects the fields of a JSON object that matter for an import, and infers the object's origin.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use api::row::{LeaseId, Lineage};
 use base64::Engine;
@@ -40,8 +41,8 @@ pub(super) struct Fields {
     /// Names and JSON text, in the order of the input.
     known: Vec<(&'static str, Box<str>)>,
     count: usize,
-    /// A field of [`ROW`] that occurs twice.
-    pub(super) duplicate: Option<&'static str>,
+    /// The known fields that occur more than once.
+    pub(super) repeated: BTreeSet<&'static str>,
 }
 
 /// Returns the text of a JSON value, or `None` for null. Values other than strings are kept as
@@ -66,8 +67,8 @@ impl Fields {
             .chain(CONSUL_EXPORT);
         match known.find(|known| known.eq_ignore_ascii_case(name)) {
             Some(name) if self.json(name).is_none() => self.known.push((name, json)),
-            Some(name) if ROW.contains(&name) => self.duplicate = Some(name),
-            _ => {}
+            Some(name) => _ = self.repeated.insert(name),
+            None => {}
         }
     }
 
