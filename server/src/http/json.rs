@@ -37,7 +37,15 @@ fn parse<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, HttpError
         serde_json::from_slice::<IgnoredAny>(body).map_err(invalid)?;
         return Err(wrong("the body is not a JSON object", example));
     }
-    serde_json::from_slice(body).map_err(|error| invalid(explain(body, error)))
+    let mut json = serde_json::Deserializer::from_slice(body);
+    let parsed = serde_path_to_error::deserialize(&mut json).map_err(|error| {
+        match error.inner().is_data() {
+            // This text starts with the field's path.
+            true => wrong(&error.to_string(), example),
+            false => invalid(explain(body, error.into_inner())),
+        }
+    })?;
+    json.end().map(|()| parsed).map_err(invalid)
 }
 
 /// Serde reports a repeated variant of an enum as a syntax error.

@@ -191,6 +191,8 @@ async fn an_invalid_transaction_is_explained_and_goes_no_further() {
     for (body, code, hint) in [
         (json!({"if": 1}), "bad_request", "unknown field `if`"),
         (json!({"then": [{"txn": []}]}), "bad_request", "only compare, then and else"),
+        (json!({"success": []}), "bad_request", "not `success`"),
+        (json!({"then": [{"get": {"key": 1}}]}), "bad_request", "then[0].get.key: invalid type"),
         (json!({"then": [put, {"delete": {}}]}), "bad_request", "then[1]: the range is missing"),
         (json!({"else": [{"range": {"key": "a", "end": "b"}}]}), "bad_request", "ambiguous"),
         (json!({"compare": [{"key": "a"}]}), "bad_request", "compare[0]: give exactly one"),

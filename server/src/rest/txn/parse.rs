@@ -216,7 +216,11 @@ fn check_outline(body: &[u8]) -> Result<(), HttpError> {
             }
             b'{' => (objects, field) = (objects + 1, b""),
             b'[' if !matches!(field, b"compare" | b"then" | b"else") => {
-                return Err(json::wrong("only compare, then and else are arrays", EXAMPLE));
+                let mut why = "only compare, then and else are arrays".to_owned();
+                if !field.is_empty() {
+                    why += &format!(", not `{:.64}`", String::from_utf8_lossy(field));
+                }
+                return Err(json::wrong(&why, EXAMPLE));
             }
             b'[' | b',' => field = b"",
             _ => {}
