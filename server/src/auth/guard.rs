@@ -28,6 +28,8 @@ pub(crate) struct Guard<S> {
     /// Whether the response carries the values that the service returns. Only then do they count
     /// towards the byte rate.
     pub(crate) sends_values: bool,
+    /// Whether a read must have no side effects, because it is a HEAD or from a foreign page.
+    pub(crate) is_read_only: bool,
     pub(super) allowance: Allowance,
 }
 
@@ -61,7 +63,14 @@ impl<S: Service> Guard<S> {
             principal.meets(need)?;
             allowance = Allowance::begin(state.quotas.of(state, principal))?;
         }
-        Ok(Self { state: Arc::clone(state), identity, has_own_id, sends_values: true, allowance })
+        Ok(Self {
+            state: Arc::clone(state),
+            identity,
+            has_own_id,
+            sends_values: true,
+            is_read_only: false,
+            allowance,
+        })
     }
 
     /// Returns the principal under the current auth store (Z2), or `None` if auth is disabled.

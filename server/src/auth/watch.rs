@@ -57,8 +57,10 @@ impl<S: Service> Guard<S> {
     ) -> Result<Guarded<WatchMessage>, HttpError> {
         let subscription = self.subscribe(&request.collection, request.range.clone())?;
         let principal = self.principal(Consistency::Linearizable)?;
-        request.may_enable_history =
-            principal.is_none_or(|it| it.role.allows(Permission::Admin, &request.collection, b""));
+        request.may_enable_history = !self.is_read_only
+            && principal.is_none_or(|principal| {
+                principal.role.allows(Permission::Admin, &request.collection, b"")
+            });
         let call = self.checked(call, |_| Ok(()))?;
         let previous = request.previous;
         let messages = self.state.service.watch(call, request).await.map_err(of_read)?;

@@ -139,7 +139,10 @@ impl<S: Service> Routes<S> {
             }
             (Some(route), checked) => {
                 let (routes, caller) = (Arc::clone(self), caller.clone());
-                Box::pin(async move { routes.serve(route, checked, (&caller, &head, body)).await })
+                let is_foreign = *origin == Origin::Foreign;
+                Box::pin(async move {
+                    routes.serve(route, checked, is_foreign, (&caller, &head, body)).await
+                })
             }
             (None, Err(error)) => done(error.reply(Format::of(path, headers))),
             _ if path == relayed::PATH && is_direct && caller.relays(headers) => {
@@ -157,6 +160,7 @@ impl<S: Service> Routes<S> {
         &self,
         (route, target): (&Route, Target),
         checked: Result<(), HttpError>,
+        is_foreign: bool,
         parts: (&Caller, &Parts, RequestBody),
     ) -> Response {
         let (state, caller, head) = (&self.state, parts.0, parts.1);
@@ -174,6 +178,7 @@ impl<S: Service> Routes<S> {
         };
         if let Ok(guard) = &mut admitted {
             guard.sends_values = sends_values(&target, &head.method);
+            guard.is_read_only = is_foreign || head.method == Method::HEAD;
         }
         let mut timer = None;
         // All but the busiest are boxed, so that they do not enlarge its future.

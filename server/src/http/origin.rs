@@ -42,7 +42,16 @@ pub(crate) enum Origin {
 
 impl Origin {
     pub(crate) fn of<B>(caller: &Caller, request: &Request<B>, allowed: &[String]) -> Self {
-        let Some(value) = request.headers().get(ORIGIN) else { return Self::Same };
+        let Some(value) = request.headers().get(ORIGIN) else {
+            // A GET for an image, a frame or a link has no `Origin`.
+            let site = request.headers().get("sec-fetch-site");
+            let is_foreign = site.is_some_and(|site| site == "cross-site" || site == "same-site");
+            return if is_foreign && request.method().is_safe() {
+                Self::Foreign
+            } else {
+                Self::Same
+            };
+        };
         let origin = value.to_str().unwrap_or_default();
         if allowed.iter().any(|allowed| allowed == ANY || canonical(allowed) == canonical(origin)) {
             return Self::Allowed(value.clone());

@@ -41,7 +41,10 @@ async fn counts_and_watches_must_be_wholly_permitted() {
             assert_eq!(by("app", &node, &line, "").await.status, status, "{line}");
         }
     }
-    by("admin", &node, "HEAD /v1/watch/c", "").await;
+    node.fake.received.lock().clear();
+    for token in ["app", "admin"] {
+        Lines::of(node.http.get(node.url("/v1/watch/c?key=a")).bearer_auth(token)).await;
+    }
     let received = node.fake.received.lock();
     let may_enable = |it: &Received| matches!(it, Received::Watch(it) if it.may_enable_history);
     assert_eq!(Vec::from_iter(received.iter().map(may_enable)), [false, true]);

@@ -1,6 +1,7 @@
 //! Tests requests from web pages of other origins.
 
 use api::auth::{Change, TokenHash};
+use fake::Received;
 
 use crate::harness::{Node, start_with};
 
@@ -60,4 +61,24 @@ async fn a_foreign_page_writes_nowhere_and_reads_nothing() {
     let read = node.send("GET /v1/kv/c", &page, b"").await;
     assert_eq!(read.header("access-control-allow-origin"), None);
     assert_eq!(read.header("vary"), Some("Origin"));
+}
+
+#[tokio::test]
+async fn neither_a_foreign_page_nor_a_head_request_enables_history() {
+    let node = start().await;
+    for (method, headers, may_enable) in [
+        ("GET", &[][..], true),
+        ("GET", &[("sec-fetch-site", "same-origin")], true),
+        ("GET", &[("sec-fetch-site", "cross-site"), ("origin", APP)], true),
+        ("GET", &[("sec-fetch-site", "cross-site")], false),
+        ("GET", &[("sec-fetch-site", "same-site")], false),
+        ("GET", &[("origin", "https://other.example")], false),
+        ("GET", &[("origin", "null")], false),
+        ("HEAD", &[], false),
+    ] {
+        drop(node.fake.next_watch());
+        node.send(&format!("{method} /v1/watch/c"), headers, b"").await;
+        let Some(Received::Watch(request)) = node.fake.received.lock().pop() else { panic!() };
+        assert_eq!(request.may_enable_history, may_enable, "{method} {headers:?}");
+    }
 }
