@@ -180,6 +180,8 @@ impl<S: Service> Routes<S> {
             guard.sends_values = sends_values(&target, &head.method);
             guard.is_read_only = is_foreign || head.method == Method::HEAD;
         }
+        let is_event_source =
+            matches!(target, Target::Rest(resource) if rest::is_event_source(resource, head));
         let mut timer = None;
         // All but the busiest are boxed, so that they do not enlarge its future.
         let result = match (target, admitted) {
@@ -204,7 +206,11 @@ impl<S: Service> Routes<S> {
             (None, Err(error)) => state.count(error),
             (None, Ok(_)) => {}
         }
-        match result.unwrap_or_else(|error| error.reply(format())) {
+        let reply = result.unwrap_or_else(|error| match is_event_source && error.retryable {
+            true => rest::retry_reply(&error, head),
+            false => error.reply(format()),
+        });
+        match reply {
             reply if reply.status == StatusCode::METHOD_NOT_ALLOWED => {
                 reply.with(ALLOW, route.methods)
             }

@@ -24,6 +24,9 @@ use crate::http::{header, query};
 /// The locks in a page, if the request sets no limit.
 const LOCKS_DEFAULT: u64 = 100;
 
+/// The query parameters for reading a holder.
+pub(super) const HOLDER_PARAMETERS: &[&str] = &["watch", "format"];
+
 /// A contender's place in a lock's queue.
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -183,7 +186,7 @@ pub(super) async fn unlock<S: Service>(request: Request<'_, S>) -> Result<Reply,
 
 /// Handles `GET /v1/locks/C/NAME`, which returns the holder or streams it.
 pub(super) async fn holder<S: Service>(request: Request<'_, S>) -> Result<Reply, HttpError> {
-    let (lock, query) = (lock_in_path(&request)?, request.query(&["watch", "format"])?);
+    let (lock, query) = (lock_in_path(&request)?, request.query(HOLDER_PARAMETERS)?);
     if query.flag("watch")? {
         let opening = Opening::new(&request, &query)?;
         let observed = request.run(|guard, call| async move {

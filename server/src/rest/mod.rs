@@ -32,6 +32,7 @@ use crate::http::reply::Reply;
 use crate::metrics::requests::RequestTimer;
 
 pub(crate) use kv::handle as handle_rows;
+pub(crate) use stream::{is_event_source, retry_reply};
 
 /// A resource of the REST API other than rows.
 #[derive(Clone, Copy, Debug)]

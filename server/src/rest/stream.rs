@@ -1,7 +1,7 @@
 //! Sends an endless stream of messages as server-sent events or as JSON lines.
 //!
 //! The response starts with the first message, so an earlier error is an ordinary response. A later
-//! error is the stream's last message.
+//! error is the stream's last message. The exception is [`retry_reply`].
 //!
 //! # Limits
 //!
@@ -13,31 +13,44 @@ use api::service::Service;
 use api::wire::error::Format;
 use axum::body::Body;
 use axum::http::Method;
+use axum::http::header::ACCEPT;
+use axum::http::request::Parts;
 use futures::{StreamExt, stream};
 use http_body_util::BodyExt;
 use serde::Serialize;
 
 use super::request::Request;
+use super::{Resource, locks, watch};
 use crate::auth::Guarded;
 use crate::call::WatchPermit;
 use crate::grpc;
 use crate::http::error::HttpError;
 use crate::http::query::Query;
-use crate::http::relayed;
 use crate::http::reply::{JSON_LINES, Pieces, Reply};
+use crate::http::{header, relayed};
 
 /// The most that one message is charged. A revision is never split, so a larger message must still
 /// fit the budget.
 const CHARGE_BYTES_MAX: usize = 64 << 20;
 
+const EVENT_STREAM: &str = "text/event-stream";
+
 /// How messages are separated.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Framing {
     Events,
     Lines,
 }
 
 impl Framing {
+    fn of(query: &Query<'_>) -> Result<Self, HttpError> {
+        match query.text("format")? {
+            None | Some("" | "sse") => Ok(Self::Events),
+            Some("ndjson" | "jsonl") => Ok(Self::Lines),
+            Some(_) => Err(HttpError::bad_request("format is unknown: give sse or ndjson")),
+        }
+    }
+
     /// Frames a message. A browser sends the last `id` back when it reconnects.
     pub(super) fn message(self, id: Option<&str>, message: &impl Serialize) -> Vec<u8> {
         let (start, end) = match (self, id) {
@@ -61,10 +74,36 @@ impl Framing {
 
     fn media_type(self) -> &'static str {
         match self {
-            Self::Events => "text/event-stream",
+            Self::Events => EVENT_STREAM,
             Self::Lines => JSON_LINES,
         }
     }
+}
+
+/// Whether a request for `resource` opens server-sent events as an `EventSource` does.
+pub(crate) fn is_event_source(resource: Resource, head: &Parts) -> bool {
+    let query = |known| Query::parse(head.uri.query(), known).ok();
+    let stream = match resource {
+        Resource::Watch => query(watch::PARAMETERS),
+        Resource::Lock => {
+            query(locks::HOLDER_PARAMETERS).filter(|query| query.flag("watch") == Ok(true))
+        }
+        _ => None,
+    };
+    let accepts_events = || head.headers.get(ACCEPT).is_some_and(|accept| accept == EVENT_STREAM);
+    stream.is_some_and(|query| Framing::of(&query) == Ok(Framing::Events))
+        && head.method == Method::GET
+        && (accepts_events() || head.headers.contains_key(header::LAST_EVENT_ID))
+}
+
+/// Sends a retryable error as a stream that ends at once. An `EventSource` reconnects after that,
+/// but gives up after any status other than 200.
+pub(crate) fn retry_reply(error: &HttpError, head: &Parts) -> Reply {
+    // By the HTML standard, a stream whose first event has no id resets the client's cursor.
+    let cursor = head.headers.get(header::LAST_EVENT_ID).and_then(|id| id.to_str().ok());
+    let id = cursor.map(|cursor| format!("id: {cursor}\n")).unwrap_or_default();
+    let body = id + &Framing::Events.error(error);
+    Reply::of(EVENT_STREAM, body).with(header::ERROR, error.code).private()
 }
 
 /// A stream that has been admitted, but has no messages yet.
@@ -80,11 +119,7 @@ impl Opening {
         request: &Request<'_, S>,
         query: &Query<'_>,
     ) -> Result<Self, HttpError> {
-        let framing = match query.text("format")? {
-            None | Some("" | "sse") => Framing::Events,
-            Some("ndjson" | "jsonl") => Framing::Lines,
-            Some(_) => return Err(HttpError::bad_request("format is unknown: give sse or ndjson")),
-        };
+        let framing = Framing::of(query)?;
         if request.is_relayed && request.head.method != Method::HEAD {
             return Err(relayed::no_streams());
         }

@@ -13,6 +13,10 @@ use crate::http::error::HttpError;
 use crate::http::header;
 use crate::http::reply::Reply;
 
+/// The query parameters of a watch.
+pub(super) const PARAMETERS: &[&str] =
+    &["key", "prefix", "start", "end", "cursor", "previous", "format"];
+
 /// One message of a watch. Without events, it reports progress.
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "WatchMessage"))]
@@ -58,8 +62,7 @@ enum WatchEvent<'e> {
 /// Handles `GET /v1/watch/C`. An empty parameter other than `key` counts as absent.
 pub(super) async fn watch<S: Service>(request: Request<'_, S>) -> Result<Reply, HttpError> {
     let collection = request.collection()?;
-    let query =
-        request.query(&["key", "prefix", "start", "end", "cursor", "previous", "format"])?;
+    let query = request.query(PARAMETERS)?;
     let bound = |name| query.bytes(name).filter(|bound| !bound.is_empty());
     let range = key_range([query.bytes("key"), bound("prefix"), bound("start"), bound("end")])?;
     let cursor = match request.head.headers.get(header::LAST_EVENT_ID).filter(|id| !id.is_empty()) {

@@ -110,6 +110,37 @@ async fn an_error_before_the_first_message_is_an_ordinary_response() {
 }
 
 #[tokio::test]
+async fn an_event_source_gets_a_retryable_error_as_a_stream_that_keeps_its_cursor() {
+    let node = start().await;
+    let headers = [("accept", "text/event-stream"), ("last-event-id", "7")];
+    let no_leader = api::Unavailable::NoLeader { group: api::GroupId(1) };
+    node.fake.next_watch().send(Err(no_leader.into())).unwrap();
+    let response = node.send("GET /v1/watch/c", &headers, b"").await;
+    assert_eq!(response.status_and_code(), (200, "no_leader"));
+    assert_eq!(response.header("content-type"), Some("text/event-stream"));
+    assert!(response.text.starts_with("id: 7\nevent: error\ndata: {"), "{response:?}");
+
+    node.fake.next_watch().send(Err(RequestError::Dropped)).unwrap();
+    assert_eq!(node.send("GET /v1/watch/c", &headers, b"").await.status, 410);
+}
+
+#[tokio::test]
+async fn only_event_sources_get_a_rejected_admission_as_a_stream() {
+    let node = start_with(|options| options.watches_max = 1).await;
+    let _open = Lines::get(&node, "/v1/watch/c").await;
+    for (line, accept, status) in [
+        ("GET /v1/watch/c", "text/event-stream", 200),
+        ("GET /v1/locks/c/n?watch=true", "text/event-stream", 200),
+        ("GET /v1/watch/c?format=ndjson", "text/event-stream", 429),
+        ("HEAD /v1/watch/c", "text/event-stream", 429),
+        ("GET /v1/watch/c", "*/*", 429),
+    ] {
+        let response = node.send(line, &[("accept", accept)], b"").await;
+        assert_eq!(response.status_and_code(), (status, "busy"), "{line}");
+    }
+}
+
+#[tokio::test]
 async fn watches_have_their_own_limit_and_release_it_when_the_client_leaves() {
     let node = start_with(|options| (options.requests_max, options.watches_max) = (1, 2)).await;
     let watch = Lines::get(&node, "/v1/watch/c").await;
