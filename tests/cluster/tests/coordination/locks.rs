@@ -86,3 +86,11 @@ async fn rdbctl_lock_runs_signals_and_kills_its_command() {
     assert_eq!(cluster.shell(elect).ok(), "me\n");
     assert_eq!(client.holder("c", "boss").await, Ok(None));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rdbctl_stops_following_a_quiet_stream_when_its_reader_exits() {
+    let (cluster, _) = one_node().await;
+    cluster.shell("rdbctl collections create c --ordered && rdbctl put c k v").ok();
+    assert_eq!(cluster.shell("rdbctl elect c boss --observe | head -1").ok(), "-\n");
+    cluster.shell("rdbctl watch c k | true").ok();
+}
