@@ -34,5 +34,8 @@ pub const LONG_KEYS: u32 = 4;
 /// Trimming the newest revision of an ordered collection.
 pub const TRIM_NEWEST: u32 = 5;
 
+/// Revoking a lease only if all its rows are within a role's prefixes.
+pub const SCOPED_REVOKE: u32 = 5;
+
 /// The highest version that this build supports.
 pub const LATEST: u32 = 5;

@@ -102,6 +102,7 @@ fn actions() -> [(Action, &'static str); 22] {
     let grant = |id| Action::Lease(LeaseOp::Grant { id, ttl_ms: 7, owner: "o".into() });
     let maintain = Action::Maintain;
     let lineage = Some(Lineage { created: 2, writes: 1, lease: None });
+    let scope = crate::action::Scope { prefixes: vec!["k".into()] };
     let loaded = Row { key: "k".into(), version: 3, lineage, ..Row::default() };
     [
         (write(Lifetime::Forever, false), "01 000000016b 0000000176 00"),
@@ -113,6 +114,10 @@ fn actions() -> [(Action, &'static str); 22] {
         (grant(Some(lease())), "07 01 03 01 01 #9 #7 000000016f"),
         (Action::Lease(LeaseOp::Renew(lease())), "07 00 03 02 #9"),
         (Action::Lease(LeaseOp::Revoke(lease())), "07 00 03 03 #9"),
+        (
+            Action::Lease(LeaseOp::RevokeWithin { id: lease(), scope }),
+            "07 00 03 04 #9 00000001 000000016b",
+        ),
         (Action::Compact(4), "07 00 04 #4"),
         (
             Action::Txn(Txn { then: vec![TxnOp::Select(read())], ..Txn::default() }),

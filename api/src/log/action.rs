@@ -11,7 +11,7 @@ use crate::limits::{KEY_BYTES_MAX_V3, VALUE_BYTES_HARD_MAX};
 use crate::load::Load;
 use crate::row::{LeaseId, Lifetime};
 use crate::txn::Txn;
-use crate::{Fingerprint, encode_enum, version};
+use crate::{Fingerprint, encode_enum, encode_struct, version};
 
 /// Follows the tags of [`Operation`]. After it come a byte for [`Action::grows_state`], and the
 /// action. A plain write keeps the encoding of its operation, which older releases can read.
@@ -67,9 +67,38 @@ pub enum LeaseOp {
     Renew(LeaseId),
     /// Ends the lease, and deletes its rows in one revision.
     Revoke(LeaseId),
+    /// Like `Revoke`, but is a conflict unless all of the lease's rows are within the scope.
+    RevokeWithin {
+        /// The lease.
+        id: LeaseId,
+        /// The keys that may be deleted.
+        scope: Scope,
+    },
 }
 
-encode_enum!(LeaseOp { 1 => Grant { id, ttl_ms, owner }, 2 => Renew(id), 3 => Revoke(id) });
+encode_enum!(LeaseOp {
+    1 => Grant { id, ttl_ms, owner },
+    2 => Renew(id),
+    3 => Revoke(id),
+    4 => RevokeWithin { id, scope },
+});
+
+/// The keys that a revocation may delete.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Scope {
+    /// Each key must start with one of these.
+    pub prefixes: Vec<Bytes>,
+}
+
+encode_struct!(Scope { prefixes });
+
+impl Scope {
+    /// Whether all of these keys may be deleted.
+    #[must_use]
+    pub fn covers(&self, keys: &[Bytes]) -> bool {
+        keys.iter().all(|key| self.prefixes.iter().any(|prefix| key.starts_with(prefix)))
+    }
+}
 
 /// A step of background work on one collection in one shard. Each is safe to repeat or to delay.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -187,6 +216,9 @@ impl Action {
             None if matches!(self, Self::Maintain(Maintenance::DiscardHistory(_))) => {
                 version::TRIM_NEWEST
             }
+            None if matches!(self, Self::Lease(LeaseOp::RevokeWithin { .. })) => {
+                version::SCOPED_REVOKE
+            }
             None => version::COORDINATION,
         }
     }
@@ -207,6 +239,9 @@ impl Action {
                 let (id, ttl_ms) = (*id, *ttl_ms);
                 Self::Lease(LeaseOp::Grant { id, ttl_ms, owner: String::new() }).to_bytes()
             }
+            Self::Lease(LeaseOp::RevokeWithin { id, .. }) => {
+                Self::Lease(LeaseOp::Revoke(*id)).to_bytes()
+            }
             other => other.to_bytes(),
         };
         let mut hasher = Xxh3Default::new();
@@ -223,7 +258,7 @@ impl Action {
             Self::Txn(_) => "transaction",
             Self::Lease(LeaseOp::Grant { .. }) => "grant lease",
             Self::Lease(LeaseOp::Renew(_)) => "renew lease",
-            Self::Lease(LeaseOp::Revoke(_)) => "revoke lease",
+            Self::Lease(LeaseOp::Revoke(_) | LeaseOp::RevokeWithin { .. }) => "revoke lease",
             Self::Compact(_) => "compact",
             Self::Maintain(Maintenance::Expire | Maintenance::ExpireKey(_)) => "expire",
             Self::Maintain(Maintenance::Elapse { .. }) => "elapse lease",

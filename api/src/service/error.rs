@@ -226,6 +226,9 @@ pub enum RequestError {
         "a lease binds at most {TXN_ROWS_MAX} rows or {TXN_CHANGED_BYTES_MAX} bytes; use another"
     )]
     LeaseFull,
+    /// The lease binds a row that the caller may not delete.
+    #[error("the lease binds a row that the caller may not delete")]
+    LeaseOutOfScope,
     /// The collection has the maximum number of leases.
     #[error("a collection has at most {LEASES_MAX} leases; revoke some, or let rows share one")]
     TooManyLeases,
@@ -331,6 +334,7 @@ impl RequestError {
             | Self::NoSuchLease { .. }
             | Self::LeaseExists { .. }
             | Self::LeaseFull
+            | Self::LeaseOutOfScope
             | Self::TooManyLeases
             | Self::Locked
             | Self::NoSuchKey
@@ -375,6 +379,7 @@ impl RequestError {
             Self::FutureRevision { .. } => "future_revision",
             Self::NoSuchLease { .. } => "no_such_lease",
             Self::LeaseExists { .. } => "lease_exists",
+            Self::LeaseOutOfScope => "forbidden",
             Self::TooManyLeases => "too_many_leases",
             Self::Locked => "locked",
             Self::NoSuchKey => "no_such_key",

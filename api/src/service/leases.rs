@@ -4,6 +4,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 
 use super::{Ack, Call, RequestError, Response, Revised};
+use crate::action::Scope;
 use crate::query::{Lease, LockFilter, LockPage};
 use crate::row::LeaseId;
 
@@ -19,6 +20,16 @@ pub trait Leases {
 
     /// Ends a lease, and deletes its rows in one revision.
     fn revoke_lease(&self, call: Call, collection: String, id: LeaseId) -> impl Response<Revised>;
+
+    /// Like [`Self::revoke_lease`], but fails with [`RequestError::LeaseOutOfScope`] if that would
+    /// delete a row outside `scope`.
+    fn revoke_lease_within(
+        &self,
+        call: Call,
+        collection: String,
+        id: LeaseId,
+        scope: Scope,
+    ) -> impl Response<Revised>;
 
     /// Reads a lease and, if `keys` is set, the keys of its rows.
     fn lease(

@@ -1,7 +1,7 @@
 //! Grants, renews, revokes and reads leases. [`maintenance`](crate::maintenance) expires them.
 
 use api::Verdict;
-use api::action::{Action, LeaseOp};
+use api::action::{Action, LeaseOp, Scope};
 use api::collection::Layout;
 use api::encode::Encode;
 use api::outcome::Value;
@@ -44,6 +44,31 @@ impl Leases for Control {
         Ok(Revised { revision: revoked.revision, replay: revoked.replay })
     }
 
+    async fn revoke_lease_within(
+        &self,
+        call: Call,
+        collection: String,
+        id: LeaseId,
+        scope: Scope,
+    ) -> Result<Revised, RequestError> {
+        let steps = Steps::new(call);
+        let op = LeaseOp::RevokeWithin { id, scope: scope.clone() };
+        match self.change_lease(steps.write(), &collection, op).await {
+            Ok(Granted { revision, replay, .. }) => return Ok(Revised { revision, replay }),
+            Err(RequestError::UpgradePending { .. }) => {}
+            Err(error) => return Err(error),
+        }
+        // Older replicas cannot check the scope. This check misses a row that is bound meanwhile.
+        match self.lease(steps.read(), collection.clone(), id, true).await {
+            Ok(lease) if !scope.covers(&lease.keys) => Err(RequestError::LeaseOutOfScope),
+            // If the lease is gone, this may be a retry, which must get its first result.
+            Ok(_) | Err(RequestError::NoSuchLease { .. }) => {
+                self.revoke_lease(steps.write(), collection, id).await
+            }
+            Err(error) => Err(error),
+        }
+    }
+
     async fn lease(
         &self,
         call: Call,
@@ -82,6 +107,7 @@ impl Control {
         collection: &str,
         op: LeaseOp,
     ) -> Result<Granted, RequestError> {
+        let is_grant = matches!(op, LeaseOp::Grant { .. });
         let (executed, _) = self.router.submit(call, collection, Action::Lease(op)).await?;
         let outcome = &executed.outcome;
         match (outcome.verdict, LeaseId::new(outcome.number), &outcome.value) {
@@ -91,7 +117,8 @@ impl Control {
                 let (ttl_ms, revision) = decoded.map_err(|_| RequestError::IdExpired)?;
                 Ok(Granted { id, ttl_ms, revision, replay: executed.replay })
             }
-            (Verdict::Conflict, Some(id), _) => Err(RequestError::LeaseExists { id }),
+            (Verdict::Conflict, Some(id), _) if is_grant => Err(RequestError::LeaseExists { id }),
+            (Verdict::Conflict, ..) => Err(RequestError::LeaseOutOfScope),
             (Verdict::TooLarge, ..) => Err(RequestError::TooManyLeases),
             _ => Err(RequestError::from_outcome(outcome)),
         }

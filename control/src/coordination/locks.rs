@@ -19,7 +19,7 @@ use failpoints::InjectedBug;
 use futures::StreamExt;
 use tokio::time::{sleep, timeout_at};
 
-use api::action::LeaseOp;
+use api::action::{LeaseOp, Scope};
 use api::query::{Found, LockFilter, LockPage, Read};
 use api::row::{KeyRange, LeaseId, Lifetime, Row};
 use api::service::{
@@ -175,10 +175,7 @@ impl Control {
             }
         }
         let left = match request.lease {
-            LockLease::New(_) => self
-                .revoke_lease(steps.write_step("leave"), lock.collection.clone(), lease.id)
-                .await
-                .map(Ack::from),
+            LockLease::New(_) => self.leave_with_lease(steps, lock, lease.id).await,
             LockLease::Existing(_) if joined.succeeded => {
                 self.unlock(steps.write_step("leave"), lock.clone(), lease.id).await
             }
@@ -187,6 +184,24 @@ impl Control {
         match left {
             Ok(_) | Err(RequestError::NoSuchLease { .. }) => Err(RequestError::Locked),
             Err(error) => Err(error),
+        }
+    }
+
+    /// Leaves the queue, and revokes the lease that the request has granted. If the request is a
+    /// retry, other rows may have been bound to that lease, which then stays.
+    async fn leave_with_lease(
+        &self,
+        steps: &Steps,
+        lock: &LockName,
+        lease: LeaseId,
+    ) -> Result<Ack, RequestError> {
+        let scope = Scope { prefixes: vec![lock.key(lease)] };
+        let call = steps.write_step("leave");
+        match self.revoke_lease_within(call, lock.collection.clone(), lease, scope).await {
+            Err(RequestError::LeaseOutOfScope) => {
+                self.unlock(steps.write_step("unlock"), lock.clone(), lease).await
+            }
+            revoked => revoked.map(Ack::from),
         }
     }
 

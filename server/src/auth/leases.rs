@@ -1,10 +1,12 @@
 //! The lease and lock calls of a [`Guard`]. They also validate TTLs, lock names and lock values.
 //!
 //! Ending a lease deletes its rows, whoever wrote them. A lease can therefore be used only by the
-//! role that granted it, or by one with `write` on the whole collection.
+//! role that granted it, or by one with `write` on the whole collection. Revoking it also requires
+//! `write` on each of its rows.
 
 use std::collections::BTreeSet;
 
+use api::action::Scope;
 use api::auth::Permission::{Read, Write};
 use api::query::{Lease, LockFilter, LockPage};
 use api::row::{KeyRange, LeaseId};
@@ -46,7 +48,7 @@ impl<S: Service> Guard<S> {
         self.state.service.renew_lease(call, collection, id).await.map_err(of_write)
     }
 
-    /// Revokes a lease that the principal may use.
+    /// Revokes a lease that the principal may use, unless it may not write one of the lease's rows.
     pub(crate) async fn revoke_lease(
         &self,
         call: Call,
@@ -55,7 +57,19 @@ impl<S: Service> Guard<S> {
     ) -> Result<Revised, HttpError> {
         let check = |principal: &Principal| principal.may_write_some(&collection);
         let call = self.checked_with_leases(call, &collection, [id].into(), check).await?;
-        self.state.service.revoke_lease(call, collection, id).await.map_err(of_write)
+        let service = &self.state.service;
+        let principal = match self.principal(Consistency::Linearizable)? {
+            Some(principal) if !principal.role.allows(Write, &collection, b"") => principal,
+            _ => return service.revoke_lease(call, collection, id).await.map_err(of_write),
+        };
+        let scope =
+            Scope { prefixes: range::cut(principal.role.prefixes(Write, &collection), b"") };
+        match service.revoke_lease_within(call, collection, id, scope).await {
+            Err(RequestError::LeaseOutOfScope) => {
+                Err(principal.lacks(Write, "a row that revoking this lease would delete"))
+            }
+            revoked => revoked.map_err(of_write),
+        }
     }
 
     /// Reads a lease that the principal may use, with only those keys that it may read (Z3).

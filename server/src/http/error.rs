@@ -212,6 +212,7 @@ fn status_of(failure: &RequestError) -> (StatusCode, bool) {
         RequestError::ValueTooLarge { .. }
         | RequestError::TxnTooLarge
         | RequestError::LeaseFull => (StatusCode::PAYLOAD_TOO_LARGE, false),
+        RequestError::LeaseOutOfScope => (StatusCode::FORBIDDEN, false),
         RequestError::IdReused => (StatusCode::UNPROCESSABLE_ENTITY, false),
         RequestError::IdExpired | RequestError::TooManyCollections { .. } => {
             (StatusCode::CONFLICT, false)

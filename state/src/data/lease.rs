@@ -100,11 +100,22 @@ impl Mutation<'_, '_> {
                 }
                 (id, Some(LeaseRecord::new(*ttl_ms, owner.clone())))
             }
-            LeaseOp::Renew(id) | LeaseOp::Revoke(id) => (*id, self.reader().lease(*id)?),
+            LeaseOp::Renew(id) | LeaseOp::Revoke(id) | LeaseOp::RevokeWithin { id, .. } => {
+                (*id, self.reader().lease(*id)?)
+            }
         };
         let Some(lease) = lease else { return Ok(Outcome::bare(Verdict::NoSuchLease, id.get())) };
         let ttl_ms = lease.ttl_ms;
-        self.set_remaining(id, lease, if let LeaseOp::Revoke(_) = op { 0 } else { ttl_ms })?;
+        let remaining_ms = match op {
+            LeaseOp::Grant { .. } | LeaseOp::Renew(_) => ttl_ms,
+            LeaseOp::RevokeWithin { scope, .. }
+                if !scope.covers(&self.reader().lease_keys(id)?) =>
+            {
+                return Ok(Outcome::bare(Verdict::Conflict, id.get()));
+            }
+            LeaseOp::Revoke(_) | LeaseOp::RevokeWithin { .. } => 0,
+        };
+        self.set_remaining(id, lease, remaining_ms)?;
         Ok(Outcome {
             verdict: Verdict::Done,
             number: id.get(),

@@ -148,3 +148,49 @@ async fn a_retry_finds_its_first_attempt_after_its_certificate_has_got_a_role() 
         assert_eq!((&*response.triple().value, response.is_replay()), ("abc", is_replay));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_api_revokes_a_lease_with_a_row_that_the_role_may_not_write() {
+    let cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    let operator = cluster.operator();
+    operator.enable_auth(true, None).await.unwrap();
+    grant(&operator, "app", "etcd", "a/", &["read", "write"]).await;
+    let secret = operator.create_token("app", None, None).await.unwrap().token;
+    let app = at(&cluster, cluster.node(0), &secret);
+    let granted = app.request("POST", "/v3/lease/grant", r#"{"ID":7,"TTL":3600}"#).await;
+    assert_eq!(granted.unwrap().status, 200);
+    let leased = operator.with_lease(client::LeaseId::new(7).unwrap());
+    for key in ["a/row", "b/row"] {
+        leased.put("etcd", key, "1").await.unwrap();
+    }
+
+    let revoke = async || app.request("DELETE", "/v1/leases/etcd/7", "").await.unwrap().status;
+    assert_eq!(revoke().await, 403);
+    let etcd = app.request("POST", "/v3/lease/revoke", r#"{"ID":7}"#).await.unwrap();
+    assert!(etcd.text().contains("etcdserver: permission denied"), "{etcd:?}");
+    let request = api::wire::kv::LeaseRequest { collection: "etcd".into(), lease: 7 };
+    let grpc = app.call("rdb.v1.Lease/Revoke", &prost::Message::encode_to_vec(&request)).await;
+    assert_eq!(grpc.unwrap().header("grpc-status"), "7");
+    assert_eq!(operator.leases("etcd").await.unwrap()[0].rows, 2);
+
+    operator.put("etcd", "b/row", "unbound").await.unwrap();
+    assert_eq!(revoke().await, 204);
+    assert_eq!(operator.get("etcd", "a/row").await, Ok(None));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retried_lock_request_that_leaves_the_queue_keeps_the_other_rows_of_its_lease() {
+    let cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    let client = cluster.library();
+    let _held = client.lock("c", "job", WAIT_MAX).await.unwrap();
+    let contend = |wait: bool| {
+        let ca = cluster.ca.display();
+        let url = format!("{}/v1/locks/c/job?ttl_ms=600000", cluster.node(0).client.base());
+        let curl = format!("curl -s --cacert {ca} -XPOST -H 'Idempotency-Key: k'");
+        cluster.shell(&format!("{curl} '{url}&wait={wait}'")).json::<serde_json::Value>()
+    };
+    let lease = serde_json::from_value(contend(true)["lease"].take()).unwrap();
+    client.with_lease(lease).put("c", "row", "1").await.unwrap();
+    assert_eq!(contend(false)["code"], "locked");
+    assert_eq!(client.lease_details("c", lease).await.unwrap().keys, ["row"]);
+}

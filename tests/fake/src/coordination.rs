@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use api::ShardSet;
+use api::action::Scope;
 use api::load::Load;
 use api::query::{Lease, LockFilter, LockPage};
 use api::row::LeaseId;
@@ -160,6 +161,19 @@ impl Leases for Fake {
         let after = self.receive(call, Received::Revoke(collection, id)).await?;
         self.script.lock().leases.remove(&id).ok_or(RequestError::NoSuchLease { id })?;
         after.map_or(Ok(Revised { revision: 1, replay: false }), Err)
+    }
+
+    async fn revoke_lease_within(
+        &self,
+        call: Call,
+        collection: String,
+        id: LeaseId,
+        scope: Scope,
+    ) -> Result<Revised, RequestError> {
+        if self.script.lock().leases.get(&id).is_some_and(|lease| !scope.covers(&lease.keys)) {
+            return Err(RequestError::LeaseOutOfScope);
+        }
+        self.revoke_lease(call, collection, id).await
     }
 
     async fn lease(

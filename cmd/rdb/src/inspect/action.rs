@@ -27,6 +27,9 @@ pub(super) fn describe(action: &Action) -> String {
             format!("{}, TTL {ttl_ms} ms", id.map(|id| format!(" {id}")).unwrap_or_default())
         }
         Action::Lease(LeaseOp::Renew(id) | LeaseOp::Revoke(id)) => format!(" {id}"),
+        Action::Lease(LeaseOp::RevokeWithin { id, scope }) => {
+            format!(" {id}, within {} prefixes", scope.prefixes.len())
+        }
         Action::Compact(revision) => format!(" to revision {revision}"),
         Action::Maintain(step) => maintenance(step),
         Action::Load(Load::Begin { revision }) => format!(": begin at revision {revision}"),

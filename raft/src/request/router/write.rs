@@ -176,7 +176,13 @@ impl<'a> Submission<'a> {
             (Some(target), ..) if needs_ordered => target.ordered(),
             (Some(target), ..) => Ok(target),
             (None, Some(layout), _) => Ok(Target::missing(name, layout)),
-            (None, _, Action::Lease(LeaseOp::Renew(id) | LeaseOp::Revoke(id)))
+            (
+                None,
+                _,
+                Action::Lease(
+                    LeaseOp::Renew(id) | LeaseOp::Revoke(id) | LeaseOp::RevokeWithin { id, .. },
+                ),
+            )
             | (None, _, Action::Write { lifetime: Lifetime::Lease(id), .. }) => {
                 Err(RequestError::NoSuchLease { id: *id })
             }

@@ -91,6 +91,20 @@ fn a_lease_ends_with_exactly_its_rows_in_one_revision() {
     group.assert_reproducible();
 }
 
+#[test]
+fn a_scoped_revocation_sees_a_row_that_was_bound_in_the_same_entry() {
+    let mut group = Harness::serving(&[0]);
+    let scope = api::action::Scope { prefixes: vec!["a/".into(), "c/".into()] };
+    let revoke = Action::Lease(LeaseOp::RevokeWithin { id: lease(1), scope });
+    group.act_all([grant(1, 2_000), write(put("a/1", ""), leased(1))]);
+    group.act_all([write(put("b/1", ""), leased(1)), revoke.clone()]);
+    assert_eq!(group.act(revoke.clone()), Outcome::bare(Verdict::Conflict, 1));
+    assert_eq!(group.keys(), ["a/1", "b/1"]);
+    group.act_all([set("b/1", ""), revoke]);
+    assert_eq!(group.keys(), ["b/1"]);
+    group.assert_reproducible();
+}
+
 /// LEASE-2.
 #[test]
 fn time_is_subtracted_once_and_only_from_the_renewal_that_was_timed() {

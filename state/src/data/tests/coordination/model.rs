@@ -294,12 +294,22 @@ impl Model {
                 return Outcome::bare(Verdict::Conflict, id.get());
             }
             LeaseOp::Grant { id, ttl_ms, .. } => (id.unwrap(), ttl_ms),
-            LeaseOp::Renew(id) | LeaseOp::Revoke(id) => match self.leases.get(&id) {
-                Some(lease) => (id, lease.ttl_ms),
-                None => return Outcome::bare(Verdict::NoSuchLease, id.get()),
-            },
+            LeaseOp::Renew(id) | LeaseOp::Revoke(id) | LeaseOp::RevokeWithin { id, .. } => {
+                match self.leases.get(&id) {
+                    Some(lease) => (id, lease.ttl_ms),
+                    None => return Outcome::bare(Verdict::NoSuchLease, id.get()),
+                }
+            }
         };
-        let remaining_ms = if matches!(operation, LeaseOp::Revoke(_)) { 0 } else { ttl_ms };
+        let bound = self.rows.values().filter(|row| row.lease() == Some(id));
+        let keys = Vec::from_iter(bound.map(|row| row.key.clone()));
+        let remaining_ms = match operation {
+            LeaseOp::Grant { .. } | LeaseOp::Renew(_) => ttl_ms,
+            LeaseOp::RevokeWithin { scope, .. } if !scope.covers(&keys) => {
+                return Outcome::bare(Verdict::Conflict, id.get());
+            }
+            _ => 0,
+        };
         self.set_remaining(id, ttl_ms, remaining_ms);
         let value = Value::Bytes((ttl_ms, self.revision + u64::from(self.changed)).to_bytes());
         Outcome { verdict: Verdict::Done, number: id.get(), value }

@@ -177,6 +177,10 @@ impl Run {
             18 => Action::Compact(self.revision()),
             19..23 => grant(number, 2_000 + self.below(10)),
             23 => Action::Lease(LeaseOp::Renew(lease(number))),
+            24 if self.flip() => {
+                let scope = api::action::Scope { prefixes: vec![self.key(), self.key()] };
+                Action::Lease(LeaseOp::RevokeWithin { id: lease(number), scope })
+            }
             24 => Action::Lease(LeaseOp::Revoke(lease(number))),
             25 | 26 => {
                 let known = self.models[part].leases.get(&lease(number)).and_then(|it| it.renewal);
