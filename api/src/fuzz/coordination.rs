@@ -168,7 +168,7 @@ fn part() -> Bytes {
 }
 
 #[test]
-fn the_entries_of_cluster_version_four_never_change() {
+fn the_entries_from_cluster_version_four_on_never_change() {
     for (action, sample) in actions() {
         let encoded = command(action.clone());
         assert_eq!(hex::encode(&encoded[Header::ENCODED_BYTES..]), hex_of(sample), "{action:?}");

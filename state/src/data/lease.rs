@@ -26,6 +26,7 @@ use disk::Fault;
 use failpoints::InjectedBug;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::batch::work;
 use super::mutation::{Edit, Mutation, NewRow};
 use super::partition::{PartitionReader, numbered};
 
@@ -111,6 +112,7 @@ impl Mutation<'_, '_> {
             LeaseOp::RevokeWithin { scope, .. }
                 if !scope.covers(&self.reader().lease_keys(id)?) =>
             {
+                self.add_work(work(lease.rows, lease.bytes));
                 return Ok(Outcome::bare(Verdict::Conflict, id.get()));
             }
             LeaseOp::Revoke(_) | LeaseOp::RevokeWithin { .. } => 0,
