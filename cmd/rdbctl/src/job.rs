@@ -10,15 +10,14 @@ pub(crate) mod signals;
 mod spawn;
 pub(crate) mod supervisor;
 mod tree;
+mod witness;
 
-use std::env;
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::path::PathBuf;
-use std::process::{Child, Command};
+use std::os::unix::process::ExitStatusExt;
+use std::process::Child;
 use std::time::Instant;
 
 use nix::sys::signal::Signal;
@@ -28,6 +27,7 @@ pub(crate) use self::channel::Outcome;
 use self::channel::{Channel, Deadline, Report, Request, Start};
 use self::signals::{Received, Signals};
 use self::tree::Tree;
+use self::witness::Witness;
 use crate::flags::Verbosity;
 use crate::output;
 
@@ -36,11 +36,13 @@ pub(crate) struct Job {
     supervisor: Child,
     channel: Channel<Request, Report>,
     tree: Tree,
+    witness: Option<Witness>,
     signals: Signals,
     verbosity: Verbosity,
     deadline: Instant,
     is_started: bool,
-    is_stopped: bool,
+    /// How often the supervisor has reported a stop.
+    stops: u64,
 }
 
 /// Something that [`Job::handle`] must act on.
@@ -64,12 +66,10 @@ impl Job {
         let mut channel = Channel::new(ours)?;
         // The channel takes the place of stdin, which is inherited under another number.
         let stdin = dup(io::stdin())?;
-        let supervisor = Command::new(own_program())
-            .arg0(supervisor::NAME)
-            .arg(supervisor::FLAG)
-            .env("RDB_LOCK_TOKEN", token.to_string())
-            .stdin(OwnedFd::from(theirs))
-            .spawn()?;
+        let supervisor =
+            supervisor::command(theirs).env("RDB_LOCK_TOKEN", token.to_string()).spawn()?;
+        let needs_witness = cfg!(target_os = "linux") && spawn::has_terminal();
+        let witness = needs_witness.then(Witness::start).transpose()?;
         let start = Start {
             command,
             stdin: stdin.as_raw_fd(),
@@ -82,11 +82,12 @@ impl Job {
             supervisor,
             channel,
             tree,
+            witness,
             signals,
             verbosity,
             deadline,
             is_started: false,
-            is_stopped: false,
+            stops: 0,
         })
     }
 
@@ -110,20 +111,26 @@ impl Job {
     /// Acts on an event. Returns the outcome once all of the command's processes have ended.
     pub(crate) async fn handle(&mut self, event: Event) -> Option<Outcome> {
         match event {
-            // The supervisor itself sends this when the command has continued.
-            Event::Signal(Received { signal: Signal::SIGCONT, .. }) if !self.is_stopped => {}
-            Event::Signal(received) => self.channel.send(&Request::Forward(received)).await,
+            Event::Signal(Received { signal: Signal::SIGCONT, .. }) => {
+                self.channel.send(&Request::Resume { stops: self.stops }).await;
+            }
+            Event::Signal(mut received) => {
+                if let Some(witness) = &mut self.witness {
+                    received.is_to_group |= witness.take(received.signal);
+                }
+                self.channel.send(&Request::Forward(received)).await;
+            }
             Event::Report(Report::Started(command)) => {
                 self.is_started = true;
                 self.tree.set_command(command);
             }
             Event::Report(Report::Stopped(signal)) => {
-                self.is_stopped = true;
+                self.stops += 1;
                 // The shell waits for rdbctl, so rdbctl must stop too. The supervisor follows its
                 // next report with SIGCONT, which cancels the stop if this check misses the report.
                 signals::raise_unless(signal, || self.channel.has_message());
             }
-            Event::Report(Report::Continued) => self.is_stopped = false,
+            Event::Report(Report::Continued) => {}
             Event::Report(Report::Lingering) if self.verbosity == Verbosity::Quiet => {}
             Event::Report(Report::Lingering) => {
                 // A stalled stderr must not delay the renewals.
@@ -159,13 +166,4 @@ impl Job {
         }
         self.tree.kill().await;
     }
-}
-
-/// The path of this program. Linux's link also works after an upgrade has replaced the file.
-fn own_program() -> PathBuf {
-    let link = PathBuf::from("/proc/self/exe");
-    if link.exists() {
-        return link;
-    }
-    env::current_exe().unwrap_or_else(|_| env::args_os().next().unwrap_or_default().into())
 }

@@ -23,6 +23,11 @@ pub(super) enum Request {
     Start(Start),
     Extend(Deadline),
     Forward(Received),
+    /// Continues the command, unless it has left the stop with this number. After `fg` it has, and
+    /// a late SIGCONT could undo the next Ctrl-Z.
+    Resume {
+        stops: u64,
+    },
 }
 
 /// How to start the command.

@@ -3,6 +3,7 @@
 //! They are blocked and read by a thread. Handlers would replace the dispositions that the command
 //! must inherit, such as the ignored SIGHUP of `nohup`.
 
+use std::fmt::Display;
 use std::{fs, io, thread};
 
 use nix::sys::signal::Signal::{
@@ -28,8 +29,8 @@ const NOTIFYING: [Signal; 4] = [SIGUSR1, SIGUSR2, SIGALRM, SIGWINCH];
 pub(crate) struct Received {
     #[serde(with = "number")]
     pub(super) signal: Signal,
-    /// Whether the terminal sent it, and therefore to the whole process group.
-    pub(super) is_from_terminal: bool,
+    /// Whether it is known to have reached the whole process group, as a terminal's signals do.
+    pub(super) is_to_group: bool,
 }
 
 /// The signals of this process.
@@ -49,14 +50,14 @@ impl Signals {
         thread::Builder::new().name("signals".to_owned()).spawn(move || {
             while !sender.is_closed() {
                 let Some((signal, is_from_kernel)) = read() else { continue };
-                let is_to_group = match signal {
+                let is_of_terminal = match signal {
                     // A hangup reaches only the session's leader, and the others when that exits.
-                    SIGHUP | SIGCONT => !leads_session,
+                    SIGHUP => !leads_session,
                     SIGINT | SIGQUIT | SIGTSTP | SIGTTIN | SIGTTOU | SIGWINCH => true,
                     _ => false,
                 };
-                let is_from_terminal = is_from_kernel && is_to_group;
-                let _closed = sender.blocking_send(Received { signal, is_from_terminal });
+                let is_to_group = is_from_kernel && is_of_terminal;
+                let _closed = sender.blocking_send(Received { signal, is_to_group });
             }
         })?;
         Ok(Self { received, inherited_mask })
@@ -103,10 +104,15 @@ pub(super) fn deliver_pending(signals: SigSet) {
 
 /// Linux queues a blocked signal even if it is ignored. macOS discards it.
 fn is_ignored(signal: Signal) -> bool {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
-    mask.is_some_and(|mask| mask & (1 << (signal as i32 - 1)) != 0)
+    in_status("self", "SigIgn:").contains(signal)
+}
+
+/// Reads a set of signals from Linux's status file of a process. It is empty on other systems.
+pub(super) fn in_status(process: impl Display, field: &str) -> SigSet {
+    let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix(field));
+    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
+    Signal::iterator().filter(|signal| mask & (1 << (*signal as i32 - 1)) != 0).collect()
 }
 
 /// Returns a function that waits for one of `signals`, and tells whether the kernel sent it.
@@ -128,7 +134,7 @@ fn reader(signals: SigSet) -> io::Result<impl Fn() -> Option<(Signal, bool)>> {
     let has_terminal = super::spawn::has_terminal();
     Ok(move || {
         let signal = signals.wait().ok()?;
-        Some((signal, has_terminal && !matches!(signal, SIGHUP | SIGCONT)))
+        Some((signal, has_terminal && signal != SIGHUP))
     })
 }
 

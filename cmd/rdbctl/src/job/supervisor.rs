@@ -2,7 +2,11 @@
 //! command runs, so that nothing keeps it from killing the command in time.
 
 use std::collections::BTreeMap;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{env, io};
 
@@ -21,10 +25,10 @@ use crate::output::Output;
 use crate::runtime::block_on;
 
 /// The process's name. It lacks `rdbctl`, so that killing that by name spares the supervisor.
-pub(super) const NAME: &str = "lock-supervisor";
+const NAME: &str = "lock-supervisor";
 
 /// The only argument, which makes rdbctl run as a supervisor.
-pub(super) const FLAG: &str = "--supervise";
+const FLAG: &str = "--supervise";
 
 /// How often the command's remaining processes are listed. No signal reports that one detaches.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -42,10 +46,28 @@ struct Supervisor<'s> {
     outcome: Option<Outcome>,
     /// Whether rdbctl was told to stop.
     is_stopped: bool,
+    /// How often it was told so.
+    stops: u64,
     /// For each forwarded signal, the processes that did not get it.
     deferred: BTreeMap<Signal, Vec<Pid>>,
     /// When to report that processes outlive the command.
     notice_at: Option<Instant>,
+}
+
+/// Returns the command that starts a supervisor with its end of the channel.
+pub(super) fn command(channel: UnixStream) -> Command {
+    let mut command = Command::new(own_program());
+    command.arg0(NAME).arg(FLAG).stdin(OwnedFd::from(channel));
+    command
+}
+
+/// The path of this program. Linux's link also works after an upgrade has replaced the file.
+fn own_program() -> PathBuf {
+    let link = PathBuf::from("/proc/self/exe");
+    if link.exists() {
+        return link;
+    }
+    env::current_exe().unwrap_or_else(|_| env::args_os().next().unwrap_or_default().into())
 }
 
 /// Whether this process was started as a supervisor.
@@ -84,6 +106,7 @@ async fn serve() -> io::Result<()> {
                 command,
                 outcome: None,
                 is_stopped: false,
+                stops: 0,
                 deferred: BTreeMap::new(),
                 notice_at: None,
             };
@@ -108,6 +131,7 @@ impl Supervisor<'_> {
                 request = self.channel.receive() => match request {
                     Some(Request::Extend(deadline)) => self.start.deadline = deadline,
                     Some(Request::Forward(received)) => self.forward(received),
+                    Some(Request::Resume { stops }) => self.resume(stops).await,
                     Some(Request::Start(_)) | None => break Outcome::Unsupervised,
                 },
                 received = signals.next() => self.forward(received),
@@ -115,9 +139,7 @@ impl Supervisor<'_> {
                 () = sleep(remaining) => {}
                 () = sleep(POLL_INTERVAL), if self.outcome.is_some() => {}
             }
-            for (pid, status) in tree::reap() {
-                self.child_changed(pid, status).await;
-            }
+            self.reap().await;
             let is_last = |_: &mut Outcome| self.tree.attached(self.command.session).is_empty();
             if let Some(outcome) = self.outcome.take_if(is_last) {
                 return Ok(outcome);
@@ -131,6 +153,19 @@ impl Supervisor<'_> {
         }
         self.tree.kill().await;
         Ok(reason)
+    }
+
+    async fn resume(&mut self, stops: u64) {
+        self.reap().await;
+        if self.is_stopped && stops == self.stops {
+            self.forward(Received { signal: Signal::SIGCONT, is_to_group: false });
+        }
+    }
+
+    async fn reap(&mut self) {
+        for (pid, status) in tree::reap() {
+            self.child_changed(pid, status).await;
+        }
     }
 
     /// Records the command's end, and makes rdbctl stop and continue with it. After its end, the
@@ -147,6 +182,7 @@ impl Supervisor<'_> {
                 _ => return,
             };
             self.is_stopped = true;
+            self.stops += 1;
             return self.channel.send(&Report::Stopped(signal)).await;
         }
         if std::mem::take(&mut self.is_stopped) {
@@ -162,23 +198,23 @@ impl Supervisor<'_> {
     }
 
     /// Sends a signal to the command or to its process group, or after its end to all remaining
-    /// processes. It skips those that got the signal from the terminal.
+    /// processes. It skips those that got the signal as members of rdbctl's group.
     fn forward(&mut self, received: Received) {
-        let Received { signal, is_from_terminal } = received;
+        let Received { signal, is_to_group } = received;
         let Spawned { pid, session, shared_group } = self.command;
-        let has_signal = |group| is_from_terminal && Some(group) == shared_group;
+        let has_signal = |group| is_to_group && Some(group) == shared_group;
         let mut others = self.tree.attached(session);
         others.retain(|process| !has_signal(process.group));
         if self.outcome.is_some() {
             return send(signal, others.iter().map(|process| process.pid));
         }
-        let is_for_group = is_from_terminal
+        let includes_children = is_to_group
             || JOB_CONTROL.contains(&signal)
             || (ENDING.contains(&signal) && !self.start.is_interactive);
         others.retain(|process| process.pid != pid);
         match getpgid(Some(pid)) {
             Ok(group) if has_signal(group) => {}
-            Ok(group) if is_for_group => {
+            Ok(group) if includes_children => {
                 let members = Vec::from_iter(others.extract_if(.., |other| other.group == group));
                 if Some(group) == shared_group {
                     // The group also contains rdbctl, and the rest of its pipeline.

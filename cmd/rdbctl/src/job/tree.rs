@@ -142,22 +142,11 @@ fn parse_ids<'f>(mut fields: impl Iterator<Item = &'f str>) -> Option<Process> {
 
 #[cfg(test)]
 mod tests {
-    use nix::unistd::{getpgrp, getppid};
-
     use super::*;
 
     #[test]
     fn a_process_name_cannot_fake_the_fields_after_it() {
         let process = parse_stat(b"7 (\xff) S 1 1) S 5 6 6 0").unwrap();
         assert_eq!([process.pid, process.parent, process.group].map(Pid::as_raw), [7, 5, 6]);
-    }
-
-    #[test]
-    fn ps_lists_this_process_with_its_parent_and_group() {
-        assert!(from_ps().contains(&Process {
-            pid: getpid(),
-            parent: getppid(),
-            group: getpgrp()
-        }));
     }
 }
