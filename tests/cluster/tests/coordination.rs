@@ -1,6 +1,7 @@
 //! Tests TTLs, transactions, revisions, watches, leases and locks on real clusters.
 
 mod lists;
+mod lock_command;
 mod locks;
 mod rows;
 mod watches;
