@@ -174,6 +174,28 @@ async fn watches_transactions_leases_and_locks_work_through_the_proxy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_event_source_gets_a_stream_without_events_while_no_node_is_up() {
+    let cluster = Cluster::start().await;
+    let proxy = Proxy::before(&cluster).await;
+    cluster.nodes.iter().for_each(tests::Node::kill);
+    let get = |path: &str| {
+        let curl = format!("curl -si --cacert {} -H Accept:text/event-stream", proxy.ca.display());
+        cluster.shell(&format!("{curl} '{}{path}'", proxy.base)).out
+    };
+    until("the proxy's 503", Duration::from_secs(60), async || {
+        let response = get("/v1/watch/c?format=ndjson");
+        if response.starts_with("HTTP/2 503") { Ok(()) } else { Err(response) }
+    })
+    .await;
+    for path in ["/v1/watch/c", "/v1/locks/c/l?watch=true"] {
+        let response = get(path);
+        for part in ["HTTP/2 200", "content-type: text/event-stream", "rdb-error: no_node"] {
+            assert!(response.contains(part) && !response.contains("data:"), "{response}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_watches_bypass_the_gateway_and_its_retries() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
