@@ -235,7 +235,7 @@ fn execute(command: Command) -> Result<Exit, Failure> {
             recover::run(&args, args.bootstraps().then(|| configure(flags)).transpose()?)
         }
         Command::Gateway(args) => gateway::run(args),
-        Command::Inspect(args) => Ok(inspect::run(&args)),
+        Command::Inspect(args) => inspect::run(&args),
         Command::Config(ConfigCommand::Check(flags)) => check(flags),
         Command::Config(ConfigCommand::Show(args)) => {
             let (merged, warnings) = config::merged(args.flags).map_err(usage_error)?;

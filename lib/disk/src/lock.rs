@@ -65,6 +65,21 @@ impl DirectoryLock {
             }
         }
     }
+
+    /// Whether a process holds the lock, in whichever container. This needs only read access.
+    #[must_use]
+    pub fn is_held(directory: &Path) -> bool {
+        File::open(directory.join("lock")).is_ok_and(|file| {
+            let probe = Flock::lock(file, FlockArg::LockSharedNonblock);
+            matches!(probe, Err((_, nix::errno::Errno::EWOULDBLOCK)))
+        })
+    }
+
+    /// Returns the pid that the last holder had in its own pid namespace.
+    #[must_use]
+    pub fn last_holder(directory: &Path) -> Option<u32> {
+        std::fs::read_to_string(directory.join("lock")).ok()?.trim().parse().ok()
+    }
 }
 
 #[cfg(test)]
@@ -78,7 +93,9 @@ mod tests {
         let error = DirectoryLock::take(dir.path()).unwrap_err();
         let LockError::Held { holder, .. } = error else { panic!("{error}") };
         assert_eq!(holder, Some(std::process::id()));
+        assert!(DirectoryLock::is_held(dir.path()));
         drop(held);
+        assert!(!DirectoryLock::is_held(dir.path()));
         DirectoryLock::take(dir.path()).unwrap();
     }
 }

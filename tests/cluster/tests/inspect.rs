@@ -1,5 +1,7 @@
 //! Tests that `rdb inspect` shows the content of a data directory and detects damage.
 
+mod sidecar;
+
 use std::fs;
 use std::path::Path;
 use std::process::{Command as Process, Output};

@@ -14,7 +14,7 @@ use nix::unistd::Pid;
 #[must_use]
 pub fn holder(data: &Path) -> Option<u32> {
     let lock = fs::canonicalize(data.join("lock")).ok()?;
-    let pid = fs::read_to_string(&lock).ok()?.trim().parse().ok()?;
+    let pid = disk::DirectoryLock::last_holder(data)?;
     has_open(pid, &lock).then_some(pid)
 }
 

@@ -1,6 +1,7 @@
 //! Finds the identity file, the log and the groups' states in a data directory.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use api::GroupId;
@@ -55,25 +56,28 @@ impl Directory {
         groups
     }
 
+    /// Returns the inodes of the data files of the log and the selected groups.
+    pub(super) fn data_files(&self) -> Vec<u64> {
+        let folders = self.groups().into_iter().map(|(_, folder)| folder).chain(self.log());
+        folders.filter_map(|folder| Some(folder.join(DATA_FILE).metadata().ok()?.ino())).collect()
+    }
+
     /// Adds the identity with its topology, and the node's pid if it is running.
     pub fn describe(&self, findings: &mut Findings) {
         let mut table = Table::new("identity", &["field", "value"]);
         table.add(["process".into(), process::holder(&self.path).into()]);
         let path = self.path.join("identity");
-        let read = disk::sealed::read(&path).map_err(|fault| fault.to_string());
-        let identity = read.and_then(|text| {
-            let parse = |text: Vec<u8>| serde_json::from_slice::<Value>(&text);
-            text.map(parse).transpose().map_err(|error| error.to_string())
-        });
+        let parse = |text: Vec<u8>| serde_json::from_slice::<Value>(&text);
         let mut recorded = None;
-        match identity {
-            Ok(Some(mut identity)) => {
+        match disk::sealed::read(&path).map(|text| text.map(parse)) {
+            Ok(Some(Ok(mut identity))) => {
                 let adopted = identity.get_mut("adopted").and_then(Value::as_object_mut);
                 recorded = adopted.and_then(|adopted| adopted.remove("topology"));
                 fields("", &identity, &mut table);
             }
             Ok(None) => table.add(["identity".into(), Value::Null]),
-            Err(error) => findings.problem("identity", None, error),
+            Ok(Some(Err(error))) => findings.problem("identity", None, error),
+            Err(fault) => findings.fault("identity", None, &fault),
         }
         findings.add(table);
         match recorded.map(serde_json::from_value) {

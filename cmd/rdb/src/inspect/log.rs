@@ -119,7 +119,7 @@ pub fn verify(directory: &Directory, findings: &mut Findings) {
             verified.bytes.into(),
             verified.problems.into(),
         ]),
-        Err(fault) => findings.problem(PART, None, fault),
+        Err(fault) => findings.fault(PART, None, &fault),
     }
     each(&log, directory, findings, |log, gid, findings| {
         log.records(gid, 0..u64::MAX, &mut |record| {
@@ -137,7 +137,7 @@ pub fn verify(directory: &Directory, findings: &mut Findings) {
 
 fn open(directory: &Directory, findings: &mut Findings) -> Option<Inspector> {
     let folder = directory.log()?;
-    Inspector::open(&folder).map_err(|fault| findings.problem(PART, None, fault)).ok()
+    Inspector::open(&folder).map_err(|fault| findings.fault(PART, None, &fault)).ok()
 }
 
 /// Opens the log and calls `visit` for each selected group. A process can have an LMDB environment
@@ -159,12 +159,12 @@ fn each(
     mut visit: impl FnMut(&Inspector, GroupId, &mut Findings) -> Result<(), Fault>,
 ) {
     let gids = log.gids().unwrap_or_else(|fault| {
-        findings.problem(PART, None, fault);
+        findings.fault(PART, None, &fault);
         Vec::new()
     });
     for gid in gids.into_iter().filter(|gid| directory.selects(*gid)) {
         if let Err(fault) = visit(log, gid, findings) {
-            findings.problem(PART, Some(gid.0), fault);
+            findings.fault(PART, Some(gid.0), &fault);
         }
     }
 }

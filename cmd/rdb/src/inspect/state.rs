@@ -4,6 +4,7 @@ use api::reshard::Size;
 use api::{GroupId, RowKind};
 use serde_json::Value;
 use state::inspect::{Depth, EnvironmentReport, Report, SnapshotReport};
+use state::{BadSnapshot, OpenError};
 
 use crate::inspect::directory::Directory;
 use crate::inspect::table::{Findings, Table};
@@ -155,7 +156,10 @@ pub fn snapshots(directory: &Directory, depth: Depth, findings: &mut Findings) {
         for found in &report.snapshots {
             // `depth` applies only to the snapshot file, so that the state is not verified twice.
             let found = state::inspect::inspect_snapshot(&found.path, depth);
-            table.add(snapshot_row(gid, &found, findings));
+            // The running node may have deleted it for a newer one.
+            if !matches!(found.path.try_exists(), Ok(false)) {
+                table.add(snapshot_row(gid, &found, findings));
+            }
         }
     });
     findings.add(table);
@@ -163,13 +167,14 @@ pub fn snapshots(directory: &Directory, depth: Depth, findings: &mut Findings) {
 
 fn snapshot_row(gid: GroupId, found: &SnapshotReport, findings: &mut Findings) -> [Value; 7] {
     let name = found.path.file_name().unwrap_or_default().to_string_lossy();
-    let mut bad = |error: &dyn ToString| {
-        findings.problem(SNAPSHOT, Some(gid.0), format!("{name}: {}", error.to_string()));
+    let mut bad = |error: &BadSnapshot| match error {
+        BadSnapshot::Fault(fault) => findings.fault(SNAPSHOT, Some(gid.0), fault),
+        _ => findings.problem(SNAPSHOT, Some(gid.0), format!("{name}: {error}")),
     };
     if let Some(Err(error)) = &found.content {
         bad(error);
     }
-    let file = found.file.as_ref().map_err(|error| bad(error)).ok();
+    let file = found.file.as_ref().map_err(bad).ok();
     let last = file.and_then(|file| file.header().last.as_ref());
     [
         gid.0.into(),
@@ -194,6 +199,8 @@ fn each(
             Ok(report) => show(gid, &report, findings),
             // The running node has deleted this replica since the folders were listed.
             Err(_) if matches!(folder.try_exists(), Ok(false)) => {}
+            Err(OpenError::Fault(fault)) => findings.fault(PART, Some(gid.0), &fault),
+            Err(error @ OpenError::Format { .. }) => findings.list(PART, Some(gid.0), error),
             Err(error) => findings.problem(PART, Some(gid.0), error),
         }
     }

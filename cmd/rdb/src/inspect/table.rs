@@ -1,9 +1,10 @@
 //! Collects the tables and problems that `rdb inspect` finds, and prints them as text or JSON.
 
 use api::terminal::{Text, escape};
+use disk::Fault;
 use serde_json::{Map, Value};
 
-use crate::inspect::OutputFormat;
+use crate::inspect::{OutputFormat, access};
 
 /// Rows under named columns.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,6 +20,7 @@ pub struct Table {
 pub struct Findings {
     tables: Vec<Table>,
     problems: Vec<Vec<Value>>,
+    has_damage: bool,
 }
 
 impl Table {
@@ -60,8 +62,28 @@ impl Findings {
         self.tables.push(table);
     }
 
-    /// Records a problem in `part` (such as the log) of `group`. Duplicates are ignored.
+    /// Records damage in `part` (such as the log) of `group`. Duplicates are ignored.
     pub fn problem(&mut self, part: &str, group: Option<u32>, what: impl ToString) {
+        self.has_damage = true;
+        self.list(part, group, what);
+    }
+
+    /// Records a fault. It counts as damage unless this process only lacks access to the data.
+    pub fn fault(&mut self, part: &str, group: Option<u32>, fault: &Fault) {
+        match access::remedy(fault) {
+            Some(remedy) => self.list(part, group, format!("{fault}; {remedy}")),
+            None => self.problem(part, group, fault),
+        }
+    }
+
+    /// Whether any of the problems is damage.
+    #[must_use]
+    pub fn has_damage(&self) -> bool {
+        self.has_damage
+    }
+
+    /// Records a problem that does not imply damage.
+    pub(super) fn list(&mut self, part: &str, group: Option<u32>, what: impl ToString) {
         let row = vec![part.into(), group.into(), what.to_string().into()];
         if !self.problems.contains(&row) {
             self.problems.push(row);

@@ -25,6 +25,7 @@ use wal::inspect::Inspector;
 
 use crate::dev::process;
 use crate::exit::Failure;
+use crate::inspect::access;
 use crate::inspect::directory::Directory;
 use crate::{output, runtime};
 
@@ -99,6 +100,10 @@ impl<'a> Survivor<'a> {
         if let Some(pid) = process::holder(directory) {
             return Err(reject(&format!("is in use by pid {pid}; stop its node first")));
         }
+        if disk::DirectoryLock::is_held(directory) {
+            return Err(reject("is in use by another container or user; stop its node first"));
+        }
+        access::check_listable(directory)?;
         let text = disk::sealed::read(&directory.join("identity")).map_err(Failure::refused)?;
         let identity = text.and_then(|text| serde_json::from_slice(&text).ok());
         let Identity { name, incarnation, adopted, .. } =
