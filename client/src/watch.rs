@@ -153,7 +153,8 @@ impl Client {
     /// # Errors
     ///
     /// Returns [`Error::Rejected`] with the code `history_disabled` if the collection keeps no
-    /// history, or `compacted` if the history no longer reaches back to the cursor.
+    /// history, `compacted` if the history no longer reaches back to the cursor, or
+    /// `future_revision` if the collection has not reached the cursor.
     pub async fn watch(&self, collection: &str, options: Options) -> Result<Watch, Error> {
         let mut query = options.keys.bounds().to_vec();
         query.extend(options.previous.then(|| ("previous", Bytes::from("true"))));

@@ -32,8 +32,8 @@ pub struct WatchRequest {
     pub range: KeyRange,
     /// The cursor of the last message that was processed. Without one, the watch starts now.
     pub cursor: Option<String>,
-    /// Whether opening fails if the history after the cursor is gone, which costs a linearizable
-    /// read. Otherwise the stream fails after its first message.
+    /// Whether opening fails if the cursor is compacted or in the future, which costs a
+    /// linearizable read. Otherwise the stream fails after its first message, or waits.
     pub check_cursor: bool,
     /// Whether events must include the previous row. They may include it anyway.
     pub previous: bool,

@@ -24,7 +24,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use api::collection::{Change, History, Layout};
-use api::query::{Found, QueryError, Read};
+use api::query::{Found, QueryError, Read, Reply};
 use api::row::KeyRange;
 use api::service::{Call, Consistency, RequestError, Watch, WatchRequest, WatchStream};
 use api::watch::Positions;
@@ -140,7 +140,7 @@ impl Control {
         if positions.shards() == shards { Ok(positions) } else { Err(RequestError::NoGroups) }
     }
 
-    /// Fails at once if the history after `positions` is gone.
+    /// Fails at once if the history after `positions` is gone, or has not reached them.
     async fn check(
         &self,
         steps: &Steps,
@@ -156,7 +156,7 @@ impl Control {
             .query(call, target, positions.shards(), read, Consistency::Linearizable)
             .await
         {
-            Ok(Ok(_)) => Ok(positions),
+            Ok(Ok(replies)) => check_reached(&positions, &replies).map(|()| positions),
             Ok(Err(error)) => Err(error.into()),
             Err(_) if is_hashed => Ok(positions),
             Err(error) => Err(error),
@@ -164,8 +164,43 @@ impl Control {
     }
 }
 
+/// Fails if a position is beyond the end of its history. The replies are linearizable, so this
+/// cluster cannot have issued such a cursor (WATCH-1), and a watch would skip the changes up to it.
+fn check_reached(positions: &Positions, replies: &[Reply]) -> Result<(), RequestError> {
+    for reply in replies {
+        if let Found::Changes { position: current, .. } = reply.found
+            && positions.of(reply.served).highest() > Some(current)
+        {
+            return Err(RequestError::FutureRevision { current });
+        }
+    }
+    Ok(())
+}
+
 /// Reads positions without any events.
 fn probe(after: Option<Positions>) -> Read {
     let range = KeyRange { start: bytes::Bytes::new(), end: Some(bytes::Bytes::new()) };
     Read::Changes { range, after, previous: false }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hashed_cursor_is_compared_with_the_group_of_each_shard() {
+        let [quiet, busy] = ["0-3", "4-9"].map(|shards| shards.parse().unwrap());
+        let replies = [(quiet, 5), (busy, 90)].map(|(served, position)| {
+            let found = Found::Changes { events: Vec::new(), position, more: false };
+            Reply { served, applied: 1, term: 1, revision: 0, found }
+        });
+        let mut positions = Positions::uniform(busy, 90);
+        positions.advance(quiet, 5);
+        assert_eq!(check_reached(&positions, &replies), Ok(()));
+        positions.advance("2".parse().unwrap(), 6);
+        assert_eq!(
+            check_reached(&positions, &replies),
+            Err(RequestError::FutureRevision { current: 5 })
+        );
+    }
 }

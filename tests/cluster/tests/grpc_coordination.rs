@@ -28,6 +28,7 @@ async fn the_grpc_services_work_end_to_end() {
     let all = async {
         create(&channel).await;
         let revision = transactions(&channel).await;
+        future_cursor(&channel).await;
         ttls(&channel).await;
         leases(&channel).await;
         locks(&channel).await;
@@ -67,6 +68,14 @@ async fn watch(channel: &Channel, name: &'static str) -> Streaming<kv::WatchResp
     let mut watch = WatchClient::new(channel.clone()).watch(request).await.unwrap().into_inner();
     assert_eq!(watch.message().await.unwrap().unwrap().events, []);
     watch
+}
+
+async fn future_cursor(channel: &Channel) {
+    let cursor = u64::MAX.to_string();
+    let request = kv::WatchRequest { collection: c(), cursor, ..Default::default() };
+    let mut client = WatchClient::new(channel.clone());
+    let first = async { client.watch(request).await?.into_inner().message().await };
+    failed(first.await, Code::InvalidArgument, "future_revision");
 }
 
 /// Reads up to the next delete, and returns its cause.

@@ -16,13 +16,15 @@ use crate::scene::moves::{moving_rows, shard};
 use crate::scene::{Checked, Scene, ensure, same};
 
 /// Cursors of watches.
-pub const ALL: [Scenario; 3] = [
+pub const ALL: [Scenario; 4] = [
     Scenario::new("cursor_of_a_dropped_collection", 3, dropped_collection)
         .about("A cursor of a dropped ordered collection does not resume in its successor"),
     Scenario::pair("cursor_follows_a_move", follows_a_move)
         .about("A hashed watch misses no change after its shard moves to a quieter group"),
     Scenario::pair("cursor_across_disabled_history", disabled_history)
         .about("A cursor from before history was disabled is compacted, also after a move"),
+    Scenario::new("cursor_in_the_future", 3, in_the_future)
+        .about("A cursor above the current revision fails, but not one above a lagging replica's"),
 ];
 
 const WATCHED: &str = "watched";
@@ -43,13 +45,28 @@ fn dropped_collection(scene: &mut Scene<'_, '_>) -> Checked {
     is_compacted(&watch(scene, "old", Some(cursor))?)
 }
 
+fn in_the_future(scene: &mut Scene<'_, '_>) -> Checked {
+    create(scene, true)?;
+    write(scene, "row")?;
+    scene.seat(&[(GroupId::META, 1), (GroupId(1), 1)])?;
+    scene.cut(0);
+    let written = scene.write(1, LONG_CALL, put(WATCHED, "row", "x", Condition::Always))??;
+    let current = written.result.version();
+    scene.join(0);
+    watch(scene, "row", Some(current.to_string()))??;
+    let error = watch(scene, "row", Some((current + 1).to_string()))?.err();
+    same("the watch's error", error, Some(RequestError::FutureRevision { current }))
+}
+
 fn follows_a_move(scene: &mut Scene<'_, '_>) -> Checked {
     let (key, cursor, quiet) = watch_in_a_busy_group(scene)?;
     scene.move_to(quiet)?;
     let version = write(scene, &key)?;
-    let messages = watch(scene, &key, Some(cursor))??;
-    let events = messages.iter().flat_map(|message| &message.events);
-    same("the versions after the cursor", events.map(|it| it.row.version).collect(), vec![version])
+    let versions = watch(scene, &key, Some(cursor))?.map(|messages| {
+        let events = messages.iter().flat_map(|message| &message.events);
+        events.map(|event| event.row.version).collect()
+    });
+    same("the versions after the cursor", versions, Ok(vec![version]))
 }
 
 fn disabled_history(scene: &mut Scene<'_, '_>) -> Checked {
