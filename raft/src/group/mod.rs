@@ -289,11 +289,18 @@ impl Group {
         self.log.committed()
     }
 
-    /// Returns the timestamp for an entry that this node proposes as the leader. It is at least
-    /// `earliest_ms`.
+    /// Returns the timestamp that an entry would get if this node proposed it now as the leader.
+    /// It is at least `earliest_ms`.
     #[must_use]
     pub fn stamp_ms(&self, earliest_ms: u64) -> u64 {
-        self.shared.stamp_ms(earliest_ms)
+        let term = self.leadership.borrow().term;
+        self.time.peek(term, self.clock_ms().max(earliest_ms))
+    }
+
+    /// Returns the wall time that a majority of the nodes supports. Group time may be ahead of it.
+    #[must_use]
+    pub fn clock_ms(&self) -> u64 {
+        self.shared.clock_ms()
     }
 
     /// Rejects a write of `bytes` if the group lacks the space for it. Call this on the leader.

@@ -23,7 +23,7 @@ impl Group {
     /// Proposes an entry and waits until it is applied.
     pub async fn propose(&self, content: Content) -> Result<CommandResults, Unavailable> {
         let _under_way = self.proposals.read().await;
-        let payload = Payload::encode(self.stamp_ms(content.earliest_ms()), &content);
+        let payload = Payload::encode(self.shared.stamp_ms(content.earliest_ms()), &content);
         drop(content);
         self.handle.propose(self.gid, payload, Arc::clone(&self.commits)).await
     }

@@ -44,10 +44,18 @@ type Mark = (u64, Instant);
 /// The marks from which a leader's timestamps continue.
 #[derive(Debug, Default)]
 struct Last {
-    /// The timestamp of the last entry applied here.
+    /// The applied timestamp that gives the highest time.
     applied: Option<Mark>,
-    /// The last timestamp that this node made, and its term.
+    /// The last timestamp that this node took from the clocks, and its term.
     made: Option<(u64, Mark)>,
+}
+
+impl Last {
+    fn continued_ms(&self, term: u64) -> u64 {
+        // Ignore this node's timestamps from earlier terms, because others may have led since.
+        let own = self.made.filter(|(made_in, _)| *made_in == term).map(|(_, mark)| mark);
+        own.into_iter().chain(self.applied).map(since).fold(GROUP_TIME_MIN_MS, u64::max)
+    }
 }
 
 impl GroupTime {
@@ -60,10 +68,7 @@ impl GroupTime {
 
     /// Records that the group has just reported its time as `stamp_ms`.
     pub fn observe(&self, stamp_ms: u64) {
-        let mut estimate = self.estimate.lock();
-        if estimate.is_none_or(|estimate| stamp_ms > since(estimate)) {
-            *estimate = Some((stamp_ms, Instant::now()));
-        }
+        raise(&mut self.estimate.lock(), stamp_ms);
     }
 
     /// Returns the timestamp that the leader of `term` puts on an entry when the wall clocks say
@@ -71,25 +76,30 @@ impl GroupTime {
     #[must_use]
     pub fn stamp(&self, term: u64, clock_ms: u64) -> u64 {
         let mut last = self.last.lock();
-        // Ignore this node's timestamps from earlier terms, because others may have led since.
-        let own = last.made.filter(|(made_in, _)| *made_in == term).map(|(_, mark)| mark);
-        let goes_on_ms = own.or(last.applied).map_or(GROUP_TIME_MIN_MS, since);
-        let stamp_ms = clock_ms.max(goes_on_ms).max(GROUP_TIME_MIN_MS);
-        last.made = Some((term, (stamp_ms, Instant::now())));
-        stamp_ms
+        let continued_ms = last.continued_ms(term);
+        // Replacing the mark each time would drop a fraction of a millisecond with every entry.
+        if clock_ms > continued_ms {
+            last.made = Some((term, (clock_ms, Instant::now())));
+        }
+        clock_ms.max(continued_ms)
     }
 
-    /// Returns the timestamp of the last applied entry, plus the time since then.
+    /// Returns what [`Self::stamp`] would, but later timestamps do not continue from it.
+    pub(crate) fn peek(&self, term: u64, clock_ms: u64) -> u64 {
+        clock_ms.max(self.last.lock().continued_ms(term))
+    }
+
+    /// Returns the group time that the applied entries, and the time since, imply.
     pub(crate) fn continued_ms(&self) -> u64 {
         self.last.lock().applied.map_or(UNKNOWN_MS, since)
     }
 
     /// Records that an entry was applied. Its timestamp `stamp_ms` may be old.
     pub(crate) fn applied(&self, stamp_ms: u64) {
-        self.last.lock().applied = Some((stamp_ms, Instant::now()));
+        raise(&mut self.last.lock().applied, stamp_ms);
         let mut estimate = self.estimate.lock();
-        if estimate.is_some_and(|estimate| stamp_ms > since(estimate)) {
-            *estimate = Some((stamp_ms, Instant::now()));
+        if estimate.is_some() {
+            raise(&mut estimate, stamp_ms);
         }
     }
 
@@ -103,6 +113,13 @@ impl GroupTime {
                 return;
             }
         }
+    }
+}
+
+/// Moves the mark to `stamp_ms`, unless that would set its time back.
+fn raise(mark: &mut Option<Mark>, stamp_ms: u64) {
+    if mark.is_none_or(|mark| stamp_ms > since(mark)) {
+        *mark = Some((stamp_ms, Instant::now()));
     }
 }
 
@@ -191,5 +208,43 @@ mod tests {
         sender.send_replace(entry(100_000));
         tokio::time::sleep(MINUTE).await;
         assert_eq!(time.now_ms(), 160_000);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_group_ahead_of_the_clocks_loses_no_time_under_load() {
+        let time = GroupTime::default();
+        time.applied(9_000_000);
+        for _ in 0..1_000 {
+            let stamp_ms = time.stamp(1, 4_000_000);
+            advance(Duration::from_micros(500)).await;
+            time.applied(stamp_ms);
+        }
+        assert_eq!(time.stamp(1, 4_000_000), 9_000_500);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_group_ahead_of_the_clocks_loses_no_time_in_an_election() {
+        let time = GroupTime::default();
+        time.applied(9_000_000);
+        advance(MINUTE).await;
+        // The first entry of a term has no timestamp, so it publishes the old time again.
+        time.applied(9_000_000);
+        assert_eq!(time.stamp(2, 4_000_000), 9_060_000);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_continues_from_a_skip_in_its_own_term() {
+        let time = GroupTime::default();
+        assert_eq!(time.stamp(1, 4_000_000), 4_000_000);
+        time.applied(9_000_000);
+        advance(MINUTE).await;
+        assert_eq!(time.stamp(1, 4_060_000), 9_060_000);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_wrong_clock_that_stamps_no_entry_leaves_no_lead() {
+        let time = GroupTime::default();
+        assert_eq!(time.peek(1, 9_000_000), 9_000_000);
+        assert_eq!(time.stamp(1, 4_000_000), 4_000_000);
     }
 }
