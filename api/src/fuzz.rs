@@ -70,7 +70,9 @@ fn meta_commands() -> Vec<Bytes> {
         .chain(resharding::decisions())
         .chain(coordination::catalog_changes());
     operations
-        .map(|operation| MetaCommand { header: Header::sample(), operation, actor: None }.encode())
+        .map(|operation| {
+            MetaCommand { header: Header::sample(), operation, actor: None, wall_ms: None }.encode()
+        })
         .chain(auth::meta_commands())
         .chain(auth::restore_commands())
         .collect()

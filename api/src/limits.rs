@@ -154,6 +154,9 @@ pub const GROUP_TIME_MIN_MS: u64 = 3_600_000;
 /// clocks has reached.
 pub const CLOCK_LEAD_MAX: Duration = Duration::from_secs(5);
 
+/// Group times and wall clocks that differ by no more than this count as the same clock.
+pub const CLOCK_TOLERANCE_MS: u64 = 1_000;
+
 /// The default time that a node spends on a client's request before the request times out.
 pub const REQUEST_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 

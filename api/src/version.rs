@@ -5,7 +5,7 @@
 //! has reported a build that supports the next one. From then on, older builds cannot join.
 //!
 //! Each feature names the version that it requires, and waits for that version only. Release 0.1.0
-//! supports version 0, and release 0.2.0 version 3.
+//! supports version 0, release 0.2.0 version 3, and release 0.3.0 version 4.
 
 /// Adding, draining and removing nodes, and moving replicas.
 pub const NODE_CHANGES: u32 = 1;
@@ -36,6 +36,9 @@ pub const TRIM_NEWEST: u32 = 5;
 
 /// Revoking a lease only if all its rows are within a role's prefixes.
 pub const SCOPED_REVOKE: u32 = 5;
+
+/// Keeping TTLs and the lifetimes of tokens correct in groups whose time is ahead of the clocks.
+pub const TIME_OFFSETS: u32 = 5;
 
 /// The highest version that this build supports.
 pub const LATEST: u32 = 5;

@@ -38,7 +38,7 @@ const RESTORE: [&str; 8] = [
 pub(super) fn restore_commands() -> [Bytes; 8] {
     RESTORE.map(|json| {
         let operation = MetaOperation::Restore(topology::decode(json.as_bytes()).unwrap());
-        MetaCommand { header: Header::sample(), operation, actor: None }.encode()
+        MetaCommand { header: Header::sample(), operation, actor: None, wall_ms: None }.encode()
     })
 }
 
@@ -56,7 +56,8 @@ pub(super) fn meta_commands() -> [Bytes; 8] {
     changes().map(|json| {
         let operation = MetaOperation::Auth(topology::decode(json.as_bytes()).unwrap());
         let actor: Actor = topology::decode(ACTOR.as_bytes()).unwrap();
-        MetaCommand { header: Header::sample(), operation, actor: Some(actor) }.encode()
+        MetaCommand { header: Header::sample(), operation, actor: Some(actor), wall_ms: None }
+            .encode()
     })
 }
 

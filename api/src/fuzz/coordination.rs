@@ -176,7 +176,9 @@ fn the_entries_from_cluster_version_four_on_never_change() {
         assert_eq!(Command::decode(encoded).unwrap().action, action);
     }
     for (operation, json) in catalog_changes().into_iter().zip(CATALOG_CHANGES) {
-        let encoded = MetaCommand { header: Header::sample(), operation, actor: None }.encode();
+        let encoded =
+            MetaCommand { header: Header::sample(), operation, actor: None, wall_ms: None }
+                .encode();
         let head = [11, 0, 0, 0, json.len().try_into().unwrap()];
         assert_eq!(encoded[Header::ENCODED_BYTES..], [&head, json.as_bytes()].concat());
     }

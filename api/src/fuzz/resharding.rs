@@ -83,7 +83,7 @@ fn the_entries_of_cluster_version_two_never_change() {
         assert_eq!(payload.decode(), Ok((7, content)));
     }
     for (operation, json) in decisions().into_iter().zip(DECISIONS) {
-        let encoded = MetaCommand { header: Header::sample(), operation, actor: None }.encode();
+        let encoded = MetaCommand { header: Header::sample(), operation, actor: None, wall_ms: None }.encode();
         let head = [8, 0, 0, 0, json.len().try_into().unwrap()];
         assert_eq!(encoded[Header::ENCODED_BYTES..], [&head, json.as_bytes()].concat());
     }

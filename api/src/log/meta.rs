@@ -52,6 +52,8 @@ pub struct MetaCommand {
     pub operation: MetaOperation,
     /// The caller, if the audit log should record the command. Requires cluster version 3.
     pub actor: Option<Actor>,
+    /// The wall time, if the issue time is ahead of it. Requires cluster version 5.
+    pub wall_ms: Option<u64>,
 }
 
 /// What a meta command does.
@@ -123,13 +125,26 @@ const OPERATION_AUTH: u8 = 9;
 const OPERATION_RESTORE: u8 = 10;
 const OPERATION_COLLECTION: u8 = 11;
 
+/// Precedes [`MetaCommand::wall_ms`]. The length of an actor never starts with this byte.
+const WALL_TIME: u8 = 0xff;
+
 impl MetaCommand {
+    /// Returns the wall time of the command, which dates tokens and audit records.
+    #[must_use]
+    pub fn time_ms(&self) -> u64 {
+        self.wall_ms.unwrap_or(self.header.issued_at_ms)
+    }
+
     /// Encodes the command for the log.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::new();
         self.header.encode(&mut buf);
         self.operation.encode(&mut buf);
+        if let Some(wall_ms) = self.wall_ms {
+            buf.put_u8(WALL_TIME);
+            buf.put_u64(wall_ms);
+        }
         self.actor.iter().for_each(|actor| put_bytes(&mut buf, &topology::encode(actor)));
         buf.freeze()
     }
@@ -139,10 +154,15 @@ impl MetaCommand {
         let mut reader = Reader::new(encoded);
         let header = Header::decode(&mut reader)?;
         let operation = MetaOperation::decode(&mut reader)?;
+        let mut wall_ms = None;
+        if reader.peek() == Some(WALL_TIME) {
+            reader.u8("wall time")?;
+            wall_ms = Some(reader.u64("wall time")?);
+        }
         let actor = (!reader.is_empty()).then(|| topology::decode(&reader.bytes("actor")?));
         let actor = actor.transpose()?;
         reader.end()?;
-        Ok(Self { header, operation, actor })
+        Ok(Self { header, operation, actor, wall_ms })
     }
 
     /// Returns whether an encoded command is a client's request that may make the state larger.
@@ -328,7 +348,7 @@ mod tests {
                 shard: ShardId(0),
                 collection: CollectionId(0),
             };
-            let command = MetaCommand { header, operation, actor: None };
+            let command = MetaCommand { header, operation, actor: None, wall_ms: Some(4) };
             let encoded = command.encode();
             let grows = matches!(
                 command.operation,

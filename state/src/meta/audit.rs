@@ -79,5 +79,5 @@ fn read(key: &[u8], value: &[u8], topology: &Topology) -> Option<Record> {
     let (group, encoded) = seal::open(key, value)?.split_first_chunk()?;
     let command = MetaCommand::decode(Bytes::copy_from_slice(encoded)).ok()?;
     let what = (&command.operation, GroupId(u32::from_be_bytes(*group)));
-    Some(Record::new((number(key)?, command.header.issued_at_ms), command.actor?, what, topology))
+    Some(Record::new((number(key)?, command.time_ms()), command.actor?, what, topology))
 }

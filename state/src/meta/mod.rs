@@ -76,12 +76,12 @@ impl MetaMachine {
         dedup: &mut Dedup,
         command: &MetaCommand,
     ) -> Result<CommandResult, Fault> {
-        let MetaCommand { header, operation, actor } = command;
+        let MetaCommand { header, operation, actor, .. } = command;
         let blocked = apply::is_blocked(&self.state, operation);
         if let Some(result) = dedup.check(tables, txn, header, blocked)? {
             return Ok(result);
         }
-        let Step { outcome, changes } = apply::run(&mut self.state, operation, header.issued_at_ms);
+        let Step { outcome, changes } = apply::run(&mut self.state, operation, command.time_ms());
         for change in &changes {
             if let Change::Map(difference) = change {
                 history::record(tables, txn, &mut self.state, difference, self.changes_kept)?;

@@ -2,8 +2,10 @@
 
 use bytes::Bytes;
 
+use api::limits::CLOCK_TOLERANCE_MS;
 use api::meta::MetaRequest;
 use api::service::{Call, RequestError, Route};
+use api::version::TIME_OFFSETS;
 use api::{
     CollectionId, Fingerprint, GroupId, Header, MetaCommand, MetaOperation, Outcome, ShardId,
 };
@@ -27,7 +29,7 @@ pub(super) trait Proposal {
     ) -> Result<Destination, RequestError>;
 
     /// Encodes the command.
-    fn encode(&self, header: Header, attempts: &Attempts) -> Bytes;
+    fn encode(&self, cluster: &Cluster, header: Header, attempts: &Attempts) -> Bytes;
 
     /// Called when a probe has shown that the group does not know the request's id.
     fn probe_passed(&mut self) {}
@@ -90,7 +92,7 @@ impl Router {
             };
             let wall_ms = self.node.wall_ms();
             let header = header(attempts, issued, fingerprint, owner.shard, collection);
-            let command = proposal.encode(header, attempts);
+            let command = proposal.encode(cluster, header, attempts);
             match attempt(&owner.group, command, (issued, wall_ms), attempts).await? {
                 AttemptResult::Executed { outcome, replay } => {
                     return Ok(Executed { outcome, replay, route: owner.route(cluster) });
@@ -143,8 +145,17 @@ impl Proposal for MetaOperation {
         Ok(Destination { owner, collection: CollectionId(0), is_probe: false })
     }
 
-    fn encode(&self, header: Header, attempts: &Attempts) -> Bytes {
+    fn encode(&self, cluster: &Cluster, header: Header, attempts: &Attempts) -> Bytes {
         let actor = attempts.actor.as_deref().cloned();
-        MetaCommand { header, operation: self.clone(), actor }.encode()
+        let wall_ms = wall_time_behind(cluster, header.issued_at_ms);
+        MetaCommand { header, operation: self.clone(), actor, wall_ms }.encode()
     }
+}
+
+/// Returns the wall time if the meta group's time is ahead of it. Nodes check tokens against their
+/// wall clocks, so a token that was dated in group time would then stay valid for too long.
+fn wall_time_behind(cluster: &Cluster, issued_at_ms: u64) -> Option<u64> {
+    let is_supported = cluster.meta().ok()?.topology.cluster_version >= TIME_OFFSETS;
+    let wall_ms = cluster.group(GroupId::META).ok()?.clock_ms();
+    (is_supported && issued_at_ms.saturating_sub(wall_ms) > CLOCK_TOLERANCE_MS).then_some(wall_ms)
 }

@@ -132,7 +132,7 @@ impl Proposal for Submission<'_> {
         Ok(Destination { owner, collection: target.id, is_probe })
     }
 
-    fn encode(&self, header: Header, _: &Attempts) -> Bytes {
+    fn encode(&self, _: &Cluster, header: Header, _: &Attempts) -> Bytes {
         Command { header, action: self.action.clone() }.encode()
     }
 

@@ -163,7 +163,8 @@ pub(super) fn payload_by(
             shard: ShardId(0),
             collection: api::CollectionId(0),
         };
-        MetaCommand { header, operation: operation.clone(), actor: actor.cloned() }.encode()
+        MetaCommand { header, operation: operation.clone(), actor: actor.cloned(), wall_ms: None }
+            .encode()
     });
     Payload::encode(time_ms, &Content::Commands(commands.collect()))
 }

@@ -280,7 +280,7 @@ pub(super) fn payload(number: u64, operation: MetaOperation) -> Payload {
         shard: ShardId(0),
         collection: api::CollectionId(0),
     };
-    let command = MetaCommand { header, operation, actor: None };
+    let command = MetaCommand { header, operation, actor: None, wall_ms: None };
     Payload::encode(1_000_000 + number, &Content::Commands(vec![command.encode()]))
 }
 
