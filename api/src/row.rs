@@ -57,7 +57,7 @@ encode_struct!(Lineage { created, writes, lease });
 /// What is stored with a row besides its version and value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Attributes {
-    /// When the row expires, in group time.
+    /// When the row expires, in shard time.
     pub expiry_ms: Option<u64>,
     /// Present in ordered collections.
     pub lineage: Option<Lineage>,

@@ -29,7 +29,7 @@
 //! time of a request that may have run (U5). A client may send its id to a second node, which
 //! stamps it with the current group time. That is safe for TTL + SKEW of group time after the
 //! request ran, and group time follows real time while a majority of the nodes' clocks are correct
-//! (X4).
+//! (X4). When group time skips ahead, all items are kept as if they had just run.
 //!
 //! # Limits
 //!
@@ -56,7 +56,7 @@ use heed::{RoTxn, RwTxn};
 
 use self::expiry::Lifetime;
 use self::index::{Address, Index};
-use self::row::{Item, Pending, item_at, row_key};
+use self::row::{Item, Pending, item_at, malformed, missing, row_key};
 pub(crate) use self::row::{RowReader, parse_key};
 use crate::seal;
 use crate::tables::Tables;
@@ -65,6 +65,8 @@ use crate::time::{read_number, write_number};
 /// Imported items have their own limit, this many times the normal one. They are stored as the
 /// newest rows whatever their age, and must not evict requests that just ran in this group.
 const IMPORTED_TIMES: u64 = 2;
+
+const KEY_SKIPPED_TO: &[u8] = b"time skipped to";
 
 /// The limits of the dedup table. They are constants of the format; tests use smaller ones.
 #[derive(Clone, Copy, Debug)]
@@ -100,6 +102,8 @@ struct Class {
     skew_ms: u64,
     /// The latest issue time that was evicted.
     floor_ms: Option<u64>,
+    /// The group time after the last skip, or 0. No row counts as older.
+    skipped_to_ms: u64,
     /// All rows, oldest first.
     rows: VecDeque<RowMark>,
     /// The address after the last row. The item limit keeps all rows within 2 GiB of it.
@@ -243,6 +247,18 @@ impl Dedup {
         Ok(())
     }
 
+    /// Restarts the lifetime of all items, because group time has skipped to `to_ms`.
+    pub(crate) fn skip_time(
+        &mut self,
+        tables: &Tables,
+        txn: &mut RwTxn<'_>,
+        to_ms: u64,
+    ) -> Result<(), Fault> {
+        self.internal.skipped_to_ms = to_ms;
+        self.client.skipped_to_ms = to_ms;
+        write_number(tables, txn, KEY_SKIPPED_TO, to_ms)
+    }
+
     fn class_mut(&mut self, class: RequestClass) -> &mut Class {
         match class {
             RequestClass::Internal => &mut self.internal,
@@ -275,6 +291,7 @@ impl Class {
             ttl_ms: lifetime.ttl_ms,
             skew_ms: lifetime.skew_ms,
             floor_ms: read_number(tables, txn, floor_key(class))?,
+            skipped_to_ms: read_number(tables, txn, KEY_SKIPPED_TO)?.unwrap_or(0),
             rows: VecDeque::new(),
             // Close to the wraparound, so that it is not a rare event.
             end: Address::MAX - 1_000,
@@ -358,7 +375,7 @@ impl Class {
     }
 
     fn keeps(&self, row: &RowMark, now_ms: u64) -> bool {
-        now_ms <= row.time_ms.saturating_add(self.ttl_ms).saturating_add(self.skew_ms)
+        now_ms.saturating_sub(row.time_ms.max(self.skipped_to_ms)) <= self.ttl_ms + self.skew_ms
     }
 
     fn item<'t>(
@@ -468,14 +485,4 @@ fn floor_key(class: RequestClass) -> &'static [u8] {
 
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).expect("limits are far below 2^64 milliseconds")
-}
-
-fn malformed(key: &[u8], error: &Malformed, path: &Path) -> Fault {
-    let what = format!("dedup row {}: {error}", hex::encode(key));
-    Fault::corrupt("read dedup row", path, what)
-}
-
-fn missing(key: &[u8], path: &Path) -> Fault {
-    let what = format!("dedup row {} is missing", hex::encode(key));
-    Fault::corrupt("read dedup row", path, what)
 }

@@ -14,7 +14,7 @@ use heed::{RoTxn, RwTxn};
 use openraft::EntryPayload;
 
 use crate::data::batch::Batch;
-use crate::data::{fences, indexing, lifecycle, moves, shards, sweep};
+use crate::data::{fences, indexing, lifecycle, moves, shard_time, shards, sweep};
 use crate::dedup::Dedup;
 use crate::membership::StoredMembership;
 use crate::meta::MetaMachine;
@@ -106,7 +106,7 @@ impl Machine {
             _ if self.meta.is_some() => {}
             Content::Assign { .. } | Content::Move(..) if lifecycle::is_closed(&tables, txn)? => {}
             Content::Move(id, step) => {
-                let verdict = moves::step(rows, txn, &mut self.dedup, id, &step)?;
+                let verdict = moves::step(rows, txn, &mut self.dedup, id, &step, now_ms)?;
                 results.push(CommandResult::Executed {
                     outcome: Outcome::bare(verdict, 0),
                     replay: false,
@@ -114,6 +114,12 @@ impl Machine {
             }
             Content::Prepare(prepare) => lifecycle::prepare(rows, txn, &mut self.dedup, &prepare)?,
             Content::Close => lifecycle::close(rows, txn)?,
+            Content::SkipTime { to_ms } if to_ms > now_ms => {
+                self.time.advance(&tables, txn, to_ms)?;
+                self.dedup.skip_time(&tables, txn, to_ms)?;
+                shard_time::hold(rows, txn, to_ms - now_ms)?;
+            }
+            Content::SkipTime { .. } => {}
             Content::Assign { epoch, shards } => shards::assign(rows, txn, epoch, &shards)?,
             Content::Fence { collection, config } => {
                 // The first fence wins, so repeating the step changes nothing.

@@ -50,7 +50,7 @@ impl View {
         if metadata.is_some_and(|it| it.loading) {
             return Err(QueryError::Loading.into());
         }
-        let now_ms = &|| self.now_ms();
+        let now_ms = &|| self.shard_now_ms(first);
         let found = match read {
             Read::Stats => {
                 let oldest_revision = metadata.map_or(0, |metadata| metadata.oldest_revision());

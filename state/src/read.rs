@@ -61,7 +61,7 @@ impl View {
             return Ok(Ok(None));
         }
         let row = self.rows.get(&self.txn, &key::row(shard, collection, key))?;
-        Ok(Ok(row.map(|row| row.to_api(key, &|| self.now_ms()))))
+        Ok(Ok(row.map(|row| row.to_api(key, &|| self.shard_now_ms(shard)))))
     }
 
     /// Whether the group serves the shard.

@@ -5,7 +5,7 @@
 //! * version: the shard's sequence when the row was written, or the revision in an ordered
 //!   collection. It moves with the shard.
 //! * flags: 1 if the three fields of an ordered collection follow the checksum, and otherwise 0.
-//! * expiry: when the row expires, in group time, or 0 for never.
+//! * expiry: when the row expires, in shard time, or 0 for never.
 //! * check: the checksum, which is the xxh3_128 of `cid:4 | key length:2 | key` and all other
 //!   fields in order. It excludes the shard, so it does not depend on where the row is stored.
 //!
@@ -119,7 +119,7 @@ impl<'t> Row<'t> {
         Ok(row)
     }
 
-    /// Whether the row's TTL has passed at this group time.
+    /// Whether the row's TTL has passed at this shard time.
     pub(crate) fn is_due(&self, now_ms: u64) -> bool {
         self.attributes.expiry_ms.is_some_and(|expiry_ms| expiry_ms <= now_ms)
     }

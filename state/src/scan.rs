@@ -132,7 +132,7 @@ impl View {
                     sorting.add(if has_value { row } else { Candidate { value: &[], ..row } });
                 }
             })?;
-            page.append(sorting, &|| self.now_ms());
+            page.append(sorting, &|shard| self.shard_now_ms(shard));
             if let Some(prefix) = common_prefix {
                 work += SEEK_BYTES * merge.skip(prefix)?;
             }
@@ -395,6 +395,7 @@ impl<'v, 's> Merge<'v, 's> {
             value: row.value,
             version: row.version,
             attributes: row.attributes,
+            shard,
         })
     }
 }

@@ -20,6 +20,7 @@ use imbl::{OrdMap, OrdSet};
 use crate::data::history::{ChangeRecord, Metadata};
 use crate::data::lease::LeaseRecord;
 use crate::data::partition::PartitionReader;
+use crate::data::shard_time::TimeOffset;
 use crate::data::shards::Shard;
 use crate::key::{self, Partition};
 use crate::row_table::RowTable;
@@ -30,10 +31,12 @@ use crate::seal::Record;
 pub struct Summary {
     /// The highest sequence of any shard that the group has or had. It never decreases.
     pub(crate) highest_sequence: u64,
+    /// The time offsets of the shards, other than zero.
+    time_offsets: OrdMap<ShardId, TimeOffset>,
     metadata: OrdMap<Partition, Metadata>,
-    /// The first row of each change log.
+    /// The first row of each change log, in shard time.
     oldest: OrdMap<Partition, OldestChange>,
-    /// The earliest expiry of each partition, and the same in the order of time.
+    /// The earliest expiry of each partition in shard time, and the same ordered by group time.
     expiries: OrdMap<Partition, u64>,
     by_expiry: OrdSet<(u64, Partition)>,
     /// Each lease with the number of its last renewal, and the same in the order of those numbers.
@@ -94,10 +97,13 @@ impl Summary {
 
     /// The partitions that store changes, each with its oldest one.
     pub fn oldest_changes(&self) -> impl Iterator<Item = (Partition, OldestChange)> {
-        self.oldest.iter().map(|(partition, oldest)| (*partition, *oldest))
+        self.oldest.iter().map(|(partition, oldest)| {
+            let time_ms = self.time_offset(partition.0).to_group_time(oldest.time_ms);
+            (*partition, OldestChange { time_ms, ..*oldest })
+        })
     }
 
-    /// The partitions that have rows with a TTL, by their earliest expiry.
+    /// The partitions that have rows with a TTL, by the group time of their earliest expiry.
     pub fn expiries(&self) -> impl Iterator<Item = (u64, Partition)> {
         self.by_expiry.iter().copied()
     }
@@ -128,11 +134,28 @@ impl Summary {
         next.is_some_and(|((its, _), _)| *its == shard)
     }
 
+    pub(crate) fn time_offset(&self, shard: ShardId) -> TimeOffset {
+        self.time_offsets.get(&shard).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn set_time_offset(&mut self, shard: ShardId, offset: TimeOffset) {
+        let old = match offset {
+            TimeOffset::ZERO => self.time_offsets.remove(&shard),
+            _ => self.time_offsets.insert(shard, offset),
+        };
+        let partitions = (shard, CollectionId(0))..=(shard, CollectionId(u32::MAX));
+        for (&partition, &expiry_ms) in self.expiries.range(partitions) {
+            self.by_expiry.remove(&(old.unwrap_or_default().to_group_time(expiry_ms), partition));
+            self.by_expiry.insert((offset.to_group_time(expiry_ms), partition));
+        }
+    }
+
     /// Reads the summary from the rows.
     pub(crate) fn load(rows: &RowTable, txn: &RoTxn<'_>) -> Result<Self, Fault> {
         let (mut summary, path) = (Self::default(), rows.tables.path());
         for (shard, record) in Shard::read_all(&rows.tables, txn)? {
             summary.highest_sequence = summary.highest_sequence.max(record.sequence);
+            summary.set_time_offset(shard, record.time_offset);
             let first = key::prefix(shard, CollectionId(0).with_kind(RowKind::Metadata));
             let past = (shard.0 + 1).to_be_bytes();
             let bounds = (Bound::Included(&first[..]), Bound::Excluded(&past[..]));
@@ -211,11 +234,13 @@ impl Summary {
             let first = reader.first(kind, b"")?;
             let number = first.map(|(key, _)| reader.split_number(key)).transpose()?.map(|it| it.0);
             if kind == RowKind::Expiry {
+                let offset = self.time_offset(shard);
+                let entry = |expiry_ms| (offset.to_group_time(expiry_ms), partition);
                 if let Some(expiry_ms) = self.expiries.remove(&partition) {
-                    self.by_expiry.remove(&(expiry_ms, partition));
+                    self.by_expiry.remove(&entry(expiry_ms));
                 }
                 self.expiries.extend(number.map(|expiry_ms| (partition, expiry_ms)));
-                self.by_expiry.extend(number.map(|expiry_ms| (expiry_ms, partition)));
+                self.by_expiry.extend(number.map(entry));
             } else if let Some((version, (_, row))) = number.zip(first) {
                 let time_ms = reader.decode::<ChangeRecord>(&row)?.time_ms;
                 self.oldest.insert(partition, OldestChange { version, time_ms });

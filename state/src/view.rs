@@ -8,6 +8,7 @@
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
+use api::ShardId;
 use disk::fault::OrFault;
 use disk::{Environment, Fault};
 use heed::{RoTxn, WithoutTls};
@@ -28,25 +29,37 @@ pub struct View {
     /// The row table as of `txn`.
     pub(crate) rows: Arc<RowTable>,
     clock: Option<Arc<dyn GroupClock>>,
+    /// A group time that had been reached before the view was opened.
+    reached_ms: u64,
     now_ms: OnceLock<u64>,
 }
 
-/// Estimates a group's current time, from which a reader computes the time that a row has left. The
-/// stored group time would not do, because it stands still while the group is idle.
+/// The wall clock that a group follows, from which a reader computes the time that a row has left.
+/// The stored group time would not do, because it stands still while the group is idle.
 pub trait GroupClock: Send + Sync {
-    /// The estimate, in milliseconds.
+    /// The time, in milliseconds.
     fn now_ms(&self) -> u64;
 }
 
 impl View {
     pub(crate) fn new(txn: ReadTxn, rows: Arc<RowTable>) -> Self {
-        Self { txn, tables: rows.tables.clone(), rows, clock: None, now_ms: OnceLock::new() }
+        Self {
+            txn,
+            tables: rows.tables.clone(),
+            rows,
+            clock: None,
+            reached_ms: 0,
+            now_ms: OnceLock::new(),
+        }
     }
 
     /// Makes the view compute TTLs by `clock`, instead of by the time of the last entry.
+    ///
+    /// `reached_ms` is for a group that is ahead of that clock. It must be estimated before the
+    /// view is opened, because it may otherwise include a skip of group time that the view lacks.
     #[must_use]
-    pub fn with_clock(self, clock: Arc<dyn GroupClock>) -> Self {
-        Self { clock: Some(clock), ..self }
+    pub fn with_clock(self, clock: Arc<dyn GroupClock>, reached_ms: u64) -> Self {
+        Self { clock: Some(clock), reached_ms, ..self }
     }
 
     /// The summary of the system rows.
@@ -55,12 +68,17 @@ impl View {
         &self.rows.summary
     }
 
-    /// The group time at which this view reports TTLs.
+    /// The estimate of the current group time. It stays the same for the life of the view.
     pub(crate) fn now_ms(&self) -> u64 {
         *self.now_ms.get_or_init(|| {
             let estimate = self.clock.as_ref().map_or(0, |clock| clock.now_ms());
-            estimate.max(self.group_time_ms().unwrap_or(0))
+            estimate.max(self.reached_ms).max(self.group_time_ms().unwrap_or(0))
         })
+    }
+
+    /// The shard time at which this view reports TTLs.
+    pub(crate) fn shard_now_ms(&self, shard: ShardId) -> u64 {
+        self.summary().time_offset(shard).to_shard_time(self.now_ms())
     }
 
     pub(crate) fn reader(&self, partition: Partition) -> PartitionReader<'_> {

@@ -69,6 +69,7 @@ const NEEDED: [(Need, Sign, &str); 23] = [
     (Need::Always, Sign::Program("openssl"), "openssl"),
     (Need::Always, Sign::Program("prometheus"), "prometheus"),
     (Need::Always, Sign::Program("promtool"), "prometheus"),
+    (Need::Always, Sign::File(&FAKETIME), "libfaketime"),
     // Compiles the crate `etcd-client`, which only tests use.
     (Need::Always, Sign::Program("protoc"), "protobuf-compiler"),
     (Need::Always, Sign::File(&["/usr/include/google/protobuf/struct.proto"]), "libprotobuf-dev"),
@@ -81,7 +82,6 @@ const NEEDED: [(Need, Sign, &str); 23] = [
     (Need::Root, Sign::Program("iptables"), "iptables"),
     (Need::Root, Sign::Program("nft"), "nftables"),
     (Need::Root, Sign::Program("strace"), "strace"),
-    (Need::Root, Sign::File(&FAKETIME), "libfaketime"),
     // Builds the base images if they cannot be pulled.
     (Need::Engine, Sign::Program("debootstrap"), "debootstrap"),
     (Need::Engine, Sign::Program("objcopy"), "binutils"),

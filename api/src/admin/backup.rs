@@ -18,24 +18,13 @@ use crate::auth::{Binding, Role, Switch, Token};
 use crate::collection::Settings;
 use crate::id::byte_id;
 use crate::limits::KEY_BYTES_MAX_V3;
-use crate::moves::{Part, Row};
+use crate::moves::{Cursor, End, Part, Row};
 use crate::reshard::Watermark;
 use crate::row::Attributes;
 use crate::{ClusterId, RowKind, Verdict};
 
 /// The newest backup format that this release reads and writes.
 pub const FORMAT: u8 = 2;
-
-/// The least amount that a restore adds to each shard's last row version. It is more than the old
-/// cluster can have assigned after the backup.
-pub const VERSION_JUMP: u64 = 1 << 40;
-
-/// What each millisecond of a backup's age adds to the jump. No shard assigns versions this fast.
-const JUMP_PER_MS: u64 = 1 << 10;
-
-/// The most age that counts, about 70 years. It keeps versions below 2^53 even if a clock is wrong,
-/// so that they stay exact as JSON numbers.
-const AGE_MAX_MS: u64 = 1 << 41;
 
 /// A backup that is not read for this long loses its slot to a waiting one, because its client may
 /// have been killed. This is half the default timeout, within which the waiting client retries.
@@ -170,13 +159,20 @@ pub enum Restore {
     Finish(Option<Switch>),
 }
 
-/// The amount that a restore adds to each shard's last row version, if the backup is `age_ms` old.
+/// Builds the part that ends one shard, whose group has the time `time_ms`.
 ///
-/// It grows with the age, so a second restore of one file starts above the versions, and therefore
-/// the fencing tokens, that the cluster from the first restore has assigned.
+/// A backup has no use for the part's cursor, so its counter holds the shard's own time, or 0.
+/// Older releases ignore it there, whereas they could not decode [`End::times_ms`].
 #[must_use]
-pub fn version_jump(age_ms: u64) -> u64 {
-    VERSION_JUMP + JUMP_PER_MS * age_ms.min(AGE_MAX_MS)
+pub fn final_part(time_ms: u64, mut end: End) -> Part {
+    let parts = end.times_ms.pop().map_or(0, |(_, shard_ms)| shard_ms);
+    Part { next: Cursor { parts, ..Cursor::default() }, time_ms, end: Some(end), ..Part::default() }
+}
+
+/// Returns the time of the shard that a [`final_part`] ends.
+#[must_use]
+pub fn shard_time_ms(part: &Part) -> u64 {
+    if part.next.parts == 0 { part.time_ms } else { part.next.parts }
 }
 
 /// Whether a backup of format 1 can hold this part.
@@ -206,15 +202,4 @@ pub fn frame(part: &Part) -> Bytes {
     frame.put_u32(u32::try_from(encoded.len()).expect("parts are bounded"));
     frame.put(encoded);
     frame.freeze()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_jump_grows_with_the_age_and_keeps_versions_exact_in_json() {
-        assert_eq!((version_jump(0), version_jump(2)), (VERSION_JUMP, VERSION_JUMP + 2_048));
-        assert!(version_jump(u64::MAX) < 1 << 52);
-    }
 }

@@ -38,7 +38,7 @@ pub(super) fn decisions() -> [MetaOperation; 12] {
 }
 
 /// Returns sample entries, each with its kind and its body in hex.
-pub(super) fn entries() -> [(Content, u8, String); 11] {
+pub(super) fn entries() -> [(Content, u8, String); 13] {
     let requests = ["i".into(), "c".into()];
     let part = Part {
         next: Cursor { parts: 1, row: "r".into(), requests, change: "n".into() },
@@ -49,8 +49,11 @@ pub(super) fn entries() -> [(Content, u8, String); 11] {
             floors_ms: [5, 6],
             sequences: vec![(ShardId(7), 8)],
             counts: vec![(CollectionId(9), Size { rows: 10, bytes: 11 }, 12)],
+            times_ms: Vec::new(),
         }),
     };
+    let end = End { times_ms: vec![(ShardId(7), 8)], ..End::default() };
+    let timed = Box::new(Part { end: Some(end), ..Part::default() });
     let prepare = Prepare {
         config: ConfigVersion(1),
         watermark: Watermark { sequence: 2, time_ms: 3 },
@@ -72,6 +75,8 @@ pub(super) fn entries() -> [(Content, u8, String); 11] {
         step(Step::Clear(2_000), "08 000007d0"),
         (Content::Prepare(prepare), 7, format!("{:016}{:016}{:016} 00000004 000102", 1, 2, 3)),
         (Content::Close, 8, String::new()),
+        (Content::SkipTime { to_ms: 5 }, 9, format!("{:016}", 5)),
+        step(Step::Import(timed), &format!("03 {:080} 02 {:048} 00000001 0007 {:016}", 0, 0, 8)),
     ]
 }
 
@@ -83,7 +88,9 @@ fn the_entries_of_cluster_version_two_never_change() {
         assert_eq!(payload.decode(), Ok((7, content)));
     }
     for (operation, json) in decisions().into_iter().zip(DECISIONS) {
-        let encoded = MetaCommand { header: Header::sample(), operation, actor: None, wall_ms: None }.encode();
+        let encoded =
+            MetaCommand { header: Header::sample(), operation, actor: None, wall_ms: None }
+                .encode();
         let head = [8, 0, 0, 0, json.len().try_into().unwrap()];
         assert_eq!(encoded[Header::ENCODED_BYTES..], [&head, json.as_bytes()].concat());
     }

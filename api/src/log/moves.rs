@@ -30,6 +30,11 @@ pub const STORAGE_KEY_BYTES_MAX: usize = 1_982;
 /// that older releases read.
 const HAS_ATTRIBUTES: u64 = 1 << 63;
 
+/// The tags that say how a part ends. Only cluster version 5 has the last.
+const NO_END: u8 = 0;
+const END: u8 = 1;
+const END_WITH_TIMES: u8 = 2;
+
 /// One step of a move, in the source or the target. A step that is out of order has no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
@@ -103,6 +108,9 @@ pub struct End {
     pub sequences: Vec<(ShardId, u64)>,
     /// The size and digest of each collection, summed over all shards of the move.
     pub counts: Vec<(CollectionId, Size, u128)>,
+    /// The current time of each shard that does not simply run on group time. Any requires cluster
+    /// version 5.
+    pub times_ms: Vec<(ShardId, u64)>,
 }
 
 impl Row {
@@ -231,8 +239,10 @@ impl Part {
             header.encode(buf);
             outcome.encode(buf);
         });
-        buf.put_u8(self.end.is_some().into());
-        self.end.iter().for_each(|end| end.encode(buf));
+        match &self.end {
+            Some(end) => end.encode(buf),
+            None => buf.put_u8(NO_END),
+        }
     }
 
     /// Decodes a part from the front of `reader`.
@@ -243,37 +253,69 @@ impl Part {
             time_ms: reader.u64("group time")?,
             rows: reader.counted("rows", PART_ITEMS_MAX, Row::decode)?,
             requests: reader.counted("requests", PART_ITEMS_MAX, request)?,
-            end: reader.flag("last part")?.then(|| End::decode(reader)).transpose()?,
+            end: End::decode(reader)?,
         })
     }
 }
 
 impl End {
+    /// Returns the shard's entry in [`Self::times_ms`].
+    #[must_use]
+    pub fn time_ms(&self, shard: ShardId) -> Option<u64> {
+        self.times_ms.iter().find(|(other, _)| *other == shard).map(|(_, time_ms)| *time_ms)
+    }
+
     fn encode(&self, buf: &mut BytesMut) {
+        buf.put_u8(if self.times_ms.is_empty() { END } else { END_WITH_TIMES });
         self.floors_ms.iter().for_each(|floor| buf.put_u64(*floor));
-        put_counted(buf, &self.sequences, |(shard, sequence), buf| {
-            buf.put_u16(shard.0);
-            buf.put_u64(*sequence);
-        });
+        put_by_shard(buf, &self.sequences);
         put_counted(buf, &self.counts, |(collection, size, digest), buf| {
             buf.put_u32(collection.0);
             buf.put_u64(size.rows);
             buf.put_u64(size.bytes);
             buf.put_u128(*digest);
         });
+        if !self.times_ms.is_empty() {
+            put_by_shard(buf, &self.times_ms);
+        }
     }
 
-    fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
-        let sequence = |it: &mut Reader| Ok((ShardId(it.u16("shard")?), it.u64("sequence")?));
-        let counts = |it: &mut Reader| {
-            let collection = CollectionId(it.u32("collection")?);
-            let size = Size { rows: it.u64("rows")?, bytes: it.u64("bytes")? };
-            Ok((collection, size, u128::from_be_bytes(it.array("digest")?)))
+    fn decode(reader: &mut Reader) -> Result<Option<Self>, Malformed> {
+        let has_times = match reader.u8("last part")? {
+            NO_END => return Ok(None),
+            END => false,
+            END_WITH_TIMES => true,
+            tag => return Err(Malformed::UnknownTag { field: "last part", tag: tag.into() }),
         };
-        Ok(Self {
+        let counts = |reader: &mut Reader| {
+            let collection = CollectionId(reader.u32("collection")?);
+            let size = Size { rows: reader.u64("rows")?, bytes: reader.u64("bytes")? };
+            Ok((collection, size, u128::from_be_bytes(reader.array("digest")?)))
+        };
+        let end = Self {
             floors_ms: [reader.u64("floor")?, reader.u64("floor")?],
-            sequences: reader.counted("sequences", SHARDS.into(), sequence)?,
+            sequences: take_by_shard(reader, "sequences")?,
             counts: reader.counted("counts", COLLECTIONS_MAX * RowKind::ALL.len(), counts)?,
-        })
+            times_ms: if has_times { take_by_shard(reader, "shard times")? } else { Vec::new() },
+        };
+        if has_times && end.times_ms.is_empty() {
+            return Err(Malformed::UnknownForm { field: "shard times" });
+        }
+        Ok(Some(end))
     }
+}
+
+fn put_by_shard(buf: &mut BytesMut, numbers: &[(ShardId, u64)]) {
+    put_counted(buf, numbers, |(shard, number), buf| {
+        buf.put_u16(shard.0);
+        buf.put_u64(*number);
+    });
+}
+
+fn take_by_shard(
+    reader: &mut Reader,
+    field: &'static str,
+) -> Result<Vec<(ShardId, u64)>, Malformed> {
+    let item = |reader: &mut Reader| Ok((ShardId(reader.u16("shard")?), reader.u64(field)?));
+    reader.counted(field, SHARDS.into(), item)
 }

@@ -58,6 +58,12 @@ pub enum Content {
     Prepare(Prepare),
     /// Stops the group from serving anything, because the cluster's last groups are being removed.
     Close,
+    /// Advances group time without aging the group's rows, history and dedup items. Requires
+    /// cluster version 5.
+    SkipTime {
+        /// The new group time. The entry has no effect if the group has reached it.
+        to_ms: u64,
+    },
 }
 
 /// What a new group must know about a range of collections, and about groups that were closed.
@@ -83,6 +89,7 @@ const KIND_INDEX: u8 = 5;
 const KIND_MOVE: u8 = 6;
 const KIND_PREPARE: u8 = 7;
 const KIND_CLOSE: u8 = 8;
+const KIND_SKIP_TIME: u8 = 9;
 
 impl Payload {
     /// Encodes `content` with the leader's timestamp.
@@ -133,6 +140,7 @@ impl Content {
             Self::Move(..) => KIND_MOVE,
             Self::Prepare(_) => KIND_PREPARE,
             Self::Close => KIND_CLOSE,
+            Self::SkipTime { .. } => KIND_SKIP_TIME,
         }
     }
 
@@ -174,6 +182,7 @@ impl Content {
                 buf.extend(collections.iter().map(|indexed| indexed.map_or(2, u8::from)));
             }
             Self::Close => {}
+            Self::SkipTime { to_ms } => buf.put_u64(*to_ms),
         }
     }
 
@@ -215,6 +224,7 @@ impl Content {
                 })?,
             }),
             KIND_CLOSE => Self::Close,
+            KIND_SKIP_TIME => Self::SkipTime { to_ms: reader.u64("group time")? },
             _ => return Err(Malformed::UnknownTag { field: "payload kind", tag: kind.into() }),
         })
     }

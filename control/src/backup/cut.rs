@@ -152,7 +152,7 @@ impl Control {
             return Err(failure);
         }
         let spools = attempt.leaders.iter().map(|(gid, node)| Spool { group: gid.0, node: node.0 });
-        let manifest = meta.manifest(id, self.node.wall_ms());
+        let manifest = meta.manifest(id, cluster.group(GroupId::META)?.clock_ms());
         Ok(Backup::new(manifest, extended.then_some(extension), spools.collect()))
     }
 

@@ -3,9 +3,12 @@
 //! * `cut`: any node coordinates the groups to capture their states at one instant.
 //! * `spool`: each group's leader copies its state to a local file, which the client then fetches.
 //! * `restore`: an initial member of a new cluster loads each group's shards, as a move would.
+//! * `first_version`, `shard_times`: where the versions and the TTLs of the new cluster continue.
 
 mod cut;
+mod first_version;
 mod restore;
+mod shard_times;
 pub(crate) mod spool;
 
 use std::sync::Arc;

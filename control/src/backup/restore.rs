@@ -5,7 +5,7 @@
 //! cluster. The same file always yields the same parts, so a restarted restore skips those that
 //! were already imported.
 //!
-//! Every shard's sequence jumps by the same amount, which the meta group records in its watermark.
+//! Every shard's sequence jumps to the same version, which the meta group records in its watermark.
 //! A backup has no history, so each collection starts a new one above the jumped sequence.
 //!
 //! # Invariants
@@ -21,9 +21,10 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
-use api::backup::{Extension, Manifest, Restore, VERSION_JUMP, version_jump};
+use api::backup::{Extension, Manifest, Restore};
+use api::limits::CLOCK_TOLERANCE_MS;
 use api::moves::{Cursor, End, Part, Step};
-use api::reshard::{Size, Watermark};
+use api::reshard::Size;
 use api::wire::peer;
 use api::{
     CollectionId, Content, GroupId, MetaOperation, MoveId, Payload, ShardId, ShardSet, version,
@@ -31,6 +32,8 @@ use api::{
 use state::MetaState;
 use state::data::moves::Stage;
 
+use super::first_version::first_version;
+use super::shard_times::ShardTimes;
 use super::{client, leader, unavailable};
 use crate::Control;
 use crate::sharding::lifecycle;
@@ -47,6 +50,9 @@ const ITEMS_PER_ENTRY: usize = 1_000;
 
 /// How many roles go into one entry. Roles are far larger than the other items.
 const ROLES_PER_ENTRY: usize = 8;
+
+const OUTDATED: &str = "a node of the new cluster runs an older release; upgrade all nodes, empty \
+                        their data directories, and restore again";
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -86,25 +92,36 @@ impl Control {
                 None => sleep(RETRY_PAUSE).await,
             }
         };
-        let jump = self.choose_jump(cluster, manifest, extension.is_some()).await?;
+        // The version is lower if a node of an older release has bootstrapped the cluster.
+        if meta_state(cluster)?.topology.cluster_version < version::TIME_OFFSETS {
+            return Err(OUTDATED.to_owned());
+        }
         for step in meta_steps(manifest, extension) {
             self.restore_meta(cluster, step).await?;
         }
-        let mut meta = MetaState::clone(&*cluster.meta().map_err(|it| it.to_string())?);
+        let mut meta = MetaState::clone(&*meta_state(cluster)?);
         Arc::make_mut(&mut meta.sharding).watermark = manifest.watermark;
         if meta.groups.is_empty() {
             return Err("the cluster has no data groups; set cluster.groups".to_owned());
         }
         let begin = |(gid, shards)| self.begin_load(cluster, &meta, gid, shards);
         let mut loads = try_join_all(meta.owners().into_iter().map(begin)).await?;
-        let mut time_ms = 0;
+        let mut times = ShardTimes::new(manifest);
         while let Some(part) = parts.recv().await.transpose()? {
-            time_ms = part.time_ms.max(time_ms);
+            if part.time_ms > times.latest_ms.max(clock_ms(cluster)? + CLOCK_TOLERANCE_MS) {
+                // An import would advance group time too, but expire the dedup items before it.
+                let skip = Content::SkipTime { to_ms: part.time_ms };
+                try_join_all(loads.iter().map(|load| self.send(cluster, load.gid, skip.clone())))
+                    .await?;
+            }
+            times.add(&part);
             let pieces = loads.iter_mut().filter_map(|load| load.piece(&part));
             try_join_all(pieces.map(|(gid, step)| self.send(cluster, gid, step))).await?;
         }
+        let sequence = self.choose_sequence(cluster, manifest, &loads).await?;
+        let time_ms = times.latest_ms;
         for load in &mut loads {
-            let end = Some(load.end(manifest.watermark, jump));
+            let end = Some(load.end(sequence, times.at(clock_ms(cluster)?, load.shards)));
             if let Some((gid, step)) = load.import(Part { time_ms, end, ..Part::default() }) {
                 self.send(cluster, gid, step).await?;
             }
@@ -117,26 +134,19 @@ impl Control {
         self.restore_meta(cluster, Restore::Finish(manifest.switch)).await
     }
 
-    /// Returns the amount that is added to each shard's sequence. The first run of a restore
-    /// chooses it from the backup's age, and later runs read it from the meta group.
-    async fn choose_jump(
+    /// Returns the sequence that all shards jump to. The first run of a restore to get here chooses
+    /// it, and later runs read it from the meta group.
+    async fn choose_sequence(
         &self,
         cluster: &Cluster,
         manifest: &Manifest,
-        is_extended: bool,
+        loads: &[Load],
     ) -> Result<u64, String> {
-        let meta = || cluster.meta().map_err(|it| it.to_string());
-        // The version is lower if a node of an older release has bootstrapped the cluster.
-        if meta()?.topology.cluster_version < version::COORDINATION {
-            let outdated = "a node of the new cluster runs an older release, which cannot hold \
-                            this backup; upgrade all nodes, empty their data directories, and \
-                            restore again";
-            return if is_extended { Err(outdated.to_owned()) } else { Ok(VERSION_JUMP) };
-        }
-        let last = manifest.watermark.sequence;
-        let jump = version_jump(self.node.wall_ms().saturating_sub(manifest.taken_ms));
-        self.restore_meta(cluster, Restore::Jump(last.saturating_add(jump))).await?;
-        Ok(meta()?.sharding.watermark.sequence.saturating_sub(last))
+        let sequences = loads.iter().flat_map(|load| load.sequences.values().copied());
+        let highest = sequences.fold(manifest.watermark.sequence, u64::max);
+        let sequence = first_version(highest, manifest.taken_ms, clock_ms(cluster)?);
+        self.restore_meta(cluster, Restore::Jump(sequence)).await?;
+        Ok(meta_state(cluster)?.sharding.watermark.sequence)
     }
 
     async fn begin_load(
@@ -180,6 +190,15 @@ impl Control {
         };
         Ok(retry(gid, send).await?.parts)
     }
+}
+
+fn meta_state(cluster: &Cluster) -> Result<Arc<MetaState>, String> {
+    cluster.meta().map_err(|error| error.to_string())
+}
+
+/// Returns the wall time that a majority of the nodes supports.
+fn clock_ms(cluster: &Cluster) -> Result<u64, String> {
+    Ok(cluster.group(GroupId::META).map_err(|error| error.to_string())?.clock_ms())
 }
 
 /// Retries a call until it succeeds. Only `DataLoss` is a permanent error.
@@ -253,12 +272,13 @@ impl Load {
         }
     }
 
-    fn end(&self, watermark: Watermark, by: u64) -> End {
-        let jump = |last: u64| last.max(watermark.sequence).saturating_add(by);
+    fn end(&self, sequence: u64, times_ms: Vec<(ShardId, u64)>) -> End {
+        let sequences = self.sequences.iter().map(|(shard, last)| (*shard, sequence.max(*last)));
         End {
             floors_ms: self.floors_ms,
-            sequences: self.sequences.iter().map(|(shard, last)| (*shard, jump(*last))).collect(),
+            sequences: sequences.collect(),
             counts: self.counts.iter().map(|(id, (size, digest))| (*id, *size, *digest)).collect(),
+            times_ms,
         }
     }
 }
@@ -273,7 +293,7 @@ pub(super) async fn take_step(
     let cluster = node.groups.cluster().ok_or_else(|| unavailable("the node is stopping"))?;
     let bytes = request.payload.len() as u64;
     let step = Payload(request.payload).decode().map(|(_, step)| step).ok().filter(|step| {
-        matches!(step, Content::Prepare(_) | Content::Move(MOVE, _))
+        matches!(step, Content::Prepare(_) | Content::SkipTime { .. } | Content::Move(MOVE, _))
             && group.gid != GroupId::META
             && bytes < api::limits::ENTRY_BYTES_MAX as u64
     });

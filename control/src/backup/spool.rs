@@ -120,7 +120,7 @@ pub(super) async fn take_step(
                 dropped: request.dropped.into_iter().map(CollectionId).collect(),
             };
             let encoder = Encoder::new(held.view, selection, request.extended);
-            start(spools, &group, key, encoder.map_err(unavailable)?).await
+            start(spools, &group, key, encoder).await
         }
     }
 }

@@ -6,6 +6,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use api::action::Maintenance;
+use api::limits::CLOCK_TOLERANCE_MS;
+use api::{Content, Unavailable};
 use disk::Fault;
 use state::View;
 
@@ -18,6 +20,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// While it works off a backlog, the loop leaves as much time to clients as it takes itself.
 const THROTTLE_PERCENT: u32 = 100;
+
+/// How often an idle group with TTLs stores its time while that is ahead of the clocks.
+const STORE_TIME_INTERVAL_MS: u64 = 5_000;
 
 impl Maintainer<'_> {
     /// Runs on every replica, because followers time leases too. Only the leader proposes.
@@ -36,9 +41,23 @@ impl Maintainer<'_> {
             return Ok(Step::Parked);
         }
         let now_ms = group.stamp_ms(0);
+        if summary.expiries().next().is_some() {
+            self.store_time(now_ms).await?;
+        }
         let due = || group.read(|view| due(view, &mut timers.lock(), now, now_ms));
         // What becomes due meanwhile waits for the next poll, so that steps stay large.
         Ok(Step::after(self.propose(due()?).await? && !due()?.is_empty()))
+    }
+
+    /// Proposes an empty entry if one is due. A group that is ahead of the clocks continues from
+    /// its last entry after a restart, which would extend its TTLs by the time that it was idle.
+    async fn store_time(&self, now_ms: u64) -> Result<(), Unavailable> {
+        let idle_ms = now_ms.saturating_sub(self.group.applied.borrow().group_time_ms);
+        let lead_ms = now_ms.saturating_sub(self.group.clock_ms());
+        if idle_ms >= STORE_TIME_INTERVAL_MS && lead_ms > CLOCK_TOLERANCE_MS {
+            self.group.take_step(Content::Commands(Vec::new())).await?;
+        }
+        Ok(())
     }
 }
 

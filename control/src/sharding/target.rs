@@ -8,11 +8,12 @@ use std::time::Duration;
 use failpoints::CrashPoint;
 use tokio::time::{Instant, sleep, timeout};
 
+use api::limits::CLOCK_TOLERANCE_MS;
 use api::moves::{Part, Step as MoveStep};
 use api::reshard::{Reshard, Size};
 use api::service::RequestError;
 use api::wire::peer::pull_request::Mode;
-use api::{Content, GroupId, MoveId};
+use api::{Content, GroupId, MoveId, version};
 use state::MetaState;
 use state::data::export::Export;
 use state::data::moves::{Side, Stage};
@@ -104,13 +105,15 @@ impl Mover<'_> {
         loop {
             let (begun, latency) = (Instant::now(), PART_TRIPS * self.cluster.round_trip());
             let source_timeout = SOURCE_TIMEOUT + 3 * latency;
-            let Ok(Export { part, behind }) =
+            let pulled_ms = self.group.stamp_ms(0);
+            let Ok(Export { mut part, behind }) =
                 timeout(source_timeout, self.pull(source, &pull)).await
             else {
                 return Ok(Copied::Failed(format!("group {source} did not respond")));
             };
             let has_new_rows = part.next.row != pull.cursor.row;
             pull.cursor = part.next.clone();
+            self.align_time(&mut part, pulled_ms).await?;
             if let Some(end) = self.import(pull.id, part).await? {
                 return Ok(end);
             }
@@ -156,6 +159,28 @@ impl Mover<'_> {
                 None => sleep(RETRY_PAUSE).await,
             }
         }
+    }
+
+    /// Keeps the time of all shards unchanged if the two groups have different times (TTL-3).
+    ///
+    /// The source read its time between `pulled_ms` and now, so a slow pull is never mistaken for a
+    /// difference.
+    async fn align_time(&self, part: &mut Part, pulled_ms: u64) -> Result<(), RequestError> {
+        if self.cluster.meta()?.topology.cluster_version < version::TIME_OFFSETS {
+            return Ok(());
+        }
+        let source_ms = part.time_ms;
+        if source_ms.saturating_sub(self.group.stamp_ms(0)) > CLOCK_TOLERANCE_MS {
+            // The import would advance group time too, but expire this group's own rows.
+            self.group.take_step(Content::SkipTime { to_ms: source_ms }).await?;
+        } else if pulled_ms.saturating_sub(source_ms) > CLOCK_TOLERANCE_MS
+            && let Some(end) = &mut part.end
+        {
+            let shards = end.sequences.iter().map(|(shard, _)| *shard);
+            end.times_ms =
+                shards.map(|shard| (shard, end.time_ms(shard).unwrap_or(source_ms))).collect();
+        }
+        Ok(())
     }
 
     /// Imports one part. Returns `None` if more parts follow.

@@ -195,9 +195,10 @@ impl Group {
 
     /// Returns a read view of the state, or `None` if the replica is closed.
     pub fn state(&self) -> Result<Option<state::View>, disk::Fault> {
+        let reached_ms = self.time.continued_ms();
         let state = self.store.view();
         let clock = Arc::clone(&self.shared);
-        if self.is_closed() { Ok(None) } else { Ok(Some(state?.with_clock(clock))) }
+        if self.is_closed() { Ok(None) } else { Ok(Some(state?.with_clock(clock, reached_ms))) }
     }
 
     /// Whether this node's last vote is for `leader`.
@@ -370,7 +371,7 @@ impl Shared {
 
 impl state::GroupClock for Shared {
     fn now_ms(&self) -> u64 {
-        self.clock_ms().max(self.time.continued_ms())
+        self.clock_ms()
     }
 }
 

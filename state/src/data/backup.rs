@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use api::backup::final_part;
 use api::moves::Part;
 use api::reshard::Size;
 use api::{CollectionId, RowKind, ShardId, ShardSet};
@@ -45,11 +46,11 @@ pub struct Export {
 
 impl Export {
     /// Starts an export from `view`.
-    pub fn new(view: &View, mut selection: Selection) -> Result<Self, Fault> {
+    pub fn new(view: &View, mut selection: Selection) -> Self {
         selection.dropped.extend(view.loading());
-        let time_ms = view.group_time_ms()?;
+        let time_ms = view.now_ms();
         let next = Some(Part { time_ms, ..Part::default() });
-        Ok(Self { unfinished: selection.shards.iter().collect(), selection, time_ms, next })
+        Self { unfinished: selection.shards.iter().collect(), selection, time_ms, next }
     }
 
     /// Returns the next part from the same view, or `None` after the last one.
@@ -68,7 +69,7 @@ impl Export {
         let Some(shard) = self.unfinished.pop_front() else { return Ok(None) };
         let mut end = view.end(ShardSet::from_iter([shard]))?;
         end.counts.retain(|(id, ..)| self.includes(*id));
-        Ok(Some(Part { end: Some(end), ..empty }))
+        Ok(Some(final_part(self.time_ms, end)))
     }
 
     fn includes(&self, id: CollectionId) -> bool {
@@ -84,7 +85,7 @@ impl View {
         selection: &Selection,
         mut emit: impl FnMut(&Part) -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut export = Export::new(self, selection.clone())?;
+        let mut export = Export::new(self, selection.clone());
         while let Some(part) = export.next_part(self)? {
             emit(&part)?;
         }

@@ -13,6 +13,7 @@ use heed::RwTxn;
 
 use super::moves::ChangeRecorder;
 use super::mutation::Mutation;
+use super::shard_time::TimeOffset;
 use super::shards::Ownership;
 use super::write::ValueBudget;
 use crate::dedup::Dedup;
@@ -115,7 +116,8 @@ impl Batch {
         }
         rows.recorder = (shard.state == Ownership::Sending)
             .then(|| ChangeRecorder::new(MoveId(shard.last_migration), self.place));
-        let mutation = &mut Mutation::begin(rows, txn, partition, self.now_ms);
+        let now_ms = shard.time_offset.to_shard_time(self.now_ms);
+        let mutation = &mut Mutation::begin(rows, txn, partition, now_ms);
         let outcome = self.execute(mutation, header, action)?;
         Ok(match action.is_deduplicated() {
             true => dedup.record(header, outcome),
@@ -162,7 +164,8 @@ impl Batch {
             Maintenance::StopHistory => mutation.stop_history(),
             Maintenance::DiscardHistory(through) => mutation.discard_history(through),
             Maintenance::Trim { before_ms, through } => {
-                mutation.trim(before_ms, through, &mut self.steps)
+                let offset = TimeOffset::between(mutation.now_ms, self.now_ms);
+                mutation.trim(offset.to_shard_time(before_ms), through, &mut self.steps)
             }
         }
     }

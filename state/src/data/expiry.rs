@@ -6,7 +6,7 @@
 //!
 //! # Invariants
 //!
-//! * TTL-2: a row never expires before its TTL has passed in group time, and no command that names
+//! * TTL-2: a row never expires before its TTL has passed in shard time, and no command that names
 //!   its key sees it after that.
 
 use std::collections::BTreeSet;

@@ -79,7 +79,7 @@ impl View {
         let side = self.side(id)?.filter(|it| matches!(it.stage, Stage::Sending | Stage::Frozen));
         let Some(side) = side else { return Ok(None) };
         let next = Cursor { parts: cursor.parts.saturating_add(1), ..cursor.clone() };
-        let part = Part { next, time_ms: self.group_time_ms()?, ..Part::default() };
+        let part = Part { next, time_ms: self.now_ms(), ..Part::default() };
         let mut builder = PartBuilder::new(part, side.shards, bytes_max);
         let behind = if !self.export_rows(&mut builder)? {
             None
@@ -165,10 +165,12 @@ impl View {
         let Self { tables, txn, .. } = self;
         let sequence =
             |shard| Ok((shard, Shard::read(tables, txn, shard)?.unwrap_or_default().sequence));
+        let times_ms = shards.iter().map(|shard| (shard, self.shard_now_ms(shard)));
         Ok(End {
             floors_ms: self.floors_ms()?,
             sequences: shards.iter().map(sequence).collect::<Result<_, Fault>>()?,
             counts: counts::by_collection(tables, txn, shards)?,
+            times_ms: times_ms.filter(|(_, time_ms)| *time_ms != self.now_ms()).collect(),
         })
     }
 }

@@ -83,7 +83,7 @@ impl Metadata {
 /// The value of a change log row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ChangeRecord {
-    /// The group time of the change.
+    /// The shard time of the change.
     pub(crate) time_ms: u64,
     pub(crate) kind: EventKind,
     /// What a put wrote, unless its value is longer than [`COPIED_BYTES_MAX`].

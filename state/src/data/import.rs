@@ -16,18 +16,20 @@ use failpoints::InjectedBug;
 use heed::RwTxn;
 
 use super::moves::Stage;
+use super::shard_time::{self, TimeOffset};
 use super::{counts, verify_system};
 use crate::dedup::Dedup;
 use crate::key;
 use crate::row_table::RowTable;
 
-/// Imports `part`, and returns the move's new stage.
+/// Imports `part` at group time `now_ms`, and returns the move's new stage.
 pub(super) fn part(
     rows: &mut RowTable,
     txn: &mut RwTxn<'_>,
     dedup: &mut Dedup,
     shards: ShardSet,
     part: &Part,
+    now_ms: u64,
 ) -> Result<Stage, Fault> {
     let mut wanted = Vec::with_capacity(part.rows.len());
     for row in &part.rows {
@@ -52,6 +54,8 @@ pub(super) fn part(
     }
     for (shard, sequence) in &end.sequences {
         rows.raise_sequence(txn, *shard, *sequence)?;
+        let offset = TimeOffset::between(end.time_ms(*shard).unwrap_or(now_ms), now_ms);
+        shard_time::set_offset(rows, txn, *shard, offset)?;
     }
     dedup.raise_floors(&rows.tables, txn, end.floors_ms)?;
     Ok(Stage::Complete)

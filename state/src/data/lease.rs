@@ -41,7 +41,7 @@ pub(crate) struct LeaseRecord {
     pub(crate) remaining_ms: u64,
     /// The shard's sequence when the time left was last set.
     pub(crate) renewal: u64,
-    /// The group time at that point. It is used for estimates only.
+    /// The shard time at that point. It is used for estimates only.
     renewed_ms: u64,
     owner: String,
     /// The bound rows, and the length of their keys and values.
@@ -210,7 +210,7 @@ impl PartitionReader<'_> {
         bound.map(|found| Ok(Bytes::copy_from_slice(self.split_number(found?.0)?.1))).collect()
     }
 
-    /// Describes one lease at group time `now_ms`.
+    /// Describes one lease at shard time `now_ms`.
     pub(crate) fn describe_lease(
         self,
         id: LeaseId,

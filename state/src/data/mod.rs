@@ -19,6 +19,7 @@
 //! * `sweep`: deletes the rows of dropped collections.
 //! * `indexing`: builds the value index.
 //! * [`moves`], [`export`], `import`: move shards to another group.
+//! * `shard_time`: keeps a shard's TTLs correct in groups with different times.
 //! * [`backup`]: exports whole shards, in the same parts as a move.
 //! * `lifecycle`: the first entry of an added group, and the last entry of a closed one.
 //! * `index`, `indexed`, `shards`, [`counts`], [`fences`]: tables and their encodings.
@@ -49,6 +50,7 @@ mod locks;
 pub mod moves;
 mod mutation;
 pub(crate) mod partition;
+pub(crate) mod shard_time;
 pub(crate) mod shards;
 pub(crate) mod sweep;
 pub(crate) mod txn;

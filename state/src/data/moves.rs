@@ -85,6 +85,7 @@ pub(crate) fn step(
     dedup: &mut Dedup,
     id: MoveId,
     step: &Step,
+    now_ms: u64,
 ) -> Result<Verdict, Fault> {
     use Ownership::{Absent, Arriving, Frozen, Leaving, Sending, Serving};
     let known = Side::read(&rows.tables, txn, id)?;
@@ -104,7 +105,7 @@ pub(crate) fn step(
         (None, Step::Receive(_)) => (Some(Stage::Receiving), Some(Arriving)),
         (Some(Stage::Receiving), Step::Import(part)) if part.next.parts == cursor.parts + 1 => {
             cursor = part.next.clone();
-            (Some(import::part(rows, txn, dedup, shards, part)?), None)
+            (Some(import::part(rows, txn, dedup, shards, part, now_ms)?), None)
         }
         (Some(Stage::Sending), Step::Freeze) => {
             pass_watchers(rows, txn, shards)?;

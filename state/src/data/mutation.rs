@@ -34,7 +34,7 @@ pub(crate) struct Mutation<'a, 't> {
     rows: &'a mut RowTable,
     txn: &'a mut RwTxn<'t>,
     partition: Partition,
-    /// The group time of the log entry.
+    /// The shard time of the log entry.
     pub(super) now_ms: u64,
     /// The partition's metadata, which [`Self::finish`] stores if it has changed.
     pub(super) metadata: Option<Metadata>,

@@ -1,12 +1,13 @@
 //! A group's record of each shard: its ownership, epoch and version counter.
 //!
-//! `shard:2` -> sealed `state:1 | epoch:8 | last migration:8 | sequence:8`. A shard that the group
-//! never owned has no record.
+//! `shard:2` -> sealed `state:1 | epoch:8 | last migration:8 | sequence:8 | [time offset:8]`. A
+//! shard that the group never owned has no record.
 //!
 //! * epoch: the config in which the owner was decided. It never decreases.
 //! * last migration: the shard's last move in this group. It is kept after the shard has left.
 //! * sequence: the number of changes executed in the shard, and the source of row versions. It
 //!   moves with the shard and is never reset, so no version is used twice.
+//! * time offset: see [`super::shard_time`]. It is stored only if it is not zero.
 
 use api::codec::{Malformed, Reader};
 use api::limits::SHARDS;
@@ -16,6 +17,7 @@ use disk::Fault;
 use heed::RoTxn;
 
 use super::lifecycle;
+use super::shard_time::TimeOffset;
 use crate::row_table::RowTable;
 use crate::seal::Record;
 use crate::tables::{Table, Tables};
@@ -31,6 +33,8 @@ pub(crate) struct Shard {
     pub last_migration: u64,
     /// The number of changes executed in the shard.
     pub sequence: u64,
+    /// How the shard's time differs from group time.
+    pub time_offset: TimeOffset,
 }
 
 /// Whether a group serves a shard.
@@ -93,6 +97,9 @@ impl Record for Shard {
         body.extend_from_slice(&self.epoch.0.to_be_bytes());
         body.extend_from_slice(&self.last_migration.to_be_bytes());
         body.extend_from_slice(&self.sequence.to_be_bytes());
+        if self.time_offset != TimeOffset::ZERO {
+            body.extend_from_slice(&self.time_offset.0.to_be_bytes());
+        }
         body
     }
 
@@ -106,6 +113,13 @@ impl Record for Shard {
             epoch: Epoch(reader.u64("epoch")?),
             last_migration: reader.u64("last migration")?,
             sequence: reader.u64("sequence")?,
+            time_offset: match (!reader.is_empty())
+                .then(|| reader.u64("time offset"))
+                .transpose()?
+            {
+                Some(0) => return Err(Malformed::UnknownForm { field: "time offset" }),
+                stored => TimeOffset(stored.unwrap_or(0).cast_signed()),
+            },
         };
         reader.end()?;
         Ok(shard)
@@ -140,8 +154,13 @@ mod tests {
 
     #[test]
     fn a_shard_decodes_to_itself_and_nothing_else_decodes() {
-        let shard =
-            Shard { state: Ownership::Serving, epoch: Epoch(2), last_migration: 3, sequence: 4 };
+        let shard = Shard {
+            state: Ownership::Serving,
+            epoch: Epoch(2),
+            last_migration: 3,
+            sequence: 4,
+            time_offset: TimeOffset(-5),
+        };
         let body = shard.encode();
         assert_eq!(Shard::decode(&body), Ok(shard));
         assert!(Shard::decode(&[&body[..], &[0]].concat()).is_err());

@@ -5,7 +5,8 @@ use api::limits::{CLIENT_ID_SKEW, CLIENT_ID_TTL, INTERNAL_ID_SKEW, INTERNAL_ID_T
 use disk::Fault;
 use disk::fault::OrFault;
 
-use super::{millis, parse_key};
+use super::{KEY_SKIPPED_TO, millis, parse_key};
+use crate::time::read_number;
 use crate::view::View;
 
 /// The items of a class are kept for the sum of these times (D2).
@@ -27,12 +28,14 @@ impl Lifetime {
 impl View {
     /// Whether any log entry with the group time `now_ms` would delete some dedup items.
     pub fn has_expired_requests(&self, now_ms: u64) -> Result<bool, Fault> {
+        let skipped_to_ms = read_number(&self.tables, &self.txn, KEY_SKIPPED_TO)?.unwrap_or(0);
         for class in [RequestClass::Internal, RequestClass::Client] {
             let rows = self.tables.dedup.prefix_iter(&self.txn, &[class.tag()]);
             let oldest = rows.and_then(|mut rows| rows.next().transpose());
             let Some((key, _)) = oldest.or_fault("read dedup rows", self.path())? else { continue };
             let Lifetime { ttl_ms, skew_ms } = Lifetime::of(class);
-            if parse_key(key).is_ok_and(|(time_ms, _)| time_ms + ttl_ms + skew_ms < now_ms) {
+            let age_ms = |time_ms: u64| now_ms.saturating_sub(time_ms.max(skipped_to_ms));
+            if parse_key(key).is_ok_and(|(time_ms, _)| age_ms(time_ms) > ttl_ms + skew_ms) {
                 return Ok(true);
             }
         }

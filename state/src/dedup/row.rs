@@ -5,11 +5,14 @@
 //!   row as imported
 //! * item: `shard:2 | id:16 | fingerprint:8 | outcome`, with the outcome encoded as in the log
 
+use std::path::Path;
+
 use api::codec::{Malformed, Reader};
 use api::limits::REPLAY_RESULT_BYTES_MAX;
 use api::outcome::Value;
 use api::{Fingerprint, Header, Outcome, RequestClass, RequestId, ShardId};
 use bytes::{BufMut, Bytes, BytesMut};
+use disk::Fault;
 
 const IMPORTED: u32 = 1 << 31;
 
@@ -163,6 +166,16 @@ pub(crate) fn parse_key(key: &[u8]) -> Result<(u64, u64), Malformed> {
     let parsed = (reader.u64("group time")?, reader.u64("log index")?);
     reader.end()?;
     Ok(parsed)
+}
+
+pub(super) fn malformed(key: &[u8], error: &Malformed, path: &Path) -> Fault {
+    let what = format!("dedup row {}: {error}", hex::encode(key));
+    Fault::corrupt("read dedup row", path, what)
+}
+
+pub(super) fn missing(key: &[u8], path: &Path) -> Fault {
+    let what = format!("dedup row {} is missing", hex::encode(key));
+    Fault::corrupt("read dedup row", path, what)
 }
 
 #[cfg(test)]

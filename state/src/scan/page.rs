@@ -4,7 +4,7 @@ use std::collections::BinaryHeap;
 
 use api::limits::RANGE_BYTES_MAX;
 use api::row::Attributes;
-use api::service;
+use api::{ShardId, service};
 
 use crate::row::Row;
 
@@ -17,6 +17,7 @@ pub(super) struct Candidate<'t> {
     pub(super) value: &'t [u8],
     pub(super) version: u64,
     pub(super) attributes: Attributes,
+    pub(super) shard: ShardId,
 }
 
 impl Candidate<'_> {
@@ -85,7 +86,7 @@ impl<'t> Page<'t> {
     }
 
     /// Appends the rows of the next class, until one does not fit.
-    pub(super) fn append(&mut self, sorting: Sorting<'t>, now_ms: &dyn Fn() -> u64) {
+    pub(super) fn append(&mut self, sorting: Sorting<'t>, now_ms: &dyn Fn(ShardId) -> u64) {
         let dropped = sorting.dropped;
         for row in sorting.heap.into_sorted_vec() {
             let bytes = self.bytes + row.bytes();
@@ -100,8 +101,9 @@ impl<'t> Page<'t> {
             debug_assert!(self.last.is_none_or(ascends), "K5: rows out of order");
             self.last = Some(row);
             self.bytes = bytes;
-            let Candidate { key, value, version, attributes, .. } = row;
-            self.rows.push(Row { version, check: 0, attributes, value }.to_api(key, now_ms));
+            let Candidate { key, value, version, attributes, shard, .. } = row;
+            let row = Row { version, check: 0, attributes, value };
+            self.rows.push(row.to_api(key, &|| now_ms(shard)));
         }
         if dropped {
             self.more = true;

@@ -1,5 +1,6 @@
 //! Tests that a backup of a live cluster is consistent, and restores fully into a new cluster.
 
+pub(crate) mod clocks;
 pub(crate) mod coordination;
 
 use std::cell::Cell;
@@ -7,7 +8,6 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
-use api::backup::VERSION_JUMP;
 use futures::future::join_all;
 use serde_json::Value;
 use tests::deadline::until;
@@ -105,7 +105,7 @@ async fn a_backup_under_load_and_moves_is_one_cut_and_fits_any_cluster() {
     let again = client.ok(&retried).await;
     assert_eq!((again.is_replay(), again.version()), (true, Some(version)));
     let next = client.ok(&Command::append("once", "k", "y")).await;
-    assert!(next.version().unwrap() > VERSION_JUMP && next.triple().value == "xy", "{next:?}");
+    assert!(next.version().unwrap() > 1 << 50 && next.triple().value == "xy", "{next:?}");
     new.shell("rdbctl group remove 1").ok();
     assert_eq!(chains(&new), links);
     replicas::compare(&new).await;

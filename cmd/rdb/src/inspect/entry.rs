@@ -94,6 +94,7 @@ fn describe_payload(group: GroupId, payload: &Payload) -> Result<Described, Malf
         Content::Move(id, step) => (step.name(), 0, sharding::step(id, &step)),
         Content::Prepare(prepare) => ("prepare", 0, sharding::preparation(&prepare)),
         Content::Close => ("close", 0, String::new()),
+        Content::SkipTime { to_ms } => ("skip_time", 0, format!("to {to_ms}")),
     };
     Ok(Described { time_ms: Some(time_ms), kind, commands, detail, ..Described::default() })
 }

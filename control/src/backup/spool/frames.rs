@@ -3,7 +3,6 @@
 use bytes::Bytes;
 
 use api::backup::{LAST_FRAME, fits_format_1, frame};
-use disk::Fault;
 use state::View;
 use state::data::backup::{Export, Selection};
 
@@ -29,8 +28,8 @@ pub(super) struct Encoder {
 }
 
 impl Encoder {
-    pub(super) fn new(view: View, selection: Selection, extended: bool) -> Result<Self, Fault> {
-        Ok(Self { export: Export::new(&view, selection)?, view, extended })
+    pub(super) fn new(view: View, selection: Selection, extended: bool) -> Self {
+        Self { export: Export::new(&view, selection), view, extended }
     }
 
     /// Encodes the next frames. Blocks on the disk.

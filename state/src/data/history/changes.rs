@@ -95,7 +95,7 @@ impl View {
         with_previous: bool,
     ) -> Result<Event, Fault> {
         let ChangeRecord { kind, copy, .. } = reader.decode(record)?;
-        let owned = |row: Row<'_>| row.to_api(key, &|| self.now_ms());
+        let owned = |row: Row<'_>| row.to_api(key, &|| self.shard_now_ms(reader.partition.0));
         let row = match (kind, copy) {
             // The checksum of the change log row has covered the copy.
             (EventKind::Put, Some((attributes, value))) => {

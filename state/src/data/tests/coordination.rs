@@ -7,6 +7,7 @@ mod listing;
 mod load;
 mod model;
 mod random;
+mod shard_time;
 mod verify;
 
 use api::action::{Action, LeaseOp, Maintenance};

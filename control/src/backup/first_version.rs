@@ -1,0 +1,78 @@
+//! Chooses the row version above which a restored cluster continues.
+//!
+//! A restore knows neither what the old cluster did after the backup, nor which other backups were
+//! restored since. All those clusters share only the wall clock. So each starts at a floor that
+//! rises with that clock, faster than a shard can assign versions.
+//!
+//! # Invariants
+//!
+//! * Y4: with correct clocks, a restore starts above the versions of all earlier restores.
+
+/// How fast the floor rises: about a million versions a second.
+const VERSIONS_PER_MS: u64 = 1 << 10;
+
+/// A clock outside the years 2004 to 2109 counts as the nearer of the two. The floor thus stays
+/// far above a cluster that began at zero, and far below 2^53, where JSON numbers become inexact.
+const CLOCK_MIN_MS: u64 = 1 << 40;
+const CLOCK_MAX_MS: u64 = 1 << 42;
+
+/// A backup that is above the floor keeps its lead, rounded up to a multiple of this. The floor
+/// takes two years to rise so far, so backups of the restored cluster round to the same lead.
+const LEAD_STEP: u64 = 1 << 46;
+
+/// Returns the sequence of all shards for a restore at `now_ms`. `highest` is the highest version
+/// in the backup, which only an import or a wrong clock can have put above the floor.
+pub(super) fn first_version(highest: u64, taken_ms: u64, now_ms: u64) -> u64 {
+    let lead = highest.saturating_add(1).saturating_sub(floor(taken_ms.min(now_ms)));
+    floor(now_ms).saturating_add(lead.div_ceil(LEAD_STEP).saturating_mul(LEAD_STEP))
+}
+
+fn floor(time_ms: u64) -> u64 {
+    VERSIONS_PER_MS * time_ms.clamp(CLOCK_MIN_MS, CLOCK_MAX_MS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW_MS: u64 = 1_800_000_000_000;
+    const HOUR_MS: u64 = 3_600_000;
+
+    /// Y4.
+    #[test]
+    fn every_sequence_of_restores_raises_the_versions() {
+        // A new cluster, one that release 0.3.0 restored ten times, and a huge imported revision.
+        for origin in [7, 10 << 40, 1 << 52] {
+            // Restore n picks one of n backups, so five restores have 120 sequences.
+            for mut choices in 0..120 {
+                let mut backups = vec![(origin, NOW_MS)];
+                let mut highest = origin;
+                for hours in [1, 3, 5, 7, 9] {
+                    let now_ms = NOW_MS + hours * HOUR_MS;
+                    let (saved, taken_ms) = backups[choices % backups.len()];
+                    choices /= backups.len();
+                    let first = first_version(saved, taken_ms, now_ms);
+                    assert!(highest < first && first < 1 << 53, "{first} after {backups:?}");
+                    backups.push((first + 500 * HOUR_MS, now_ms + HOUR_MS));
+                    highest = first + 1_000 * HOUR_MS;
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_wrong_clock_keeps_versions_above_the_backup_and_exact_in_json() {
+        for highest in [7, floor(NOW_MS), floor(u64::MAX)] {
+            for (taken_ms, now_ms) in [(NOW_MS, 0), (0, NOW_MS), (0, 0), (u64::MAX, u64::MAX)] {
+                let first = first_version(highest, taken_ms, now_ms);
+                assert!(highest < first && first < 1 << 53, "{highest} {taken_ms} {now_ms}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_backup_dated_in_the_future_does_not_outrank_later_restores() {
+        let first = first_version(7, NOW_MS + 2 * HOUR_MS, NOW_MS);
+        assert!(first < first_version(7, NOW_MS - HOUR_MS, NOW_MS + 1));
+    }
+}
