@@ -9,6 +9,7 @@ pub mod churn;
 pub mod clocks;
 pub mod collections;
 pub mod coordination;
+pub mod corrected_clocks;
 pub mod crashes;
 pub mod cursors;
 pub mod disks;
@@ -32,7 +33,7 @@ pub mod swaps;
 use crate::scenario::Scenario;
 
 /// All scenarios, by topic.
-pub static ALL: [&[Scenario]; 25] = [
+pub static ALL: [&[Scenario]; 26] = [
     &elections::ALL,
     &agreement::ALL,
     &backlog::ALL,
@@ -40,6 +41,7 @@ pub static ALL: [&[Scenario]; 25] = [
     &disks::ALL,
     &churn::ALL,
     &clocks::ALL,
+    &corrected_clocks::ALL,
     &members::ALL,
     &joins::ALL,
     &swaps::ALL,
