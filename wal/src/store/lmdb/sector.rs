@@ -5,7 +5,8 @@
 //! journal's salt. Clients know neither, so they cannot craft data that passes for a sector.
 //! `left` is the number of sectors of the same batch that follow this one.
 //!
-//! Each batch starts on a new sector, so writing it never touches a durable batch.
+//! Each batch starts on a new sector, so writing it never changes a durable batch. A disk with
+//! larger physical sectors rewrites the neighbouring bytes, and must keep them in a power loss.
 
 use xxhash_rust::xxh3::Xxh3;
 
