@@ -6,6 +6,9 @@
     reason = "a test that panics has failed, which is what it is for"
 )]
 
+#[macro_use]
+mod shapes;
+
 mod actions;
 mod admin;
 mod certificates;
@@ -14,6 +17,7 @@ mod coordination;
 mod endpoints;
 mod names;
 mod release_0_2;
+mod release_0_3;
 mod retries;
 mod status;
 mod streams;
