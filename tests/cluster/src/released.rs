@@ -16,12 +16,15 @@ use crate::slot;
 pub const V0_1: &str = "ca7fa88";
 /// The commit of release 0.2.0.
 pub const V0_2: &str = "40f624d";
+/// The commit of release 0.3.0.
+pub const V0_3: &str = "3e2c094";
 
 /// An optional folder beside the checkout, with a subfolder for each release's commit:
 ///
 /// * `rdb.xz`: the released binary.
 /// * `data.tar.xz`: the folder of a five-node `rdb dev` cluster that the binary wrote.
 /// * `expected.json`: the rows in that cluster.
+/// * `cluster.backup`: a backup of that cluster, from release 0.2.0 on.
 pub const ARCHIVE: &str = "../shared/released";
 
 /// A file that is kept in the [`ARCHIVE`] for the release made from `commit`.

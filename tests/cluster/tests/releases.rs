@@ -3,6 +3,7 @@
 //! These tests need the older binaries: `cargo xtask test --profile releases` runs them.
 
 mod archived;
+mod from_0_3;
 
 use std::time::Duration;
 
@@ -92,7 +93,7 @@ async fn nodes_of_0_2_and_of_this_build_serve_as_one_cluster() {
         crate::reports::work_beside(cluster, 4).await;
     };
     let cluster = rolling_upgrade(V0_2, while_mixed).await;
-    assert_eq!(cluster.overview().await.level, api::version::COORDINATION);
+    assert_eq!(cluster.overview().await.level, api::version::LATEST);
     for (method, path, body) in coordination_requests() {
         ok(&cluster, method, &path, body).await;
     }

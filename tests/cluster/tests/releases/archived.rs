@@ -1,11 +1,13 @@
-//! Opens the data that was archived with each release, and reads every row back.
+//! Opens the data and the backup that were archived with each release, and reads every row back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::path::PathBuf;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::Deserialize;
-use tests::released::{self, V0_1, V0_2};
+use serde_json::{Value, json};
+use tests::released::{self, V0_1, V0_2, V0_3};
 use tests::replicas::compare;
 use tests::{Cluster, Options, binary};
 
@@ -24,6 +26,18 @@ struct Expected {
     bytes: Vec<Row>,
     /// Valid tokens, by description.
     tokens: BTreeMap<String, String>,
+    etcd: Option<EtcdStore>,
+}
+
+/// The collection `etcd`, as etcd's JSON gateway returns it.
+#[derive(Deserialize)]
+struct EtcdStore {
+    kvs: Vec<Value>,
+    /// A revision in the store's history, and its keys.
+    past_revision: String,
+    past_kvs: Vec<Value>,
+    /// A lease that outlasts the test.
+    lease: u64,
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -36,21 +50,58 @@ async fn the_archived_data_of_0_2_opens_whole() {
     opens_whole(V0_2).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_archived_data_of_0_3_opens_whole() {
+    opens_whole(V0_3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_archived_backups_restore_whole() {
+    for release in [V0_2, V0_3] {
+        let folder = tempfile::tempdir().unwrap();
+        let (file, expected) = if let Some(found) = archived(release, "cluster.backup") {
+            found
+        } else {
+            let (old, expected) = written_now_by(release).await;
+            let file = folder.path().join("backup");
+            old.shell(&format!("rdbctl backup {}", file.display())).ok();
+            (file, expected)
+        };
+        let options = Options::default().nodes(1).restored(&file, &["--keep-tokens"]);
+        assert_content(&Cluster::start_with(options).await, &expected).await;
+    }
+}
+
+/// Returns an archived file of the release, and the content that it must have.
+fn archived(release: &str, name: &str) -> Option<(PathBuf, Expected)> {
+    let expected = fs::read(released::archived(release, "expected.json")?).unwrap();
+    Some((released::archived(release, name)?, serde_json::from_slice(&expected).unwrap()))
+}
+
 async fn opens_whole(release: &'static str) {
-    let archived = |name| released::archived(release, name);
-    let (cluster, expected) = match archived("data.tar.xz").zip(archived("expected.json")) {
-        Some((data, expected)) => (
-            Cluster::start_with(Options::default().unpacked(&data)).await,
-            serde_json::from_slice(&fs::read(expected).unwrap()).unwrap(),
-        ),
-        None => written_now_by(release).await,
+    let (cluster, expected) = if let Some((data, expected)) = archived(release, "data.tar.xz") {
+        (Cluster::start_with(Options::default().unpacked(&data)).await, expected)
+    } else {
+        let (mut cluster, expected) = written_now_by(release).await;
+        cluster.kill_all();
+        cluster.use_binary(&binary::path());
+        cluster.resume(&[]).await;
+        (cluster, expected)
     };
+    assert_content(&cluster, &expected).await;
+    if let Some(store) = &expected.etcd {
+        assert!(etcd_keys(&cluster, &store.past_revision) == store.past_kvs, "history has changed");
+    }
+    compare(&cluster).await;
+}
+
+async fn assert_content(cluster: &Cluster, expected: &Expected) {
     let client = cluster.operator();
     let collections = BTreeSet::from_iter(client.list_collections().await.unwrap());
     assert_eq!(collections, expected.collections);
 
     let mut found = BTreeMap::new();
-    for collection in &collections {
+    for collection in collections.iter().filter(|name| *name != "etcd") {
         let mut cursor = None;
         loop {
             let page = client.pairs(collection, "", cursor.as_deref()).await.unwrap();
@@ -77,13 +128,31 @@ async fn opens_whole(release: &'static str) {
     for token in expected.tokens.values() {
         cluster.shell(&format!("RDBCTL_TOKEN={token} rdbctl collections list")).ok();
     }
-    compare(&cluster).await;
+    if let Some(store) = &expected.etcd {
+        assert!(etcd_keys(cluster, "0") == store.kvs, "the keys of the etcd store have changed");
+        let lease =
+            etcd_call(cluster, "lease/timetolive", &json!({"ID": store.lease, "keys": true}));
+        let bound = store.kvs.iter().filter(|kv| kv.get("lease").is_some());
+        assert_eq!(lease["keys"], Value::from_iter(bound.map(|kv| kv["key"].clone())));
+    }
 }
 
-/// Without an archive, the release writes the data now. Then this build takes over.
+fn etcd_keys(cluster: &Cluster, revision: &str) -> Vec<Value> {
+    let all = json!({"key": "AA==", "range_end": "AA==", "revision": revision});
+    let response = etcd_call(cluster, "kv/range", &all);
+    response["kvs"].as_array().unwrap_or_else(|| panic!("{response}")).clone()
+}
+
+/// Calls etcd's JSON gateway as the operator.
+fn etcd_call(cluster: &Cluster, path: &str, body: &Value) -> Value {
+    let curl = "cd cluster/certs && curl -sS --cacert ca.crt --cert admin.crt --key admin.key";
+    cluster.shell(&format!("{curl} {}/v3/{path} -d '{body}'", cluster.node(0).client.base())).json()
+}
+
+/// Without an archive, the release writes the data now.
 async fn written_now_by(release: &'static str) -> (Cluster, Expected) {
     let old = released::binary(release).await;
-    let mut cluster = Cluster::start_with(Options::default().small_snapshots().binary(&old)).await;
+    let cluster = Cluster::start_with(Options::default().small_snapshots().binary(&old)).await;
     let mut expected = Expected { collections: ["rows".to_owned()].into(), ..Expected::default() };
     let client = cluster.library();
     for n in 0..500 {
@@ -95,8 +164,5 @@ async fn written_now_by(release: &'static str) -> (Cluster, Expected) {
             expected.rows.push(("rows".to_owned(), key, value));
         }
     }
-    cluster.kill_all();
-    cluster.use_binary(&binary::path());
-    cluster.resume(&[]).await;
     (cluster, expected)
 }
