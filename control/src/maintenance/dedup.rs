@@ -16,7 +16,7 @@ impl Maintainer<'_> {
     async fn expire_requests(&self) -> StepResult {
         let group = self.group;
         let is_due = group.admit_bytes(0).is_err()
-            && group.read(|state| state.has_expired_requests(group.stamp_ms(0)))?;
+            && group.read(|state| state.has_expired_requests(group.now_ms()))?;
         if is_due {
             group.take_step(Content::Commands(Vec::new())).await?;
         }

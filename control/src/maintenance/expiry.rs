@@ -40,7 +40,7 @@ impl Maintainer<'_> {
         if !has_work || group.leader() != Some(self.cluster.me) {
             return Ok(Step::Parked);
         }
-        let now_ms = group.stamp_ms(0);
+        let now_ms = group.now_ms();
         if summary.expiries().next().is_some() {
             self.store_time(now_ms).await?;
         }

@@ -69,7 +69,7 @@ impl Maintainer<'_> {
             return Ok(Step::Idle);
         }
         catalog.lock().update(&meta);
-        let now_ms = self.group.stamp_ms(0);
+        let now_ms = self.group.now_ms();
         if self.group.admit_bytes(0).is_err() {
             self.trim_backlog(catalog, now_ms).await?;
         }

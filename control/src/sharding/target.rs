@@ -105,7 +105,7 @@ impl Mover<'_> {
         loop {
             let (begun, latency) = (Instant::now(), PART_TRIPS * self.cluster.round_trip());
             let source_timeout = SOURCE_TIMEOUT + 3 * latency;
-            let pulled_ms = self.group.stamp_ms(0);
+            let pulled_ms = self.group.now_ms();
             let Ok(Export { mut part, behind }) =
                 timeout(source_timeout, self.pull(source, &pull)).await
             else {
@@ -170,7 +170,7 @@ impl Mover<'_> {
             return Ok(());
         }
         let source_ms = part.time_ms;
-        if source_ms.saturating_sub(self.group.stamp_ms(0)) > CLOCK_TOLERANCE_MS {
+        if source_ms.saturating_sub(self.group.now_ms()) > CLOCK_TOLERANCE_MS {
             // The import would advance group time too, but expire this group's own rows.
             self.group.take_step(Content::SkipTime { to_ms: source_ms }).await?;
         } else if pulled_ms.saturating_sub(source_ms) > CLOCK_TOLERANCE_MS

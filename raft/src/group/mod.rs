@@ -291,11 +291,10 @@ impl Group {
     }
 
     /// Returns the timestamp that an entry would get if this node proposed it now as the leader.
-    /// It is at least `earliest_ms`.
     #[must_use]
-    pub fn stamp_ms(&self, earliest_ms: u64) -> u64 {
+    pub fn now_ms(&self) -> u64 {
         let term = self.leadership.borrow().term;
-        self.time.peek(term, self.clock_ms().max(earliest_ms))
+        self.time.peek(term, self.clock_ms())
     }
 
     /// Returns the wall time that a majority of the nodes supports. Group time may be ahead of it.

@@ -96,7 +96,7 @@ fn with_wrong_clocks(
 fn lead_ms(scene: &mut Scene<'_, '_>, gid: GroupId) -> Checked<u64> {
     let leader = scene.leader_of(gid)?;
     let group = scene.testbed.node(leader).replica(gid).ok_or("the leader has no replica")?;
-    scene.call(leader, async move |_| group.stamp_ms(0).saturating_sub(group.clock_ms()))
+    scene.call(leader, async move |_| group.now_ms().saturating_sub(group.clock_ms()))
 }
 
 fn move_and_return(scene: &mut Scene<'_, '_>, is_source_ahead: bool) -> Checked {
