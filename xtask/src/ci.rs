@@ -24,7 +24,7 @@ const LANES: [&[Step]; 4] = [
     &[
         Step::new("containers", "cargo xtask test --profile containers --no-capture", 30)
             .needing("a container engine", "docker version"),
-        Step::new("disks", "cargo xtask test --profile disks", 20)
+        Step::new("namespaces", "cargo xtask test --profile namespaces", 20)
             .needing("user namespaces", "unshare -rm true"),
         Step::new("chaos", "cargo xtask chaos --seconds 120 --seed $SEED", 15),
     ],

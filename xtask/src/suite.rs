@@ -15,8 +15,8 @@ pub(crate) fn test_all(root: &Path) -> bool {
     let passed = nextest(root, &[])
         & cargo::run(root, &["test", "--workspace", "--locked", "--doc", "-q"], &[]);
     println!(
-        "\nNOT RUN: the container deployment, full disks, kube-apiserver and upgrades.\n\
-         `cargo xtask ci containers disks kubernetes releases` runs them."
+        "\nNOT RUN: the container deployment, tests in namespaces, kube-apiserver and upgrades.\n\
+         `cargo xtask ci containers namespaces kubernetes releases` runs them."
     );
     passed
 }
