@@ -150,6 +150,7 @@ fn acceptor(folder: &Path, name: &str) -> Result<TlsAcceptor, String> {
     let path = |ending: &str| folder.join(format!("{name}.{ending}"));
     let chain = CertificateDer::from_pem_file(path("crt")).map_err(|error| describe(&error))?;
     let key = PrivateKeyDer::from_pem_file(path("key")).map_err(|error| describe(&error))?;
+    #[expect(deprecated, reason = "rdb uses ring; the root Cargo.toml says why")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

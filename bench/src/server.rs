@@ -38,6 +38,7 @@ impl Server {
         let mut roots = RootCertStore::empty();
         let certificate = CertificateDer::from_pem_file(ca).map_err(|error| describe(&error))?;
         roots.add(certificate).map_err(|error| describe(&error))?;
+        #[expect(deprecated, reason = "rdb uses ring; the root Cargo.toml says why")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()

@@ -292,7 +292,7 @@ impl Builder {
         if url.scheme() != "https" {
             return Ok(endpoint);
         }
-        let _set_already = rustls::crypto::ring::default_provider().install_default();
+        install_crypto_provider();
         let mut tls = match &self.ca_pem {
             Some(pem) => ClientTlsConfig::new().ca_certificate(tls::Certificate::from_pem(pem)),
             None => ClientTlsConfig::new().with_native_roots(),
@@ -304,8 +304,7 @@ impl Builder {
     }
 
     fn http(&self) -> Result<reqwest::Client, BuildError> {
-        // reqwest uses the process-wide crypto provider. One that is already installed stays.
-        let _set_already = rustls::crypto::ring::default_provider().install_default();
+        install_crypto_provider();
         let mut http = reqwest::Client::builder()
             .connect_timeout(CONNECT_TIMEOUT)
             .pool_idle_timeout(IDLE_TIMEOUT)
@@ -355,6 +354,12 @@ fn command_url(endpoint: &str) -> Result<Url, BuildError> {
     }
     url.set_path("/command");
     Ok(url)
+}
+
+/// reqwest and tonic use the process-wide crypto provider. One that is already installed stays.
+fn install_crypto_provider() {
+    #[expect(deprecated, reason = "rdb uses ring; the root Cargo.toml says why")]
+    let _set_already = rustls::crypto::ring::default_provider().install_default();
 }
 
 #[cfg(test)]

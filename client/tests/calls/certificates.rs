@@ -38,6 +38,7 @@ impl Ca {
     /// Starts a server that requires a client certificate from this CA, and responds `ok` to every
     /// request. Returns its URL.
     fn serve(&self) -> String {
+        #[expect(deprecated, reason = "rdb uses ring; the root Cargo.toml says why")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(self.pem.as_bytes()).unwrap()).unwrap();

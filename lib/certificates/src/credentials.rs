@@ -122,6 +122,7 @@ fn fits_node(certificate: &CertificateDer<'_>, name: &str) -> Result<(), String>
 
 /// Returns the crypto provider. It is always passed explicitly, because a process-wide default
 /// would depend on which caller sets it first.
+#[expect(deprecated, reason = "rdb uses ring; the root Cargo.toml says why")]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -105,6 +105,7 @@ impl Http2 {
     pub async fn open(node: &Node, folder: &Path, sent: &[(u16, u32)]) -> Self {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(folder.join("chain.pem")).unwrap()).unwrap();
+        #[expect(deprecated, reason = "the harness installs the process-wide provider")]
         let mut config =
             ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
         config.alpn_protocols = vec![b"h2".to_vec()];

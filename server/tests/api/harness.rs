@@ -126,6 +126,7 @@ async fn launch(
 pub fn install_provider() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
+        #[expect(deprecated, reason = "rdb uses ring; the root Cargo.toml says why")]
         rustls::crypto::ring::default_provider().install_default().unwrap();
     });
 }

@@ -261,6 +261,7 @@ async fn execute(request: reqwest::RequestBuilder) -> Reply {
 pub(crate) fn install_crypto() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
+        #[expect(deprecated, reason = "rdb uses ring; the root Cargo.toml says why")]
         let _already = rustls::crypto::ring::default_provider().install_default();
     });
 }

@@ -75,6 +75,7 @@ impl Raw {
     /// If the certificate or the address cannot be read.
     pub async fn speaking(protocol: &str, base: &str, ca: &Path) -> Result<Self, String> {
         install_crypto();
+        #[expect(deprecated, reason = "the harness installs the process-wide provider")]
         let mut config =
             ClientConfig::builder().with_root_certificates(roots(ca)).with_no_client_auth();
         config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
@@ -195,6 +196,7 @@ pub struct Knock {
 /// If the files cannot be read or the TCP connection fails.
 pub async fn knock(address: &str, name: &str, ca: &Path, shows: Option<(&Path, &Path)>) -> Knock {
     install_crypto();
+    #[expect(deprecated, reason = "the harness installs the process-wide provider")]
     let builder = ClientConfig::builder().with_root_certificates(roots(ca));
     let mut config = match shows {
         None => builder.with_no_client_auth(),

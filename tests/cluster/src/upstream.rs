@@ -65,6 +65,7 @@ impl Upstream {
             let name = format!("rdb_replica_{node}");
             let pair = authority.issue(&name, &Leaf::node(&name));
             let (chain, key) = shown(&pair.cert, &pair.key);
+            #[expect(deprecated, reason = "the harness installs the process-wide provider")]
             let config = ServerConfig::builder().with_no_client_auth();
             let config = config.with_single_cert(chain, key);
             let mut config = config.expect("certificate and key fit");

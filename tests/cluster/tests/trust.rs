@@ -381,6 +381,7 @@ async fn expired_certificates_are_rejected_until_they_are_renewed() {
 /// Impersonates a node: accepts handshakes on `listener` with `pair`, until dropped.
 async fn pose(listener: &TcpListener, pair: &Pair) {
     let (chain, key) = shown(&pair.cert, &pair.key);
+    #[expect(deprecated, reason = "the harness installs the process-wide provider")]
     let config = ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key);
     let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));
     loop {

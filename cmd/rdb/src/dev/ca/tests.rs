@@ -107,6 +107,7 @@ fn new_certificates_verify_against_a_reused_ca() {
 
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(plan.ca()).unwrap()).unwrap();
+    #[expect(deprecated, reason = "rdb uses ring; the root Cargo.toml says why")]
     let provider = std::sync::Arc::new(rustls::crypto::ring::default_provider());
     let verifier = WebPkiServerVerifier::builder_with_provider(roots.into(), provider);
     let verifier = verifier.build().unwrap();

@@ -209,6 +209,7 @@ fn endpoint(url: &str, flags: &EtcdFlags) -> Result<Endpoint, CommandError> {
         return Ok(endpoint);
     }
     let hint = "--etcd-cacert, --etcd-cert and --etcd-key take the PEM files that etcdctl takes";
+    #[expect(deprecated, reason = "rdb uses ring; the root Cargo.toml says why")]
     let _set_already = rustls::crypto::ring::default_provider().install_default();
     let mut tls = match &flags.etcd_cacert {
         Some(ca) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read(ca, hint)?)),
