@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fs;
 
-use api::cluster::{Overview, Role};
+use api::cluster::{NodeState, Overview, Role};
 use futures::{StreamExt, stream};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
@@ -58,7 +58,9 @@ impl Ravel {
             let serves =
                 all.groups.iter().all(|it| it.leader.is_some() && (it.gid == 0 || it.shards > 0));
             let is_whole = (all.groups.len(), holders.count()) == (groups + 1, nodes);
-            let is_done = all.steps.is_empty() && all.transfers.is_empty();
+            // A new node has no steps until it has responded to a hello.
+            let has_joiner = all.nodes.iter().any(|node| node.state == NodeState::Joining);
+            let is_done = !has_joiner && all.steps.is_empty() && all.transfers.is_empty();
             if is_whole && serves && is_done { Ok(all) } else { Err(format!("{all:?}")) }
         })
         .await
