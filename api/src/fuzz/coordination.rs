@@ -97,7 +97,7 @@ const TXN: &str = "07 01 02 00000006 \
     02 01 000000016b 0000000176 00 01 #6 00 00 01 \
     00000002 03 00000000 00 00  04 00000000 00000000 00000000";
 
-fn actions() -> [(Action, &'static str); 22] {
+fn actions() -> [(Action, &'static str); 23] {
     let write = |lifetime, ordered| Action::Write { operation: put(), lifetime, ordered };
     let grant = |id| Action::Lease(LeaseOp::Grant { id, ttl_ms: 7, owner: "o".into() });
     let maintain = Action::Maintain;
