@@ -51,7 +51,7 @@ impl Control {
         self.node.start(
             Arc::clone(&self.router),
             Routes::new(backup).add_service(sharding).add_service(monitoring),
-            on_open,
+            Box::new(on_open),
         );
     }
 

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use futures::future::LocalBoxFuture;
 use tokio::task::spawn_blocking;
 
 use crate::error::CommandError;
@@ -11,6 +12,13 @@ use crate::output::Output;
 /// Runs `work` on a new runtime. Blocking tasks that are still running afterwards are abandoned.
 pub(crate) fn block_on(
     work: impl Future<Output = Result<Output, CommandError>>,
+) -> Result<Output, CommandError> {
+    block_on_boxed(Box::pin(work))
+}
+
+/// This is not generic, so that tokio's scheduler is compiled once instead of once per command.
+fn block_on_boxed(
+    work: LocalBoxFuture<'_, Result<Output, CommandError>>,
 ) -> Result<Output, CommandError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| CommandError {

@@ -34,17 +34,15 @@ use crate::transport::listener;
 /// How often free space is measured.
 const SPACE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The callback of [`Node::start`]. It is boxed, so that this crate compiles the node's tasks.
+pub type OnOpen = Box<dyn FnOnce(&Arc<Cluster>, Adopted) + Send>;
+
 impl Node {
     /// Starts the node's tasks, which run until [`Node::stop`].
     ///
     /// Peers can call `services` in addition to those of this crate. `on_open` is called once the
     /// node has a cluster and has opened its groups.
-    pub fn start(
-        self: &Arc<Self>,
-        router: Arc<Router>,
-        services: Routes,
-        on_open: impl FnOnce(&Arc<Cluster>, Adopted) + Send + 'static,
-    ) {
+    pub fn start(self: &Arc<Self>, router: Arc<Router>, services: Routes, on_open: OnOpen) {
         let (transport, peers) = (Arc::clone(&self.world.transport), Arc::clone(&self.peers));
         let services = services::add_to(services, router);
         self.tasks.spawn(listener::serve(transport, peers, services, self.stop.clone()));
@@ -109,7 +107,7 @@ impl Node {
 
     /// Bootstraps or joins a cluster, and opens the groups once a majority knows this directory's
     /// generation (I6).
-    async fn run(self: Arc<Self>, on_open: impl FnOnce(&Arc<Cluster>, Adopted)) {
+    async fn run(self: Arc<Self>, on_open: OnOpen) {
         bootstrap::search(&self).await;
         let adopted = self.registry.adopted().await;
         let cluster = Arc::new(Cluster::new(&adopted, Arc::clone(&self.peers)));

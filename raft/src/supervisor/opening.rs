@@ -27,6 +27,7 @@ use crate::host::storage::{LOG_FOLDER, STATE_FOLDER};
 use crate::identity::Adopted;
 use crate::node::{Fatal, MemoryShare, Node, Opened, Options};
 use crate::request::proposer::Proposer;
+use crate::transport::BoxFuture;
 
 /// The capacity of openraft's API queue. Senders wait while it is full.
 const API_QUEUE: u64 = 4096;
@@ -148,7 +149,12 @@ impl Node {
     /// # Panics
     ///
     /// If the node has not opened its log yet.
-    pub async fn open_group(&self, gid: GroupId) -> Result<Arc<Group>, OpenError> {
+    pub fn open_group(&self, gid: GroupId) -> BoxFuture<'_, Result<Arc<Group>, OpenError>> {
+        // With the box, the caller's crate does not compile openraft's core again.
+        Box::pin(self.open_replica(gid))
+    }
+
+    async fn open_replica(&self, gid: GroupId) -> Result<Arc<Group>, OpenError> {
         let Opened { cluster, wal, map_bytes, later } = self.opened.get().expect("the log is open");
         if let Ok(group) = cluster.group(gid) {
             return Ok(group);
