@@ -241,7 +241,7 @@ fn not_applied(code: &str, message: &str) -> (Exit, String) {
         ),
         "unreachable" => (
             Exit::Unreachable,
-            "check that a node is running there, or set --endpoints or RDBCTL_ENDPOINTS",
+            "start the node there, or set --endpoints or RDBCTL_ENDPOINTS",
         ),
         "busy" => (Exit::Limit, "the cluster is overloaded; retry later"),
         "rate_limited" | "over_share" => (Exit::Limit, "`rdbctl auth role get` shows the limits"),

@@ -72,7 +72,10 @@ async fn fetch_report(connection: &Connection) -> Result<Report, CommandError> {
         let is_last = started.elapsed() >= FAILURE_DETECTION_TIME;
         let seen = connection.client.diagnose().await;
         let silent = seen.iter().map(|(seen, _)| (&*seen.endpoint, seen.status.as_ref().err()));
-        if let Some(failure) = all_failed(silent, NO_STATUS) {
+        if let Some(mut failure) = all_failed(silent, NO_STATUS) {
+            if matches!(failure.exit, Exit::Unreachable | Exit::Unavailable) {
+                failure.message.insert_str(0, "unavailable: ");
+            }
             return Err(failure);
         }
         let report = report::diagnosed(seen);

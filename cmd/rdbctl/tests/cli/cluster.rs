@@ -179,3 +179,11 @@ fn a_watch_ends_when_stdout_is_closed() {
     drop(watch.stdout.take());
     assert_eq!(watch.wait().unwrap().code(), Some(0));
 }
+
+#[test]
+fn status_without_any_node_says_unavailable_and_what_to_start() {
+    let address = unused_address();
+    let (code, _, err) = ran(&["status", "-e", &address], b"");
+    assert!(code == 4 && err.starts_with("error: unavailable: "), "{err}");
+    assert!(err.contains(&address) && err.contains("hint: start the node there"), "{err}");
+}
