@@ -1,6 +1,6 @@
 //! A node's client APIs: listener, TLS, auth, `/command`, REST, gRPC, etcd, health and metrics.
 //!
-//! The crate is generic over [`api::service::Service`]. It parses and validates requests, and
+//! The crate serves any [`api::service::Service`]. It parses and validates requests, and
 //! renders responses, but makes no decision about data.
 //!
 //! A request passes these modules:
@@ -33,6 +33,7 @@ pub mod options;
 
 mod admin;
 mod auth;
+mod backend;
 mod bounds;
 mod call;
 mod clock;

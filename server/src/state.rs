@@ -7,7 +7,6 @@ use std::time::Instant;
 
 use api::budget::MemoryBudget;
 use api::meter::Counter;
-use api::service::Service;
 use api::throttle::Throttle;
 use axum::http::HeaderValue;
 use parking_lot::Mutex;
@@ -19,6 +18,7 @@ use crate::auth::AUTH_ERRORS;
 use crate::auth::code::AdminCode;
 use crate::auth::quota::Quotas;
 use crate::auth::throttle::AuthThrottle;
+use crate::backend::Backend;
 use crate::clock;
 use crate::command;
 use crate::etcd;
@@ -30,8 +30,8 @@ use crate::options::{BODY_BYTES_IN_FLIGHT, GRPC_STREAMS_MAX, Options, RESPONSE_B
 
 /// The service, options, limits and counters of one server.
 #[derive(Debug)]
-pub(crate) struct ServerState<S> {
-    pub(crate) service: Arc<S>,
+pub(crate) struct ServerState {
+    pub(crate) service: Arc<dyn Backend>,
     pub(crate) options: Options,
     pub(crate) counters: Arc<Counters>,
     /// The request metrics of `/command`.
@@ -79,9 +79,9 @@ pub(crate) struct ServerState<S> {
     pub(crate) served_by: HeaderValue,
 }
 
-impl<S: Service> ServerState<S> {
+impl ServerState {
     /// Creates the state. The options must have been validated.
-    pub(crate) fn new(service: Arc<S>, options: Options) -> Self {
+    pub(crate) fn new(service: Arc<dyn Backend>, options: Options) -> Self {
         let served_by =
             HeaderValue::from_str(&options.node).expect("a validated node name is visible ASCII");
         Self {

@@ -7,7 +7,6 @@
 use std::sync::Arc;
 
 use api::backup::{BackupId, Spool};
-use api::service::Service;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 
@@ -27,8 +26,8 @@ enum Action {
 }
 
 /// Takes a cut or, with an id, reads or releases its spools.
-pub(crate) async fn handle<S: Service>(
-    guard: Guard<S>,
+pub(crate) async fn handle(
+    guard: Guard,
     (caller, head, _): (&Caller, &Parts, RequestBody),
     id: Option<String>,
 ) -> Result<Reply, HttpError> {

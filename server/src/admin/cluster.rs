@@ -11,12 +11,13 @@ use std::time::Duration;
 use api::Unavailable;
 use api::budget::Reservation;
 use api::cluster::{AdminOp, Overview, Plan};
-use api::service::{Call, Service};
+use api::service::Call;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use tokio::time::{Instant, sleep};
 
 use crate::auth::{Guard, Need};
+use crate::backend::Backend;
 use crate::http::body::{self, RequestBody};
 use crate::http::error::HttpError;
 use crate::http::header;
@@ -93,8 +94,8 @@ fn consent(query: &Query<'_>) -> Result<Option<String>, HttpError> {
 }
 
 /// Handles a request for `resource`.
-pub(crate) async fn handle<S: Service>(
-    guard: Guard<S>,
+pub(crate) async fn handle(
+    guard: Guard,
     (caller, head, body): (&Caller, &Parts, RequestBody),
     resource: Resource,
 ) -> Result<Reply, HttpError> {
@@ -108,8 +109,8 @@ pub(crate) async fn handle<S: Service>(
 }
 
 /// Reads the shard map or the moves. Both may contact other nodes, and so take a permit.
-async fn look_up<S: Service>(
-    state: &ServerState<S>,
+async fn look_up(
+    state: &ServerState,
     resource: Resource,
     head: &Parts,
 ) -> Result<Reply, HttpError> {
@@ -129,7 +130,7 @@ async fn look_up<S: Service>(
 }
 
 /// Responds from this node's own view of the cluster.
-fn show(service: &impl Service, resource: &Resource) -> Result<Reply, HttpError> {
+fn show(service: &dyn Backend, resource: &Resource) -> Result<Reply, HttpError> {
     let status = service.status();
     let Some(overview) = status.cluster else {
         let reason = status.reason.unwrap_or_else(|| "it belongs to no cluster yet".to_owned());
@@ -143,8 +144,8 @@ fn show(service: &impl Service, resource: &Resource) -> Result<Reply, HttpError>
     })
 }
 
-async fn change<S: Service>(
-    guard: &Guard<S>,
+async fn change(
+    guard: &Guard,
     caller: &Caller,
     resource: Resource,
     head: &Parts,

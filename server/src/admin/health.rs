@@ -4,7 +4,7 @@
 //! kill a node. `/readyz` is for proxies. It does not require a leader, or a single election would
 //! take every node out of the proxy.
 
-use api::service::{Check, Service};
+use api::service::Check;
 use axum::http::StatusCode;
 
 use crate::http::query::Query;
@@ -12,13 +12,13 @@ use crate::http::reply::Reply;
 use crate::state::ServerState;
 
 /// `GET /readyz`, `GET /readyz?verbose`.
-pub(crate) fn ready<S: Service>(state: &ServerState<S>, query: Option<&str>) -> Reply {
+pub(crate) fn ready(state: &ServerState, query: Option<&str>) -> Reply {
     let (status, text) = report(&checks(state), Query::has(query, "verbose"));
     Reply::text(status, text)
 }
 
 /// Returns the node's readiness checks, and the listener's.
-pub(crate) fn checks<S: Service>(state: &ServerState<S>) -> Vec<Check> {
+pub(crate) fn checks(state: &ServerState) -> Vec<Check> {
     let mut checks = state.service.readiness();
     let draining = state.draining.is_cancelled();
     let failure = draining.then(|| "the node is stopping".to_owned());

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use api::budget::Reservation;
 use api::health::{self, Notice, Problem, Report, Response};
-use api::service::{PeerReport, Reporter, Service, Topic};
+use api::service::{PeerReport, Reporter, Topic};
 use axum::http::request::Parts;
 use serde::Serialize;
 
@@ -42,7 +42,7 @@ pub(crate) struct Health {
 }
 
 /// Returns the source of the reports that this node gives to the others.
-pub(crate) fn reporter<S: Service>(state: &Arc<ServerState<S>>) -> Reporter {
+pub(crate) fn reporter(state: &Arc<ServerState>) -> Reporter {
     // The state owns the service, which keeps the reporter.
     let state = Arc::downgrade(state);
     Box::new(move |topic| {
@@ -56,11 +56,7 @@ pub(crate) fn reporter<S: Service>(state: &Arc<ServerState<S>>) -> Reporter {
 }
 
 /// Handles `GET /v1/health` or `GET /v1/stats`. Both contact other nodes, and so take a permit.
-pub(crate) async fn handle<S: Service>(
-    guard: Guard<S>,
-    head: &Parts,
-    topic: Topic,
-) -> Result<Reply, HttpError> {
+pub(crate) async fn handle(guard: Guard, head: &Parts, topic: Topic) -> Result<Reply, HttpError> {
     Query::parse(head.uri.query(), &[])?;
     let (state, timeout) = (Arc::clone(&guard.state), guard.state.options.request_timeout);
     let combined = async move {
@@ -77,7 +73,7 @@ pub(crate) async fn handle<S: Service>(
 }
 
 impl Health {
-    fn of<S: Service>(state: &ServerState<S>, peers: Vec<PeerReport>) -> Self {
+    fn of(state: &ServerState, peers: Vec<PeerReport>) -> Self {
         let FullStatus { status, diagnostics } = FullStatus::of(state);
         let (node, auth_enabled) = (status.node.clone(), status.auth.is_some_and(|it| it.enabled));
         let own = Response { endpoint: "this node".to_owned(), status: Ok(status), diagnostics };

@@ -4,7 +4,7 @@
 //! permit. Its body is ignored.
 
 use api::Unavailable;
-use api::service::{RequestError, Service};
+use api::service::RequestError;
 use axum::http::StatusCode;
 
 use crate::http::error::HttpError;
@@ -12,7 +12,7 @@ use crate::http::reply::Reply;
 use crate::state::ServerState;
 
 /// `POST /v1/snapshots`.
-pub(crate) fn request<S: Service>(state: &ServerState<S>) -> Result<Reply, HttpError> {
+pub(crate) fn request(state: &ServerState) -> Result<Reply, HttpError> {
     // A stopping node accepts no new work.
     let requested = if state.draining.is_cancelled() {
         Err(RequestError::Unavailable(Unavailable::Stopping))

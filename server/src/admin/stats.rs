@@ -1,7 +1,7 @@
 //! The few numbers of each node that show how busy the cluster is: the body of `/v1/stats`.
 
 use api::meter::DurationHistogram;
-use api::service::{PeerReport, Service};
+use api::service::PeerReport;
 use serde::{Deserialize, Serialize};
 
 use crate::metrics::requests::is_row_op;
@@ -50,7 +50,7 @@ pub(crate) struct Stats {
 }
 
 impl ClusterStats {
-    pub(super) fn of<S: Service>(state: &ServerState<S>, peers: Vec<PeerReport>) -> Self {
+    pub(super) fn of(state: &ServerState, peers: Vec<PeerReport>) -> Self {
         let own = NodeStats { name: state.options.node.clone(), stats: Some(Stats::of(state)) };
         let peers = peers.into_iter().map(|PeerReport { node, body }| NodeStats {
             name: node,
@@ -64,7 +64,7 @@ impl ClusterStats {
 }
 
 impl Stats {
-    pub(super) fn of<S: Service>(state: &ServerState<S>) -> Self {
+    pub(super) fn of(state: &ServerState) -> Self {
         // A request is counted before its error, so this order never gives more errors.
         let errors = state.failed_row_requests.get();
         let (mut requests, mut latency_buckets) = (0, Vec::new());

@@ -1,7 +1,6 @@
 //! Serves the node's status and the limits that it enforces.
 
 use api::limits;
-use api::service::Service;
 use api::status::{Diagnostics, Status};
 use serde::Serialize;
 
@@ -10,7 +9,7 @@ use crate::options::{BODY_BYTES_IN_FLIGHT, HEADER_BYTES_MAX, Options, STREAMS_MA
 use crate::state::ServerState;
 
 /// `GET /v1/status`.
-pub(crate) fn status<S: Service>(state: &ServerState<S>) -> Reply {
+pub(crate) fn status(state: &ServerState) -> Reply {
     Reply::json(&FullStatus::of(state))
 }
 
@@ -25,7 +24,7 @@ pub(crate) struct FullStatus {
 }
 
 impl FullStatus {
-    pub(super) fn of<S: Service>(state: &ServerState<S>) -> Self {
+    pub(super) fn of(state: &ServerState) -> Self {
         let status = Status { auth: Some(state.auth_status()), ..state.service.status() };
         let mut diagnostics = state.service.diagnostics();
         diagnostics.etcd_ports = state.etcd_ports.lock().clone();

@@ -3,14 +3,14 @@
 use api::auth::Permission;
 use api::collection::{History, Layout, Settings};
 use api::load::Load;
-use api::service::{Ack, Call, Consistency, Created, Description, RequestError, Revised, Service};
+use api::service::{Ack, Call, Consistency, Created, Description, RequestError, Revised};
 
 use super::Guard;
 use super::kv::{of_read, of_write};
 use super::principal::Principal;
 use crate::http::error::HttpError;
 
-impl<S: Service> Guard<S> {
+impl Guard {
     /// Creates a collection, which requires `admin` on it.
     pub(crate) async fn create_collection(
         &self,

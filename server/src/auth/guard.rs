@@ -7,7 +7,7 @@ use std::sync::Arc;
 use api::auth::TokenHash;
 use api::auth::audit::Actor;
 use api::budget::MemoryBudget;
-use api::service::{Call, Consistency, Service};
+use api::service::{Call, Consistency};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::credentials::Credentials;
@@ -19,8 +19,8 @@ use crate::state::ServerState;
 
 /// One request's access to the service. It counts against its principal's share of the requests.
 #[derive(Debug)]
-pub(crate) struct Guard<S> {
-    pub(crate) state: Arc<ServerState<S>>,
+pub(crate) struct Guard {
+    pub(crate) state: Arc<ServerState>,
     pub(crate) identity: Identity,
     /// Whether the client chose the request id, which then must be scoped to the principal. The
     /// proxy's ids are already unique, and stay the same for every principal.
@@ -33,10 +33,10 @@ pub(crate) struct Guard<S> {
     pub(super) allowance: Allowance,
 }
 
-impl<S: Service> Guard<S> {
+impl Guard {
     /// Admits a request, or rejects it. The error for an unknown token is throttled.
     pub(crate) async fn admit(
-        state: &Arc<ServerState<S>>,
+        state: &Arc<ServerState>,
         credentials: Credentials,
         has_own_id: bool,
         need: Need,
@@ -50,7 +50,7 @@ impl<S: Service> Guard<S> {
 
     /// Like [`Self::admit`], but without throttling.
     pub(crate) fn new(
-        state: &Arc<ServerState<S>>,
+        state: &Arc<ServerState>,
         credentials: Credentials,
         has_own_id: bool,
         need: Need,
@@ -126,7 +126,7 @@ impl<S: Service> Guard<S> {
     }
 }
 
-impl<S: Service> ServerState<S> {
+impl ServerState {
     /// Delays an error of [`Guard::new`], if it is for an unknown token from `address`.
     pub(crate) async fn throttled(&self, address: IpAddr, error: HttpError) -> HttpError {
         match error.code {

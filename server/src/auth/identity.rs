@@ -9,11 +9,12 @@ use std::sync::Arc;
 
 use api::Unavailable;
 use api::auth::{AuthStore, Enforcement};
-use api::service::{Consistency, Service};
+use api::service::Consistency;
 use axum::http::StatusCode;
 
 use super::credentials::Credentials;
 use super::principal::Principal;
+use crate::backend::Backend;
 use crate::clock::now_ms;
 use crate::http::error::HttpError;
 
@@ -33,10 +34,7 @@ impl Identity {
 
     /// Identifies the principal when the request's headers arrive. Returns `None` if auth is
     /// disabled, or if the node has not found its cluster and still has to show its status.
-    pub(super) fn admit(
-        &mut self,
-        service: &impl Service,
-    ) -> Result<Option<&Principal>, HttpError> {
+    pub(super) fn admit(&mut self, service: &dyn Backend) -> Result<Option<&Principal>, HttpError> {
         let auth = match service.enforcement() {
             Enforcement::Unknown => None,
             enforcement => self.auth_store(service, enforcement, Consistency::Linearizable)?,
@@ -49,7 +47,7 @@ impl Identity {
     /// Returns the principal under the current auth store (Z2), or `None` if auth is disabled.
     pub(super) fn principal(
         &self,
-        service: &impl Service,
+        service: &dyn Backend,
         read: Consistency,
     ) -> Result<Option<Cow<'_, Principal>>, HttpError> {
         let auth = self.auth_store(service, service.enforcement(), read)?;
@@ -73,7 +71,7 @@ impl Identity {
     /// Returns the store to authorize by, or `None` if auth is disabled.
     fn auth_store(
         &self,
-        service: &impl Service,
+        service: &dyn Backend,
         enforcement: Enforcement,
         read: Consistency,
     ) -> Result<Option<Arc<AuthStore>>, HttpError> {

@@ -7,8 +7,7 @@ use api::auth::Permission;
 use api::outcome::Value;
 use api::row::Lifetime;
 use api::service::{
-    Call, Consistency, Count, Counted, Found, Get, Page, Range, RequestError, Scan, Service, Write,
-    Written,
+    Call, Consistency, Count, Counted, Found, Get, Page, Range, RequestError, Scan, Write, Written,
 };
 
 use super::principal::Principal;
@@ -23,7 +22,7 @@ pub(crate) enum Shown {
     Withheld,
 }
 
-impl<S: Service> Guard<S> {
+impl Guard {
     /// Authorizes and makes a write. The result omits a value that the principal may not read (Z3).
     pub(crate) async fn write(
         &self,

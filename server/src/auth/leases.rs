@@ -12,7 +12,7 @@ use api::query::{Lease, LockFilter, LockPage};
 use api::row::{KeyRange, LeaseId};
 use api::service::{
     Ack, Call, Consistency, Grant, Granted, Holder, LockLease, LockName, LockRequest, LockState,
-    RequestError, Revised, Service,
+    RequestError, Revised,
 };
 use bytes::Bytes;
 use tokio::time::Instant;
@@ -23,7 +23,7 @@ use super::{Guard, range};
 use crate::bounds;
 use crate::http::error::HttpError;
 
-impl<S: Service> Guard<S> {
+impl Guard {
     /// Grants a lease to the principal's role, which needs `write` on some key of the collection.
     pub(crate) async fn grant_lease(
         &self,

@@ -39,7 +39,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use api::auth::{ANONYMOUS, EVERYTHING, Enforcement, Permission};
-use api::service::Service;
 use api::status::AuthStatus;
 use tokio::time::sleep;
 
@@ -53,7 +52,7 @@ use crate::state::ServerState;
 /// How often a node checks for new auth warnings, such as a port that is open to everyone.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-impl<S: Service> ServerState<S> {
+impl ServerState {
     /// Returns the state of access control on the client port.
     pub(crate) fn auth_status(&self) -> AuthStatus {
         let (enabled, is_open, may_be_old) = match self.service.enforcement() {

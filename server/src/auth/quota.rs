@@ -12,7 +12,6 @@ use api::budget::MemoryBudget;
 use api::limits::{
     CERTIFICATES_MAX, QUEUE_BYTES_MAX, QUEUE_PERCENT_DEFAULT, SCANS_MAX, TOKENS_MAX,
 };
-use api::service::Service;
 use axum::http::StatusCode;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -95,11 +94,7 @@ impl Allowance {
 
 impl Quotas {
     /// Returns the principal's quota, which is reset when the role's limits change.
-    pub(super) fn of<S: Service>(
-        &self,
-        state: &ServerState<S>,
-        principal: &Principal,
-    ) -> Arc<Quota> {
+    pub(super) fn of(&self, state: &ServerState, principal: &Principal) -> Arc<Quota> {
         let (Principal { names, role, .. }, mut quotas) = (principal, self.0.lock());
         if let Some(quota) = quotas.get(names).filter(|quota| quota.limits == role.limits) {
             return Arc::clone(quota);
@@ -114,7 +109,7 @@ impl Quotas {
 }
 
 impl Quota {
-    fn new<S: Service>(state: &ServerState<S>, limits: BTreeMap<Limit, u64>) -> Self {
+    fn new(state: &ServerState, limits: BTreeMap<Limit, u64>) -> Self {
         let percent = limits.get(&Limit::QueuePercent).unwrap_or(&QUEUE_PERCENT_DEFAULT);
         let part = |whole: usize| match usize::try_from(*percent) {
             Ok(percent @ ..100) => whole.saturating_mul(percent).div_ceil(100),

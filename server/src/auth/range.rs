@@ -9,9 +9,11 @@
 
 use api::limits::RANGE_BYTES_MAX;
 use api::row::KeyRange;
-use api::service::{Bounds, Call, Page, Range, RequestError, Row, Scan, Service};
+use api::service::{Bounds, Call, Page, Range, RequestError, Row, Scan};
 use bytes::Bytes;
 use tokio::time::Instant;
+
+use crate::backend::Backend;
 
 /// Intersects the `allowed` prefixes with the requested one. The result is sorted and disjoint.
 pub(super) fn cut<'a>(allowed: impl Iterator<Item = &'a [u8]>, requested: &'a [u8]) -> Vec<Bytes> {
@@ -43,7 +45,7 @@ pub(super) fn is_covered<'a>(keys: &KeyRange, allowed: impl Iterator<Item = &'a 
 
 /// Reads one page of the rows within `bounds` that have one of these prefixes.
 pub(super) async fn page(
-    service: &impl Service,
+    service: &dyn Backend,
     call: Call,
     (scan, bounds): (&Scan, &Bounds),
     prefixes: &[Bytes],

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api::auth::audit::Start;
 use api::auth::{AuthStore, Change, Named, Token, TokenHash};
 use api::budget::Reservation;
-use api::service::{Call, Consistency, RequestError, Service};
+use api::service::{Call, Consistency, RequestError};
 use api::wire::headers::ADMIN_CODE;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
@@ -17,6 +17,7 @@ use super::bodies::{
     TokenList,
 };
 use super::principal::{self, Need};
+use crate::backend::Backend;
 use crate::http::body::{self, RequestBody};
 use crate::http::error::HttpError;
 use crate::http::proxy::Caller;
@@ -38,8 +39,8 @@ pub(crate) enum Resource {
 }
 
 /// Handles a request for `resource`.
-pub(crate) async fn handle<S: Service>(
-    guard: Guard<S>,
+pub(crate) async fn handle(
+    guard: Guard,
     (caller, head, body): (&Caller, &Parts, RequestBody),
     resource: Resource,
 ) -> Result<Reply, HttpError> {
@@ -96,7 +97,7 @@ fn secret_lost() -> HttpError {
 }
 
 /// Authorizes the call as an administrator's. It fails while auth is disabled on this node.
-fn as_administrator<S: Service>(guard: &Guard<S>, call: Call) -> Result<Call, HttpError> {
+fn as_administrator(guard: &Guard, call: Call) -> Result<Call, HttpError> {
     let signed = Some(guard.authorize(call, Need::KnownAdmin)?).filter(|it| it.actor.is_some());
     signed.ok_or_else(|| HttpError::from_service(&RequestError::AuthDisabled, false))
 }
@@ -144,11 +145,7 @@ fn change(
 }
 
 /// Authenticates the operator who requests this token, and returns the principal's name.
-async fn operator<S: Service>(
-    guard: &Guard<S>,
-    head: &Parts,
-    token: TokenHash,
-) -> Result<String, HttpError> {
+async fn operator(guard: &Guard, head: &Parts, token: TokenHash) -> Result<String, HttpError> {
     if let Some(name) = guard.identity.credentials.operator() {
         return Ok(name);
     }
@@ -175,7 +172,7 @@ async fn operator<S: Service>(
 }
 
 async fn show(
-    service: &impl Service,
+    service: &dyn Backend,
     call: Call,
     resource: Resource,
     start: Start,

@@ -5,14 +5,14 @@
 
 use api::auth::Permission::{Read, Write};
 use api::auth::Role;
-use api::service::{Call, Consistency, RequestError, Row, Service, Transacted, Transaction};
+use api::service::{Call, Consistency, RequestError, Row, Transacted, Transaction};
 use api::txn::{OpResult, Txn, TxnOp};
 
 use super::principal::Principal;
 use super::{Guard, range};
 use crate::http::error::HttpError;
 
-impl<S: Service> Guard<S> {
+impl Guard {
     /// Authorizes and runs a transaction. The result of an append or an increment has no value if
     /// the principal may not read the row (Z3).
     pub(crate) async fn txn(

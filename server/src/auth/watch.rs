@@ -11,7 +11,7 @@ use api::Unavailable;
 use api::auth::Permission;
 use api::row::KeyRange;
 use api::service::{
-    Call, Consistency, Holder, LockName, RequestError, Row, Service, WatchMessage, WatchRequest,
+    Call, Consistency, Holder, LockName, RequestError, Row, WatchMessage, WatchRequest,
 };
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
@@ -29,8 +29,8 @@ use crate::state::ServerState;
 pub(crate) type Guarded<T> = BoxStream<'static, Result<T, HttpError>>;
 
 /// One stream's access to a range of keys.
-struct Subscription<S> {
-    state: Arc<ServerState<S>>,
+struct Subscription {
+    state: Arc<ServerState>,
     identity: Identity,
     quota: Option<Arc<Quota>>,
     collection: String,
@@ -47,7 +47,7 @@ struct Cost {
     events: usize,
 }
 
-impl<S: Service> Guard<S> {
+impl Guard {
     /// Opens a watch, which requires `read` on its whole range. It sets
     /// [`WatchRequest::may_enable_history`], which requires `admin` on the collection.
     pub(crate) async fn watch(
@@ -88,7 +88,7 @@ impl<S: Service> Guard<S> {
         }))
     }
 
-    fn subscribe(&self, collection: &str, range: KeyRange) -> Result<Subscription<S>, HttpError> {
+    fn subscribe(&self, collection: &str, range: KeyRange) -> Result<Subscription, HttpError> {
         let subscription = Subscription {
             state: Arc::clone(&self.state),
             identity: self.identity.clone(),
@@ -101,7 +101,7 @@ impl<S: Service> Guard<S> {
     }
 }
 
-impl<S: Service> Subscription<S> {
+impl Subscription {
     fn authorize(&self) -> Result<(), HttpError> {
         let principal = self.identity.principal(&*self.state.service, Consistency::Linearizable)?;
         principal.map_or(Ok(()), |it| it.may_range(Permission::Read, &self.collection, &self.range))

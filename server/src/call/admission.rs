@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::Unavailable;
-use api::service::{Call, Service};
+use api::service::Call;
 use axum::http::HeaderMap;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -18,7 +18,7 @@ pub(crate) struct WatchPermit {
     _permit: OwnedSemaphorePermit,
 }
 
-impl<S: Service> ServerState<S> {
+impl ServerState {
     /// Builds a call from the request id and the timeout in a request's headers.
     pub(crate) fn call(&self, caller: &Caller, headers: &HeaderMap) -> Result<Call, HttpError> {
         let request_id = caller.outside_id(headers)?;

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use api::Applied;
 use api::budget::Reservation;
-use api::service::Service;
 use axum::http::StatusCode;
 use futures::future::BoxFuture;
 use tokio::runtime::Handle;
@@ -38,7 +37,7 @@ struct Running<T> {
     _admission: (OwnedSemaphorePermit, Reservation),
 }
 
-impl<S: Service> ServerState<S> {
+impl ServerState {
     /// Runs `call`, and waits slightly longer than its own timeout, `time`. The memory of its
     /// `body` stays reserved until it ends. The result must be polled until it is ready or dropped,
     /// so it must not wait for a client to read.

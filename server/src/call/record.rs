@@ -2,7 +2,6 @@
 
 use std::time::Instant;
 
-use api::service::Service;
 use axum::http::StatusCode;
 use tracing::warn;
 
@@ -11,7 +10,7 @@ use crate::http::error::HttpError;
 use crate::metrics::requests::{RequestTimer, is_row_op};
 use crate::state::ServerState;
 
-impl<S: Service> ServerState<S> {
+impl ServerState {
     /// Counts the error if it is an auth error.
     pub(crate) fn count(&self, error: &HttpError) {
         let mut counters = AUTH_ERRORS.iter().zip(&self.auth_errors);

@@ -1,6 +1,6 @@
 //! Executes a validated `/command` request.
 
-use api::service::{Ack, Call, Found, Get, RequestError, Scan, Service};
+use api::service::{Ack, Call, Found, Get, RequestError, Scan};
 
 use crate::auth::Guard;
 use crate::command::reply;
@@ -9,8 +9,8 @@ use crate::http::error::HttpError;
 use crate::http::reply::Reply;
 
 /// Calls the service, and renders its result in rdbv2's format.
-pub(crate) async fn execute<S: Service>(
-    guard: &Guard<S>,
+pub(crate) async fn execute(
+    guard: &Guard,
     call: Call,
     request: Request,
 ) -> Result<Reply, HttpError> {

@@ -21,7 +21,7 @@ mod request;
 
 use std::sync::Arc;
 
-use api::service::{Consistency, Service};
+use api::service::Consistency;
 use axum::http::request::Parts;
 
 use crate::auth::Guard;
@@ -37,8 +37,8 @@ use request::Verb;
 pub(crate) use request::VERBS;
 
 /// Handles a request to `/command`.
-pub(crate) async fn handle<S: Service>(
-    guard: Guard<S>,
+pub(crate) async fn handle(
+    guard: Guard,
     (caller, head, body): (&Caller, &Parts, RequestBody),
     timer: &mut RequestTimer,
 ) -> Result<Reply, HttpError> {

@@ -7,7 +7,7 @@ mod grpc;
 
 use std::sync::Arc;
 
-use api::service::{Consistency, Get, Service, Write};
+use api::service::{Consistency, Get, Write};
 use api::wire::dkv;
 use api::wire::error::Format;
 use api::{Condition, Operation, Unavailable};
@@ -44,8 +44,8 @@ const COLLECTION: &str = "dkv";
 const EXAMPLE: &str = r#"{"key":"aGVsbG8=","value":"d29ybGQ="}"#;
 
 /// Handles a put or a get.
-pub(crate) async fn handle<S: Service>(
-    guard: Guard<S>,
+pub(crate) async fn handle(
+    guard: Guard,
     (caller, head, body): (&Caller, &Parts, RequestBody),
     timer: &mut RequestTimer,
 ) -> Result<Reply, HttpError> {
@@ -112,7 +112,7 @@ fn get(key: Bytes) -> Result<Get, HttpError> {
 }
 
 /// Returns the leader of the first data group, and all other nodes as followers.
-fn status<S: Service>(state: &ServerState<S>) -> Result<dkv::StatusReply, HttpError> {
+fn status(state: &ServerState) -> Result<dkv::StatusReply, HttpError> {
     let status = state.service.status();
     let reason = status.reason.unwrap_or_default();
     let not_ready = || HttpError::from_service(&Unavailable::NotReady { reason }.into(), false);
@@ -131,6 +131,6 @@ fn status<S: Service>(state: &ServerState<S>) -> Result<dkv::StatusReply, HttpEr
 }
 
 /// Renders [`status`] as JSON.
-pub(crate) fn show_status<S: Service>(state: &ServerState<S>) -> Result<Reply, HttpError> {
+pub(crate) fn show_status(state: &ServerState) -> Result<Reply, HttpError> {
     Ok(Reply::json(&DkvStatus::from(status(state)?)))
 }

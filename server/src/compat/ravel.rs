@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::service::{Call, Consistency, Get, RequestError, Service, Write};
+use api::service::{Call, Consistency, Get, RequestError, Write};
 use api::wire::error::Format;
 use api::{Condition, Operation};
 use axum::http::StatusCode;
@@ -71,8 +71,8 @@ pub(crate) fn greeting() -> Reply {
     Reply::json(&"rdb serves /command, /v1/kv, and Ravel's /put, /get and /delete")
 }
 
-pub(crate) async fn handle<S: Service>(
-    guard: Guard<S>,
+pub(crate) async fn handle(
+    guard: Guard,
     (caller, head, body): (&Caller, &Parts, RequestBody),
     verb: Verb,
     timer: &mut RequestTimer,
@@ -135,13 +135,13 @@ impl RavelRow {
     }
 }
 
-async fn write<S: Service>(guard: &Guard<S>, call: Call, write: Write) -> Result<Reply, HttpError> {
+async fn write(guard: &Guard, call: Call, write: Write) -> Result<Reply, HttpError> {
     let (written, _) = guard.write(call, write).await?;
     let reply = Reply::json(&RavelDone { msg: "ok" }).replay(written.replay);
     Ok(reply.of_row(written.route.as_ref(), written.result.version()))
 }
 
-async fn get<S: Service>(guard: &Guard<S>, call: Call, key: &str) -> Result<Reply, HttpError> {
+async fn get(guard: &Guard, call: Call, key: &str) -> Result<Reply, HttpError> {
     let (collection, consistency) = (COLLECTION.to_owned(), Consistency::Linearizable);
     let found = guard
         .get(call, Get { collection, key: key.to_owned().into(), revision: None, consistency })

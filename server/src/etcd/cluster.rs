@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::Unavailable;
 use api::cluster::Node;
-use api::service::{Check, Service};
+use api::service::Check;
 use api::wire::etcd::alarm_request::AlarmAction;
 use api::wire::etcd::{self as wire, AlarmType};
 use api::wire::headers::PROXY_HOST;
@@ -28,9 +28,9 @@ pub(super) fn version() -> Reply {
     Reply::json(&json!({"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION}))
 }
 
-pub(super) fn members<S: Service>(
-    exchange: &Exchange<'_, S>,
-    store: &Store<S>,
+pub(super) fn members(
+    exchange: &Exchange<'_>,
+    store: &Store,
 ) -> Result<wire::MemberListResponse, Error> {
     let status = store.state.service.status();
     let Some(cluster) = status.cluster else {
@@ -50,7 +50,7 @@ pub(super) fn members<S: Service>(
 
 /// The URL at which this client reaches the same store at `node`. Some clients replace their
 /// endpoints with these.
-fn client_url<S>(exchange: &Exchange<'_, S>, node: &Node) -> String {
+fn client_url(exchange: &Exchange<'_>, node: &Node) -> String {
     let Exchange { state, listener, caller, head, .. } = *exchange;
     let text = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
     if let Some(proxy) = text(PROXY_HOST).filter(|_| caller.is_proxy) {
@@ -71,9 +71,7 @@ fn client_url<S>(exchange: &Exchange<'_, S>, node: &Node) -> String {
     }
 }
 
-pub(super) async fn status<S: Service>(
-    session: &Arc<Session<S>>,
-) -> Result<wire::StatusResponse, Error> {
+pub(super) async fn status(session: &Arc<Session>) -> Result<wire::StatusResponse, Error> {
     let described = session.run_creating(false, |session, call, name| async move {
         session.guard.describe_store(call, name).await
     });
@@ -101,8 +99,8 @@ pub(super) async fn status<S: Service>(
 
 /// Lists `NOSPACE` while this node rejects writes for lack of space. That ends by itself, so
 /// disarming it does nothing.
-pub(super) async fn alarms<S: Service>(
-    session: &Arc<Session<S>>,
+pub(super) async fn alarms(
+    session: &Arc<Session>,
     request: wire::AlarmRequest,
 ) -> Result<wire::AlarmResponse, Error> {
     let header = session.store.header(session.revision().await?);
@@ -120,8 +118,8 @@ pub(super) async fn alarms<S: Service>(
 }
 
 /// Checks the name and the secret of an rdb token. The secret itself then serves as etcd's token.
-pub(super) async fn authenticate<S: Service>(
-    store: &Store<S>,
+pub(super) async fn authenticate(
+    store: &Store,
     wire::AuthenticateRequest { name, password }: wire::AuthenticateRequest,
 ) -> Result<wire::AuthenticateResponse, Error> {
     let failed = "etcdserver: authentication failed, invalid user ID or password";

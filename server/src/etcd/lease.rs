@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::limits::LEASE_TTL_MS;
-use api::service::{Grant, Service};
+use api::service::Grant;
 use api::wire::etcd as wire;
 use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use prost::Message;
@@ -20,8 +20,8 @@ use crate::metrics::requests::OK;
 /// The most renewals of one stream that run at once. They share log entries.
 const RENEWALS_MAX: usize = 256;
 
-pub(super) async fn grant<S: Service>(
-    session: &Arc<Session<S>>,
+pub(super) async fn grant(
+    session: &Arc<Session>,
     request: wire::LeaseGrantRequest,
 ) -> Result<wire::LeaseGrantResponse, Error> {
     let ttl_ms = u64::try_from(request.ttl).unwrap_or(0).saturating_mul(1_000);
@@ -41,8 +41,8 @@ pub(super) async fn grant<S: Service>(
     })
 }
 
-pub(super) async fn revoke<S: Service>(
-    session: &Arc<Session<S>>,
+pub(super) async fn revoke(
+    session: &Arc<Session>,
     request: wire::LeaseRevokeRequest,
 ) -> Result<wire::LeaseRevokeResponse, Error> {
     let id = keys::lease(request.id).ok_or_else(Error::no_such_lease)?;
@@ -52,8 +52,8 @@ pub(super) async fn revoke<S: Service>(
     Ok(wire::LeaseRevokeResponse { header: session.store.header(revoked.await?.revision) })
 }
 
-pub(super) async fn time_to_live<S: Service>(
-    session: &Arc<Session<S>>,
+pub(super) async fn time_to_live(
+    session: &Arc<Session>,
     wire::LeaseTimeToLiveRequest { id, keys }: wire::LeaseTimeToLiveRequest,
 ) -> Result<wire::LeaseTimeToLiveResponse, Error> {
     let header = session.store.header(session.revision().await?);
@@ -67,9 +67,7 @@ pub(super) async fn time_to_live<S: Service>(
     Ok(wire::LeaseTimeToLiveResponse { header, id, ttl, granted_ttl, keys: lease.keys })
 }
 
-pub(super) async fn list<S: Service>(
-    session: &Arc<Session<S>>,
-) -> Result<wire::LeaseLeasesResponse, Error> {
+pub(super) async fn list(session: &Arc<Session>) -> Result<wire::LeaseLeasesResponse, Error> {
     let header = session.store.header(session.revision().await?);
     let listed = session.run(false, |session, call, name| async move {
         session.guard.list_leases(call, name).await
@@ -82,10 +80,7 @@ pub(super) async fn list<S: Service>(
 }
 
 /// Renews the leases that a stream names, and responds in order. The stream counts as a watch.
-pub(super) fn keep_alive<S: Service>(
-    store: Arc<Store<S>>,
-    inbox: Inbox,
-) -> Result<Messages, Error> {
+pub(super) fn keep_alive(store: Arc<Store>, inbox: Inbox) -> Result<Messages, Error> {
     let (permit, draining) = (store.state.admit_watch()?, store.state.draining.clone());
     let requests = inbox.stream().take_until(draining.clone().cancelled_owned());
     let renewals = requests.map_ok(move |request: wire::LeaseKeepAliveRequest| {
@@ -107,10 +102,7 @@ pub(super) fn keep_alive<S: Service>(
 }
 
 /// Renews one lease. A lease that does not exist has the TTL 0.
-async fn renew<S: Service>(
-    store: &Arc<Store<S>>,
-    id: i64,
-) -> Result<wire::LeaseKeepAliveResponse, Error> {
+async fn renew(store: &Arc<Store>, id: i64) -> Result<wire::LeaseKeepAliveResponse, Error> {
     let session = store.admit()?;
     let renewed = session.run(true, |session, call, name| async move {
         let Some(lease) = keys::lease(id) else { return Ok(None) };

@@ -27,7 +27,6 @@ mod watch;
 
 use std::sync::Arc;
 
-use api::service::Service;
 use api::wire::etcd as wire;
 use axum::http::Method as HttpMethod;
 use axum::http::request::Parts;
@@ -59,8 +58,8 @@ const NESTED_TXN: &[u32] = &[4];
 
 /// Handles a request whose path is [one of etcd's](wire::is_route). `checked` is the result of the
 /// checks that all routes share.
-pub(crate) async fn handle<S: Service>(
-    state: &Arc<ServerState<S>>,
+pub(crate) async fn handle(
+    state: &Arc<ServerState>,
     listener: &Listener,
     checked: Result<(), HttpError>,
     (caller, head, body): (&Caller, &Parts, RequestBody),
@@ -88,15 +87,15 @@ pub(crate) async fn handle<S: Service>(
 }
 
 /// One request, and where it arrived.
-struct Exchange<'a, S> {
-    state: &'a Arc<ServerState<S>>,
+struct Exchange<'a> {
+    state: &'a Arc<ServerState>,
     listener: &'a Listener,
     caller: &'a Caller,
     head: &'a Parts,
     encoding: Encoding,
 }
 
-impl<S: Service> Exchange<'_, S> {
+impl Exchange<'_> {
     async fn serve(&self, body: RequestBody, timer: &mut RequestTimer) -> Result<Response, Error> {
         if self.head.method != HttpMethod::POST {
             return Err(HttpError::wrong_method().into());
@@ -134,7 +133,7 @@ impl<S: Service> Exchange<'_, S> {
     async fn unary(
         &self,
         method: Method,
-        session: &Arc<Session<S>>,
+        session: &Arc<Session>,
         request: Bytes,
     ) -> Result<Output, Error> {
         Ok(match method {
@@ -152,7 +151,7 @@ impl<S: Service> Exchange<'_, S> {
     async fn other(
         &self,
         method: Method,
-        session: &Arc<Session<S>>,
+        session: &Arc<Session>,
         request: Bytes,
     ) -> Result<Output, Error> {
         Ok(match method {

@@ -3,7 +3,7 @@
 //! As in etcd, `/health` performs a linearizable read, so unlike `/readyz` it needs a majority.
 
 use api::cluster::WarningCode;
-use api::service::{Call, Check, Consistency, Get, Service};
+use api::service::{Call, Check, Consistency, Get};
 use axum::http::StatusCode;
 use axum::http::header::ALLOW;
 use serde_json::json;
@@ -20,7 +20,7 @@ use crate::http::reply::Reply;
 pub(crate) const HEALTH_READS_MAX: usize = 16;
 
 /// `GET /version`, and `GET /health` with etcd's parameters `serializable` and `exclude`.
-pub(super) async fn handle<S: Service>(exchange: &Exchange<'_, S>) -> Result<Reply, HttpError> {
+pub(super) async fn handle(exchange: &Exchange<'_>) -> Result<Reply, HttpError> {
     let Exchange { state, head, .. } = *exchange;
     if !head.method.is_safe() {
         return Ok(Reply::bare(StatusCode::METHOD_NOT_ALLOWED).with(ALLOW, "GET, HEAD"));
@@ -50,7 +50,7 @@ pub(super) async fn handle<S: Service>(exchange: &Exchange<'_, S>) -> Result<Rep
 }
 
 /// Fails unless a linearizable read of the store succeeds within the request timeout.
-async fn check_store<S: Service>(store: &Store<S>) -> Result<(), String> {
+async fn check_store(store: &Store) -> Result<(), String> {
     let state = &store.state;
     let timeout = state.options.request_timeout;
     let get = Get {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use api::budget::Reservation;
 use api::limits::RANGE_ROWS_MAX;
 use api::row::KeyRange;
-use api::service::{Consistency, Count, Service};
+use api::service::{Consistency, Count};
 use api::txn::{OpResult, Txn, TxnOp};
 use api::wire::etcd::{KeyValue, RangeRequest, RangeResponse};
 use futures::{StreamExt, stream};
@@ -26,8 +26,8 @@ const BUFFERED_BYTES_MAX: usize = 4 << 20;
 
 /// Reads the keys that pass a selection's filters, in key order. It applies the limit unless the
 /// keys are yet to be sorted.
-struct Pages<S> {
-    session: Arc<Session<S>>,
+struct Pages {
+    session: Arc<Session>,
     /// Its range is the part that is still to be read.
     selection: Selection,
     /// The number of keys that may still be returned.
@@ -42,10 +42,7 @@ struct Pages<S> {
     more: bool,
 }
 
-pub(super) async fn range<S: Service>(
-    session: &Arc<Session<S>>,
-    request: RangeRequest,
-) -> Result<Output, Error> {
+pub(super) async fn range(session: &Arc<Session>, request: RangeRequest) -> Result<Output, Error> {
     let mut selection = Selection::new(request)?;
     let mut pages = Pages::new(session, selection.clone());
     let (kvs, pages_bytes) = match selection.is_sorted() {
@@ -72,8 +69,8 @@ pub(super) async fn range<S: Service>(
     Ok(Output::Range { head: response.encode_to_vec().into(), pages: pages.boxed(), pages_bytes })
 }
 
-async fn count<S: Service>(
-    session: &Arc<Session<S>>,
+async fn count(
+    session: &Arc<Session>,
     range: KeyRange,
     revision: Option<u64>,
 ) -> Result<u64, Error> {
@@ -90,8 +87,8 @@ fn only(kvs: Vec<KeyValue>) -> RangeResponse {
     RangeResponse { kvs, ..RangeResponse::default() }
 }
 
-impl<S: Service> Pages<S> {
-    fn new(session: &Arc<Session<S>>, selection: Selection) -> Self {
+impl Pages {
+    fn new(session: &Arc<Session>, selection: Selection) -> Self {
         let wanted = if selection.is_sorted() { usize::MAX } else { selection.limit };
         let (current, seen, is_exhausted, more) = Default::default();
         Self { session: Arc::clone(session), selection, wanted, current, seen, is_exhausted, more }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::budget::Reservation;
-use api::service::{Call, Service, Transacted, Transaction};
+use api::service::{Call, Transacted, Transaction};
 use api::txn::Txn;
 use api::wire::etcd::{DEFAULT_STORE, ResponseHeader};
 use api::wire::headers::COLLECTION;
@@ -20,8 +20,8 @@ use crate::http::{header, query};
 use crate::state::ServerState;
 
 /// The store that a request or a stream is for, and who sent it.
-pub(super) struct Store<S> {
-    pub(super) state: Arc<ServerState<S>>,
+pub(super) struct Store {
+    pub(super) state: Arc<ServerState>,
     /// The name of its collection.
     pub(super) name: String,
     credentials: Credentials,
@@ -30,15 +30,15 @@ pub(super) struct Store<S> {
 }
 
 /// One admitted request. A stream has a new one for each of its messages.
-pub(super) struct Session<S> {
-    pub(super) store: Arc<Store<S>>,
-    pub(super) guard: Guard<S>,
+pub(super) struct Session {
+    pub(super) store: Arc<Store>,
+    pub(super) guard: Guard,
     _request: Reservation,
 }
 
-impl<S: Service> Store<S> {
+impl Store {
     /// Reads a request's headers. `Rdb-Collection` takes precedence over the listener's store.
-    pub(super) fn of(exchange: &Exchange<'_, S>) -> Result<Arc<Self>, HttpError> {
+    pub(super) fn of(exchange: &Exchange<'_>) -> Result<Arc<Self>, HttpError> {
         let Exchange { state, listener, caller, head, encoding } = *exchange;
         let headers = &head.headers;
         let name = match header::single(headers, &COLLECTION)? {
@@ -65,7 +65,7 @@ impl<S: Service> Store<S> {
     }
 
     /// Admits one message of a stream.
-    pub(super) fn admit(self: &Arc<Self>) -> Result<Arc<Session<S>>, Error> {
+    pub(super) fn admit(self: &Arc<Self>) -> Result<Arc<Session>, Error> {
         let guard = Guard::new(&self.state, self.credentials(), self.has_own_id, Need::Any)?;
         Ok(Session::new(Arc::clone(self), guard, Reservation::default()))
     }
@@ -96,8 +96,8 @@ impl<S: Service> Store<S> {
     }
 }
 
-impl<S: Service> Session<S> {
-    pub(super) fn new(store: Arc<Store<S>>, guard: Guard<S>, request: Reservation) -> Arc<Self> {
+impl Session {
+    pub(super) fn new(store: Arc<Store>, guard: Guard, request: Reservation) -> Arc<Self> {
         Arc::new(Self { store, guard, _request: request })
     }
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use api::row::{Lifetime, Row};
-use api::service::Service;
 use api::txn::{Compare, Keep, OpResult, Operand, Relation, Txn, TxnOp};
 use api::wire::etcd::compare::{CompareResult, CompareTarget, TargetUnion};
 use api::wire::etcd::request_op::Request;
@@ -23,8 +22,8 @@ use super::session::Session;
 /// etcd's limit on the length of a transaction's lists. A nested one may use what is left of it.
 const OPS_MAX: usize = 128;
 
-pub(super) async fn put<S: Service>(
-    session: &Arc<Session<S>>,
+pub(super) async fn put(
+    session: &Arc<Session>,
     request: wire::PutRequest,
 ) -> Result<wire::PutResponse, Error> {
     match single(session, Request::RequestPut(request)).await? {
@@ -33,8 +32,8 @@ pub(super) async fn put<S: Service>(
     }
 }
 
-pub(super) async fn delete<S: Service>(
-    session: &Arc<Session<S>>,
+pub(super) async fn delete(
+    session: &Arc<Session>,
     request: wire::DeleteRangeRequest,
 ) -> Result<wire::DeleteRangeResponse, Error> {
     match single(session, Request::RequestDeleteRange(request)).await? {
@@ -45,8 +44,8 @@ pub(super) async fn delete<S: Service>(
     }
 }
 
-async fn single<S: Service>(
-    session: &Arc<Session<S>>,
+async fn single(
+    session: &Arc<Session>,
     request: Request,
 ) -> Result<(Option<ResponseHeader>, Option<Response>), Error> {
     let success = vec![RequestOp { request: Some(request) }];
@@ -54,8 +53,8 @@ async fn single<S: Service>(
     Ok((done.header, done.responses.pop().and_then(|op| op.response)))
 }
 
-pub(super) async fn txn<S: Service>(
-    session: &Arc<Session<S>>,
+pub(super) async fn txn(
+    session: &Arc<Session>,
     request: wire::TxnRequest,
 ) -> Result<wire::TxnResponse, Error> {
     let done = session.txn(to_txn(&request, OPS_MAX)?).await?;
@@ -66,8 +65,8 @@ pub(super) async fn txn<S: Service>(
     Ok(wire::TxnResponse { header: session.store.header(done.revision), ..response })
 }
 
-pub(super) async fn compact<S: Service>(
-    session: &Arc<Session<S>>,
+pub(super) async fn compact(
+    session: &Arc<Session>,
     request: wire::CompactionRequest,
 ) -> Result<wire::CompactionResponse, Error> {
     let revision =

@@ -13,7 +13,7 @@ mod watcher;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use api::service::{ProgressTarget, Service, WatchMessage, WatchRequest};
+use api::service::{ProgressTarget, WatchMessage, WatchRequest};
 use api::wire::etcd::watch_request::RequestUnion;
 use api::wire::etcd::{self as wire, WatchCreateRequest, WatchResponse};
 use axum::http::HeaderMap;
@@ -39,8 +39,8 @@ const NO_WATCH: i64 = -1;
 type Feed = Abortable<BoxStream<'static, (i64, Result<WatchMessage, HttpError>)>>;
 
 /// One stream.
-struct Watches<S> {
-    store: Arc<Store<S>>,
+struct Watches {
+    store: Arc<Store>,
     requests: Fuse<BoxStream<'static, Result<wire::WatchRequest, Error>>>,
     watchers: BTreeMap<i64, (Watcher, AbortHandle)>,
     feeds: SelectAll<Feed>,
@@ -56,8 +56,8 @@ struct Watches<S> {
 }
 
 /// Serves a stream. It counts as one watch itself, and so does each of its watches.
-pub(super) fn serve<S: Service>(
-    store: Arc<Store<S>>,
+pub(super) fn serve(
+    store: Arc<Store>,
     inbox: Inbox,
     headers: &HeaderMap,
 ) -> Result<Messages, Error> {
@@ -87,7 +87,7 @@ pub(super) fn serve<S: Service>(
     Ok(responses.boxed())
 }
 
-impl<S: Service> Watches<S> {
+impl Watches {
     /// The next response. The stream goes on after the client has closed its side.
     async fn next(&mut self) -> Result<WatchResponse, Error> {
         loop {
@@ -243,7 +243,7 @@ impl<S: Service> Watches<S> {
     }
 }
 
-async fn current_revision<S: Service>(store: &Arc<Store<S>>) -> Result<u64, Error> {
+async fn current_revision(store: &Arc<Store>) -> Result<u64, Error> {
     store.admit()?.revision().await
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::collection::{History, Layout, Retention, Settings};
-use api::service::{Call, Created, Description, Service};
+use api::service::{Call, Created, Description};
 use api::wire::kv;
 use api::wire::kv::history::Age;
 use api::wire::kv::list_collections_response::Entry;
@@ -13,7 +13,7 @@ use crate::grpc::fields::{ack, collection};
 use crate::http::error::HttpError;
 
 pub(super) async fn create(
-    guard: Arc<Guard<impl Service>>,
+    guard: Arc<Guard>,
     call: Call,
     message: kv::CreateCollectionRequest,
 ) -> Result<kv::CreateCollectionResponse, HttpError> {
@@ -30,7 +30,7 @@ pub(super) async fn create(
 }
 
 pub(super) async fn delete(
-    guard: Arc<Guard<impl Service>>,
+    guard: Arc<Guard>,
     call: Call,
     message: kv::DeleteCollectionRequest,
 ) -> Result<kv::Ack, HttpError> {
@@ -38,7 +38,7 @@ pub(super) async fn delete(
 }
 
 pub(super) async fn list(
-    guard: Arc<Guard<impl Service>>,
+    guard: Arc<Guard>,
     call: Call,
     _: kv::ListCollectionsRequest,
 ) -> Result<kv::ListCollectionsResponse, HttpError> {
@@ -48,7 +48,7 @@ pub(super) async fn list(
 }
 
 pub(super) async fn describe(
-    guard: Arc<Guard<impl Service>>,
+    guard: Arc<Guard>,
     call: Call,
     message: kv::DescribeCollectionRequest,
 ) -> Result<kv::DescribeCollectionResponse, HttpError> {
@@ -58,7 +58,7 @@ pub(super) async fn describe(
 }
 
 pub(super) async fn set_history(
-    guard: Arc<Guard<impl Service>>,
+    guard: Arc<Guard>,
     call: Call,
     message: kv::SetHistoryRequest,
 ) -> Result<kv::Ack, HttpError> {
@@ -71,7 +71,7 @@ pub(super) async fn set_history(
 }
 
 pub(super) async fn compact(
-    guard: Arc<Guard<impl Service>>,
+    guard: Arc<Guard>,
     call: Call,
     message: kv::CompactRequest,
 ) -> Result<kv::Ack, HttpError> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::budget::Reservation;
-use api::service::{Call, Route, Service};
+use api::service::{Call, Route};
 use axum::response::Response;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryFutureExt};
@@ -20,14 +20,14 @@ use crate::metrics::requests::OK;
 use crate::options::Options;
 
 /// A call whose message is yet to be read.
-pub(super) struct Exchange<S> {
-    pub(super) admitted: Admitted<S>,
+pub(super) struct Exchange {
+    pub(super) admitted: Admitted,
     pub(super) inbox: Inbox,
 }
 
 /// What a call's headers say.
-pub(super) struct Admitted<S> {
-    pub(super) guard: Arc<Guard<S>>,
+pub(super) struct Admitted {
+    pub(super) guard: Arc<Guard>,
     /// An error in the id or the timeout is reported once the operation is known.
     pub(super) call: Result<Call, Box<HttpError>>,
     /// Whether the proxy has sent the call to another node before.
@@ -45,9 +45,9 @@ struct Method<R> {
 }
 
 /// A method that is written against one of tonic's generated traits.
-type Generated<S, M, R> = for<'c> fn(&'c Calls<S>, Request<M>) -> BoxFuture<'c, Reply<R>>;
+type Generated<M, R> = for<'c> fn(&'c Calls, Request<M>) -> BoxFuture<'c, Reply<R>>;
 
-impl<S: Service> Exchange<S> {
+impl Exchange {
     /// Serves a unary method of `Kv`, whose message `check` validates.
     pub(super) fn kv<M: Send + 'static, A: KvRequest>(
         mut self,
@@ -66,7 +66,7 @@ impl<S: Service> Exchange<S> {
     pub(super) fn read<M: Message + Default + 'static, R: Message + 'static, F: Executing<R>>(
         self,
         op: &'static str,
-        execute: fn(Arc<Guard<S>>, Call, M) -> F,
+        execute: fn(Arc<Guard>, Call, M) -> F,
     ) -> BoxFuture<'static, Response> {
         self.unary(Method { op, writes: false, code: |_| OK }, execute)
     }
@@ -75,7 +75,7 @@ impl<S: Service> Exchange<S> {
     pub(super) fn change<M: Message + Default + 'static, R: Message + 'static, F: Executing<R>>(
         self,
         op: &'static str,
-        execute: fn(Arc<Guard<S>>, Call, M) -> F,
+        execute: fn(Arc<Guard>, Call, M) -> F,
     ) -> BoxFuture<'static, Response> {
         self.unary(Method { op, writes: true, code: |_| OK }, execute)
     }
@@ -83,7 +83,7 @@ impl<S: Service> Exchange<S> {
     fn unary<M: Message + Default + 'static, R: Message + 'static, F: Executing<R>>(
         mut self,
         method: Method<R>,
-        execute: fn(Arc<Guard<S>>, Call, M) -> F,
+        execute: fn(Arc<Guard>, Call, M) -> F,
     ) -> BoxFuture<'static, Response> {
         respond(self.admitted.is_repeat, async move {
             let (message, reservation) = self.inbox.only(inbox::decode).await?;
@@ -95,7 +95,7 @@ impl<S: Service> Exchange<S> {
     /// Serves a method that takes tonic's request, and sends its result with `render`.
     pub(super) fn generated<M: Message + Default + 'static, R: 'static>(
         mut self,
-        method: Generated<S, M, R>,
+        method: Generated<M, R>,
         render: fn(R) -> Response,
     ) -> BoxFuture<'static, Response> {
         respond(self.admitted.is_repeat, async move {
@@ -118,7 +118,7 @@ impl<S: Service> Exchange<S> {
     }
 }
 
-impl<S: Service> Admitted<S> {
+impl Admitted {
     /// Undoes [`Exchange::generated`].
     fn of<M>(request: Request<M>) -> (Self, Reservation, M) {
         let (_, mut extensions, message) = request.into_parts();
@@ -145,7 +145,7 @@ impl<S: Service> Admitted<S> {
         self,
         Method { op, writes, code }: Method<R>,
         reservation: Reservation,
-        execute: impl FnOnce(Arc<Guard<S>>, Call) -> F,
+        execute: impl FnOnce(Arc<Guard>, Call) -> F,
     ) -> impl Future<Output = Result<(R, Option<Route>), Status>> {
         let (state, is_repeat) = (Arc::clone(&self.guard.state), self.is_repeat);
         let mut timer = state.grpc_requests.begin();
@@ -166,13 +166,13 @@ impl<S: Service> Admitted<S> {
     }
 }
 
-impl<S: Service> Calls<S> {
+impl Calls {
     /// Executes a request of `Kv` for a [`Generated`] method.
     pub(crate) async fn unary<A: KvRequest>(
         &self,
         request: Request<Checked<A>>,
     ) -> Reply<A::Response> {
-        let (admitted, reservation, checked) = Admitted::<S>::of(request);
+        let (admitted, reservation, checked) = Admitted::of(request);
         let (message, route) = admitted.kv(checked, reservation).await?;
         let mut response = tonic::Response::new(message);
         if let Some(route) = route {
@@ -186,9 +186,9 @@ impl<S: Service> Calls<S> {
         &self,
         op: &'static str,
         request: Request<M>,
-        execute: impl FnOnce(Arc<Guard<S>>, Call, M) -> F,
+        execute: impl FnOnce(Arc<Guard>, Call, M) -> F,
     ) -> Reply<R> {
-        let (admitted, reservation, message) = Admitted::<S>::of(request);
+        let (admitted, reservation, message) = Admitted::of(request);
         let execute = |guard, call| execute(guard, call, message).map_ok(|it| (it, None));
         let read = admitted.run(Method { op, writes: false, code: |_| OK }, reservation, execute);
         Ok(tonic::Response::new(read.await?.0))

@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use api::query;
 use api::row::{LeaseId, Lifetime};
-use api::service::{
-    Call, Grant, Granted, Holder, LockLease, LockName, LockRequest, LockState, Service,
-};
+use api::service::{Call, Grant, Granted, Holder, LockLease, LockName, LockRequest, LockState};
 use api::wire::kv;
 use bytes::Bytes;
 use futures::TryStreamExt;
@@ -19,7 +17,7 @@ use crate::grpc::{Calls, Reply};
 use crate::http::error::HttpError;
 
 pub(super) async fn grant(
-    guard: Arc<Guard<impl Service>>,
+    guard: Arc<Guard>,
     call: Call,
     message: kv::GrantLeaseRequest,
 ) -> Result<kv::LeaseResponse, HttpError> {
@@ -28,7 +26,7 @@ pub(super) async fn grant(
 }
 
 pub(super) async fn renew(
-    guard: Arc<Guard<impl Service>>,
+    guard: Arc<Guard>,
     call: Call,
     message: kv::LeaseRequest,
 ) -> Result<kv::LeaseResponse, HttpError> {
@@ -37,7 +35,7 @@ pub(super) async fn renew(
 }
 
 pub(super) async fn revoke(
-    guard: Arc<Guard<impl Service>>,
+    guard: Arc<Guard>,
     call: Call,
     message: kv::LeaseRequest,
 ) -> Result<kv::Ack, HttpError> {
@@ -46,7 +44,7 @@ pub(super) async fn revoke(
 }
 
 pub(super) async fn get(
-    guard: Arc<Guard<impl Service>>,
+    guard: Arc<Guard>,
     call: Call,
     message: kv::LeaseRequest,
 ) -> Result<kv::LeaseInfo, HttpError> {
@@ -55,7 +53,7 @@ pub(super) async fn get(
 }
 
 pub(super) async fn list(
-    guard: Arc<Guard<impl Service>>,
+    guard: Arc<Guard>,
     call: Call,
     message: kv::ListLeasesRequest,
 ) -> Result<kv::ListLeasesResponse, HttpError> {
@@ -64,7 +62,7 @@ pub(super) async fn list(
 }
 
 pub(super) async fn lock(
-    guard: Arc<Guard<impl Service>>,
+    guard: Arc<Guard>,
     call: Call,
     message: kv::LockRequest,
 ) -> Result<kv::LockResponse, HttpError> {
@@ -74,7 +72,7 @@ pub(super) async fn lock(
 }
 
 pub(super) async fn unlock(
-    guard: Arc<Guard<impl Service>>,
+    guard: Arc<Guard>,
     call: Call,
     message: kv::UnlockRequest,
 ) -> Result<kv::Ack, HttpError> {
@@ -83,18 +81,18 @@ pub(super) async fn unlock(
 }
 
 pub(super) async fn holder(
-    guard: Arc<Guard<impl Service>>,
+    guard: Arc<Guard>,
     call: Call,
     message: kv::HolderRequest,
 ) -> Result<kv::HolderResponse, HttpError> {
     guard.lock_holder(call, lock_name(message.collection, message.name)?).await.map(held_by)
 }
 
-pub(super) async fn observe<S: Service>(
-    calls: &Calls<S>,
+pub(super) async fn observe(
+    calls: &Calls,
     request: Request<kv::HolderRequest>,
 ) -> Reply<Messages<kv::HolderResponse>> {
-    let open = |guard: Arc<Guard<S>>, call, message: kv::HolderRequest| async move {
+    let open = |guard: Arc<Guard>, call, message: kv::HolderRequest| async move {
         let lock = lock_name(message.collection, message.name)?;
         Ok(guard.observe_lock(call, lock).await?.map_ok(held_by))
     };

@@ -6,7 +6,7 @@
 use api::outcome::Value;
 use api::row::{KeyRange, Lifetime};
 use api::service::{
-    Bounds, Call, Count, Get, Range, Route, Scan, Service, Transaction, Write, WriteResult, Written,
+    Bounds, Call, Count, Get, Range, Route, Scan, Transaction, Write, WriteResult, Written,
 };
 use api::wire::kv;
 use api::wire::kv::put_request::Condition as Given;
@@ -125,7 +125,7 @@ pub(crate) trait KvRequest: Send + 'static {
     /// Calls the service.
     fn execute(
         self,
-        guard: &Guard<impl Service>,
+        guard: &Guard,
         call: Call,
     ) -> impl Future<Output = Routed<Self::Response>> + Send;
 
@@ -139,7 +139,7 @@ impl KvRequest for Write {
     type Response = kv::WriteResponse;
     const WRITES: bool = true;
 
-    async fn execute(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Response> {
+    async fn execute(self, guard: &Guard, call: Call) -> Routed<Self::Response> {
         let lifetime = self.lifetime();
         Ok(write_response(guard.write(call, self).await?.0, lifetime))
     }
@@ -152,7 +152,7 @@ impl KvRequest for Write {
 impl KvRequest for Get {
     type Response = kv::GetResponse;
 
-    async fn execute(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Response> {
+    async fn execute(self, guard: &Guard, call: Call) -> Routed<Self::Response> {
         let revision = self.revision;
         let found = guard.get(call, self).await?;
         Ok((kv::GetResponse { row: found.row.map(fields::row), revision }, found.route))
@@ -162,7 +162,7 @@ impl KvRequest for Get {
 impl KvRequest for Scan {
     type Response = kv::RangeResponse;
 
-    async fn execute(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Response> {
+    async fn execute(self, guard: &Guard, call: Call) -> Routed<Self::Response> {
         let projection = self.projection.clone();
         let mut page = guard.scan(call, self).await?;
         let prefixes = page.take_prefixes(&projection);
@@ -174,7 +174,7 @@ impl KvRequest for Scan {
 impl KvRequest for Count {
     type Response = kv::CountResponse;
 
-    async fn execute(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Response> {
+    async fn execute(self, guard: &Guard, call: Call) -> Routed<Self::Response> {
         let counted = guard.count(call, self).await?;
         Ok((kv::CountResponse { count: counted.rows, revision: counted.revision }, None))
     }
@@ -184,7 +184,7 @@ impl KvRequest for Transaction {
     type Response = kv::TxnResponse;
     const WRITES: bool = true;
 
-    async fn execute(self, guard: &Guard<impl Service>, call: Call) -> Routed<Self::Response> {
+    async fn execute(self, guard: &Guard, call: Call) -> Routed<Self::Response> {
         txn::run(guard, call, self).await
     }
 

@@ -33,7 +33,7 @@ use std::future::ready;
 use std::sync::Arc;
 
 use api::limits::BODY_BYTES_FRAME;
-use api::service::{Call, Service};
+use api::service::Call;
 use api::wire::dkv::cluster_service_server::ClusterService;
 use api::wire::dkv::kv_store_server::KvStore;
 use api::wire::kv::watch_server::Watch;
@@ -63,7 +63,7 @@ const MESSAGE_BYTES_DEFAULT: usize = 4 << 20;
 
 /// The implementation of the services that use tonic's generated traits.
 #[derive(Debug)]
-pub(crate) struct Calls<S>(pub(crate) Arc<ServerState<S>>);
+pub(crate) struct Calls(pub(crate) Arc<ServerState>);
 
 /// The result of one of their calls.
 pub(crate) type Reply<T> = Result<tonic::Response<T>, Status>;
@@ -74,8 +74,8 @@ trait Executing<R>: Future<Output = Result<R, HttpError>> + Send + 'static {}
 impl<R, F: Future<Output = Result<R, HttpError>> + Send + 'static> Executing<R> for F {}
 
 /// Admits a gRPC request, and starts to handle it.
-pub(crate) fn handle<S: Service>(
-    state: &Arc<ServerState<S>>,
+pub(crate) fn handle(
+    state: &Arc<ServerState>,
     (caller, head, body): (&Caller, &Parts, RequestBody),
     need: Need,
 ) -> BoxFuture<'static, Response> {
@@ -115,11 +115,7 @@ pub(crate) fn handle<S: Service>(
 }
 
 /// Passes a call to the method that its path names.
-fn dispatch<S: Service>(
-    it: Exchange<S>,
-    path: &str,
-    headers: &HeaderMap,
-) -> BoxFuture<'static, Response> {
+fn dispatch(it: Exchange, path: &str, headers: &HeaderMap) -> BoxFuture<'static, Response> {
     let is_repeat = it.admitted.is_repeat;
     let done = |result: Result<Response, Status>| {
         ready(result.unwrap_or_else(|status| status::response(status, is_repeat))).boxed()

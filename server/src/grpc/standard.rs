@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::service::Service;
 use api::wire::{dkv, kv};
 use axum::Router;
 use futures::stream::{self, BoxStream};
@@ -39,7 +38,7 @@ const SERVICES: [&str; 10] = [
 ];
 
 /// The routes of these services.
-pub(crate) fn services<S: Service>(state: &Arc<ServerState<S>>) -> Router {
+pub(crate) fn services(state: &Arc<ServerState>) -> Router {
     let described = || {
         Builder::configure()
             .register_encoded_file_descriptor_set(kv::DESCRIPTORS)
@@ -60,9 +59,9 @@ pub(crate) fn services<S: Service>(state: &Arc<ServerState<S>>) -> Router {
 }
 
 /// The health service, which runs the checks of `/readyz`.
-struct Readiness<S>(Arc<ServerState<S>>);
+struct Readiness(Arc<ServerState>);
 
-impl<S: Service> Readiness<S> {
+impl Readiness {
     fn status(&self) -> ServingStatus {
         let ready = health::checks(&self.0).iter().all(|check| check.failure.is_none());
         if ready { ServingStatus::Serving } else { ServingStatus::NotServing }
@@ -79,7 +78,7 @@ fn response(status: ServingStatus) -> HealthCheckResponse {
 }
 
 #[tonic::async_trait]
-impl<S: Service> Health for Readiness<S> {
+impl Health for Readiness {
     type WatchStream = BoxStream<'static, Result<HealthCheckResponse, Status>>;
 
     async fn check(

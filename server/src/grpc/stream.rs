@@ -15,7 +15,7 @@ use std::time::Duration;
 use api::RequestId;
 use api::budget::Reservation;
 use api::limits::IDEMPOTENCY_KEY_BYTES_MAX;
-use api::service::{Call, OutsideId, Service};
+use api::service::{Call, OutsideId};
 use api::wire::kv;
 use api::wire::kv::stream_answer::Result as StreamResult;
 use axum::http::{HeaderMap, HeaderName};
@@ -60,8 +60,8 @@ const RESPONSES_WAITING: usize = 1;
 const CLIENT: HeaderName = HeaderName::from_static("rdb-client");
 
 /// One stream, from its first request to its last response.
-struct RequestStream<S> {
-    state: Arc<ServerState<S>>,
+struct RequestStream {
+    state: Arc<ServerState>,
     /// The client's name, if it gave one.
     client: Option<Arc<[u8]>>,
     /// The credentials in the stream's headers. Each request is authorized with them again (Z2).
@@ -74,8 +74,8 @@ struct RequestStream<S> {
 }
 
 /// Starts the task that serves a stream of requests.
-pub(super) fn open<S: Service>(
-    Exchange { admitted, inbox }: Exchange<S>,
+pub(super) fn open(
+    Exchange { admitted, inbox }: Exchange,
     headers: &HeaderMap,
 ) -> Result<Response, HttpError> {
     let guard = admitted.guard;
@@ -97,7 +97,7 @@ pub(super) fn open<S: Service>(
     Ok(response::messages(ReceiverStream::new(responses)))
 }
 
-impl<S: Service> RequestStream<S> {
+impl RequestStream {
     /// Serves requests until the client ends the stream, or the node shuts down.
     async fn run(self, mut inbox: Inbox) {
         let mut sent_at = Instant::now();

@@ -2,7 +2,7 @@
 
 use api::limits::RANGE_ROWS_DEFAULT;
 use api::row::{KeyRange, LeaseId};
-use api::service::{Call, Service, Transacted, Transaction};
+use api::service::{Call, Transacted, Transaction};
 use api::txn::{Compare, Keep, OpResult, Operand, RangeRead, Relation, Txn, TxnOp};
 use api::wire::kv;
 use api::wire::kv::txn_op::Op;
@@ -18,7 +18,7 @@ use crate::options::Options;
 
 /// Runs a transaction.
 pub(super) async fn run(
-    guard: &Guard<impl Service>,
+    guard: &Guard,
     call: Call,
     transaction: Transaction,
 ) -> Routed<kv::TxnResponse> {

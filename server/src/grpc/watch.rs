@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use api::service::{Call, Service, WatchMessage, WatchRequest};
+use api::service::{Call, WatchMessage, WatchRequest};
 use api::watch::{Cause, Event, EventKind};
 use api::wire::kv;
 use api::wire::kv::event;
@@ -21,7 +21,7 @@ use crate::http::error::HttpError;
 pub(super) type Messages<T> = BoxStream<'static, Result<T, Status>>;
 
 #[tonic::async_trait]
-impl<S: Service> Watch for Calls<S> {
+impl Watch for Calls {
     type WatchStream = Messages<kv::WatchResponse>;
 
     async fn watch(&self, request: Request<kv::WatchRequest>) -> Reply<Self::WatchStream> {
@@ -37,13 +37,13 @@ impl<S: Service> Watch for Calls<S> {
     }
 }
 
-impl<S: Service> Calls<S> {
+impl Calls {
     /// Opens a stream of responses. Opening counts as a request, and the stream as a watch.
     pub(super) async fn follow<M, T, R, F>(
         &self,
         op: &'static str,
         request: Request<M>,
-        open: impl FnOnce(Arc<Guard<S>>, Call, M) -> F,
+        open: impl FnOnce(Arc<Guard>, Call, M) -> F,
     ) -> Reply<Messages<T>>
     where
         T: 'static,

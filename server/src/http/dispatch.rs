@@ -4,7 +4,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use api::service::Service;
 use api::wire::error::Format;
 use api::wire::etcd::is_route;
 use axum::Router;
@@ -38,8 +37,8 @@ use crate::{auth, command, console, etcd, grpc, metrics, rest};
 
 /// Every route of one listener.
 #[derive(Debug)]
-pub(crate) struct Routes<S> {
-    pub(crate) state: Arc<ServerState<S>>,
+pub(crate) struct Routes {
+    pub(crate) state: Arc<ServerState>,
     listener: Listener,
     /// gRPC's standard services, which are public, and the fallback for unknown paths.
     others: Router,
@@ -47,15 +46,15 @@ pub(crate) struct Routes<S> {
 
 /// The future of a response. It is small, because the runtime copies a task's future when the task
 /// starts and ends.
-pub(crate) struct Responding<S> {
-    state: Arc<ServerState<S>>,
+pub(crate) struct Responding {
+    state: Arc<ServerState>,
     handler: BoxFuture<'static, Response>,
     origin: Origin,
     request_id: Option<HeaderValue>,
     is_head: bool,
 }
 
-impl<S> Future for Responding<S> {
+impl Future for Responding {
     type Output = Response;
 
     /// Adds the node's name and the request's id to the handler's response.
@@ -78,8 +77,8 @@ impl<S> Future for Responding<S> {
     }
 }
 
-impl<S: Service> Routes<S> {
-    pub(crate) fn of(state: &Arc<ServerState<S>>, listener: Listener) -> Self {
+impl Routes {
+    pub(crate) fn of(state: &Arc<ServerState>, listener: Listener) -> Self {
         let others = grpc::standard::services(state).fallback(unknown_path);
         Self { state: Arc::clone(state), listener, others }
     }
@@ -89,7 +88,7 @@ impl<S: Service> Routes<S> {
         self: &Arc<Self>,
         caller: &Caller,
         request: Request<RequestBody>,
-    ) -> Responding<S> {
+    ) -> Responding {
         let origin = match self.listener.etcd_store.is_some() && !self.listener.is_tls {
             true => Origin::without_tls(request.headers()),
             false => Origin::of(caller, &request, &self.state.options.allowed_origins),
@@ -240,9 +239,9 @@ fn sends_values(target: &Target, method: &Method) -> bool {
 }
 
 /// Handles a request for data in the REST API, or in Ravel's or dkv's.
-async fn row<S: Service>(
+async fn row(
     target: Target,
-    guard: Guard<S>,
+    guard: Guard,
     parts: (&Caller, &Parts, RequestBody),
     timer: &mut RequestTimer,
 ) -> Result<Reply, HttpError> {
@@ -255,9 +254,9 @@ async fn row<S: Service>(
 }
 
 /// Handles a request that is not about data.
-async fn node<S: Service>(
+async fn node(
     resource: Resource,
-    guard: Guard<S>,
+    guard: Guard,
     parts: (&Caller, &Parts, RequestBody),
 ) -> Result<Reply, HttpError> {
     let (state, head) = (Arc::clone(&guard.state), parts.1);

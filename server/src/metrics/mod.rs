@@ -25,7 +25,6 @@ pub(crate) mod requests;
 
 use std::sync::Arc;
 
-use api::service::Service;
 use axum::http::{HeaderMap, StatusCode};
 use tokio::task::spawn_blocking;
 use tracing::error;
@@ -38,7 +37,7 @@ use exposition::Format;
 pub(crate) const SCRAPES_MAX: usize = 2;
 
 /// `GET /metrics`.
-pub(crate) async fn scrape<S: Service>(state: Arc<ServerState<S>>, headers: &HeaderMap) -> Reply {
+pub(crate) async fn scrape(state: Arc<ServerState>, headers: &HeaderMap) -> Reply {
     let Ok(permit) = Arc::clone(&state.scrapes).try_acquire_owned() else {
         let text = "busy: too many concurrent scrapes";
         return Reply::text(StatusCode::SERVICE_UNAVAILABLE, text);

@@ -3,7 +3,6 @@
 use api::cluster::{GroupState, NodeState, Overview, WarningCode};
 use api::meter::Distribution;
 use api::metrics::{GroupMetrics, Metrics};
-use api::service::Service;
 use api::status::{AuthStatus, Diagnostics, Status};
 use api::{GroupId, ShardSet};
 
@@ -16,7 +15,7 @@ use crate::metrics::counters::Counters;
 use crate::state::ServerState;
 
 /// Collects all metrics, and writes the page. Blocks briefly on the disk.
-pub(super) fn write<S: Service>(state: &ServerState<S>, format: Format) -> String {
+pub(super) fn write(state: &ServerState, format: Format) -> String {
     let metrics = state.service.metrics();
     let mut page = Exposition::new(format);
     of_node(&mut page, state);
@@ -35,7 +34,7 @@ pub(super) fn write<S: Service>(state: &ServerState<S>, format: Format) -> Strin
     page.finish()
 }
 
-fn of_node<S: Service>(page: &mut Exposition, state: &ServerState<S>) {
+fn of_node(page: &mut Exposition, state: &ServerState) {
     page.family(&metric::BUILD).sample(&[env!("CARGO_PKG_VERSION")], 1);
     page.family(&metric::SERVER_START).sample(&[], state.started_ms as f64 / 1e3);
     let mut checks = page.family(&metric::HEALTH);
@@ -44,7 +43,7 @@ fn of_node<S: Service>(page: &mut Exposition, state: &ServerState<S>) {
     }
 }
 
-fn of_requests<S: Service>(page: &mut Exposition, state: &ServerState<S>, metrics: &Metrics) {
+fn of_requests(page: &mut Exposition, state: &ServerState, metrics: &Metrics) {
     let apis = [
         ("command", &state.requests),
         ("etcd", &state.etcd_requests),
@@ -73,7 +72,7 @@ fn of_requests<S: Service>(page: &mut Exposition, state: &ServerState<S>, metric
     page.family(&metric::WATCH_EVENTS).sample(&[], state.counters.watch_events.get());
 }
 
-fn of_auth<S: Service>(page: &mut Exposition, state: &ServerState<S>) {
+fn of_auth(page: &mut Exposition, state: &ServerState) {
     let AuthStatus { enabled, open, may_be_old } = state.auth_status();
     page.family(&metric::AUTH_ENABLED).sample(&[], u8::from(enabled));
     page.family(&metric::AUTH_OPEN).sample(&[], u8::from(open));
@@ -96,7 +95,7 @@ fn of_connections(page: &mut Exposition, counters: &Counters) {
     page.family(&metric::HANDSHAKES_FAILED).sample(&[], counters.handshakes_failed.get());
 }
 
-fn of_certificates<S: Service>(page: &mut Exposition, state: &ServerState<S>) {
+fn of_certificates(page: &mut Exposition, state: &ServerState) {
     let mut expiry = page.family(&metric::CERTIFICATE_EXPIRY);
     for (role, valid_until) in state.expiries.read() {
         expiry.sample(&[role.name()], valid_until.unix_seconds());

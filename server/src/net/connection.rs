@@ -16,7 +16,6 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use api::service::Service;
 use api::throttle::Throttle;
 use axum::body::Body as ResponseBody;
 use bytes::Bytes;
@@ -53,8 +52,8 @@ use crate::options::{
 
 /// What all connections of one listener share.
 #[derive(Debug)]
-pub(crate) struct ListenerContext<S> {
-    pub(crate) routes: Arc<Routes<S>>,
+pub(crate) struct ListenerContext {
+    pub(crate) routes: Arc<Routes>,
     pub(crate) tls: Option<Arc<Tls>>,
     pub(crate) handshakes_log: Throttle,
     /// When cancelled, connections finish their open requests and close.
@@ -73,7 +72,7 @@ enum Stage {
     Draining,
 }
 
-impl<S: Service> ListenerContext<S> {
+impl ListenerContext {
     /// Serves one connection to its end.
     pub(crate) async fn serve(self: Arc<Self>, socket: TcpStream, remote: SocketAddr, _slot: Slot) {
         // Each response is one write, whose last segment would otherwise wait for an ACK. This
@@ -98,7 +97,7 @@ impl<S: Service> ListenerContext<S> {
         socket: TcpStream,
         remote: SocketAddr,
         activity: Arc<Activity>,
-    ) -> io::Result<(impl AsyncRead + AsyncWrite + Unpin + use<S>, Caller)> {
+    ) -> io::Result<(impl AsyncRead + AsyncWrite + Unpin + use<>, Caller)> {
         let Some(tls) = &self.tls else {
             return Ok((Either::Left(watched(socket, activity)), Caller::of(remote.ip(), None)));
         };

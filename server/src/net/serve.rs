@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 
 use api::service::Service;
 use api::throttle::Throttle;
+use futures::future::BoxFuture;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -45,8 +46,8 @@ const CUT_TIME: Duration = Duration::from_secs(1);
 
 /// The client API server of one node.
 #[derive(Debug)]
-pub struct Server<S> {
-    state: Arc<ServerState<S>>,
+pub struct Server {
+    state: Arc<ServerState>,
     slots: Arc<ConnectionSlots>,
     slots_log: Throttle,
     accept_log: Throttle,
@@ -61,12 +62,12 @@ pub struct Drained {
     pub abandoned: usize,
 }
 
-impl<S: Service> Server<S> {
+impl Server {
     /// Creates a server for `service`, or fails if an option is invalid.
-    pub fn new(service: Arc<S>, options: Options) -> Result<Self, BadOption> {
+    pub fn new(service: Arc<impl Service>, options: Options) -> Result<Self, BadOption> {
         options.validate()?;
         let slots = ConnectionSlots::new(options.connections_max, options.connections_per_peer_max);
-        let state = Arc::new(ServerState::new(service, options));
+        let state = Arc::new(ServerState::new(Arc::new(service), options));
         state.service.set_reporter(reports::reporter(&state));
         let (slots_log, accept_log) = (Throttle::default(), Throttle::default());
         Ok(Self { state, slots, slots_log, accept_log })
@@ -93,7 +94,7 @@ impl<S: Service> Server<S> {
         tls: Option<Arc<Tls>>,
         shutdown: CancellationToken,
     ) -> Drained {
-        self.serve(listener, tls, None, shutdown).await
+        self.start(listener, tls, None, shutdown).await
     }
 
     /// Like [`Self::run`], for a listener that serves only the probes and etcd's API, with
@@ -105,7 +106,18 @@ impl<S: Service> Server<S> {
         collection: String,
         shutdown: CancellationToken,
     ) -> Drained {
-        self.serve(listener, tls, Some(collection), shutdown).await
+        self.start(listener, tls, Some(collection), shutdown).await
+    }
+
+    /// Boxes the listener's future, so that it is compiled in this crate and not in each caller.
+    fn start(
+        &self,
+        listener: TcpListener,
+        tls: Option<Arc<Tls>>,
+        etcd_store: Option<String>,
+        shutdown: CancellationToken,
+    ) -> BoxFuture<'_, Drained> {
+        Box::pin(self.serve(listener, tls, etcd_store, shutdown))
     }
 
     async fn serve(
@@ -149,7 +161,7 @@ impl<S: Service> Server<S> {
     async fn accept(
         &self,
         listener: &TcpListener,
-        context: &Arc<ListenerContext<S>>,
+        context: &Arc<ListenerContext>,
         connections: &TaskTracker,
     ) {
         let mut backoff = BACKOFF_MIN;
@@ -197,7 +209,7 @@ impl<S: Service> Server<S> {
         None
     }
 
-    async fn drain(&self, context: &ListenerContext<S>, connections: &TaskTracker) -> Drained {
+    async fn drain(&self, context: &ListenerContext, connections: &TaskTracker) -> Drained {
         context.drain.cancel();
         connections.close();
         let calls = &self.state.calls;

@@ -1,7 +1,7 @@
 //! Serves `/v1/collections`: the list of collections, their settings and sizes, and compaction.
 
 use api::collection::{History, Layout, Retention, Settings};
-use api::service::{Ack, Description, RequestError, Service};
+use api::service::{Ack, Description, RequestError};
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
 
@@ -103,7 +103,7 @@ pub(crate) struct CollectionInfo {
 }
 
 /// Handles `GET /v1/collections`.
-pub(super) async fn list<S: Service>(request: Request<'_, S>) -> Result<Reply, HttpError> {
+pub(super) async fn list(request: Request<'_>) -> Result<Reply, HttpError> {
     request.query(&[])?;
     let listed = request.run(|guard, call| async move {
         let all = guard.list_collections(call).await?.into_iter();
@@ -114,7 +114,7 @@ pub(super) async fn list<S: Service>(request: Request<'_, S>) -> Result<Reply, H
 }
 
 /// Handles `GET /v1/collections/C`.
-pub(super) async fn describe<S: Service>(request: Request<'_, S>) -> Result<Reply, HttpError> {
+pub(super) async fn describe(request: Request<'_>) -> Result<Reply, HttpError> {
     request.query(&[])?;
     let name = request.collection()?;
     let described = request.run(|guard, call| async move {
@@ -135,7 +135,7 @@ pub(super) async fn describe<S: Service>(request: Request<'_, S>) -> Result<Repl
 }
 
 /// Handles `PUT /v1/collections/C`. Without settings, it accepts a collection of either layout.
-pub(super) async fn create<S: Service>(mut request: Request<'_, S>) -> Result<Reply, HttpError> {
+pub(super) async fn create(mut request: Request<'_>) -> Result<Reply, HttpError> {
     request.query(&[])?;
     let name = request.collection()?;
     let body = request.body(Kind::Json).await?;
@@ -157,7 +157,7 @@ pub(super) async fn create<S: Service>(mut request: Request<'_, S>) -> Result<Re
 }
 
 /// Handles `PATCH /v1/collections/C`.
-pub(super) async fn change<S: Service>(mut request: Request<'_, S>) -> Result<Reply, HttpError> {
+pub(super) async fn change(mut request: Request<'_>) -> Result<Reply, HttpError> {
     const EXAMPLE: &str = r#"{"history": {"max_age_ms": 60000}}"#;
     request.query(&[])?;
     let name = request.collection()?;
@@ -174,7 +174,7 @@ pub(super) async fn change<S: Service>(mut request: Request<'_, S>) -> Result<Re
 }
 
 /// Handles `DELETE /v1/collections/C`.
-pub(super) async fn delete<S: Service>(request: Request<'_, S>) -> Result<Reply, HttpError> {
+pub(super) async fn delete(request: Request<'_>) -> Result<Reply, HttpError> {
     request.query(&[])?;
     let name = request.collection()?;
     request
@@ -183,7 +183,7 @@ pub(super) async fn delete<S: Service>(request: Request<'_, S>) -> Result<Reply,
 }
 
 /// Handles `POST /v1/collections/C/compact`.
-pub(super) async fn compact<S: Service>(mut request: Request<'_, S>) -> Result<Reply, HttpError> {
+pub(super) async fn compact(mut request: Request<'_>) -> Result<Reply, HttpError> {
     request.query(&[])?;
     let name = request.collection()?;
     let Compaction { revision } =

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api::budget::Reservation;
 use api::outcome::Value;
 use api::row::Lifetime;
-use api::service::{Call, Get, Service, Write, WriteResult};
+use api::service::{Call, Get, Write, WriteResult};
 use api::wire::error::Format;
 use api::{Condition, Operation};
 use axum::http::header::{CACHE_CONTROL, CONTENT_RANGE, ETAG, X_CONTENT_TYPE_OPTIONS};
@@ -28,8 +28,8 @@ use crate::metrics::requests::{MISMATCH, RequestTimer};
 const PATH: &str = "/v1/kv/";
 
 /// Handles a request under [`PATH`].
-pub(crate) async fn handle<S: Service>(
-    guard: Guard<S>,
+pub(crate) async fn handle(
+    guard: Guard,
     (caller, head, body): (&Caller, &Parts, RequestBody),
     timer: &mut RequestTimer,
 ) -> Result<Reply, HttpError> {
@@ -92,8 +92,8 @@ fn row_key(in_path: Option<&str>, query: &Query<'_>) -> Result<Bytes, HttpError>
 }
 
 /// Parses a write request into its operation, and the row's lifetime.
-async fn operation<S: Service>(
-    guard: &Guard<S>,
+async fn operation(
+    guard: &Guard,
     (head, body): (&Parts, RequestBody),
     key: Option<&str>,
     timer: &mut RequestTimer,
@@ -143,8 +143,8 @@ async fn operation<S: Service>(
     Ok((operation, lifetime, reservation))
 }
 
-async fn read<S: Service>(
-    guard: &Guard<S>,
+async fn read(
+    guard: &Guard,
     call: Call,
     get: Get,
     preconditions: &Preconditions,
@@ -161,7 +161,7 @@ async fn read<S: Service>(
     Ok(tagged(reply, version).of_found(&found))
 }
 
-async fn write<S: Service>(guard: &Guard<S>, call: Call, write: Write) -> Result<Reply, HttpError> {
+async fn write(guard: &Guard, call: Call, write: Write) -> Result<Reply, HttpError> {
     let (operation, lifetime) = (write.operation(), write.lifetime());
     let creates = operation.condition() == Some(&Condition::Absent);
     let computes = matches!(operation, Operation::Append { .. } | Operation::Increment { .. });

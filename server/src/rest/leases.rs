@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use api::query::Lease;
 use api::row::LeaseId;
-use api::service::{Grant, Granted, Service};
+use api::service::{Grant, Granted};
 use axum::http::StatusCode;
 use serde::Serialize;
 
@@ -57,7 +57,7 @@ pub(crate) struct LeaseInfo<'l> {
 }
 
 /// Handles `POST /v1/leases/C`.
-pub(super) async fn grant<S: Service>(request: Request<'_, S>) -> Result<Reply, HttpError> {
+pub(super) async fn grant(request: Request<'_>) -> Result<Reply, HttpError> {
     let collection = request.collection()?;
     let ttl_ms = request.query(&["ttl_ms"])?.number("ttl_ms")?.ok_or_else(|| {
         HttpError::bad_request("query parameter ttl_ms is missing: give the lease's TTL")
@@ -70,7 +70,7 @@ pub(super) async fn grant<S: Service>(request: Request<'_, S>) -> Result<Reply, 
 }
 
 /// Handles `POST /v1/leases/C/ID/renew`.
-pub(super) async fn renew<S: Service>(request: Request<'_, S>) -> Result<Reply, HttpError> {
+pub(super) async fn renew(request: Request<'_>) -> Result<Reply, HttpError> {
     let (collection, id) = lease_in_path(&request)?;
     let renewed = request.run(|guard, call| async move {
         guard.renew_lease(call, collection, id).await.map(granted)
@@ -79,7 +79,7 @@ pub(super) async fn renew<S: Service>(request: Request<'_, S>) -> Result<Reply, 
 }
 
 /// Handles `DELETE /v1/leases/C/ID`.
-pub(super) async fn revoke<S: Service>(request: Request<'_, S>) -> Result<Reply, HttpError> {
+pub(super) async fn revoke(request: Request<'_>) -> Result<Reply, HttpError> {
     let (collection, id) = lease_in_path(&request)?;
     let revoked = request
         .run(|guard, call| async move { guard.revoke_lease(call, collection, id).await.map(done) });
@@ -87,7 +87,7 @@ pub(super) async fn revoke<S: Service>(request: Request<'_, S>) -> Result<Reply,
 }
 
 /// Handles `GET /v1/leases/C/ID`.
-pub(super) async fn get<S: Service>(request: Request<'_, S>) -> Result<Reply, HttpError> {
+pub(super) async fn get(request: Request<'_>) -> Result<Reply, HttpError> {
     let (collection, id) = lease_in_path(&request)?;
     let found = request.run(|guard, call| async move {
         let lease = guard.lease(call, collection, id, true).await?;
@@ -99,7 +99,7 @@ pub(super) async fn get<S: Service>(request: Request<'_, S>) -> Result<Reply, Ht
 }
 
 /// Handles `GET /v1/leases/C`.
-pub(super) async fn list<S: Service>(request: Request<'_, S>) -> Result<Reply, HttpError> {
+pub(super) async fn list(request: Request<'_>) -> Result<Reply, HttpError> {
     request.query(&[])?;
     let collection = request.collection()?;
     let found = request.run(|guard, call| async move {
@@ -109,7 +109,7 @@ pub(super) async fn list<S: Service>(request: Request<'_, S>) -> Result<Reply, H
     found.await
 }
 
-fn lease_in_path<S: Service>(request: &Request<'_, S>) -> Result<(String, LeaseId), HttpError> {
+fn lease_in_path(request: &Request<'_>) -> Result<(String, LeaseId), HttpError> {
     request.query(&[])?;
     let id = request.rest_of_path().split('/').next().unwrap_or_default();
     Ok((request.collection()?, bounds::lease_id(id, "the lease in the path")?))

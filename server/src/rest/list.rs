@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use api::listing::Projection;
-use api::service::{Bounds, Call, Count, Counted, Page, Range, Scan, Service};
+use api::service::{Bounds, Call, Count, Counted, Page, Range, Scan};
 use api::wire::headers::quality;
 use axum::http::HeaderValue;
 use axum::http::request::Parts;
@@ -139,11 +139,7 @@ pub(super) fn request(
 
 impl Listing {
     /// Reads the page or the count, and renders it.
-    pub(super) async fn run<S: Service>(
-        self,
-        guard: &Guard<S>,
-        call: Call,
-    ) -> Result<Reply, HttpError> {
+    pub(super) async fn run(self, guard: &Guard, call: Call) -> Result<Reply, HttpError> {
         match self {
             Self::Page(scan, format) => {
                 let projection = scan.projection.clone();

@@ -2,7 +2,6 @@
 
 use api::load::Load;
 use api::row::{Lineage, Row};
-use api::service::Service;
 use serde::Deserialize;
 
 use super::collections::done;
@@ -68,7 +67,7 @@ pub(crate) struct LoadedRow {
 }
 
 /// Handles `POST /v1/collections/C/load`.
-pub(super) async fn run<S: Service>(mut request: Request<'_, S>) -> Result<Reply, HttpError> {
+pub(super) async fn run(mut request: Request<'_>) -> Result<Reply, HttpError> {
     request.query(&[])?;
     let name = request.collection()?;
     let body = request.body(Kind::Load).await?;

@@ -4,9 +4,7 @@ use std::borrow::Cow;
 
 use api::query::{Lock, LockPage};
 use api::row::{KeyRange, Lifetime, Row};
-use api::service::{
-    Grant, Holder, LockLease, LockName, LockRequest, LockState, RequestError, Service,
-};
+use api::service::{Grant, Holder, LockLease, LockName, LockRequest, LockState, RequestError};
 use api::wire::error::Format;
 use axum::http::StatusCode;
 use serde::Serialize;
@@ -130,7 +128,7 @@ impl<'c> From<&'c Row> for ListedContender<'c> {
 }
 
 /// Handles `GET /v1/locks/C`. A cursor is the name of the previous page's last lock, in hex.
-pub(super) async fn list<S: Service>(request: Request<'_, S>) -> Result<Reply, HttpError> {
+pub(super) async fn list(request: Request<'_>) -> Result<Reply, HttpError> {
     let (collection, query) =
         (request.collection()?, request.query(&["prefix", "limit", "cursor"])?);
     let prefix = query.bytes("prefix").unwrap_or_default();
@@ -148,7 +146,7 @@ pub(super) async fn list<S: Service>(request: Request<'_, S>) -> Result<Reply, H
 }
 
 /// Handles `POST /v1/locks/C/NAME`.
-pub(super) async fn lock<S: Service>(mut request: Request<'_, S>) -> Result<Reply, HttpError> {
+pub(super) async fn lock(mut request: Request<'_>) -> Result<Reply, HttpError> {
     let (lock, query) = (lock_in_path(&request)?, request.query(&["ttl_ms", "lease", "wait"])?);
     let lease = match query.lifetime()? {
         Lifetime::Ttl(ttl_ms) => LockLease::New(Grant { id: None, ttl_ms, owner: String::new() }),
@@ -175,7 +173,7 @@ pub(super) async fn lock<S: Service>(mut request: Request<'_, S>) -> Result<Repl
 }
 
 /// Handles `DELETE /v1/locks/C/NAME`.
-pub(super) async fn unlock<S: Service>(request: Request<'_, S>) -> Result<Reply, HttpError> {
+pub(super) async fn unlock(request: Request<'_>) -> Result<Reply, HttpError> {
     let lock = lock_in_path(&request)?;
     let Lifetime::Lease(lease) = request.query(&["lease"])?.lifetime()? else {
         let text = "query parameter lease is missing: give the lease that holds the lock";
@@ -185,7 +183,7 @@ pub(super) async fn unlock<S: Service>(request: Request<'_, S>) -> Result<Reply,
 }
 
 /// Handles `GET /v1/locks/C/NAME`, which returns the holder or streams it.
-pub(super) async fn holder<S: Service>(request: Request<'_, S>) -> Result<Reply, HttpError> {
+pub(super) async fn holder(request: Request<'_>) -> Result<Reply, HttpError> {
     let (lock, query) = (lock_in_path(&request)?, request.query(HOLDER_PARAMETERS)?);
     if query.flag("watch")? {
         let opening = Opening::new(&request, &query)?;
@@ -209,7 +207,7 @@ pub(super) async fn holder<S: Service>(request: Request<'_, S>) -> Result<Reply,
     found.await
 }
 
-fn lock_in_path<S: Service>(request: &Request<'_, S>) -> Result<LockName, HttpError> {
+fn lock_in_path(request: &Request<'_>) -> Result<LockName, HttpError> {
     let name = query::path(request.rest_of_path(), "the lock's name")?.into();
     Ok(LockName { collection: request.collection()?, name })
 }

@@ -18,7 +18,6 @@ mod stream;
 pub(crate) mod txn;
 pub(crate) mod watch;
 
-use api::service::Service;
 use axum::http::Method;
 use axum::http::request::Parts;
 use futures::FutureExt;
@@ -51,8 +50,8 @@ pub(crate) enum Resource {
 }
 
 /// Handles a request whose method the route table has checked.
-pub(crate) async fn handle<S: Service>(
-    guard: Guard<S>,
+pub(crate) async fn handle(
+    guard: Guard,
     parts: (&Caller, &Parts, RequestBody),
     resource: Resource,
     timer: &mut RequestTimer,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::budget::Reservation;
-use api::service::{Call, Service};
+use api::service::Call;
 use axum::http::request::Parts;
 use bytes::Bytes;
 
@@ -16,8 +16,8 @@ use crate::http::query::{self, Query};
 use crate::http::reply::Reply;
 
 /// An admitted request to a path of the form `/v1/RESOURCE[/COLLECTION[/REST]]`.
-pub(super) struct Request<'r, S> {
-    pub(super) guard: Arc<Guard<S>>,
+pub(super) struct Request<'r> {
+    pub(super) guard: Arc<Guard>,
     pub(super) head: &'r Parts,
     /// Whether the request came through the gateway, which buffers whole responses.
     pub(super) is_relayed: bool,
@@ -26,9 +26,9 @@ pub(super) struct Request<'r, S> {
     reservation: Reservation,
 }
 
-impl<'r, S: Service> Request<'r, S> {
+impl<'r> Request<'r> {
     pub(super) fn new(
-        guard: Guard<S>,
+        guard: Guard,
         (caller, head, body): (&Caller, &'r Parts, RequestBody),
     ) -> Result<Self, HttpError> {
         Ok(Self {
@@ -70,7 +70,7 @@ impl<'r, S: Service> Request<'r, S> {
     /// Runs the request's call, which counts as a write unless the method is safe.
     pub(super) async fn run<F>(
         self,
-        call: impl FnOnce(Arc<Guard<S>>, Call) -> F,
+        call: impl FnOnce(Arc<Guard>, Call) -> F,
     ) -> Result<Reply, HttpError>
     where
         F: Future<Output = Result<Reply, HttpError>> + Send + 'static,
@@ -83,7 +83,7 @@ impl<'r, S: Service> Request<'r, S> {
     pub(super) async fn run_as<F>(
         self,
         writes: bool,
-        call: impl FnOnce(Arc<Guard<S>>, Call) -> F,
+        call: impl FnOnce(Arc<Guard>, Call) -> F,
     ) -> Result<Reply, HttpError>
     where
         F: Future<Output = Result<Reply, HttpError>> + Send + 'static,

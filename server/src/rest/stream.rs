@@ -9,7 +9,6 @@
 //! the memory for responses until then. If that is used up, the stream ends with `busy`.
 
 use api::budget::{MemoryBudget, Reservation};
-use api::service::Service;
 use api::wire::error::Format;
 use axum::body::Body;
 use axum::http::Method;
@@ -115,10 +114,7 @@ pub(super) struct Opening {
 
 impl Opening {
     /// Reads the parameter `format`, and admits the stream.
-    pub(super) fn new<S: Service>(
-        request: &Request<'_, S>,
-        query: &Query<'_>,
-    ) -> Result<Self, HttpError> {
+    pub(super) fn new(request: &Request<'_>, query: &Query<'_>) -> Result<Self, HttpError> {
         let framing = Framing::of(query)?;
         if request.is_relayed && request.head.method != Method::HEAD {
             return Err(relayed::no_streams());

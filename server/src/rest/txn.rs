@@ -4,7 +4,6 @@ pub(crate) mod parse;
 
 use std::borrow::Cow;
 
-use api::service::Service;
 use api::txn::OpResult;
 use serde::Serialize;
 
@@ -80,7 +79,7 @@ enum TxnResult<'r> {
 }
 
 /// Handles `POST /v1/txn/C`.
-pub(super) async fn run<S: Service>(mut request: Request<'_, S>) -> Result<Reply, HttpError> {
+pub(super) async fn run(mut request: Request<'_>) -> Result<Reply, HttpError> {
     request.query(&[])?;
     let collection = request.collection()?;
     let (txn, shapes) = parse::parse(&request.body(Kind::Json).await?)?;

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use api::service::{Service, WatchMessage, WatchRequest};
+use api::service::{WatchMessage, WatchRequest};
 use api::watch::{Event, EventKind};
 use serde::Serialize;
 
@@ -60,7 +60,7 @@ enum WatchEvent<'e> {
 }
 
 /// Handles `GET /v1/watch/C`. An empty parameter other than `key` counts as absent.
-pub(super) async fn watch<S: Service>(request: Request<'_, S>) -> Result<Reply, HttpError> {
+pub(super) async fn watch(request: Request<'_>) -> Result<Reply, HttpError> {
     let collection = request.collection()?;
     let query = request.query(PARAMETERS)?;
     let bound = |name| query.bytes(name).filter(|bound| !bound.is_empty());

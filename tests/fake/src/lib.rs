@@ -1,7 +1,4 @@
 //! An in-memory node behind the real server, for the tests of the server and its clients.
-//!
-//! The server is generic over its service, and slow to compile. [`serve`] is not generic, so
-//! this crate instantiates the server once for all the tests that use it.
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 

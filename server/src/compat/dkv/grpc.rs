@@ -1,6 +1,5 @@
 //! Implements dkv's gRPC services, `dkv.v0`.
 
-use api::service::Service;
 use api::wire::dkv::cluster_service_server::ClusterService;
 use api::wire::dkv::kv_store_server::KvStore;
 use api::wire::dkv::{GetReply, GetRequest, PutReply, PutRequest, StatusReply, StatusRequest};
@@ -12,7 +11,7 @@ use crate::grpc::{Calls, Reply, status};
 use crate::http::error::HttpError;
 
 #[tonic::async_trait]
-impl<S: Service> KvStore for Calls<S> {
+impl KvStore for Calls {
     async fn put(&self, request: Request<PutRequest>) -> Reply<PutReply> {
         let put = request.map(|it| ("put", dkv::put(it.key, it.value, &self.0.options)));
         let mut written = self.unary(put).await?;
@@ -31,7 +30,7 @@ impl<S: Service> KvStore for Calls<S> {
 }
 
 #[tonic::async_trait]
-impl<S: Service> ClusterService for Calls<S> {
+impl ClusterService for Calls {
     async fn status(&self, _: Request<StatusRequest>) -> Reply<StatusReply> {
         dkv::status(&self.0).map(Response::new).map_err(|error| status::of(&error))
     }
