@@ -18,7 +18,7 @@ use crate::http::query::Query;
 use crate::http::reply::Reply;
 
 /// A parsed backup request.
-enum Action {
+enum BackupAction {
     /// Takes a cut for a client that can write backup formats up to this one.
     Cut(u8),
     Read(BackupId, Spool, u64),
@@ -37,14 +37,14 @@ pub(crate) async fn handle(
     let (service, timeout) = (Arc::clone(&state.service), call.timeout);
     let read = async move {
         let read = match action {
-            Action::Cut(format_max) => {
+            BackupAction::Cut(format_max) => {
                 service.start_backup(call, format_max).await.map(|backup| Reply::json(&backup))
             }
-            Action::Read(id, spool, offset) => {
+            BackupAction::Read(id, spool, offset) => {
                 let frames = service.read_backup(id, spool, offset).await;
                 frames.map(|frames| Reply::of("application/octet-stream", frames))
             }
-            Action::Release(id) => {
+            BackupAction::Release(id) => {
                 service.release_backup(id).await;
                 Ok(Reply::bare(StatusCode::NO_CONTENT))
             }
@@ -55,23 +55,23 @@ pub(crate) async fn handle(
     reply.private().reserve(guard.response_budget(), false)
 }
 
-fn action(id: Option<&str>, head: &Parts) -> Result<Action, HttpError> {
+fn action(id: Option<&str>, head: &Parts) -> Result<BackupAction, HttpError> {
     let Some(id) = id else {
         let format = Query::parse(head.uri.query(), &["format"])?.number("format")?.unwrap_or(1);
         let format = u8::try_from(format).ok().filter(|format| *format > 0);
         let invalid = || HttpError::bad_request("format must be between 1 and 255");
-        return format.map(Action::Cut).ok_or_else(invalid);
+        return format.map(BackupAction::Cut).ok_or_else(invalid);
     };
     if head.method == Method::DELETE {
         Query::parse(head.uri.query(), &[])?;
         let invalid = |_| HttpError::bad_request("give the id that POST /v1/backups returned");
-        return id.parse().map(Action::Release).map_err(invalid);
+        return id.parse().map(BackupAction::Release).map_err(invalid);
     }
     let query = Query::parse(head.uri.query(), &["group", "node", "offset"])?;
     let group = query.number("group")?.and_then(|group| group.try_into().ok());
     match (id.parse(), group, query.number("node")?) {
         (Ok(id), Some(group), Some(node)) => {
-            Ok(Action::Read(id, Spool { group, node }, query.number("offset")?.unwrap_or(0)))
+            Ok(BackupAction::Read(id, Spool { group, node }, query.number("offset")?.unwrap_or(0)))
         }
         _ => Err(HttpError::bad_request("give the id, group and node from POST /v1/backups")),
     }

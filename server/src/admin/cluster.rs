@@ -31,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The resource that a path names.
 #[derive(Debug)]
-pub(crate) enum Resource {
+pub(crate) enum ClusterResource {
     Cluster,
     Nodes,
     Settings,
@@ -47,7 +47,7 @@ pub(crate) enum Resource {
     Unpin,
 }
 
-impl Resource {
+impl ClusterResource {
     fn query<'h>(&self, head: &'h Parts) -> Result<Query<'h>, HttpError> {
         let known: &[_] = match self {
             Self::Map => &["number"],
@@ -97,9 +97,9 @@ fn consent(query: &Query<'_>) -> Result<Option<String>, HttpError> {
 pub(crate) async fn handle(
     guard: Guard,
     (caller, head, body): (&Caller, &Parts, RequestBody),
-    resource: Resource,
+    resource: ClusterResource,
 ) -> Result<Reply, HttpError> {
-    if matches!(resource, Resource::Map | Resource::Moves) {
+    if matches!(resource, ClusterResource::Map | ClusterResource::Moves) {
         look_up(&guard.state, resource, head).await
     } else if head.method.is_safe() {
         resource.query(head).and_then(|_| show(&*guard.state.service, &resource))
@@ -111,7 +111,7 @@ pub(crate) async fn handle(
 /// Reads the shard map or the moves. Both may contact other nodes, and so take a permit.
 async fn look_up(
     state: &ServerState,
-    resource: Resource,
+    resource: ClusterResource,
     head: &Parts,
 ) -> Result<Reply, HttpError> {
     let query = resource.query(head)?;
@@ -121,7 +121,7 @@ async fn look_up(
     let (service, call) = (Arc::clone(&state.service), Call::within(timeout));
     let read = async move {
         let read = match resource {
-            Resource::Map => service.map(call, number).await.map(|it| Reply::json(&it)),
+            ClusterResource::Map => service.map(call, number).await.map(|it| Reply::json(&it)),
             _ => service.moves(call).await.map(|it| Reply::json(&it)),
         };
         read.map_err(|failure| HttpError::from_service(&failure, false))
@@ -130,16 +130,16 @@ async fn look_up(
 }
 
 /// Responds from this node's own view of the cluster.
-fn show(service: &dyn Backend, resource: &Resource) -> Result<Reply, HttpError> {
+fn show(service: &dyn Backend, resource: &ClusterResource) -> Result<Reply, HttpError> {
     let status = service.status();
     let Some(overview) = status.cluster else {
         let reason = status.reason.unwrap_or_else(|| "it belongs to no cluster yet".to_owned());
         return Err(HttpError::from_service(&Unavailable::NotReady { reason }.into(), false));
     };
     Ok(match resource {
-        Resource::Nodes => Reply::json(&bodies::NodeList { nodes: overview.nodes }),
-        Resource::Groups => Reply::json(&bodies::GroupList { groups: overview.groups }),
-        Resource::Settings => Reply::json(&overview.settings),
+        ClusterResource::Nodes => Reply::json(&bodies::NodeList { nodes: overview.nodes }),
+        ClusterResource::Groups => Reply::json(&bodies::GroupList { groups: overview.groups }),
+        ClusterResource::Settings => Reply::json(&overview.settings),
         _ => Reply::json(&overview),
     })
 }
@@ -147,7 +147,7 @@ fn show(service: &dyn Backend, resource: &Resource) -> Result<Reply, HttpError> 
 async fn change(
     guard: &Guard,
     caller: &Caller,
-    resource: Resource,
+    resource: ClusterResource,
     head: &Parts,
     body: RequestBody,
 ) -> Result<Reply, HttpError> {

@@ -54,7 +54,7 @@ pub(crate) enum Need {
 /// The sender of a request, with its role.
 #[derive(Clone, Debug)]
 pub(super) struct Principal {
-    kind: Kind,
+    kind: PrincipalKind,
     pub(super) names: Names,
     pub(super) role: Arc<Role>,
     /// The principal's token, if its time of last use is due for an update.
@@ -73,7 +73,7 @@ pub(super) struct Names {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum PrincipalKind {
     Anonymous,
     Token,
     /// While the certificate `is_new`, it may be retrying requests that it sent as `anonymous`.
@@ -108,7 +108,7 @@ impl Principal {
             let last_new_ms = since_ms.saturating_add(window_ms.unwrap_or(u64::MAX));
             let is_new = now_ms <= last_new_ms;
             let valid_until_ms = if is_new { last_new_ms.saturating_add(1) } else { u64::MAX };
-            Self { valid_until_ms, ..with(Kind::Certificate { is_new }, principal, role) }
+            Self { valid_until_ms, ..with(PrincipalKind::Certificate { is_new }, principal, role) }
         };
         if let Some(name) = credentials.operator() {
             let since_ms = auth.switch.map_or(now_ms, |switch| switch.since_ms);
@@ -123,20 +123,20 @@ impl Principal {
             }
             let unused_ms = token.last_used_ms.map(|at| u128::from(now_ms.saturating_sub(at)));
             let is_due = unused_ms.is_none_or(|ms| ms >= TOKEN_USE_INTERVAL.as_millis());
-            let it = with(Kind::Token, ["token:", &token.name].concat(), &token.role);
+            let it = with(PrincipalKind::Token, ["token:", &token.name].concat(), &token.role);
             let valid_until_ms = token.expires_ms.unwrap_or(u64::MAX);
             return Ok(Self { use_to_record: is_due.then(|| hash.id()), valid_until_ms, ..it });
         }
         let client = credentials.certificate.as_ref().filter(|subject| subject.role == ROLE_CLIENT);
         Ok(match client.and_then(|subject| auth.certificates.get_key_value(&subject.name)) {
             Some((name, it)) => certificate(it.since_ms, format!("cert:{name}"), &it.role),
-            None => with(Kind::Anonymous, ANONYMOUS.to_owned(), ANONYMOUS),
+            None => with(PrincipalKind::Anonymous, ANONYMOUS.to_owned(), ANONYMOUS),
         })
     }
 
     /// Returns whether the principal is not `anonymous`.
     pub(super) fn is_known(&self) -> bool {
-        self.kind != Kind::Anonymous
+        self.kind != PrincipalKind::Anonymous
     }
 
     /// Checks that the principal meets a route's requirement.
@@ -236,7 +236,9 @@ impl Principal {
     pub(super) fn lacks(&self, permission: Permission, on: &str) -> HttpError {
         let (permission, Names { principal, role }) = (permission.name(), &self.names);
         let error = match self.kind {
-            Kind::Anonymous => unauthenticated(&format!("anonymous lacks `{permission}` on {on}")),
+            PrincipalKind::Anonymous => {
+                unauthenticated(&format!("anonymous lacks `{permission}` on {on}"))
+            }
             _ => forbidden(format!("{principal} with role {role} lacks `{permission}` on {on}")),
         };
         HttpError { missing: Some(permission), ..error }
@@ -251,8 +253,8 @@ impl Principal {
         };
         let id = || former.of_principal(&self.names.principal);
         match (self.kind, sent_at_ms) {
-            (Kind::Anonymous, _) => given,
-            (Kind::Certificate { is_new: true }, _) => {
+            (PrincipalKind::Anonymous, _) => given,
+            (PrincipalKind::Certificate { is_new: true }, _) => {
                 OutsideId::Renamed { id: id(), former, sent_at_ms }
             }
             (_, Some(sent_at_ms)) => OutsideId::Dated { id: id(), sent_at_ms },

@@ -27,7 +27,7 @@ use crate::http::{header, json};
 
 /// The resource that a path names. Names are still percent-encoded.
 #[derive(Debug)]
-pub(crate) enum Resource {
+pub(crate) enum AuthResource {
     Enable,
     Roles,
     Role(String),
@@ -42,10 +42,11 @@ pub(crate) enum Resource {
 pub(crate) async fn handle(
     guard: Guard,
     (caller, head, body): (&Caller, &Parts, RequestBody),
-    resource: Resource,
+    resource: AuthResource,
 ) -> Result<Reply, HttpError> {
     let state = Arc::clone(&guard.state);
-    let known: &[_] = if matches!(resource, Resource::Audit) { &["after", "last"] } else { &[] };
+    let known: &[_] =
+        if matches!(resource, AuthResource::Audit) { &["after", "last"] } else { &[] };
     let start = audit_start(&Query::parse(head.uri.query(), known)?)?;
     let (call, service) = (state.call(caller, &head.headers)?, Arc::clone(&state.service));
     if head.method.is_safe() {
@@ -104,7 +105,7 @@ fn as_administrator(guard: &Guard, call: Call) -> Result<Call, HttpError> {
 
 /// Parses a write request. If it needs a token hash and has none, a new `secret` is generated.
 fn change(
-    resource: Resource,
+    resource: AuthResource,
     method: &Method,
     body: &[u8],
     secret: &mut Option<String>,
@@ -114,31 +115,31 @@ fn change(
     };
     let deletes = method == Method::DELETE;
     Ok(match resource {
-        Resource::Enable => {
+        AuthResource::Enable => {
             let EnableAuth { hash, closed } = json::object_or_none(body, r#"{"closed":true}"#)?;
             Change::Enable { hash: or_new(hash), closed }
         }
-        Resource::Role(name) if deletes => Change::DeleteRole(decoded(&name)?),
-        Resource::Role(name) => {
+        AuthResource::Role(name) if deletes => Change::DeleteRole(decoded(&name)?),
+        AuthResource::Role(name) => {
             let example = r#"{"rules":[{"collection":"c","prefix":"a/","allow":["read"]}]}"#;
             let (name, change) = (decoded(&name)?, json::object(body, example)?);
             Change::PutRole { name, change, replace: method == Method::PUT }
         }
-        Resource::Tokens => {
+        AuthResource::Tokens => {
             let example = r#"{"role":"app","name":"web","ttl_ms":86400000}"#;
             let NewToken { hash, role, name, ttl_ms } = json::object(body, example)?;
             Change::CreateToken { hash: or_new(hash), role, name, ttl_ms }
         }
         // The id is not echoed, because the client may have sent the secret by mistake.
-        Resource::Token(id) => Change::RevokeToken(id.parse().map_err(|_| {
+        AuthResource::Token(id) => Change::RevokeToken(id.parse().map_err(|_| {
             HttpError::bad_request("invalid token id: give the 16 hex digits from the token list")
         })?),
-        Resource::Certificate(name) if deletes => Change::DeleteCertificate(decoded(&name)?),
-        Resource::Certificate(name) => {
+        AuthResource::Certificate(name) if deletes => Change::DeleteCertificate(decoded(&name)?),
+        AuthResource::Certificate(name) => {
             let NewBinding { role } = json::object(body, r#"{"role":"app"}"#)?;
             Change::PutCertificate { name: decoded(&name)?, role }
         }
-        Resource::Roles | Resource::Certificates | Resource::Audit => {
+        AuthResource::Roles | AuthResource::Certificates | AuthResource::Audit => {
             return Err(HttpError::wrong_method());
         }
     })
@@ -174,27 +175,27 @@ async fn operator(guard: &Guard, head: &Parts, token: TokenHash) -> Result<Strin
 async fn show(
     service: &dyn Backend,
     call: Call,
-    resource: Resource,
+    resource: AuthResource,
     start: Start,
 ) -> Result<Reply, HttpError> {
     let failed = |failure| HttpError::from_service(&failure, false);
-    if matches!(resource, Resource::Audit) {
+    if matches!(resource, AuthResource::Audit) {
         return Ok(Reply::lines(service.audit(call, start).await.map_err(failed)?).private());
     }
     let AuthStore { roles, tokens, certificates, .. } =
         &*service.auth_store(call).await.map_err(failed)?;
     let reply = match resource {
-        Resource::Role(name) => {
+        AuthResource::Role(name) => {
             let name = decoded(&name)?;
             let absent =
                 || failed(RequestError::NoSuch { what: "role", name: format!("{name:.128}") });
             Reply::json(&NamedRole(named(&name, &**roles.get(&name).ok_or_else(absent)?)))
         }
-        Resource::Roles => {
+        AuthResource::Roles => {
             let roles = roles.iter().map(|(name, it)| NamedRole(named(name, &**it))).collect();
             Reply::json(&RoleList { roles })
         }
-        Resource::Certificates => {
+        AuthResource::Certificates => {
             let certs = certificates.iter().map(|(name, it)| named(name, it)).collect();
             Reply::json(&CertificateList { certs })
         }

@@ -4,7 +4,7 @@ use api::service::{Ack, Call, Found, Get, RequestError, Scan};
 
 use crate::auth::Guard;
 use crate::command::reply;
-use crate::command::request::{Action, Request};
+use crate::command::request::{Action, CheckedCommand};
 use crate::http::error::HttpError;
 use crate::http::reply::Reply;
 
@@ -12,9 +12,9 @@ use crate::http::reply::Reply;
 pub(crate) async fn execute(
     guard: &Guard,
     call: Call,
-    request: Request,
+    request: CheckedCommand,
 ) -> Result<Reply, HttpError> {
-    let Request { collection, action, consistency } = request;
+    let CheckedCommand { collection, action, consistency } = request;
     match action {
         Action::Write(write) => {
             let (written, shown) = guard.write(call, write.clone()).await?;

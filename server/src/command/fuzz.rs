@@ -6,7 +6,7 @@ use bytes::Bytes;
 use fuzz::{Taken, Target};
 
 use super::parse::parse;
-use super::request::{Action, Request, Verb, check};
+use super::request::{Action, CheckedCommand, Verb, check};
 use crate::http::error::HttpError;
 
 const VALUE_BYTES_MAX: usize = 1000;
@@ -16,14 +16,14 @@ const VALUE_BYTES_MAX: usize = 1000;
 /// body.
 const BODY_MEMORY: fn(usize) -> usize = |bytes| 4 * bytes + 8192;
 
-fn read(body: &Bytes) -> Result<Request, HttpError> {
+fn read(body: &Bytes) -> Result<CheckedCommand, HttpError> {
     let fields = parse(body)?;
     let verb = Verb::of(fields.action.as_deref())?;
     check(verb, fields, body, VALUE_BYTES_MAX, None)
 }
 
 /// Encodes the request as canonical JSON.
-fn spelled(request: &Request) -> String {
+fn spelled(request: &CheckedCommand) -> String {
     let mut payload = serde_json::Map::new();
     let mut put = |name: &str, value: serde_json::Value| payload.insert(name.to_owned(), value);
     put("collection", request.collection.clone().into());

@@ -1,6 +1,6 @@
 //! Validates the fields of a `/command` request.
 //!
-//! In a [`Request`], every name and value is within its limit, and every field that could change
+//! In a [`CheckedCommand`], every name and value is within its limit, and every field that could change
 //! the meaning belongs to the action. An error names the field, and says how to fix it.
 
 use api::limits::KEY_BYTES_MAX;
@@ -14,7 +14,7 @@ use crate::http::error::HttpError;
 
 /// A request within all limits.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Request {
+pub(crate) struct CheckedCommand {
     /// Empty for an action on all collections.
     pub(crate) collection: String,
     pub(crate) action: Action,
@@ -126,7 +126,7 @@ pub(crate) fn check(
     body: &Bytes,
     value_bytes_max: usize,
     requested: Option<Consistency>,
-) -> Result<Request, HttpError> {
+) -> Result<CheckedCommand, HttpError> {
     only_fields_of(verb, &fields)?;
     let consistency = match fields.consistency.as_deref() {
         Some(name) => bounds::consistency(name, requested)?,
@@ -138,7 +138,7 @@ pub(crate) fn check(
         bounds::collection(collection, "payload.collection")?;
     }
     let action = (verb.build)(&Draft { collection, fields: &fields, body, value_bytes_max })?;
-    Ok(Request { collection: collection.to_owned(), action, consistency })
+    Ok(CheckedCommand { collection: collection.to_owned(), action, consistency })
 }
 
 /// Rejects fields that the action does not take. Ignoring one is dangerous: `drop collection` with

@@ -28,7 +28,7 @@ const EXAMPLE: &str = r#"{"key":"the_answer","val":42}"#;
 
 /// The operation that a path names.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Verb {
+pub(crate) enum RavelVerb {
     Put,
     Get,
     Delete,
@@ -74,23 +74,23 @@ pub(crate) fn greeting() -> Reply {
 pub(crate) async fn handle(
     guard: Guard,
     (caller, head, body): (&Caller, &Parts, RequestBody),
-    verb: Verb,
+    verb: RavelVerb,
     timer: &mut RequestTimer,
 ) -> Result<Reply, HttpError> {
     let (state, guard) = (Arc::clone(&guard.state), Arc::new(guard));
     timer.set_op(match verb {
-        Verb::Put => "put",
-        Verb::Get => "get",
-        Verb::Delete => "delete",
+        RavelVerb::Put => "put",
+        RavelVerb::Get => "get",
+        RavelVerb::Delete => "delete",
     });
     let (bytes, reservation) =
         body::receive(body, guard.body_budget(), body::Kind::Json, &state.options).await?;
     let row = read(head, &bytes)?;
     let (key, condition) = (Bytes::from(row.key.clone()), Condition::Always);
     let operation = match verb {
-        Verb::Put => Some(Operation::Put { key, value: row.value()?, condition }),
-        Verb::Delete => Some(Operation::Delete { key, condition }),
-        Verb::Get => None,
+        RavelVerb::Put => Some(Operation::Put { key, value: row.value()?, condition }),
+        RavelVerb::Delete => Some(Operation::Delete { key, condition }),
+        RavelVerb::Get => None,
     };
     let (limit, names) = (state.options.value_bytes_max, FieldNames { value: "val", ..PLAIN });
     let request = operation.map(|it| bounds::write(COLLECTION.to_owned(), it, limit, &names));

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::error::{Error, TOO_MANY_OPS};
 use super::json;
-use super::method::{Encoding, Method};
+use super::method::{Method, Protocol};
 use crate::grpc::intake::{Intake, Unread, split_grpc};
 use crate::http::body::RequestBody;
 use crate::http::error::HttpError;
@@ -24,7 +24,7 @@ use crate::options::Options;
 const JSON_OBJECTS_MAX: usize = 4 * TXN_OPS_MAX;
 
 /// The messages of one request, in protobuf.
-pub(super) struct Inbox {
+pub(super) struct EtcdInbox {
     intake: Intake,
     splitter: Splitter,
     timeout: Duration,
@@ -33,7 +33,7 @@ pub(super) struct Inbox {
 /// Finds the messages in what has arrived.
 struct Splitter {
     method: Method,
-    encoding: Encoding,
+    protocol: Protocol,
     scanner: JsonScanner,
     bytes_max: usize,
 }
@@ -48,15 +48,15 @@ struct JsonScanner {
     is_escaped: bool,
 }
 
-impl Inbox {
+impl EtcdInbox {
     pub(super) fn new(
         body: RequestBody,
-        (method, encoding): (Method, Encoding),
+        (method, protocol): (Method, Protocol),
         budget: &MemoryBudget,
         options: &Options,
     ) -> Self {
         let (bytes_max, timeout) = (options.etcd_bytes_max(), options.timeouts.body);
-        let splitter = Splitter { method, encoding, scanner: JsonScanner::default(), bytes_max };
+        let splitter = Splitter { method, protocol, scanner: JsonScanner::default(), bytes_max };
         Self { intake: Intake::new(body, budget, timeout), splitter, timeout }
     }
 
@@ -93,7 +93,7 @@ impl Inbox {
 impl Splitter {
     /// Removes the first message from the buffer, if all of it has arrived.
     fn split(&mut self, buffer: &mut BytesMut) -> Result<Option<Bytes>, Error> {
-        if self.encoding == Encoding::Grpc {
+        if self.protocol == Protocol::Grpc {
             return Ok(split_grpc(buffer, self.bytes_max)?);
         }
         buffer.advance(buffer.len() - buffer.trim_ascii_start().len());

@@ -10,9 +10,9 @@ use prost::Message;
 use tonic::Code;
 
 use super::error::Error;
-use super::inbox::Inbox;
+use super::inbox::EtcdInbox;
 use super::keys;
-use super::output::Messages;
+use super::output::EncodedStream;
 use super::session::{Session, Store};
 use crate::http::error::HttpError;
 use crate::metrics::requests::OK;
@@ -80,7 +80,7 @@ pub(super) async fn list(session: &Arc<Session>) -> Result<wire::LeaseLeasesResp
 }
 
 /// Renews the leases that a stream names, and responds in order. The stream counts as a watch.
-pub(super) fn keep_alive(store: Arc<Store>, inbox: Inbox) -> Result<Messages, Error> {
+pub(super) fn keep_alive(store: Arc<Store>, inbox: EtcdInbox) -> Result<EncodedStream, Error> {
     let (permit, draining) = (store.state.admit_watch()?, store.state.draining.clone());
     let requests = inbox.stream().take_until(draining.clone().cancelled_owned());
     let renewals = requests.map_ok(move |request: wire::LeaseKeepAliveRequest| {

@@ -10,7 +10,7 @@ pub(crate) const OPS: [&str; 9] =
 
 /// How messages are encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Encoding {
+pub(super) enum Protocol {
     Grpc,
     Json,
 }
@@ -76,8 +76,8 @@ const REPLACEMENTS: [(&str, &str, &str); 12] = [
     ("/v3electionpb.", "/v3/election/", "rdbctl elect"),
 ];
 
-impl Encoding {
-    /// The encoding of a path's messages, if it is the path of one of etcd's methods.
+impl Protocol {
+    /// The protocol of a path's messages, if it is the path of one of etcd's methods.
     pub(super) fn of(path: &str) -> Option<Self> {
         if is_grpc(path) {
             return Some(Self::Grpc);

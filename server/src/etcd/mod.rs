@@ -4,7 +4,7 @@
 //! texts, sorting and watch ids, and the service decides everything about data.
 //!
 //! * [`method`] finds the method of a path.
-//! * [`inbox`] and [`output`] read and write messages in either encoding, which [`json`] converts.
+//! * [`inbox`] and [`output`] read and write messages in either protocol, which [`json`] converts.
 //! * [`session`] selects the store, and makes the calls to the service.
 //! * [`range`], [`txn`], [`watch`], [`lease`] and [`cluster`] implement the methods. They share
 //!   [`keys`] and [`selection`].
@@ -45,8 +45,8 @@ use crate::net::Listener;
 use crate::net::activity::Endless;
 use crate::state::ServerState;
 use error::Error;
-use inbox::Inbox;
-use method::{Encoding, Method};
+use inbox::EtcdInbox;
+use method::{Method, Protocol};
 use output::Output;
 use session::{Session, Store};
 
@@ -64,26 +64,26 @@ pub(crate) async fn handle(
     checked: Result<(), HttpError>,
     (caller, head, body): (&Caller, &Parts, RequestBody),
 ) -> Response {
-    let Some(encoding) = Encoding::of(head.uri.path()) else {
-        let exchange = Exchange { state, listener, caller, head, encoding: Encoding::Json };
+    let Some(protocol) = Protocol::of(head.uri.path()) else {
+        let exchange = Exchange { state, listener, caller, head, protocol: Protocol::Json };
         let reply = async {
             checked?;
             probe::handle(&exchange).await
         };
         return match Box::pin(reply).await {
             Ok(reply) => reply.into_response(),
-            Err(error) => output::error(Encoding::Json, &error.into()),
+            Err(error) => output::error(Protocol::Json, &error.into()),
         };
     };
     let mut timer = state.etcd_requests.begin();
-    let exchange = Exchange { state, listener, caller, head, encoding };
+    let exchange = Exchange { state, listener, caller, head, protocol };
     let result = async {
         checked?;
         exchange.serve(body, &mut timer).await
     };
     let result = result.await;
     state.record(timer, result.as_ref().map(|_| OK).map_err(Error::cause));
-    result.unwrap_or_else(|error| output::error(encoding, &error))
+    result.unwrap_or_else(|error| output::error(protocol, &error))
 }
 
 /// One request, and where it arrived.
@@ -92,7 +92,7 @@ struct Exchange<'a> {
     listener: &'a Listener,
     caller: &'a Caller,
     head: &'a Parts,
-    encoding: Encoding,
+    protocol: Protocol,
 }
 
 impl Exchange<'_> {
@@ -108,7 +108,7 @@ impl Exchange<'_> {
     }
 
     async fn call(&self, method: Method, body: RequestBody) -> Result<Response, Error> {
-        let Self { state, encoding, .. } = *self;
+        let Self { state, protocol, .. } = *self;
         let is_endless = wire::is_endless(self.head.uri.path());
         if is_endless && matches!(body, RequestBody::Right(_)) {
             return Err(relayed::no_streams().into());
@@ -116,7 +116,8 @@ impl Exchange<'_> {
         let store = Store::of(self)?;
         let need = if method.is_public() { Need::Nothing } else { Need::Any };
         let guard = Guard::admit(state, store.credentials(), store.has_own_id(), need).await?;
-        let mut inbox = Inbox::new(body, (method, encoding), guard.body_budget(), &state.options);
+        let mut inbox =
+            EtcdInbox::new(body, (method, protocol), guard.body_budget(), &state.options);
         let budget = guard.response_budget().clone();
         let output = match method {
             Method::Watch => Output::Stream(watch::serve(store, inbox, &self.head.headers)?),
@@ -126,7 +127,7 @@ impl Exchange<'_> {
                 self.unary(method, &Session::new(store, guard, reservation), request).await?
             }
         };
-        let response = output.respond(method, encoding, &budget).await?;
+        let response = output.respond(method, protocol, &budget).await?;
         Ok(if is_endless { Endless::mark(response) } else { response })
     }
 

@@ -16,7 +16,7 @@ use tonic::{Code, Status};
 
 use super::error::Error;
 use super::json;
-use super::method::{Encoding, Method};
+use super::method::{Method, Protocol};
 use crate::grpc::intake::PREFIX_BYTES;
 use crate::grpc::{self, response};
 use crate::http::error::HttpError;
@@ -26,7 +26,7 @@ use crate::http::reply::Reply;
 const JSON: &str = "application/json";
 
 /// Encoded messages, or parts of one. An error ends them.
-pub(super) type Messages = BoxStream<'static, Result<Bytes, Error>>;
+pub(super) type EncodedStream = BoxStream<'static, Result<Bytes, Error>>;
 
 /// What a method returns, in protobuf.
 pub(super) enum Output {
@@ -36,10 +36,10 @@ pub(super) enum Output {
     /// each of the `pages` has only some of those. Protobuf merges messages that are concatenated.
     Range {
         head: Bytes,
-        pages: Messages,
+        pages: EncodedStream,
         pages_bytes: usize,
     },
-    Stream(Messages),
+    Stream(EncodedStream),
 }
 
 /// A response that counts against the budget until the client has read it.
@@ -64,7 +64,7 @@ impl Output {
     pub(super) async fn respond(
         self,
         method: Method,
-        encoding: Encoding,
+        protocol: Protocol,
         budget: &MemoryBudget,
     ) -> Result<Response, Error> {
         let reserve = |bytes: Vec<u8>| {
@@ -75,20 +75,20 @@ impl Output {
             }
             Ok(Bytes::from_owner(Reserved { bytes, _reservation: reservation }))
         };
-        Ok(match (self, encoding) {
-            (Self::Message(framed), Encoding::Grpc) => response::whole(reserve(framed)?),
-            (Self::Message(framed), Encoding::Json) => {
+        Ok(match (self, protocol) {
+            (Self::Message(framed), Protocol::Grpc) => response::whole(reserve(framed)?),
+            (Self::Message(framed), Protocol::Json) => {
                 let message = Bytes::from(framed).slice(PREFIX_BYTES..);
                 Reply::of(JSON, reserve(json::from_protobuf(method, message))?).into_response()
             }
-            (Self::Range { head, pages, pages_bytes }, Encoding::Grpc) => {
+            (Self::Range { head, pages, pages_bytes }, Protocol::Grpc) => {
                 grpc_response(stream::iter([Ok(framed(&head, pages_bytes)?.into())]).chain(pages))
             }
-            (Self::Range { head, pages, .. }, Encoding::Json) => json_range(head, pages),
-            (Self::Stream(messages), Encoding::Grpc) => {
+            (Self::Range { head, pages, .. }, Protocol::Json) => json_range(head, pages),
+            (Self::Stream(messages), Protocol::Grpc) => {
                 grpc_response(messages.map(|message| Ok(framed(&message?, 0)?.into())))
             }
-            (Self::Stream(messages), Encoding::Json) => {
+            (Self::Stream(messages), Protocol::Json) => {
                 Box::pin(json_stream(method, messages)).await?
             }
         })
@@ -96,9 +96,9 @@ impl Output {
 }
 
 /// The response to a request that failed before its first message.
-pub(super) fn error(encoding: Encoding, error: &Error) -> Response {
+pub(super) fn error(protocol: Protocol, error: &Error) -> Response {
     let (code, text) = error.status();
-    if encoding == Encoding::Grpc {
+    if protocol == Protocol::Grpc {
         let metadata = grpc::status::of(error.cause()).metadata().clone();
         return Status::with_metadata(code, text, metadata).into_http();
     }
@@ -128,7 +128,7 @@ fn grpc_response(data: impl Stream<Item = Result<Bytes, Error>> + Send + 'static
 }
 
 /// Sends a large range. After an error the body just ends, so that it is not valid JSON.
-fn json_range(head: Bytes, pages: Messages) -> Response {
+fn json_range(head: Bytes, pages: EncodedStream) -> Response {
     const OPEN: &[u8] = br#"{"kvs":["#;
     const CLOSE: &[u8] = b"]}";
     let mut start = json::from_protobuf(Method::Range, head);
@@ -145,7 +145,7 @@ fn json_range(head: Bytes, pages: Messages) -> Response {
 }
 
 /// Sends each message as a line, in a chunk of its own. etcd3gw relies on those chunks.
-async fn json_stream(method: Method, mut messages: Messages) -> Result<Response, Error> {
+async fn json_stream(method: Method, mut messages: EncodedStream) -> Result<Response, Error> {
     // If the first renewal fails, the status says so, and the gateway can try another node.
     let first = if method == Method::LeaseKeepAlive { messages.try_next().await? } else { None };
     let lines = stream::iter(first.map(Ok)).chain(messages).map(move |message| match message {

@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::Exchange;
 use super::error::Error;
-use super::method::Encoding;
+use super::method::Protocol;
 use crate::auth::credentials::Credentials;
 use crate::auth::{Guard, Need};
 use crate::bounds;
@@ -39,7 +39,7 @@ pub(super) struct Session {
 impl Store {
     /// Reads a request's headers. `Rdb-Collection` takes precedence over the listener's store.
     pub(super) fn of(exchange: &Exchange<'_>) -> Result<Arc<Self>, HttpError> {
-        let Exchange { state, listener, caller, head, encoding } = *exchange;
+        let Exchange { state, listener, caller, head, protocol } = *exchange;
         let headers = &head.headers;
         let name = match header::single(headers, &COLLECTION)? {
             Some(name) => query::segment(name.to_str().unwrap_or_default(), "Rdb-Collection")?,
@@ -47,7 +47,7 @@ impl Store {
         };
         bounds::collection(&name, "Rdb-Collection")?;
         let mut call = state.call(caller, headers)?;
-        if encoding == Encoding::Grpc {
+        if protocol == Protocol::Grpc {
             call.timeout = header::grpc_timeout(headers, call.timeout)?;
         }
         let (state, credentials) = (Arc::clone(state), Credentials::of_etcd(caller, headers));

@@ -24,8 +24,8 @@ use tokio::sync::watch;
 use tonic::Code;
 
 use super::error::{COMPACTED, Error, NO_LEADER, TIMED_OUT};
-use super::inbox::Inbox;
-use super::output::Messages;
+use super::inbox::EtcdInbox;
+use super::output::EncodedStream;
 use super::session::Store;
 use crate::auth::Guarded;
 use crate::call::WatchPermit;
@@ -58,9 +58,9 @@ struct Watches {
 /// Serves a stream. It counts as one watch itself, and so does each of its watches.
 pub(super) fn serve(
     store: Arc<Store>,
-    inbox: Inbox,
+    inbox: EtcdInbox,
     headers: &HeaderMap,
-) -> Result<Messages, Error> {
+) -> Result<EncodedStream, Error> {
     let requires_leader = headers.get("hasleader").is_some_and(|value| value == "true");
     let watches = Watches {
         _permit: store.state.admit_watch()?,

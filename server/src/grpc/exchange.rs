@@ -12,7 +12,7 @@ use tonic::{Request, Status};
 
 use super::inbox::{self, Decode, Inbox};
 use super::methods::{Checked, KvRequest, Routed};
-use super::{Calls, Executing, Reply, response, status};
+use super::{Calls, Executing, GrpcResult, response, status};
 use crate::auth::Guard;
 use crate::http::error::HttpError;
 use crate::http::header;
@@ -45,7 +45,7 @@ struct Method<R> {
 }
 
 /// A method that is written against one of tonic's generated traits.
-type Generated<M, R> = for<'c> fn(&'c Calls, Request<M>) -> BoxFuture<'c, Reply<R>>;
+type Generated<M, R> = for<'c> fn(&'c Calls, Request<M>) -> BoxFuture<'c, GrpcResult<R>>;
 
 impl Exchange {
     /// Serves a unary method of `Kv`, whose message `check` validates.
@@ -171,7 +171,7 @@ impl Calls {
     pub(crate) async fn unary<A: KvRequest>(
         &self,
         request: Request<Checked<A>>,
-    ) -> Reply<A::Response> {
+    ) -> GrpcResult<A::Response> {
         let (admitted, reservation, checked) = Admitted::of(request);
         let (message, route) = admitted.kv(checked, reservation).await?;
         let mut response = tonic::Response::new(message);
@@ -187,7 +187,7 @@ impl Calls {
         op: &'static str,
         request: Request<M>,
         execute: impl FnOnce(Arc<Guard>, Call, M) -> F,
-    ) -> Reply<R> {
+    ) -> GrpcResult<R> {
         let (admitted, reservation, message) = Admitted::of(request);
         let execute = |guard, call| execute(guard, call, message).map_ok(|it| (it, None));
         let read = admitted.run(Method { op, writes: false, code: |_| OK }, reservation, execute);

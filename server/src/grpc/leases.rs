@@ -13,7 +13,7 @@ use tonic::Request;
 use crate::auth::Guard;
 use crate::grpc::fields::{self, ack, collection};
 use crate::grpc::watch::Messages;
-use crate::grpc::{Calls, Reply};
+use crate::grpc::{Calls, GrpcResult};
 use crate::http::error::HttpError;
 
 pub(super) async fn grant(
@@ -91,7 +91,7 @@ pub(super) async fn holder(
 pub(super) async fn observe(
     calls: &Calls,
     request: Request<kv::HolderRequest>,
-) -> Reply<Messages<kv::HolderResponse>> {
+) -> GrpcResult<Messages<kv::HolderResponse>> {
     let open = |guard: Arc<Guard>, call, message: kv::HolderRequest| async move {
         let lock = lock_name(message.collection, message.name)?;
         Ok(guard.observe_lock(call, lock).await?.map_ok(held_by))

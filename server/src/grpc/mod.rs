@@ -66,7 +66,7 @@ const MESSAGE_BYTES_DEFAULT: usize = 4 << 20;
 pub(crate) struct Calls(pub(crate) Arc<ServerState>);
 
 /// The result of one of their calls.
-pub(crate) type Reply<T> = Result<tonic::Response<T>, Status>;
+pub(crate) type GrpcResult<T> = Result<tonic::Response<T>, Status>;
 
 /// The future of a call that is being executed.
 trait Executing<R>: Future<Output = Result<R, HttpError>> + Send + 'static {}

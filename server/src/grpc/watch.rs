@@ -14,7 +14,7 @@ use futures::{Stream, StreamExt, TryStreamExt};
 use tonic::{Request, Status};
 
 use crate::auth::Guard;
-use crate::grpc::{Calls, Executing, Reply, fields, status};
+use crate::grpc::{Calls, Executing, GrpcResult, fields, status};
 use crate::http::error::HttpError;
 
 /// The responses of a streaming method. The last item is an error.
@@ -24,7 +24,7 @@ pub(super) type Messages<T> = BoxStream<'static, Result<T, Status>>;
 impl Watch for Calls {
     type WatchStream = Messages<kv::WatchResponse>;
 
-    async fn watch(&self, request: Request<kv::WatchRequest>) -> Reply<Self::WatchStream> {
+    async fn watch(&self, request: Request<kv::WatchRequest>) -> GrpcResult<Self::WatchStream> {
         self.follow("watch", request, |guard, call, message| async move {
             let kv::WatchRequest { collection, keys, cursor, previous } = message;
             let collection = fields::collection(collection)?;
@@ -44,7 +44,7 @@ impl Calls {
         op: &'static str,
         request: Request<M>,
         open: impl FnOnce(Arc<Guard>, Call, M) -> F,
-    ) -> Reply<Messages<T>>
+    ) -> GrpcResult<Messages<T>>
     where
         T: 'static,
         R: Stream<Item = Result<T, HttpError>> + Send + 'static,

@@ -235,7 +235,7 @@ fn done(response: impl IntoResponse) -> BoxFuture<'static, Response> {
 /// Whether the response can carry the value of a row.
 fn sends_values(target: &Target, method: &Method) -> bool {
     !matches!(*method, Method::HEAD | Method::PUT | Method::DELETE)
-        && !matches!(target, Target::Ravel(ravel::Verb::Delete))
+        && !matches!(target, Target::Ravel(ravel::RavelVerb::Delete))
 }
 
 /// Handles a request for data in the REST API, or in Ravel's or dkv's.

@@ -8,10 +8,10 @@ use api::service::Topic;
 use api::wire::{dkv, kv};
 use axum::http::Method;
 
-use crate::admin::cluster::Resource as Cluster;
+use crate::admin::cluster::ClusterResource as Cluster;
 use crate::auth::Need::{self, Admin, Any, KnownAdmin, Monitor, Nothing};
-use crate::auth::routes::Resource as Auth;
-use crate::compat::ravel::Verb;
+use crate::auth::routes::AuthResource as Auth;
+use crate::compat::ravel::RavelVerb;
 use crate::rest::Resource as Rest;
 
 /// The OpenAPI document.
@@ -24,7 +24,7 @@ pub(crate) enum Target {
     Grpc,
     Rows,
     Rest(Rest),
-    Ravel(Verb),
+    Ravel(RavelVerb),
     Dkv,
     Node(Resource),
 }
@@ -104,9 +104,9 @@ const ROUTES: &[Route] = &[
     }),
     route("/v1/collections/{collection}/compact", "POST", DATA, |_| Target::Rest(Rest::Compaction)),
     route("/v1/collections/{collection}/load", "POST", DATA, |_| Target::Rest(Rest::Load)),
-    route("/put", "POST, PUT", DATA, |_| Target::Ravel(Verb::Put)),
-    route("/get", "GET, HEAD, POST", DATA, |_| Target::Ravel(Verb::Get)),
-    route("/delete", "POST, DELETE", DATA, |_| Target::Ravel(Verb::Delete)),
+    route("/put", "POST, PUT", DATA, |_| Target::Ravel(RavelVerb::Put)),
+    route("/get", "GET, HEAD, POST", DATA, |_| Target::Ravel(RavelVerb::Get)),
+    route("/delete", "POST, DELETE", DATA, |_| Target::Ravel(RavelVerb::Delete)),
     route("/v0/kv", "POST", DATA, |_| Target::Dkv),
     route("/v0/kv/key", READ, DATA, |_| Target::Dkv),
     route("/v0/kv/key/{key}", READ, DATA, |_| Target::Dkv),

@@ -9,14 +9,14 @@
 pub(crate) struct Metric {
     /// The name in queries. A histogram's three series add a suffix to it.
     pub(crate) name: &'static str,
-    pub(crate) kind: Kind,
+    pub(crate) kind: MetricType,
     pub(crate) labels: &'static [&'static str],
     pub(crate) help: &'static str,
 }
 
 /// The type of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum MetricType {
     /// A value that only grows while the process runs.
     Counter,
     /// A value that goes up and down.
@@ -27,7 +27,7 @@ pub(crate) enum Kind {
     Info,
 }
 
-impl Kind {
+impl MetricType {
     /// Returns the name in `# TYPE` lines.
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -43,9 +43,9 @@ impl Metric {
     /// Returns the name without its type's suffix, which is the family's name in OpenMetrics.
     pub(crate) fn family(&self) -> &'static str {
         let suffix = match self.kind {
-            Kind::Counter => "_total",
-            Kind::Info => "_info",
-            Kind::Gauge | Kind::Histogram => "",
+            MetricType::Counter => "_total",
+            MetricType::Info => "_info",
+            MetricType::Gauge | MetricType::Histogram => "",
         };
         self.name.strip_suffix(suffix).unwrap_or(self.name)
     }
@@ -61,7 +61,7 @@ macro_rules! metrics {
     ($($id:ident: $kind:ident $name:literal [$($label:literal),*], $help:literal;)*) => {
         $(pub(crate) const $id: Metric = Metric {
             name: $name,
-            kind: Kind::$kind,
+            kind: MetricType::$kind,
             labels: &[$($label),*],
             help: $help,
         };)*
@@ -258,8 +258,8 @@ mod tests {
             let name = metric.name;
             assert!(name.starts_with("rdb_") || name.starts_with("process_"), "{name}");
             assert!(name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_'), "{name}");
-            assert_eq!(name.ends_with("_total"), metric.kind == Kind::Counter, "{name}");
-            assert_eq!(name.ends_with("_info"), metric.kind == Kind::Info, "{name}");
+            assert_eq!(name.ends_with("_total"), metric.kind == MetricType::Counter, "{name}");
+            assert_eq!(name.ends_with("_info"), metric.kind == MetricType::Info, "{name}");
             assert!(metric.help.ends_with('.'), "{name}");
             assert!(!metric.help.contains(['\n', '|', '\\', '"']), "{name}");
         }

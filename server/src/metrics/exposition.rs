@@ -8,7 +8,7 @@ use std::fmt::{Display, Write};
 use api::meter::Distribution;
 use axum::http::HeaderMap;
 
-use super::catalogue::{Kind, Metric};
+use super::catalogue::{Metric, MetricType};
 use crate::http::header;
 
 /// An exposition format.
@@ -59,7 +59,9 @@ impl Exposition {
     pub(crate) fn family(&mut self, metric: &'static Metric) -> Family<'_> {
         let (name, kind) = match self.format {
             Format::OpenMetrics => (metric.family(), metric.kind.name()),
-            Format::Text if metric.kind == Kind::Info => (metric.name, Kind::Gauge.name()),
+            Format::Text if metric.kind == MetricType::Info => {
+                (metric.name, MetricType::Gauge.name())
+            }
             Format::Text => (metric.name, metric.kind.name()),
         };
         let text = &mut self.text;
@@ -90,14 +92,19 @@ impl Exposition {
 impl Family<'_> {
     /// Writes a sample. `labels` has the labels' values, in the metric's order.
     pub(crate) fn sample(&mut self, labels: &[&str], value: impl Display) -> &mut Self {
-        assert_ne!(self.metric.kind, Kind::Histogram, "{} has three series", self.metric.name);
+        assert_ne!(
+            self.metric.kind,
+            MetricType::Histogram,
+            "{} has three series",
+            self.metric.name
+        );
         self.line("", labels, None, value);
         self
     }
 
     /// Writes the three series of a histogram.
     pub(crate) fn distribution(&mut self, labels: &[&str], read: &Distribution) -> &mut Self {
-        assert_eq!(self.metric.kind, Kind::Histogram, "{} has one series", self.metric.name);
+        assert_eq!(self.metric.kind, MetricType::Histogram, "{} has one series", self.metric.name);
         for (bound, count) in &read.buckets {
             // OpenMetrics requires 1.0 instead of 1, and both formats must yield the same series.
             self.line("_bucket", labels, Some(&format!("{bound:?}")), count);
@@ -139,12 +146,20 @@ mod tests {
 
     use super::*;
 
-    const STEPS: Metric =
-        Metric { name: "rdb_steps_total", kind: Kind::Counter, labels: &["who"], help: "Steps." };
-    const PAUSE: Metric =
-        Metric { name: "rdb_pause_seconds", kind: Kind::Histogram, labels: &[], help: "Pauses." };
+    const STEPS: Metric = Metric {
+        name: "rdb_steps_total",
+        kind: MetricType::Counter,
+        labels: &["who"],
+        help: "Steps.",
+    };
+    const PAUSE: Metric = Metric {
+        name: "rdb_pause_seconds",
+        kind: MetricType::Histogram,
+        labels: &[],
+        help: "Pauses.",
+    };
     const RELEASE: Metric =
-        Metric { name: "rdb_release_info", kind: Kind::Info, labels: &[], help: "Release." };
+        Metric { name: "rdb_release_info", kind: MetricType::Info, labels: &[], help: "Release." };
 
     fn page(format: Format) -> String {
         let mut page = Exposition::new(format);

@@ -21,13 +21,13 @@ use crate::metrics::requests::RequestTimer;
 
 /// A request for many rows.
 pub(super) enum Listing {
-    Page(Scan, Format),
+    Page(Scan, PageFormat),
     Count(Count),
 }
 
 /// The format of a page.
 #[derive(Clone, Copy)]
-pub(super) enum Format {
+pub(super) enum PageFormat {
     Json,
     Lines,
 }
@@ -128,9 +128,9 @@ pub(super) fn request(
     let weight = |media_type| quality(&head.headers, media_type);
     let lines = weight(JSON_LINES).max(weight("application/jsonl"));
     let format = match text("format")? {
-        None if lines > 0 && lines >= weight("application/json") => Format::Lines,
-        None | Some("json") => Format::Json,
-        Some("ndjson" | "jsonl") => Format::Lines,
+        None if lines > 0 && lines >= weight("application/json") => PageFormat::Lines,
+        None | Some("json") => PageFormat::Json,
+        Some("ndjson" | "jsonl") => PageFormat::Lines,
         Some(_) => return Err(HttpError::bad_request("format is unknown: give json or ndjson")),
     };
     let scan = Scan { collection, range, projection, limit, cursor, revision, consistency };
@@ -155,18 +155,18 @@ impl Listing {
 
 /// Renders a page. The cursor and the revision are also in headers, because JSON lines have no
 /// place for them.
-fn reply(mut page: Page, projection: &Projection, format: Format) -> Reply {
+fn reply(mut page: Page, projection: &Projection, format: PageFormat) -> Reply {
     let taken = page.take_prefixes(projection);
     let rows = page.rows.iter().map(JsonRow::from);
     let prefixes = taken.iter().map(CommonPrefix::from);
     let (cursor, revision) = (page.cursor.as_deref(), page.revision);
     let mut reply = match format {
-        Format::Json => {
+        PageFormat::Json => {
             let prefixes = projection.delimiter.is_some().then(|| prefixes.collect());
             let rows = Some(rows.collect());
             Reply::json(&Rows { rows, prefixes, cursor, count: None, revision })
         }
-        Format::Lines => Reply::lines(prefixes.map(Line::Prefix).chain(rows.map(Line::Row))),
+        PageFormat::Lines => Reply::lines(prefixes.map(Line::Prefix).chain(rows.map(Line::Row))),
     };
     if let Some(Ok(cursor)) = cursor.map(HeaderValue::from_str) {
         reply.headers.insert(header::CURSOR, header::unindexed(cursor));

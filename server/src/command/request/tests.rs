@@ -9,12 +9,12 @@ use crate::command::parse::parse;
 
 const VALUE_BYTES_MAX: usize = 1000;
 
-fn read(body: &str) -> Result<Request, HttpError> {
+fn read(body: &str) -> Result<CheckedCommand, HttpError> {
     let body = Bytes::copy_from_slice(body.as_bytes());
     check_fields(&body, None)
 }
 
-fn check_fields(body: &Bytes, requested: Option<Consistency>) -> Result<Request, HttpError> {
+fn check_fields(body: &Bytes, requested: Option<Consistency>) -> Result<CheckedCommand, HttpError> {
     let fields = parse(body)?;
     check(Verb::of(fields.action.as_deref())?, fields, body, VALUE_BYTES_MAX, requested)
 }

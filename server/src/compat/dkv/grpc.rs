@@ -7,12 +7,12 @@ use tonic::metadata::MetadataValue;
 use tonic::{Request, Response};
 
 use crate::compat::dkv;
-use crate::grpc::{Calls, Reply, status};
+use crate::grpc::{Calls, GrpcResult, status};
 use crate::http::error::HttpError;
 
 #[tonic::async_trait]
 impl KvStore for Calls {
-    async fn put(&self, request: Request<PutRequest>) -> Reply<PutReply> {
+    async fn put(&self, request: Request<PutRequest>) -> GrpcResult<PutReply> {
         let put = request.map(|it| ("put", dkv::put(it.key, it.value, &self.0.options)));
         let mut written = self.unary(put).await?;
         if written.get_ref().replay {
@@ -21,7 +21,7 @@ impl KvStore for Calls {
         Ok(written.map(|_| PutReply { message: dkv::SUCCESS.to_owned() }))
     }
 
-    async fn get(&self, request: Request<GetRequest>) -> Reply<GetReply> {
+    async fn get(&self, request: Request<GetRequest>) -> GrpcResult<GetReply> {
         let found = self.unary(request.map(|it| ("get", dkv::get(it.key)))).await?;
         let row =
             found.into_inner().row.ok_or_else(|| status::of(&HttpError::not_found(dkv::NO_ROW)))?;
@@ -31,7 +31,7 @@ impl KvStore for Calls {
 
 #[tonic::async_trait]
 impl ClusterService for Calls {
-    async fn status(&self, _: Request<StatusRequest>) -> Reply<StatusReply> {
+    async fn status(&self, _: Request<StatusRequest>) -> GrpcResult<StatusReply> {
         dkv::status(&self.0).map(Response::new).map_err(|error| status::of(&error))
     }
 }
