@@ -44,6 +44,13 @@ pub const STREAMS_MAX: u32 = 256;
 /// KiB of queued responses. Further streams get `busy`.
 pub const GRPC_STREAMS_MAX: usize = 1024;
 
+/// The most concurrent scrapes. Each holds a thread, for a long time if the disk stalls.
+pub(crate) const SCRAPES_MAX: usize = 2;
+
+/// The most reads of `/health` at a time. Further ones wait, so that callers without credentials
+/// cannot fill the queues that clients' reads need.
+pub(crate) const HEALTH_READS_MAX: usize = 16;
+
 /// The most streams that a peer may reset before the node accepts them. More count as a rapid reset
 /// attack.
 pub const RESET_STREAMS_MAX: usize = 20;

@@ -14,19 +14,19 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::auth::AUTH_ERRORS;
 use crate::auth::code::AdminCode;
 use crate::auth::quota::Quotas;
 use crate::auth::throttle::AuthThrottle;
 use crate::backend::Backend;
 use crate::clock;
-use crate::command;
-use crate::etcd;
-use crate::metrics::SCRAPES_MAX;
+use crate::http::auth_codes::AUTH_ERRORS;
 use crate::metrics::counters::Counters;
 use crate::metrics::expiry::Expiries;
-use crate::metrics::requests::{OPS, Requests};
-use crate::options::{BODY_BYTES_IN_FLIGHT, GRPC_STREAMS_MAX, Options, RESPONSE_BYTES_IN_FLIGHT};
+use crate::metrics::requests::{ETCD_OPS, OPS, Requests};
+use crate::options::{
+    BODY_BYTES_IN_FLIGHT, GRPC_STREAMS_MAX, HEALTH_READS_MAX, Options, RESPONSE_BYTES_IN_FLIGHT,
+    SCRAPES_MAX,
+};
 
 /// The service, options, limits and counters of one server.
 #[derive(Debug)]
@@ -80,27 +80,33 @@ pub(crate) struct ServerState {
 }
 
 impl ServerState {
-    /// Creates the state. The options must have been validated.
-    pub(crate) fn new(service: Arc<dyn Backend>, options: Options) -> Self {
+    /// Creates the state from validated options, and the `op` labels of `/command`.
+    pub(crate) fn new(
+        service: Arc<dyn Backend>,
+        options: Options,
+        command_ops: Vec<&'static str>,
+    ) -> Self {
         let served_by =
             HeaderValue::from_str(&options.node).expect("a validated node name is visible ASCII");
+        let body_bytes = MemoryBudget::new(BODY_BYTES_IN_FLIGHT);
+        let response_bytes = MemoryBudget::new(RESPONSE_BYTES_IN_FLIGHT);
         Self {
             service,
             counters: Arc::default(),
-            requests: Arc::new(Requests::new(command::VERBS.iter().map(|verb| verb.op))),
+            requests: Arc::new(Requests::new(command_ops)),
             grpc_requests: Arc::new(Requests::new(OPS)),
             rest_requests: Arc::new(Requests::new(OPS)),
-            etcd_requests: Arc::new(Requests::new(etcd::OPS)),
+            etcd_requests: Arc::new(Requests::new(ETCD_OPS)),
             etcd_ports: Mutex::default(),
             etcd_ids: OnceLock::new(),
             auth_errors: Default::default(),
-            quotas: Quotas::default(),
+            quotas: Quotas::new(&options, &body_bytes, &response_bytes),
             auth_throttle: AuthThrottle::default(),
             admin_code: options.admin_code_file.clone().map(AdminCode::new),
             is_exposed: AtomicBool::new(false),
             expiries: Arc::default(),
             scrapes: Arc::new(Semaphore::new(SCRAPES_MAX)),
-            health_reads: Semaphore::new(etcd::HEALTH_READS_MAX),
+            health_reads: Semaphore::new(HEALTH_READS_MAX),
             started_ms: clock::now_ms(),
             started: Instant::now(),
             failed_row_requests: Counter::default(),
@@ -108,8 +114,8 @@ impl ServerState {
             permits: Arc::new(Semaphore::new(options.requests_max.min(Semaphore::MAX_PERMITS))),
             grpc_streams: Arc::new(Semaphore::new(GRPC_STREAMS_MAX)),
             watches: Arc::new(Semaphore::new(options.watches_max.min(Semaphore::MAX_PERMITS))),
-            body_bytes: MemoryBudget::new(BODY_BYTES_IN_FLIGHT),
-            response_bytes: MemoryBudget::new(RESPONSE_BYTES_IN_FLIGHT),
+            body_bytes,
+            response_bytes,
             calls: TaskTracker::new(),
             draining: CancellationToken::new(),
             served_by,

@@ -10,7 +10,8 @@ use api::backup::{BackupId, Spool};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 
-use crate::auth::{Guard, Need};
+use crate::auth::Need;
+use crate::guard::Guard;
 use crate::http::body::RequestBody;
 use crate::http::error::HttpError;
 use crate::http::proxy::Caller;

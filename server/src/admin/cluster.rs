@@ -16,8 +16,9 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use tokio::time::{Instant, sleep};
 
-use crate::auth::{Guard, Need};
+use crate::auth::Need;
 use crate::backend::Backend;
+use crate::guard::Guard;
 use crate::http::body::{self, RequestBody};
 use crate::http::error::HttpError;
 use crate::http::header;

@@ -1,8 +1,10 @@
-//! The routes for operators: cluster changes, backups, snapshots, status and health.
+//! The routes for operators: cluster changes, auth, backups, snapshots, status, health and metrics.
 
+pub(crate) mod auth;
 pub(crate) mod backups;
 pub(crate) mod cluster;
 pub(crate) mod health;
+pub(crate) mod metrics;
 pub(crate) mod reports;
 pub(crate) mod snapshots;
 pub(crate) mod stats;

@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use super::stats;
 use super::status::FullStatus;
-use crate::auth::Guard;
+use crate::guard::Guard;
 use crate::http::error::HttpError;
 use crate::http::query::Query;
 use crate::http::reply::Reply;

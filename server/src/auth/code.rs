@@ -37,7 +37,7 @@ impl AdminCode {
     }
 
     /// Spends `code` on a token, and returns whether it was valid. Blocks on the disk.
-    pub(super) fn spend(&self, code: &[u8], token: TokenHash) -> bool {
+    pub(crate) fn spend(&self, code: &[u8], token: TokenHash) -> bool {
         let (code, mut known) = (TokenHash::of(code), self.known.lock());
         if known.fresh == Some(code) {
             known.spent = Some((code, token));

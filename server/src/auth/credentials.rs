@@ -16,9 +16,9 @@ use crate::http::{header, query};
 #[derive(Clone, Debug)]
 pub(crate) struct Credentials {
     /// The hash of the bearer token.
-    pub(super) token: Option<TokenHash>,
+    pub(crate) token: Option<TokenHash>,
     /// The subject of the client certificate that this node or the proxy has verified.
-    pub(super) certificate: Option<Arc<Subject>>,
+    pub(crate) certificate: Option<Arc<Subject>>,
     /// The client's address.
     pub(crate) address: IpAddr,
 }

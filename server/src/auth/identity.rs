@@ -28,13 +28,13 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    pub(super) fn new(credentials: Credentials) -> Self {
+    pub(crate) fn new(credentials: Credentials) -> Self {
         Self { credentials, admitted: None }
     }
 
     /// Identifies the principal when the request's headers arrive. Returns `None` if auth is
     /// disabled, or if the node has not found its cluster and still has to show its status.
-    pub(super) fn admit(&mut self, service: &dyn Backend) -> Result<Option<&Principal>, HttpError> {
+    pub(crate) fn admit(&mut self, service: &dyn Backend) -> Result<Option<&Principal>, HttpError> {
         let auth = match service.enforcement() {
             Enforcement::Unknown => None,
             enforcement => self.auth_store(service, enforcement, Consistency::Linearizable)?,
@@ -45,7 +45,7 @@ impl Identity {
     }
 
     /// Returns the principal under the current auth store (Z2), or `None` if auth is disabled.
-    pub(super) fn principal(
+    pub(crate) fn principal(
         &self,
         service: &dyn Backend,
         read: Consistency,

@@ -13,28 +13,8 @@ use certificates::subject::{ROLE_ADMIN, ROLE_CLIENT};
 
 use super::credentials::Credentials;
 use super::range;
+use crate::http::auth_codes::{FORBIDDEN, TOKEN_EXPIRED, UNAUTHENTICATED, UNKNOWN_TOKEN};
 use crate::http::error::HttpError;
-
-pub(super) const UNAUTHENTICATED: &str = "unauthenticated";
-pub(super) const UNKNOWN_TOKEN: &str = "unknown_token";
-const TOKEN_EXPIRED: &str = "token_expired";
-pub(super) const WRONG_CODE: &str = "wrong_code";
-const FORBIDDEN: &str = "forbidden";
-pub(super) const TOO_MANY_GUESSES: &str = "too_many_guesses";
-pub(super) const RATE_LIMITED: &str = "rate_limited";
-pub(super) const OVER_SHARE: &str = "over_share";
-
-/// The error codes of authentication, authorization and quotas.
-pub(crate) const AUTH_ERRORS: [&str; 8] = [
-    UNAUTHENTICATED,
-    UNKNOWN_TOKEN,
-    TOKEN_EXPIRED,
-    WRONG_CODE,
-    FORBIDDEN,
-    TOO_MANY_GUESSES,
-    RATE_LIMITED,
-    OVER_SHARE,
-];
 
 /// What a route requires before it reads a request's body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,22 +33,22 @@ pub(crate) enum Need {
 
 /// The sender of a request, with its role.
 #[derive(Clone, Debug)]
-pub(super) struct Principal {
+pub(crate) struct Principal {
     kind: PrincipalKind,
-    pub(super) names: Names,
-    pub(super) role: Arc<Role>,
+    pub(crate) names: Names,
+    pub(crate) role: Arc<Role>,
     /// The principal's token, if its time of last use is due for an update.
-    pub(super) use_to_record: Option<TokenId>,
+    pub(crate) use_to_record: Option<TokenId>,
     /// From this time on, the same credentials and auth store yield another result: the token has
     /// expired, or the certificate is no longer new.
-    pub(super) valid_until_ms: u64,
+    pub(crate) valid_until_ms: u64,
 }
 
 /// The names of a principal and its role, which together identify a quota.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Names {
+pub(crate) struct Names {
     /// The principal's kind and name, as in `token:app`.
-    pub(super) principal: String,
+    pub(crate) principal: String,
     role: String,
 }
 
@@ -84,7 +64,7 @@ enum PrincipalKind {
 
 impl Credentials {
     /// Returns the operator's principal name, if these credentials are an operator's certificate.
-    pub(super) fn operator(&self) -> Option<String> {
+    pub(crate) fn operator(&self) -> Option<String> {
         let subject = self.certificate.as_ref().filter(|subject| subject.role == ROLE_ADMIN)?;
         Some(format!("operator:{}", subject.name))
     }
@@ -93,7 +73,7 @@ impl Credentials {
 impl Principal {
     /// Identifies the principal. An operator's certificate takes precedence over a token, and a
     /// token over a client certificate.
-    pub(super) fn of(
+    pub(crate) fn of(
         credentials: &Credentials,
         auth: &AuthStore,
         now_ms: u64,
@@ -135,12 +115,12 @@ impl Principal {
     }
 
     /// Returns whether the principal is not `anonymous`.
-    pub(super) fn is_known(&self) -> bool {
+    pub(crate) fn is_known(&self) -> bool {
         self.kind != PrincipalKind::Anonymous
     }
 
     /// Checks that the principal meets a route's requirement.
-    pub(super) fn meets(&self, need: Need) -> Result<(), HttpError> {
+    pub(crate) fn meets(&self, need: Need) -> Result<(), HttpError> {
         match need {
             Need::Nothing => Ok(()),
             Need::Any if self.role.rules.is_empty() => {
@@ -160,7 +140,7 @@ impl Principal {
     }
 
     /// Checks the permission on a row or, if `key` is `None`, on the whole collection.
-    pub(super) fn may(
+    pub(crate) fn may(
         &self,
         permission: Permission,
         collection: &str,
@@ -174,7 +154,7 @@ impl Principal {
     }
 
     /// Checks the permission on every key in a range.
-    pub(super) fn may_range(
+    pub(crate) fn may_range(
         &self,
         permission: Permission,
         collection: &str,
@@ -190,7 +170,7 @@ impl Principal {
     }
 
     /// Checks that the principal may read or write some row of the collection.
-    pub(super) fn may_see(&self, collection: &str) -> Result<(), HttpError> {
+    pub(crate) fn may_see(&self, collection: &str) -> Result<(), HttpError> {
         if self.role.sees(collection) {
             return Ok(());
         }
@@ -198,7 +178,7 @@ impl Principal {
     }
 
     /// Checks that the principal may write some row of the collection.
-    pub(super) fn may_write_some(&self, collection: &str) -> Result<(), HttpError> {
+    pub(crate) fn may_write_some(&self, collection: &str) -> Result<(), HttpError> {
         if self.role.prefixes(Permission::Write, collection).next().is_some() {
             return Ok(());
         }
@@ -206,7 +186,7 @@ impl Principal {
     }
 
     /// Checks that the principal's role granted the lease, or may write the whole collection.
-    pub(super) fn may_use(&self, collection: &str, lease: &Lease) -> Result<(), HttpError> {
+    pub(crate) fn may_use(&self, collection: &str, lease: &Lease) -> Result<(), HttpError> {
         if lease.owner == self.role_name() || self.role.allows(Permission::Write, collection, b"") {
             return Ok(());
         }
@@ -214,12 +194,12 @@ impl Principal {
         Err(self.lacks(Permission::Write, &on))
     }
 
-    pub(super) fn role_name(&self) -> &str {
+    pub(crate) fn role_name(&self) -> &str {
         &self.names.role
     }
 
     /// Checks that the principal may make the write. Returns whether it may also read the row.
-    pub(super) fn may_write(&self, write: &Write) -> Result<bool, HttpError> {
+    pub(crate) fn may_write(&self, write: &Write) -> Result<bool, HttpError> {
         let (collection, operation) = (write.collection(), write.operation());
         let key = &operation.key()[..];
         self.may(Permission::Write, collection, Some(key))?;
@@ -233,7 +213,7 @@ impl Principal {
     }
 
     /// Returns the error for a missing permission: 403, or 401 for `anonymous`.
-    pub(super) fn lacks(&self, permission: Permission, on: &str) -> HttpError {
+    pub(crate) fn lacks(&self, permission: Permission, on: &str) -> HttpError {
         let (permission, Names { principal, role }) = (permission.name(), &self.names);
         let error = match self.kind {
             PrincipalKind::Anonymous => {
@@ -245,7 +225,7 @@ impl Principal {
     }
 
     /// Scopes a request id to this principal, so that it cannot collide with another principal's.
-    pub(super) fn own(&self, given: OutsideId) -> OutsideId {
+    pub(crate) fn own(&self, given: OutsideId) -> OutsideId {
         let (former, sent_at_ms) = match given {
             OutsideId::Client(id) | OutsideId::Quoted { id, .. } => (id, None),
             OutsideId::Dated { id, sent_at_ms } => (id, Some(sent_at_ms)),
@@ -263,14 +243,6 @@ impl Principal {
     }
 }
 
-/// The `WWW-Authenticate` header of a 401 with this code (RFC 6750, 3).
-pub(crate) fn challenge(code: &str) -> &'static str {
-    match code {
-        UNKNOWN_TOKEN | TOKEN_EXPIRED => r#"Bearer realm="rdb", error="invalid_token""#,
-        _ => r#"Bearer realm="rdb""#,
-    }
-}
-
 fn unauthorized(code: &'static str, why: &str) -> HttpError {
     let text = format!("{why}; an administrator can create one with `rdbctl auth token create`");
     HttpError::new(StatusCode::UNAUTHORIZED, code, text)
@@ -282,6 +254,6 @@ fn unauthenticated(why: &str) -> HttpError {
     HttpError::new(StatusCode::UNAUTHORIZED, UNAUTHENTICATED, text)
 }
 
-pub(super) fn forbidden(text: String) -> HttpError {
+pub(crate) fn forbidden(text: String) -> HttpError {
     HttpError::new(StatusCode::FORBIDDEN, FORBIDDEN, text)
 }

@@ -17,11 +17,11 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use super::principal::{Names, OVER_SHARE, Principal, RATE_LIMITED};
+use super::principal::{Names, Principal};
 use super::rate::RateLimiter;
+use crate::http::auth_codes::{OVER_SHARE, RATE_LIMITED};
 use crate::http::error::HttpError;
-use crate::options::{BODY_BYTES_IN_FLIGHT, GRPC_STREAMS_MAX, RESPONSE_BYTES_IN_FLIGHT};
-use crate::state::ServerState;
+use crate::options::{BODY_BYTES_IN_FLIGHT, GRPC_STREAMS_MAX, Options, RESPONSE_BYTES_IN_FLIGHT};
 
 /// The allowed burst, as time at the full rate.
 const BURST: Duration = Duration::from_secs(1);
@@ -29,30 +29,36 @@ const BURST: Duration = Duration::from_secs(1);
 /// Above this many quotas, the unused ones are evicted: their principals may no longer exist.
 const QUOTAS_MAX: usize = 2 * (TOKENS_MAX + CERTIFICATES_MAX);
 
-/// The quotas, by principal and role. The lock is held for a lookup only.
-#[derive(Debug, Default)]
-pub(crate) struct Quotas(Mutex<HashMap<Names, Arc<Quota>>>);
+/// The quotas of all principals, and the node's limits that they are shares of.
+#[derive(Debug)]
+pub(crate) struct Quotas {
+    /// Held for a lookup only.
+    by_names: Mutex<HashMap<Names, Arc<Quota>>>,
+    options: Options,
+    body_bytes: MemoryBudget,
+    response_bytes: MemoryBudget,
+}
 
 /// The rate limiters and queue shares of one principal.
 #[derive(Debug)]
-pub(super) struct Quota {
+pub(crate) struct Quota {
     /// The role's limits when the quota was created.
     limits: BTreeMap<Limit, u64>,
     /// Held for an addition only.
     limiters: Mutex<BTreeMap<Limit, RateLimiter>>,
     requests: Share,
-    pub(super) scans: Share,
-    pub(super) streams: Share,
-    pub(super) watches: Share,
+    pub(crate) scans: Share,
+    pub(crate) streams: Share,
+    pub(crate) watches: Share,
     /// The share of the bytes that are queued for a group's log.
-    pub(super) writes: Share,
-    pub(super) bodies: MemoryBudget,
-    pub(super) responses: MemoryBudget,
+    pub(crate) writes: Share,
+    pub(crate) bodies: MemoryBudget,
+    pub(crate) responses: MemoryBudget,
 }
 
 /// A principal's share of one queue.
 #[derive(Debug)]
-pub(super) struct Share {
+pub(crate) struct Share {
     of: &'static str,
     size: usize,
     free: Arc<Semaphore>,
@@ -61,22 +67,22 @@ pub(super) struct Share {
 /// One request's use of its principal's quota, including a permit from the share of requests. The
 /// default is unlimited, for public routes and while auth is disabled.
 #[derive(Debug, Default)]
-pub(super) struct Allowance(Option<(Arc<Quota>, OwnedSemaphorePermit)>);
+pub(crate) struct Allowance(Option<(Arc<Quota>, OwnedSemaphorePermit)>);
 
 impl Allowance {
     /// Counts a request against the quota, or rejects it.
-    pub(super) fn begin(quota: Arc<Quota>) -> Result<Self, HttpError> {
+    pub(crate) fn begin(quota: Arc<Quota>) -> Result<Self, HttpError> {
         let permit = quota.requests.take(1)?;
         quota.count_request()?;
         Ok(Self(Some((quota, permit))))
     }
 
-    pub(super) fn quota(&self) -> Option<&Arc<Quota>> {
+    pub(crate) fn quota(&self) -> Option<&Arc<Quota>> {
         self.0.as_ref().map(|(quota, _)| quota)
     }
 
     /// Takes `units` of one of the quota's shares, until the permit is dropped.
-    pub(super) fn take(
+    pub(crate) fn take(
         &self,
         share: fn(&Quota) -> &Share,
         units: usize,
@@ -85,7 +91,7 @@ impl Allowance {
     }
 
     /// Charges bytes of keys and values. Later requests pay the debt, so no request is too large.
-    pub(super) fn spend(&self, bytes: usize) {
+    pub(crate) fn spend(&self, bytes: usize) {
         if let Some(quota) = self.quota() {
             quota.spend(bytes);
         }
@@ -93,23 +99,32 @@ impl Allowance {
 }
 
 impl Quotas {
+    pub(crate) fn new(options: &Options, bodies: &MemoryBudget, responses: &MemoryBudget) -> Self {
+        Self {
+            by_names: Mutex::default(),
+            options: options.clone(),
+            body_bytes: bodies.clone(),
+            response_bytes: responses.clone(),
+        }
+    }
+
     /// Returns the principal's quota, which is reset when the role's limits change.
-    pub(super) fn of(&self, state: &ServerState, principal: &Principal) -> Arc<Quota> {
-        let (Principal { names, role, .. }, mut quotas) = (principal, self.0.lock());
+    pub(crate) fn of(&self, principal: &Principal) -> Arc<Quota> {
+        let (Principal { names, role, .. }, mut quotas) = (principal, self.by_names.lock());
         if let Some(quota) = quotas.get(names).filter(|quota| quota.limits == role.limits) {
             return Arc::clone(quota);
         }
         if quotas.len() >= QUOTAS_MAX {
             quotas.retain(|_, quota| Arc::strong_count(quota) > 1);
         }
-        let quota = Arc::new(Quota::new(state, role.limits.clone()));
+        let quota = Arc::new(Quota::new(self, role.limits.clone()));
         quotas.insert(names.clone(), Arc::clone(&quota));
         quota
     }
 }
 
 impl Quota {
-    fn new(state: &ServerState, limits: BTreeMap<Limit, u64>) -> Self {
+    fn new(node: &Quotas, limits: BTreeMap<Limit, u64>) -> Self {
         let percent = limits.get(&Limit::QueuePercent).unwrap_or(&QUEUE_PERCENT_DEFAULT);
         let part = |whole: usize| match usize::try_from(*percent) {
             Ok(percent @ ..100) => whole.saturating_mul(percent).div_ceil(100),
@@ -120,24 +135,24 @@ impl Quota {
         let share =
             |of, whole| Share { of, size: part(whole), free: Semaphore::new(part(whole)).into() };
         // Every share must fit the largest body or page.
-        let bytes = |whole| part(whole).max(2 * state.options.body_bytes_max());
+        let bytes = |whole| part(whole).max(2 * node.options.body_bytes_max());
         let rates = limits.iter().filter(|(limit, _)| **limit != Limit::QueuePercent);
         let limiters = rates.map(|(limit, rate)| (*limit, RateLimiter::new(*rate, Instant::now())));
         Self {
             limiters: Mutex::new(limiters.collect()),
-            requests: share("requests", state.options.requests_max),
+            requests: share("requests", node.options.requests_max),
             scans: share("scans", SCANS_MAX),
             streams: share("streams", GRPC_STREAMS_MAX),
-            watches: share("watches", state.options.watches_max),
+            watches: share("watches", node.options.watches_max),
             writes: share("waiting writes", QUEUE_BYTES_MAX),
-            bodies: state.body_bytes.share(bytes(BODY_BYTES_IN_FLIGHT)),
-            responses: state.response_bytes.share(bytes(RESPONSE_BYTES_IN_FLIGHT)),
+            bodies: node.body_bytes.share(bytes(BODY_BYTES_IN_FLIGHT)),
+            responses: node.response_bytes.share(bytes(RESPONSE_BYTES_IN_FLIGHT)),
             limits,
         }
     }
 
     /// Charges bytes of keys and values to the byte rate.
-    pub(super) fn spend(&self, bytes: usize) {
+    pub(crate) fn spend(&self, bytes: usize) {
         charge(&mut self.limiters.lock(), Limit::BytesPerSecond, bytes as u64);
     }
 

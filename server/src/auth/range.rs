@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use crate::backend::Backend;
 
 /// Intersects the `allowed` prefixes with the requested one. The result is sorted and disjoint.
-pub(super) fn cut<'a>(allowed: impl Iterator<Item = &'a [u8]>, requested: &'a [u8]) -> Vec<Bytes> {
+pub(crate) fn cut<'a>(allowed: impl Iterator<Item = &'a [u8]>, requested: &'a [u8]) -> Vec<Bytes> {
     let narrower = |allowed: &'a [u8]| match requested.starts_with(allowed) {
         true => Some(requested),
         false => allowed.starts_with(requested).then_some(allowed),
@@ -29,7 +29,7 @@ pub(super) fn cut<'a>(allowed: impl Iterator<Item = &'a [u8]>, requested: &'a [u
 
 /// Returns whether every key in the range has one of the `allowed` prefixes. Without any prefix,
 /// not even an empty range is covered.
-pub(super) fn is_covered<'a>(keys: &KeyRange, allowed: impl Iterator<Item = &'a [u8]>) -> bool {
+pub(crate) fn is_covered<'a>(keys: &KeyRange, allowed: impl Iterator<Item = &'a [u8]>) -> bool {
     let mut rest = keys.clone();
     for prefix in cut(allowed, b"") {
         if rest.start.starts_with(&prefix) {
@@ -44,7 +44,7 @@ pub(super) fn is_covered<'a>(keys: &KeyRange, allowed: impl Iterator<Item = &'a 
 }
 
 /// Reads one page of the rows within `bounds` that have one of these prefixes.
-pub(super) async fn page(
+pub(crate) async fn page(
     service: &dyn Backend,
     call: Call,
     (scan, bounds): (&Scan, &Bounds),
@@ -102,7 +102,7 @@ fn resume(text: &str, prefixes: &[Bytes]) -> Option<(usize, Option<u64>, Option<
 }
 
 /// Returns the total size of the keys and values.
-pub(super) fn bytes(rows: &[Row]) -> usize {
+pub(crate) fn bytes(rows: &[Row]) -> usize {
     rows.iter().map(|row| row.key.len() + row.value.len()).sum()
 }
 

@@ -10,10 +10,10 @@ use axum::http::StatusCode;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use super::principal::TOO_MANY_GUESSES;
 use super::rate::RateLimiter;
+use crate::http::auth_codes::TOO_MANY_GUESSES;
 use crate::http::error::HttpError;
-use crate::net::slots::peer_of;
+use crate::http::proxy::peer_of;
 
 /// The sustained rate of error responses to one address.
 const PER_SECOND: u64 = 5;
@@ -36,7 +36,7 @@ pub(crate) struct AuthThrottle {
 
 impl AuthThrottle {
     /// Returns the error for an invalid secret after the address's delay, or 429 at once.
-    pub(super) async fn slow_down(&self, address: IpAddr, error: HttpError) -> HttpError {
+    pub(crate) async fn slow_down(&self, address: IpAddr, error: HttpError) -> HttpError {
         let Some(wait) = self.wait(address, Instant::now()) else {
             let text = "too many failed authentication attempts from this address; check your \
                         token or code";

@@ -5,7 +5,7 @@ use std::time::Instant;
 use axum::http::StatusCode;
 use tracing::warn;
 
-use crate::auth::AUTH_ERRORS;
+use crate::http::auth_codes::AUTH_ERRORS;
 use crate::http::error::HttpError;
 use crate::metrics::requests::{RequestTimer, is_row_op};
 use crate::state::ServerState;

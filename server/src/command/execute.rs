@@ -2,9 +2,9 @@
 
 use api::service::{Ack, Call, Found, Get, RequestError, Scan};
 
-use crate::auth::Guard;
 use crate::command::reply;
 use crate::command::request::{Action, CheckedCommand};
+use crate::guard::Guard;
 use crate::http::error::HttpError;
 use crate::http::reply::Reply;
 

@@ -24,9 +24,9 @@ use std::sync::Arc;
 use api::service::Consistency;
 use axum::http::request::Parts;
 
-use crate::auth::Guard;
-use crate::bounds;
+use crate::guard::Guard;
 use crate::http::body::{self, RequestBody};
+use crate::http::bounds;
 use crate::http::error::HttpError;
 use crate::http::proxy::Caller;
 use crate::http::query::Query;

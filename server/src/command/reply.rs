@@ -10,10 +10,10 @@ use api::service::{Ack, Found, Page, Row, Write, WriteResult, Written};
 use axum::http::StatusCode;
 use serde::Serialize;
 
-use crate::auth::Shown;
 use crate::http::error::HttpError;
 use crate::http::header;
 use crate::http::reply::Reply;
+use crate::http::reply::Shown;
 use crate::metrics::requests::MISMATCH;
 
 /// A row in rdbv2's format.

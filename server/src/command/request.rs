@@ -8,8 +8,8 @@ use api::service::{Bounds, Consistency, Range, Write};
 use api::{Condition, Operation};
 use bytes::Bytes;
 
-use crate::bounds::{self, FieldNames};
 use crate::command::parse::{Expected, Fields, Skipped, Text};
+use crate::http::bounds::{self, FieldNames};
 use crate::http::error::HttpError;
 
 /// A request within all limits.

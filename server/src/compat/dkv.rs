@@ -17,9 +17,9 @@ use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use bytes::Bytes;
 
 use self::bodies::{Base64, DkvDone, DkvRow, DkvStatus};
-use crate::auth::Guard;
-use crate::bounds;
+use crate::guard::Guard;
 use crate::http::body::{self, RequestBody};
+use crate::http::bounds;
 use crate::http::error::HttpError;
 use crate::http::json;
 use crate::http::proxy::Caller;

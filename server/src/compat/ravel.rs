@@ -11,9 +11,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
-use crate::auth::Guard;
-use crate::bounds::{self, FieldNames, PLAIN};
+use crate::guard::Guard;
 use crate::http::body::{self, RequestBody};
+use crate::http::bounds::{self, FieldNames, PLAIN};
 use crate::http::error::HttpError;
 use crate::http::json;
 use crate::http::proxy::Caller;

@@ -9,8 +9,7 @@ use api::{Applied, Unavailable};
 use axum::http::StatusCode;
 use tonic::Code;
 
-use crate::grpc;
-use crate::http::error::HttpError;
+use crate::http::error::{HttpError, grpc_code};
 
 pub(super) const EMPTY_KEY: &str = "etcdserver: key is not provided";
 pub(super) const VALUE_PROVIDED: &str = "etcdserver: value is provided";
@@ -107,7 +106,7 @@ impl Error {
             (_, "no_such_collection") => own(Code::FailedPrecondition),
             (_, "unauthenticated") => (Code::InvalidArgument, "etcdserver: user name is empty"),
             (_, "forbidden") => (Code::PermissionDenied, "etcdserver: permission denied"),
-            _ => match (cause.status, grpc::status::code(cause)) {
+            _ => match (cause.status, grpc_code(cause)) {
                 (StatusCode::INSUFFICIENT_STORAGE, code) => {
                     (code, "etcdserver: mvcc: database space exceeded")
                 }

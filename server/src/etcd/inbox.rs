@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::error::{Error, TOO_MANY_OPS};
 use super::json;
 use super::method::{Method, Protocol};
-use crate::grpc::intake::{Intake, Unread, split_grpc};
+use crate::framing::intake::{Intake, Unread, split_grpc};
 use crate::http::body::RequestBody;
 use crate::http::error::HttpError;
 use crate::options::Options;

@@ -4,10 +4,6 @@ use api::wire::etcd::{JSON_PATH, is_grpc};
 
 use super::error::Error;
 
-/// The `op` labels of this API's metrics.
-pub(crate) const OPS: [&str; 9] =
-    ["put", "delete", "range", "txn", "compact", "watch", "lease", "cluster", "auth"];
-
 /// How messages are encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Protocol {
@@ -109,7 +105,7 @@ impl Method {
         row.and_then(|(_, name, _)| name.split_once('/')).expect("every method is in the table")
     }
 
-    /// Its label in [`OPS`].
+    /// Its label `op` in metrics.
     pub(super) fn op(self) -> &'static str {
         match self {
             Self::Range => "range",
@@ -144,6 +140,7 @@ impl Method {
 mod tests {
     use super::*;
     use crate::etcd::json;
+    use crate::metrics::requests::ETCD_OPS;
 
     #[test]
     fn every_method_has_its_paths_its_messages_and_a_label() {
@@ -153,7 +150,7 @@ mod tests {
                 assert_eq!(Method::at(&format!("/v3/{path}")).ok(), Some(method));
             }
             assert_eq!(json::to_protobuf(method, b"{}").ok(), Some(bytes::Bytes::new()));
-            assert!(OPS.contains(&method.op()));
+            assert!(ETCD_OPS.contains(&method.op()));
         }
     }
 

@@ -34,24 +34,22 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use prost::Message;
 
-use crate::auth::{Guard, Need};
-use crate::grpc::txn_codec;
+use crate::auth::Need;
+use crate::framing::txn::check_txn;
+use crate::guard::Guard;
 use crate::http::body::RequestBody;
+use crate::http::context::Listener;
 use crate::http::error::HttpError;
 use crate::http::proxy::Caller;
 use crate::http::relayed;
+use crate::http::reply::Endless;
 use crate::metrics::requests::{OK, RequestTimer};
-use crate::net::Listener;
-use crate::net::activity::Endless;
 use crate::state::ServerState;
 use error::Error;
 use inbox::EtcdInbox;
 use method::{Method, Protocol};
 use output::Output;
 use session::{Session, Store};
-
-pub(crate) use method::OPS;
-pub(crate) use probe::HEALTH_READS_MAX;
 
 /// The field of `RequestOp` that holds a nested transaction.
 const NESTED_TXN: &[u32] = &[4];
@@ -141,7 +139,7 @@ impl Exchange<'_> {
             Method::Range => range::range(session, decode(request)?).await?,
             Method::Put => txn::put(session, decode(request)?).await?.into(),
             Method::Txn => {
-                txn_codec::check_txn(&request, NESTED_TXN)?;
+                check_txn(&request, NESTED_TXN)?;
                 txn::txn(session, decode(request)?).await?.into()
             }
             _ => Box::pin(self.other(method, session, request)).await?,

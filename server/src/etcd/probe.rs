@@ -15,10 +15,6 @@ use crate::http::error::HttpError;
 use crate::http::query::Query;
 use crate::http::reply::Reply;
 
-/// The most reads of `/health` at a time. Further ones wait, so that callers without credentials
-/// cannot fill the queues that clients' reads need.
-pub(crate) const HEALTH_READS_MAX: usize = 16;
-
 /// `GET /version`, and `GET /health` with etcd's parameters `serializable` and `exclude`.
 pub(super) async fn handle(exchange: &Exchange<'_>) -> Result<Reply, HttpError> {
     let Exchange { state, head, .. } = *exchange;

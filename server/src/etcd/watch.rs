@@ -27,8 +27,8 @@ use super::error::{COMPACTED, Error, NO_LEADER, TIMED_OUT};
 use super::inbox::EtcdInbox;
 use super::output::EncodedStream;
 use super::session::Store;
-use crate::auth::Guarded;
 use crate::call::WatchPermit;
+use crate::guard::Guarded;
 use crate::http::error::HttpError;
 use watcher::Watcher;
 

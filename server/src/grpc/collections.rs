@@ -8,8 +8,8 @@ use api::wire::kv;
 use api::wire::kv::history::Age;
 use api::wire::kv::list_collections_response::Entry;
 
-use crate::auth::Guard;
 use crate::grpc::fields::{ack, collection};
+use crate::guard::Guard;
 use crate::http::error::HttpError;
 
 pub(super) async fn create(

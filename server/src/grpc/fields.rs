@@ -6,7 +6,7 @@ use api::wire::kv;
 use api::wire::kv::keys::Kind;
 use bytes::Bytes;
 
-use crate::bounds;
+use crate::http::bounds;
 use crate::http::error::HttpError;
 
 /// Converts a row to its message.

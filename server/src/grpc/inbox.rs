@@ -7,7 +7,7 @@ use prost::Message;
 use tonic::Status;
 use tonic::metadata::MetadataValue;
 
-use super::intake::{Intake, Unread, split_grpc};
+use crate::framing::intake::{Intake, Unread, split_grpc};
 
 /// How the messages of a request are compressed.
 const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");

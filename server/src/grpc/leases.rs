@@ -10,10 +10,10 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use tonic::Request;
 
-use crate::auth::Guard;
 use crate::grpc::fields::{self, ack, collection};
 use crate::grpc::watch::Messages;
 use crate::grpc::{Calls, GrpcResult};
+use crate::guard::Guard;
 use crate::http::error::HttpError;
 
 pub(super) async fn grant(

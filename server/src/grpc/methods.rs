@@ -17,10 +17,10 @@ use bytes::Bytes;
 use futures::future::Either;
 use prost::Message;
 
-use crate::auth::Guard;
-use crate::bounds;
 use crate::grpc::fields::{self, consistency, lifetime};
 use crate::grpc::txn;
+use crate::guard::Guard;
+use crate::http::bounds;
 use crate::http::error::HttpError;
 use crate::metrics::requests::{MISMATCH, OK};
 use crate::options::Options;

@@ -4,7 +4,7 @@
 //! `api/proto/kv.proto`. They are framed here and not by tonic, whose buffers and boxes take a
 //! large part of a small call's time.
 //!
-//! * [`exchange`] takes a call from its request to its response.
+//! * [`admission`] takes a call from its request to its response.
 //! * [`methods`] validates and executes the methods of `Kv`. [`txn`] converts transactions, and
 //!   [`txn_codec`] bounds their decoding.
 //! * [`collections`], [`watch`] and [`leases`] implement the other services.
@@ -14,19 +14,16 @@
 //! * [`status`] converts errors to gRPC statuses.
 //! * [`standard`] serves health checks and reflection.
 
+mod admission;
 mod collections;
-mod exchange;
 mod fields;
 mod inbox;
-pub(crate) mod intake;
 mod leases;
 pub(crate) mod methods;
-pub(crate) mod response;
 pub(crate) mod standard;
 pub(crate) mod status;
 mod stream;
 mod txn;
-pub(crate) mod txn_codec;
 mod watch;
 
 use std::future::ready;
@@ -45,18 +42,20 @@ use futures::future::BoxFuture;
 use prost::Message;
 use tonic::Status;
 
+use crate::auth::Need;
 use crate::auth::credentials::Credentials;
-use crate::auth::{Guard, Need};
+use crate::framing::intake::Intake;
+use crate::framing::{self, response};
+use crate::guard::Guard;
 use crate::http::body::RequestBody;
 use crate::http::error::HttpError;
 use crate::http::proxy::Caller;
-use crate::http::route::GRPC_WATCHES;
+use crate::http::reply::Endless;
 use crate::http::{header, relayed};
-use crate::net::activity::Endless;
+use crate::router::routes::GRPC_WATCHES;
 use crate::state::ServerState;
-use exchange::{Admitted, Exchange};
+use admission::{Admitted, Exchange};
 use inbox::{Inbox, decode};
-use intake::Intake;
 
 /// gRPC's default limit on a message.
 const MESSAGE_BYTES_DEFAULT: usize = 4 << 20;
@@ -129,7 +128,7 @@ fn dispatch(it: Exchange, path: &str, headers: &HeaderMap) -> BoxFuture<'static,
         "/rdb.v1.Kv/Range" => it.kv("range", decode, |message, _| methods::range(message)),
         "/rdb.v1.Kv/Count" => it.kv("count", decode, |message, _| methods::count(message)),
         "/rdb.v1.Kv/Txn" => {
-            it.up_to(txn_codec::MESSAGE_BYTES_MAX).kv("txn", txn_codec::decode, txn::request)
+            it.up_to(framing::txn::MESSAGE_BYTES_MAX).kv("txn", txn::decode, txn::request)
         }
         "/rdb.v1.Kv/Stream" => done(stream::open(it, headers).map_err(|error| status::of(&error))),
         "/rdb.v1.Collections/Create" => it.change("collection", collections::create),

@@ -2,12 +2,12 @@
 
 use api::Applied;
 use api::wire::kv;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::Response;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
-use crate::http::error::HttpError;
+use crate::http::error::{HttpError, grpc_code};
 use crate::http::header;
 
 /// The error code.
@@ -31,7 +31,7 @@ pub(crate) fn of(error: &HttpError) -> Status {
         trailers.insert(OLDEST_REVISION, oldest.into());
     }
     let trailers = MetadataMap::from_headers(trailers);
-    Status::with_metadata(code(error), error.text.clone(), trailers)
+    Status::with_metadata(grpc_code(error), error.text.clone(), trailers)
 }
 
 /// Returns the response to a call that failed before its first message. A status that is not [`of`]
@@ -59,27 +59,6 @@ pub(super) fn message(error: HttpError) -> kv::Refused {
     }
 }
 
-/// Returns the gRPC code of an error. Clients retry `UNAVAILABLE` automatically, so it is never
-/// used for a request that may have taken effect, or for an error that needs an operator.
-pub(crate) fn code(error: &HttpError) -> Code {
-    match error.status {
-        StatusCode::NOT_FOUND => Code::NotFound,
-        StatusCode::METHOD_NOT_ALLOWED => Code::Unimplemented,
-        StatusCode::TOO_MANY_REQUESTS | StatusCode::INSUFFICIENT_STORAGE => Code::ResourceExhausted,
-        StatusCode::CONFLICT | StatusCode::GONE | StatusCode::UNPROCESSABLE_ENTITY => {
-            Code::FailedPrecondition
-        }
-        StatusCode::UNAUTHORIZED => Code::Unauthenticated,
-        StatusCode::FORBIDDEN => Code::PermissionDenied,
-        StatusCode::INTERNAL_SERVER_ERROR => Code::Internal,
-        StatusCode::GATEWAY_TIMEOUT | StatusCode::REQUEST_TIMEOUT => Code::DeadlineExceeded,
-        StatusCode::SERVICE_UNAVAILABLE if !error.retryable => Code::FailedPrecondition,
-        StatusCode::SERVICE_UNAVAILABLE if error.applied == Applied::No => Code::Unavailable,
-        StatusCode::SERVICE_UNAVAILABLE => Code::DeadlineExceeded,
-        _ => Code::InvalidArgument,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use api::service::RequestError;
@@ -89,7 +68,7 @@ mod tests {
 
     #[test]
     fn a_moving_shard_is_unavailable_and_a_cluster_without_groups_is_not() {
-        let code = |failure| code(&HttpError::from_service(&failure, true));
+        let code = |failure| grpc_code(&HttpError::from_service(&failure, true));
         assert_eq!(code(RequestError::ShardMoving { shard: ShardId(7) }), Code::Unavailable);
         assert_eq!(code(RequestError::NoGroups), Code::FailedPrecondition);
     }

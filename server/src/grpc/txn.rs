@@ -8,13 +8,25 @@ use api::wire::kv;
 use api::wire::kv::txn_op::Op;
 use api::wire::kv::{compare, txn_result};
 use api::{Condition, Operation};
+use bytes::Bytes;
+use prost::Message;
+use tonic::Status;
 
-use crate::auth::Guard;
-use crate::bounds;
+use crate::framing::txn::check_counts;
 use crate::grpc::fields::{self, lifetime};
 use crate::grpc::methods::Routed;
+use crate::grpc::status;
+use crate::guard::Guard;
+use crate::http::bounds;
 use crate::http::error::HttpError;
 use crate::options::Options;
+
+/// Decodes the request, if its parts are not too many.
+pub(super) fn decode(message: Bytes) -> Result<kv::TxnRequest, Status> {
+    let reject = |text: String| status::of(&HttpError::bad_request(text));
+    check_counts(&message).map_err(|invalid| reject(invalid.to_string()))?;
+    kv::TxnRequest::decode(message).map_err(|error| reject(error.to_string()))
+}
 
 /// Runs a transaction.
 pub(super) async fn run(

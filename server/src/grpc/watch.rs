@@ -13,8 +13,8 @@ use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, TryStreamExt};
 use tonic::{Request, Status};
 
-use crate::auth::Guard;
 use crate::grpc::{Calls, Executing, GrpcResult, fields, status};
+use crate::guard::Guard;
 use crate::http::error::HttpError;
 
 /// The responses of a streaming method. The last item is an error.

@@ -11,10 +11,10 @@ use api::wire::error::{Format, Problem};
 use api::{Applied, Unavailable};
 use axum::http::StatusCode;
 use axum::http::header::{ACCEPT_ENCODING, RETRY_AFTER, WWW_AUTHENTICATE};
+use tonic::Code;
 
-use crate::http::header;
 use crate::http::reply::Reply;
-use crate::{auth, grpc};
+use crate::http::{auth_codes, header};
 
 /// The shortest `Retry-After`. An election takes less time than this.
 const RETRY_SECONDS_MIN: u64 = 1;
@@ -139,7 +139,7 @@ impl HttpError {
 
     /// The error response, with its body in this format.
     pub(crate) fn reply(&self, format: Format) -> Reply {
-        let (media_type, body) = format.render(&self.problem(), grpc::status::code(self));
+        let (media_type, body) = format.render(&self.problem(), grpc_code(self));
         let mut reply = Reply::of(media_type, body).status(self.status);
         reply.code = self.code;
         let mut reply =
@@ -150,7 +150,9 @@ impl HttpError {
                 reply.headers.insert(RETRY_AFTER, seconds.into());
                 reply
             }
-            StatusCode::UNAUTHORIZED => reply.with(WWW_AUTHENTICATE, auth::challenge(self.code)),
+            StatusCode::UNAUTHORIZED => {
+                reply.with(WWW_AUTHENTICATE, auth_codes::challenge(self.code))
+            }
             StatusCode::UNSUPPORTED_MEDIA_TYPE => reply.with(ACCEPT_ENCODING, "identity"),
             _ => reply,
         }
@@ -242,5 +244,26 @@ fn status_of(failure: &RequestError) -> (StatusCode, bool) {
         | RequestError::NotEmpty
         | RequestError::Locked => (StatusCode::CONFLICT, false),
         RequestError::Compacted { .. } | RequestError::Dropped => (StatusCode::GONE, false),
+    }
+}
+
+/// Returns the gRPC code of an error. Clients retry `UNAVAILABLE` automatically, so it is never
+/// used for a request that may have taken effect, or for an error that needs an operator.
+pub(crate) fn grpc_code(error: &HttpError) -> Code {
+    match error.status {
+        StatusCode::NOT_FOUND => Code::NotFound,
+        StatusCode::METHOD_NOT_ALLOWED => Code::Unimplemented,
+        StatusCode::TOO_MANY_REQUESTS | StatusCode::INSUFFICIENT_STORAGE => Code::ResourceExhausted,
+        StatusCode::CONFLICT | StatusCode::GONE | StatusCode::UNPROCESSABLE_ENTITY => {
+            Code::FailedPrecondition
+        }
+        StatusCode::UNAUTHORIZED => Code::Unauthenticated,
+        StatusCode::FORBIDDEN => Code::PermissionDenied,
+        StatusCode::INTERNAL_SERVER_ERROR => Code::Internal,
+        StatusCode::GATEWAY_TIMEOUT | StatusCode::REQUEST_TIMEOUT => Code::DeadlineExceeded,
+        StatusCode::SERVICE_UNAVAILABLE if !error.retryable => Code::FailedPrecondition,
+        StatusCode::SERVICE_UNAVAILABLE if error.applied == Applied::No => Code::Unavailable,
+        StatusCode::SERVICE_UNAVAILABLE => Code::DeadlineExceeded,
+        _ => Code::InvalidArgument,
     }
 }

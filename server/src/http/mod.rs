@@ -1,20 +1,18 @@
-//! Routing, and the parts of HTTP that all front ends share.
+//! The parts of HTTP that all front ends share.
 //!
-//! [`dispatch`] looks a request up in the [`route`] table, and passes it to a front end. The front
-//! end reads it with [`header`], [`query`], [`body`] and [`json`], and returns a [`reply`] or an
-//! [`error`]. [`proxy`] and [`relayed`] handle requests that come through the proxy, and [`origin`]
-//! those from web pages.
+//! A front end reads a request with [`context`], [`header`], [`query`], [`body`] and [`json`],
+//! checks it against [`bounds`], and returns a [`reply`] or an [`error`]. [`proxy`] and [`relayed`]
+//! handle requests that come through the proxy, and [`origin`] those from web pages.
 
+pub(crate) mod auth_codes;
 pub(crate) mod body;
-pub(crate) mod dispatch;
+pub(crate) mod bounds;
+pub(crate) mod context;
 pub(crate) mod error;
 pub(crate) mod header;
 pub(crate) mod json;
-#[cfg(test)]
-mod openapi;
-mod origin;
+pub(crate) mod origin;
 pub(crate) mod proxy;
 pub(crate) mod query;
 pub mod relayed;
 pub(crate) mod reply;
-pub(crate) mod route;

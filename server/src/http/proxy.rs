@@ -4,7 +4,7 @@
 //! once. The id counts only on a connection with the proxy's certificate; otherwise a client
 //! could take the id of someone else's request.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
 use api::RequestId;
@@ -20,6 +20,9 @@ use crate::http::header;
 
 /// The longest proxy request id. HAProxy's consist of a timestamp and a UUID.
 const NAME_BYTES_MAX: usize = 128;
+
+/// The prefix of an IPv6 address that one household or host commonly has.
+const IPV6_PEER_MASK: u128 = !0 << 64;
 
 /// The peer of a connection.
 #[derive(Clone, Debug)]
@@ -78,6 +81,14 @@ fn sent_at_ms(name: &[u8]) -> Option<u64> {
         return None;
     }
     time.parse().ok()
+}
+
+/// Returns the peer that an address belongs to. An IPv6 host usually controls a whole /64.
+pub(crate) fn peer_of(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V4(address) => IpAddr::V4(address),
+        IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits(address.to_bits() & IPV6_PEER_MASK)),
+    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use api::row::Lifetime;
 use api::service::Consistency;
 use bytes::Bytes;
 
-use crate::bounds;
+use crate::http::bounds;
 use crate::http::error::HttpError;
 
 const BAD_ESCAPE: &str = "has a % without two hex digits; write % itself as %25";

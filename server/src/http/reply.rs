@@ -15,16 +15,33 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde::Serialize;
 
-use crate::auth::Shown;
 use crate::http::error::HttpError;
 use crate::http::header;
 use crate::metrics::requests::OK;
-use crate::net::activity::Endless;
 
 pub(crate) use pieces::Pieces;
 
 /// One JSON value per line.
 pub(crate) const JSON_LINES: &str = "application/x-ndjson";
+
+/// Whether the response to a write may include the row's value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Shown {
+    Yes,
+    /// The principal may not read the row, so the result has [`Value::Omitted`] instead.
+    Withheld,
+}
+
+/// The extension that marks the response of a watch.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Endless;
+
+impl Endless {
+    pub(crate) fn mark<B>(mut response: Response<B>) -> Response<B> {
+        response.extensions_mut().insert(Self);
+        response
+    }
+}
 
 /// A response.
 #[derive(Debug)]

@@ -1,59 +1,8 @@
-//! Serves `GET /metrics` in the Prometheus formats.
+//! What the server measures. `admin/metrics` exposes it, together with the node's metrics.
 //!
-//! Each component keeps its own counts, and a scrape reads them. Nothing is pushed.
-//!
-//! * [`catalogue`] defines every metric's name, type, labels and help text. The table in the
-//!   manual mirrors it.
-//! * [`page`] maps the node's measurements to those metrics.
-//! * [`exposition`] writes the two text formats.
 //! * [`requests`] counts and times the requests of each API.
 //! * [`counters`] counts events on connections, and [`expiry`] tracks certificates.
-//! * [`process`] reads this process's statistics from the operating system.
-//!
-//! # Limits
-//!
-//! Up to [`SCRAPES_MAX`] scrapes run at once, and further ones get 503. Labels have few values, all
-//! known to the node: never a key, a collection or a client.
 
-mod catalogue;
 pub mod counters;
 pub mod expiry;
-mod exposition;
-mod page;
-mod process;
 pub(crate) mod requests;
-
-use std::sync::Arc;
-
-use axum::http::{HeaderMap, StatusCode};
-use tokio::task::spawn_blocking;
-use tracing::error;
-
-use crate::http::reply::Reply;
-use crate::state::ServerState;
-use exposition::Format;
-
-/// The most concurrent scrapes. Each holds a thread, for a long time if the disk stalls.
-pub(crate) const SCRAPES_MAX: usize = 2;
-
-/// `GET /metrics`.
-pub(crate) async fn scrape(state: Arc<ServerState>, headers: &HeaderMap) -> Reply {
-    let Ok(permit) = Arc::clone(&state.scrapes).try_acquire_owned() else {
-        let text = "busy: too many concurrent scrapes";
-        return Reply::text(StatusCode::SERVICE_UNAVAILABLE, text);
-    };
-    let format = Format::accepted(headers);
-    // Some metrics are read from the disk.
-    let written = spawn_blocking(move || {
-        let page = page::write(&state, format);
-        drop(permit);
-        page
-    });
-    match written.await {
-        Ok(page) => Reply::of(format.content_type(), page),
-        Err(panic) => {
-            error!(%panic, "failed to collect metrics");
-            Reply::bare(StatusCode::INTERNAL_SERVER_ERROR)
-        }
-    }
-}

@@ -7,28 +7,16 @@
 //! until its response is written. Once the response exists, only its own progress counts, because
 //! an HTTP/2 peer can keep the connection active and never read one of its streams.
 //!
-//! An [`Endless`] response may be quiet, and keeps an old connection open. Its peer must still read
+//! An endless response may be quiet, and keeps an old connection open. Its peer must still read
 //! what it is sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hyper::Response;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::options::{CLOSE_GRACE, Timeouts};
-
-/// The extension that marks the response of a watch.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Endless;
-
-impl Endless {
-    pub(crate) fn mark<B>(mut response: Response<B>) -> Response<B> {
-        response.extensions_mut().insert(Self);
-        response
-    }
-}
 
 /// What one connection is doing.
 #[derive(Debug)]
@@ -46,7 +34,7 @@ struct State {
     begun: u64,
     /// For each request with a response: when the peer last read a part of it.
     unread: BTreeMap<u64, Instant>,
-    /// The requests whose responses are [`Endless`].
+    /// The requests whose responses are endless.
     endless: BTreeSet<u64>,
     /// When the last endless response ended, or else when the connection was opened.
     endless_ended: Instant,
@@ -173,7 +161,7 @@ impl State {
 }
 
 impl Busy {
-    /// Records that the response is [`Endless`].
+    /// Records that the response is endless.
     pub(crate) fn set_endless(&self) {
         self.activity.state.lock().endless.insert(self.request);
     }

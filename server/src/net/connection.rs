@@ -38,10 +38,10 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 
 use crate::http::body::RequestBody;
-use crate::http::dispatch::Routes;
 use crate::http::proxy::Caller;
+use crate::http::reply::Endless;
 use crate::metrics::expiry::Role;
-use crate::net::activity::{Activity, Busy, Endless, Overdue};
+use crate::net::activity::{Activity, Busy, Overdue};
 use crate::net::plain;
 use crate::net::slots::Slot;
 use crate::net::tls::{TRUSTED, Tls};
@@ -49,6 +49,7 @@ use crate::options::{
     ERROR_RESET_STREAMS_MAX, HEADER_BYTES_MAX, PING_INTERVAL, PING_TIMEOUT, RESET_STREAMS_MAX,
     STREAMS_MAX,
 };
+use crate::router::Routes;
 
 /// What all connections of one listener share.
 #[derive(Debug)]

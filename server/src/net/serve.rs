@@ -25,14 +25,15 @@ use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
 
 use crate::admin::reports;
-use crate::http::dispatch::Routes;
+use crate::command::VERBS;
+use crate::http::context::Listener;
 use crate::metrics::counters::Counters;
 use crate::metrics::expiry::Expiries;
-use crate::net::Listener;
 use crate::net::connection::ListenerContext;
 use crate::net::slots::{ConnectionSlots, NoSlot, Slot};
 use crate::net::tls::Tls;
 use crate::options::{BadOption, Options};
+use crate::router::Routes;
 use crate::state::ServerState;
 
 /// The first pause after an accept error. Each further error doubles it.
@@ -67,7 +68,8 @@ impl Server {
     pub fn new(service: Arc<impl Service>, options: Options) -> Result<Self, BadOption> {
         options.validate()?;
         let slots = ConnectionSlots::new(options.connections_max, options.connections_per_peer_max);
-        let state = Arc::new(ServerState::new(Arc::new(service), options));
+        let command_ops = VERBS.iter().map(|verb| verb.op).collect();
+        let state = Arc::new(ServerState::new(Arc::new(service), options, command_ops));
         state.service.set_reporter(reports::reporter(&state));
         let (slots_log, accept_log) = (Throttle::default(), Throttle::default());
         Ok(Self { state, slots, slots_log, accept_log })

@@ -3,13 +3,12 @@
 //! A slot is released on drop. Without a free slot a connection is closed, never queued.
 
 use std::collections::HashMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// The prefix of an IPv6 address that one household or host commonly has.
-const IPV6_PEER_MASK: u128 = !0 << 64;
+use crate::http::proxy::peer_of;
 
 /// The count of open connections, and its limits.
 #[derive(Debug)]
@@ -74,14 +73,6 @@ impl Drop for Slot {
                 taken.by_peer.remove(&self.peer);
             }
         }
-    }
-}
-
-/// Returns the peer that an address belongs to. An IPv6 host usually controls a whole /64.
-pub(crate) fn peer_of(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V4(address) => IpAddr::V4(address),
-        IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits(address.to_bits() & IPV6_PEER_MASK)),
     }
 }
 

@@ -6,11 +6,11 @@ use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
 
 use super::fields::Nullable;
-use super::request::Request;
 use crate::http::body::Kind;
 use crate::http::error::HttpError;
 use crate::http::json;
 use crate::http::reply::Reply;
+use crate::request::Request;
 
 /// The settings of a new collection.
 #[derive(Deserialize)]

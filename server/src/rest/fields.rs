@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::bounds;
+use crate::http::bounds;
 use crate::http::error::HttpError;
 
 /// How the keys and values in one object are written. The default in a request is `text`.

@@ -15,9 +15,9 @@ use bytes::Bytes;
 
 use super::list;
 use super::precondition::Preconditions;
-use crate::auth::Guard;
-use crate::bounds::{self, PLAIN};
+use crate::guard::Guard;
 use crate::http::body::{self, RequestBody};
+use crate::http::bounds::{self, PLAIN};
 use crate::http::error::HttpError;
 use crate::http::header;
 use crate::http::proxy::Caller;

@@ -10,10 +10,10 @@ use serde::Serialize;
 
 use super::collections::done;
 use super::fields::Encoding;
-use super::request::Request;
-use crate::bounds;
+use crate::http::bounds;
 use crate::http::error::HttpError;
 use crate::http::reply::Reply;
+use crate::request::Request;
 
 /// A lease that was granted or renewed.
 #[derive(Serialize)]

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::fields::{Encoding, JsonRow};
-use crate::auth::Guard;
-use crate::bounds;
+use crate::guard::Guard;
+use crate::http::bounds;
 use crate::http::error::HttpError;
 use crate::http::header;
 use crate::http::query::Query;

@@ -6,12 +6,12 @@ use serde::Deserialize;
 
 use super::collections::done;
 use super::fields::Encoding;
-use super::request::Request;
-use crate::bounds;
 use crate::http::body::Kind;
+use crate::http::bounds;
 use crate::http::error::HttpError;
 use crate::http::json;
 use crate::http::reply::Reply;
+use crate::request::Request;
 
 /// One step of a bulk load.
 #[derive(Deserialize)]

@@ -11,13 +11,13 @@ use serde::Serialize;
 
 use super::collections::done;
 use super::fields::Encoding;
-use super::request::Request;
 use super::stream::{Framing, Opening};
-use crate::bounds;
 use crate::http::body::Kind;
+use crate::http::bounds;
 use crate::http::error::HttpError;
 use crate::http::reply::Reply;
 use crate::http::{header, query};
+use crate::request::Request;
 
 /// The locks in a page, if the request sets no limit.
 const LOCKS_DEFAULT: u64 = 100;

@@ -13,7 +13,6 @@ pub(crate) mod list;
 pub(crate) mod load;
 pub(crate) mod locks;
 mod precondition;
-mod request;
 mod stream;
 pub(crate) mod txn;
 pub(crate) mod watch;
@@ -22,13 +21,13 @@ use axum::http::Method;
 use axum::http::request::Parts;
 use futures::FutureExt;
 
-use self::request::Request;
-use crate::auth::Guard;
+use crate::guard::Guard;
 use crate::http::body::RequestBody;
 use crate::http::error::HttpError;
 use crate::http::proxy::Caller;
 use crate::http::reply::Reply;
 use crate::metrics::requests::RequestTimer;
+use crate::request::Request;
 
 pub(crate) use kv::handle as handle_rows;
 pub(crate) use stream::{is_event_source, retry_reply};

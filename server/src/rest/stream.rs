@@ -18,15 +18,14 @@ use futures::{StreamExt, stream};
 use http_body_util::BodyExt;
 use serde::Serialize;
 
-use super::request::Request;
 use super::{Resource, locks, watch};
-use crate::auth::Guarded;
 use crate::call::WatchPermit;
-use crate::grpc;
-use crate::http::error::HttpError;
+use crate::guard::Guarded;
+use crate::http::error::{HttpError, grpc_code};
 use crate::http::query::Query;
 use crate::http::reply::{JSON_LINES, Pieces, Reply};
 use crate::http::{header, relayed};
+use crate::request::Request;
 
 /// The most that one message is charged. A revision is never split, so a larger message must still
 /// fit the budget.
@@ -64,7 +63,7 @@ impl Framing {
     }
 
     fn error(self, error: &HttpError) -> String {
-        let (_, problem) = Format::Problem.render(&error.problem(), grpc::status::code(error));
+        let (_, problem) = Format::Problem.render(&error.problem(), grpc_code(error));
         match self {
             Self::Events => format!("event: error\ndata: {problem}\n\n"),
             Self::Lines => format!("{{\"error\":{problem}}}\n"),

@@ -8,12 +8,12 @@ use api::txn::OpResult;
 use serde::Serialize;
 
 use super::fields::{Encoding, JsonRow};
-use super::request::Request;
-use crate::bounds;
 use crate::http::body::Kind;
+use crate::http::bounds;
 use crate::http::error::HttpError;
 use crate::http::header;
 use crate::http::reply::Reply;
+use crate::request::Request;
 
 /// The response to a transaction that ran, whichever branch it took.
 #[derive(Serialize)]

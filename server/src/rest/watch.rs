@@ -7,11 +7,11 @@ use api::watch::{Event, EventKind};
 use serde::Serialize;
 
 use super::fields::{Encoding, JsonRow, key_range};
-use super::request::Request;
 use super::stream::{Framing, Opening};
 use crate::http::error::HttpError;
 use crate::http::header;
 use crate::http::reply::Reply;
+use crate::request::Request;
 
 /// The query parameters of a watch.
 pub(super) const PARAMETERS: &[&str] =

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 
 use super::{Shape, Shapes};
-use crate::bounds;
+use crate::http::bounds;
 use crate::http::error::HttpError;
 use crate::http::json;
 use crate::rest::fields::{Encoding, Nullable, key_range};

@@ -1,5 +1,9 @@
 //! Finds a request's route, admits or rejects the request, and passes it to its handler.
 
+#[cfg(test)]
+mod openapi;
+pub(crate) mod routes;
+
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -19,21 +23,21 @@ use futures::future::BoxFuture;
 use http_body_util::Full;
 use tower::ServiceExt;
 
-use crate::admin::{backups, cluster, health, reports, snapshots, status};
-use crate::auth::Guard;
+use crate::admin::{auth, backups, cluster, health, metrics, reports, snapshots, status};
 use crate::auth::credentials::Credentials;
 use crate::compat::{dkv, ravel};
+use crate::guard::Guard;
 use crate::http::body::RequestBody;
+use crate::http::context::Listener;
 use crate::http::error::HttpError;
 use crate::http::origin::Origin;
 use crate::http::proxy::Caller;
 use crate::http::reply::Reply;
-use crate::http::route::{OPENAPI, Resource, Route, Target};
 use crate::http::{header, json, relayed};
 use crate::metrics::requests::RequestTimer;
-use crate::net::Listener;
+use crate::router::routes::{OPENAPI, Resource, Route, Target};
 use crate::state::ServerState;
-use crate::{auth, command, console, etcd, grpc, metrics, rest};
+use crate::{command, console, etcd, grpc, rest};
 
 /// Every route of one listener.
 #[derive(Debug)]
@@ -262,7 +266,7 @@ async fn node(
     let (state, head) = (Arc::clone(&guard.state), parts.1);
     Ok(match resource {
         Resource::Cluster(resource) => cluster::handle(guard, parts, resource).await?,
-        Resource::Auth(resource) => auth::routes::handle(guard, parts, resource).await?,
+        Resource::Auth(resource) => auth::handle(guard, parts, resource).await?,
         Resource::Backups(id) => backups::handle(guard, parts, id).await?,
         Resource::DkvStatus => dkv::show_status(&state)?,
         Resource::Greeting => ravel::greeting(),

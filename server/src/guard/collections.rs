@@ -7,7 +7,7 @@ use api::service::{Ack, Call, Consistency, Created, Description, RequestError, R
 
 use super::Guard;
 use super::kv::{of_read, of_write};
-use super::principal::Principal;
+use crate::auth::principal::Principal;
 use crate::http::error::HttpError;
 
 impl Guard {

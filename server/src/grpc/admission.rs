@@ -12,8 +12,9 @@ use tonic::{Request, Status};
 
 use super::inbox::{self, Decode, Inbox};
 use super::methods::{Checked, KvRequest, Routed};
-use super::{Calls, Executing, GrpcResult, response, status};
-use crate::auth::Guard;
+use super::{Calls, Executing, GrpcResult, status};
+use crate::framing::response;
+use crate::guard::Guard;
 use crate::http::error::HttpError;
 use crate::http::header;
 use crate::metrics::requests::OK;

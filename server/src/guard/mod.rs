@@ -1,4 +1,21 @@
 //! Admits a request, and holds its identity and quota while it runs.
+//!
+//! No front end calls the service directly for rows or collections. Each request gets a [`Guard`],
+//! which authorizes the call and then makes it. Its calls are in [`kv`], [`txn`], [`collections`],
+//! [`leases`] and [`watch`].
+//!
+//! # Invariants
+//!
+//! * Z2: a call reaches the service only if the node's auth store allows it at that moment, however
+//!   long ago its connection, stream or headers were accepted.
+//! * Z3: no response contains a value or a key that its principal may not read.
+
+mod collections;
+mod kv;
+mod leases;
+mod txn;
+mod warnings;
+mod watch;
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -10,12 +27,15 @@ use api::budget::MemoryBudget;
 use api::service::{Call, Consistency};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::credentials::Credentials;
-use super::identity::Identity;
-use super::principal::{Need, Principal, UNKNOWN_TOKEN};
-use super::quota::Allowance;
+use crate::auth::credentials::Credentials;
+use crate::auth::identity::Identity;
+use crate::auth::principal::{Need, Principal};
+use crate::auth::quota::Allowance;
+use crate::http::auth_codes::UNKNOWN_TOKEN;
 use crate::http::error::HttpError;
 use crate::state::ServerState;
+
+pub(crate) use watch::Guarded;
 
 /// One request's access to the service. It counts against its principal's share of the requests.
 #[derive(Debug)]
@@ -30,7 +50,7 @@ pub(crate) struct Guard {
     pub(crate) sends_values: bool,
     /// Whether a read must have no side effects, because it is a HEAD or from a foreign page.
     pub(crate) is_read_only: bool,
-    pub(super) allowance: Allowance,
+    allowance: Allowance,
 }
 
 impl Guard {
@@ -61,7 +81,7 @@ impl Guard {
         if let Some(principal) = principal {
             principal.use_to_record.into_iter().for_each(|token| state.service.record_use(token));
             principal.meets(need)?;
-            allowance = Allowance::begin(state.quotas.of(state, principal))?;
+            allowance = Allowance::begin(state.quotas.of(principal))?;
         }
         Ok(Self {
             state: Arc::clone(state),
@@ -74,7 +94,7 @@ impl Guard {
     }
 
     /// Returns the principal under the current auth store (Z2), or `None` if auth is disabled.
-    pub(super) fn principal(
+    pub(crate) fn principal(
         &self,
         read: Consistency,
     ) -> Result<Option<Cow<'_, Principal>>, HttpError> {
@@ -82,13 +102,13 @@ impl Guard {
     }
 
     /// Scopes the call's request id to the principal, and names the principal for the audit log.
-    pub(super) fn sign(&self, call: Call, principal: &Principal) -> Call {
+    fn sign(&self, call: Call, principal: &Principal) -> Call {
         let own = |id| if self.has_own_id { principal.own(id) } else { id };
         let request_id = call.request_id.map(own);
         Call { request_id, actor: Some(self.actor(&principal.names.principal)), ..call }
     }
 
-    pub(super) fn actor(&self, principal: &str) -> Arc<Actor> {
+    pub(crate) fn actor(&self, principal: &str) -> Arc<Actor> {
         let (address, node) =
             (self.identity.credentials.address.to_string(), self.state.options.node.clone());
         Arc::new(Actor { principal: principal.to_owned(), address, node })
@@ -100,7 +120,7 @@ impl Guard {
     }
 
     /// Runs `check` on the current principal, and signs the call. Passes if auth is disabled.
-    pub(super) fn checked(
+    fn checked(
         &self,
         call: Call,
         check: impl FnOnce(&Principal) -> Result<(), HttpError>,

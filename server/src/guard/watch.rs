@@ -18,10 +18,10 @@ use futures::{FutureExt, StreamExt};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::Guard;
-use super::identity::Identity;
 use super::kv::of_read;
-use super::quota::Quota;
-use crate::bounds;
+use crate::auth::identity::Identity;
+use crate::auth::quota::Quota;
+use crate::http::bounds;
 use crate::http::error::HttpError;
 use crate::state::ServerState;
 

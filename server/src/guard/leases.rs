@@ -17,10 +17,11 @@ use api::service::{
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use super::Guard;
 use super::kv::{of_read, of_write};
-use super::principal::Principal;
-use super::{Guard, range};
-use crate::bounds;
+use crate::auth::principal::Principal;
+use crate::auth::range;
+use crate::http::bounds;
 use crate::http::error::HttpError;
 
 impl Guard {

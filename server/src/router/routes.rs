@@ -8,9 +8,9 @@ use api::service::Topic;
 use api::wire::{dkv, kv};
 use axum::http::Method;
 
+use crate::admin::auth::AuthResource as Auth;
 use crate::admin::cluster::ClusterResource as Cluster;
 use crate::auth::Need::{self, Admin, Any, KnownAdmin, Monitor, Nothing};
-use crate::auth::routes::AuthResource as Auth;
 use crate::compat::ravel::RavelVerb;
 use crate::rest::Resource as Rest;
 

@@ -1,5 +1,7 @@
 //! Serves `/v1/auth`, which lists and changes roles, tokens and certificates.
 
+pub(crate) mod bodies;
+
 use std::sync::Arc;
 
 use api::auth::audit::Start;
@@ -11,19 +13,19 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use tokio::task::spawn_blocking;
 
-use super::Guard;
-use super::bodies::{
+use self::bodies::{
     CertificateList, ChangeResponse, EnableAuth, NamedRole, NewBinding, NewToken, RoleList,
     TokenList,
 };
-use super::principal::{self, Need};
+use crate::auth::principal::{self, Need};
 use crate::backend::Backend;
+use crate::guard::Guard;
 use crate::http::body::{self, RequestBody};
 use crate::http::error::HttpError;
 use crate::http::proxy::Caller;
 use crate::http::query::{self, Query};
 use crate::http::reply::Reply;
-use crate::http::{header, json};
+use crate::http::{auth_codes, header, json};
 
 /// The resource that a path names. Names are still percent-encoded.
 #[derive(Debug)]
@@ -155,10 +157,10 @@ async fn operator(guard: &Guard, head: &Parts, token: TokenHash) -> Result<Strin
     let Some(code) = header::single(&head.headers, &ADMIN_CODE)?.cloned() else {
         return Err(match guard.principal(Consistency::Linearizable) {
             Ok(Some(it)) if it.is_known() => principal::forbidden(why.to_owned()),
-            Err(wrong) if wrong.code == principal::UNKNOWN_TOKEN => {
+            Err(wrong) if wrong.code == auth_codes::UNKNOWN_TOKEN => {
                 guard.state.auth_throttle.slow_down(guard.identity.credentials.address, wrong).await
             }
-            _ => HttpError::new(StatusCode::UNAUTHORIZED, principal::UNAUTHENTICATED, why),
+            _ => HttpError::new(StatusCode::UNAUTHORIZED, auth_codes::UNAUTHENTICATED, why),
         });
     };
     let (state, node) = (Arc::clone(&guard.state), &guard.state.options.node);
@@ -168,7 +170,7 @@ async fn operator(guard: &Guard, head: &Parts, token: TokenHash) -> Result<Strin
         return Ok("operator:code".to_owned());
     }
     let text = format!("this is not the one-time code of {node}; read its file admin-code again");
-    let wrong = HttpError::new(StatusCode::UNAUTHORIZED, principal::WRONG_CODE, text);
+    let wrong = HttpError::new(StatusCode::UNAUTHORIZED, auth_codes::WRONG_CODE, text);
     Err(guard.state.auth_throttle.slow_down(guard.identity.credentials.address, wrong).await)
 }
 

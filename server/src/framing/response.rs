@@ -42,12 +42,12 @@ pub(crate) fn framed(message: &impl Message) -> Vec<u8> {
 }
 
 /// A response with one message.
-pub(super) fn message(message: impl Message) -> Response {
+pub(crate) fn message(message: impl Message) -> Response {
     whole(framed(&message).into())
 }
 
 /// A response with a stream of messages, which an error ends.
-pub(super) fn messages(
+pub(crate) fn messages(
     messages: impl Stream<Item = Result<impl Message, Status>> + Send + 'static,
 ) -> Response {
     parts(messages.map_ok(|message| framed(&message).into()).boxed())

@@ -10,7 +10,7 @@ use super::catalogue::{self as metric, Metric};
 use super::exposition::{Exposition, Format};
 use super::process::Process;
 use crate::admin::health;
-use crate::auth::AUTH_ERRORS;
+use crate::http::auth_codes::AUTH_ERRORS;
 use crate::metrics::counters::Counters;
 use crate::state::ServerState;
 

@@ -8,8 +8,9 @@ use api::auth::Role;
 use api::service::{Call, Consistency, RequestError, Row, Transacted, Transaction};
 use api::txn::{OpResult, Txn, TxnOp};
 
-use super::principal::Principal;
-use super::{Guard, range};
+use super::Guard;
+use crate::auth::principal::Principal;
+use crate::auth::range;
 use crate::http::error::HttpError;
 
 impl Guard {

@@ -1,21 +1,14 @@
-//! Decodes the request of `Kv.Txn` within a bounded amount of memory.
+//! Bounds the memory for decoding a transaction, rdb's or etcd's.
 //!
 //! An empty operation takes two bytes in a message, and about a hundred times that once it is
 //! decoded. So the parts of a transaction are counted first.
 
 use api::limits::{BODY_BYTES_FRAME, TXN_BYTES_MAX, TXN_DEPTH_MAX, TXN_OPS_MAX};
 use api::txn::InvalidTxn;
-use api::wire::kv;
-use bytes::Bytes;
-use prost::Message;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
-use tonic::Status;
-
-use crate::grpc::status;
-use crate::http::error::HttpError;
 
 /// The longest request: its keys and values, and the other fields of its compares and operations.
-pub(super) const MESSAGE_BYTES_MAX: usize = TXN_BYTES_MAX + 128 * TXN_OPS_MAX + BODY_BYTES_FRAME;
+pub(crate) const MESSAGE_BYTES_MAX: usize = TXN_BYTES_MAX + 128 * TXN_OPS_MAX + BODY_BYTES_FRAME;
 
 /// The numbers of the fields that hold a transaction or its parts.
 const REQUEST_TXN: u32 = 2;
@@ -24,15 +17,8 @@ const TXN_THEN: u32 = 2;
 const TXN_OTHERWISE: u32 = 3;
 const OP_TXN: &[u32] = &[7];
 
-/// Decodes the request, if its parts are not too many.
-pub(super) fn decode(message: Bytes) -> Result<kv::TxnRequest, Status> {
-    let reject = |text: String| status::of(&HttpError::bad_request(text));
-    check_counts(&message).map_err(|invalid| reject(invalid.to_string()))?;
-    kv::TxnRequest::decode(message).map_err(|error| reject(error.to_string()))
-}
-
 /// Checks the number of compares and operations in an encoded request, and their depth.
-fn check_counts(request: &[u8]) -> Result<(), InvalidTxn> {
+pub(crate) fn check_counts(request: &[u8]) -> Result<(), InvalidTxn> {
     let mut counts = Counts { nested: OP_TXN, ..Counts::default() };
     fields(request, &[REQUEST_TXN]).try_for_each(|txn| counts.add(txn, 1))
 }
@@ -84,7 +70,9 @@ fn fields<'m>(mut message: &'m [u8], numbers: &'static [u32]) -> impl Iterator<I
 
 #[cfg(test)]
 mod tests {
+    use api::wire::kv;
     use api::wire::kv::txn_op::Op;
+    use prost::Message;
 
     use super::*;
 

@@ -7,27 +7,27 @@ use api::service::Call;
 use axum::http::request::Parts;
 use bytes::Bytes;
 
-use crate::auth::Guard;
-use crate::bounds;
+use crate::guard::Guard;
 use crate::http::body::{self, RequestBody};
+use crate::http::bounds;
 use crate::http::error::HttpError;
 use crate::http::proxy::Caller;
 use crate::http::query::{self, Query};
 use crate::http::reply::Reply;
 
 /// An admitted request to a path of the form `/v1/RESOURCE[/COLLECTION[/REST]]`.
-pub(super) struct Request<'r> {
-    pub(super) guard: Arc<Guard>,
-    pub(super) head: &'r Parts,
+pub(crate) struct Request<'r> {
+    pub(crate) guard: Arc<Guard>,
+    pub(crate) head: &'r Parts,
     /// Whether the request came through the gateway, which buffers whole responses.
-    pub(super) is_relayed: bool,
+    pub(crate) is_relayed: bool,
     call: Call,
     body: Option<RequestBody>,
     reservation: Reservation,
 }
 
 impl<'r> Request<'r> {
-    pub(super) fn new(
+    pub(crate) fn new(
         guard: Guard,
         (caller, head, body): (&Caller, &'r Parts, RequestBody),
     ) -> Result<Self, HttpError> {
@@ -42,24 +42,24 @@ impl<'r> Request<'r> {
     }
 
     /// Returns the collection in the path.
-    pub(super) fn collection(&self) -> Result<String, HttpError> {
+    pub(crate) fn collection(&self) -> Result<String, HttpError> {
         let segment = self.head.uri.path().split('/').nth(3).unwrap_or_default();
         let name = query::segment(segment, "the collection")?;
         bounds::collection(&name, "the collection in the path").map(|()| name)
     }
 
     /// Returns the path after the collection's slash, still percent-encoded.
-    pub(super) fn rest_of_path(&self) -> &'r str {
+    pub(crate) fn rest_of_path(&self) -> &'r str {
         self.head.uri.path().splitn(5, '/').nth(4).unwrap_or_default()
     }
 
     /// Parses the query, whose parameters must be `known`.
-    pub(super) fn query(&self, known: &[&str]) -> Result<Query<'r>, HttpError> {
+    pub(crate) fn query(&self, known: &[&str]) -> Result<Query<'r>, HttpError> {
         Query::parse(self.head.uri.query(), known)
     }
 
     /// Reads the body. Its memory stays reserved until the call ends.
-    pub(super) async fn body(&mut self, kind: body::Kind) -> Result<Bytes, HttpError> {
+    pub(crate) async fn body(&mut self, kind: body::Kind) -> Result<Bytes, HttpError> {
         let Some(body) = self.body.take() else { return Ok(Bytes::new()) };
         let (budget, options) = (self.guard.body_budget(), &self.guard.state.options);
         let (bytes, reservation) = body::receive(body, budget, kind, options).await?;
@@ -68,7 +68,7 @@ impl<'r> Request<'r> {
     }
 
     /// Runs the request's call, which counts as a write unless the method is safe.
-    pub(super) async fn run<F>(
+    pub(crate) async fn run<F>(
         self,
         call: impl FnOnce(Arc<Guard>, Call) -> F,
     ) -> Result<Reply, HttpError>
@@ -80,7 +80,7 @@ impl<'r> Request<'r> {
     }
 
     /// Like [`Self::run`], for a call whose method does not say whether it `writes`.
-    pub(super) async fn run_as<F>(
+    pub(crate) async fn run_as<F>(
         self,
         writes: bool,
         call: impl FnOnce(Arc<Guard>, Call) -> F,

@@ -10,17 +10,11 @@ use api::service::{
     Call, Consistency, Count, Counted, Found, Get, Page, Range, RequestError, Scan, Write, Written,
 };
 
-use super::principal::Principal;
-use super::{Guard, range};
+use super::Guard;
+use crate::auth::principal::Principal;
+use crate::auth::range;
 use crate::http::error::HttpError;
-
-/// Whether the response to a write may include the row's value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Shown {
-    Yes,
-    /// The principal may not read the row, so the result has [`Value::Omitted`] instead.
-    Withheld,
-}
+use crate::http::reply::Shown;
 
 impl Guard {
     /// Authorizes and makes a write. The result omits a value that the principal may not read (Z3).

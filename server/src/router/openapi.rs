@@ -16,12 +16,14 @@ use schemars::{Schema, SchemaGenerator};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::route::OPENAPI;
+use super::routes::OPENAPI;
+use crate::admin;
+use crate::admin::auth::bodies as auth;
 use crate::admin::cluster::bodies as cluster;
-use crate::auth::bodies as auth;
+use crate::command;
 use crate::compat::dkv::bodies as dkv;
 use crate::compat::ravel;
-use crate::{admin, command, rest};
+use crate::rest;
 
 /// Everything after this in the document is generated.
 const SCHEMAS_KEY: &str = "\n    \"schemas\": ";
