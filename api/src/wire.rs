@@ -3,6 +3,7 @@
 //! Ids, errors and headers are converted only here. Raft's own messages are converted in the `raft`
 //! crate, which is the only one that knows openraft.
 
+mod codec;
 pub mod error;
 pub mod headers;
 #[cfg(feature = "schema")]
@@ -33,9 +34,10 @@ mod generated {
         pub const PATH: &str = "/dkv.v0.";
     }
 
-    /// Messages and clients of `proto/etcd.proto`.
+    /// Messages and services of `proto/etcd.proto`.
     pub mod etcd {
         tonic::include_proto!("etcdserverpb");
+        tonic::include_proto!("servers/etcdserverpb");
 
         /// The path prefixes of etcd's gRPC services, including those that rdb does not implement.
         pub const GRPC_PATHS: [&str; 3] = ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb."];
