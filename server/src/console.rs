@@ -4,13 +4,12 @@ use axum::http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, ETAG, IF_NONE_MATCH, LOCATION, REFERRER_POLICY,
     X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
 };
-use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::http::error::HttpError;
 use crate::http::reply::Reply;
-use crate::options::ConsoleFiles;
+use crate::request::Request;
 
 const PATH: &str = "/console/";
 
@@ -25,13 +24,14 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 const OPENER_POLICY: HeaderName = HeaderName::from_static("cross-origin-opener-policy");
 
 /// Handles `GET /console` and every path below it.
-pub(crate) fn serve(files: ConsoleFiles, head: &Parts) -> Result<Reply, HttpError> {
+pub(crate) async fn serve(request: Request<'_>) -> Result<Reply, HttpError> {
+    let head = request.head;
     let path = match head.uri.path().strip_prefix(PATH) {
         None => return Ok(Reply::bare(StatusCode::PERMANENT_REDIRECT).with(LOCATION, PATH)),
         Some("") => "index.html",
         Some(path) => path,
     };
-    let file = files.iter().find(|(name, _)| *name == path);
+    let file = request.state().options.console.iter().find(|(name, _)| *name == path);
     let (_, content) = file.ok_or_else(|| HttpError::not_found("the console has no such file"))?;
     let tag = format!("\"{:016x}\"", xxh3_64(content.as_bytes()));
     let mut reply = match is_cached(&head.headers, &tag) {

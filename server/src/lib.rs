@@ -3,17 +3,20 @@
 //! The crate serves any [`api::service::Service`]. It parses and validates requests, and
 //! renders responses, but makes no decision about data.
 //!
-//! A request passes these modules:
+//! Each module imports only those before it, and a request passes them from the last to the first:
 //!
-//! 1. `net` accepts the connection, and handles TLS and timeouts.
-//! 2. `http` finds the route, and has `auth` identify the principal. Requests from the gateway
+//! 1. `clock`, [`options`] and `metrics` are the time, the settings and the counters. `backend` is
+//!    the service as a trait object.
+//! 2. `http` parses headers, queries and bodies, and builds responses. Every error becomes its
+//!    `HttpError`, which says whether the request took effect. `framing` has gRPC's messages.
+//! 3. `auth` identifies a principal, and knows its permissions and quotas.
+//! 4. `state` is what all routes share, and `call` runs a call within the node's limits.
+//! 5. `guard` authorizes each call of a request, and `request` is an HTTP request with its guard.
+//! 6. The front ends validate requests: `command`, `rest`, `console`, `admin`, `grpc`, `compat` and
+//!    `etcd`.
+//! 7. `router` declares their routes on axum, each with its permission. Requests from the gateway
 //!    arrive through [`relayed`], and take the same routes.
-//! 3. A front end validates the request: `command`, `rest`, `grpc`, `etcd`, `admin`, or one in
-//!    `compat`. `console` serves the files of the web console.
-//! 4. `call` runs it against the service, through the request's `auth::Guard`.
-//!
-//! Every error becomes an `HttpError`, which says whether the request took effect. [`options`] has
-//! the settings, and `state` what all routes share.
+//! 8. `net` accepts connections, and handles TLS and timeouts.
 //!
 //! Leadership, sharding and durability are implemented in `raft` and `control`. Flags and
 //! configuration files are read in `cmd`.

@@ -1,50 +1,72 @@
-//! What the REST handlers for collections, transactions, watches, leases and locks share.
+//! An admitted HTTP request, which is what the handler of a route gets.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::budget::Reservation;
 use api::service::Call;
+use axum::body::Body;
 use axum::http::request::Parts;
 use bytes::Bytes;
 
 use crate::guard::Guard;
-use crate::http::body::{self, RequestBody};
+use crate::http::body;
 use crate::http::bounds;
+use crate::http::context::RequestContext;
 use crate::http::error::HttpError;
-use crate::http::proxy::Caller;
 use crate::http::query::{self, Query};
 use crate::http::reply::Reply;
+use crate::metrics::requests::RequestTimer;
+use crate::state::ServerState;
 
-/// An admitted request to a path of the form `/v1/RESOURCE[/COLLECTION[/REST]]`.
+/// A request whose principal meets the route's requirement. Its body is yet to be read.
 pub(crate) struct Request<'r> {
     pub(crate) guard: Arc<Guard>,
     pub(crate) head: &'r Parts,
-    /// Whether the request came through the gateway, which buffers whole responses.
-    pub(crate) is_relayed: bool,
-    call: Call,
-    body: Option<RequestBody>,
+    pub(crate) context: &'r RequestContext,
+    /// `None` if the route has no request metrics.
+    timer: Option<&'r mut RequestTimer>,
+    body: Option<Body>,
     reservation: Reservation,
 }
 
 impl<'r> Request<'r> {
     pub(crate) fn new(
         guard: Guard,
-        (caller, head, body): (&Caller, &'r Parts, RequestBody),
-    ) -> Result<Self, HttpError> {
-        Ok(Self {
-            call: guard.state.call(caller, &head.headers)?,
-            guard: Arc::new(guard),
-            head,
-            is_relayed: matches!(body, RequestBody::Right(_)),
-            body: Some(body),
-            reservation: Reservation::default(),
-        })
+        context: &'r RequestContext,
+        head: &'r Parts,
+        body: Body,
+        timer: Option<&'r mut RequestTimer>,
+    ) -> Self {
+        let guard = Arc::new(guard);
+        Self { guard, head, context, timer, body: Some(body), reservation: Reservation::default() }
     }
 
-    /// Returns the collection in the path.
+    pub(crate) fn state(&self) -> &Arc<ServerState> {
+        &self.guard.state
+    }
+
+    /// Sets the label `op` in metrics.
+    pub(crate) fn set_op(&mut self, op: &'static str) {
+        if let Some(timer) = &mut self.timer {
+            timer.set_op(op);
+        }
+    }
+
+    /// Builds a call from the request id and the timeout in the headers.
+    pub(crate) fn call(&self) -> Result<Call, HttpError> {
+        self.state().call(&self.context.caller, &self.head.headers)
+    }
+
+    /// Returns a segment of the path, counted from 0, still percent-encoded. axum's `Path` would
+    /// reject keys that are not UTF-8, and accept a stray `%`.
+    pub(crate) fn segment(&self, index: usize) -> &'r str {
+        self.head.uri.path().split('/').nth(index + 1).unwrap_or_default()
+    }
+
+    /// Returns the collection in a path of the form `/v1/RESOURCE/COLLECTION[/REST]`.
     pub(crate) fn collection(&self) -> Result<String, HttpError> {
-        let segment = self.head.uri.path().split('/').nth(3).unwrap_or_default();
-        let name = query::segment(segment, "the collection")?;
+        let name = query::segment(self.segment(2), "the collection")?;
         bounds::collection(&name, "the collection in the path").map(|()| name)
     }
 
@@ -67,7 +89,18 @@ impl<'r> Request<'r> {
         Ok(bytes)
     }
 
-    /// Runs the request's call, which counts as a write unless the method is safe.
+    /// Runs a call with [`ServerState::execute`], which takes over the memory of the body.
+    pub(crate) fn execute<T: 'static>(
+        &mut self,
+        timeout: Duration,
+        writes: bool,
+        call: impl Future<Output = Result<T, HttpError>> + Send + 'static,
+    ) -> impl Future<Output = Result<T, HttpError>> {
+        self.guard.state.execute(timeout, writes, std::mem::take(&mut self.reservation), call)
+    }
+
+    /// Runs the request's call, and forbids caching its reply. It counts as a write unless the
+    /// method is safe.
     pub(crate) async fn run<F>(
         self,
         call: impl FnOnce(Arc<Guard>, Call) -> F,
@@ -81,16 +114,17 @@ impl<'r> Request<'r> {
 
     /// Like [`Self::run`], for a call whose method does not say whether it `writes`.
     pub(crate) async fn run_as<F>(
-        self,
+        mut self,
         writes: bool,
         call: impl FnOnce(Arc<Guard>, Call) -> F,
     ) -> Result<Reply, HttpError>
     where
         F: Future<Output = Result<Reply, HttpError>> + Send + 'static,
     {
-        let (guard, timeout) = (self.guard, self.call.timeout);
-        let call = call(Arc::clone(&guard), self.call);
-        let reply = guard.state.execute(timeout, writes, self.reservation, call).await?;
-        reply.private().reserve(guard.response_budget(), writes)
+        let metadata = self.call()?;
+        let timeout = metadata.timeout;
+        let guard = Arc::clone(&self.guard);
+        let reply = self.execute(timeout, writes, call(guard, metadata)).await?;
+        reply.private().reserve(self.guard.response_budget(), writes)
     }
 }

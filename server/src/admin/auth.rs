@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use api::auth::audit::Start;
 use api::auth::{AuthStore, Change, Named, Token, TokenHash};
-use api::budget::Reservation;
 use api::service::{Call, Consistency, RequestError};
 use api::wire::headers::ADMIN_CODE;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
+use bytes::Bytes;
 use tokio::task::spawn_blocking;
 
 use self::bodies::{
@@ -20,48 +20,159 @@ use self::bodies::{
 use crate::auth::principal::{self, Need};
 use crate::backend::Backend;
 use crate::guard::Guard;
-use crate::http::body::{self, RequestBody};
+use crate::http::body;
 use crate::http::error::HttpError;
-use crate::http::proxy::Caller;
 use crate::http::query::{self, Query};
 use crate::http::reply::Reply;
 use crate::http::{auth_codes, header, json};
+use crate::request::Request;
 
-/// The resource that a path names. Names are still percent-encoded.
-#[derive(Debug)]
-pub(crate) enum AuthResource {
-    Enable,
-    Roles,
-    Role(String),
-    Tokens,
-    Token(String),
-    Certificates,
-    Certificate(String),
-    Audit,
+/// The parts of a request that describe a change of the auth store.
+struct AuthInput<'r> {
+    /// The role, token or certificate in the path, still percent-encoded.
+    name: &'r str,
+    method: &'r Method,
+    body: Bytes,
+    /// The secret that this node generated, because the request has no hash of one.
+    secret: Option<String>,
 }
 
-/// Handles a request for `resource`.
-pub(crate) async fn handle(
-    guard: Guard,
-    (caller, head, body): (&Caller, &Parts, RequestBody),
-    resource: AuthResource,
-) -> Result<Reply, HttpError> {
-    let state = Arc::clone(&guard.state);
-    let known: &[_] =
-        if matches!(resource, AuthResource::Audit) { &["after", "last"] } else { &[] };
-    let start = audit_start(&Query::parse(head.uri.query(), known)?)?;
-    let (call, service) = (state.call(caller, &head.headers)?, Arc::clone(&state.service));
-    if head.method.is_safe() {
-        let call = as_administrator(&guard, call)?;
-        let (timeout, reservation) = (call.timeout, Reservation::default());
-        let shown = async move { show(&*service, call, resource, start).await };
-        let reply = state.execute(timeout, false, reservation, shown).await?;
-        return reply.reserve(guard.response_budget(), false);
+impl AuthInput<'_> {
+    fn hash_or_new(&mut self, hash: Option<TokenHash>) -> TokenHash {
+        hash.unwrap_or_else(|| TokenHash::of(self.secret.insert(Token::secret(rand::random()))))
     }
-    let (bytes, reservation) =
-        body::receive(body, guard.body_budget(), body::Kind::Json, &state.options).await?;
-    let mut secret = None;
-    let change = change(resource, &head.method, &bytes, &mut secret)?;
+}
+
+/// Handles `POST /v1/auth/enable`.
+pub(crate) async fn enable(request: Request<'_>) -> Result<Reply, HttpError> {
+    change(request, |input| {
+        let EnableAuth { hash, closed } = json::object_or_none(&input.body, r#"{"closed":true}"#)?;
+        Ok(Change::Enable { hash: input.hash_or_new(hash), closed })
+    })
+    .await
+}
+
+/// Handles `GET /v1/auth/roles`.
+pub(crate) async fn roles(mut request: Request<'_>) -> Result<Reply, HttpError> {
+    let store = read_store(&mut request).await?;
+    let roles = store.roles.iter().map(|(name, role)| NamedRole(named(name, &**role))).collect();
+    finish(Reply::json(&RoleList { roles }), &request)
+}
+
+/// Handles `GET /v1/auth/roles/NAME`.
+pub(crate) async fn role(mut request: Request<'_>) -> Result<Reply, HttpError> {
+    let store = read_store(&mut request).await?;
+    let name = decoded(request.segment(3))?;
+    let absent = || of_read(RequestError::NoSuch { what: "role", name: format!("{name:.128}") });
+    let role = store.roles.get(&name).ok_or_else(absent)?;
+    finish(Reply::json(&NamedRole(named(&name, &**role))), &request)
+}
+
+/// Handles `PUT` and `PATCH /v1/auth/roles/NAME`.
+pub(crate) async fn put_role(request: Request<'_>) -> Result<Reply, HttpError> {
+    change(request, |input| {
+        let example = r#"{"rules":[{"collection":"c","prefix":"a/","allow":["read"]}]}"#;
+        let name = decoded(input.name)?;
+        let change = json::object(&input.body, example)?;
+        Ok(Change::PutRole { name, change, replace: input.method == Method::PUT })
+    })
+    .await
+}
+
+/// Handles `DELETE /v1/auth/roles/NAME`.
+pub(crate) async fn delete_role(request: Request<'_>) -> Result<Reply, HttpError> {
+    change(request, |input| decoded(input.name).map(Change::DeleteRole)).await
+}
+
+/// Handles `GET /v1/auth/tokens`.
+pub(crate) async fn tokens(mut request: Request<'_>) -> Result<Reply, HttpError> {
+    let store = read_store(&mut request).await?;
+    let tokens = store.tokens.values().map(|token| token.listed()).collect();
+    finish(Reply::json(&TokenList { tokens }), &request)
+}
+
+/// Handles `POST /v1/auth/tokens`.
+pub(crate) async fn create_token(request: Request<'_>) -> Result<Reply, HttpError> {
+    change(request, |input| {
+        let example = r#"{"role":"app","name":"web","ttl_ms":86400000}"#;
+        let NewToken { hash, role, name, ttl_ms } = json::object(&input.body, example)?;
+        Ok(Change::CreateToken { hash: input.hash_or_new(hash), role, name, ttl_ms })
+    })
+    .await
+}
+
+/// Handles `DELETE /v1/auth/tokens/ID`.
+pub(crate) async fn revoke_token(request: Request<'_>) -> Result<Reply, HttpError> {
+    change(request, |input| {
+        // The id is not echoed, because the client may have sent the secret by mistake.
+        let text = "invalid token id: give the 16 hex digits from the token list";
+        input.name.parse().map(Change::RevokeToken).map_err(|_| HttpError::bad_request(text))
+    })
+    .await
+}
+
+/// Handles `GET /v1/auth/certs`.
+pub(crate) async fn certificates(mut request: Request<'_>) -> Result<Reply, HttpError> {
+    let store = read_store(&mut request).await?;
+    let certs = store.certificates.iter().map(|(name, binding)| named(name, binding)).collect();
+    finish(Reply::json(&CertificateList { certs }), &request)
+}
+
+/// Handles `PUT /v1/auth/certs/NAME`.
+pub(crate) async fn bind(request: Request<'_>) -> Result<Reply, HttpError> {
+    change(request, |input| {
+        let NewBinding { role } = json::object(&input.body, r#"{"role":"app"}"#)?;
+        Ok(Change::PutCertificate { name: decoded(input.name)?, role })
+    })
+    .await
+}
+
+/// Handles `DELETE /v1/auth/certs/NAME`.
+pub(crate) async fn unbind(request: Request<'_>) -> Result<Reply, HttpError> {
+    change(request, |input| decoded(input.name).map(Change::DeleteCertificate)).await
+}
+
+/// Handles `GET /v1/auth/audit`.
+pub(crate) async fn audit(mut request: Request<'_>) -> Result<Reply, HttpError> {
+    let start = audit_start(&request.query(&["after", "last"])?)?;
+    let call = as_administrator(&request.guard, request.call()?)?;
+    let service = Arc::clone(&request.state().service);
+    let timeout = call.timeout;
+    let read = async move { service.audit(call, start).await.map_err(of_read) };
+    let records = request.execute(timeout, false, read).await?;
+    finish(Reply::lines(records), &request)
+}
+
+async fn read_store(request: &mut Request<'_>) -> Result<Arc<AuthStore>, HttpError> {
+    request.query(&[])?;
+    let call = as_administrator(&request.guard, request.call()?)?;
+    let service = Arc::clone(&request.state().service);
+    let timeout = call.timeout;
+    let read = async move { service.auth_store(call).await.map_err(of_read) };
+    request.execute(timeout, false, read).await
+}
+
+fn of_read(failure: RequestError) -> HttpError {
+    HttpError::from_service(&failure, false)
+}
+
+fn finish(reply: Reply, request: &Request<'_>) -> Result<Reply, HttpError> {
+    reply.private().reserve(request.guard.response_budget(), false)
+}
+
+/// Makes the change that `parse` finds in the request.
+async fn change(
+    mut request: Request<'_>,
+    parse: fn(&mut AuthInput<'_>) -> Result<Change, HttpError>,
+) -> Result<Reply, HttpError> {
+    request.query(&[])?;
+    let call = request.call()?;
+    let body = request.body(body::Kind::Json).await?;
+    let head = request.head;
+    let mut input =
+        AuthInput { name: request.segment(3), method: &head.method, body, secret: None };
+    let change = parse(&mut input)?;
+    let guard = Arc::clone(&request.guard);
     let (call, id) = match &change {
         Change::Enable { hash, .. } => {
             let actor = Some(guard.actor(&operator(&guard, head, *hash).await?));
@@ -71,15 +182,17 @@ pub(crate) async fn handle(
         _ => (as_administrator(&guard, call)?, None),
     };
     change.check().map_err(HttpError::bad_request)?;
-    let (timeout, has_new_secret) = (call.timeout, secret.is_some());
+    let timeout = call.timeout;
+    let has_new_secret = input.secret.is_some();
+    let service = Arc::clone(&guard.state.service);
     let changed = async move {
         service.change_auth(call, change).await.map_err(|failure| match failure {
             RequestError::IdReused if has_new_secret => secret_lost(),
             failure => HttpError::from_service(&failure, true),
         })
     };
-    let changed = state.execute(timeout, true, reservation, changed).await?;
-    Ok(Reply::json(&ChangeResponse { changed, id, token: secret }).private())
+    let changed = request.execute(timeout, true, changed).await?;
+    Ok(Reply::json(&ChangeResponse { changed, id, token: input.secret }).private())
 }
 
 fn audit_start(query: &Query<'_>) -> Result<Start, HttpError> {
@@ -103,48 +216,6 @@ fn secret_lost() -> HttpError {
 fn as_administrator(guard: &Guard, call: Call) -> Result<Call, HttpError> {
     let signed = Some(guard.authorize(call, Need::KnownAdmin)?).filter(|it| it.actor.is_some());
     signed.ok_or_else(|| HttpError::from_service(&RequestError::AuthDisabled, false))
-}
-
-/// Parses a write request. If it needs a token hash and has none, a new `secret` is generated.
-fn change(
-    resource: AuthResource,
-    method: &Method,
-    body: &[u8],
-    secret: &mut Option<String>,
-) -> Result<Change, HttpError> {
-    let mut or_new = |hash: Option<TokenHash>| {
-        hash.unwrap_or_else(|| TokenHash::of(secret.insert(Token::secret(rand::random()))))
-    };
-    let deletes = method == Method::DELETE;
-    Ok(match resource {
-        AuthResource::Enable => {
-            let EnableAuth { hash, closed } = json::object_or_none(body, r#"{"closed":true}"#)?;
-            Change::Enable { hash: or_new(hash), closed }
-        }
-        AuthResource::Role(name) if deletes => Change::DeleteRole(decoded(&name)?),
-        AuthResource::Role(name) => {
-            let example = r#"{"rules":[{"collection":"c","prefix":"a/","allow":["read"]}]}"#;
-            let (name, change) = (decoded(&name)?, json::object(body, example)?);
-            Change::PutRole { name, change, replace: method == Method::PUT }
-        }
-        AuthResource::Tokens => {
-            let example = r#"{"role":"app","name":"web","ttl_ms":86400000}"#;
-            let NewToken { hash, role, name, ttl_ms } = json::object(body, example)?;
-            Change::CreateToken { hash: or_new(hash), role, name, ttl_ms }
-        }
-        // The id is not echoed, because the client may have sent the secret by mistake.
-        AuthResource::Token(id) => Change::RevokeToken(id.parse().map_err(|_| {
-            HttpError::bad_request("invalid token id: give the 16 hex digits from the token list")
-        })?),
-        AuthResource::Certificate(name) if deletes => Change::DeleteCertificate(decoded(&name)?),
-        AuthResource::Certificate(name) => {
-            let NewBinding { role } = json::object(body, r#"{"role":"app"}"#)?;
-            Change::PutCertificate { name: decoded(&name)?, role }
-        }
-        AuthResource::Roles | AuthResource::Certificates | AuthResource::Audit => {
-            return Err(HttpError::wrong_method());
-        }
-    })
 }
 
 /// Authenticates the operator who requests this token, and returns the principal's name.
@@ -172,38 +243,6 @@ async fn operator(guard: &Guard, head: &Parts, token: TokenHash) -> Result<Strin
     let text = format!("this is not the one-time code of {node}; read its file admin-code again");
     let wrong = HttpError::new(StatusCode::UNAUTHORIZED, auth_codes::WRONG_CODE, text);
     Err(guard.state.auth_throttle.slow_down(guard.identity.credentials.address, wrong).await)
-}
-
-async fn show(
-    service: &dyn Backend,
-    call: Call,
-    resource: AuthResource,
-    start: Start,
-) -> Result<Reply, HttpError> {
-    let failed = |failure| HttpError::from_service(&failure, false);
-    if matches!(resource, AuthResource::Audit) {
-        return Ok(Reply::lines(service.audit(call, start).await.map_err(failed)?).private());
-    }
-    let AuthStore { roles, tokens, certificates, .. } =
-        &*service.auth_store(call).await.map_err(failed)?;
-    let reply = match resource {
-        AuthResource::Role(name) => {
-            let name = decoded(&name)?;
-            let absent =
-                || failed(RequestError::NoSuch { what: "role", name: format!("{name:.128}") });
-            Reply::json(&NamedRole(named(&name, &**roles.get(&name).ok_or_else(absent)?)))
-        }
-        AuthResource::Roles => {
-            let roles = roles.iter().map(|(name, it)| NamedRole(named(name, &**it))).collect();
-            Reply::json(&RoleList { roles })
-        }
-        AuthResource::Certificates => {
-            let certs = certificates.iter().map(|(name, it)| named(name, it)).collect();
-            Reply::json(&CertificateList { certs })
-        }
-        _ => Reply::json(&TokenList { tokens: tokens.values().map(|it| it.listed()).collect() }),
-    };
-    Ok(reply.private())
 }
 
 fn named<T>(name: &str, it: T) -> Named<T> {

@@ -7,16 +7,12 @@
 use std::sync::Arc;
 
 use api::backup::{BackupId, Spool};
-use axum::http::request::Parts;
-use axum::http::{Method, StatusCode};
+use axum::http::StatusCode;
 
 use crate::auth::Need;
-use crate::guard::Guard;
-use crate::http::body::RequestBody;
 use crate::http::error::HttpError;
-use crate::http::proxy::Caller;
-use crate::http::query::Query;
 use crate::http::reply::Reply;
+use crate::request::Request;
 
 /// A parsed backup request.
 enum BackupAction {
@@ -26,16 +22,39 @@ enum BackupAction {
     Release(BackupId),
 }
 
-/// Takes a cut or, with an id, reads or releases its spools.
-pub(crate) async fn handle(
-    guard: Guard,
-    (caller, head, _): (&Caller, &Parts, RequestBody),
-    id: Option<String>,
-) -> Result<Reply, HttpError> {
-    let action = action(id.as_deref(), head)?;
-    let state = &guard.state;
-    let call = guard.authorize(state.call(caller, &head.headers)?, Need::KnownAdmin)?;
-    let (service, timeout) = (Arc::clone(&state.service), call.timeout);
+/// Handles `POST /v1/backups`.
+pub(crate) async fn cut(request: Request<'_>) -> Result<Reply, HttpError> {
+    let format = request.query(&["format"])?.number("format")?.unwrap_or(1);
+    let format = u8::try_from(format).ok().filter(|format| *format > 0);
+    let format =
+        format.ok_or_else(|| HttpError::bad_request("format must be between 1 and 255"))?;
+    run(request, BackupAction::Cut(format)).await
+}
+
+/// Handles `GET /v1/backups/ID`.
+pub(crate) async fn read(request: Request<'_>) -> Result<Reply, HttpError> {
+    let query = request.query(&["group", "node", "offset"])?;
+    let group = query.number("group")?.and_then(|group| group.try_into().ok());
+    let node = query.number("node")?;
+    let (Ok(id), Some(group), Some(node)) = (request.segment(2).parse(), group, node) else {
+        return Err(HttpError::bad_request("give the id, group and node from POST /v1/backups"));
+    };
+    let offset = query.number("offset")?.unwrap_or(0);
+    run(request, BackupAction::Read(id, Spool { group, node }, offset)).await
+}
+
+/// Handles `DELETE /v1/backups/ID`.
+pub(crate) async fn release(request: Request<'_>) -> Result<Reply, HttpError> {
+    request.query(&[])?;
+    let invalid = |_| HttpError::bad_request("give the id that POST /v1/backups returned");
+    let id = request.segment(2).parse().map_err(invalid)?;
+    run(request, BackupAction::Release(id)).await
+}
+
+async fn run(mut request: Request<'_>, action: BackupAction) -> Result<Reply, HttpError> {
+    let call = request.guard.authorize(request.call()?, Need::KnownAdmin)?;
+    let service = Arc::clone(&request.state().service);
+    let timeout = call.timeout;
     let read = async move {
         let read = match action {
             BackupAction::Cut(format_max) => {
@@ -52,28 +71,6 @@ pub(crate) async fn handle(
         };
         read.map_err(|failure| HttpError::from_service(&failure, false))
     };
-    let reply = state.execute(timeout, false, Default::default(), read).await?;
-    reply.private().reserve(guard.response_budget(), false)
-}
-
-fn action(id: Option<&str>, head: &Parts) -> Result<BackupAction, HttpError> {
-    let Some(id) = id else {
-        let format = Query::parse(head.uri.query(), &["format"])?.number("format")?.unwrap_or(1);
-        let format = u8::try_from(format).ok().filter(|format| *format > 0);
-        let invalid = || HttpError::bad_request("format must be between 1 and 255");
-        return format.map(BackupAction::Cut).ok_or_else(invalid);
-    };
-    if head.method == Method::DELETE {
-        Query::parse(head.uri.query(), &[])?;
-        let invalid = |_| HttpError::bad_request("give the id that POST /v1/backups returned");
-        return id.parse().map(BackupAction::Release).map_err(invalid);
-    }
-    let query = Query::parse(head.uri.query(), &["group", "node", "offset"])?;
-    let group = query.number("group")?.and_then(|group| group.try_into().ok());
-    match (id.parse(), group, query.number("node")?) {
-        (Ok(id), Some(group), Some(node)) => {
-            Ok(BackupAction::Read(id, Spool { group, node }, query.number("offset")?.unwrap_or(0)))
-        }
-        _ => Err(HttpError::bad_request("give the id, group and node from POST /v1/backups")),
-    }
+    let reply = request.execute(timeout, false, read).await?;
+    reply.private().reserve(request.guard.response_budget(), false)
 }

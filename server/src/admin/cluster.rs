@@ -9,77 +9,137 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::Unavailable;
-use api::budget::Reservation;
 use api::cluster::{AdminOp, Overview, Plan};
-use api::service::Call;
+use api::service::{Call, Response};
 use axum::http::StatusCode;
-use axum::http::request::Parts;
+use bytes::Bytes;
+use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use crate::auth::Need;
 use crate::backend::Backend;
-use crate::guard::Guard;
-use crate::http::body::{self, RequestBody};
+use crate::http::body;
 use crate::http::error::HttpError;
 use crate::http::header;
-use crate::http::proxy::Caller;
 use crate::http::query::Query;
 use crate::http::reply::Reply;
-use crate::state::ServerState;
+use crate::request::Request;
 
 /// How often a request with `wait` checks whether its operation is complete.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The resource that a path names.
-#[derive(Debug)]
-pub(crate) enum ClusterResource {
-    Cluster,
-    Nodes,
-    Settings,
-    Groups,
-    Map,
-    Moves,
-    /// An operation that the path fully specifies.
-    AdminOp(AdminOp),
-    /// A group to remove or keep. `None` if the path's segment is not a number.
-    Group(Option<u32>),
-    Keep(Option<u32>),
-    Pin,
-    Unpin,
+/// The query parameters of every change.
+const CHANGE: &[&str] = &["dry_run", "wait"];
+
+/// The parts of a request that describe a change.
+struct ChangeInput<'r> {
+    /// The node or group in the path.
+    name: &'r str,
+    query: Query<'r>,
+    body: Bytes,
 }
 
-impl ClusterResource {
-    fn query<'h>(&self, head: &'h Parts) -> Result<Query<'h>, HttpError> {
-        let known: &[_] = match self {
-            Self::Map => &["number"],
-            Self::Group(_) => &["dry_run", "wait", "last", "confirm"],
-            Self::AdminOp(AdminOp::Drain(_)) => &["dry_run", "wait", "shrink"],
-            _ if head.method.is_safe() => &[],
-            _ => &["dry_run", "wait"],
-        };
-        Query::parse(head.uri.query(), known)
+impl ChangeInput<'_> {
+    /// Returns an operation that the path and the query fully specify, unless there is a body.
+    fn bare(&self, op: AdminOp) -> Result<AdminOp, HttpError> {
+        bodies::nothing(&self.body).map(|()| op)
     }
 
-    /// Parses a write request into its operation.
-    fn op(self, query: &Query<'_>, body: &[u8]) -> Result<AdminOp, HttpError> {
-        let bare = |op| bodies::nothing(body).map(|()| op);
-        match self {
-            Self::Settings => bodies::settings(body),
-            Self::Groups => bodies::new_group(body),
-            Self::Pin => bodies::pin(body),
-            Self::Unpin => bodies::unpin(body),
-            Self::AdminOp(AdminOp::Drain(name)) if query.flag("shrink")? => {
-                bare(AdminOp::Shrink(name))
-            }
-            Self::AdminOp(op) => bare(op),
-            Self::Group(Some(gid)) => bare(AdminOp::RemoveGroup { gid, last: consent(query)? }),
-            Self::Keep(Some(gid)) => bare(AdminOp::KeepGroup(gid)),
-            Self::Group(None) | Self::Keep(None) => Err(HttpError::bad_request(
-                "name the group by its number; GET /v1/groups lists them",
-            )),
-            Self::Cluster | Self::Nodes | Self::Map | Self::Moves => Err(HttpError::wrong_method()),
-        }
+    fn gid(&self) -> Result<u32, HttpError> {
+        let text = "name the group by its number; GET /v1/groups lists them";
+        self.name.parse().map_err(|_| HttpError::bad_request(text))
     }
+}
+
+/// Handles `GET /v1/cluster`.
+pub(crate) async fn show(request: Request<'_>) -> Result<Reply, HttpError> {
+    Ok(Reply::json(&overview(&request)?))
+}
+
+/// Handles `GET /v1/cluster/settings`.
+pub(crate) async fn settings(request: Request<'_>) -> Result<Reply, HttpError> {
+    Ok(Reply::json(&overview(&request)?.settings))
+}
+
+/// Handles `GET /v1/nodes`.
+pub(crate) async fn nodes(request: Request<'_>) -> Result<Reply, HttpError> {
+    Ok(Reply::json(&bodies::NodeList { nodes: overview(&request)?.nodes }))
+}
+
+/// Handles `GET /v1/groups`.
+pub(crate) async fn groups(request: Request<'_>) -> Result<Reply, HttpError> {
+    Ok(Reply::json(&bodies::GroupList { groups: overview(&request)?.groups }))
+}
+
+/// Handles `GET /v1/map`.
+pub(crate) async fn map(request: Request<'_>) -> Result<Reply, HttpError> {
+    let query = request.query(&["number"])?;
+    // As in rgkv, -1 is the latest.
+    let number = if query.text("number")? == Some("-1") { None } else { query.number("number")? };
+    look_up(request, |service, call| async move { service.map(call, number).await }).await
+}
+
+/// Handles `GET /v1/moves`.
+pub(crate) async fn moves(request: Request<'_>) -> Result<Reply, HttpError> {
+    request.query(&[])?;
+    look_up(request, |service, call| async move { service.moves(call).await }).await
+}
+
+/// Handles `PATCH /v1/cluster/settings`.
+pub(crate) async fn configure(request: Request<'_>) -> Result<Reply, HttpError> {
+    change(request, CHANGE, |input| bodies::settings(&input.body)).await
+}
+
+/// Handles `DELETE /v1/nodes/NAME`.
+pub(crate) async fn remove_node(request: Request<'_>) -> Result<Reply, HttpError> {
+    change(request, CHANGE, |input| input.bare(AdminOp::Remove(input.name.into()))).await
+}
+
+/// Handles `POST /v1/nodes/NAME/drain`.
+pub(crate) async fn drain(request: Request<'_>) -> Result<Reply, HttpError> {
+    change(request, &["dry_run", "wait", "shrink"], |input| {
+        let op = if input.query.flag("shrink")? { AdminOp::Shrink } else { AdminOp::Drain };
+        input.bare(op(input.name.into()))
+    })
+    .await
+}
+
+/// Handles `POST /v1/nodes/NAME/undrain`.
+pub(crate) async fn undrain(request: Request<'_>) -> Result<Reply, HttpError> {
+    change(request, CHANGE, |input| input.bare(AdminOp::Undrain(input.name.into()))).await
+}
+
+/// Handles `POST /v1/groups`.
+pub(crate) async fn add_group(request: Request<'_>) -> Result<Reply, HttpError> {
+    change(request, CHANGE, |input| bodies::new_group(&input.body)).await
+}
+
+/// Handles `DELETE /v1/groups/GID`.
+pub(crate) async fn remove_group(request: Request<'_>) -> Result<Reply, HttpError> {
+    change(request, &["dry_run", "wait", "last", "confirm"], |input| {
+        input.bare(AdminOp::RemoveGroup { gid: input.gid()?, last: consent(&input.query)? })
+    })
+    .await
+}
+
+/// Handles `POST /v1/groups/GID/keep`.
+pub(crate) async fn keep_group(request: Request<'_>) -> Result<Reply, HttpError> {
+    change(request, CHANGE, |input| input.bare(AdminOp::KeepGroup(input.gid()?))).await
+}
+
+/// Handles `POST /v1/shards/move`.
+pub(crate) async fn pin(request: Request<'_>) -> Result<Reply, HttpError> {
+    change(request, CHANGE, |input| bodies::pin(&input.body)).await
+}
+
+/// Handles `POST /v1/shards/unpin`.
+pub(crate) async fn unpin(request: Request<'_>) -> Result<Reply, HttpError> {
+    change(request, CHANGE, |input| bodies::unpin(&input.body)).await
+}
+
+/// Handles `POST /v1/leaders/balance`.
+pub(crate) async fn balance_leaders(request: Request<'_>) -> Result<Reply, HttpError> {
+    change(request, CHANGE, |input| input.bare(AdminOp::BalanceLeaders)).await
 }
 
 /// Returns the cluster id with which the client confirms the removal of the last group.
@@ -94,73 +154,47 @@ fn consent(query: &Query<'_>) -> Result<Option<String>, HttpError> {
     }
 }
 
-/// Handles a request for `resource`.
-pub(crate) async fn handle(
-    guard: Guard,
-    (caller, head, body): (&Caller, &Parts, RequestBody),
-    resource: ClusterResource,
-) -> Result<Reply, HttpError> {
-    if matches!(resource, ClusterResource::Map | ClusterResource::Moves) {
-        look_up(&guard.state, resource, head).await
-    } else if head.method.is_safe() {
-        resource.query(head).and_then(|_| show(&*guard.state.service, &resource))
-    } else {
-        change(&guard, caller, resource, head, body).await
-    }
-}
-
-/// Reads the shard map or the moves. Both may contact other nodes, and so take a permit.
-async fn look_up(
-    state: &ServerState,
-    resource: ClusterResource,
-    head: &Parts,
-) -> Result<Reply, HttpError> {
-    let query = resource.query(head)?;
-    // As in rgkv, -1 is the latest.
-    let number = if query.text("number")? == Some("-1") { None } else { query.number("number")? };
-    let timeout = header::timeout(&head.headers, state.options.request_timeout)?;
-    let (service, call) = (Arc::clone(&state.service), Call::within(timeout));
-    let read = async move {
-        let read = match resource {
-            ClusterResource::Map => service.map(call, number).await.map(|it| Reply::json(&it)),
-            _ => service.moves(call).await.map(|it| Reply::json(&it)),
-        };
-        read.map_err(|failure| HttpError::from_service(&failure, false))
-    };
-    state.execute(timeout, false, Reservation::default(), read).await
-}
-
-/// Responds from this node's own view of the cluster.
-fn show(service: &dyn Backend, resource: &ClusterResource) -> Result<Reply, HttpError> {
-    let status = service.status();
-    let Some(overview) = status.cluster else {
+/// Returns this node's own view of the cluster, for a request without parameters.
+fn overview(request: &Request<'_>) -> Result<Overview, HttpError> {
+    request.query(&[])?;
+    let status = request.state().service.status();
+    status.cluster.ok_or_else(|| {
         let reason = status.reason.unwrap_or_else(|| "it belongs to no cluster yet".to_owned());
-        return Err(HttpError::from_service(&Unavailable::NotReady { reason }.into(), false));
-    };
-    Ok(match resource {
-        ClusterResource::Nodes => Reply::json(&bodies::NodeList { nodes: overview.nodes }),
-        ClusterResource::Groups => Reply::json(&bodies::GroupList { groups: overview.groups }),
-        ClusterResource::Settings => Reply::json(&overview.settings),
-        _ => Reply::json(&overview),
+        HttpError::from_service(&Unavailable::NotReady { reason }.into(), false)
     })
 }
 
-async fn change(
-    guard: &Guard,
-    caller: &Caller,
-    resource: ClusterResource,
-    head: &Parts,
-    body: RequestBody,
+/// Runs a read that may contact other nodes, and so takes a permit.
+async fn look_up<T: Serialize, F: Response<T> + 'static>(
+    mut request: Request<'_>,
+    read: impl FnOnce(Arc<dyn Backend>, Call) -> F,
 ) -> Result<Reply, HttpError> {
-    let (state, query) = (&guard.state, resource.query(head)?);
-    let (dry_run, wait) = (query.flag("dry_run")?, query.flag("wait")?);
-    let (bytes, reservation) =
-        body::receive(body, guard.body_budget(), body::Kind::Json, &state.options).await?;
-    let op = resource.op(&query, &bytes)?;
-    let call = guard.authorize(state.call(caller, &head.headers)?, Need::Admin)?;
+    let state = request.state();
+    let timeout = header::timeout(&request.head.headers, state.options.request_timeout)?;
+    let read = read(Arc::clone(&state.service), Call::within(timeout));
+    let shown = async move {
+        let found = read.await.map_err(|failure| HttpError::from_service(&failure, false))?;
+        Ok(Reply::json(&found))
+    };
+    request.execute(timeout, false, shown).await
+}
+
+/// Plans or starts the operation that `parse` finds in a request with these `parameters`.
+async fn change(
+    mut request: Request<'_>,
+    parameters: &[&str],
+    parse: fn(ChangeInput<'_>) -> Result<AdminOp, HttpError>,
+) -> Result<Reply, HttpError> {
+    let query = request.query(parameters)?;
+    let dry_run = query.flag("dry_run")?;
+    let wait = query.flag("wait")?;
+    let body = request.body(body::Kind::Json).await?;
+    let op = parse(ChangeInput { name: request.segment(2), query, body })?;
+    let call = request.guard.authorize(request.call()?, Need::Admin)?;
     let timeout = call.timeout;
     let until = Instant::now() + if wait { timeout } else { Duration::ZERO };
-    let (service, draining) = (Arc::clone(&state.service), state.draining.clone());
+    let service = Arc::clone(&request.state().service);
+    let draining = request.state().draining.clone();
     let executed = async move {
         let taken = service.administer(call, op.clone(), dry_run).await;
         let plan =
@@ -183,7 +217,7 @@ async fn change(
             sleep(POLL_INTERVAL).await;
         }
     };
-    state.execute(timeout, !dry_run, reservation, executed).await
+    request.execute(timeout, !dry_run, executed).await
 }
 
 /// Returns 200 if the operation is complete and 202 if not, and the plan with the remaining work.

@@ -7,14 +7,22 @@
 use api::service::Check;
 use axum::http::StatusCode;
 
+use crate::http::error::HttpError;
 use crate::http::query::Query;
 use crate::http::reply::Reply;
+use crate::request::Request;
 use crate::state::ServerState;
 
+/// `GET /livez`.
+pub(crate) async fn live(_: Request<'_>) -> Result<Reply, HttpError> {
+    Ok(Reply::text(StatusCode::OK, "ok"))
+}
+
 /// `GET /readyz`, `GET /readyz?verbose`.
-pub(crate) fn ready(state: &ServerState, query: Option<&str>) -> Reply {
-    let (status, text) = report(&checks(state), Query::has(query, "verbose"));
-    Reply::text(status, text)
+pub(crate) async fn ready(request: Request<'_>) -> Result<Reply, HttpError> {
+    let verbose = Query::has(request.head.uri.query(), "verbose");
+    let (status, text) = report(&checks(request.state()), verbose);
+    Ok(Reply::text(status, text))
 }
 
 /// Returns the node's readiness checks, and the listener's.

@@ -20,32 +20,34 @@ mod process;
 
 use std::sync::Arc;
 
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::StatusCode;
 use tokio::task::spawn_blocking;
 use tracing::error;
 
+use crate::http::error::HttpError;
 use crate::http::reply::Reply;
-use crate::state::ServerState;
+use crate::request::Request;
 use exposition::Format;
 
 /// `GET /metrics`.
-pub(crate) async fn scrape(state: Arc<ServerState>, headers: &HeaderMap) -> Reply {
+pub(crate) async fn scrape(request: Request<'_>) -> Result<Reply, HttpError> {
+    let state = Arc::clone(request.state());
     let Ok(permit) = Arc::clone(&state.scrapes).try_acquire_owned() else {
         let text = "busy: too many concurrent scrapes";
-        return Reply::text(StatusCode::SERVICE_UNAVAILABLE, text);
+        return Ok(Reply::text(StatusCode::SERVICE_UNAVAILABLE, text));
     };
-    let format = Format::accepted(headers);
+    let format = Format::accepted(&request.head.headers);
     // Some metrics are read from the disk.
     let written = spawn_blocking(move || {
         let page = page::write(&state, format);
         drop(permit);
         page
     });
-    match written.await {
+    Ok(match written.await {
         Ok(page) => Reply::of(format.content_type(), page),
         Err(panic) => {
             error!(%panic, "failed to collect metrics");
             Reply::bare(StatusCode::INTERNAL_SERVER_ERROR)
         }
-    }
+    })
 }

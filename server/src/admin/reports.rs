@@ -5,18 +5,15 @@
 
 use std::sync::Arc;
 
-use api::budget::Reservation;
 use api::health::{self, Notice, Problem, Report, Response};
 use api::service::{PeerReport, Reporter, Topic};
-use axum::http::request::Parts;
 use serde::Serialize;
 
 use super::stats;
 use super::status::FullStatus;
-use crate::guard::Guard;
 use crate::http::error::HttpError;
-use crate::http::query::Query;
 use crate::http::reply::Reply;
+use crate::request::Request;
 use crate::state::ServerState;
 
 /// The health of the cluster, merged from all nodes that the responding node can reach.
@@ -55,10 +52,21 @@ pub(crate) fn reporter(state: &Arc<ServerState>) -> Reporter {
     })
 }
 
-/// Handles `GET /v1/health` or `GET /v1/stats`. Both contact other nodes, and so take a permit.
-pub(crate) async fn handle(guard: Guard, head: &Parts, topic: Topic) -> Result<Reply, HttpError> {
-    Query::parse(head.uri.query(), &[])?;
-    let (state, timeout) = (Arc::clone(&guard.state), guard.state.options.request_timeout);
+/// Handles `GET /v1/health`.
+pub(crate) async fn health(request: Request<'_>) -> Result<Reply, HttpError> {
+    combine(request, Topic::Status).await
+}
+
+/// Handles `GET /v1/stats`.
+pub(crate) async fn stats(request: Request<'_>) -> Result<Reply, HttpError> {
+    combine(request, Topic::Stats).await
+}
+
+/// Combines the reports on `topic`. That contacts other nodes, and so takes a permit.
+async fn combine(mut request: Request<'_>, topic: Topic) -> Result<Reply, HttpError> {
+    request.query(&[])?;
+    let state = Arc::clone(request.state());
+    let timeout = state.options.request_timeout;
     let combined = async move {
         let peers = state.service.peer_reports(topic).await;
         Ok(match topic {
@@ -68,8 +76,8 @@ pub(crate) async fn handle(guard: Guard, head: &Parts, topic: Topic) -> Result<R
     };
     // The service bounds its own wait, which may exceed a short request timeout.
     let timeout = timeout.max(api::limits::REQUEST_TIMEOUT_DEFAULT);
-    let reply = guard.state.execute(timeout, false, Reservation::default(), combined).await?;
-    reply.private().reserve(guard.response_budget(), false)
+    let reply = request.execute(timeout, false, combined).await?;
+    reply.private().reserve(request.guard.response_budget(), false)
 }
 
 impl Health {

@@ -9,10 +9,11 @@ use axum::http::StatusCode;
 
 use crate::http::error::HttpError;
 use crate::http::reply::Reply;
-use crate::state::ServerState;
+use crate::request::Request;
 
 /// `POST /v1/snapshots`.
-pub(crate) fn request(state: &ServerState) -> Result<Reply, HttpError> {
+pub(crate) async fn take(request: Request<'_>) -> Result<Reply, HttpError> {
+    let state = request.state();
     // A stopping node accepts no new work.
     let requested = if state.draining.is_cancelled() {
         Err(RequestError::Unavailable(Unavailable::Stopping))

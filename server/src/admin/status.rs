@@ -4,13 +4,15 @@ use api::limits;
 use api::status::{Diagnostics, Status};
 use serde::Serialize;
 
+use crate::http::error::HttpError;
 use crate::http::reply::Reply;
 use crate::options::{BODY_BYTES_IN_FLIGHT, HEADER_BYTES_MAX, Options, STREAMS_MAX};
+use crate::request::Request;
 use crate::state::ServerState;
 
 /// `GET /v1/status`.
-pub(crate) fn status(state: &ServerState) -> Reply {
-    Reply::json(&FullStatus::of(state))
+pub(crate) async fn status(request: Request<'_>) -> Result<Reply, HttpError> {
+    Ok(Reply::json(&FullStatus::of(request.state())))
 }
 
 /// One node's view of the cluster.
@@ -33,8 +35,8 @@ impl FullStatus {
 }
 
 /// `GET /v1/limits`.
-pub(crate) fn limits(options: &Options) -> Reply {
-    Reply::json(&Limits::of(options))
+pub(crate) async fn limits(request: Request<'_>) -> Result<Reply, HttpError> {
+    Ok(Reply::json(&Limits::of(&request.state().options)))
 }
 
 /// The limits that this node enforces. Every field is an unsigned integer.

@@ -22,46 +22,38 @@ mod request;
 use std::sync::Arc;
 
 use api::service::Consistency;
-use axum::http::request::Parts;
 
-use crate::guard::Guard;
-use crate::http::body::{self, RequestBody};
+use crate::http::body;
 use crate::http::bounds;
 use crate::http::error::HttpError;
-use crate::http::proxy::Caller;
 use crate::http::query::Query;
 use crate::http::reply::Reply;
-use crate::metrics::requests::RequestTimer;
+use crate::request::Request;
 use request::Verb;
 
 pub(crate) use request::VERBS;
 
-/// Handles a request to `/command`.
-pub(crate) async fn handle(
-    guard: Guard,
-    (caller, head, body): (&Caller, &Parts, RequestBody),
-    timer: &mut RequestTimer,
-) -> Result<Reply, HttpError> {
-    let (guard, repeated) = (Arc::new(guard), caller.repeats(&head.headers));
-    let state = &*guard.state;
+/// Handles `POST /command`.
+pub(crate) async fn handle(mut request: Request<'_>) -> Result<Reply, HttpError> {
     // If the proxy repeats a request, another node may have applied it already (H4).
-    let ambiguous = |error: HttpError| if repeated { error.unknown() } else { error };
-    let received = body::receive(body, guard.body_budget(), body::Kind::Json, &state.options).await;
-    let (bytes, reservation) = received.map_err(ambiguous)?;
+    let is_repeat = request.context.caller.repeats(&request.head.headers);
+    let ambiguous = |error: HttpError| error.unknown_if(is_repeat);
+    let bytes = request.body(body::Kind::Json).await.map_err(ambiguous)?;
     let fields = parse::parse(&bytes).map_err(ambiguous)?;
     let verb = Verb::of(fields.action.as_deref()).map_err(ambiguous)?;
-    timer.set_op(verb.op);
+    request.set_op(verb.op);
     let result = async {
-        let call = state.call(caller, &head.headers)?;
-        let requested = requested_consistency(head.uri.query())?;
-        let request =
-            request::check(verb, fields, &bytes, state.options.value_bytes_max, requested)?;
-        let (timeout, guard) = (call.timeout, Arc::clone(&guard));
-        let executed = async move { execute::execute(&guard, call, request).await };
-        state.execute(timeout, verb.writes, reservation, executed).await
+        let call = request.call()?;
+        let consistency = requested_consistency(request.head.uri.query())?;
+        let value_bytes_max = request.state().options.value_bytes_max;
+        let command = request::check(verb, fields, &bytes, value_bytes_max, consistency)?;
+        let timeout = call.timeout;
+        let guard = Arc::clone(&request.guard);
+        let executed = async move { execute::execute(&guard, call, command).await };
+        let reply = request.execute(timeout, verb.writes, executed).await?;
+        reply.reserve(request.guard.response_budget(), verb.writes)
     };
-    let result = result.await.and_then(|reply| reply.reserve(guard.response_budget(), verb.writes));
-    if verb.writes { result.map_err(ambiguous) } else { result }
+    result.await.map_err(|error| error.unknown_if(is_repeat && verb.writes))
 }
 
 /// The query's `consistency`, if it has one. Other parameters are ignored.

@@ -17,16 +17,14 @@ use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use bytes::Bytes;
 
 use self::bodies::{Base64, DkvDone, DkvRow, DkvStatus};
-use crate::guard::Guard;
-use crate::http::body::{self, RequestBody};
+use crate::http::body;
 use crate::http::bounds;
 use crate::http::error::HttpError;
 use crate::http::json;
-use crate::http::proxy::Caller;
 use crate::http::query::{self, Query};
 use crate::http::reply::Reply;
-use crate::metrics::requests::RequestTimer;
 use crate::options::Options;
+use crate::request::Request;
 use crate::state::ServerState;
 
 /// The prefix of dkv's REST routes.
@@ -43,35 +41,33 @@ const COLLECTION: &str = "dkv";
 
 const EXAMPLE: &str = r#"{"key":"aGVsbG8=","value":"d29ybGQ="}"#;
 
-/// Handles a put or a get.
-pub(crate) async fn handle(
-    guard: Guard,
-    (caller, head, body): (&Caller, &Parts, RequestBody),
-    timer: &mut RequestTimer,
-) -> Result<Reply, HttpError> {
-    let (state, guard) = (Arc::clone(&guard.state), Arc::new(guard));
-    let (call, call_guard) = (state.call(caller, &head.headers)?, Arc::clone(&guard));
+/// Handles `GET /v0/kv/key`.
+pub(crate) async fn read(mut request: Request<'_>) -> Result<Reply, HttpError> {
+    let call = request.call()?;
+    request.set_op("get");
+    let get = get(key(request.head)?)?;
     let timeout = call.timeout;
-    if head.method.is_safe() {
-        timer.set_op("get");
-        let get = get(key(head)?)?;
-        let found = async move { call_guard.get(call, get).await };
-        let found = state.execute(timeout, false, Default::default(), found).await?;
-        let Some(row) = found.row else {
-            return Ok(Reply::missing_row(NO_ROW, Format::Dkv).private());
-        };
-        let [key, value] = [row.key, row.value].map(|it| Some(Base64(STANDARD.encode(it))));
-        let reply = Reply::json(&DkvRow { key, value }).of_row(found.route.as_ref(), row.version);
-        return reply.private().reserve(guard.response_budget(), false);
-    }
-    timer.set_op("put");
-    let (bytes, reservation) =
-        body::receive(body, guard.body_budget(), body::Kind::Json, &state.options).await?;
-    let DkvRow { key, value } = json::row(&bytes, EXAMPLE)?;
-    let field = |text: Option<Base64>, name| decode(text.as_ref().map_or("", |it| &it.0), name);
-    let write = put(field(key, "key")?, field(value, "value")?, &state.options)?;
-    let written = async move { call_guard.write(call, write).await };
-    let (written, _) = state.execute(timeout, true, reservation, written).await?;
+    let guard = Arc::clone(&request.guard);
+    let found = request.execute(timeout, false, async move { guard.get(call, get).await }).await?;
+    let Some(row) = found.row else {
+        return Ok(Reply::missing_row(NO_ROW, Format::Dkv).private());
+    };
+    let [key, value] = [row.key, row.value].map(|bytes| Some(Base64(STANDARD.encode(bytes))));
+    let reply = Reply::json(&DkvRow { key, value }).of_row(found.route.as_ref(), row.version);
+    reply.private().reserve(request.guard.response_budget(), false)
+}
+
+/// Handles `POST /v0/kv`.
+pub(crate) async fn write(mut request: Request<'_>) -> Result<Reply, HttpError> {
+    let call = request.call()?;
+    request.set_op("put");
+    let DkvRow { key, value } = json::row(&request.body(body::Kind::Json).await?, EXAMPLE)?;
+    let field = |text: Option<Base64>, name| decode(text.as_ref().map_or("", |text| &text.0), name);
+    let write = put(field(key, "key")?, field(value, "value")?, &request.state().options)?;
+    let timeout = call.timeout;
+    let guard = Arc::clone(&request.guard);
+    let written = async move { guard.write(call, write).await };
+    let (written, _) = request.execute(timeout, true, written).await?;
     let reply = Reply::json(&DkvDone { message: SUCCESS }).replay(written.replay);
     Ok(reply.of_row(written.route.as_ref(), written.result.version()))
 }
@@ -130,7 +126,7 @@ fn status(state: &ServerState) -> Result<dkv::StatusReply, HttpError> {
     Ok(dkv::StatusReply { node_id: status.node, cluster: Some(cluster) })
 }
 
-/// Renders [`status`] as JSON.
-pub(crate) fn show_status(state: &ServerState) -> Result<Reply, HttpError> {
-    Ok(Reply::json(&DkvStatus::from(status(state)?)))
+/// Handles `GET /v0/cluster/status`.
+pub(crate) async fn show_status(request: Request<'_>) -> Result<Reply, HttpError> {
+    Ok(Reply::json(&DkvStatus::from(status(request.state())?)))
 }

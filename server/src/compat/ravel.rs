@@ -1,8 +1,6 @@
 //! Serves Ravel's `/put`, `/get` and `/delete`. A row stores its value's JSON text verbatim.
 
-use std::sync::Arc;
-
-use api::service::{Call, Consistency, Get, RequestError, Write};
+use api::service::{Call, Consistency, Get, RequestError};
 use api::wire::error::Format;
 use api::{Condition, Operation};
 use axum::http::StatusCode;
@@ -12,27 +10,18 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
 use crate::guard::Guard;
-use crate::http::body::{self, RequestBody};
+use crate::http::body;
 use crate::http::bounds::{self, FieldNames, PLAIN};
 use crate::http::error::HttpError;
 use crate::http::json;
-use crate::http::proxy::Caller;
 use crate::http::query::Query;
 use crate::http::reply::Reply;
-use crate::metrics::requests::RequestTimer;
+use crate::request::Request;
 
 /// The collection that holds Ravel's rows.
 const COLLECTION: &str = "ravel";
 
 const EXAMPLE: &str = r#"{"key":"the_answer","val":42}"#;
-
-/// The operation that a path names.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum RavelVerb {
-    Put,
-    Get,
-    Delete,
-}
 
 /// A row in Ravel's format. In requests, field names may also be capitalized.
 #[derive(Default, Serialize, Deserialize)]
@@ -66,49 +55,36 @@ fn even_null<'de, D: Deserializer<'de>>(json: D) -> Result<Option<Box<RawValue>>
     Box::deserialize(json).map(Some)
 }
 
-/// Returns the response to `GET /`.
-pub(crate) fn greeting() -> Reply {
-    Reply::json(&"rdb serves /command, /v1/kv, and Ravel's /put, /get and /delete")
+/// Handles `GET /`.
+pub(crate) async fn greeting(_: Request<'_>) -> Result<Reply, HttpError> {
+    Ok(Reply::json(&"rdb serves /command, /v1/kv, and Ravel's /put, /get and /delete"))
 }
 
-pub(crate) async fn handle(
-    guard: Guard,
-    (caller, head, body): (&Caller, &Parts, RequestBody),
-    verb: RavelVerb,
-    timer: &mut RequestTimer,
-) -> Result<Reply, HttpError> {
-    let (state, guard) = (Arc::clone(&guard.state), Arc::new(guard));
-    timer.set_op(match verb {
-        RavelVerb::Put => "put",
-        RavelVerb::Get => "get",
-        RavelVerb::Delete => "delete",
-    });
-    let (bytes, reservation) =
-        body::receive(body, guard.body_budget(), body::Kind::Json, &state.options).await?;
-    let row = read(head, &bytes)?;
-    let (key, condition) = (Bytes::from(row.key.clone()), Condition::Always);
-    let operation = match verb {
-        RavelVerb::Put => Some(Operation::Put { key, value: row.value()?, condition }),
-        RavelVerb::Delete => Some(Operation::Delete { key, condition }),
-        RavelVerb::Get => None,
-    };
-    let (limit, names) = (state.options.value_bytes_max, FieldNames { value: "val", ..PLAIN });
-    let request = operation.map(|it| bounds::write(COLLECTION.to_owned(), it, limit, &names));
-    let request = request.transpose()?;
-    let (call, call_guard) = (state.call(caller, &head.headers)?, Arc::clone(&guard));
-    let (timeout, writes) = (call.timeout, request.is_some());
-    let executed = async move {
-        match request {
-            Some(request) => write(&call_guard, call, request).await,
-            None => get(&call_guard, call, &row.key).await,
-        }
-    };
-    let reply = state.execute(timeout, writes, reservation, executed).await?;
-    reply.private().reserve(guard.response_budget(), writes)
+/// Handles `/put`.
+pub(crate) async fn put(mut request: Request<'_>) -> Result<Reply, HttpError> {
+    request.set_op("put");
+    let row = parse(request.head, &request.body(body::Kind::Json).await?)?;
+    let value = row.value()?;
+    write(request, Operation::Put { key: row.key.into(), value, condition: Condition::Always })
+        .await
+}
+
+/// Handles `/get`.
+pub(crate) async fn get(mut request: Request<'_>) -> Result<Reply, HttpError> {
+    request.set_op("get");
+    let row = parse(request.head, &request.body(body::Kind::Json).await?)?;
+    request.run_as(false, |guard, call| async move { read(&guard, call, &row.key).await }).await
+}
+
+/// Handles `/delete`.
+pub(crate) async fn delete(mut request: Request<'_>) -> Result<Reply, HttpError> {
+    request.set_op("delete");
+    let row = parse(request.head, &request.body(body::Kind::Json).await?)?;
+    write(request, Operation::Delete { key: row.key.into(), condition: Condition::Always }).await
 }
 
 /// Parses the body, whatever its `Content-Type`. The key is in the body or in the query.
-fn read(head: &Parts, body: &[u8]) -> Result<RavelRow, HttpError> {
+fn parse(head: &Parts, body: &[u8]) -> Result<RavelRow, HttpError> {
     let mut row: RavelRow = json::row(body, EXAMPLE)?;
     match Query::parse(head.uri.query(), &["key"])?.text("key")? {
         Some(key) if row.key.is_empty() => key.clone_into(&mut row.key),
@@ -135,13 +111,19 @@ impl RavelRow {
     }
 }
 
-async fn write(guard: &Guard, call: Call, write: Write) -> Result<Reply, HttpError> {
-    let (written, _) = guard.write(call, write).await?;
-    let reply = Reply::json(&RavelDone { msg: "ok" }).replay(written.replay);
-    Ok(reply.of_row(written.route.as_ref(), written.result.version()))
+async fn write(request: Request<'_>, operation: Operation) -> Result<Reply, HttpError> {
+    let limit = request.state().options.value_bytes_max;
+    let names = FieldNames { value: "val", ..PLAIN };
+    let write = bounds::write(COLLECTION.to_owned(), operation, limit, &names)?;
+    let written = request.run(|guard, call| async move {
+        let (written, _) = guard.write(call, write).await?;
+        let reply = Reply::json(&RavelDone { msg: "ok" }).replay(written.replay);
+        Ok(reply.of_row(written.route.as_ref(), written.result.version()))
+    });
+    written.await
 }
 
-async fn get(guard: &Guard, call: Call, key: &str) -> Result<Reply, HttpError> {
+async fn read(guard: &Guard, call: Call, key: &str) -> Result<Reply, HttpError> {
     let (collection, consistency) = (COLLECTION.to_owned(), Consistency::Linearizable);
     let found = guard
         .get(call, Get { collection, key: key.to_owned().into(), revision: None, consistency })

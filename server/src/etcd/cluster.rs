@@ -29,7 +29,7 @@ pub(super) fn version() -> Reply {
 }
 
 pub(super) fn members(
-    exchange: &Exchange<'_>,
+    exchange: &Exchange,
     store: &Store,
 ) -> Result<wire::MemberListResponse, Error> {
     let status = store.state.service.status();
@@ -50,10 +50,10 @@ pub(super) fn members(
 
 /// The URL at which this client reaches the same store at `node`. Some clients replace their
 /// endpoints with these.
-fn client_url(exchange: &Exchange<'_>, node: &Node) -> String {
-    let Exchange { state, listener, caller, head, .. } = *exchange;
+fn client_url(exchange: &Exchange, node: &Node) -> String {
+    let Exchange { state, listener, context, head, .. } = exchange;
     let text = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
-    if let Some(proxy) = text(PROXY_HOST).filter(|_| caller.is_proxy) {
+    if let Some(proxy) = text(PROXY_HOST).filter(|_| context.caller.is_proxy) {
         return format!("https://{proxy}");
     }
     let scheme = if listener.is_tls { "https" } else { "http" };

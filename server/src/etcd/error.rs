@@ -3,11 +3,13 @@
 //! An error that etcd does not have keeps rdb's text, which says what to do about it.
 
 use std::borrow::Cow;
+use std::error::Error as _;
+use std::sync::Arc;
 
 use api::txn::InvalidTxn;
 use api::{Applied, Unavailable};
 use axum::http::StatusCode;
-use tonic::Code;
+use tonic::{Code, Status};
 
 use crate::http::error::{HttpError, grpc_code};
 
@@ -29,7 +31,8 @@ const NOT_ORDERED: &str = "this store is a hashed collection, but etcd's API nee
     `rdbctl import --from-etcd`";
 
 /// A failed request.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{}", cause.text)]
 pub(super) struct Error {
     /// The error in rdb's terms, for metrics and for the gateway.
     cause: Box<HttpError>,
@@ -130,6 +133,24 @@ impl Error {
 impl From<HttpError> for Error {
     fn from(cause: HttpError) -> Self {
         Self { cause: cause.into(), code: None }
+    }
+}
+
+/// The status carries the error through tonic, as its source.
+impl From<Error> for Status {
+    fn from(error: Error) -> Self {
+        let (code, text) = error.status();
+        let mut status = Self::new(code, text);
+        status.set_source(Arc::new(error));
+        status
+    }
+}
+
+/// A status without an error is tonic's own, for a message that it could not decode.
+impl From<Status> for Error {
+    fn from(status: Status) -> Self {
+        let carried = status.source().and_then(|source| source.downcast_ref::<Self>());
+        carried.cloned().unwrap_or_else(|| Self::invalid(status.message().to_owned()))
     }
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use api::budget::{MemoryBudget, Reservation};
 use api::limits::{BODY_BYTES_FRAME, TXN_OPS_MAX};
+use axum::body::Body;
 use axum::http::StatusCode;
 use bytes::{Buf, Bytes, BytesMut};
 use futures::stream::{self, BoxStream};
@@ -14,8 +15,8 @@ use tokio::time::timeout;
 use super::error::{Error, TOO_MANY_OPS};
 use super::json;
 use super::method::{Method, Protocol};
-use crate::framing::intake::{Intake, Unread, split_grpc};
-use crate::http::body::RequestBody;
+use super::output::EncodedStream;
+use crate::framing::intake::{Intake, PREFIX_BYTES, Unread, split_grpc};
 use crate::http::error::HttpError;
 use crate::options::Options;
 
@@ -50,8 +51,9 @@ struct JsonScanner {
 
 impl EtcdInbox {
     pub(super) fn new(
-        body: RequestBody,
-        (method, protocol): (Method, Protocol),
+        body: Body,
+        method: Method,
+        protocol: Protocol,
         budget: &MemoryBudget,
         options: &Options,
     ) -> Self {
@@ -77,12 +79,17 @@ impl EtcdInbox {
     pub(super) fn stream<M: Message + Default + 'static>(
         self,
     ) -> BoxStream<'static, Result<M, Error>> {
+        self.encoded().and_then(|message| std::future::ready(super::decode(message))).boxed()
+    }
+
+    /// Like [`Self::stream`], without decoding the requests.
+    pub(super) fn encoded(self) -> EncodedStream {
         let messages = stream::try_unfold(self, |mut inbox| async move {
             let message = inbox.next().await?;
             drop(inbox.intake.take());
             Ok(message.map(|message| (message, inbox)))
         });
-        messages.and_then(|message| std::future::ready(super::decode(message))).boxed()
+        messages.boxed()
     }
 
     fn next(&mut self) -> impl Future<Output = Result<Option<Bytes>, Error>> {
@@ -94,7 +101,8 @@ impl Splitter {
     /// Removes the first message from the buffer, if all of it has arrived.
     fn split(&mut self, buffer: &mut BytesMut) -> Result<Option<Bytes>, Error> {
         if self.protocol == Protocol::Grpc {
-            return Ok(split_grpc(buffer, self.bytes_max)?);
+            let framed = split_grpc(buffer, self.bytes_max)?;
+            return Ok(framed.map(|mut framed| framed.split_off(PREFIX_BYTES)));
         }
         buffer.advance(buffer.len() - buffer.trim_ascii_start().len());
         let Some(end) = self.scanner.end_of_object(buffer)? else {

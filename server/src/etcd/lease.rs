@@ -5,14 +5,12 @@ use std::sync::Arc;
 use api::limits::LEASE_TTL_MS;
 use api::service::Grant;
 use api::wire::etcd as wire;
+use futures::stream::BoxStream;
 use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
-use prost::Message;
 use tonic::Code;
 
 use super::error::Error;
-use super::inbox::EtcdInbox;
 use super::keys;
-use super::output::EncodedStream;
 use super::session::{Session, Store};
 use crate::http::error::HttpError;
 use crate::metrics::requests::OK;
@@ -80,9 +78,12 @@ pub(super) async fn list(session: &Arc<Session>) -> Result<wire::LeaseLeasesResp
 }
 
 /// Renews the leases that a stream names, and responds in order. The stream counts as a watch.
-pub(super) fn keep_alive(store: Arc<Store>, inbox: EtcdInbox) -> Result<EncodedStream, Error> {
+pub(super) fn keep_alive(
+    store: Arc<Store>,
+    requests: BoxStream<'static, Result<wire::LeaseKeepAliveRequest, Error>>,
+) -> Result<BoxStream<'static, Result<wire::LeaseKeepAliveResponse, Error>>, Error> {
     let (permit, draining) = (store.state.admit_watch()?, store.state.draining.clone());
-    let requests = inbox.stream().take_until(draining.clone().cancelled_owned());
+    let requests = requests.take_until(draining.clone().cancelled_owned());
     let renewals = requests.map_ok(move |request: wire::LeaseKeepAliveRequest| {
         let (calls, store, _held) = (&store.state.calls, Arc::clone(&store), &permit);
         // The stream is polled only while its client reads, so a renewal needs its own task.
@@ -91,7 +92,7 @@ pub(super) fn keep_alive(store: Arc<Store>, inbox: EtcdInbox) -> Result<EncodedS
             timer.set_op("lease");
             let response = renew(&store, request.id).await;
             store.state.record(timer, response.as_ref().map(|_| OK).map_err(Error::cause));
-            Ok(response?.encode_to_vec().into())
+            response
         });
         renewal.unwrap_or_else(|_| Err(Error::stopping()))
     });

@@ -1,8 +1,9 @@
 //! The methods of etcd's API, with their paths in gRPC and in JSON.
 
-use api::wire::etcd::{JSON_PATH, is_grpc};
+use api::wire::etcd::JSON_PATH;
 
 use super::error::Error;
+use crate::auth::Need;
 
 /// How messages are encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,31 +73,27 @@ const REPLACEMENTS: [(&str, &str, &str); 12] = [
     ("/v3electionpb.", "/v3/election/", "rdbctl elect"),
 ];
 
-impl Protocol {
-    /// The protocol of a path's messages, if it is the path of one of etcd's methods.
-    pub(super) fn of(path: &str) -> Option<Self> {
-        if is_grpc(path) {
-            return Some(Self::Grpc);
-        }
-        path.starts_with(JSON_PATH).then_some(Self::Json)
-    }
+/// Every path of every method.
+pub(super) fn paths() -> impl Iterator<Item = (String, Protocol, Method)> {
+    METHODS.into_iter().flat_map(|(method, _, paths)| {
+        let json =
+            paths.iter().map(move |path| (format!("{JSON_PATH}{path}"), Protocol::Json, method));
+        json.chain([(method.grpc_path(), Protocol::Grpc, method)])
+    })
+}
+
+/// The error for any other path. It names the method's replacement, if there is one.
+pub(super) fn unimplemented(path: &str) -> Error {
+    let mut all = REPLACEMENTS.iter();
+    let found = all.find(|(grpc, json, _)| path.starts_with(grpc) || path.starts_with(json));
+    let advice = found.map(|(.., command)| format!("; use `{command}`"));
+    Error::unimplemented(format!("{path}{}", advice.unwrap_or_default()))
 }
 
 impl Method {
-    /// The method at `path`. The error for any other names its replacement, if there is one.
-    pub(super) fn at(path: &str) -> Result<Self, Error> {
-        let (grpc, json) = (path.strip_prefix("/etcdserverpb."), path.strip_prefix(JSON_PATH));
-        let mut methods = METHODS.iter();
-        let found = methods.find(|(_, name, paths)| {
-            grpc == Some(name) || json.is_some_and(|json| paths.contains(&json))
-        });
-        found.map(|(method, ..)| *method).ok_or_else(|| {
-            let mut all = REPLACEMENTS.iter();
-            let found =
-                all.find(|(grpc, json, _)| path.starts_with(grpc) || path.starts_with(json));
-            let advice = found.map(|(.., command)| format!("; use `{command}`"));
-            Error::unimplemented(format!("{path}{}", advice.unwrap_or_default()))
-        })
+    pub(super) fn grpc_path(self) -> String {
+        let (service, name) = self.names();
+        format!("/etcdserverpb.{service}/{name}")
     }
 
     /// The names of its service and of itself in `etcd.proto`.
@@ -130,9 +127,26 @@ impl Method {
         matches!(self, Put | DeleteRange | Txn | Compact | LeaseGrant | LeaseRevoke)
     }
 
-    /// Whether it needs no credentials. Patroni lists the members before it authenticates.
-    pub(super) fn is_public(self) -> bool {
-        matches!(self, Self::MemberList | Self::Authenticate)
+    /// What it requires before its request is read.
+    pub(super) fn need(self) -> Need {
+        match self {
+            // Patroni lists the members before it authenticates.
+            Self::MemberList | Self::Authenticate => Need::Nothing,
+            Self::Range
+            | Self::Put
+            | Self::DeleteRange
+            | Self::Txn
+            | Self::Compact
+            | Self::Watch
+            | Self::LeaseGrant
+            | Self::LeaseRevoke
+            | Self::LeaseKeepAlive
+            | Self::LeaseTimeToLive
+            | Self::LeaseLeases
+            | Self::Status
+            | Self::Alarm
+            | Self::Defragment => Need::Any,
+        }
     }
 }
 
@@ -142,12 +156,17 @@ mod tests {
     use crate::etcd::json;
     use crate::metrics::requests::ETCD_OPS;
 
+    fn method_at(wanted: &str) -> Result<Method, Error> {
+        let found = paths().find(|(path, ..)| path == wanted);
+        found.map(|(.., method)| method).ok_or_else(|| unimplemented(wanted))
+    }
+
     #[test]
     fn every_method_has_its_paths_its_messages_and_a_label() {
         for (method, name, paths) in METHODS {
-            assert_eq!(Method::at(&format!("/etcdserverpb.{name}")).ok(), Some(method));
+            assert_eq!(method_at(&format!("/etcdserverpb.{name}")).ok(), Some(method));
             for path in paths {
-                assert_eq!(Method::at(&format!("/v3/{path}")).ok(), Some(method));
+                assert_eq!(method_at(&format!("/v3/{path}")).ok(), Some(method));
             }
             assert_eq!(json::to_protobuf(method, b"{}").ok(), Some(bytes::Bytes::new()));
             assert!(ETCD_OPS.contains(&method.op()));
@@ -161,7 +180,7 @@ mod tests {
             ("/v3/auth/user/add", "; use `rdbctl auth token`"),
             ("/etcdserverpb.KV/RangeStream", "/etcdserverpb.KV/RangeStream"),
         ] {
-            let (code, text) = Method::at(path).unwrap_err().status();
+            let (code, text) = method_at(path).unwrap_err().status();
             assert_eq!(code, tonic::Code::Unimplemented);
             assert!(text.ends_with(end), "{text}");
         }

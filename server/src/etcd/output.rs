@@ -112,7 +112,7 @@ pub(super) fn error(protocol: Protocol, error: &Error) -> Response {
 }
 
 /// Starts a gRPC message that continues for `more` bytes after `start`.
-fn framed(start: &[u8], more: usize) -> Result<Vec<u8>, Error> {
+pub(super) fn framed(start: &[u8], more: usize) -> Result<Vec<u8>, Error> {
     // Go's client accepts no longer message, and etcd sends none.
     let length = i32::try_from(start.len() + more).map_err(|_| {
         Error::new(Code::ResourceExhausted, "the response exceeds 2 GiB; read it in pages")
@@ -121,11 +121,7 @@ fn framed(start: &[u8], more: usize) -> Result<Vec<u8>, Error> {
 }
 
 fn grpc_response(data: impl Stream<Item = Result<Bytes, Error>> + Send + 'static) -> Response {
-    let status = |error: Error| {
-        let (code, text) = error.status();
-        Status::new(code, text)
-    };
-    response::parts(data.map_err(status).boxed())
+    response::parts(data.map_err(Status::from).boxed())
 }
 
 /// Sends a large range. After an error the body just ends, so that it is not valid JSON.

@@ -15,15 +15,27 @@ use crate::http::error::HttpError;
 use crate::http::query::Query;
 use crate::http::reply::Reply;
 
-/// `GET /version`, and `GET /health` with etcd's parameters `serializable` and `exclude`.
-pub(super) async fn handle(exchange: &Exchange<'_>) -> Result<Reply, HttpError> {
-    let Exchange { state, head, .. } = *exchange;
-    if !head.method.is_safe() {
+/// One of the two probes.
+#[derive(Clone, Copy)]
+pub(super) enum Probe {
+    Health,
+    Version,
+}
+
+pub(super) async fn handle(exchange: &Exchange, probe: Probe) -> Result<Reply, HttpError> {
+    exchange.context.check()?;
+    if !exchange.head.method.is_safe() {
         return Ok(Reply::bare(StatusCode::METHOD_NOT_ALLOWED).with(ALLOW, "GET, HEAD"));
     }
-    if head.uri.path() == "/version" {
-        return Ok(cluster::version());
+    match probe {
+        Probe::Health => health(exchange).await,
+        Probe::Version => Ok(cluster::version()),
     }
+}
+
+/// `GET /health`, with etcd's parameters `serializable` and `exclude`.
+async fn health(exchange: &Exchange) -> Result<Reply, HttpError> {
+    let Exchange { state, head, .. } = exchange;
     let has = |name, value| Query::raw(head.uri.query()).any(|pair| pair == (name, Some(value)));
     let is_local = has("serializable", "true");
     let applies = |check: &Check| match check.name {

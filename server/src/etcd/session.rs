@@ -39,8 +39,9 @@ pub(super) struct Session {
 
 impl Store {
     /// Reads a request's headers. `Rdb-Collection` takes precedence over the listener's store.
-    pub(super) fn of(exchange: &Exchange<'_>) -> Result<Arc<Self>, HttpError> {
-        let Exchange { state, listener, caller, head, protocol } = *exchange;
+    pub(super) fn of(exchange: &Exchange) -> Result<Arc<Self>, HttpError> {
+        let Exchange { state, listener, context, head, protocol } = exchange;
+        let caller = &context.caller;
         let headers = &head.headers;
         let name = match header::single(headers, &COLLECTION)? {
             Some(name) => query::segment(name.to_str().unwrap_or_default(), "Rdb-Collection")?,
@@ -48,7 +49,7 @@ impl Store {
         };
         bounds::collection(&name, "Rdb-Collection")?;
         let mut call = state.call(caller, headers)?;
-        if protocol == Protocol::Grpc {
+        if *protocol == Protocol::Grpc {
             call.timeout = header::grpc_timeout(headers, call.timeout)?;
         }
         let (state, credentials) = (Arc::clone(state), Credentials::of_etcd(caller, headers));

@@ -10,11 +10,9 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use api::budget::{MemoryBudget, Reservation};
+use axum::body::{Body, HttpBody};
 use bytes::{Buf, Bytes, BytesMut};
-use hyper::body::Body;
 use tokio::time::{Sleep, sleep};
-
-use crate::http::body::RequestBody;
 
 /// A gRPC message follows a byte that says whether it is compressed, and its length.
 pub(crate) const PREFIX_BYTES: usize = 5;
@@ -40,7 +38,7 @@ pub(crate) enum Unread {
 
 /// A request's body, and what has arrived of its next message.
 pub(crate) struct Intake {
-    body: RequestBody,
+    body: Body,
     buffer: BytesMut,
     budget: MemoryBudget,
     timeout: Duration,
@@ -53,7 +51,7 @@ pub(crate) struct Intake {
 }
 
 impl Intake {
-    pub(crate) fn new(body: RequestBody, budget: &MemoryBudget, timeout: Duration) -> Self {
+    pub(crate) fn new(body: Body, budget: &MemoryBudget, timeout: Duration) -> Self {
         let (buffer, reservation, has_message, due) = Default::default();
         Self { body, buffer, budget: budget.clone(), timeout, reservation, has_message, due }
     }
@@ -64,19 +62,26 @@ impl Intake {
         &mut self,
         mut split: impl FnMut(&mut BytesMut) -> Result<Option<Bytes>, E>,
     ) -> impl Future<Output = Result<Option<Bytes>, E>> {
-        poll_fn(move |cx| {
-            loop {
-                let message = split(&mut self.buffer)?;
-                self.has_message |= message.is_some();
-                if self.buffer.is_empty() {
-                    // A stream that is idle must not keep the memory of its largest message.
-                    self.buffer = BytesMut::new();
-                }
-                if message.is_some() || !ready!(self.poll_more(cx))? {
-                    return Poll::Ready(Ok(message));
-                }
+        poll_fn(move |cx| self.poll_next(cx, &mut split))
+    }
+
+    /// Polls for the result of [`Self::next`].
+    pub(crate) fn poll_next<E: From<Unread>>(
+        &mut self,
+        cx: &mut Context<'_>,
+        mut split: impl FnMut(&mut BytesMut) -> Result<Option<Bytes>, E>,
+    ) -> Poll<Result<Option<Bytes>, E>> {
+        loop {
+            let message = split(&mut self.buffer)?;
+            self.has_message |= message.is_some();
+            if self.buffer.is_empty() {
+                // A stream that is idle must not keep the memory of its largest message.
+                self.buffer = BytesMut::new();
             }
-        })
+            if message.is_some() || !ready!(self.poll_more(cx))? {
+                return Poll::Ready(Ok(message));
+            }
+        }
     }
 
     /// Takes the reservation of the messages that were returned, and ends their deadline. Until
@@ -112,7 +117,7 @@ impl Intake {
     }
 }
 
-/// Removes the first gRPC message from the buffer, if all of it has arrived.
+/// Removes the first gRPC message and its prefix from the buffer, if all of it has arrived.
 pub(crate) fn split_grpc(buffer: &mut BytesMut, max: usize) -> Result<Option<Bytes>, Unread> {
     let Some(&[flag, ref length @ ..]) = buffer.first_chunk::<PREFIX_BYTES>() else {
         return Ok(None);
@@ -127,6 +132,5 @@ pub(crate) fn split_grpc(buffer: &mut BytesMut, max: usize) -> Result<Option<Byt
     if buffer.len() < PREFIX_BYTES + length {
         return Ok(None);
     }
-    buffer.advance(PREFIX_BYTES);
-    Ok(Some(buffer.split_to(length).freeze()))
+    Ok(Some(buffer.split_to(PREFIX_BYTES + length).freeze()))
 }

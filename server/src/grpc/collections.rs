@@ -1,81 +1,87 @@
 //! Implements the service `rdb.v1.Collections`.
 
-use std::sync::Arc;
-
 use api::collection::{History, Layout, Retention, Settings};
-use api::service::{Call, Created, Description};
+use api::service::{Created, Description};
 use api::wire::kv;
+use api::wire::kv::collections_server::Collections;
 use api::wire::kv::history::Age;
 use api::wire::kv::list_collections_response::Entry;
+use tonic::Request;
 
+use crate::grpc::call::{GrpcCall, GrpcResult};
 use crate::grpc::fields::{ack, collection};
-use crate::guard::Guard;
 use crate::http::error::HttpError;
 
-pub(super) async fn create(
-    guard: Arc<Guard>,
-    call: Call,
-    message: kv::CreateCollectionRequest,
-) -> Result<kv::CreateCollectionResponse, HttpError> {
-    let settings = settings(&message)?;
-    let name = collection(message.collection)?;
-    let Created { is_new, replay } =
-        guard.create_collection(call.clone(), name.clone(), settings).await?;
-    let found = match settings {
-        None if !is_new => guard.collection_settings(call, name).await?,
-        settings => settings.unwrap_or_default(),
-    };
-    let layout = layout(found.layout);
-    Ok(kv::CreateCollectionResponse { created: is_new, layout, replay })
-}
+#[tonic::async_trait]
+impl Collections for GrpcCall {
+    async fn create(
+        &self,
+        request: Request<kv::CreateCollectionRequest>,
+    ) -> GrpcResult<kv::CreateCollectionResponse> {
+        self.change("collection", request, |guard, call, message| async move {
+            let settings = settings(&message)?;
+            let name = collection(message.collection)?;
+            let Created { is_new, replay } =
+                guard.create_collection(call.clone(), name.clone(), settings).await?;
+            let found = match settings {
+                None if !is_new => guard.collection_settings(call, name).await?,
+                settings => settings.unwrap_or_default(),
+            };
+            let layout = layout(found.layout);
+            Ok(kv::CreateCollectionResponse { created: is_new, layout, replay })
+        })
+        .await
+    }
 
-pub(super) async fn delete(
-    guard: Arc<Guard>,
-    call: Call,
-    message: kv::DeleteCollectionRequest,
-) -> Result<kv::Ack, HttpError> {
-    guard.drop_collection(call, collection(message.collection)?).await.map(ack)
-}
+    async fn delete(&self, request: Request<kv::DeleteCollectionRequest>) -> GrpcResult<kv::Ack> {
+        self.change("collection", request, |guard, call, message| async move {
+            guard.drop_collection(call, collection(message.collection)?).await.map(ack)
+        })
+        .await
+    }
 
-pub(super) async fn list(
-    guard: Arc<Guard>,
-    call: Call,
-    _: kv::ListCollectionsRequest,
-) -> Result<kv::ListCollectionsResponse, HttpError> {
-    let listed = guard.list_collections(call).await?.into_iter();
-    let entries = listed.map(|(name, of)| Entry { name, layout: layout(of) });
-    Ok(kv::ListCollectionsResponse { collections: entries.collect() })
-}
+    async fn list(
+        &self,
+        request: Request<kv::ListCollectionsRequest>,
+    ) -> GrpcResult<kv::ListCollectionsResponse> {
+        self.read("collection", request, |guard, call, _| async move {
+            let listed = guard.list_collections(call).await?.into_iter();
+            let entries = listed.map(|(name, of)| Entry { name, layout: layout(of) });
+            Ok(kv::ListCollectionsResponse { collections: entries.collect() })
+        })
+        .await
+    }
 
-pub(super) async fn describe(
-    guard: Arc<Guard>,
-    call: Call,
-    message: kv::DescribeCollectionRequest,
-) -> Result<kv::DescribeCollectionResponse, HttpError> {
-    let name = collection(message.collection)?;
-    let description = guard.describe_collection(call, name.clone()).await?;
-    Ok(described(name, &description))
-}
+    async fn describe(
+        &self,
+        request: Request<kv::DescribeCollectionRequest>,
+    ) -> GrpcResult<kv::DescribeCollectionResponse> {
+        self.read("collection", request, |guard, call, message| async move {
+            let name = collection(message.collection)?;
+            let description = guard.describe_collection(call, name.clone()).await?;
+            Ok(described(name, &description))
+        })
+        .await
+    }
 
-pub(super) async fn set_history(
-    guard: Arc<Guard>,
-    call: Call,
-    message: kv::SetHistoryRequest,
-) -> Result<kv::Ack, HttpError> {
-    let name = collection(message.collection)?;
-    let Some(given) = message.history else {
-        return Err(HttpError::bad_request("history is missing: give its limits"));
-    };
-    let layout = guard.collection_settings(call.clone(), name.clone()).await?.layout;
-    guard.set_history(call, name, history(given, layout)?).await.map(ack)
-}
+    async fn set_history(&self, request: Request<kv::SetHistoryRequest>) -> GrpcResult<kv::Ack> {
+        self.change("collection", request, |guard, call, message| async move {
+            let name = collection(message.collection)?;
+            let Some(given) = message.history else {
+                return Err(HttpError::bad_request("history is missing: give its limits"));
+            };
+            let layout = guard.collection_settings(call.clone(), name.clone()).await?.layout;
+            guard.set_history(call, name, history(given, layout)?).await.map(ack)
+        })
+        .await
+    }
 
-pub(super) async fn compact(
-    guard: Arc<Guard>,
-    call: Call,
-    message: kv::CompactRequest,
-) -> Result<kv::Ack, HttpError> {
-    guard.compact(call, collection(message.collection)?, message.revision).await.map(ack)
+    async fn compact(&self, request: Request<kv::CompactRequest>) -> GrpcResult<kv::Ack> {
+        self.change("collection", request, |guard, call, message| async move {
+            guard.compact(call, collection(message.collection)?, message.revision).await.map(ack)
+        })
+        .await
+    }
 }
 
 /// Returns the settings that a request to create a collection gives, if it gives any.

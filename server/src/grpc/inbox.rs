@@ -1,13 +1,22 @@
-//! Decodes the messages of a call, and gives a broken one the status that gRPC prescribes.
+//! The body of a call, which yields only whole messages that arrived within the limits.
+//!
+//! On its own, tonic would allocate whatever length a message declares, and wait for it forever.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use api::budget::Reservation;
 use axum::http::{HeaderMap, HeaderName};
 use bytes::Bytes;
+use http_body_util::BodyExt;
+use hyper::body::{Body, Frame};
+use parking_lot::Mutex;
 use prost::Message;
 use tonic::Status;
 use tonic::metadata::MetadataValue;
 
-use crate::framing::intake::{Intake, Unread, split_grpc};
+use crate::framing::intake::{Intake, PREFIX_BYTES, Unread, split_grpc};
 
 /// How the messages of a request are compressed.
 const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
@@ -15,59 +24,76 @@ const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 /// Decodes a message.
 pub(super) type Decode<M> = fn(Bytes) -> Result<M, Status>;
 
-/// The messages of one call.
-pub(super) struct Inbox {
-    pub(super) intake: Intake,
+/// The messages of one call. tonic reads them from a clone, and the method takes their memory.
+#[derive(Clone)]
+pub(crate) struct Inbox {
+    /// Held for one poll only.
+    intake: Arc<Mutex<Intake>>,
     /// The length of the longest message.
-    pub(super) bytes_max: usize,
+    bytes_max: usize,
 }
 
 impl Inbox {
-    /// Reads the request of a method that takes one message. Further ones are checked and ignored.
-    pub(super) async fn only<M>(&mut self, decode: Decode<M>) -> Result<(M, Reservation), Status> {
-        let missing = || Status::internal("Missing request message.");
-        let message = decode(self.read().await?.ok_or_else(missing)?)?;
-        while let Some(other) = self.read().await? {
-            decode(other)?;
-        }
-        Ok((message, self.intake.take()))
+    pub(super) fn new(intake: Intake, bytes_max: usize) -> Self {
+        Self { intake: Arc::new(Mutex::new(intake)), bytes_max }
     }
 
-    /// Reads the next request of a stream. Dropping the future loses nothing.
-    pub(super) async fn next<M: Message + Default>(
-        &mut self,
-    ) -> Result<Option<(M, Reservation)>, Status> {
-        let Some(message) = self.read().await? else { return Ok(None) };
-        Ok(Some((decode(message)?, self.intake.take())))
+    /// Takes the reservation of the messages that were read, and ends their deadline.
+    pub(super) fn take(&self) -> Reservation {
+        self.intake.lock().take()
     }
 
-    async fn read(&mut self) -> Result<Option<Bytes>, Status> {
-        let max = self.bytes_max;
-        let unread = match self.intake.next(move |buffer| split_grpc(buffer, max)).await {
-            Ok(message) => return Ok(message),
-            Err(unread) => unread,
-        };
-        Err(match unread {
-            Unread::Interrupted => return Ok(None),
-            Unread::Compressed(1) => Status::internal(
-                "protocol error: received message with compressed-flag but no grpc-encoding was \
-                 specified",
-            ),
-            Unread::Compressed(flag) => Status::internal(format!(
-                "protocol error: received message with invalid compression flag: {flag} (valid \
-                 flags are 0 and 1), while sending request"
-            )),
-            Unread::TooLarge { length, max } => Status::out_of_range(format!(
-                "Error, decoded message length too large: found {length} bytes, the limit is: \
-                 {max} bytes"
-            )),
-            Unread::Truncated => Status::internal("Unexpected EOF decoding stream."),
-            Unread::Busy => Status::resource_exhausted("busy: too many large requests; try again"),
-            Unread::Slow(time) => {
-                Status::deadline_exceeded(format!("the message did not arrive within {time:?}"))
+    /// Reads the request of a method that tonic does not decode. As in tonic, further messages are
+    /// checked and ignored.
+    pub(super) async fn only<M>(mut self, decode: Decode<M>) -> Result<tonic::Request<M>, Status> {
+        let mut first = None;
+        while let Some(frame) = self.frame().await {
+            if let Ok(framed) = frame?.into_data() {
+                first.get_or_insert(decode(framed.slice(PREFIX_BYTES..))?);
             }
+        }
+        first.map(tonic::Request::new).ok_or_else(|| Status::internal("Missing request message."))
+    }
+}
+
+impl Body for Inbox {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let next = self.intake.lock().poll_next(cx, |buffer| split_grpc(buffer, self.bytes_max));
+        next.map(|next| match next {
+            Ok(framed) => framed.map(|framed| Ok(Frame::data(framed))),
+            Err(unread) => status_of(unread).map(Err),
         })
     }
+}
+
+/// The status that gRPC prescribes for a broken message. A client that is gone needs none.
+fn status_of(unread: Unread) -> Option<Status> {
+    Some(match unread {
+        Unread::Interrupted => return None,
+        Unread::Compressed(1) => Status::internal(
+            "protocol error: received message with compressed-flag but no grpc-encoding was \
+             specified",
+        ),
+        Unread::Compressed(flag) => Status::internal(format!(
+            "protocol error: received message with invalid compression flag: {flag} (valid \
+             flags are 0 and 1), while sending request"
+        )),
+        Unread::TooLarge { length, max } => Status::out_of_range(format!(
+            "Error, decoded message length too large: found {length} bytes, the limit is: \
+             {max} bytes"
+        )),
+        Unread::Truncated => Status::internal("Unexpected EOF decoding stream."),
+        Unread::Busy => Status::resource_exhausted("busy: too many large requests; try again"),
+        Unread::Slow(time) => {
+            Status::deadline_exceeded(format!("the message did not arrive within {time:?}"))
+        }
+    })
 }
 
 /// Decodes a message that needs no check before that.

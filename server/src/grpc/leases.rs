@@ -1,102 +1,107 @@
 //! Implements the services `rdb.v1.Lease` and `rdb.v1.Lock`.
 
-use std::sync::Arc;
-
 use api::query;
 use api::row::{LeaseId, Lifetime};
-use api::service::{Call, Grant, Granted, Holder, LockLease, LockName, LockRequest, LockState};
+use api::service::{Grant, Granted, Holder, LockLease, LockName, LockRequest, LockState};
 use api::wire::kv;
+use api::wire::kv::lease_server::Lease;
+use api::wire::kv::lock_server::Lock;
 use bytes::Bytes;
 use futures::TryStreamExt;
 use tonic::Request;
 
+use crate::grpc::call::{GrpcCall, GrpcResult};
 use crate::grpc::fields::{self, ack, collection};
 use crate::grpc::watch::Messages;
-use crate::grpc::{Calls, GrpcResult};
-use crate::guard::Guard;
 use crate::http::error::HttpError;
 
-pub(super) async fn grant(
-    guard: Arc<Guard>,
-    call: Call,
-    message: kv::GrantLeaseRequest,
-) -> Result<kv::LeaseResponse, HttpError> {
-    let name = collection(message.collection)?;
-    guard.grant_lease(call, name, new_lease(message.ttl_ms)).await.map(granted)
+#[tonic::async_trait]
+impl Lease for GrpcCall {
+    async fn grant(
+        &self,
+        request: Request<kv::GrantLeaseRequest>,
+    ) -> GrpcResult<kv::LeaseResponse> {
+        self.change("lease", request, |guard, call, message| async move {
+            let name = collection(message.collection)?;
+            guard.grant_lease(call, name, new_lease(message.ttl_ms)).await.map(granted)
+        })
+        .await
+    }
+
+    async fn renew(&self, request: Request<kv::LeaseRequest>) -> GrpcResult<kv::LeaseResponse> {
+        self.change("lease", request, |guard, call, message| async move {
+            let (name, id) = named(message)?;
+            guard.renew_lease(call, name, id).await.map(granted)
+        })
+        .await
+    }
+
+    async fn revoke(&self, request: Request<kv::LeaseRequest>) -> GrpcResult<kv::Ack> {
+        self.change("lease", request, |guard, call, message| async move {
+            let (name, id) = named(message)?;
+            guard.revoke_lease(call, name, id).await.map(ack)
+        })
+        .await
+    }
+
+    async fn get(&self, request: Request<kv::LeaseRequest>) -> GrpcResult<kv::LeaseInfo> {
+        self.read("lease", request, |guard, call, message| async move {
+            let (name, id) = named(message)?;
+            guard.lease(call, name, id, true).await.map(info)
+        })
+        .await
+    }
+
+    async fn list(
+        &self,
+        request: Request<kv::ListLeasesRequest>,
+    ) -> GrpcResult<kv::ListLeasesResponse> {
+        self.read("lease", request, |guard, call, message| async move {
+            let leases = guard.list_leases(call, collection(message.collection)?).await?;
+            Ok(kv::ListLeasesResponse { leases: leases.into_iter().map(info).collect() })
+        })
+        .await
+    }
 }
 
-pub(super) async fn renew(
-    guard: Arc<Guard>,
-    call: Call,
-    message: kv::LeaseRequest,
-) -> Result<kv::LeaseResponse, HttpError> {
-    let (name, id) = named(message)?;
-    guard.renew_lease(call, name, id).await.map(granted)
-}
+#[tonic::async_trait]
+impl Lock for GrpcCall {
+    type ObserveStream = Messages<kv::HolderResponse>;
 
-pub(super) async fn revoke(
-    guard: Arc<Guard>,
-    call: Call,
-    message: kv::LeaseRequest,
-) -> Result<kv::Ack, HttpError> {
-    let (name, id) = named(message)?;
-    guard.revoke_lease(call, name, id).await.map(ack)
-}
+    async fn lock(&self, request: Request<kv::LockRequest>) -> GrpcResult<kv::LockResponse> {
+        self.change("lock", request, |guard, call, message| async move {
+            let request = lock_request(message)?;
+            let LockState { lease, ttl_ms, key, token } = guard.lock(call, request).await?;
+            Ok(kv::LockResponse { lease: lease.get(), ttl_ms, key, token })
+        })
+        .await
+    }
 
-pub(super) async fn get(
-    guard: Arc<Guard>,
-    call: Call,
-    message: kv::LeaseRequest,
-) -> Result<kv::LeaseInfo, HttpError> {
-    let (name, id) = named(message)?;
-    guard.lease(call, name, id, true).await.map(info)
-}
+    async fn unlock(&self, request: Request<kv::UnlockRequest>) -> GrpcResult<kv::Ack> {
+        self.change("lock", request, |guard, call, message| async move {
+            let lock = lock_name(message.collection, message.name)?;
+            guard.unlock(call, lock, fields::lease(message.lease)?).await.map(ack)
+        })
+        .await
+    }
 
-pub(super) async fn list(
-    guard: Arc<Guard>,
-    call: Call,
-    message: kv::ListLeasesRequest,
-) -> Result<kv::ListLeasesResponse, HttpError> {
-    let leases = guard.list_leases(call, collection(message.collection)?).await?;
-    Ok(kv::ListLeasesResponse { leases: leases.into_iter().map(info).collect() })
-}
+    async fn holder(&self, request: Request<kv::HolderRequest>) -> GrpcResult<kv::HolderResponse> {
+        self.read("lock", request, |guard, call, message| async move {
+            guard.lock_holder(call, lock_name(message.collection, message.name)?).await.map(held_by)
+        })
+        .await
+    }
 
-pub(super) async fn lock(
-    guard: Arc<Guard>,
-    call: Call,
-    message: kv::LockRequest,
-) -> Result<kv::LockResponse, HttpError> {
-    let request = lock_request(message)?;
-    let LockState { lease, ttl_ms, key, token } = guard.lock(call, request).await?;
-    Ok(kv::LockResponse { lease: lease.get(), ttl_ms, key, token })
-}
-
-pub(super) async fn unlock(
-    guard: Arc<Guard>,
-    call: Call,
-    message: kv::UnlockRequest,
-) -> Result<kv::Ack, HttpError> {
-    let lock = lock_name(message.collection, message.name)?;
-    guard.unlock(call, lock, fields::lease(message.lease)?).await.map(ack)
-}
-
-pub(super) async fn holder(
-    guard: Arc<Guard>,
-    call: Call,
-    message: kv::HolderRequest,
-) -> Result<kv::HolderResponse, HttpError> {
-    guard.lock_holder(call, lock_name(message.collection, message.name)?).await.map(held_by)
-}
-
-pub(super) async fn observe(
-    calls: &Calls,
-    request: Request<kv::HolderRequest>,
-) -> GrpcResult<Messages<kv::HolderResponse>> {
-    let open = |guard: Arc<Guard>, call, message: kv::HolderRequest| async move {
-        let lock = lock_name(message.collection, message.name)?;
-        Ok(guard.observe_lock(call, lock).await?.map_ok(held_by))
-    };
-    calls.follow("lock", request, open).await
+    async fn observe(
+        &self,
+        request: Request<kv::HolderRequest>,
+    ) -> GrpcResult<Self::ObserveStream> {
+        self.follow("lock", request, |guard, call, message| async move {
+            let lock = lock_name(message.collection, message.name)?;
+            Ok(guard.observe_lock(call, lock).await?.map_ok(held_by))
+        })
+        .await
+    }
 }
 
 fn named(message: kv::LeaseRequest) -> Result<(String, LeaseId), HttpError> {

@@ -1,4 +1,4 @@
-//! Implements the methods of `rdb.v1.Kv`: validates each message, calls the service, and converts
+//! Executes the requests of `rdb.v1.Kv`: validates each message, calls the service, and converts
 //! the result.
 //!
 //! Every request that reaches the service is within all limits (H1).

@@ -37,17 +37,21 @@ const SERVICES: [&str; 10] = [
     tonic_reflection::pb::v1alpha::server_reflection_server::SERVICE_NAME,
 ];
 
-/// The routes of these services.
-pub(crate) fn services(state: &Arc<ServerState>) -> Router {
+/// The route of the health service.
+pub(crate) fn health(state: &Arc<ServerState>) -> Router<Arc<ServerState>> {
+    let server = HealthServer::new(Readiness(Arc::clone(state)));
+    Router::new().route_service("/grpc.health.v1.Health/{call}", server)
+}
+
+/// The routes of reflection.
+pub(crate) fn reflection() -> Router<Arc<ServerState>> {
     let described = || {
         Builder::configure()
             .register_encoded_file_descriptor_set(kv::DESCRIPTORS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
     let readable = "the descriptors that the build generated are valid";
-    let health = HealthServer::new(Readiness(Arc::clone(state)));
     Router::new()
-        .route_service("/grpc.health.v1.Health/{call}", health)
         .route_service(
             "/grpc.reflection.v1.ServerReflection/{call}",
             described().build_v1().expect(readable),

@@ -3,7 +3,6 @@
 use api::Applied;
 use api::wire::kv;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
-use axum::response::Response;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
@@ -34,17 +33,17 @@ pub(crate) fn of(error: &HttpError) -> Status {
     Status::with_metadata(grpc_code(error), error.text.clone(), trailers)
 }
 
-/// Returns the response to a call that failed before its first message. A status that is not [`of`]
-/// an error means that the request was unreadable, and never reached the service here. But if the
-/// proxy repeats it, another node may have applied it.
-pub(super) fn response(status: Status, is_repeat: bool) -> Response {
-    let code = if status.code() == Code::OutOfRange { "too_large" } else { "bad_request" };
+/// Adds rdb's headers to the response of a call that failed before its first message. A status that
+/// is not [`of`] an error means that the request was unreadable, and never reached the service
+/// here. But if the proxy repeats it, another node may have applied it.
+pub(super) fn complete(response: &mut HeaderMap, is_repeat: bool) {
+    let Some(status) = response.get(Status::GRPC_STATUS) else { return };
+    let is_too_large = Code::from_bytes(status.as_bytes()) == Code::OutOfRange;
+    let code = if is_too_large { "too_large" } else { "bad_request" };
     let applied = if is_repeat { "unknown" } else { "no" };
-    let mut response = status.into_http();
     for (name, value) in [(header::APPLIED, applied), (CODE, code)] {
-        response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
+        response.entry(name).or_insert(HeaderValue::from_static(value));
     }
-    response
 }
 
 /// Returns the response to a failed request on a stream.

@@ -19,7 +19,6 @@ use api::service::{Call, OutsideId};
 use api::wire::kv;
 use api::wire::kv::stream_answer::Result as StreamResult;
 use axum::http::{HeaderMap, HeaderName};
-use axum::response::Response;
 use futures::FutureExt;
 use futures::future::Either;
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -27,13 +26,12 @@ use prost::Message;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
+use tonic::{Request, Status, Streaming};
 
 use crate::auth::Need;
 use crate::auth::credentials::Credentials;
 use crate::clock::now_ms;
-use crate::framing::response;
-use crate::grpc::admission::Exchange;
+use crate::grpc::call::GrpcCall;
 use crate::grpc::inbox::Inbox;
 use crate::grpc::methods::{Checked, KvRequest, streamed};
 use crate::grpc::status;
@@ -62,6 +60,9 @@ const RESPONSES_WAITING: usize = 1;
 /// Names a stream's client: 1 to 255 visible ASCII characters.
 const CLIENT: HeaderName = HeaderName::from_static("rdb-client");
 
+/// The messages that a stream sends.
+pub(super) type Responses = ReceiverStream<Result<kv::StreamAnswers, Status>>;
+
 /// One stream, from its first request to its last response.
 struct RequestStream {
     state: Arc<ServerState>,
@@ -78,10 +79,11 @@ struct RequestStream {
 
 /// Starts the task that serves a stream of requests.
 pub(super) fn open(
-    Exchange { admitted, inbox }: Exchange,
-    headers: &HeaderMap,
-) -> Result<Response, HttpError> {
-    let guard = admitted.guard;
+    call: &GrpcCall,
+    request: Request<Streaming<kv::StreamRequests>>,
+) -> Result<Responses, HttpError> {
+    let guard = &call.guard;
+    let headers = request.metadata().as_ref();
     let state = Arc::clone(&guard.state);
     let Ok(permit) = Arc::clone(&state.grpc_streams).try_acquire_owned() else {
         let text = format!("busy: {GRPC_STREAMS_MAX} streams are open; try another node");
@@ -93,16 +95,18 @@ pub(super) fn open(
     let (outbox, responses) = mpsc::channel(RESPONSES_WAITING);
     let (credentials, opened_ms) = (guard.identity.credentials.clone(), now_ms());
     let stream = RequestStream { state, credentials, client, timeout, opened_ms, outbox };
+    let messages = request.into_inner();
+    let inbox = call.inbox.clone();
     guard.state.calls.spawn(async move {
-        stream.run(inbox).await;
+        stream.run(messages, inbox).await;
         drop((permit, share));
     });
-    Ok(response::messages(ReceiverStream::new(responses)))
+    Ok(ReceiverStream::new(responses))
 }
 
 impl RequestStream {
     /// Serves requests until the client ends the stream, or the node shuts down.
-    async fn run(self, mut inbox: Inbox) {
+    async fn run(self, mut messages: Streaming<kv::StreamRequests>, inbox: Inbox) {
         let mut sent_at = Instant::now();
         let greeting = kv::StreamAnswers { answers: Vec::new(), now_ms: self.opened_ms };
         let mut end = None;
@@ -121,9 +125,10 @@ impl RequestStream {
                     reads &= self.outbox.send(Ok(batch)).await.is_ok();
                     sent_at = Instant::now();
                 }
-                message = inbox.next(), if reads && open.len() < REQUESTS_OPEN_MAX => {
+                message = messages.message(), if reads && open.len() < REQUESTS_OPEN_MAX => {
                     match message.and_then(|message| message.map(bounded).transpose()) {
-                        Ok(Some((requests, reservation))) => {
+                        Ok(Some(requests)) => {
+                            let reservation = Arc::new(inbox.take());
                             let handle = |request| self.handle(request, Arc::clone(&reservation));
                             open.extend(requests.into_iter().map(handle));
                         }
@@ -199,15 +204,13 @@ fn stream_id(client: Option<&[u8]>, request: &kv::StreamRequest) -> Option<Outsi
     (sent_at_ms != 0).then_some(OutsideId::Dated { id, sent_at_ms })
 }
 
-/// Returns the requests of a message and their memory, or an error if there are too many.
-fn bounded(
-    (message, reservation): (kv::StreamRequests, Reservation),
-) -> Result<(Vec<kv::StreamRequest>, Arc<Reservation>), Status> {
+/// Returns the requests of a message, or an error if there are too many.
+fn bounded(message: kv::StreamRequests) -> Result<Vec<kv::StreamRequest>, Status> {
     if message.requests.len() > REQUESTS_PER_MESSAGE_MAX {
         let text = format!("a message may hold at most {REQUESTS_PER_MESSAGE_MAX} requests");
         return Err(status::of(&HttpError::bad_request(text)));
     }
-    Ok((message.requests, Arc::new(reservation)))
+    Ok(message.requests)
 }
 
 /// Batches `first` with the other responses that are ready, until the message is full.

@@ -13,7 +13,8 @@ use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, TryStreamExt};
 use tonic::{Request, Status};
 
-use crate::grpc::{Calls, Executing, GrpcResult, fields, status};
+use crate::grpc::call::{Executing, GrpcCall, GrpcResult};
+use crate::grpc::{fields, status};
 use crate::guard::Guard;
 use crate::http::error::HttpError;
 
@@ -21,7 +22,7 @@ use crate::http::error::HttpError;
 pub(super) type Messages<T> = BoxStream<'static, Result<T, Status>>;
 
 #[tonic::async_trait]
-impl Watch for Calls {
+impl Watch for GrpcCall {
     type WatchStream = Messages<kv::WatchResponse>;
 
     async fn watch(&self, request: Request<kv::WatchRequest>) -> GrpcResult<Self::WatchStream> {
@@ -37,7 +38,7 @@ impl Watch for Calls {
     }
 }
 
-impl Calls {
+impl GrpcCall {
     /// Opens a stream of responses. Opening counts as a request, and the stream as a watch.
     pub(super) async fn follow<M, T, R, F>(
         &self,

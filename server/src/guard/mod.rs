@@ -148,7 +148,7 @@ impl Guard {
 
 impl ServerState {
     /// Delays an error of [`Guard::new`], if it is for an unknown token from `address`.
-    pub(crate) async fn throttled(&self, address: IpAddr, error: HttpError) -> HttpError {
+    async fn throttled(&self, address: IpAddr, error: HttpError) -> HttpError {
         match error.code {
             UNKNOWN_TOKEN => self.auth_throttle.slow_down(address, error).await,
             _ => error,

@@ -4,20 +4,14 @@
 //! length is cut off at the limit. Memory is reserved as bytes arrive, not as they are declared.
 
 use api::budget::{MemoryBudget, Reservation};
+use axum::body::{Body, HttpBody};
 use axum::http::StatusCode;
 use bytes::{Bytes, BytesMut};
-use http_body_util::{BodyExt, Either, Full};
-use hyper::body::Body;
-use linger::Arriving;
+use http_body_util::BodyExt;
 use tokio::time::timeout;
 
 use crate::http::error::HttpError;
-use crate::net::activity::Busy;
 use crate::options::{Options, body_bytes_max};
-
-/// A body from a socket (left) or from the gateway's stream (right). One type for both, so
-/// that the routes are compiled once.
-pub(crate) type RequestBody = Either<Arriving<Busy>, Full<Bytes>>;
 
 /// The kind of a body, which determines its size limit.
 #[derive(Clone, Copy)]
@@ -32,7 +26,7 @@ pub(crate) enum Kind {
 
 /// Reads all of `body` and charges it to `budget`.
 pub(crate) async fn receive(
-    mut body: RequestBody,
+    mut body: Body,
     budget: &MemoryBudget,
     kind: Kind,
     options: &Options,

@@ -1,4 +1,39 @@
-//! Where a request arrived.
+//! Where a request arrived, and who sent it.
+
+use std::convert::Infallible;
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+
+use super::error::HttpError;
+use super::proxy::Caller;
+
+/// What is known about a request before it is routed. The router's layer adds it to every request.
+#[derive(Clone, Debug)]
+pub(crate) struct RequestContext {
+    pub(crate) caller: Caller,
+    /// Whether it came through the gateway, which buffers whole responses.
+    pub(crate) is_relayed: bool,
+    /// Whether it came from a web page of an origin that is not allowed.
+    pub(crate) is_foreign: bool,
+    /// Why no route may serve it. Each API reports this in its own format.
+    pub(crate) rejection: Option<Box<HttpError>>,
+}
+
+impl RequestContext {
+    /// Fails with the request's rejection, if it has one.
+    pub(crate) fn check(&self) -> Result<(), HttpError> {
+        self.rejection.as_deref().cloned().map_or(Ok(()), Err)
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for RequestContext {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(head: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        Ok(head.extensions.remove().expect("the layer adds it, and each route takes it once"))
+    }
+}
 
 /// The socket at which requests arrive.
 #[derive(Debug)]

@@ -137,6 +137,11 @@ impl HttpError {
         Self { applied: Applied::Unknown, ..self }
     }
 
+    /// Like [`Self::unknown`], but only if the request `may_have_run`.
+    pub(crate) fn unknown_if(self, may_have_run: bool) -> Self {
+        if may_have_run { self.unknown() } else { self }
+    }
+
     /// The error response, with its body in this format.
     pub(crate) fn reply(&self, format: Format) -> Reply {
         let (media_type, body) = format.render(&self.problem(), grpc_code(self));

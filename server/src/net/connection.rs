@@ -8,7 +8,6 @@
 //! HTTP/2 allows [`STREAMS_MAX`] concurrent requests. Resets are bounded, so that rapid reset
 //! attacks and frame floods end the connection instead of using up memory.
 
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
@@ -17,11 +16,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use api::throttle::Throttle;
-use axum::body::Body as ResponseBody;
+use axum::body::Body as BoxedBody;
 use bytes::Bytes;
 use certificates::Expiry;
 use certificates::handshake::{self, PLAIN_HTTP};
-use futures::FutureExt;
+use futures::TryFutureExt;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::service::service_fn;
 use hyper::{Request, Version};
@@ -35,9 +34,9 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::either::Either;
 use tokio_util::io::{InspectReader, InspectWriter};
 use tokio_util::sync::CancellationToken;
+use tower::Service;
 use tracing::{debug, info};
 
-use crate::http::body::RequestBody;
 use crate::http::proxy::Caller;
 use crate::http::reply::Endless;
 use crate::metrics::expiry::Role;
@@ -54,7 +53,7 @@ use crate::router::Routes;
 /// What all connections of one listener share.
 #[derive(Debug)]
 pub(crate) struct ListenerContext {
-    pub(crate) routes: Arc<Routes>,
+    pub(crate) routes: Routes,
     pub(crate) tls: Option<Arc<Tls>>,
     pub(crate) handshakes_log: Throttle,
     /// When cancelled, connections finish their open requests and close.
@@ -130,17 +129,18 @@ impl ListenerContext {
     where
         I: AsyncRead + AsyncWrite + Unpin + 'static,
     {
+        let router = self.routes.for_connection(caller);
         let service = service_fn(|request: Request<Incoming>| {
             let http2 = request.version() == Version::HTTP_2;
             let busy = activity.begin(Instant::now(), http2);
             let (request, arrival) = linger::watch(request, busy);
-            self.routes.handle(&caller, request.map(RequestBody::Left)).map(|mut response| {
+            router.clone().call(request.map(BoxedBody::new)).map_ok(|mut response| {
                 arrival.set_connection_header(&mut response);
                 arrival.kept.progressed(Instant::now());
                 if response.extensions().get::<Endless>().is_some() {
                     arrival.kept.set_endless();
                 }
-                Ok::<_, Infallible>(response.map(|body| TrackedBody { body, arrival }))
+                response.map(|body| TrackedBody { body, arrival })
             })
         });
         activity.ready(Instant::now());
@@ -234,7 +234,7 @@ fn http() -> auto::Builder<TokioExecutor> {
 
 /// A response body, which keeps its connection busy until hyper has taken all of it.
 struct TrackedBody {
-    body: ResponseBody,
+    body: BoxedBody,
     arrival: Arc<Arrival<Busy>>,
 }
 

@@ -134,7 +134,7 @@ impl Server {
         let is_etcd = etcd_store.is_some();
         let routes = Routes::of(&self.state, Listener { port, is_tls: tls.is_some(), etcd_store });
         let context = Arc::new(ListenerContext {
-            routes: Arc::new(routes),
+            routes,
             tls,
             handshakes_log: Throttle::default(),
             drain: CancellationToken::new(),

@@ -103,7 +103,7 @@ pub(crate) struct CollectionInfo {
 }
 
 /// Handles `GET /v1/collections`.
-pub(super) async fn list(request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn list(request: Request<'_>) -> Result<Reply, HttpError> {
     request.query(&[])?;
     let listed = request.run(|guard, call| async move {
         let all = guard.list_collections(call).await?.into_iter();
@@ -114,7 +114,7 @@ pub(super) async fn list(request: Request<'_>) -> Result<Reply, HttpError> {
 }
 
 /// Handles `GET /v1/collections/C`.
-pub(super) async fn describe(request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn describe(request: Request<'_>) -> Result<Reply, HttpError> {
     request.query(&[])?;
     let name = request.collection()?;
     let described = request.run(|guard, call| async move {
@@ -135,7 +135,7 @@ pub(super) async fn describe(request: Request<'_>) -> Result<Reply, HttpError> {
 }
 
 /// Handles `PUT /v1/collections/C`. Without settings, it accepts a collection of either layout.
-pub(super) async fn create(mut request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn create(mut request: Request<'_>) -> Result<Reply, HttpError> {
     request.query(&[])?;
     let name = request.collection()?;
     let body = request.body(Kind::Json).await?;
@@ -157,7 +157,7 @@ pub(super) async fn create(mut request: Request<'_>) -> Result<Reply, HttpError>
 }
 
 /// Handles `PATCH /v1/collections/C`.
-pub(super) async fn change(mut request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn change(mut request: Request<'_>) -> Result<Reply, HttpError> {
     const EXAMPLE: &str = r#"{"history": {"max_age_ms": 60000}}"#;
     request.query(&[])?;
     let name = request.collection()?;
@@ -174,7 +174,7 @@ pub(super) async fn change(mut request: Request<'_>) -> Result<Reply, HttpError>
 }
 
 /// Handles `DELETE /v1/collections/C`.
-pub(super) async fn delete(request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn delete(request: Request<'_>) -> Result<Reply, HttpError> {
     request.query(&[])?;
     let name = request.collection()?;
     request
@@ -183,7 +183,7 @@ pub(super) async fn delete(request: Request<'_>) -> Result<Reply, HttpError> {
 }
 
 /// Handles `POST /v1/collections/C/compact`.
-pub(super) async fn compact(mut request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn compact(mut request: Request<'_>) -> Result<Reply, HttpError> {
     request.query(&[])?;
     let name = request.collection()?;
     let Compaction { revision } =

@@ -2,80 +2,91 @@
 
 use std::sync::Arc;
 
-use api::budget::Reservation;
 use api::outcome::Value;
 use api::row::Lifetime;
 use api::service::{Call, Get, Write, WriteResult};
 use api::wire::error::Format;
 use api::{Condition, Operation};
 use axum::http::header::{CACHE_CONTROL, CONTENT_RANGE, ETAG, X_CONTENT_TYPE_OPTIONS};
-use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode};
 use bytes::Bytes;
 
 use super::list;
 use super::precondition::Preconditions;
 use crate::guard::Guard;
-use crate::http::body::{self, RequestBody};
+use crate::http::body;
 use crate::http::bounds::{self, PLAIN};
 use crate::http::error::HttpError;
 use crate::http::header;
-use crate::http::proxy::Caller;
 use crate::http::query::{self, Query};
 use crate::http::reply::Reply;
-use crate::metrics::requests::{MISMATCH, RequestTimer};
+use crate::metrics::requests::MISMATCH;
+use crate::request::Request;
 
-const PATH: &str = "/v1/kv/";
+/// Handles `PUT`, `POST` and `DELETE` of a row.
+pub(crate) async fn change(mut request: Request<'_>) -> Result<Reply, HttpError> {
+    let collection = request.collection()?;
+    let call = request.call()?;
+    let (operation, lifetime) = operation(&mut request).await?;
+    let value_bytes_max = request.state().options.value_bytes_max;
+    let checked = bounds::write(collection, operation, value_bytes_max, &PLAIN)?;
+    let checked = bounds::with_lifetime(checked, lifetime)?;
+    let timeout = call.timeout;
+    let guard = Arc::clone(&request.guard);
+    let written = async move { write(&guard, call, checked).await };
+    let reply = request.execute(timeout, true, written).await?;
+    finish(reply, &request)
+}
 
-/// Handles a request under [`PATH`].
-pub(crate) async fn handle(
-    guard: Guard,
-    (caller, head, body): (&Caller, &Parts, RequestBody),
-    timer: &mut RequestTimer,
-) -> Result<Reply, HttpError> {
-    let (state, guard) = (Arc::clone(&guard.state), Arc::new(guard));
-    let place = head.uri.path().strip_prefix(PATH).unwrap_or_default();
-    let (collection, key) = place.split_once('/').map_or((place, None), |it| (it.0, Some(it.1)));
-    let collection = query::segment(collection, "the collection")?;
-    bounds::collection(&collection, "the collection in the path")?;
-    let call = state.call(caller, &head.headers)?;
-    let (timeout, call_guard) = (call.timeout, Arc::clone(&guard));
-    let writes = !head.method.is_safe();
-    let reply = if writes {
-        let (operation, lifetime, reservation) =
-            operation(&guard, (head, body), key, timer).await?;
-        let request = bounds::write(collection, operation, state.options.value_bytes_max, &PLAIN)?;
-        let request = bounds::with_lifetime(request, lifetime)?;
-        let written = async move { write(&call_guard, call, request).await };
-        state.execute(timeout, true, reservation, written).await
-    } else if key.is_none() && !Query::has(head.uri.query(), "key") {
-        let listing = list::request(collection, head, timer)?;
-        let preconditions = Preconditions::of(&head.headers)?;
-        let listed = async move { listing.run(&call_guard, call).await };
-        let listed = state.execute(timeout, false, Reservation::default(), listed).await;
-        listed.map(|reply| match preconditions.of_untagged() {
-            (false, _) => failed(),
-            (_, false) => Reply::bare(StatusCode::NOT_MODIFIED),
-            (true, true) => reply,
-        })
-    } else {
-        timer.set_op("get");
-        let query = Query::parse(head.uri.query(), &["key", "revision", "consistency"])?;
-        let (key, revision) = (row_key(key, &query)?, query.number("revision")?);
-        let get = Get { collection, key, revision, consistency: query.consistency()? };
-        let preconditions = Preconditions::of(&head.headers)?;
-        let found = async move { read(&call_guard, call, get, &preconditions).await };
-        state.execute(timeout, false, Reservation::default(), found).await
+/// Handles `GET` of a row.
+pub(crate) async fn get(mut request: Request<'_>) -> Result<Reply, HttpError> {
+    let collection = request.collection()?;
+    let call = request.call()?;
+    request.set_op("get");
+    let query = request.query(&["key", "revision", "consistency"])?;
+    let key = row_key(request.rest_of_path(), &query)?;
+    let revision = query.number("revision")?;
+    let get = Get { collection, key, revision, consistency: query.consistency()? };
+    let preconditions = Preconditions::of(&request.head.headers)?;
+    let timeout = call.timeout;
+    let guard = Arc::clone(&request.guard);
+    let found = async move { read(&guard, call, get, &preconditions).await };
+    let reply = request.execute(timeout, false, found).await?;
+    finish(reply, &request)
+}
+
+/// Handles `GET /v1/kv/C`, which lists rows unless its query names one.
+pub(crate) async fn list(mut request: Request<'_>) -> Result<Reply, HttpError> {
+    if Query::has(request.head.uri.query(), "key") {
+        return get(request).await;
+    }
+    let collection = request.collection()?;
+    let call = request.call()?;
+    let listing = list::parse(collection, &mut request)?;
+    let preconditions = Preconditions::of(&request.head.headers)?;
+    let timeout = call.timeout;
+    let guard = Arc::clone(&request.guard);
+    let listed = async move { listing.run(&guard, call).await };
+    let page = request.execute(timeout, false, listed).await?;
+    let reply = match preconditions.of_untagged() {
+        (false, _) => failed(),
+        (_, false) => Reply::bare(StatusCode::NOT_MODIFIED),
+        (true, true) => page,
     };
-    // A cache must revalidate every time, and a browser must not render a value as a page.
-    let reply =
-        reply?.with(CACHE_CONTROL, "private, no-cache").with(X_CONTENT_TYPE_OPTIONS, "nosniff");
-    reply.reserve(guard.response_budget(), writes)
+    finish(reply, &request)
+}
+
+/// A cache must revalidate every time, and a browser must not render a value as a page.
+fn finish(reply: Reply, request: &Request<'_>) -> Result<Reply, HttpError> {
+    reply
+        .with(CACHE_CONTROL, "private, no-cache")
+        .with(X_CONTENT_TYPE_OPTIONS, "nosniff")
+        .reserve(request.guard.response_budget(), !request.head.method.is_safe())
 }
 
 /// Reads the key from the path after the collection's slash, or from the query.
-fn row_key(in_path: Option<&str>, query: &Query<'_>) -> Result<Bytes, HttpError> {
-    let key = match (in_path.unwrap_or_default(), query.bytes("key")) {
+fn row_key(in_path: &str, query: &Query<'_>) -> Result<Bytes, HttpError> {
+    let key = match (in_path, query.bytes("key")) {
         ("", key) => key.unwrap_or_default(),
         (key, None) => query::path(key, "the key")?.into(),
         (_, Some(_)) => {
@@ -92,12 +103,8 @@ fn row_key(in_path: Option<&str>, query: &Query<'_>) -> Result<Bytes, HttpError>
 }
 
 /// Parses a write request into its operation, and the row's lifetime.
-async fn operation(
-    guard: &Guard,
-    (head, body): (&Parts, RequestBody),
-    key: Option<&str>,
-    timer: &mut RequestTimer,
-) -> Result<(Operation, Lifetime, Reservation), HttpError> {
+async fn operation(request: &mut Request<'_>) -> Result<(Operation, Lifetime), HttpError> {
+    let head = request.head;
     let known: &[_] = match head.method {
         Method::POST => &["key", "op", "by", "ttl_ms", "lease"],
         Method::PUT => &["key", "ttl_ms", "lease"],
@@ -113,8 +120,10 @@ async fn operation(
             return Err(HttpError::bad_request("POST takes op=append or op=increment; PUT writes"));
         }
     };
-    timer.set_op(op);
-    let (key, by, lifetime) = (row_key(key, &query)?, query.signed("by")?, query.lifetime()?);
+    request.set_op(op);
+    let key = row_key(request.rest_of_path(), &query)?;
+    let by = query.signed("by")?;
+    let lifetime = query.lifetime()?;
     let condition = Preconditions::of(&head.headers)?.condition();
     if head.method == Method::POST && condition != Condition::Always {
         let text = "If-Match and If-None-Match are for PUT and DELETE: leave them out";
@@ -126,9 +135,7 @@ async fn operation(
     if head.headers.contains_key(CONTENT_RANGE) {
         return Err(HttpError::bad_request("partial writes are not supported: omit Content-Range"));
     }
-    let options = &guard.state.options;
-    let (value, reservation) =
-        body::receive(body, guard.body_budget(), body::Kind::Value, options).await?;
+    let value = request.body(body::Kind::Value).await?;
     let operation = match op {
         "put" => Operation::Put { key, value, condition },
         "delete" => Operation::Delete { key, condition },
@@ -140,7 +147,7 @@ async fn operation(
             ));
         }
     };
-    Ok((operation, lifetime, reservation))
+    Ok((operation, lifetime))
 }
 
 async fn read(

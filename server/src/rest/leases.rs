@@ -57,7 +57,7 @@ pub(crate) struct LeaseInfo<'l> {
 }
 
 /// Handles `POST /v1/leases/C`.
-pub(super) async fn grant(request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn grant(request: Request<'_>) -> Result<Reply, HttpError> {
     let collection = request.collection()?;
     let ttl_ms = request.query(&["ttl_ms"])?.number("ttl_ms")?.ok_or_else(|| {
         HttpError::bad_request("query parameter ttl_ms is missing: give the lease's TTL")
@@ -70,7 +70,7 @@ pub(super) async fn grant(request: Request<'_>) -> Result<Reply, HttpError> {
 }
 
 /// Handles `POST /v1/leases/C/ID/renew`.
-pub(super) async fn renew(request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn renew(request: Request<'_>) -> Result<Reply, HttpError> {
     let (collection, id) = lease_in_path(&request)?;
     let renewed = request.run(|guard, call| async move {
         guard.renew_lease(call, collection, id).await.map(granted)
@@ -79,7 +79,7 @@ pub(super) async fn renew(request: Request<'_>) -> Result<Reply, HttpError> {
 }
 
 /// Handles `DELETE /v1/leases/C/ID`.
-pub(super) async fn revoke(request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn revoke(request: Request<'_>) -> Result<Reply, HttpError> {
     let (collection, id) = lease_in_path(&request)?;
     let revoked = request
         .run(|guard, call| async move { guard.revoke_lease(call, collection, id).await.map(done) });
@@ -87,7 +87,7 @@ pub(super) async fn revoke(request: Request<'_>) -> Result<Reply, HttpError> {
 }
 
 /// Handles `GET /v1/leases/C/ID`.
-pub(super) async fn get(request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn get(request: Request<'_>) -> Result<Reply, HttpError> {
     let (collection, id) = lease_in_path(&request)?;
     let found = request.run(|guard, call| async move {
         let lease = guard.lease(call, collection, id, true).await?;
@@ -99,7 +99,7 @@ pub(super) async fn get(request: Request<'_>) -> Result<Reply, HttpError> {
 }
 
 /// Handles `GET /v1/leases/C`.
-pub(super) async fn list(request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn list(request: Request<'_>) -> Result<Reply, HttpError> {
     request.query(&[])?;
     let collection = request.collection()?;
     let found = request.run(|guard, call| async move {

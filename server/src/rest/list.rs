@@ -6,7 +6,6 @@ use api::listing::Projection;
 use api::service::{Bounds, Call, Count, Counted, Page, Range, Scan};
 use api::wire::headers::quality;
 use axum::http::HeaderValue;
-use axum::http::request::Parts;
 use bytes::Bytes;
 use serde::Serialize;
 
@@ -15,9 +14,8 @@ use crate::guard::Guard;
 use crate::http::bounds;
 use crate::http::error::HttpError;
 use crate::http::header;
-use crate::http::query::Query;
 use crate::http::reply::{JSON_LINES, Reply};
-use crate::metrics::requests::RequestTimer;
+use crate::request::Request;
 
 /// A request for many rows.
 pub(super) enum Listing {
@@ -92,13 +90,9 @@ const PARAMETERS: [&str; 11] = [
 ];
 
 /// Parses the query. An empty parameter counts as absent, unless it is a flag.
-pub(super) fn request(
-    collection: String,
-    head: &Parts,
-    timer: &mut RequestTimer,
-) -> Result<Listing, HttpError> {
-    timer.set_op("range");
-    let query = Query::parse(head.uri.query(), &PARAMETERS)?;
+pub(super) fn parse(collection: String, request: &mut Request<'_>) -> Result<Listing, HttpError> {
+    request.set_op("range");
+    let query = request.query(&PARAMETERS)?;
     let key = |name| {
         let key = query.bytes(name).unwrap_or_default();
         bounds::key(key.len(), name).map(|()| key)
@@ -111,7 +105,7 @@ pub(super) fn request(
     let delimiter = query.bytes("delimiter").unwrap_or_default();
     let projection = bounds::projection(&keys.prefix, delimiter, query.flag("keys_only")?)?;
     if query.flag("count")? {
-        timer.set_op("count");
+        request.set_op("count");
         if text("limit")?.or(text("cursor")?).or(text("format")?).is_some() {
             let text = "count takes no limit, cursor or format: leave them out";
             return Err(HttpError::bad_request(text));
@@ -125,7 +119,7 @@ pub(super) fn request(
     }
     let limit = bounds::rows(number("limit")?, "limit")?;
     let (range, cursor) = (Range::Keys(keys), text("cursor")?.map(str::to_owned));
-    let weight = |media_type| quality(&head.headers, media_type);
+    let weight = |media_type| quality(&request.head.headers, media_type);
     let lines = weight(JSON_LINES).max(weight("application/jsonl"));
     let format = match text("format")? {
         None if lines > 0 && lines >= weight("application/json") => PageFormat::Lines,

@@ -67,7 +67,7 @@ pub(crate) struct LoadedRow {
 }
 
 /// Handles `POST /v1/collections/C/load`.
-pub(super) async fn run(mut request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn run(mut request: Request<'_>) -> Result<Reply, HttpError> {
     request.query(&[])?;
     let name = request.collection()?;
     let body = request.body(Kind::Load).await?;

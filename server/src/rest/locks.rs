@@ -7,14 +7,16 @@ use api::row::{KeyRange, Lifetime, Row};
 use api::service::{Grant, Holder, LockLease, LockName, LockRequest, LockState, RequestError};
 use api::wire::error::Format;
 use axum::http::StatusCode;
+use axum::http::request::Parts;
 use serde::Serialize;
 
 use super::collections::done;
 use super::fields::Encoding;
-use super::stream::{Framing, Opening};
+use super::stream::{self, Framing, Opening};
 use crate::http::body::Kind;
 use crate::http::bounds;
 use crate::http::error::HttpError;
+use crate::http::query::Query;
 use crate::http::reply::Reply;
 use crate::http::{header, query};
 use crate::request::Request;
@@ -23,7 +25,7 @@ use crate::request::Request;
 const LOCKS_DEFAULT: u64 = 100;
 
 /// The query parameters for reading a holder.
-pub(super) const HOLDER_PARAMETERS: &[&str] = &["watch", "format"];
+const HOLDER_PARAMETERS: &[&str] = &["watch", "format"];
 
 /// A contender's place in a lock's queue.
 #[derive(Serialize)]
@@ -128,7 +130,7 @@ impl<'c> From<&'c Row> for ListedContender<'c> {
 }
 
 /// Handles `GET /v1/locks/C`. A cursor is the name of the previous page's last lock, in hex.
-pub(super) async fn list(request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn list(request: Request<'_>) -> Result<Reply, HttpError> {
     let (collection, query) =
         (request.collection()?, request.query(&["prefix", "limit", "cursor"])?);
     let prefix = query.bytes("prefix").unwrap_or_default();
@@ -146,7 +148,7 @@ pub(super) async fn list(request: Request<'_>) -> Result<Reply, HttpError> {
 }
 
 /// Handles `POST /v1/locks/C/NAME`.
-pub(super) async fn lock(mut request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn lock(mut request: Request<'_>) -> Result<Reply, HttpError> {
     let (lock, query) = (lock_in_path(&request)?, request.query(&["ttl_ms", "lease", "wait"])?);
     let lease = match query.lifetime()? {
         Lifetime::Ttl(ttl_ms) => LockLease::New(Grant { id: None, ttl_ms, owner: String::new() }),
@@ -173,7 +175,7 @@ pub(super) async fn lock(mut request: Request<'_>) -> Result<Reply, HttpError> {
 }
 
 /// Handles `DELETE /v1/locks/C/NAME`.
-pub(super) async fn unlock(request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn unlock(request: Request<'_>) -> Result<Reply, HttpError> {
     let lock = lock_in_path(&request)?;
     let Lifetime::Lease(lease) = request.query(&["lease"])?.lifetime()? else {
         let text = "query parameter lease is missing: give the lease that holds the lock";
@@ -183,7 +185,7 @@ pub(super) async fn unlock(request: Request<'_>) -> Result<Reply, HttpError> {
 }
 
 /// Handles `GET /v1/locks/C/NAME`, which returns the holder or streams it.
-pub(super) async fn holder(request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn holder(request: Request<'_>) -> Result<Reply, HttpError> {
     let (lock, query) = (lock_in_path(&request)?, request.query(HOLDER_PARAMETERS)?);
     if query.flag("watch")? {
         let opening = Opening::new(&request, &query)?;
@@ -205,6 +207,12 @@ pub(super) async fn holder(request: Request<'_>) -> Result<Reply, HttpError> {
         })
     });
     found.await
+}
+
+/// Whether the request is that of an `EventSource`.
+pub(crate) fn is_event_source(head: &Parts) -> bool {
+    Query::parse(head.uri.query(), HOLDER_PARAMETERS)
+        .is_ok_and(|query| query.flag("watch") == Ok(true) && stream::is_event_source(head, &query))
 }
 
 fn lock_in_path(request: &Request<'_>) -> Result<LockName, HttpError> {

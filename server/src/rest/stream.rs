@@ -18,7 +18,6 @@ use futures::{StreamExt, stream};
 use http_body_util::BodyExt;
 use serde::Serialize;
 
-use super::{Resource, locks, watch};
 use crate::call::WatchPermit;
 use crate::guard::Guarded;
 use crate::http::error::{HttpError, grpc_code};
@@ -78,18 +77,10 @@ impl Framing {
     }
 }
 
-/// Whether a request for `resource` opens server-sent events as an `EventSource` does.
-pub(crate) fn is_event_source(resource: Resource, head: &Parts) -> bool {
-    let query = |known| Query::parse(head.uri.query(), known).ok();
-    let stream = match resource {
-        Resource::Watch => query(watch::PARAMETERS),
-        Resource::Lock => {
-            query(locks::HOLDER_PARAMETERS).filter(|query| query.flag("watch") == Ok(true))
-        }
-        _ => None,
-    };
+/// Whether a request for a stream opens server-sent events as an `EventSource` does.
+pub(super) fn is_event_source(head: &Parts, query: &Query<'_>) -> bool {
     let accepts_events = || head.headers.get(ACCEPT).is_some_and(|accept| accept == EVENT_STREAM);
-    stream.is_some_and(|query| Framing::of(&query) == Ok(Framing::Events))
+    Framing::of(query) == Ok(Framing::Events)
         && head.method == Method::GET
         && (accepts_events() || head.headers.contains_key(header::LAST_EVENT_ID))
 }
@@ -115,7 +106,7 @@ impl Opening {
     /// Reads the parameter `format`, and admits the stream.
     pub(super) fn new(request: &Request<'_>, query: &Query<'_>) -> Result<Self, HttpError> {
         let framing = Framing::of(query)?;
-        if request.is_relayed && request.head.method != Method::HEAD {
+        if request.context.is_relayed && request.head.method != Method::HEAD {
             return Err(relayed::no_streams());
         }
         let budget = request.guard.response_budget().clone();

@@ -79,7 +79,7 @@ enum TxnResult<'r> {
 }
 
 /// Handles `POST /v1/txn/C`.
-pub(super) async fn run(mut request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn run(mut request: Request<'_>) -> Result<Reply, HttpError> {
     request.query(&[])?;
     let collection = request.collection()?;
     let (txn, shapes) = parse::parse(&request.body(Kind::Json).await?)?;

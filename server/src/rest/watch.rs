@@ -4,18 +4,19 @@ use std::borrow::Cow;
 
 use api::service::{WatchMessage, WatchRequest};
 use api::watch::{Event, EventKind};
+use axum::http::request::Parts;
 use serde::Serialize;
 
 use super::fields::{Encoding, JsonRow, key_range};
-use super::stream::{Framing, Opening};
+use super::stream::{self, Framing, Opening};
 use crate::http::error::HttpError;
 use crate::http::header;
+use crate::http::query::Query;
 use crate::http::reply::Reply;
 use crate::request::Request;
 
 /// The query parameters of a watch.
-pub(super) const PARAMETERS: &[&str] =
-    &["key", "prefix", "start", "end", "cursor", "previous", "format"];
+const PARAMETERS: &[&str] = &["key", "prefix", "start", "end", "cursor", "previous", "format"];
 
 /// One message of a watch. Without events, it reports progress.
 #[derive(Serialize)]
@@ -60,7 +61,7 @@ enum WatchEvent<'e> {
 }
 
 /// Handles `GET /v1/watch/C`. An empty parameter other than `key` counts as absent.
-pub(super) async fn watch(request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn watch(request: Request<'_>) -> Result<Reply, HttpError> {
     let collection = request.collection()?;
     let query = request.query(PARAMETERS)?;
     let bound = |name| query.bytes(name).filter(|bound| !bound.is_empty());
@@ -77,6 +78,12 @@ pub(super) async fn watch(request: Request<'_>) -> Result<Reply, HttpError> {
         opening.reply(messages, move |message, framing| render(message, previous, framing)).await
     });
     opened.await
+}
+
+/// Whether the request is that of an `EventSource`.
+pub(crate) fn is_event_source(head: &Parts) -> bool {
+    Query::parse(head.uri.query(), PARAMETERS)
+        .is_ok_and(|query| stream::is_event_source(head, &query))
 }
 
 fn render(message: &WatchMessage, previous: bool, framing: Framing) -> Vec<u8> {

@@ -7,14 +7,15 @@ use tonic::metadata::MetadataValue;
 use tonic::{Request, Response};
 
 use crate::compat::dkv;
-use crate::grpc::{Calls, GrpcResult, status};
+use crate::grpc::call::{GrpcCall, GrpcResult};
+use crate::grpc::status;
 use crate::http::error::HttpError;
 
 #[tonic::async_trait]
-impl KvStore for Calls {
+impl KvStore for GrpcCall {
     async fn put(&self, request: Request<PutRequest>) -> GrpcResult<PutReply> {
-        let put = request.map(|it| ("put", dkv::put(it.key, it.value, &self.0.options)));
-        let mut written = self.unary(put).await?;
+        let PutRequest { key, value } = request.into_inner();
+        let mut written = self.kv("put", dkv::put(key, value, self.options())).await?;
         if written.get_ref().replay {
             written.metadata_mut().insert("rdb-replay", MetadataValue::from_static("true"));
         }
@@ -22,7 +23,7 @@ impl KvStore for Calls {
     }
 
     async fn get(&self, request: Request<GetRequest>) -> GrpcResult<GetReply> {
-        let found = self.unary(request.map(|it| ("get", dkv::get(it.key)))).await?;
+        let found = self.kv("get", dkv::get(request.into_inner().key)).await?;
         let row =
             found.into_inner().row.ok_or_else(|| status::of(&HttpError::not_found(dkv::NO_ROW)))?;
         Ok(Response::new(GetReply { key: row.key, value: row.value }))
@@ -30,8 +31,8 @@ impl KvStore for Calls {
 }
 
 #[tonic::async_trait]
-impl ClusterService for Calls {
+impl ClusterService for GrpcCall {
     async fn status(&self, _: Request<StatusRequest>) -> GrpcResult<StatusReply> {
-        dkv::status(&self.0).map(Response::new).map_err(|error| status::of(&error))
+        dkv::status(&self.guard.state).map(Response::new).map_err(|error| status::of(&error))
     }
 }
