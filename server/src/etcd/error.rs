@@ -11,6 +11,7 @@ use api::{Applied, Unavailable};
 use axum::http::StatusCode;
 use tonic::{Code, Status};
 
+use crate::framing::txn::Undecodable;
 use crate::http::error::{HttpError, grpc_code};
 
 pub(super) const EMPTY_KEY: &str = "etcdserver: key is not provided";
@@ -151,6 +152,15 @@ impl From<Status> for Error {
     fn from(status: Status) -> Self {
         let carried = status.source().and_then(|source| source.downcast_ref::<Self>());
         carried.cloned().unwrap_or_else(|| Self::invalid(status.message().to_owned()))
+    }
+}
+
+impl From<Undecodable> for Error {
+    fn from(undecodable: Undecodable) -> Self {
+        match undecodable {
+            Undecodable::Malformed => Self::invalid(undecodable.to_string()),
+            Undecodable::Invalid(invalid) => invalid.into(),
+        }
     }
 }
 

@@ -17,15 +17,26 @@ const TXN_THEN: u32 = 2;
 const TXN_OTHERWISE: u32 = 3;
 const OP_TXN: &[u32] = &[7];
 
+/// Why a transaction must not be decoded.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Undecodable {
+    /// prost decodes all of a field before it notices that the field exceeds its message, so the
+    /// parts in such a field would escape the count.
+    #[error("failed to decode Protobuf message: a field of the transaction is malformed")]
+    Malformed,
+    #[error(transparent)]
+    Invalid(#[from] InvalidTxn),
+}
+
 /// Checks the number of compares and operations in an encoded request, and their depth.
-pub(crate) fn check_counts(request: &[u8]) -> Result<(), InvalidTxn> {
+pub(crate) fn check_counts(request: &[u8]) -> Result<(), Undecodable> {
     let mut counts = Counts { nested: OP_TXN, ..Counts::default() };
-    fields(request, &[REQUEST_TXN]).try_for_each(|txn| counts.add(txn, 1))
+    fields(request, &[REQUEST_TXN]).try_for_each(|txn| counts.add(txn?, 1))
 }
 
 /// Like [`check_counts`], for one of etcd's transactions. It differs only in the field of an
 /// operation that holds a `nested` one.
-pub(crate) fn check_txn(txn: &[u8], nested: &'static [u32]) -> Result<(), InvalidTxn> {
+pub(crate) fn check_txn(txn: &[u8], nested: &'static [u32]) -> Result<(), Undecodable> {
     Counts { nested, ..Counts::default() }.add(txn, 1)
 }
 
@@ -37,35 +48,51 @@ struct Counts {
 }
 
 impl Counts {
-    fn add(&mut self, txn: &[u8], depth: usize) -> Result<(), InvalidTxn> {
+    fn add(&mut self, txn: &[u8], depth: usize) -> Result<(), Undecodable> {
         if depth > TXN_DEPTH_MAX {
-            return Err(InvalidTxn::TooDeep);
+            return Err(InvalidTxn::TooDeep.into());
         }
         let ops = || fields(txn, &[TXN_THEN, TXN_OTHERWISE]);
         self.compares += fields(txn, &[TXN_COMPARE]).count();
         self.ops += ops().count();
         if self.compares.max(self.ops) > TXN_OPS_MAX {
-            return Err(InvalidTxn::TooManyOps);
+            return Err(InvalidTxn::TooManyOps.into());
         }
-        let nested = self.nested;
-        ops().flat_map(|op| fields(op, nested)).try_for_each(|txn| self.add(txn, depth + 1))
+        for op in ops() {
+            fields(op?, self.nested).try_for_each(|txn| self.add(txn?, depth + 1))?;
+        }
+        Ok(())
     }
 }
 
-/// Returns the contents of the embedded messages with these field numbers. It ends at a malformed
-/// field, where decoding fails too.
-fn fields<'m>(mut message: &'m [u8], numbers: &'static [u32]) -> impl Iterator<Item = &'m [u8]> {
+/// Returns the contents of the embedded messages with these field numbers. An error ends them.
+fn fields<'m>(
+    mut message: &'m [u8],
+    numbers: &'static [u32],
+) -> impl Iterator<Item = Result<&'m [u8], Undecodable>> {
     std::iter::from_fn(move || {
         while !message.is_empty() {
-            let (number, wire_type) = decode_key(&mut message).ok()?;
-            if wire_type == WireType::LengthDelimited && numbers.contains(&number) {
-                let length = usize::try_from(decode_varint(&mut message).ok()?).ok()?;
-                return message.split_off(..length);
+            let Some((number, content)) = split_field(&mut message) else {
+                message = &[];
+                return Some(Err(Undecodable::Malformed));
+            };
+            if numbers.contains(&number) {
+                return Some(Ok(content));
             }
-            skip_field(wire_type, number, &mut message, DecodeContext::default()).ok()?;
         }
         None
     })
+}
+
+/// Removes the first field. Returns its number, and its content if it is length-delimited.
+fn split_field<'m>(message: &mut &'m [u8]) -> Option<(u32, &'m [u8])> {
+    let (number, wire_type) = decode_key(message).ok()?;
+    if wire_type != WireType::LengthDelimited {
+        skip_field(wire_type, number, message, DecodeContext::default()).ok()?;
+        return Some((number, &[]));
+    }
+    let length = usize::try_from(decode_varint(message).ok()?).ok()?;
+    Some((number, message.split_off(..length)?))
 }
 
 #[cfg(test)]
@@ -76,13 +103,20 @@ mod tests {
 
     use super::*;
 
-    fn checked(txn: kv::Transaction) -> Result<(), InvalidTxn> {
+    fn checked(txn: kv::Transaction) -> Result<(), Undecodable> {
         check_counts(&kv::TxnRequest { collection: "c".into(), txn: Some(txn) }.encode_to_vec())
     }
 
     fn nested(txn: kv::Transaction) -> kv::Transaction {
         let otherwise = vec![kv::TxnOp { op: Some(Op::Txn(txn)) }];
         kv::Transaction { otherwise, ..Default::default() }
+    }
+
+    #[test]
+    fn a_nested_transaction_that_exceeds_its_operation_is_rejected() {
+        // An operation of two bytes, which declare a transaction of two more.
+        assert_eq!(check_txn(b"\x12\x02\x3a\x02\x12\0", OP_TXN), Err(Undecodable::Malformed));
+        assert_eq!(check_txn(b"\x12\x04\x3a\x02\x12\0", OP_TXN), Ok(()));
     }
 
     #[test]
@@ -93,10 +127,10 @@ mod tests {
             otherwise: Vec::new(),
         };
         assert_eq!(checked(flat(TXN_OPS_MAX, TXN_OPS_MAX)), Ok(()));
-        assert_eq!(checked(nested(flat(TXN_OPS_MAX + 1, 0))), Err(InvalidTxn::TooManyOps));
-        assert_eq!(checked(nested(flat(0, TXN_OPS_MAX))), Err(InvalidTxn::TooManyOps));
+        assert_eq!(checked(nested(flat(TXN_OPS_MAX + 1, 0))), Err(InvalidTxn::TooManyOps.into()));
+        assert_eq!(checked(nested(flat(0, TXN_OPS_MAX))), Err(InvalidTxn::TooManyOps.into()));
         let deepest = (1..TXN_DEPTH_MAX).fold(flat(0, 0), |txn, _| nested(txn));
         assert_eq!(checked(deepest.clone()), Ok(()));
-        assert_eq!(checked(nested(deepest)), Err(InvalidTxn::TooDeep));
+        assert_eq!(checked(nested(deepest)), Err(InvalidTxn::TooDeep.into()));
     }
 }
