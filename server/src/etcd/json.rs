@@ -21,12 +21,17 @@ static POOL: LazyLock<DescriptorPool> =
 
 /// Converts a request of `method`.
 pub(super) fn to_protobuf(method: Method, json: &[u8]) -> Result<Bytes, Error> {
-    api::json::check_unique(json, camel_case).map_err(|error| Error::invalid(error.to_string()))?;
+    api::json::check_unique(json, camel_case).map_err(invalid)?;
     let options = DeserializeOptions::new().deny_unknown_fields(false);
     let parser = &mut serde_json::Deserializer::from_slice(json);
     let parsed =
         DynamicMessage::deserialize_with_options(describe(method).input(), parser, &options);
-    Ok(parsed.map_err(|error| Error::invalid(error.to_string()))?.encode_to_vec().into())
+    Ok(parsed.map_err(invalid)?.encode_to_vec().into())
+}
+
+/// Serde's message may quote a value of any length.
+fn invalid(error: serde_json::Error) -> Error {
+    Error::invalid(format!("{:.200}", error.to_string()))
 }
 
 /// Converts a response of `method`.
