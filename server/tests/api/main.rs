@@ -29,6 +29,7 @@ mod metrics;
 mod proxy;
 mod reports;
 mod rest;
+mod routing;
 mod snapshots;
 mod sockets;
 mod standard;
