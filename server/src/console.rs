@@ -64,3 +64,28 @@ fn media_type(path: &str) -> &'static str {
         _ => "application/octet-stream",
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use fuzz::{Taken, Target};
+
+    use super::*;
+
+    #[test]
+    fn fuzz_console_tags() {
+        let seeds = ["*", r#""a", W/"1f""#];
+        let target = Target::new("console tags", seeds);
+        target.run(|input| {
+            let Ok(value) = HeaderValue::from_bytes(input.bytes) else {
+                return Taken::refused("no header");
+            };
+            let headers = HeaderMap::from_iter([(IF_NONE_MATCH, value.clone())]);
+            if !input.decode(|_| is_cached(&headers, "\"1f\"")) {
+                return Taken::refused("no match");
+            }
+            let text = value.to_str().unwrap();
+            assert!(text.contains('*') || text.contains("\"1f\""));
+            Taken::Read
+        });
+    }
+}

@@ -18,7 +18,6 @@ use self::bodies::{
     TokenList,
 };
 use crate::auth::principal::{self, Need};
-use crate::backend::Backend;
 use crate::guard::Guard;
 use crate::http::body;
 use crate::http::error::HttpError;

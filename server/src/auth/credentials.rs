@@ -65,3 +65,32 @@ fn bearer(headers: &HeaderMap) -> Option<TokenHash> {
     let first = secrets.next()?;
     Some(if secrets.next().is_some() { TokenHash::default() } else { TokenHash::of(first) })
 }
+
+#[cfg(test)]
+mod tests {
+    use fuzz::{Taken, Target};
+
+    use super::*;
+
+    #[test]
+    fn fuzz_credentials() {
+        let seeds = ["Bearer secret\nweb%201\nclient\n10.0.0.1", "secret\nop\nadmin\n::1"];
+        let words = ["bearer", " ", "%", "%FF"];
+        let client = Caller::of([127, 0, 0, 1].into(), None);
+        let proxy = Caller { is_proxy: true, ..client.clone() };
+        let target = Target::new("credentials", seeds).words(words);
+        target.memory(|bytes| 4 * bytes + 4096).run(|input| {
+            let names = [AUTHORIZATION, FORWARDED_NAME, FORWARDED_ROLE, FORWARDED_FOR];
+            let lines = names.into_iter().zip(input.bytes.split(|byte| *byte == b'\n'));
+            let headers =
+                lines.filter_map(|(name, line)| Some((name, line.try_into().ok()?))).collect();
+            let direct = input.decode(|_| Credentials::of_etcd(&client, &headers));
+            assert!(direct.certificate.is_none() && direct.address == client.address);
+            assert_eq!(
+                input.decode(|_| Credentials::of_etcd(&proxy, &headers)).token,
+                direct.token
+            );
+            Taken::Read
+        });
+    }
+}

@@ -108,6 +108,8 @@ pub(crate) fn bytes(rows: &[Row]) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use fuzz::{Taken, Target};
+
     use super::*;
 
     #[test]
@@ -127,5 +129,22 @@ mod tests {
             let covered = is_covered(&keys, allowed.iter().map(|prefix| prefix.as_bytes()));
             assert_eq!(covered, expected, "{start}..{end:?} in {allowed:?}");
         }
+    }
+
+    #[test]
+    fn fuzz_restricted_cursors() {
+        let seeds = ["61.", "622f-7.01ab"];
+        let words = [".", "-", "18446744073709551616"];
+        let prefixes = ["a", "b/"].map(Bytes::from);
+        let target = Target::new("restricted cursors", seeds).words(words);
+        target.memory(|bytes| 2 * bytes + 4096).run(|input| {
+            let Ok(text) = str::from_utf8(input.bytes) else { return Taken::refused("no text") };
+            let Some((index, _, inner)) = input.decode(|_| resume(text, &prefixes)) else {
+                return Taken::refused(RequestError::BadCursor);
+            };
+            assert!(text.to_ascii_lowercase().starts_with(&hex::encode(&prefixes[index])));
+            assert!(text.ends_with(&format!(".{}", inner.unwrap_or_default())));
+            Taken::Read
+        });
     }
 }

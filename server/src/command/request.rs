@@ -1,7 +1,7 @@
 //! Validates the fields of a `/command` request.
 //!
-//! In a [`CheckedCommand`], every name and value is within its limit, and every field that could change
-//! the meaning belongs to the action. An error names the field, and says how to fix it.
+//! In a [`CheckedCommand`], every name and value is within its limit, and every field that could
+//! change the meaning belongs to the action. An error names the field, and says how to fix it.
 
 use api::limits::KEY_BYTES_MAX;
 use api::service::{Bounds, Consistency, Range, Write};

@@ -130,3 +130,31 @@ fn status(state: &ServerState) -> Result<dkv::StatusReply, HttpError> {
 pub(crate) async fn show_status(request: Request<'_>) -> Result<Reply, HttpError> {
     Ok(Reply::json(&DkvStatus::from(status(request.state())?)))
 }
+
+#[cfg(test)]
+mod tests {
+    use fuzz::{Taken, Target};
+
+    use super::*;
+
+    #[test]
+    fn fuzz_dkv_keys() {
+        let seeds = ["/aGVsbG8=", "/-_-_", "?key=a+%2Fb"];
+        let words = ["%", "%0A", "=", "?key=", "/"];
+        let target = Target::new("dkv keys", seeds).words(words);
+        target.memory(|bytes| 8 * bytes + 4096).run(|input| {
+            let Ok(text) = str::from_utf8(input.bytes) else { return Taken::refused("no text") };
+            let Ok(request) = axum::http::Request::get(format!("/v0/kv/key{text}")).body(()) else {
+                return Taken::refused("no URI");
+            };
+            let (head, ()) = request.into_parts();
+            match input.decode(|_| key(&head)) {
+                Ok(key) => {
+                    assert_eq!(decode(&STANDARD.encode(&key), "key"), Ok(key));
+                    Taken::Read
+                }
+                Err(error) => Taken::refused(error.text),
+            }
+        });
+    }
+}

@@ -142,3 +142,28 @@ async fn read(guard: &Guard, call: Call, key: &str) -> Result<Reply, HttpError> 
     let body = RavelRow { key: key.to_owned(), val: Some(val), value: None };
     Ok(Reply::json(&body).of_row(found.route.as_ref(), row.version))
 }
+
+#[cfg(test)]
+mod tests {
+    use fuzz::{Taken, Target};
+
+    use super::*;
+
+    #[test]
+    fn fuzz_ravel_rows() {
+        let seeds = [EXAMPLE, r#"{"Key":"k","Value":{"a":[1.0,null]}}"#];
+        let long = "x".repeat(2000);
+        let words = ["{", "}", "[", "]", ":", ",", "\"", "\\", "{},", "0,", "null", "-1", &long];
+        let (head, ()) = axum::http::Request::new(()).into_parts();
+        let target = Target::new("ravel rows", seeds).words(words);
+        target.memory(|bytes| 16 * bytes + (64 << 10)).run(|input| {
+            match input.decode(|body| parse(&head, body)?.value()) {
+                Ok(value) => {
+                    assert!(serde_json::from_slice::<&RawValue>(&value).is_ok());
+                    Taken::Read
+                }
+                Err(error) => Taken::refused(error.text),
+            }
+        });
+    }
+}

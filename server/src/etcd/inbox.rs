@@ -158,6 +158,8 @@ impl From<Unread> for Error {
 
 #[cfg(test)]
 mod tests {
+    use fuzz::{Taken, Target};
+
     use super::*;
 
     #[test]
@@ -176,5 +178,54 @@ mod tests {
         for text in ["[]", "}", "null", &format!("{{\"a\": [{}", "{},".repeat(JSON_OBJECTS_MAX))] {
             assert!(JsonScanner::default().end_of_object(text.as_bytes()).is_err(), "{text:.20}");
         }
+    }
+
+    /// Converts the complete messages of a JSON body that arrives in pieces of this size.
+    fn convert(method: Method, body: &[u8], piece_bytes: usize) -> Result<Vec<Bytes>, String> {
+        let mut splitter = Splitter {
+            method,
+            protocol: Protocol::Json,
+            scanner: JsonScanner::default(),
+            bytes_max: 1 << 20,
+        };
+        let mut buffer = BytesMut::new();
+        let mut messages = Vec::new();
+        for piece in body.chunks(piece_bytes) {
+            buffer.extend_from_slice(piece);
+            while let Some(message) =
+                splitter.split(&mut buffer).map_err(|error| error.to_string())?
+            {
+                messages.push(message);
+            }
+        }
+        Ok(messages)
+    }
+
+    #[test]
+    fn an_error_quotes_only_the_start_of_a_long_value() {
+        let body = format!(r#"{{"success": "{}"}}"#, "x".repeat(2000));
+        assert_eq!(convert(Method::Txn, body.as_bytes(), usize::MAX).unwrap_err().len(), 200);
+    }
+
+    #[test]
+    fn fuzz_etcd_json() {
+        let seeds = [
+            r#"{"compare":[{"key":"aw==","target":"MOD","modRevision":"7"}],"x":"}\""}"#,
+            r#"{"success":[{"request_txn":{"failure":[{"request_put":{"key":"aw=="}}]}}]}"#,
+            r#"{"create_request":{"key":"aw==","filters":["NOPUT",1]}} {"progress_request":{}}"#,
+        ];
+        let long = "x".repeat(2000);
+        let words = ["{", "}", "[", "]", ":", ",", "\"", "\\", "{},", "0,", "null", "-1", &long];
+        // The first conversion loads the descriptors.
+        convert(Method::Txn, b"{}", 1).unwrap();
+        let target = Target::new("etcd json", seeds).words(words);
+        target.memory(|bytes| 128 * bytes + (64 << 10)).run(|input| {
+            let taken = [Method::Txn, Method::Watch].map(|method| {
+                let whole = input.decode(|body| convert(method, body, usize::MAX));
+                assert_eq!(convert(method, input.bytes, 7), whole);
+                whole.map_or_else(Taken::refused, |_| Taken::Read)
+            });
+            if taken.contains(&Taken::Refused) { Taken::Refused } else { Taken::Read }
+        });
     }
 }

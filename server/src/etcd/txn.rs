@@ -231,3 +231,46 @@ fn selected(selection: &Selection, rows: Vec<Row>, count: u64) -> wire::RangeRes
     selection.strip(&mut kvs);
     wire::RangeResponse { header: None, kvs, more, count: count.cast_signed() }
 }
+
+#[cfg(test)]
+mod tests {
+    use api::limits::TXN_OPS_MAX;
+    use fuzz::{Taken, Target};
+    use prost::Message;
+
+    use super::*;
+    use crate::etcd::{NESTED_TXN, decode};
+    use crate::framing::txn::check_txn;
+
+    #[test]
+    fn fuzz_etcd_transactions() {
+        let op = |request| RequestOp { request: Some(request) };
+        let put = wire::PutRequest { key: "k".into(), lease: 7, ..Default::default() };
+        let range = wire::RangeRequest {
+            key: "a".into(),
+            range_end: "z".into(),
+            limit: 2,
+            sort_order: 1,
+            ..Default::default()
+        };
+        let target_union = Some(TargetUnion::Version(-1));
+        let flat = wire::TxnRequest {
+            compare: vec![wire::Compare { key: "k".into(), target_union, ..Default::default() }],
+            success: vec![op(Request::RequestPut(put))],
+            failure: vec![op(Request::RequestRange(range))],
+        };
+        let success = vec![op(Request::RequestTxn(flat.clone()))];
+        let seeds = [flat, wire::TxnRequest { success, ..Default::default() }]
+            .map(|txn| txn.encode_to_vec());
+        let flood = "\x12\0".repeat(16 * TXN_OPS_MAX);
+        let words = ["\x12\0", "\x0a\0", &flood];
+        let target = Target::new("etcd transactions", seeds).words(words);
+        target.memory(|bytes| 2 * bytes + 1024 * TXN_OPS_MAX).run(|input| {
+            let parsed = input.decode(|bytes| {
+                check_txn(bytes, NESTED_TXN)?;
+                to_txn(&decode(Bytes::copy_from_slice(bytes))?, OPS_MAX)
+            });
+            parsed.map_or_else(Taken::refused, |_| Taken::Read)
+        });
+    }
+}

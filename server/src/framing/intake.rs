@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use api::budget::{MemoryBudget, Reservation};
 use axum::body::{Body, HttpBody};
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use tokio::time::{Sleep, sleep};
 
 /// A gRPC message follows a byte that says whether it is compressed, and its length.
@@ -133,4 +133,50 @@ pub(crate) fn split_grpc(buffer: &mut BytesMut, max: usize) -> Result<Option<Byt
         return Ok(None);
     }
     Ok(Some(buffer.split_to(PREFIX_BYTES + length).freeze()))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::{FutureExt, stream};
+    use fuzz::{Taken, Target};
+
+    use super::*;
+
+    /// Reads all messages of a body that arrives in pieces of this size, and returns them joined.
+    fn read(body: &[u8], piece_bytes: usize) -> Result<Vec<u8>, Unread> {
+        let mut rest = Bytes::copy_from_slice(body);
+        let pieces = std::iter::from_fn(move || {
+            let piece = rest.split_to(piece_bytes.min(rest.len()));
+            (!piece.is_empty()).then_some(Ok::<_, std::io::Error>(piece))
+        });
+        let budget = MemoryBudget::new(body.len());
+        let mut intake =
+            Intake::new(Body::from_stream(stream::iter(pieces)), &budget, Duration::MAX);
+        let mut joined = Vec::new();
+        while let Some(framed) =
+            intake.next(|buffer| split_grpc(buffer, 1 << 20)).now_or_never().unwrap()?
+        {
+            joined.extend(framed);
+        }
+        drop(intake.take());
+        assert!(budget.grow(&mut Reservation::default(), body.len()), "memory is still reserved");
+        Ok(joined)
+    }
+
+    #[test]
+    fn fuzz_grpc_frames() {
+        let seeds = ["\0\0\0\0\0", "\0\0\0\0\x03abc\0\0\0\0\x01d"];
+        let target = Target::new("grpc frames", seeds);
+        target.memory(|bytes| 8 * bytes + 4096).run(|input| {
+            let whole = input.decode(|body| read(body, usize::MAX));
+            assert_eq!(input.decode(|body| read(body, 3)), whole);
+            match whole {
+                Ok(joined) => {
+                    assert_eq!(joined, input.bytes);
+                    Taken::Read
+                }
+                Err(unread) => Taken::refused(format!("{unread:?}")),
+            }
+        });
+    }
 }

@@ -159,3 +159,40 @@ fn results(of_branch: Vec<OpResult>, revision: u64) -> Vec<kv::TxnResult> {
     };
     of_branch.into_iter().map(|result| kv::TxnResult { result: Some(convert(result)) }).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use api::limits::TXN_OPS_MAX;
+    use fuzz::{Taken, Target};
+
+    use super::*;
+
+    #[test]
+    fn fuzz_grpc_transactions() {
+        let keys = Some(kv::Keys { kind: Some(kv::keys::Kind::Prefix("p".into())) });
+        let operand = Some(compare::Operand::Version(7));
+        let put = kv::txn_op::Write { key: "k".into(), value: "v".into(), ..Default::default() };
+        let flat = kv::Transaction {
+            compare: vec![kv::Compare { keys: keys.clone(), op: 0, operand }],
+            then: vec![kv::TxnOp { op: Some(Op::Put(put)) }],
+            otherwise: vec![kv::TxnOp {
+                op: Some(Op::Delete(kv::txn_op::Delete { keys, previous: true })),
+            }],
+        };
+        let then = vec![kv::TxnOp { op: Some(Op::Txn(flat.clone())) }];
+        let seeds = [flat, kv::Transaction { then, ..Default::default() }]
+            .map(|txn| kv::TxnRequest { collection: "c".into(), txn: Some(txn) }.encode_to_vec());
+        // Fields that repeat are merged, so this adds empty operations to any request.
+        let flood = "\x12\x02\x12\0".repeat(16 * TXN_OPS_MAX);
+        let words = ["\x12\0", "\x0a\0", &flood];
+        let options = Options::new("node".to_owned());
+        let target = Target::new("grpc transactions", seeds).words(words);
+        target.memory(|bytes| 2 * bytes + 1024 * TXN_OPS_MAX).run(|input| {
+            let parsed = input.decode(|bytes| {
+                request(decode(Bytes::copy_from_slice(bytes))?, &options)
+                    .map_err(|error| status::of(&error))
+            });
+            parsed.map_or_else(|status| Taken::refused(status.message()), |_| Taken::Read)
+        });
+    }
+}

@@ -287,4 +287,24 @@ mod tests {
         }
         Some(headers)
     }
+
+    #[test]
+    fn fuzz_grpc_timeouts() {
+        let seeds = ["100m", "99999999H", "1n"];
+        let max = Duration::from_secs(5);
+        let target = Target::new("grpc timeouts", seeds);
+        target.run(|input| {
+            let Ok(value) = HeaderValue::from_bytes(input.bytes) else {
+                return Taken::refused("no header");
+            };
+            let headers = HeaderMap::from_iter([(GRPC_TIMEOUT, value)]);
+            match input.decode(|_| grpc_timeout(&headers, max)) {
+                Ok(time) => {
+                    assert!(!time.is_zero() && time <= max, "{time:?}");
+                    Taken::Read
+                }
+                Err(error) => Taken::refused(error.text),
+            }
+        });
+    }
 }

@@ -133,6 +133,8 @@ fn canonical(origin: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use fuzz::{Taken, Target};
+
     use super::*;
 
     const DIRECT: bool = false;
@@ -184,5 +186,28 @@ mod tests {
         let old_gateway =
             [("host", "node"), ("rdb-proxy-request", "1-a"), ("origin", "https://db")];
         assert!(is_taken(PROXY, &old_gateway, &[]));
+    }
+
+    #[test]
+    fn fuzz_origins() {
+        let seeds = ["https://db.example", "http://DB.example:80"];
+        let words = ["://", ":443", ":80", "@", ".", "db.example"];
+        let caller = Caller::of([127, 0, 0, 1].into(), None);
+        let target = Target::new("origins", seeds).words(words);
+        target.memory(|bytes| 8 * bytes + 4096).run(|input| {
+            let Ok(value) = HeaderValue::from_bytes(input.bytes) else {
+                return Taken::refused("no header");
+            };
+            let request = Request::post("/").header(HOST, "db.example").header(ORIGIN, &value);
+            let request = request.body(()).unwrap();
+            if let Err(error) =
+                input.decode(|_| Origin::of(&caller, &request, &[]).check(&Method::POST))
+            {
+                return Taken::refused(error.text);
+            }
+            let host = value.to_str().unwrap().split_once("://").unwrap().1.to_ascii_lowercase();
+            assert!(matches!(host.strip_prefix("db.example"), Some("" | ":80" | ":443")));
+            Taken::Read
+        });
     }
 }

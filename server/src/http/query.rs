@@ -116,3 +116,37 @@ pub(crate) fn decode(text: &str) -> Option<Vec<u8>> {
     }
     Some(bytes)
 }
+
+#[cfg(test)]
+mod tests {
+    use fuzz::{Taken, Target};
+
+    use super::*;
+
+    #[test]
+    fn fuzz_queries() {
+        let seeds = ["key=a+b%FF%2f&ttl_ms=5&wait", "by=-5&lease=1f&consistency=stale&wait=0"];
+        let words = ["&", "=", "%", "%25", "+", "key=", "18446744073709551616"];
+        let known = ["key", "ttl_ms", "lease", "by", "wait", "consistency"];
+        let target = Target::new("queries", seeds).words(words);
+        target.memory(|bytes| 8 * bytes + 4096).run(|input| {
+            let Ok(text) = str::from_utf8(input.bytes) else { return Taken::refused("no text") };
+            let parsed = input.decode(|_| {
+                let query = Query::parse(Some(text), &known)?;
+                query.lifetime()?;
+                query.signed("by")?;
+                query.flag("wait")?;
+                query.consistency()?;
+                Ok::<_, HttpError>(query.bytes("key").unwrap_or_default())
+            });
+            match parsed {
+                Ok(key) => {
+                    let escaped = String::from_iter(key.iter().map(|byte| format!("%{byte:02x}")));
+                    assert_eq!(path(&escaped, "the key").unwrap(), key);
+                    Taken::Read
+                }
+                Err(error) => Taken::refused(error.text),
+            }
+        });
+    }
+}

@@ -107,3 +107,26 @@ impl LoadedRow {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use fuzz::{Taken, Target};
+
+    use super::*;
+
+    #[test]
+    fn fuzz_load_steps() {
+        let seeds = [
+            r#"{"begin":{"revision":7}}"#,
+            r#"{"leases":[{"lease":"1f","ttl_ms":5000}]}"#,
+            r#"{"rows":[{"key":"aw==","value":"","version":3,"created":2,"writes":1}]}"#,
+        ];
+        let long = "x".repeat(2000);
+        let words = ["{", "}", "[", "]", ":", ",", "\"", "\\", "{},", "0,", "null", "-1", &long];
+        let target = Target::new("load steps", seeds).words(words);
+        target.memory(|bytes| 32 * bytes + (64 << 10)).run(|input| {
+            let parsed = input.decode(|body| json::row::<LoadStep>(body, "{}")?.convert());
+            parsed.map_or_else(|error| Taken::refused(error.text), |_| Taken::Read)
+        });
+    }
+}

@@ -104,6 +104,8 @@ impl Tags {
 
 #[cfg(test)]
 mod tests {
+    use fuzz::{Taken, Target};
+
     use super::*;
 
     #[test]
@@ -129,5 +131,27 @@ mod tests {
                 assert_eq!(holds, *a && *b, "{one:?} and {other:?} of version {version}");
             }
         }
+    }
+
+    #[test]
+    fn fuzz_preconditions() {
+        let seeds = ["*\n\"1\"", "\"1\", 2\nW/\"2\", \"x\""];
+        let words = [",", "\"", "*", "W/", "0", "18446744073709551616"];
+        let target = Target::new("preconditions", seeds).words(words);
+        target.memory(|bytes| bytes + 64 * CONDITION_VERSIONS_MAX + 4096).run(|input| {
+            let lines =
+                [IF_MATCH, IF_NONE_MATCH].into_iter().zip(input.bytes.split(|byte| *byte == b'\n'));
+            let headers =
+                lines.filter_map(|(name, line)| Some((name, line.try_into().ok()?))).collect();
+            let parsed = match input.decode(|_| Preconditions::of(&headers)) {
+                Ok(parsed) => parsed,
+                Err(error) => return Taken::refused(error.text),
+            };
+            for version in 0..4 {
+                let holds = parsed.condition().holds((version > 0).then_some((version, b"")));
+                assert_eq!(holds, parsed.matches(version) && parsed.none_matches(version));
+            }
+            Taken::Read
+        });
     }
 }

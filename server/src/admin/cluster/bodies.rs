@@ -137,3 +137,29 @@ pub(super) fn nothing(body: &[u8]) -> Result<(), HttpError> {
     }
     Err(HttpError::bad_request("this route takes no body; dry_run and wait are query parameters"))
 }
+
+#[cfg(test)]
+mod tests {
+    use fuzz::{Taken, Target};
+
+    use super::*;
+
+    #[test]
+    fn fuzz_cluster_bodies() {
+        let seeds = [
+            r#"{"replicas":3,"replace_after_ms":null}"#,
+            r#"{"shards":"17,40-63","to":3}"#,
+            r#"{"shards":[1,2]}"#,
+        ];
+        let long = "x".repeat(2000);
+        let words = ["{", "}", "[", "]", ":", ",", "\"", "\\", "{},", "0,", "null", "-1", &long];
+        let target = Target::new("cluster bodies", seeds).words(words);
+        target.memory(|bytes| 128 * bytes + (64 << 10)).run(|input| {
+            let taken = [settings, new_group, pin, unpin].map(|parse| {
+                let parsed = input.decode(parse);
+                parsed.map_or_else(|error| Taken::refused(error.text), |_| Taken::Read)
+            });
+            if taken.contains(&Taken::Read) { Taken::Read } else { Taken::Refused }
+        });
+    }
+}

@@ -356,3 +356,33 @@ fn required_range(fields: [Option<String>; 4], encoding: Encoding) -> Result<Key
     let text = "the range is missing: give key, or prefix, or start and end";
     range(fields, encoding)?.ok_or_else(|| HttpError::bad_request(text))
 }
+
+#[cfg(test)]
+mod tests {
+    use fuzz::{Taken, Target};
+
+    use super::*;
+
+    #[test]
+    fn fuzz_rest_transactions() {
+        let seeds = [
+            EXAMPLE,
+            r#"{"compare":[{"prefix":"YQ==","op":"!=","lease":null,"encoding":"base64"}]}"#,
+            r#"{"else":[{"txn":{"then":[{"get":{"key":"\"["}},{"range":{"limit":2}}]}}]}"#,
+            r#"{"then":[{"increment":{"key":"n","by":-1,"lease":"1f"}},{"delete":{"prefix":""}}]}"#,
+        ];
+        let long = "x".repeat(2000);
+        let words = ["{", "}", "[", "]", ":", ",", "\"", "\\", "{},", "0,", "null", "-1", &long];
+        let target = Target::new("rest transactions", seeds).words(words);
+        target.memory(|bytes| 16 * bytes + 1024 * OBJECTS_MAX).run(|input| {
+            match input.decode(parse) {
+                Ok((txn, shapes)) => {
+                    assert_eq!(txn.then.len(), shapes.then.len());
+                    assert_eq!(txn.otherwise.len(), shapes.otherwise.len());
+                    Taken::Read
+                }
+                Err(error) => Taken::refused(error.text),
+            }
+        });
+    }
+}
