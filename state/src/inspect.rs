@@ -14,16 +14,17 @@ use disk::fault::OrFault;
 use disk::{Environment, Fault, Options, Sync};
 use heed::RoTxn;
 
-use crate::data::{counts, verify};
-use crate::folder::Folder;
+use crate::data::verify;
+use crate::files::folder::Folder;
+use crate::format::counts;
+use crate::format::membership::{LogId, StoredMembership};
+use crate::format::system;
+use crate::format::tables::{TABLES_MAX, Table, Tables};
 use crate::machine::Machine;
-use crate::membership::{LogId, StoredMembership};
 use crate::meta::MetaView;
-use crate::recovery::{self, Marker, OpenError};
+use crate::read::view::View;
 use crate::snapshot::{BadSnapshot, SnapshotFile, store};
-use crate::system;
-use crate::tables::{TABLES_MAX, Table, Tables};
-use crate::view::View;
+use crate::store::recovery::{self, Marker, OpenError};
 
 /// How much to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

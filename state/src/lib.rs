@@ -7,11 +7,11 @@
 //!
 //! Say entry 7 holds `put books/dune`, and a majority has it in its log.
 //!
-//! 1. openraft hands the entry to [`raft_machine`]. The store's backlog passes it to the group's
+//! 1. openraft hands the entry to [`store::raft_machine`]. The backlog passes it to the group's
 //!    state thread, the only writer, which keeps one LMDB transaction open for many entries.
 //! 2. `machine` decodes it. [`data`] checks that the group serves the shard, and `dedup` that the
 //!    request has not run before. A retry gets the first outcome and changes nothing.
-//! 3. `row_table` gives the row the shard's next version, and updates the counts and the value
+//! 3. `rows` gives the row the shard's next version, and updates the counts and the value
 //!    index. The client gets its response now: the log already makes the write durable.
 //! 4. When a reader needs index 7, or after a delay, the transaction is committed together with
 //!    the applied position, and [`Store::applied`] moves on.
@@ -20,7 +20,7 @@
 //!
 //! The caller names the index that it needs with [`Store::want`], waits until that is applied,
 //! and takes a [`View`]: one read transaction, in which rows, shard ownership and position belong
-//! to the same instant. [`read`], [`scan`] and `query` work on views, and do not block applying.
+//! to the same instant. All reads work on views, and do not block applying.
 //!
 //! # A crash
 //!
@@ -40,39 +40,26 @@
 
 pub mod data;
 mod dedup;
-pub mod flush;
-mod folder;
+mod files;
+pub mod format;
 pub mod inspect;
-mod key;
 mod machine;
-pub mod membership;
-mod memtable;
 pub mod meta;
-mod query;
-pub mod raft_machine;
 pub mod read;
-pub mod recovery;
-mod row;
-mod row_table;
-pub mod scan;
-pub mod scrub;
-mod seal;
+mod rows;
 pub mod snapshot;
-mod step;
 pub mod store;
-pub mod summary;
-mod system;
-mod tables;
 #[cfg(test)]
 mod tests;
-mod time;
-pub mod view;
 
 pub use data::history::Metadata;
-pub use flush::{Flush, LmdbFlush};
+pub use files::flush::{self, Flush, LmdbFlush};
+pub use format::membership;
 pub use meta::{MetaState, MetaView};
-pub use recovery::OpenError;
+pub use read::scan;
+pub use read::view::{GroupClock, View};
+pub use rows::summary;
 pub use snapshot::{BadSnapshot, SnapshotFile};
 pub use store::backlog::payload_bytes;
-pub use store::{Applied, DiskLimits, Driver, LogWatermark, OpenOptions, Store};
-pub use view::{GroupClock, View};
+pub use store::recovery::{self, OpenError};
+pub use store::{Applied, DiskLimits, Driver, LogWatermark, OpenOptions, Store, scrub};

@@ -14,15 +14,16 @@ use heed::{RoTxn, RwTxn};
 use openraft::EntryPayload;
 
 use crate::data::batch::Batch;
-use crate::data::{fences, indexing, lifecycle, moves, shard_time, shards, sweep};
+use crate::data::{indexing, lifecycle, moves, shard_time, sweep};
 use crate::dedup::Dedup;
-use crate::membership::StoredMembership;
+use crate::format::membership::StoredMembership;
+use crate::format::system::Position;
+use crate::format::tables::Tables;
+use crate::format::time::GroupTime;
+use crate::format::{fences, shards};
 use crate::meta::MetaMachine;
-use crate::row_table::RowTable;
+use crate::rows::table::RowTable;
 use crate::store::Entry;
-use crate::system::Position;
-use crate::tables::Tables;
-use crate::time::GroupTime;
 
 /// The state that a group keeps in memory besides its rows. It is invalid after an aborted
 /// transaction.

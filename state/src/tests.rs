@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use disk::{Environment, Options, Sync};
 
-use crate::tables::{TABLES_MAX, Tables};
-use crate::view::View;
+use crate::format::tables::{TABLES_MAX, Tables};
+use crate::read::view::View;
 
 /// The contents of all tables, as table name, key and value.
 pub(crate) type Dump = Vec<(&'static str, Vec<u8>, Vec<u8>)>;

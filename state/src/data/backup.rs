@@ -14,10 +14,10 @@ use disk::Fault;
 
 use super::export::PartBuilder;
 use super::moves::Stage;
-use super::shards::{Ownership, Shard};
-use crate::key;
-use crate::seal::Record;
-use crate::view::View;
+use crate::format::key;
+use crate::format::seal::Record;
+use crate::format::shards::{Ownership, Shard};
+use crate::read::view::View;
 
 /// The size of a part, which becomes a log entry when it is restored.
 const PART_BYTES: usize = 512 << 10;

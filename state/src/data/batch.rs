@@ -14,10 +14,10 @@ use heed::RwTxn;
 use super::moves::ChangeRecorder;
 use super::mutation::Mutation;
 use super::shard_time::TimeOffset;
-use super::shards::Ownership;
 use super::write::ValueBudget;
 use crate::dedup::Dedup;
-use crate::row_table::RowTable;
+use crate::format::shards::Ownership;
+use crate::rows::table::RowTable;
 
 /// Once an entry has caused this much [`work`], its further commands that write history are
 /// rejected. Otherwise 1,024 small appends to a large value would add a gigabyte of undo rows.

@@ -7,7 +7,7 @@ use api::limits::{KEY_BYTES_MAX, VALUE_BYTES_HARD_MAX};
 use api::{Operation, Verdict};
 use bytes::{Bytes, BytesMut};
 
-use crate::row::Row;
+use crate::format::row::Row;
 
 /// The effect and the result of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]

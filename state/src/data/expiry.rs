@@ -19,7 +19,7 @@ use failpoints::InjectedBug;
 
 use super::batch::{StepBudget, work};
 use super::mutation::{Edit, Mutation};
-use super::partition::numbered;
+use crate::rows::partition::numbered;
 
 impl Mutation<'_, '_> {
     /// Deletes the rows that are due, earliest first, as far as the budget allows.

@@ -13,13 +13,13 @@ use bytes::Bytes;
 use disk::Fault;
 use disk::fault::OrFault;
 
-use super::counts;
 use super::moves::{Stage, changes_prefix};
-use super::shards::Shard;
-use crate::key;
-use crate::row::{self, Row};
-use crate::seal::{self, Record};
-use crate::view::View;
+use crate::format::counts;
+use crate::format::key;
+use crate::format::row::{self, Row};
+use crate::format::seal::{self, Record};
+use crate::format::shards::Shard;
+use crate::read::view::View;
 
 /// A row cursor that sorts after every row.
 const PAST_ROWS: &[u8] = &[0xff];

@@ -32,8 +32,8 @@ use failpoints::InjectedBug;
 
 use super::batch::StepBudget;
 use super::mutation::Mutation;
-use super::partition::{Keyed, PartitionReader, numbered};
-use crate::row::Row;
+use crate::format::row::Row;
+use crate::rows::partition::{Keyed, PartitionReader, numbered};
 
 /// An escaped key consists of groups of this many bytes, each followed by a length byte.
 const GROUP_BYTES: u8 = 8;
@@ -319,7 +319,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::key::{LMDB_KEY_BYTES_MAX, PREFIX_BYTES};
+    use crate::format::key::{LMDB_KEY_BYTES_MAX, PREFIX_BYTES};
 
     proptest! {
         #[test]

@@ -17,10 +17,11 @@ use heed::RwTxn;
 
 use super::moves::Stage;
 use super::shard_time::{self, TimeOffset};
-use super::{counts, verify_system};
+use super::verify_system;
 use crate::dedup::Dedup;
-use crate::key;
-use crate::row_table::RowTable;
+use crate::format::counts;
+use crate::format::key;
+use crate::rows::table::RowTable;
 
 /// Imports `part` at group time `now_ms`, and returns the move's new stage.
 pub(super) fn part(

@@ -10,9 +10,9 @@ use disk::Fault;
 use heed::RwTxn;
 
 use super::SLICE_ROWS;
-use super::indexed::Indexed;
-use crate::key;
-use crate::row_table::RowTable;
+use crate::format::indexed::Indexed;
+use crate::format::key;
+use crate::rows::table::RowTable;
 
 /// Adds up to `rows_max` more rows of a collection to the index. Does nothing if the collection is
 /// being dropped.

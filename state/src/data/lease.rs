@@ -28,7 +28,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::batch::work;
 use super::mutation::{Edit, Mutation, NewRow};
-use super::partition::{PartitionReader, numbered};
+use crate::rows::partition::{PartitionReader, numbered};
 
 /// The leases in one page of a list.
 const PAGE_LEASES: usize = 10_000;

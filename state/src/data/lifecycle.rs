@@ -13,15 +13,15 @@ use disk::Fault;
 use disk::fault::OrFault;
 use heed::{RoTxn, RwTxn};
 
-use super::fences::Fence;
-use super::indexed::Indexed;
-use super::shards::{Ownership, Shard};
 use crate::dedup::Dedup;
-use crate::row_table::RowTable;
-use crate::seal::Record;
-use crate::tables::Tables;
-use crate::time::{read_number, write_number};
-use crate::view::View;
+use crate::format::fences::Fence;
+use crate::format::indexed::Indexed;
+use crate::format::seal::Record;
+use crate::format::shards::{Ownership, Shard};
+use crate::format::tables::Tables;
+use crate::format::time::{read_number, write_number};
+use crate::read::view::View;
+use crate::rows::table::RowTable;
 
 const KEY_FIRST_SEQUENCE: &[u8] = b"first sequence";
 const KEY_CLOSED: &[u8] = b"closed";

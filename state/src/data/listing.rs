@@ -7,8 +7,8 @@ use api::txn::RangeRead;
 use disk::Fault;
 
 use super::history::past::Point;
-use super::partition::PartitionReader;
-use crate::row::Row;
+use crate::format::row::Row;
+use crate::rows::partition::PartitionReader;
 
 impl<'t> PartitionReader<'t> {
     /// Reads a page at `point` with one row for each common prefix, and returns whether more

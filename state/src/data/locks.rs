@@ -15,8 +15,8 @@ use api::row::{KeyRange, LeaseId};
 use bytes::Bytes;
 use disk::Fault;
 
-use super::partition::{Keyed, PartitionReader};
-use crate::row::Row;
+use crate::format::row::Row;
+use crate::rows::partition::{Keyed, PartitionReader};
 
 /// About the stored size of a binding. Both scans read a similar number of bytes.
 const BINDING_BYTES: usize = 128;

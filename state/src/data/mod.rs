@@ -15,32 +15,28 @@
 //! * `decision`: the effect of an operation on a row, as a pure function.
 //! * `batch`: executes the commands of an entry.
 //! * `mutation`: changes user rows, and derives their system rows. `write`, `txn`, `lease`,
-//!   `expiry` and `history` build on it, and read through `partition`.
+//!   `expiry` and `history` build on it.
 //! * `sweep`: deletes the rows of dropped collections.
 //! * `indexing`: builds the value index.
 //! * [`moves`], [`export`], `import`: move shards to another group.
 //! * `shard_time`: keeps a shard's TTLs correct in groups with different times.
 //! * [`backup`]: exports whole shards, in the same parts as a move.
 //! * `lifecycle`: the first entry of an added group, and the last entry of a closed one.
-//! * `index`, `indexed`, `shards`, [`counts`], [`fences`]: tables and their encodings.
+//! * `query`: serves reads of history, leases, locks and listings from a view.
 //! * [`verify`]: checks that the tables are consistent with each other.
 //!
 //! # Invariants
 //!
-//! K1 (row checksums) is in `row`, K2 (versions) in `row_table`, K3 (counts) in `counts`, K4 (value
-//! index) in `index`, D1-D3 (exactly once) in `dedup`, and X1 (group time) in `time`.
+//! K1 (row checksums), K3 (counts), K4 (value index) and X1 (group time) are in `format`, K2
+//! (versions) is in `rows`, and D1-D3 (exactly once) are in `dedup`.
 
 pub mod backup;
 pub(crate) mod batch;
-pub mod counts;
 pub(crate) mod decision;
 mod expiry;
 pub mod export;
-pub mod fences;
 pub(crate) mod history;
 mod import;
-pub(crate) mod index;
-pub(crate) mod indexed;
 pub(crate) mod indexing;
 pub(crate) mod lease;
 pub(crate) mod lifecycle;
@@ -49,9 +45,8 @@ mod load;
 mod locks;
 pub mod moves;
 mod mutation;
-pub(crate) mod partition;
+mod query;
 pub(crate) mod shard_time;
-pub(crate) mod shards;
 pub(crate) mod sweep;
 pub(crate) mod txn;
 pub mod verify;

@@ -26,13 +26,13 @@ use disk::fault::OrFault;
 use failpoints::InjectedBug;
 use heed::{RoTxn, RwTxn};
 
-use super::shards::{Ownership, Shard};
 use super::{SLICE_ROWS, import, lifecycle};
 use crate::dedup::Dedup;
-use crate::row_table::RowTable;
-use crate::seal::{self, Key, Record};
-use crate::tables::{Table, Tables};
-use crate::view::View;
+use crate::format::seal::{self, Key, Record};
+use crate::format::shards::{Ownership, Shard};
+use crate::format::tables::{Table, Tables};
+use crate::read::view::View;
+use crate::rows::table::RowTable;
 
 const KIND_MOVE: u8 = 1;
 const KIND_CHANGE: u8 = 2;

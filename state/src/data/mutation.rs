@@ -24,10 +24,10 @@ use disk::Fault;
 use heed::RwTxn;
 
 use super::history::{self, ChangeRecord, Metadata};
-use super::partition::{PartitionReader, numbered};
-use crate::key::{self, PREFIX_BYTES, Partition};
-use crate::row::Row;
-use crate::row_table::{Old, RowKey, RowTable};
+use crate::format::key::{self, PREFIX_BYTES, Partition};
+use crate::format::row::Row;
+use crate::rows::partition::{PartitionReader, numbered};
+use crate::rows::table::{Old, RowKey, RowTable};
 
 /// One atomic step in one partition. It must end with [`Mutation::finish`].
 pub(crate) struct Mutation<'a, 't> {

@@ -12,9 +12,9 @@ use api::ShardId;
 use disk::Fault;
 use heed::{RoTxn, RwTxn};
 
-use super::shards::{Ownership, Shard};
-use crate::row_table::RowTable;
-use crate::seal::Record;
+use crate::format::seal::Record;
+use crate::format::shards::{Ownership, Shard};
+use crate::rows::table::RowTable;
 
 /// A shard's time minus its group's time, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

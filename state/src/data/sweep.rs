@@ -8,11 +8,11 @@ use disk::Fault;
 use heed::RwTxn;
 
 use super::SLICE_ROWS;
-use super::fences::Fence;
-use super::shards::Shard;
-use crate::key;
-use crate::row_table::RowTable;
-use crate::seal::Record;
+use crate::format::fences::Fence;
+use crate::format::key;
+use crate::format::seal::Record;
+use crate::format::shards::Shard;
+use crate::rows::table::RowTable;
 
 /// Deletes up to `rows_max` user and system rows of a fenced collection, and marks it as swept when
 /// no rows remain. Does nothing if the collection is not fenced.

@@ -23,9 +23,9 @@ use disk::Fault;
 use super::history::Metadata;
 use super::lease::Bindings;
 use super::mutation::{Edit, Mutation};
-use super::partition::PartitionReader;
 use super::write;
-use crate::row::Row;
+use crate::format::row::Row;
+use crate::rows::partition::PartitionReader;
 
 /// Why planning stopped.
 pub(crate) enum Stop {

@@ -14,18 +14,18 @@ use api::{CollectionId, RowKind, ShardId};
 use disk::Fault;
 use disk::fault::OrFault;
 
-use super::counts::Counts;
-use super::index;
-use super::indexed::Indexed;
 use super::moves;
-use super::shards::{Ownership, Shard};
 use super::verify_system;
 use crate::dedup::{self, RowReader};
-use crate::key::{self, KeyBounds, Partition};
-use crate::row::Row;
-use crate::seal::{self, Record};
-use crate::tables::Table;
-use crate::view::View;
+use crate::format::counts::Counts;
+use crate::format::index;
+use crate::format::indexed::Indexed;
+use crate::format::key::{self, KeyBounds, Partition};
+use crate::format::row::Row;
+use crate::format::seal::{self, Record};
+use crate::format::shards::{Ownership, Shard};
+use crate::format::tables::Table;
+use crate::read::view::View;
 
 /// The most problems that a report describes. Further problems are only counted.
 const DESCRIBED_MAX: usize = 100;

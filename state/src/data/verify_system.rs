@@ -9,9 +9,9 @@ use disk::Fault;
 
 use super::history::{ChangeRecord, Metadata, undo_key};
 use super::lease::LeaseRecord;
-use super::partition::{PartitionReader, numbered};
-use crate::key::LMDB_KEY_BYTES_MAX;
-use crate::row::Row;
+use crate::format::key::LMDB_KEY_BYTES_MAX;
+use crate::format::row::Row;
+use crate::rows::partition::{PartitionReader, numbered};
 
 /// Whether a row from another group or from a backup can be stored and summarized.
 pub(super) fn is_well_formed(row: &moves::Row) -> bool {

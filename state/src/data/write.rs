@@ -10,7 +10,7 @@ use disk::Fault;
 use super::decision::{Change, Decision, Reply, decide};
 use super::lease::Bindings;
 use super::mutation::{Edit, Mutation, NewRow};
-use crate::row::Row;
+use crate::format::row::Row;
 
 /// The bytes of values that the results of one log entry may still carry. Many small commands that
 /// fail on large rows must not fill the memory of every replica.

@@ -6,8 +6,8 @@ use disk::Fault;
 use disk::fault::OrFault;
 
 use super::{KEY_SKIPPED_TO, millis, parse_key};
-use crate::time::read_number;
-use crate::view::View;
+use crate::format::time::read_number;
+use crate::read::view::View;
 
 /// The items of a class are kept for the sum of these times (D2).
 pub(super) struct Lifetime {

@@ -16,9 +16,9 @@ use heed::{RoTxn, RwTxn};
 
 use super::rows::KIND_AUDIT;
 use super::state::MetaState;
-use crate::seal;
-use crate::tables::Tables;
-use crate::view::View;
+use crate::format::seal;
+use crate::format::tables::Tables;
+use crate::read::view::View;
 
 fn key(number: u64) -> Vec<u8> {
     [&[KIND_AUDIT][..], &number.to_be_bytes()].concat()

@@ -19,9 +19,9 @@ use serde::{Deserialize, Serialize};
 
 use super::rows::{self, KIND_HISTORY};
 use super::state::MetaState;
-use crate::seal;
-use crate::tables::Tables;
-use crate::view::View;
+use crate::format::seal;
+use crate::format::tables::Tables;
+use crate::read::view::View;
 
 /// A shard map, or the groups that differ between two maps.
 pub(super) type Groups = BTreeMap<GroupId, Group>;

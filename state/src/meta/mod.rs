@@ -39,7 +39,7 @@ use tokio::sync::watch;
 pub use state::{Bootstrap, Collection, Drop, MetaState, ShardOwner};
 
 use crate::dedup::Dedup;
-use crate::tables::Tables;
+use crate::format::tables::Tables;
 use apply::{Change, Step};
 
 /// The meta state as of one commit.

@@ -41,8 +41,8 @@ use heed::{RoTxn, RwTxn};
 use super::apply::Change;
 use super::sharding::Sharding;
 use super::state::{Bootstrap, Collection, Drop, MetaState, ShardOwner};
-use crate::seal;
-use crate::tables::Tables;
+use crate::format::seal;
+use crate::format::tables::Tables;
 
 const KIND_BOOTSTRAP: u8 = 1;
 const KIND_COUNTERS: u8 = 2;

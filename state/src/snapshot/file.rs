@@ -146,7 +146,7 @@ impl SnapshotFile {
     }
 
     /// Returns a handle to this file after it was moved or copied to `path`.
-    pub(super) fn moved_to(&self, path: PathBuf) -> Self {
+    pub(crate) fn moved_to(&self, path: PathBuf) -> Self {
         Self { path, ..self.clone() }
     }
 

@@ -10,8 +10,8 @@ use api::{ClusterId, GroupId};
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::membership::{LogId, StoredMembership};
-use crate::system::{self, FORMAT};
+use crate::format::membership::{LogId, StoredMembership};
+use crate::format::system::{self, FORMAT};
 
 /// The metadata of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,7 +106,7 @@ impl Header {
         Self {
             cluster: ClusterId([7; 16]),
             group: GroupId(3),
-            last: Some(crate::membership::log_id(2, api::NodeId(1), 99)),
+            last: Some(crate::format::membership::log_id(2, api::NodeId(1), 99)),
             membership: StoredMembership::default(),
             raw_bytes,
         }

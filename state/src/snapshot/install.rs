@@ -16,12 +16,12 @@ use failpoints::{CrashPoint, InjectedBug};
 
 use super::store::SnapshotStore;
 use super::{BadSnapshot, SnapshotFile, pack};
-use crate::folder::{Folder, Workdir};
+use crate::files::folder::{Folder, Workdir};
+use crate::files::step::Steps;
+use crate::format::system::{self, Origin, Position};
+use crate::format::tables::{TABLES_MAX, Tables};
 use crate::machine::Machine;
-use crate::step::Steps;
-use crate::system::{self, Origin, Position};
-use crate::tables::{TABLES_MAX, Tables};
-use crate::view::View;
+use crate::read::view::View;
 
 /// A data file has two meta pages of at least 4 KiB each. LMDB treats a shorter file as new, and
 /// cannot initialize it in read-only mode.

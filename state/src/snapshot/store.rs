@@ -16,8 +16,8 @@ use parking_lot::Mutex;
 
 use super::file::{name_of, parse_name};
 use super::{BadSnapshot, SnapshotFile};
-use crate::folder::Folder;
-use crate::membership::LogId;
+use crate::files::folder::Folder;
+use crate::format::membership::LogId;
 
 /// How many snapshots a group keeps: the newest, and the previous one in case the newest becomes
 /// corrupt.

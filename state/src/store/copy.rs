@@ -13,7 +13,7 @@ use disk::pages::CompactCopy;
 use disk::{Environment, Fault};
 
 use super::Shared;
-use crate::system::{self, Position};
+use crate::format::system::{self, Position};
 
 /// How much is read between two measurements of the free disk space.
 const CHECK_INTERVAL_BYTES: usize = 1 << 20;

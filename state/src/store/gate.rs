@@ -13,8 +13,8 @@ use std::sync::Arc;
 use disk::{Environment, Fault};
 use parking_lot::{Condvar, Mutex};
 
-use crate::row_table::RowTable;
-use crate::view::{View, begin_read};
+use crate::read::view::{View, begin_read};
+use crate::rows::table::RowTable;
 
 /// Controls access to the environment.
 pub(crate) struct Gate {

@@ -8,16 +8,16 @@ use disk::fault::OrFault;
 use disk::{Environment, Fault, Options, Sync};
 
 use super::OpenOptions;
-use crate::folder::Folder;
-use crate::recovery::{self, OpenError};
-use crate::row_table::RowTable;
+use super::recovery::{self, OpenError};
+use crate::files::folder::Folder;
+use crate::files::step::Steps;
+use crate::format::system::{self, FORMAT, Origin, Position};
+use crate::format::tables::{TABLES_MAX, Tables};
+use crate::read::view::{View, begin_read};
+use crate::rows::table::RowTable;
 use crate::snapshot::BadSnapshot;
 use crate::snapshot::install::{self, InstallContext, Prepared};
 use crate::snapshot::store::SnapshotStore;
-use crate::step::Steps;
-use crate::system::{self, FORMAT, Origin, Position};
-use crate::tables::{TABLES_MAX, Tables};
-use crate::view::{View, begin_read};
 
 /// The most views that can be open at once. A slot costs 64 bytes, and callers limit how many they
 /// take.

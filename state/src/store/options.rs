@@ -6,9 +6,9 @@ use std::time::Duration;
 use api::{ClusterId, GroupId, Incarnation};
 use disk::Fault;
 
-use crate::flush::{Flush, LmdbFlush};
-use crate::recovery::Marker;
-use crate::system::FORMAT;
+use super::recovery::Marker;
+use crate::files::flush::{Flush, LmdbFlush};
+use crate::format::system::FORMAT;
 
 /// The default size of the environment's memory map. It reserves address space, not disk space.
 pub const MAP_BYTES_DEFAULT: usize = 64 << 30;

@@ -30,11 +30,11 @@ use super::backlog::payload_bytes;
 use super::copy::{self, OnLowSpace};
 use super::thread::{Done, Message};
 use super::{Entry, Shared, Store, open};
-use crate::folder::Workdir;
+use crate::files::folder::Workdir;
+use crate::format::system::{self, Position};
+use crate::format::tables::Tables;
 use crate::machine::Machine;
-use crate::row_table::{Limits, RowTable};
-use crate::system::{self, Position};
-use crate::tables::Tables;
+use crate::rows::table::{Limits, RowTable};
 
 /// How much is written to the copy at a time.
 const WRITE_BYTES: u64 = 1 << 20;

@@ -13,14 +13,14 @@ use failpoints::{CrashPoint, InjectedBug};
 use heed::RwTxn;
 use tokio::sync::{mpsc, oneshot};
 
+use super::recovery::{self, OpenError};
 use super::shrink::Compacted;
 use super::{Applied, Entry, Shared, open};
+use crate::format::system::{self, Position};
 use crate::machine::Machine;
-use crate::recovery::{self, OpenError};
-use crate::row_table::{Limits, RowTable};
+use crate::read::view::begin_read;
+use crate::rows::table::{Limits, RowTable};
 use crate::snapshot::install::{self, Prepared};
-use crate::system::{self, Position};
-use crate::view::begin_read;
 
 /// How long the thread waits for the log before it checks whether to stop, and logs a warning.
 const LOG_TIMEOUT: Duration = Duration::from_secs(5);

@@ -23,7 +23,7 @@ use api::GroupId;
 use disk::fault::OrFault;
 use disk::{Fault, bulk};
 
-use crate::folder::Folder;
+use crate::files::folder::Folder;
 
 /// How long one walk takes, and so how long a page stays dirty.
 const ROUND: Duration = Duration::from_secs(4);

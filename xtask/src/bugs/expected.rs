@@ -136,7 +136,7 @@ pub(crate) const EXPECTED: [Expected; 26] = [
     Expected { bug: "timeout-as-failure", layer: sim(8), says: &["(honesty)"] },
     Expected {
         bug: "checksum-unread",
-        layer: units("state", "row::tests::no_damage_to_a_row_goes_unseen"),
+        layer: units("state", "format::row::tests::no_damage_to_a_row_goes_unseen"),
         says: &["row.rs"],
     },
     Expected {

@@ -14,7 +14,7 @@ use api::row::KeyRange;
 use disk::Fault;
 
 use super::change_key;
-use crate::data::partition::{Keyed, PartitionReader};
+use crate::rows::partition::{Keyed, PartitionReader};
 
 /// The change log rows that are read for each key. They cost less than its lookups in the undo log.
 const CHANGES_PER_KEY: usize = 4;

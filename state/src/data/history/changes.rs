@@ -18,9 +18,9 @@ use disk::Fault;
 
 use super::past::end_of;
 use super::{ChangeKey, ChangeRecord, after_version};
-use crate::data::partition::PartitionReader;
-use crate::row::Row;
-use crate::view::View;
+use crate::format::row::Row;
+use crate::read::view::View;
+use crate::rows::partition::PartitionReader;
 
 /// A page ends after this many changes, even if few of them are in the watched range.
 const SCANNED_MAX: usize = 20_000;

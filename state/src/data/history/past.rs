@@ -10,8 +10,8 @@ use api::txn::RangeRead;
 use disk::Fault;
 
 use super::changed_keys::ChangedKeys;
-use crate::data::partition::PartitionReader;
-use crate::row::Row;
+use crate::format::row::Row;
+use crate::rows::partition::PartitionReader;
 
 /// The instant just before an operation of a revision. `None` stands for now.
 pub(crate) type Point = Option<(u64, u16)>;

@@ -21,7 +21,7 @@ use crate::data::moves::Stage;
 use crate::data::verify::Report;
 use crate::dedup::Bounds;
 use crate::meta::tests::harness::Harness as Meta;
-use crate::view::View;
+use crate::read::view::View;
 
 /// The shards in use. At first group 1 has three of them, and group 2 the last.
 pub(super) const SHARDS: [u16; 4] = [0, 1, 64, 1023];

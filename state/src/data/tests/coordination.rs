@@ -20,8 +20,8 @@ use bytes::Bytes;
 
 use super::cluster::{append, first};
 use super::harness::{Harness, commands};
-use crate::summary::{RenewalCursor, Summary};
-use crate::view::View;
+use crate::read::view::View;
+use crate::rows::summary::{RenewalCursor, Summary};
 
 /// The partition that tests of a single group use.
 const PARTITION: (ShardId, CollectionId) = (ShardId(0), CollectionId(1));
@@ -92,9 +92,9 @@ fn describe(summary: &Summary) -> String {
 }
 
 fn rows_opened(work: impl FnOnce()) -> u64 {
-    crate::row::OPENED.set(0);
+    crate::format::row::OPENED.set(0);
     work();
-    crate::row::OPENED.get()
+    crate::format::row::OPENED.get()
 }
 
 fn shard_set(shards: &[u16]) -> ShardSet {

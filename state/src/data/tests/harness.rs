@@ -15,10 +15,10 @@ use crate::data::verify::Report;
 use crate::dedup::Bounds;
 use crate::machine::Machine;
 use crate::read::ReadError;
-use crate::row_table::RowTable;
-use crate::scan::{Position, ScanPart, ScanRequest};
+use crate::read::scan::{Position, ScanPart, ScanRequest};
+use crate::read::view::{View, begin_read};
+use crate::rows::table::RowTable;
 use crate::tests::{self, Dump};
-use crate::view::{View, begin_read};
 
 /// A data group with one replica and no log.
 pub(super) struct Harness {

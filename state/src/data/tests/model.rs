@@ -259,7 +259,7 @@ impl Pair {
             self.model.rows.keys().filter(|(cid, _)| *cid == collection).cloned().collect();
         let dump = self.harness.dump();
         for place in places {
-            let row_key = crate::key::row(
+            let row_key = crate::format::key::row(
                 api::ShardId(shard_of(&place.1)),
                 CollectionId(collection),
                 &place.1,

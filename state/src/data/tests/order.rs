@@ -6,8 +6,8 @@ use api::{CollectionId, Epoch, ShardId};
 use bytes::Bytes;
 
 use super::harness::Harness;
-use crate::data::index::{KEY_PART_BYTES, VALUE_PART_BYTES};
-use crate::scan::{Position, ScanRequest};
+use crate::format::index::{KEY_PART_BYTES, VALUE_PART_BYTES};
+use crate::read::scan::{Position, ScanRequest};
 
 fn all() -> Range {
     Range::Values(Bounds::default())

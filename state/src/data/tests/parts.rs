@@ -9,7 +9,7 @@ use fuzz::{Taken, Target};
 use super::cluster::{Cluster, Proposal, append, delete};
 use super::harness::Harness;
 use crate::data::moves::{Side, Stage};
-use crate::seal::{self, Record};
+use crate::format::seal::{self, Record};
 
 fn put(number: u32, bytes: usize) -> Operation {
     let (key, value) = (number.to_be_bytes().to_vec().into(), vec![7; bytes].into());

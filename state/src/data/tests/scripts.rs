@@ -28,7 +28,7 @@ use bytes::Bytes;
 use super::harness::{Harness, commands};
 use crate::dedup;
 use crate::read::ReadError;
-use crate::scan::{Position, ScanRequest};
+use crate::read::scan::{Position, ScanRequest};
 use crate::tests::run_scripts;
 
 /// One line of a script.

@@ -4,9 +4,9 @@ use api::service::{Bounds, Range};
 use api::{CollectionId, ShardId};
 
 use super::harness::Harness;
-use crate::data::counts::Counts;
-use crate::key;
-use crate::seal::Record;
+use crate::format::counts::Counts;
+use crate::format::key;
+use crate::format::seal::Record;
 use crate::tests::Dump;
 
 fn filled() -> Harness {
@@ -85,7 +85,7 @@ fn a_scan_meets_damage_as_a_fault() {
     harness.damage("rows", &key::row(ShardId(1), CollectionId(1), &[3]), None);
     let view = harness.view();
     let range = Range::Values(Bounds::default());
-    let request = crate::scan::ScanRequest {
+    let request = crate::read::scan::ScanRequest {
         collection: CollectionId(1),
         range: &range,
         projection: &Default::default(),

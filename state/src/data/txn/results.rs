@@ -13,7 +13,7 @@ use disk::Fault;
 use super::{Planner, Stop};
 use crate::data::history::change_key;
 use crate::data::history::past::{Point, end_of};
-use crate::data::partition::PartitionReader;
+use crate::rows::partition::PartitionReader;
 
 /// Why there are no results.
 pub(crate) enum Failed {

@@ -8,7 +8,7 @@ use api::{GroupId, ShardSet, Verdict};
 
 use super::SHARDING;
 use super::harness::{Harness, add, bootstrap};
-use crate::seal;
+use crate::format::seal;
 
 fn end(meta: &mut Harness, group: u32, reached: Option<(u64, u64)>) -> Verdict {
     let watermark = reached.map(|(sequence, time_ms)| Watermark { sequence, time_ms });

@@ -14,9 +14,9 @@ use tempfile::TempDir;
 
 use crate::machine::Machine;
 use crate::meta::MetaState;
-use crate::row_table::RowTable;
+use crate::read::view::{View, begin_read};
+use crate::rows::table::RowTable;
 use crate::tests::{self, Dump};
-use crate::view::{View, begin_read};
 
 /// A meta group with one replica and no log.
 pub(crate) struct Harness {

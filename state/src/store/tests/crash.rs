@@ -12,8 +12,8 @@ use tempfile::TempDir;
 use super::lab::{
     Lab, NEXT_BOOT, THIS_BOOT, applied, apply_and_settle, copy_folder, expected, log_to, shown,
 };
+use crate::files::step::Steps;
 use crate::snapshot::BadSnapshot;
-use crate::step::Steps;
 use crate::store::{Entry, Store};
 
 /// Copies of a folder, one per step that was reached while recording.

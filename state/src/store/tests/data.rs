@@ -10,7 +10,7 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 
 use super::lab::{Lab, NEXT_BOOT, THIS_BOOT, applied, membership};
-use crate::membership::log_id;
+use crate::format::membership::log_id;
 use crate::store::{Driver, Entry, OpenOptions, Store};
 
 pub(super) const GROUP: GroupId = GroupId(1);

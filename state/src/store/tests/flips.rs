@@ -17,9 +17,9 @@ use rand::{RngExt, SeedableRng};
 
 use super::data::GROUP;
 use super::lab::{Lab, THIS_BOOT, copy_folder, membership};
-use crate::membership::log_id;
-use crate::recovery::OpenError;
-use crate::scrub::Pass;
+use crate::format::membership::log_id;
+use crate::store::recovery::OpenError;
+use crate::store::scrub::Pass;
 use crate::store::{Entry, OpenOptions, Store};
 use crate::tests::Dump;
 

@@ -12,7 +12,7 @@ use heed::RwTxn;
 use parking_lot::Mutex;
 
 use super::lab::{Lab, THIS_BOOT, applied, apply_and_settle, entry, expected, log_to, shown};
-use crate::flush::{FailingFlush, Flush, LmdbFlush};
+use crate::files::flush::{FailingFlush, Flush, LmdbFlush};
 use crate::store::{OpenOptions, Store};
 
 /// A failed store recovers from its log whatever it did not make durable.

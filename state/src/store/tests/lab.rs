@@ -18,11 +18,11 @@ use parking_lot::{Condvar, Mutex};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use crate::membership::{Membership, log_id};
+use crate::files::step::Steps;
+use crate::format::membership::{Membership, log_id};
 use crate::meta::MetaState;
-use crate::recovery::OpenError;
 use crate::snapshot::SnapshotFile;
-use crate::step::Steps;
+use crate::store::recovery::OpenError;
 use crate::store::{Entry, LogWatermark, OpenOptions, Store};
 
 pub(super) const CLUSTER: ClusterId = ClusterId([7; 16]);

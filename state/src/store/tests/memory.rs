@@ -2,7 +2,7 @@
 
 use super::data::{log_to, open};
 use super::lab::{Lab, THIS_BOOT};
-use crate::row_table::Limits;
+use crate::rows::table::Limits;
 
 /// Each of these entries writes a row of 1,000 bytes.
 const ENTRIES: usize = 400;

@@ -4,7 +4,7 @@ use futures::stream;
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 
 use super::lab::{Lab, applied, entry, expected, log_to, shown};
-use crate::raft_machine::CHUNK_ENTRIES_MAX;
+use crate::store::raft_machine::CHUNK_ENTRIES_MAX;
 
 openraft::declare_raft_types!(
     Types: D = api::Payload, R = api::CommandResults, NodeId = api::NodeId, Node = api::Member

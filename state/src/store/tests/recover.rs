@@ -10,7 +10,7 @@ use disk::Fault;
 
 use super::lab::{CLUSTER, Lab, NEXT_BOOT, THIS_BOOT, applied, entry, expected, log_to, shown};
 use crate::inspect::{self, Depth};
-use crate::recovery::{self, OpenError};
+use crate::store::recovery::{self, OpenError};
 use crate::store::{OpenOptions, Store};
 
 #[test]

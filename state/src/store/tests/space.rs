@@ -11,8 +11,8 @@ use openraft::EntryPayload;
 
 use super::data::{GROUP, entry, log_to, open};
 use super::lab::{Lab, THIS_BOOT, applied};
-use crate::membership::log_id;
-use crate::step::Steps;
+use crate::files::step::Steps;
+use crate::format::membership::log_id;
 use crate::store::{DiskLimits, Entry, OpenOptions, Store};
 
 fn entries(indexes: RangeInclusive<u64>) -> Vec<Entry> {

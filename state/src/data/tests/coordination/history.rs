@@ -302,7 +302,7 @@ fn a_long_history_does_not_put_a_small_busy_collection_into_the_memtable() {
             group.act_all(keys(count).map(|key| set(key, vec![round; 500])));
         }
         let (view, (shard, collection)) = (group.view(), PARTITION);
-        let row_keys = keys(count).map(|key| crate::key::row(shard, collection, &key));
+        let row_keys = keys(count).map(|key| crate::format::key::row(shard, collection, &key));
         row_keys.filter(|row_key| view.rows.is_buffered(&view.txn, row_key)).count()
     };
     for _ in 0..40 {

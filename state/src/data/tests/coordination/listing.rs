@@ -6,7 +6,7 @@ use api::query::{LockFilter, LockPage};
 use api::service::{Bounds, Range};
 
 use super::*;
-use crate::scan::ScanRequest;
+use crate::read::scan::ScanRequest;
 
 /// Every key of one to four bytes from an alphabet that has both delimiters and their neighbours.
 fn all_keys() -> Vec<Bytes> {
@@ -81,7 +81,7 @@ fn a_scan_does_not_read_the_other_rows_of_a_common_prefix() {
         group.put(0, 1, key.as_bytes(), b"v");
     }
     // Reading this row is a fault.
-    group.damage("rows", &crate::key::row(PARTITION.0, PARTITION.1, b"a/3"), Some(b"?"));
+    group.damage("rows", &crate::format::key::row(PARTITION.0, PARTITION.1, b"a/3"), Some(b"?"));
     let delimiter = Delimiter { text: "/".into(), offset: 0 };
     let projection = Projection { delimiter: Some(delimiter.clone()), keys_only: true };
     let (rows, _) = scan(&group, KeyRange::default(), &projection, 10);

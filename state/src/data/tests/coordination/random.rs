@@ -20,10 +20,10 @@ use super::model::{Model, aged};
 use super::{EXPIRE, START_HISTORY, STOP_HISTORY, describe, elapse, grant, lease, leased};
 use super::{put, query, watch};
 use crate::data::history::COPIED_BYTES_MAX;
-use crate::data::shards::Shard;
 use crate::data::tests::cluster::{Cluster, SHARDS, append, delete, first};
-use crate::seal::Record;
-use crate::view::View;
+use crate::format::seal::Record;
+use crate::format::shards::Shard;
+use crate::read::view::View;
 
 /// Some keys are prefixes of others, or end at the boundary of an undo key's group.
 const KEYS: [&str; 7] = ["a", "a\0", "ab", "b", "bcdefghi", "bcdefghi\0", "c"];

@@ -6,8 +6,8 @@ use api::encode::Encode;
 use super::*;
 use crate::data::history::Metadata;
 use crate::data::lease::LeaseRecord;
-use crate::data::partition::numbered;
-use crate::{key, row};
+use crate::format::{key, row};
+use crate::rows::partition::numbered;
 
 fn filled() -> Harness {
     let mut group = Harness::serving(&[0]);

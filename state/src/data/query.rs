@@ -1,0 +1,180 @@
+//! Serves a [`Query`] from one view.
+
+use api::limits::TXN_OPS_MAX;
+use api::query::{Found, Query, QueryError, Read, Reply, Stats};
+use api::row::KeyRange;
+use api::txn::{OpResult, RangeRead, Txn, TxnOp, TxnResults};
+use api::{CollectionId, RowKind, ShardId};
+use bytes::Bytes;
+use disk::Fault;
+
+use super::history::Metadata;
+use super::history::changes::ChangeRequest;
+use super::history::past::{Point, end_of};
+use super::txn::results::{Failed, ResultReader};
+use crate::format::seal::Record;
+use crate::format::shards::Shard;
+use crate::format::system;
+use crate::read::view::View;
+use crate::rows::partition::PartitionReader;
+
+impl From<QueryError> for Failed {
+    fn from(error: QueryError) -> Self {
+        Self::Query(error)
+    }
+}
+
+impl View {
+    /// Reads the requested shards that this group serves. It may block on the disk.
+    pub fn query(&self, query: &Query) -> Result<Result<Reply, QueryError>, Fault> {
+        match self.serve(query) {
+            Ok(reply) => Ok(Ok(reply)),
+            Err(Failed::Query(error)) => Ok(Err(error)),
+            Err(Failed::Fault(fault)) => Err(fault),
+        }
+    }
+
+    fn serve(&self, Query { collection, shards, read }: &Query) -> Result<Reply, Failed> {
+        let mut served = Vec::new();
+        for shard in shards.iter() {
+            let record = Shard::read(&self.tables, &self.txn, shard)?.filter(Shard::is_served);
+            served.extend(record.map(|record| (shard, record.sequence)));
+        }
+        let &(first, _) = served.first().ok_or(QueryError::NotOwner)?;
+        if self.fence(*collection)?.is_some() {
+            return Err(QueryError::Dropping.into());
+        }
+        // An ordered collection has only this one shard.
+        let reader = self.reader((first, *collection));
+        let metadata = self.rows.summary.metadata(reader.partition).filter(|it| it.ordered);
+        if metadata.is_some_and(|it| it.loading) {
+            return Err(QueryError::Loading.into());
+        }
+        let now_ms = &|| self.shard_now_ms(first);
+        let found = match read {
+            Read::Stats => {
+                let oldest_revision = metadata.map_or(0, |metadata| metadata.oldest_revision());
+                Found::Stats(Stats { oldest_revision, ..self.stats(*collection, &served)? })
+            }
+            Read::Count { range, revision } => Found::Count(self.count(
+                *collection,
+                &served,
+                range,
+                point(metadata, *revision)?,
+            )?),
+            Read::Rows(read) => {
+                let (rows, more) = reader.page_at(read, point(metadata, read.revision)?, now_ms)?;
+                Found::Rows { rows, more }
+            }
+            Read::Delimited { read, delimiter } => {
+                let point = point(metadata, read.revision)?;
+                let (rows, more) = reader.delimited_page_at((read, delimiter), point, now_ms)?;
+                Found::Rows { rows, more }
+            }
+            Read::Locks(filter) => Found::Locks(reader.list_locks(filter, now_ms)?),
+            // Operations are numbered in 16 bits, and the decoder of queries has no such limit.
+            Read::Txn { txn, .. } if txn.all_ops().count() > TXN_OPS_MAX => {
+                return Err(QueryError::TooLarge.into());
+            }
+            Read::Txn { txn, outcome } => Found::Txn(match (outcome, lone_get(txn)) {
+                (Some(outcome), _) => ResultReader { reader, now_ms }.read(txn, outcome)?,
+                (None, Some(key)) => get(reader, key, now_ms)?,
+                (None, None) => ResultReader { reader, now_ms }.evaluate(txn)?,
+            }),
+            Read::Leases { after } => {
+                let (leases, more) = reader.list_leases(*after, now_ms())?;
+                Found::Leases { leases, more }
+            }
+            Read::Lease { id, keys } => {
+                Found::Lease(reader.describe_lease(*id, *keys, now_ms())?)
+            }
+            Read::Changes { range, after, previous } => {
+                let (collection, after, previous) = (*collection, after.as_ref(), *previous);
+                self.changes(&ChangeRequest { collection, range, after, previous }, &served)??
+            }
+        };
+        // Reading the position decodes the membership too, which costs more than a short read.
+        let applied = match read {
+            Read::Txn { .. } => None,
+            _ => system::read_position(&self.tables, &self.txn)?.last,
+        };
+        Ok(Reply {
+            served: served.iter().map(|(shard, _)| *shard).collect(),
+            applied: applied.map_or(0, |entry| entry.index),
+            term: applied.map_or(0, |entry| entry.leader_id.term),
+            revision: metadata.map_or(0, |metadata| metadata.revision),
+            found,
+        })
+    }
+
+    fn stats(&self, collection: CollectionId, shards: &[(ShardId, u64)]) -> Result<Stats, Fault> {
+        let mut stats = Stats::default();
+        for &(shard, _) in shards {
+            let of = |kind| self.shard_counts(shard, collection.with_kind(kind));
+            let user = of(RowKind::User)?;
+            stats.rows += user.rows;
+            stats.bytes += user.bytes;
+            stats.history_bytes += of(RowKind::Change)?.bytes + of(RowKind::Undo)?.bytes;
+            stats.leases += of(RowKind::Lease)?.rows;
+        }
+        Ok(stats)
+    }
+
+    fn count(
+        &self,
+        collection: CollectionId,
+        shards: &[(ShardId, u64)],
+        range: &KeyRange,
+        point: Point,
+    ) -> Result<u64, Fault> {
+        let mut count = 0;
+        for &(shard, _) in shards {
+            if point.is_none() && *range == KeyRange::default() {
+                count += self.shard_counts(shard, collection)?.rows;
+                continue;
+            }
+            self.reader((shard, collection)).visit_at(range, point, |_, _| {
+                count += 1;
+                true
+            })?;
+        }
+        Ok(count)
+    }
+}
+
+/// The key of a transaction that only reads one current row, which is how etcd's API gets a key.
+fn lone_get(txn: &Txn) -> Option<&Bytes> {
+    match (&txn.compare[..], &txn.then[..], &txn.otherwise[..]) {
+        (
+            [],
+            [TxnOp::Read(RangeRead { range, revision: None, limit: 1.., keys_only: false })],
+            [],
+        ) => range.as_key(),
+        _ => None,
+    }
+}
+
+/// Evaluates a [`lone_get`] with one lookup.
+fn get(
+    reader: PartitionReader<'_>,
+    key: &[u8],
+    now_ms: &dyn Fn() -> u64,
+) -> Result<TxnResults, Failed> {
+    let row = reader.get(RowKind::User, key)?.map(|row| row.to_api(key, now_ms));
+    if row.as_ref().is_some_and(|row| row.ttl_ms == Some(0)) {
+        return Err(QueryError::Due.into());
+    }
+    let read = OpResult::Read { rows: Vec::from_iter(row), more: false };
+    Ok(TxnResults { succeeded: true, results: vec![read] })
+}
+
+/// The point at which a client's `revision` is read, if it may be.
+fn point(metadata: Option<Metadata>, revision: Option<u64>) -> Result<Point, QueryError> {
+    let Some(revision) = revision else { return Ok(None) };
+    let metadata = metadata.ok_or(QueryError::NoHistory)?;
+    match (metadata.oldest_revision(), metadata.revision) {
+        (oldest, _) if revision < oldest => Err(QueryError::Compacted { oldest }),
+        (_, current) if revision > current => Err(QueryError::FutureRevision { current }),
+        (_, current) => Ok(end_of(revision).filter(|_| revision < current)),
+    }
+}

@@ -1,0 +1,162 @@
+//! Buffers changed rows, and merges them into the table `rows` in key order.
+//!
+//! LMDB writes whole pages. With millions of rows, each put of a hundred bytes would write a page
+//! of 4 KiB of its own. So a changed row is first appended as a record to the table `recent`, and
+//! a map in memory points from its key to that record. When `recent` has grown, rows are merged
+//! into `rows`, neighbours together, and their records are deleted. This is the upper level of a
+//! log-structured merge-tree (O'Neil et al., 1996) whose lower level is one B+ tree.
+//!
+//! Only the row table uses the memtable. This module reads it, and `writer` writes and merges it.
+//!
+//! # Layout
+//!
+//! `recent`: `band:2 | number:8` -> sealed record. A band is a range of adjacent shards, and record
+//! numbers increase.
+//!
+//! # Invariants
+//!
+//! * K6: a row's last record determines its content. A row without a record is read from `rows`.
+//!
+//! # Limits
+//!
+//! Merging starts at no more than [`RECENT_PAGES_MAX`](writer::RECENT_PAGES_MAX) pages of records,
+//! and earlier if the map exceeds its [`Limits`](super::table::Limits).
+//! A row above [`BUFFERED_BYTES_MAX`] is not buffered, because it fills its own pages anyway.
+
+mod map;
+mod record;
+#[cfg(test)]
+mod tests;
+mod writer;
+
+use std::iter::Peekable;
+
+use disk::fault::OrFault;
+use disk::{Fault, ReadAhead};
+use heed::types::Bytes;
+use heed::{MdbError, RoRange, RoTxn};
+
+use crate::format::key::KeyBounds;
+use crate::format::seal;
+use crate::format::tables::{Table, Tables};
+pub(crate) use map::RowKey;
+use map::{Entries, Map};
+use record::Band;
+use writer::Writer;
+pub(crate) use writer::is_long;
+
+/// The longest stored row that is buffered. LMDB puts two of these on a page.
+const BUFFERED_BYTES_MAX: usize = 1 << 10;
+
+/// Where a lookup found a row. A change of that row takes this instead of searching again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Place {
+    /// The row is in `rows`.
+    Placed,
+    /// The row is in the record with this number.
+    Buffered(u64),
+}
+
+/// The buffered rows, as of one transaction.
+#[derive(Default)]
+pub(crate) struct Memtable {
+    buffered: Map,
+    writer: Writer,
+}
+
+impl Memtable {
+    /// Rebuilds the map from the records in `recent`.
+    pub(crate) fn load(tables: &Tables, txn: &RoTxn<'_>) -> Result<Self, Fault> {
+        let mut memtable = Self::default();
+        for record in tables.recent.iter(txn).or_fault("read recent rows", tables.path())? {
+            let (key, value) = record.or_fault("read recent rows", tables.path())?;
+            let broken = || seal::broken(key, tables.path());
+            let (band, number) = record::parse(key).ok_or_else(broken)?;
+            let record = seal::open(key, value).and_then(record::decode);
+            let here = record.filter(|(row_key, _)| Band::of(row_key) == band);
+            match here.ok_or_else(broken)? {
+                (row_key, []) => memtable.buffered.remove(row_key),
+                (row_key, _) => memtable.buffered.insert(row_key, number),
+            }
+            memtable.writer.register(band, number);
+        }
+        Ok(memtable)
+    }
+
+    /// Returns a read-only copy. The map is persistent, so this takes constant time.
+    pub(crate) fn frozen(&self) -> Self {
+        Self { buffered: self.buffered.clone(), writer: Writer::default() }
+    }
+
+    /// Returns the stored row under `row_key`, from `recent` or `rows` (K6), and its place.
+    pub(crate) fn get<'t>(
+        &self,
+        tables: &Tables,
+        txn: &'t RoTxn<'_>,
+        row_key: &[u8],
+    ) -> heed::Result<Option<(&'t [u8], Place)>> {
+        let Some(number) = self.buffered.get(row_key) else {
+            return Ok(tables.rows.get(txn, row_key)?.map(|row| (row, Place::Placed)));
+        };
+        Ok(Some((recorded(tables.recent, txn, (row_key, number))?, Place::Buffered(number))))
+    }
+
+    /// Iterates in order over the stored rows with keys in `bounds`, from `recent` and `rows` (K6).
+    pub(crate) fn range<'t>(
+        &'t self,
+        tables: &Tables,
+        txn: &'t RoTxn<'_>,
+        bounds: &KeyBounds<'_>,
+    ) -> heed::Result<Rows<'t>> {
+        Ok(Rows {
+            placed: tables.rows.range(txn, bounds)?.peekable(),
+            buffered: self.buffered.range(*bounds).peekable(),
+            read_ahead: ReadAhead::default(),
+            recent: tables.recent,
+            txn,
+        })
+    }
+}
+
+/// Reads the row from a record. The record must exist, because the memtable matches `txn`.
+fn recorded<'t>(
+    recent: Table,
+    txn: &'t RoTxn<'_>,
+    (row_key, number): (&[u8], u64),
+) -> heed::Result<&'t [u8]> {
+    let key = Band::of(row_key).key(number);
+    let body = recent.get(txn, &key)?.and_then(|value| seal::open(&key, value));
+    let (_, row) = body.and_then(record::decode).ok_or(MdbError::Corrupted)?;
+    Ok(row)
+}
+
+/// A merging iterator over `recent` and `rows`, in key order.
+pub(crate) struct Rows<'t> {
+    placed: Peekable<RoRange<'t, Bytes, Bytes>>,
+    buffered: Peekable<Entries<'t>>,
+    read_ahead: ReadAhead,
+    recent: Table,
+    txn: &'t RoTxn<'t>,
+}
+
+impl<'t> Iterator for Rows<'t> {
+    type Item = heed::Result<(&'t [u8], &'t [u8])>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if let Some(Ok((_, row))) = self.placed.peek() {
+            self.read_ahead.visit(row);
+        }
+        let buffered = self.buffered.peek().map(|(row_key, _)| &row_key[..]);
+        match (self.placed.peek(), buffered) {
+            (Some(Ok((placed, _))), Some(buffered)) if *placed == buffered => {
+                let _older = self.placed.next();
+            }
+            (Some(Ok((placed, _))), Some(buffered)) if *placed > buffered => {}
+            (Some(_), _) => return self.placed.next(),
+            (None, _) => {}
+        }
+        let (row_key, number) = self.buffered.next()?;
+        let row = recorded(self.recent, self.txn, (row_key, *number));
+        Some(row.map(|row| (&row_key[..], row)))
+    }
+}

@@ -1,0 +1,11 @@
+//! Stores rows, and keeps their counts, index entries and summary consistent with them.
+//!
+//! * `table` is the only interface for reading or changing rows.
+//! * `memtable` buffers recent changes, and merges them into LMDB in key order.
+//! * `partition` reads one collection's rows in one shard.
+//! * `summary` keeps the state of histories, expiries and leases in memory.
+
+pub(crate) mod memtable;
+pub(crate) mod partition;
+pub mod summary;
+pub(crate) mod table;

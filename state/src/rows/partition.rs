@@ -1,0 +1,106 @@
+//! Reads one collection's rows in one shard, including its system rows.
+//!
+//! The state thread and views both read through [`PartitionReader`], so a transaction is evaluated
+//! by the same code whether it writes or not.
+
+use std::ops::Bound;
+
+use api::codec::Malformed;
+use api::encode::Encode;
+use api::limits::KEY_BYTES_MAX;
+use api::row::{self, KeyRange};
+use api::{CollectionId, RowKind};
+use bytes::Bytes;
+use disk::Fault;
+use disk::fault::OrFault;
+use heed::RoTxn;
+
+use super::table::RowTable;
+use crate::format::key::{self, PREFIX_BYTES, Partition};
+use crate::format::row::Row;
+
+/// Reads a partition in one LMDB transaction.
+#[derive(Clone, Copy)]
+pub(crate) struct PartitionReader<'t> {
+    pub(crate) rows: &'t RowTable,
+    pub(crate) txn: &'t RoTxn<'t>,
+    pub(crate) partition: Partition,
+}
+
+/// A key without the partition's prefix, and its row.
+pub(crate) type Keyed<'t> = (&'t [u8], Row<'t>);
+
+impl<'t> PartitionReader<'t> {
+    /// The row of this kind under `key`.
+    pub(crate) fn get(self, kind: RowKind, key: &[u8]) -> Result<Option<Row<'t>>, Fault> {
+        if kind == RowKind::User && key.len() > KEY_BYTES_MAX {
+            return Ok(None);
+        }
+        self.rows.get(self.txn, &key::row(self.partition.0, self.id(kind), key))
+    }
+
+    /// The rows of this kind from `start` up to `end`, in order.
+    pub(crate) fn range(
+        self,
+        kind: RowKind,
+        start: &[u8],
+        end: Option<&[u8]>,
+    ) -> Result<impl Iterator<Item = Result<Keyed<'t>, Fault>> + use<'t>, Fault> {
+        let (id, path) = (self.id(kind), self.rows.tables.path());
+        let prefix = key::prefix(self.partition.0, id);
+        let first = [&prefix, start].concat();
+        let past = match end {
+            Some(end) => [&prefix, end.max(start)].concat(),
+            None => row::past_prefix(&prefix).expect("a shard number is not all ones"),
+        };
+        let bounds = (Bound::Included(&first[..]), Bound::Excluded(&past[..]));
+        let rows = self.rows.range(self.txn, &bounds).or_fault("read rows", path)?;
+        Ok(rows.map(move |found| {
+            let (row_key, stored) = found.or_fault("read rows", path)?;
+            let key = row_key.get(PREFIX_BYTES..).unwrap_or_default();
+            let row = Row::open(id, key, stored);
+            Ok((key, row.map_err(|what| crate::format::row::broken(row_key, what, path))?))
+        }))
+    }
+
+    /// The first row of this kind at or after `start`.
+    pub(crate) fn first(self, kind: RowKind, start: &[u8]) -> Result<Option<Keyed<'t>>, Fault> {
+        self.range(kind, start, None)?.next().transpose()
+    }
+
+    /// The current user rows in `range`, in order.
+    pub(crate) fn user_rows(
+        self,
+        range: &KeyRange,
+    ) -> Result<impl Iterator<Item = Result<Keyed<'t>, Fault>> + use<'t>, Fault> {
+        self.range(RowKind::User, &range.start, range.end.as_deref())
+    }
+
+    /// Decodes the value of a system row.
+    pub(crate) fn decode<T: Encode>(self, row: &Row<'_>) -> Result<T, Fault> {
+        T::from_bytes(Bytes::copy_from_slice(row.value))
+            .map_err(|error: Malformed| self.corrupt(&error.to_string()))
+    }
+
+    /// The fault for system rows that do not fit each other or the user rows.
+    pub(crate) fn corrupt(self, what: &str) -> Fault {
+        let (shard, collection) = self.partition;
+        let what = format!("collection {collection} in shard {shard}: {what}");
+        Fault::corrupt("read system row", self.rows.tables.path(), what)
+    }
+
+    /// Splits the number off the front of a system row's key.
+    pub(crate) fn split_number(self, key: &[u8]) -> Result<(u64, &[u8]), Fault> {
+        let (number, rest) = key.split_first_chunk().ok_or_else(|| self.corrupt("short key"))?;
+        Ok((u64::from_be_bytes(*number), rest))
+    }
+
+    fn id(self, kind: RowKind) -> CollectionId {
+        self.partition.1.with_kind(kind)
+    }
+}
+
+/// The key of a system row that starts with a number: a version, an expiry time or a lease id.
+pub(crate) fn numbered(number: u64, rest: &[u8]) -> Vec<u8> {
+    [&number.to_be_bytes(), rest].concat()
+}

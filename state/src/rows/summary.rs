@@ -1,0 +1,253 @@
+//! Keeps in memory what must be known about system rows without searching every shard.
+//!
+//! Each write asks whether its partition records history. The leader asks which rows expire next,
+//! which history is oldest, and which leases were renewed. The maps are persistent, so each view
+//! gets a copy in constant time.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use api::encode::Encode;
+use api::row::LeaseId;
+use api::{CollectionId, RowKind, ShardId};
+use bytes::Bytes;
+use disk::Fault;
+use disk::fault::OrFault;
+use heed::RoTxn;
+use imbl::{OrdMap, OrdSet};
+
+use super::partition::PartitionReader;
+use super::table::RowTable;
+use crate::data::history::{ChangeRecord, Metadata};
+use crate::data::lease::LeaseRecord;
+use crate::data::shard_time::TimeOffset;
+use crate::format::key::{self, Partition};
+use crate::format::seal::Record;
+use crate::format::shards::Shard;
+
+/// A summary of a group's system rows, as of one transaction.
+#[derive(Clone, Default)]
+pub struct Summary {
+    /// The highest sequence of any shard that the group has or had. It never decreases.
+    pub(crate) highest_sequence: u64,
+    /// The time offsets of the shards, other than zero.
+    time_offsets: OrdMap<ShardId, TimeOffset>,
+    metadata: OrdMap<Partition, Metadata>,
+    /// The first row of each change log, in shard time.
+    oldest: OrdMap<Partition, OldestChange>,
+    /// The earliest expiry of each partition in shard time, and the same ordered by group time.
+    expiries: OrdMap<Partition, u64>,
+    by_expiry: OrdSet<(u64, Partition)>,
+    /// Each lease with the number of its last renewal, and the same in the order of those numbers.
+    leases: OrdMap<LeaseKey, (u64, Renewal)>,
+    by_renewal: OrdMap<u64, LeaseKey>,
+    renewals: u64,
+    /// Identifies the numbering of renewals, which starts again when the state is loaded.
+    numbering: Arc<()>,
+    /// Partitions and kinds whose first row must be read again before the commit.
+    changed: BTreeSet<Partition>,
+}
+
+/// Names a lease within a group.
+pub type LeaseKey = (ShardId, CollectionId, LeaseId);
+
+/// The oldest change that a partition still stores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OldestChange {
+    /// Its version.
+    pub version: u64,
+    /// Its group time.
+    pub time_ms: u64,
+}
+
+/// The last time that a lease's time left was set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Renewal {
+    /// The renewal id.
+    pub id: u64,
+    /// The time left then.
+    pub remaining_ms: u64,
+}
+
+/// How far a caller of [`Summary::renewed`] has read.
+#[derive(Debug, Default)]
+pub struct RenewalCursor {
+    numbering: Arc<()>,
+    last: u64,
+}
+
+impl Summary {
+    /// The state of a partition's history, if it records one.
+    #[must_use]
+    pub fn metadata(&self, partition: Partition) -> Option<Metadata> {
+        self.metadata.get(&partition).copied()
+    }
+
+    /// Whether a partition has an unfinished bulk load.
+    #[must_use]
+    pub fn is_loading(&self, partition: Partition) -> bool {
+        self.metadata.get(&partition).is_some_and(|metadata| metadata.loading)
+    }
+
+    /// The partitions that record history.
+    pub fn recording(&self) -> impl Iterator<Item = (Partition, Metadata)> {
+        self.metadata.iter().map(|(partition, metadata)| (*partition, *metadata))
+    }
+
+    /// The partitions that store changes, each with its oldest one.
+    pub fn oldest_changes(&self) -> impl Iterator<Item = (Partition, OldestChange)> {
+        self.oldest.iter().map(|(partition, oldest)| {
+            let time_ms = self.time_offset(partition.0).to_group_time(oldest.time_ms);
+            (*partition, OldestChange { time_ms, ..*oldest })
+        })
+    }
+
+    /// The partitions that have rows with a TTL, by the group time of their earliest expiry.
+    pub fn expiries(&self) -> impl Iterator<Item = (u64, Partition)> {
+        self.by_expiry.iter().copied()
+    }
+
+    /// The last renewal of a lease, if it exists.
+    #[must_use]
+    pub fn lease(&self, key: LeaseKey) -> Option<Renewal> {
+        self.leases.get(&key).map(|(_, renewal)| *renewal)
+    }
+
+    /// The number of leases.
+    #[must_use]
+    pub fn lease_count(&self) -> usize {
+        self.leases.len()
+    }
+
+    /// The leases that were granted, renewed or moved here since the cursor's last use.
+    pub fn renewed(&self, cursor: &mut RenewalCursor) -> Vec<(LeaseKey, Renewal)> {
+        let last = if Arc::ptr_eq(&cursor.numbering, &self.numbering) { cursor.last } else { 0 };
+        *cursor = RenewalCursor { numbering: Arc::clone(&self.numbering), last: self.renewals };
+        let keys = self.by_renewal.range(last + 1..).map(|(_, key)| *key);
+        keys.filter_map(|key| Some((key, self.lease(key)?))).collect()
+    }
+
+    /// Whether any collection records history in this shard.
+    pub(crate) fn has_history(&self, shard: ShardId) -> bool {
+        let next = self.metadata.range((shard, CollectionId(0))..).next();
+        next.is_some_and(|((its, _), _)| *its == shard)
+    }
+
+    pub(crate) fn time_offset(&self, shard: ShardId) -> TimeOffset {
+        self.time_offsets.get(&shard).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn set_time_offset(&mut self, shard: ShardId, offset: TimeOffset) {
+        let old = match offset {
+            TimeOffset::ZERO => self.time_offsets.remove(&shard),
+            _ => self.time_offsets.insert(shard, offset),
+        };
+        let partitions = (shard, CollectionId(0))..=(shard, CollectionId(u32::MAX));
+        for (&partition, &expiry_ms) in self.expiries.range(partitions) {
+            self.by_expiry.remove(&(old.unwrap_or_default().to_group_time(expiry_ms), partition));
+            self.by_expiry.insert((offset.to_group_time(expiry_ms), partition));
+        }
+    }
+
+    /// Reads the summary from the rows.
+    pub(crate) fn load(rows: &RowTable, txn: &RoTxn<'_>) -> Result<Self, Fault> {
+        let (mut summary, path) = (Self::default(), rows.tables.path());
+        for (shard, record) in Shard::read_all(&rows.tables, txn)? {
+            summary.highest_sequence = summary.highest_sequence.max(record.sequence);
+            summary.set_time_offset(shard, record.time_offset);
+            let first = key::prefix(shard, CollectionId(0).with_kind(RowKind::Metadata));
+            let past = (shard.0 + 1).to_be_bytes();
+            let bounds = (Bound::Included(&first[..]), Bound::Excluded(&past[..]));
+            for counted in rows.tables.counts.range(txn, &bounds).or_fault("read counts", path)? {
+                let counted = key::split(counted.or_fault("read counts", path)?.0);
+                let Some((_, id, _)) = counted else { continue };
+                let reader = PartitionReader { rows, txn, partition: (shard, id.base()) };
+                let Some(kind @ (RowKind::Metadata | RowKind::Lease)) = id.kind() else {
+                    summary.changed.insert((shard, id));
+                    continue;
+                };
+                for found in reader.range(kind, b"", None)? {
+                    let (key, row) = found?;
+                    let recorded = summary.record((shard, id), key, Some(row.value));
+                    recorded.ok_or_else(|| reader.corrupt("a system row is malformed"))?;
+                }
+            }
+        }
+        summary.refresh(rows, txn).map(|()| summary)
+    }
+
+    /// Records that a system row was written or deleted. Returns `None` if the row is malformed.
+    pub(crate) fn record(
+        &mut self,
+        (shard, id): Partition,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Option<()> {
+        let (partition, value) = ((shard, id.base()), || value.map(Bytes::copy_from_slice));
+        match id.kind()? {
+            RowKind::Metadata => {
+                self.metadata.remove(&partition);
+                let metadata = value().map(Metadata::from_bytes).transpose().ok()?;
+                self.metadata.extend(metadata.map(|metadata| (partition, metadata)));
+            }
+            RowKind::Lease => {
+                let lease = LeaseId::new(u64::from_be_bytes(key.try_into().ok()?))?;
+                let record = value().map(LeaseRecord::from_bytes).transpose().ok()?;
+                let renewal =
+                    record.map(|it| Renewal { id: it.renewal, remaining_ms: it.remaining_ms });
+                self.record_lease((shard, id.base(), lease), renewal);
+            }
+            RowKind::Change | RowKind::Expiry => {
+                self.changed.insert((shard, id));
+            }
+            RowKind::User | RowKind::Undo | RowKind::LeaseKey => {}
+        }
+        Some(())
+    }
+
+    fn record_lease(&mut self, key: LeaseKey, renewal: Option<Renewal>) {
+        if self.lease(key) == renewal {
+            return;
+        }
+        if let Some((number, _)) = self.leases.remove(&key) {
+            self.by_renewal.remove(&number);
+        }
+        if let Some(renewal) = renewal {
+            self.renewals += 1;
+            self.leases.insert(key, (self.renewals, renewal));
+            self.by_renewal.insert(self.renewals, key);
+        }
+    }
+
+    /// Whether [`Self::refresh`] has anything to do.
+    pub(crate) fn needs_refresh(&self) -> bool {
+        !self.changed.is_empty()
+    }
+
+    /// Reads the first row of each change log and expiry index that has changed.
+    pub(crate) fn refresh(&mut self, rows: &RowTable, txn: &RoTxn<'_>) -> Result<(), Fault> {
+        for (shard, id) in std::mem::take(&mut self.changed) {
+            let Some(kind @ (RowKind::Change | RowKind::Expiry)) = id.kind() else { continue };
+            let partition = (shard, id.base());
+            let reader = PartitionReader { rows, txn, partition };
+            let first = reader.first(kind, b"")?;
+            let number = first.map(|(key, _)| reader.split_number(key)).transpose()?.map(|it| it.0);
+            if kind == RowKind::Expiry {
+                let offset = self.time_offset(shard);
+                let entry = |expiry_ms| (offset.to_group_time(expiry_ms), partition);
+                if let Some(expiry_ms) = self.expiries.remove(&partition) {
+                    self.by_expiry.remove(&entry(expiry_ms));
+                }
+                self.expiries.extend(number.map(|expiry_ms| (partition, expiry_ms)));
+                self.by_expiry.extend(number.map(entry));
+            } else if let Some((version, (_, row))) = number.zip(first) {
+                let time_ms = reader.decode::<ChangeRecord>(&row)?.time_ms;
+                self.oldest.insert(partition, OldestChange { version, time_ms });
+            } else {
+                self.oldest.remove(&partition);
+            }
+        }
+        Ok(())
+    }
+}

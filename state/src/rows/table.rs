@@ -1,0 +1,416 @@
+//! The only interface for reading or changing rows, both user rows and system rows.
+//!
+//! A row is stored in LMDB's `rows` or, if it changed recently, in the memtable. A change also
+//! updates the collection's counts, the value index and the [`Summary`]. [`RowTable`] hides
+//! all of that. Every change of a row goes through `RowTable::replace`, in log order. The only
+//! exception is `bulk`, which removes rows that clients can no longer read.
+//!
+//! The state thread owns the only mutable row table of a group. With each commit it publishes a
+//! [`RowTable::frozen`] copy for the views of that transaction.
+//!
+//! # Invariants
+//!
+//! * K2: a row's version is at most the shard's sequence, and each write of a key gets a higher
+//!   version than the last, even after a delete.
+//! * K3, K4: a row, its index entry and its counts change together.
+
+mod activity;
+mod bulk;
+mod cache;
+pub(crate) mod limits;
+mod run;
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use api::row::Attributes;
+use api::{CollectionId, RowKind, ShardId};
+use disk::Fault;
+use disk::fault::OrFault;
+use heed::{RoTxn, RwTxn};
+
+use super::memtable::{self, Memtable, Place};
+use super::summary::Summary;
+use crate::data::moves::ChangeRecorder;
+use crate::format::counts::Counts;
+use crate::format::fences::Fence;
+use crate::format::index;
+use crate::format::indexed::Indexed;
+use crate::format::key::{self, KeyBounds, Partition};
+use crate::format::row::{self, Row};
+use crate::format::shards::Shard;
+use crate::format::tables::Tables;
+use activity::Activity;
+use cache::Cache;
+use run::Run;
+
+pub(crate) use limits::Limits;
+pub(crate) use memtable::{RowKey, Rows};
+
+/// The rows of a group as of one transaction, and the records that describe them.
+pub(crate) struct RowTable {
+    pub(crate) tables: Arc<Tables>,
+    pub(crate) shards: Cache<Shard>,
+    pub(crate) fences: Cache<Fence>,
+    pub(crate) indexed: Cache<Indexed>,
+    pub(crate) counts: Cache<Counts>,
+    pub(crate) summary: Summary,
+    /// Records the rows that the current command changes, if its shard is being copied.
+    pub(crate) recorder: Option<ChangeRecorder>,
+    /// The work that history and transactions have caused since the last commit, in bytes.
+    pub(crate) work: u64,
+    /// The size of the history that was written since the store last reset this.
+    pub(crate) history_bytes: u64,
+    pub(crate) limits: Limits,
+    /// The number of index entries that were written or removed since the last commit.
+    index_changes: usize,
+    user_run: Run,
+    undo_run: Run,
+    activity: Activity,
+    memtable: Memtable,
+}
+
+/// The row that a change applies to.
+struct Target<'k> {
+    shard: ShardId,
+    collection: CollectionId,
+    user_key: &'k [u8],
+    row_key: &'k [u8],
+    /// Whether the row has an index entry while it exists.
+    indexed: bool,
+    /// Whether the row shares its page with other changes, so that buffering gains nothing.
+    shares_page: bool,
+}
+
+/// What is needed to remove an overwritten or deleted row from the counts and the index.
+pub(crate) struct Old {
+    pub(crate) version: u64,
+    pub(crate) attributes: Attributes,
+    pub(crate) counted_bytes: u64,
+    check: u128,
+    is_long: bool,
+    place: Place,
+    /// The key of the row's index entry.
+    entry_key: Option<Vec<u8>>,
+}
+
+impl Target<'_> {
+    /// Returns the row's index entry for `value`, if the row is indexed.
+    fn entry(&self, value: &[u8]) -> Option<index::Entry<'_>> {
+        self.indexed.then(|| index::entry(self.shard, self.collection, self.user_key, value))
+    }
+
+    fn old(&self, (row, place): &(Row<'_>, Place)) -> Old {
+        Old {
+            version: row.version,
+            attributes: row.attributes,
+            check: row.check,
+            counted_bytes: row.counted_bytes(self.user_key),
+            is_long: memtable::is_long(row),
+            place: *place,
+            entry_key: self.entry(row.value).map(|entry| entry.key),
+        }
+    }
+}
+
+impl RowTable {
+    /// Loads the row table as of `txn`. Reads all of `recent`.
+    pub(crate) fn load(tables: &Arc<Tables>, txn: &RoTxn<'_>) -> Result<Self, Fault> {
+        let rows = Self::load_without_summary(tables, txn)?;
+        Ok(Self { summary: Summary::load(&rows, txn)?, ..rows })
+    }
+
+    /// Loads the row table of a state that may be damaged, to verify or copy its rows.
+    pub(crate) fn load_without_summary(
+        tables: &Arc<Tables>,
+        txn: &RoTxn<'_>,
+    ) -> Result<Self, Fault> {
+        Ok(Self::new(tables, Memtable::load(tables, txn)?, Summary::default()))
+    }
+
+    fn new(tables: &Arc<Tables>, memtable: Memtable, summary: Summary) -> Self {
+        Self {
+            tables: tables.clone(),
+            shards: Cache::new(tables),
+            fences: Cache::new(tables),
+            indexed: Cache::new(tables),
+            counts: Cache::new(tables),
+            summary,
+            recorder: None,
+            work: 0,
+            history_bytes: 0,
+            limits: Limits::default(),
+            index_changes: 0,
+            user_run: Run::default(),
+            undo_run: Run::default(),
+            activity: Activity::default(),
+            memtable,
+        }
+    }
+
+    /// Returns a copy for readers, which later changes do not affect. Takes constant time.
+    pub(crate) fn frozen(&self) -> Arc<Self> {
+        Arc::new(Self::new(&self.tables, self.memtable.frozen(), self.summary.clone()))
+    }
+
+    /// Reads the row under `row_key`, and verifies its checksum (K1).
+    pub(crate) fn get<'t>(
+        &self,
+        txn: &'t RoTxn<'_>,
+        row_key: &[u8],
+    ) -> Result<Option<Row<'t>>, Fault> {
+        Ok(self.locate(txn, row_key)?.map(|(row, _)| row))
+    }
+
+    fn locate<'t>(
+        &self,
+        txn: &'t RoTxn<'_>,
+        row_key: &[u8],
+    ) -> Result<Option<(Row<'t>, Place)>, Fault> {
+        let path = self.tables.path();
+        let found = self.memtable.get(&self.tables, txn, row_key).or_fault("read row", path)?;
+        let Some((stored, place)) = found else { return Ok(None) };
+        let (_, collection, user_key) = self.split(row_key)?;
+        let row = Row::open(collection, user_key, stored);
+        Ok(Some((row.map_err(|what| row::broken(row_key, what, path))?, place)))
+    }
+
+    /// Reads the encoded row under `row_key`, without verifying it.
+    pub(crate) fn stored<'t>(
+        &self,
+        txn: &'t RoTxn<'_>,
+        row_key: &[u8],
+    ) -> heed::Result<Option<&'t [u8]>> {
+        Ok(self.memtable.get(&self.tables, txn, row_key)?.map(|(stored, _)| stored))
+    }
+
+    /// Iterates in order over the keys in `bounds` and their encoded rows, without verifying them.
+    pub(crate) fn range<'t>(
+        &'t self,
+        txn: &'t RoTxn<'_>,
+        bounds: &KeyBounds<'_>,
+    ) -> heed::Result<Rows<'t>> {
+        self.memtable.range(&self.tables, txn, bounds)
+    }
+
+    /// Returns up to `keys_max` row keys with this prefix. Starts after `last` if that has the
+    /// prefix, and otherwise at the first such key.
+    pub(crate) fn keys_after(
+        &self,
+        txn: &RoTxn<'_>,
+        prefix: &[u8],
+        last: &[u8],
+        keys_max: usize,
+    ) -> Result<Vec<Vec<u8>>, Fault> {
+        let from = match last.starts_with(prefix) {
+            true => Bound::Excluded(last),
+            false => Bound::Included(prefix),
+        };
+        let past = key::past_prefix(prefix);
+        let past = past.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        self.range(txn, &(from, past))
+            .and_then(|rows| rows.take(keys_max).map(|row| Ok(row?.0.to_vec())).collect())
+            .or_fault("read row keys", self.tables.path())
+    }
+
+    /// Whether a partition has rows, according to its counts.
+    pub(crate) fn has_rows(&mut self, txn: &RoTxn<'_>, of: Partition) -> Result<bool, Fault> {
+        Ok(self.counts.get(txn, of)?.is_some_and(|counts| counts.rows > 0))
+    }
+
+    /// Passes the row under `row_key` to `inspect`, and returns what [`Self::set`] needs to replace
+    /// it.
+    pub(crate) fn find<T>(
+        &mut self,
+        txn: &RoTxn<'_>,
+        row_key: &[u8],
+        inspect: impl FnOnce(Option<&Row<'_>>) -> T,
+    ) -> Result<(Option<Old>, T), Fault> {
+        // LMDB rejects a lookup of a key that is too long to store.
+        let fits = row_key.len() <= key::LMDB_KEY_BYTES_MAX;
+        let present = if fits { self.locate(txn, row_key)? } else { None };
+        let old = present.map(|row| self.target(txn, row_key).map(|target| target.old(&row)));
+        Ok((old.transpose()?, inspect(present.as_ref().map(|(row, _)| row))))
+    }
+
+    /// Writes or removes the row that [`Self::find`] has just looked up.
+    pub(crate) fn set(
+        &mut self,
+        txn: &mut RwTxn<'_>,
+        row_key: &[u8],
+        old: Option<&Old>,
+        new: Option<Row<'_>>,
+    ) -> Result<(), Fault> {
+        if let Some(recorder) = &mut self.recorder {
+            let version = new.map(|row| row.version).or(old.map(|old| old.version));
+            recorder.record(&self.tables, txn, version.unwrap_or(0), row_key)?;
+        }
+        let target = self.target(txn, row_key)?;
+        let shares_page = self.shares_page(txn, &target)?;
+        self.replace(txn, &Target { shares_page, ..target }, old, new)
+    }
+
+    /// Whether the row is likely to share its page with other changes of the transaction. The
+    /// change log and the expiry index grow at their ends, one end for each shard.
+    fn shares_page(&mut self, txn: &RoTxn<'_>, target: &Target<'_>) -> Result<bool, Fault> {
+        let partition = (target.shard, target.collection.base());
+        let is_ordered = || self.summary.metadata(partition).is_some_and(|it| it.ordered);
+        Ok(match target.collection.kind() {
+            Some(RowKind::Change | RowKind::Metadata) => self.memtable.is_busy() || is_ordered(),
+            Some(RowKind::Expiry) => self.memtable.is_busy(),
+            Some(RowKind::User) if is_ordered() => {
+                let size = self.counts.get(txn, partition)?.unwrap_or_default();
+                let is_dense = self.activity.push(partition, size);
+                self.user_run.push(target.row_key) || is_dense
+            }
+            Some(RowKind::User) => self.user_run.push(target.row_key),
+            Some(RowKind::Undo) => self.undo_run.push(target.row_key),
+            _ => false,
+        })
+    }
+
+    /// Advances a shard's sequence by one, or to `at_least` if that is higher, and returns it.
+    pub(crate) fn advance_sequence(
+        &mut self,
+        txn: &RoTxn<'_>,
+        shard: ShardId,
+        at_least: u64,
+    ) -> Result<u64, Fault> {
+        let record = self.shards.get(txn, shard)?.as_mut().expect("only an owned shard is written");
+        record.sequence = at_least.max(record.sequence + 1);
+        self.summary.highest_sequence = self.summary.highest_sequence.max(record.sequence);
+        Ok(record.sequence)
+    }
+
+    /// Raises a shard's sequence, because another group has used the versions up to `sequence`
+    /// (K2).
+    pub(crate) fn raise_sequence(
+        &mut self,
+        txn: &RoTxn<'_>,
+        shard: ShardId,
+        sequence: u64,
+    ) -> Result<(), Fault> {
+        let record = self.shards.get(txn, shard)?.get_or_insert_default();
+        record.sequence = record.sequence.max(sequence);
+        self.summary.highest_sequence = self.summary.highest_sequence.max(record.sequence);
+        Ok(())
+    }
+
+    /// Adds an existing row to the value index.
+    pub(crate) fn index(&mut self, txn: &mut RwTxn<'_>, row_key: &[u8]) -> Result<(), Fault> {
+        let (shard, collection, user_key) = self.split(row_key)?;
+        let row = self.get(txn, row_key)?.expect("the row was found in this transaction");
+        let entry = index::entry(shard, collection, user_key, row.value);
+        self.index_changes += 1;
+        index::insert(&self.tables, txn, &entry)
+    }
+
+    /// Whether the open transaction has reached its memory limit, and must be committed. It has
+    /// written `other_bytes` to other tables.
+    pub(crate) fn is_full(&self, txn: &RoTxn<'_>, other_bytes: usize) -> Result<bool, Fault> {
+        let dirty = [
+            Ok(other_bytes),
+            self.memtable.dirty_bytes(&self.tables, txn),
+            limits::dirty_bytes(self.tables.values, txn, self.index_changes),
+            limits::dirty_bytes(self.tables.counts, txn, self.counts.used()),
+        ];
+        let bytes: heed::Result<usize> = dirty.into_iter().sum();
+        Ok(bytes.or_fault("measure transaction", self.tables.path())? >= self.limits.dirty_bytes)
+    }
+
+    /// Writes all changes that are only in memory. Must be called before every commit.
+    pub(crate) fn write_back(&mut self, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
+        self.shards.write_back(txn)?;
+        self.fences.write_back(txn)?;
+        self.indexed.write_back(txn)?;
+        self.counts.write_back(txn)?;
+        self.shards.limit(self.limits.cached_records);
+        self.fences.limit(self.limits.cached_records);
+        self.indexed.limit(self.limits.cached_records);
+        self.counts.limit(self.limits.cached_records);
+        (self.work, self.index_changes) = (0, 0);
+        self.activity.end_transaction();
+        if self.summary.needs_refresh() {
+            let mut summary = std::mem::take(&mut self.summary);
+            summary.refresh(self, txn)?;
+            self.summary = summary;
+        }
+        self.memtable.write_back(&self.tables, txn, self.limits)
+    }
+
+    /// Inserts, overwrites or removes a row, with its index entry and its counts.
+    fn replace(
+        &mut self,
+        txn: &mut RwTxn<'_>,
+        target: &Target<'_>,
+        old: Option<&Old>,
+        new: Option<Row<'_>>,
+    ) -> Result<(), Fault> {
+        let Target { shard, collection, user_key, row_key, .. } = *target;
+        let tables = &self.tables;
+        // A long row is replaced directly, which frees its pages at once.
+        let directly = target.shares_page || old.is_some_and(|old| old.is_long);
+        let place = old.map(|old| old.place);
+        if let Some(row) = &new {
+            self.memtable.write(tables, txn, (row_key, row), place, directly)?;
+        } else {
+            let place = place.expect("a row that is removed must exist");
+            self.memtable.remove(tables, txn, row_key, place)?;
+        }
+
+        let old_entry = old.and_then(|old| old.entry_key.as_ref());
+        let new_entry = new.and_then(|row| target.entry(row.value));
+        // Long values with the same prefix have the same entry.
+        if old_entry != new_entry.as_ref().map(|entry| &entry.key) {
+            self.index_changes += usize::from(old.is_some()) + usize::from(new.is_some());
+            if let Some(entry_key) = old_entry {
+                index::remove(tables, txn, entry_key)?;
+            }
+            if let Some(entry) = &new_entry {
+                index::insert(tables, txn, entry)?;
+            }
+        }
+
+        let record = self.counts.get(txn, (shard, collection))?;
+        let mut counts = record.unwrap_or_default();
+        if let Some(old) = old {
+            counts.subtract(old.counted_bytes, old.check).ok_or_else(|| {
+                let what = format!("K3: a row of collection {collection} in shard {shard}");
+                Fault::corrupt("count row", tables.path(), format!("{what} was never counted"))
+            })?;
+        }
+        if let Some(row) = &new {
+            counts.add(user_key, row);
+        }
+        *record = (counts.rows > 0).then_some(counts);
+        if collection.kind() != Some(RowKind::User) {
+            let recorded =
+                self.summary.record((shard, collection), user_key, new.map(|it| it.value));
+            recorded.ok_or_else(|| row::broken(row_key, "malformed system row", tables.path()))?;
+        }
+        Ok(())
+    }
+
+    fn target<'k>(&mut self, txn: &RoTxn<'_>, row_key: &'k [u8]) -> Result<Target<'k>, Fault> {
+        let (shard, collection, user_key) = self.split(row_key)?;
+        let indexed = self.indexed.get(txn, collection)?;
+        let indexed = indexed.as_ref().is_some_and(|indexed| indexed.covers(row_key));
+        Ok(Target { shard, collection, user_key, row_key, indexed, shares_page: false })
+    }
+
+    fn split<'k>(&self, row_key: &'k [u8]) -> Result<(ShardId, CollectionId, &'k [u8]), Fault> {
+        key::split(row_key)
+            .ok_or_else(|| row::broken(row_key, "key is too short", self.tables.path()))
+    }
+
+    #[cfg(test)]
+    pub(crate) fn is_buffered(&self, txn: &RoTxn<'_>, row_key: &[u8]) -> bool {
+        matches!(self.locate(txn, row_key).unwrap(), Some((_, Place::Buffered(_))))
+    }
+
+    /// Moves every row out of the memtable.
+    #[cfg(test)]
+    pub(crate) fn merge_all(&mut self, txn: &mut RwTxn<'_>) {
+        self.memtable.merge_all(&self.tables, txn);
+    }
+}

@@ -1,0 +1,115 @@
+//! Imports and removes runs of adjacent rows. None of this allocates versions.
+//!
+//! One search serves a whole run. A search per row would dominate the cost of a move.
+
+use std::ops::Bound;
+
+use api::moves;
+use disk::Fault;
+use disk::fault::OrFault;
+use heed::RwTxn;
+
+use super::{RowKey, RowTable, Target};
+use crate::format::index;
+use crate::format::key;
+use crate::format::row::{self, Row};
+
+impl RowTable {
+    /// Writes or deletes rows so that they match another group's.
+    pub(crate) fn import(
+        &mut self,
+        txn: &mut RwTxn<'_>,
+        rows: &[&moves::Row],
+    ) -> Result<(), Fault> {
+        for run in rows.chunk_by(|one, next| one.key < next.key) {
+            let (Some(first), Some(last)) = (run.first(), run.last()) else { continue };
+            let bounds = (Bound::Included(&first.key[..]), Bound::Included(&last.key[..]));
+            let are_new = self
+                .range(txn, &bounds)
+                .or_fault("import rows", self.tables.path())?
+                .next()
+                .is_none();
+            for moves::Row { key, version, value, attributes } in run {
+                let target = Target { shares_page: true, ..self.target(txn, key)? };
+                let old = if are_new { None } else { self.locate(txn, key)? };
+                let old = old.map(|row| target.old(&row));
+                let new = (*version > 0).then(|| {
+                    Row::with(target.collection, target.user_key, *version, *attributes, value)
+                });
+                if old.is_some() || new.is_some() {
+                    self.raise_sequence(txn, target.shard, *version)?;
+                    self.replace(txn, &target, old.as_ref(), new)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes up to `rows_max` rows with this prefix, in key order. Returns the number removed.
+    pub(crate) fn sweep(
+        &mut self,
+        txn: &mut RwTxn<'_>,
+        prefix: &[u8],
+        rows_max: usize,
+    ) -> Result<usize, Fault> {
+        let Self { tables, indexed, counts, memtable, summary, .. } = self;
+        let (past, path) = (key::past_prefix(prefix), tables.path());
+        let bounds =
+            (Bound::Included(prefix), past.as_deref().map_or(Bound::Unbounded, Bound::Excluded));
+        let (mut keys, mut entries) = (Vec::new(), Vec::new());
+        for found in
+            memtable.range(tables, txn, &bounds).or_fault("sweep rows", path)?.take(rows_max)
+        {
+            let (row_key, stored) = found.or_fault("sweep rows", path)?;
+            let broken = |what| row::broken(row_key, what, path);
+            let (shard, collection, user_key) =
+                key::split(row_key).ok_or_else(|| broken("key is too short"))?;
+            let row = Row::open(collection, user_key, stored).map_err(broken)?;
+            if indexed.get(txn, collection)?.as_ref().is_some_and(|it| it.covers(row_key)) {
+                entries.push(index::entry(shard, collection, user_key, row.value).key);
+            }
+            let record = counts.get(txn, (shard, collection))?;
+            let counted =
+                record.as_mut().and_then(|it| it.subtract(row.counted_bytes(user_key), row.check));
+            counted.ok_or_else(|| broken("K3: row was never counted"))?;
+            record.take_if(|counts| counts.rows == 0);
+            summary.record((shard, collection), user_key, None);
+            keys.push(row_key.into());
+        }
+        entries.iter().try_for_each(|entry| index::remove(tables, txn, entry))?;
+        memtable.remove_run(tables, txn, &keys)?;
+        self.index_changes += entries.len();
+        Ok(keys.len())
+    }
+
+    /// Removes these system rows of one partition and kind, if they exist and are adjacent in this
+    /// order. Otherwise changes nothing, and returns false. The recorder does not see this.
+    pub(crate) fn remove_adjacent(
+        &mut self,
+        txn: &mut RwTxn<'_>,
+        keys: &[RowKey],
+    ) -> Result<bool, Fault> {
+        let Some(first) = keys.first() else { return Ok(true) };
+        let (shard, collection, _) = self.split(first)?;
+        let Self { tables, counts, memtable, summary, .. } = self;
+        let (bounds, path) = ((Bound::Included(&first[..]), Bound::Unbounded), tables.path());
+        let record = counts.get(txn, (shard, collection))?;
+        let mut left = record.unwrap_or_default();
+        let mut stored = memtable.range(tables, txn, &bounds).or_fault("remove rows", path)?;
+        for row_key in keys {
+            let found = stored.next().transpose().or_fault("remove rows", path)?;
+            let Some((_, row)) = found.filter(|(found, _)| *found == &row_key[..]) else {
+                return Ok(false);
+            };
+            let broken = |what| row::broken(row_key, what, path);
+            let user_key = row_key.get(key::PREFIX_BYTES..).unwrap_or_default();
+            let row = Row::open(collection, user_key, row).map_err(broken)?;
+            let counted = left.subtract(row.counted_bytes(user_key), row.check);
+            counted.ok_or_else(|| broken("K3: row was never counted"))?;
+            summary.record((shard, collection), user_key, None);
+        }
+        drop(stored);
+        *record = (left.rows > 0).then_some(left);
+        memtable.remove_run(tables, txn, keys).map(|()| true)
+    }
+}

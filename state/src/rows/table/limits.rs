@@ -1,0 +1,54 @@
+//! Divides a state's share of the node's memory budget.
+//!
+//! The limits decide when a transaction commits and where a row is stored. They never affect what
+//! the rows are, so replicas with different budgets agree.
+
+use heed::RoTxn;
+
+use crate::format::tables::Table;
+
+/// The size of an LMDB page.
+pub(crate) const PAGE_BYTES: usize = 4096;
+
+/// The share of a state that was not given one.
+pub(crate) const MEMORY_BYTES_DEFAULT: usize = 112 << 20;
+
+/// The memory of one record in each of the four caches, together, in maps that are half empty.
+const CACHED_BYTES: usize = 1 << 10;
+
+/// The memory limits of one state.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    /// The changed pages at which a transaction is committed. LMDB holds them in memory.
+    pub(crate) dirty_bytes: usize,
+    /// The size of the memtable's map at which rows are merged early.
+    pub(crate) memtable_bytes: usize,
+    /// The most records that each cache keeps from one transaction to the next.
+    pub(crate) cached_records: usize,
+}
+
+impl Limits {
+    /// Divides `memory_bytes`. The remaining 3 parts of 14 are for the two frozen copies of the
+    /// memtable: a change of a row copies a node of the map, which is smaller than a quarter page.
+    pub(crate) fn of(memory_bytes: usize) -> Self {
+        let part = memory_bytes / 14;
+        Self {
+            dirty_bytes: 6 * part,
+            memtable_bytes: 4 * part,
+            cached_records: part / CACHED_BYTES,
+        }
+    }
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self::of(MEMORY_BYTES_DEFAULT)
+    }
+}
+
+/// Estimates the size of the pages that this many changes of `table` touch. LMDB does not report
+/// it, so each change counts as a page of its own, up to all of the table's pages.
+pub(crate) fn dirty_bytes(table: Table, txn: &RoTxn<'_>, changes: usize) -> heed::Result<usize> {
+    let stat = table.stat(txn)?;
+    Ok(changes.min(stat.leaf_pages + stat.branch_pages) * PAGE_BYTES)
+}

@@ -1,0 +1,441 @@
+//! One group's durable state, and the thread that changes it.
+//!
+//! A store owns the group's directory and its environment. Every change runs on a dedicated thread,
+//! `state-<group>`, which receives messages from a bounded queue: apply entries, install a
+//! snapshot, switch to a compacted file, or close. Reads take a [`View`] and run concurrently with
+//! it.
+//!
+//! # Invariants
+//!
+//! * G1: the applied position, the membership and the data they produced change in one transaction.
+//! * G2: the applied position never goes back, and is never ahead of the group's flushed log. The
+//!   only exception is a durable snapshot.
+//! * G3: a position that is published as applied is committed, and a reader that sees it also sees
+//!   the state machine's effects.
+//! * G4: after a fault, nothing is applied, served or marked clean.
+//!
+//! # Limits
+//!
+//! The queue holds only a few messages, because openraft sends one at a time.
+//!
+//! # Not here
+//!
+//! The store does not interpret entries. The module `machine` does.
+
+pub(crate) mod backlog;
+mod copy;
+mod gate;
+mod health;
+mod mailbox;
+mod meter;
+mod open;
+mod options;
+pub mod raft_machine;
+pub mod recovery;
+pub mod scrub;
+mod shrink;
+mod snapshot;
+pub(crate) mod thread;
+mod write_behind;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Instant;
+
+use api::GroupId;
+use api::metrics::StateMetrics;
+use disk::{Fault, FileUsage};
+use failpoints::InjectedBug;
+use openraft::EntryPayload;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use crate::files::folder::Folder;
+use crate::files::step::Steps;
+use crate::format::membership::{LeaderId, LogId, StoredMembership};
+use crate::format::system::Position;
+use crate::machine::Machine;
+use crate::meta::MetaView;
+use crate::read::view::{View, begin_read};
+use crate::rows::table::limits::MEMORY_BYTES_DEFAULT;
+use crate::snapshot::install::{self, InstallContext, Prepared};
+use crate::snapshot::store::SnapshotStore;
+use crate::snapshot::{BadSnapshot, SnapshotFile};
+use backlog::Backlog;
+use copy::OnLowSpace;
+use gate::Gate;
+use health::Health;
+use mailbox::Mailbox;
+use meter::Meter;
+use recovery::OpenError;
+use thread::{Done, Message, StateWorker};
+
+pub use options::{DiskLimits, Driver, LogWatermark, MAP_BYTES_DEFAULT, OpenOptions};
+
+/// One entry of a group's log.
+pub type Entry = openraft::Entry<LeaderId, EntryPayload<api::Payload, api::NodeId, api::Member>>;
+
+/// The applied position of a group's state. Everything up to it is committed and visible.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Applied {
+    /// The last applied entry.
+    pub last: Option<LogId>,
+    /// The group's time after that entry, in milliseconds.
+    pub group_time_ms: u64,
+}
+
+impl Applied {
+    /// The index of the last applied entry.
+    #[must_use]
+    pub fn index(&self) -> Option<u64> {
+        self.last.map(|last| last.index)
+    }
+
+    /// Whether the entry at `index` is applied.
+    #[must_use]
+    pub fn covers(&self, index: u64) -> bool {
+        self.index() >= Some(index)
+    }
+}
+
+/// A handle to one group's state on this node. Clones share the same state.
+#[derive(Clone)]
+pub struct Store {
+    pub(crate) shared: Arc<Shared>,
+    // This is not in `Shared`, which the thread holds, so that dropping the last handle ends the
+    // thread.
+    mailbox: Mailbox,
+    backlog: Arc<Backlog>,
+}
+
+/// What the store's handles, its thread and its snapshot builds share.
+pub(crate) struct Shared {
+    pub(crate) folder: Folder,
+    pub(crate) options: OpenOptions,
+    pub(crate) snapshots: SnapshotStore,
+    pub(crate) gate: Gate,
+    pub(crate) health: Health,
+    pub(crate) meter: Meter,
+    pub(crate) steps: Steps,
+    pub(crate) applied: watch::Sender<Applied>,
+    /// The position of the state thread's last commit.
+    pub(crate) position: Mutex<Position>,
+    /// The most recently accepted snapshot, unpacked.
+    pub(crate) prepared: Mutex<Option<Prepared>>,
+    /// The entries that the copy of a running shrink still lacks.
+    replay: shrink::ReplayQueue,
+    /// The size of the history that was written since [`Store::take_history_bytes`].
+    history_bytes: AtomicU64,
+    /// The state's share of the node's memory budget.
+    memory_bytes: AtomicUsize,
+    meta: Option<watch::Receiver<MetaView>>,
+    /// `None` in simulations, which have no threads.
+    _write_behind: Option<write_behind::Handle>,
+}
+
+impl Store {
+    /// Opens the group's state in `directory`, recovers it and starts its thread.
+    ///
+    /// Blocks: unpacking a snapshot may take a while.
+    pub fn open(directory: &Path, options: OpenOptions) -> Result<Self, OpenError> {
+        Self::open_watched(directory, options, Steps::default())
+    }
+
+    pub(crate) fn open_watched(
+        directory: &Path,
+        options: OpenOptions,
+        steps: Steps,
+    ) -> Result<Self, OpenError> {
+        let folder = Folder::new(directory);
+        let opened = open::open(&folder, &options, &steps).map_err(|error| match error {
+            OpenError::Fault(fault) => OpenError::Fault(recovery::advised(fault, options.group)),
+            other => other,
+        })?;
+        let txn = begin_read(&opened.environment)?;
+        let machine = Machine::load(options.group, &opened.rows.tables, &txn)?;
+        let group_time_ms = machine.time.millis();
+        let applied = Applied { last: opened.position.last, group_time_ms };
+        let health = Health::new(directory, options.on_fault.clone());
+        let write_behind = match options.driver {
+            Driver::Thread => Some(write_behind::begin(&folder, options.group)?),
+            Driver::Inline => None,
+        };
+        let shared = Arc::new(Shared {
+            folder,
+            options,
+            snapshots: opened.snapshots,
+            gate: Gate::open(directory, opened.environment, opened.rows.frozen()),
+            health,
+            meter: Meter::default(),
+            steps,
+            applied: watch::Sender::new(applied),
+            position: Mutex::new(opened.position),
+            prepared: Mutex::new(None),
+            replay: shrink::ReplayQueue::default(),
+            history_bytes: AtomicU64::new(0),
+            memory_bytes: MEMORY_BYTES_DEFAULT.into(),
+            meta: machine.meta.as_ref().map(|meta| meta.views.subscribe()),
+            _write_behind: write_behind,
+        });
+        let worker = StateWorker::new(shared.clone(), machine, opened.rows);
+        let mailbox = Mailbox::begin(worker, shared.options.driver)?;
+        Ok(Self { shared, mailbox, backlog: Arc::default() })
+    }
+
+    /// The id of the group.
+    #[must_use]
+    pub fn group(&self) -> GroupId {
+        self.shared.options.group
+    }
+
+    /// The group's directory.
+    #[must_use]
+    pub fn directory(&self) -> &Path {
+        self.shared.folder.path()
+    }
+
+    /// Limits the memory of the open transaction, the memtable and the caches together, from the
+    /// next transaction on.
+    pub fn limit_memory(&self, bytes_max: usize) {
+        self.shared.memory_bytes.store(bytes_max, Ordering::Relaxed);
+    }
+
+    /// Opens a consistent, read-only view of the state.
+    ///
+    /// While a snapshot is being installed, this blocks until all earlier views are dropped. So
+    /// never hold a view across an `await`: tasks that block here could keep the task that holds it
+    /// from running.
+    pub fn view(&self) -> Result<View, Fault> {
+        self.shared.health.check()?;
+        self.shared.gate.view()
+    }
+
+    /// Whether the store is closing or installing a snapshot. A long-lived view must then be
+    /// dropped.
+    #[must_use]
+    pub fn waits_for_views(&self) -> bool {
+        self.shared.health.is_closing() || !self.shared.gate.is_open()
+    }
+
+    /// Subscribes to the applied position.
+    #[must_use]
+    pub fn applied(&self) -> watch::Receiver<Applied> {
+        self.shared.applied.subscribe()
+    }
+
+    /// The last applied entry and membership.
+    #[must_use]
+    pub fn position(&self) -> (Option<LogId>, StoredMembership) {
+        let position = self.shared.position.lock();
+        (position.last, position.membership.clone())
+    }
+
+    /// Subscribes to the meta state. Returns `None` for a data group.
+    #[must_use]
+    pub fn meta(&self) -> Option<watch::Receiver<MetaView>> {
+        self.shared.meta.clone()
+    }
+
+    /// Bytes of the environment's pages that hold data.
+    pub fn used_bytes(&self) -> Result<u64, Fault> {
+        self.shared.gate.environment()?.used_bytes()
+    }
+
+    /// Returns the size of the data file and of its data.
+    pub fn usage(&self) -> Result<FileUsage, Fault> {
+        self.shared.gate.environment()?.usage()
+    }
+
+    /// Returns the size of the history that entries have written since the last call, whether or
+    /// not it is committed yet.
+    #[must_use]
+    pub fn take_history_bytes(&self) -> u64 {
+        self.shared.history_bytes.swap(0, Ordering::Relaxed)
+    }
+
+    /// Whether the state's disk can take this many bytes, and keep [`DiskLimits::spare_bytes`].
+    /// Blocks briefly on the disk.
+    #[must_use]
+    pub fn has_space_for(&self, bytes: u64) -> bool {
+        self.shared.has_space_for(bytes)
+    }
+
+    /// Returns the store's metrics. Blocks briefly on the disk.
+    #[must_use]
+    pub fn metrics(&self) -> StateMetrics {
+        let meter = &self.shared.meter;
+        StateMetrics {
+            apply: meter.apply.read(),
+            build: meter.build.read(),
+            install: meter.install.read(),
+            builds_deferred: self.builds_deferred(),
+            snapshot_bytes: self.listed_snapshot().map(|file| file.bytes()),
+            // `None` if the environment is unavailable.
+            used_bytes: self.used_bytes().ok(),
+        }
+    }
+
+    /// Returns the newest snapshot without verifying its content. Never blocks on the disk.
+    #[must_use]
+    pub fn listed_snapshot(&self) -> Option<SnapshotFile> {
+        self.shared.snapshots.files().into_iter().next()
+    }
+
+    /// The number of snapshot builds that were deferred because the disk is nearly full.
+    #[must_use]
+    pub fn builds_deferred(&self) -> u64 {
+        self.shared.meter.builds_deferred.get()
+    }
+
+    /// Returns the newest intact snapshot, if there is one. Blocks to verify a file the first time
+    /// it is returned.
+    pub fn newest_snapshot(&self) -> Result<Option<SnapshotFile>, Fault> {
+        self.shared.snapshots.newest()
+    }
+
+    /// Builds a snapshot of the applied state. Blocks while the state is copied and compressed.
+    /// Entries continue to be applied in the meantime.
+    pub fn build_snapshot(&self) -> Result<SnapshotFile, Fault> {
+        self.build_snapshot_or(None)
+    }
+
+    /// Builds a snapshot. With a `fallback`, the build is deferred if the disk runs low, and
+    /// returns that snapshot instead.
+    pub(crate) fn build_snapshot_or(
+        &self,
+        fallback: Option<SnapshotFile>,
+    ) -> Result<SnapshotFile, Fault> {
+        self.shared.health.check()?;
+        let started = Instant::now();
+        let on_low_space = if fallback.is_some() { OnLowSpace::Fail } else { OnLowSpace::Continue };
+        let built = snapshot::build(&self.shared, on_low_space);
+        if let Some(fallback) = fallback
+            && built.as_ref().is_err_and(Fault::is_out_of_space)
+        {
+            self.defer_build();
+            return Ok(fallback);
+        }
+        let built = built.inspect_err(|fault| self.shared.health.fail_unless_closing(fault))?;
+        self.shared.meter.build.record(started.elapsed());
+        Ok(built)
+    }
+
+    /// Records that a snapshot did not fit on the disk.
+    pub(crate) fn defer_build(&self) {
+        tracing::warn!(group = %self.group(), "snapshot deferred: the disk is nearly full");
+        self.shared.meter.builds_deferred.add();
+    }
+
+    /// Returns the path at which to receive the snapshot with this name. Bytes that are already
+    /// there need not be sent again. Only one transfer runs at a time, so other partial files are
+    /// deleted.
+    pub fn incoming(&self, name: &str) -> Result<PathBuf, BadSnapshot> {
+        let prepared = self.shared.prepared.lock();
+        let accepted = prepared.as_ref().map(|prepared| &prepared.snapshot);
+        self.shared.snapshots.incoming(name, accepted)
+    }
+
+    /// Fully verifies the received snapshot with this name: its hash, its owner, its size, and that
+    /// it holds a valid state. A bad snapshot is removed. Blocks while the file is unpacked.
+    pub fn accept(&self, name: &str) -> Result<SnapshotFile, BadSnapshot> {
+        let path = self.incoming(name)?;
+        let accepted = SnapshotFile::open(&path).and_then(|file| {
+            file.verify_size(self.shared.options.snapshot_raw_bytes_max)?;
+            let prepared = install::prepare(&self.shared.install_context(), &file)?;
+            // Keep the unpacked file for the install that openraft requests next.
+            *self.shared.prepared.lock() = Some(prepared);
+            Ok(file)
+        });
+        accepted.inspect_err(|bad| {
+            if !matches!(bad, BadSnapshot::Fault(_)) {
+                self.shared.snapshots.reject(&path);
+            }
+        })
+    }
+
+    /// Replaces the whole state by `snapshot`, and keeps it as the newest.
+    ///
+    /// A bad snapshot leaves everything as it was. A snapshot that is not ahead
+    /// of the state changes nothing.
+    pub async fn install(&self, snapshot: SnapshotFile) -> Result<(), BadSnapshot> {
+        // The backlog may be ahead of the snapshot.
+        self.settle().await?;
+        let started = Instant::now();
+        let shared = self.shared.clone();
+        let prepare = move || shared.prepare_to_install(&snapshot);
+        let prepared = disk::blocking::run(prepare).await;
+        let prepared = prepared.unwrap_or_else(|panicked| {
+            let path = self.directory();
+            Err(Fault::corrupt("prepare snapshot", path, panicked.to_string()).into())
+        });
+        let prepared = prepared.inspect_err(|bad| {
+            if let BadSnapshot::Fault(fault) = bad {
+                self.shared.health.fail(fault);
+            }
+        })?;
+        let Some(prepared) = prepared else { return Ok(()) };
+        let (done, installed) = Done::new();
+        let message = Message::Install { prepared: Box::new(prepared), done };
+        self.mailbox.reserve(&self.shared).await?.send(message);
+        installed.await.unwrap_or_else(|_| Err(self.shared.health.gone()))?;
+        self.shared.meter.install.record(started.elapsed());
+        Ok(())
+    }
+
+    /// Syncs and closes the state, and marks it clean. Later calls return an error.
+    ///
+    /// Blocks, so do not call it on an async runtime's worker thread.
+    pub fn close(&self) -> Result<(), Fault> {
+        let health = &self.shared.health;
+        health.close();
+        let (done, mut closed) = Done::new();
+        self.mailbox.send_blocking(Message::Close { done }).ok_or_else(|| health.gone())?;
+        // An inline store has already closed at this point.
+        let closed = closed.try_recv().or_else(|_| closed.blocking_recv());
+        closed.unwrap_or_else(|_| Err(health.gone()))
+    }
+}
+
+impl Shared {
+    /// Returns the free space on the state's disk. If that cannot be measured, the next write will
+    /// report the fault.
+    pub(crate) fn free_bytes(&self) -> u64 {
+        disk::machine::space(self.folder.path()).map_or(u64::MAX, |space| space.free_bytes)
+    }
+
+    pub(crate) fn has_space_for(&self, bytes: u64) -> bool {
+        self.free_bytes() >= bytes.saturating_add(self.options.disk_limits.spare_bytes)
+    }
+
+    /// Unpacks and verifies the snapshot, and stores it. Returns `None` if it is not ahead of the
+    /// state.
+    fn prepare_to_install(&self, snapshot: &SnapshotFile) -> Result<Option<Prepared>, BadSnapshot> {
+        let context = self.install_context();
+        let accepted = self.prepared.lock().take_if(|accepted| accepted.snapshot == *snapshot);
+        let prepared = match accepted {
+            Some(prepared) => prepared,
+            None => install::prepare(&context, snapshot)?,
+        };
+        if prepared.position.last <= self.position.lock().last {
+            tracing::warn!(snapshot = snapshot.name(), "snapshot is not ahead of the state");
+            return Ok(None);
+        }
+        if !InjectedBug::SnapshotNotKept.is_active() {
+            install::keep(&context, &prepared)?;
+        }
+        Ok(Some(prepared))
+    }
+
+    pub(crate) fn install_context(&self) -> InstallContext<'_> {
+        InstallContext {
+            folder: &self.folder,
+            snapshots: &self.snapshots,
+            map_bytes: self.options.map_bytes,
+            steps: &self.steps,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
