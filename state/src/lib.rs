@@ -3,6 +3,20 @@
 //! Each group on a node has one [`Store`]. A data group's store holds the rows of its shards. The
 //! meta group's holds the nodes, the shard map and the catalogue of collections.
 //!
+//! # Layers
+//!
+//! Each module imports only those before it:
+//!
+//! 1. [`mod@format`] defines the tables, and the encodings of their keys and values.
+//! 2. `rows` stores rows, with their counts and value index.
+//! 3. [`read`] has the [`View`], point reads and scans.
+//! 4. `dedup` remembers executed requests, so that a retry never takes effect twice.
+//! 5. [`data`] and [`meta`] are the state machines of the data groups and of the meta group.
+//! 6. `machine` applies a log entry with one of the two.
+//! 7. `files` is a group's directory, and [`snapshot`] is its whole state in one file.
+//! 8. [`store`] runs a group's state: it opens or recovers it, and owns the thread that changes it.
+//! 9. [`inspect`] reads a group's directory without a store.
+//!
 //! # A write
 //!
 //! Say entry 7 holds `put books/dune`, and a majority has it in its log.
@@ -52,9 +66,9 @@ pub mod store;
 #[cfg(test)]
 mod tests;
 
-pub use data::history::Metadata;
 pub use files::flush::{self, Flush, LmdbFlush};
 pub use format::membership;
+pub use format::system_rows::Metadata;
 pub use meta::{MetaState, MetaView};
 pub use read::scan;
 pub use read::view::{GroupClock, View};

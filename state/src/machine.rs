@@ -16,14 +16,16 @@ use openraft::EntryPayload;
 use crate::data::batch::Batch;
 use crate::data::{indexing, lifecycle, moves, shard_time, sweep};
 use crate::dedup::Dedup;
-use crate::format::membership::StoredMembership;
+use crate::format::fences;
+use crate::format::membership::{LeaderId, StoredMembership};
 use crate::format::system::Position;
 use crate::format::tables::Tables;
 use crate::format::time::GroupTime;
-use crate::format::{fences, shards};
 use crate::meta::MetaMachine;
 use crate::rows::table::RowTable;
-use crate::store::Entry;
+
+/// One entry of a group's log.
+pub type Entry = openraft::Entry<LeaderId, EntryPayload<Payload, api::NodeId, api::Member>>;
 
 /// The state that a group keeps in memory besides its rows. It is invalid after an aborted
 /// transaction.
@@ -121,7 +123,7 @@ impl Machine {
                 shard_time::hold(rows, txn, to_ms - now_ms)?;
             }
             Content::SkipTime { .. } => {}
-            Content::Assign { epoch, shards } => shards::assign(rows, txn, epoch, &shards)?,
+            Content::Assign { epoch, shards } => lifecycle::assign(rows, txn, epoch, &shards)?,
             Content::Fence { collection, config } => {
                 // The first fence wins, so repeating the step changes nothing.
                 let fence = fences::Fence { config, swept: false };

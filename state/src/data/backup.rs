@@ -12,11 +12,11 @@ use api::{CollectionId, RowKind, ShardId, ShardSet};
 use bytes::Bytes;
 use disk::Fault;
 
-use super::export::PartBuilder;
 use super::moves::Stage;
 use crate::format::key;
 use crate::format::seal::Record;
 use crate::format::shards::{Ownership, Shard};
+use crate::read::part::PartBuilder;
 use crate::read::view::View;
 
 /// The size of a part, which becomes a log entry when it is restored.

@@ -11,12 +11,12 @@ use disk::Fault;
 use failpoints::InjectedBug;
 use heed::RwTxn;
 
-use super::moves::ChangeRecorder;
 use super::mutation::Mutation;
-use super::shard_time::TimeOffset;
 use super::write::ValueBudget;
 use crate::dedup::Dedup;
+use crate::format::move_changes::ChangeRecorder;
 use crate::format::shards::Ownership;
+use crate::format::time::TimeOffset;
 use crate::rows::table::RowTable;
 
 /// Once an entry has caused this much [`work`], its further commands that write history are

@@ -6,19 +6,20 @@
 
 use std::ops::Bound;
 
-use api::limits::PART_ITEMS_MAX;
-use api::moves::{self, Cursor, End, Part};
+use api::moves::{Cursor, End, Part};
 use api::{MoveId, ShardSet};
 use bytes::Bytes;
 use disk::Fault;
 use disk::fault::OrFault;
 
-use super::moves::{Stage, changes_prefix};
+use super::moves::Stage;
 use crate::format::counts;
 use crate::format::key;
+use crate::format::move_changes::changes_prefix;
 use crate::format::row::{self, Row};
 use crate::format::seal::{self, Record};
 use crate::format::shards::Shard;
+use crate::read::part::PartBuilder;
 use crate::read::view::View;
 
 /// A row cursor that sorts after every row.
@@ -36,35 +37,6 @@ pub struct Export {
     /// rows and dedup items. `None` while older data is still being read, and 0 once the copy has
     /// caught up.
     pub behind: Option<u64>,
-}
-
-/// A part being built, and its remaining byte budget.
-pub(crate) struct PartBuilder {
-    pub(crate) part: Part,
-    pub(crate) shards: ShardSet,
-    bytes_left: usize,
-}
-
-impl PartBuilder {
-    pub(super) fn new(part: Part, shards: ShardSet, bytes_max: usize) -> Self {
-        Self { part, shards, bytes_left: bytes_max.max(1) }
-    }
-
-    pub(crate) fn is_full(&self) -> bool {
-        self.bytes_left == 0 || self.part.rows.len() == PART_ITEMS_MAX
-    }
-
-    pub(crate) fn spend(&mut self, bytes: usize) {
-        self.bytes_left = self.bytes_left.saturating_sub(bytes);
-    }
-
-    fn push(&mut self, row_key: &[u8], row: Option<Row<'_>>) {
-        let (version, value) = row.map_or((0, &[][..]), |row| (row.version, row.value));
-        let attributes = row.map(|row| row.attributes).unwrap_or_default();
-        self.spend(row_key.len() + value.len());
-        let (key, value) = (Bytes::copy_from_slice(row_key), Bytes::copy_from_slice(value));
-        self.part.rows.push(moves::Row { key, version, value, attributes });
-    }
 }
 
 impl View {

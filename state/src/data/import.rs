@@ -16,11 +16,12 @@ use failpoints::InjectedBug;
 use heed::RwTxn;
 
 use super::moves::Stage;
-use super::shard_time::{self, TimeOffset};
+use super::shard_time;
 use super::verify_system;
 use crate::dedup::Dedup;
 use crate::format::counts;
 use crate::format::key;
+use crate::format::time::TimeOffset;
 use crate::rows::table::RowTable;
 
 /// Imports `part` at group time `now_ms`, and returns the move's new stage.

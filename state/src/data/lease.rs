@@ -20,7 +20,7 @@ use api::outcome::Value;
 use api::query::Lease;
 use api::row::LeaseId;
 use api::watch::Cause;
-use api::{Outcome, RequestId, RowKind, Verdict, encode_struct};
+use api::{Outcome, RequestId, RowKind, Verdict};
 use bytes::Bytes;
 use disk::Fault;
 use failpoints::InjectedBug;
@@ -28,28 +28,11 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::batch::work;
 use super::mutation::{Edit, Mutation, NewRow};
+use crate::format::system_rows::LeaseRecord;
 use crate::rows::partition::{PartitionReader, numbered};
 
 /// The leases in one page of a list.
 const PAGE_LEASES: usize = 10_000;
-
-/// A stored lease.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LeaseRecord {
-    ttl_ms: u64,
-    /// The time left as of this renewal id.
-    pub(crate) remaining_ms: u64,
-    /// The shard's sequence when the time left was last set.
-    pub(crate) renewal: u64,
-    /// The shard time at that point. It is used for estimates only.
-    renewed_ms: u64,
-    owner: String,
-    /// The bound rows, and the length of their keys and values.
-    pub(super) rows: u64,
-    pub(super) bytes: u64,
-}
-
-encode_struct!(LeaseRecord { ttl_ms, remaining_ms, renewal, renewed_ms, owner, rows, bytes });
 
 /// A row's lease, and the bytes that the row adds to it.
 type Binding = Option<(LeaseId, u64)>;

@@ -1,14 +1,15 @@
-//! Prepares a newly added data group, and closes a group when the last groups are removed.
+//! Prepares a new data group, assigns its shards, and closes it when the last groups are removed.
 //!
-//! Each step stores a number in the `system` table: `first sequence` and `closed`.
+//! Preparing and closing each store a number in the `system` table: `first sequence` and `closed`.
 //!
 //! # Invariants
 //!
 //! * O6: a group has the fence of every earlier drop before it gets a shard.
 
-use api::CollectionId;
+use api::limits::SHARDS;
 use api::payload::Prepare;
 use api::reshard::Watermark;
+use api::{CollectionId, Epoch, ShardId};
 use disk::Fault;
 use disk::fault::OrFault;
 use heed::{RoTxn, RwTxn};
@@ -70,8 +71,28 @@ pub(crate) fn is_closed(tables: &Tables, txn: &RoTxn<'_>) -> Result<bool, Fault>
 }
 
 /// Returns the initial sequence for a shard that is assigned to this group rather than moved to it.
-pub(super) fn first_sequence(tables: &Tables, txn: &RoTxn<'_>) -> Result<u64, Fault> {
+fn first_sequence(tables: &Tables, txn: &RoTxn<'_>) -> Result<u64, Fault> {
     Ok(read_number(tables, txn, KEY_FIRST_SEQUENCE)?.unwrap_or(0))
+}
+
+/// Makes the group serve `shards`. Shard numbers that are out of range are skipped, because no key
+/// maps to them.
+pub(crate) fn assign(
+    rows: &mut RowTable,
+    txn: &RoTxn<'_>,
+    epoch: Epoch,
+    shards: &[ShardId],
+) -> Result<(), Fault> {
+    let sequence = first_sequence(&rows.tables, txn)?;
+    for number in shards.iter().filter(|shard| shard.0 < SHARDS) {
+        let shard =
+            rows.shards.get(txn, *number)?.get_or_insert(Shard { sequence, ..Shard::default() });
+        let after = shard.assigned(epoch);
+        assert!(after.epoch >= shard.epoch, "the epoch of shard {number} decreased");
+        *shard = after;
+        rows.raise_sequence(txn, *number, 0)?;
+    }
+    Ok(())
 }
 
 impl View {

@@ -16,9 +16,9 @@ use api::row::{LeaseId, Row};
 use api::{Outcome, RowKind, Verdict};
 use disk::Fault;
 
-use super::history::Metadata;
-use super::lease::{Bindings, LeaseRecord};
+use super::lease::Bindings;
 use super::mutation::{Mutation, NewRow};
+use crate::format::system_rows::{LeaseRecord, Metadata};
 
 impl Mutation<'_, '_> {
     /// Applies one step, or none of it. `Mismatch` means that it does not fit the steps before it.

@@ -3,11 +3,8 @@
 //! Leaders may propose a step twice, or late. A move therefore starts only on shards that have not
 //! been part of a later move, and from then on its stage determines which steps are valid.
 //!
-//! The table `meta` holds these sealed records:
-//!
-//! * `1 | move:8` -> `stage:1 | shards:128 | cursor`
-//! * `2 | move:8 | log index:8 | command:2 | [number:4]` -> `version:8 | row key`: a change record,
-//!   for a row that changed during the move
+//! The table `meta` holds a sealed record for each move, `1 | move:8` -> `stage:1 | shards:128 |
+//! cursor`, followed by the change records of `format::move_changes`.
 //!
 //! # Invariants
 //!
@@ -28,14 +25,14 @@ use heed::{RoTxn, RwTxn};
 
 use super::{SLICE_ROWS, import, lifecycle};
 use crate::dedup::Dedup;
-use crate::format::seal::{self, Key, Record};
+use crate::format::move_changes::{KIND_CHANGE, changes_prefix};
+use crate::format::seal::{Key, Record};
 use crate::format::shards::{Ownership, Shard};
 use crate::format::tables::{Table, Tables};
 use crate::read::view::View;
 use crate::rows::table::RowTable;
 
 const KIND_MOVE: u8 = 1;
-const KIND_CHANGE: u8 = 2;
 
 /// The state of a move in one of its two groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -204,44 +201,6 @@ fn delete_changes(
     let last = tables.meta.prefix_iter(txn, &first)?.take(most).last().transpose()?;
     let Some(last) = last.map(|(key, _)| key.to_vec()) else { return Ok(0) };
     tables.meta.delete_range(txn, &(Bound::Included(&first[..]), Bound::Included(&last[..])))
-}
-
-/// Returns the key prefix of a move's change records.
-pub(super) fn changes_prefix(id: MoveId) -> Vec<u8> {
-    [&[KIND_CHANGE][..], &id.0.to_be_bytes()].concat()
-}
-
-/// Writes the change records of one command.
-pub(crate) struct ChangeRecorder {
-    /// The key of the first record.
-    key: Vec<u8>,
-    recorded: u32,
-}
-
-impl ChangeRecorder {
-    /// Creates the recorder for a command of the entry at `index`.
-    pub(super) fn new(id: MoveId, (index, command): (u64, u16)) -> Self {
-        let key = [&changes_prefix(id)[..], &index.to_be_bytes(), &command.to_be_bytes()].concat();
-        Self { key, recorded: 0 }
-    }
-
-    /// Records that the command wrote or deleted this version of a row.
-    pub(crate) fn record(
-        &mut self,
-        tables: &Tables,
-        txn: &mut RwTxn<'_>,
-        version: u64,
-        row_key: &[u8],
-    ) -> Result<(), Fault> {
-        let mut key = self.key.clone();
-        // The first record has no number, as in releases whose commands change only one row.
-        if self.recorded > 0 {
-            key.extend(self.recorded.to_be_bytes());
-        }
-        self.recorded += 1;
-        let value = seal::seal(&key, [&version.to_be_bytes(), row_key].concat());
-        tables.meta.put(txn, &key, &value).or_fault("record changed row", tables.path())
-    }
 }
 
 /// Decodes all shard and move records, and checks that every moving shard has a move record.

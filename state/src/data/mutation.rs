@@ -23,9 +23,10 @@ use bytes::Bytes;
 use disk::Fault;
 use heed::RwTxn;
 
-use super::history::{self, ChangeRecord, Metadata};
+use super::history;
 use crate::format::key::{self, PREFIX_BYTES, Partition};
 use crate::format::row::Row;
+use crate::format::system_rows::{ChangeRecord, Metadata};
 use crate::rows::partition::{PartitionReader, numbered};
 use crate::rows::table::{Old, RowKey, RowTable};
 

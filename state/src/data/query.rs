@@ -8,13 +8,13 @@ use api::{CollectionId, RowKind, ShardId};
 use bytes::Bytes;
 use disk::Fault;
 
-use super::history::Metadata;
 use super::history::changes::ChangeRequest;
 use super::history::past::{Point, end_of};
 use super::txn::results::{Failed, ResultReader};
 use crate::format::seal::Record;
 use crate::format::shards::Shard;
 use crate::format::system;
+use crate::format::system_rows::Metadata;
 use crate::read::view::View;
 use crate::rows::partition::PartitionReader;
 

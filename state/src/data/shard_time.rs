@@ -14,27 +14,8 @@ use heed::{RoTxn, RwTxn};
 
 use crate::format::seal::Record;
 use crate::format::shards::{Ownership, Shard};
+use crate::format::time::TimeOffset;
 use crate::rows::table::RowTable;
-
-/// A shard's time minus its group's time, in milliseconds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct TimeOffset(pub(crate) i64);
-
-impl TimeOffset {
-    pub(crate) const ZERO: Self = Self(0);
-
-    pub(crate) fn between(shard_ms: u64, group_ms: u64) -> Self {
-        Self(shard_ms.wrapping_sub(group_ms).cast_signed())
-    }
-
-    pub(crate) fn to_shard_time(self, group_ms: u64) -> u64 {
-        group_ms.saturating_add_signed(self.0)
-    }
-
-    pub(crate) fn to_group_time(self, shard_ms: u64) -> u64 {
-        shard_ms.saturating_sub_signed(self.0)
-    }
-}
 
 /// Stores a shard's offset.
 pub(super) fn set_offset(

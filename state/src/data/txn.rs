@@ -20,11 +20,11 @@ use api::{Operation, Outcome, RowKind, Verdict};
 use bytes::Bytes;
 use disk::Fault;
 
-use super::history::Metadata;
 use super::lease::Bindings;
 use super::mutation::{Edit, Mutation};
 use super::write;
 use crate::format::row::Row;
+use crate::format::system_rows::Metadata;
 use crate::rows::partition::PartitionReader;
 
 /// Why planning stopped.

@@ -7,10 +7,10 @@ use api::{RowKind, moves};
 use bytes::Bytes;
 use disk::Fault;
 
-use super::history::{ChangeRecord, Metadata, undo_key};
-use super::lease::LeaseRecord;
+use super::history::undo_key;
 use crate::format::key::LMDB_KEY_BYTES_MAX;
 use crate::format::row::Row;
+use crate::format::system_rows::{ChangeRecord, LeaseRecord, Metadata};
 use crate::rows::partition::{PartitionReader, numbered};
 
 /// Whether a row from another group or from a backup can be stored and summarized.

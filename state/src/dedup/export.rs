@@ -14,9 +14,9 @@ use disk::fault::OrFault;
 
 use super::row::Item;
 use super::{RowReader, floor_key, malformed, parse_key};
-use crate::data::export::PartBuilder;
 use crate::format::seal;
 use crate::format::time::read_number;
+use crate::read::part::PartBuilder;
 use crate::read::view::View;
 
 /// Scanning a dedup row, with its items of other shards, costs its bytes divided by this number.

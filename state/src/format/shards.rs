@@ -10,17 +10,12 @@
 //! * time offset: see [`crate::data::shard_time`]. It is stored only if it is not zero.
 
 use api::codec::{Malformed, Reader};
-use api::limits::SHARDS;
 use api::{Epoch, ShardId};
 use bytes::Bytes;
-use disk::Fault;
-use heed::RoTxn;
 
 use super::seal::Record;
 use super::tables::{Table, Tables};
-use crate::data::lifecycle;
-use crate::data::shard_time::TimeOffset;
-use crate::rows::table::RowTable;
+use super::time::TimeOffset;
 
 /// The state of a shard in one group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -124,26 +119,6 @@ impl Record for Shard {
         reader.end()?;
         Ok(shard)
     }
-}
-
-/// Makes the group serve `shards`. Shard numbers that are out of range are skipped, because no key
-/// maps to them.
-pub(crate) fn assign(
-    rows: &mut RowTable,
-    txn: &RoTxn<'_>,
-    epoch: Epoch,
-    shards: &[ShardId],
-) -> Result<(), Fault> {
-    let sequence = lifecycle::first_sequence(&rows.tables, txn)?;
-    for number in shards.iter().filter(|shard| shard.0 < SHARDS) {
-        let shard =
-            rows.shards.get(txn, *number)?.get_or_insert(Shard { sequence, ..Shard::default() });
-        let after = shard.assigned(epoch);
-        assert!(after.epoch >= shard.epoch, "the epoch of shard {number} decreased");
-        *shard = after;
-        rows.raise_sequence(txn, *number, 0)?;
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -83,3 +83,23 @@ pub(crate) fn write_number(
     let value = seal::seal(key, number.to_be_bytes().to_vec());
     tables.system.put(txn, key, &value).or_fault("write group number", tables.path())
 }
+
+/// A shard's time minus its group's time, in milliseconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct TimeOffset(pub(crate) i64);
+
+impl TimeOffset {
+    pub(crate) const ZERO: Self = Self(0);
+
+    pub(crate) fn between(shard_ms: u64, group_ms: u64) -> Self {
+        Self(shard_ms.wrapping_sub(group_ms).cast_signed())
+    }
+
+    pub(crate) fn to_shard_time(self, group_ms: u64) -> u64 {
+        group_ms.saturating_add_signed(self.0)
+    }
+
+    pub(crate) fn to_group_time(self, shard_ms: u64) -> u64 {
+        shard_ms.saturating_sub_signed(self.0)
+    }
+}

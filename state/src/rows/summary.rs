@@ -19,12 +19,11 @@ use imbl::{OrdMap, OrdSet};
 
 use super::partition::PartitionReader;
 use super::table::RowTable;
-use crate::data::history::{ChangeRecord, Metadata};
-use crate::data::lease::LeaseRecord;
-use crate::data::shard_time::TimeOffset;
 use crate::format::key::{self, Partition};
 use crate::format::seal::Record;
 use crate::format::shards::Shard;
+use crate::format::system_rows::{ChangeRecord, LeaseRecord, Metadata};
+use crate::format::time::TimeOffset;
 
 /// A summary of a group's system rows, as of one transaction.
 #[derive(Clone, Default)]

@@ -31,12 +31,12 @@ use heed::{RoTxn, RwTxn};
 
 use super::memtable::{self, Memtable, Place};
 use super::summary::Summary;
-use crate::data::moves::ChangeRecorder;
 use crate::format::counts::Counts;
 use crate::format::fences::Fence;
 use crate::format::index;
 use crate::format::indexed::Indexed;
 use crate::format::key::{self, KeyBounds, Partition};
+use crate::format::move_changes::ChangeRecorder;
 use crate::format::row::{self, Row};
 use crate::format::shards::Shard;
 use crate::format::tables::Tables;

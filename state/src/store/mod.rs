@@ -47,13 +47,12 @@ use api::GroupId;
 use api::metrics::StateMetrics;
 use disk::{Fault, FileUsage};
 use failpoints::InjectedBug;
-use openraft::EntryPayload;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::files::folder::Folder;
 use crate::files::step::Steps;
-use crate::format::membership::{LeaderId, LogId, StoredMembership};
+use crate::format::membership::{LogId, StoredMembership};
 use crate::format::system::Position;
 use crate::machine::Machine;
 use crate::meta::MetaView;
@@ -71,10 +70,8 @@ use meter::Meter;
 use recovery::OpenError;
 use thread::{Done, Message, StateWorker};
 
+pub use crate::machine::Entry;
 pub use options::{DiskLimits, Driver, LogWatermark, MAP_BYTES_DEFAULT, OpenOptions};
-
-/// One entry of a group's log.
-pub type Entry = openraft::Entry<LeaderId, EntryPayload<api::Payload, api::NodeId, api::Member>>;
 
 /// The applied position of a group's state. Everything up to it is committed and visible.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -17,8 +17,9 @@ use bytes::Bytes;
 use disk::Fault;
 
 use super::past::end_of;
-use super::{ChangeKey, ChangeRecord, after_version};
+use super::{ChangeKey, after_version};
 use crate::format::row::Row;
+use crate::format::system_rows::ChangeRecord;
 use crate::read::view::View;
 use crate::rows::partition::PartitionReader;
 

@@ -6,9 +6,9 @@ use api::watch::{Cause, EventKind};
 use api::{CollectionId, RowKind, ShardId, Verdict};
 
 use super::*;
-use crate::data::history::COPIED_BYTES_MAX;
 use crate::data::moves::Stage;
 use crate::data::tests::cluster::{Cluster, delete};
+use crate::format::system_rows::COPIED_BYTES_MAX;
 
 fn stored(view: &View, shard: u16, collection: u32) -> [u64; 7] {
     let count = |kind| view.shard_counts(ShardId(shard), CollectionId(collection).with_kind(kind));

@@ -19,10 +19,10 @@ use rand::{RngExt, SeedableRng};
 use super::model::{Model, aged};
 use super::{EXPIRE, START_HISTORY, STOP_HISTORY, describe, elapse, grant, lease, leased};
 use super::{put, query, watch};
-use crate::data::history::COPIED_BYTES_MAX;
 use crate::data::tests::cluster::{Cluster, SHARDS, append, delete, first};
 use crate::format::seal::Record;
 use crate::format::shards::Shard;
+use crate::format::system_rows::COPIED_BYTES_MAX;
 use crate::read::view::View;
 
 /// Some keys are prefixes of others, or end at the boundary of an undo key's group.

@@ -4,8 +4,7 @@ use api::RowKind;
 use api::encode::Encode;
 
 use super::*;
-use crate::data::history::Metadata;
-use crate::data::lease::LeaseRecord;
+use crate::format::system_rows::{LeaseRecord, Metadata};
 use crate::format::{key, row};
 use crate::rows::partition::numbered;
 
