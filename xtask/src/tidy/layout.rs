@@ -1,13 +1,14 @@
 //! Checks the repository's folders, and the dependencies between them.
 //!
 //! The root shows the product. What only tests or measures it is under `tests/` and `bench/`,
-//! and no released program links that. In `raft/src`, each subject has a folder, and the folders
-//! import each other without a cycle.
+//! and no released program links that. The crates in [`LAYERED`] consist of layers, which import
+//! each other without a cycle.
 
 use std::path::Path;
 
 use serde_json::Value;
 
+use super::source::{is_test_file, production_lines};
 use crate::finding::Finding;
 use crate::metadata::{list, text};
 use crate::relative;
@@ -22,21 +23,43 @@ const PRODUCT: [&str; 11] = [
 /// The other folders at the root. Hidden ones belong to tools and are not checked.
 const SUPPORT: [&str; 5] = ["bench", "deploy", "docs", "tests", "xtask"];
 
-/// The folders of `raft/src`, bottom up. Each may import only those before it.
-const RAFT: [&str; 12] = [
-    "consensus",
-    "host",
-    "transport",
-    "identity",
-    "group",
-    "node",
-    "campaign",
-    "replication",
-    "snapshot",
-    "request",
-    "membership",
-    "supervisor",
+/// A crate whose modules form layers.
+struct Layered {
+    /// The crate's source folder.
+    source: &'static str,
+    /// Its folders and top-level files, bottom up. Each may import only those before it.
+    layers: &'static [&'static str],
+}
+
+const LAYERED: &[Layered] = &[
+    Layered {
+        source: "raft/src/",
+        layers: &[
+            "consensus",
+            "host",
+            "transport",
+            "identity",
+            "group",
+            "node",
+            "campaign",
+            "replication",
+            "snapshot",
+            "request",
+            "membership",
+            "supervisor",
+        ],
+    },
+    Layered {
+        source: "state/src/",
+        layers: &[
+            "format", "rows", "read", "dedup", "data", "meta", "machine", "files", "snapshot",
+            "store", "inspect",
+        ],
+    },
 ];
+
+/// The top-level modules that are above all layers.
+const UNLAYERED: [&str; 3] = ["lib", "fuzz", "tests"];
 
 /// Checks where a file is; `path` is relative to the root.
 pub(crate) fn check_file(path: &str, findings: &mut Vec<Finding>) {
@@ -45,28 +68,40 @@ pub(crate) fn check_file(path: &str, findings: &mut Vec<Finding>) {
         let message = "xtask/src/tidy/layout.rs does not allow this folder at the root";
         findings.push(Finding::in_file(folder, message));
     }
-    if path.starts_with("raft/src/")
-        && !["raft/src/lib.rs", "raft/src/fuzz.rs"].contains(&path)
-        && raft_layer(path).is_none()
+    if let Some((Layered { source, layers }, module)) = top_module(path)
+        && !layers.contains(&module)
+        && !UNLAYERED.contains(&module)
     {
-        findings.push(Finding::in_file(path, format!("raft/src has only {}", RAFT.join(", "))));
+        findings.push(Finding::in_file(path, format!("{source} has only {}", layers.join(", "))));
     }
 }
 
-/// The position in [`RAFT`] of the folder that holds `path`.
-fn raft_layer(path: &str) -> Option<usize> {
-    let (folder, _) = path.strip_prefix("raft/src/")?.split_once('/')?;
-    RAFT.iter().position(|it| *it == folder)
+/// The layered crate and the top-level module that `path` belongs to.
+fn top_module(path: &str) -> Option<(&'static Layered, &str)> {
+    LAYERED
+        .iter()
+        .find_map(|layered| Some((layered, first_name(path.strip_prefix(layered.source)?))))
 }
 
-/// Checks that product code in `raft` imports no higher layer.
+/// The identifier at the start of a file path or a module path.
+fn first_name(path: &str) -> &str {
+    path.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or_default()
+}
+
+/// Checks that product code in a layered crate imports no higher layer.
 pub(crate) fn check_imports(file: &Text, findings: &mut Vec<Finding>) {
-    let Some(layer) = raft_layer(&file.path).filter(|_| file.name() != "tests.rs") else { return };
-    for (number, line) in super::source::production_lines(&file.text) {
-        let code = line.split("//").next().unwrap_or_default();
-        for path in code.split("crate::").skip(1) {
-            if !RAFT.iter().take(layer + 1).any(|lower| path.starts_with(lower)) {
-                let message = "import a folder that is listed earlier in raft/src/lib.rs, by name";
+    if !file.is("rs") || is_test_file(file) || file.name() == "fuzz.rs" {
+        return;
+    }
+    let Some((Layered { source, layers }, module)) = top_module(&file.path) else { return };
+    let Some(layer) = layers.iter().position(|layer| *layer == module) else { return };
+    let depth = file.path.trim_start_matches(source).trim_end_matches("/mod.rs").split('/').count();
+    let relative_root = "super::".repeat(depth);
+    for (number, line) in production_lines(&file.text) {
+        let code = line.split("//").next().unwrap_or_default().replace(&relative_root, "crate::");
+        for imported in code.split("crate::").skip(1).map(first_name) {
+            if !layers.iter().take(layer + 1).any(|lower| *lower == imported) {
+                let message = format!("import a layer that {source}lib.rs lists earlier, by name");
                 findings.push(Finding::at(&file.path, number, message));
             }
         }
@@ -109,7 +144,9 @@ mod tests {
             ("raft/src/lib.rs", 0),
             ("raft/src/node/mod.rs", 0),
             ("sim/src/lib.rs", 1),
-            ("raft/src/node.rs", 1),
+            ("state/src/machine.rs", 0),
+            ("state/src/tests.rs", 0),
+            ("raft/src/other.rs", 1),
             ("raft/src/other/mod.rs", 1),
         ] {
             let mut findings = Vec::new();
@@ -131,6 +168,24 @@ mod tests {
             let mut findings = Vec::new();
             check_imports(&file, &mut findings);
             assert_eq!(findings.len(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn imports_of_higher_layers_are_found_in_product_files_at_any_depth() {
+        for (path, text, expected) in [
+            ("machine.rs", "use crate::data::batch;", 0),
+            ("machine.rs", "use crate::store::Entry;", 1),
+            ("machine.rs", "use crate::metadata;", 1),
+            ("data/mod.rs", "use super::store;", 1),
+            ("data/txn.rs", "use super::batch;", 0),
+            ("data/txn.rs", "use super::super::store;", 1),
+            ("data/tests/crash.rs", "use crate::store;", 0),
+        ] {
+            let file = Text { path: format!("state/src/{path}"), text: text.to_owned() };
+            let mut findings = Vec::new();
+            check_imports(&file, &mut findings);
+            assert_eq!(findings.len(), expected, "{path}: {text}");
         }
     }
 

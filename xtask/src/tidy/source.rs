@@ -49,7 +49,7 @@ pub(crate) fn check(text: &Text, findings: &mut Vec<Finding>) {
 
 /// Whether the whole file is tests. The simulator and the other tools under `tests/` are
 /// programs with tests of their own, and keep the rules of production code.
-fn is_test_file(text: &Text) -> bool {
+pub(super) fn is_test_file(text: &Text) -> bool {
     let path = text.path.strip_prefix("tests/").unwrap_or(&text.path);
     text.path.starts_with("tests/cluster/")
         || path.split('/').any(|segment| ["tests", "scripts", "tests.rs"].contains(&segment))
