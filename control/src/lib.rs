@@ -15,6 +15,9 @@
 //! * `bootstrap` writes a new cluster's first state.
 //! * `backup` copies the whole cluster as of one instant, and restores such a copy.
 //! * `auth` keeps this node's copy of the roles and tokens fresh.
+//!
+//! [`recovery`] runs without a node. It builds a backup from the surviving data directories of a
+//! cluster that has lost its majority.
 
 mod auth;
 mod backup;
@@ -24,6 +27,7 @@ mod coordination;
 mod maintenance;
 mod placement;
 mod reconciler;
+pub mod recovery;
 mod reports;
 mod service;
 mod sharding;

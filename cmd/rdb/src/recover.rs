@@ -1,25 +1,27 @@
 //! `rdb recover`: builds a backup from the surviving nodes of a cluster that has lost its majority,
 //! and restores it.
 //!
-//! [`survivor`] finds the newest state of each group, and [`salvage`] merges those into a backup.
+//! [`control::recovery`] builds the backup. This module has the flags, the prompt and the report.
 
-mod salvage;
 pub(crate) mod scratch;
-mod survivor;
 
+use std::fmt::Arguments;
 use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use api::backup::BackupId;
 use clap::Args;
+use control::recovery::{RecoveredGroup, RecoveryError, RecoveryLog, Remains, Salvage, Survivor};
 use disk::fault::OrFault;
+use serde_json::json;
 
-use self::salvage::Salvage;
 use self::scratch::Scratch;
 use crate::config::Config;
+use crate::dev::process;
 use crate::exit::{Exit, Failure};
-use crate::inspect::OutputFormat;
+use crate::inspect::{OutputFormat, access};
 use crate::{output, restore};
 
 /// The arguments of `rdb recover`.
@@ -55,6 +57,28 @@ impl RecoverArgs {
     }
 }
 
+/// Prints the messages of a recovery.
+struct Stderr;
+
+impl RecoveryLog for Stderr {
+    fn progress(&self, message: Arguments<'_>) {
+        output::progress(message);
+    }
+
+    fn warning(&self, message: Arguments<'_>) {
+        output::warning(message);
+    }
+}
+
+impl From<RecoveryError> for Failure {
+    fn from(error: RecoveryError) -> Self {
+        match error {
+            RecoveryError::Fault(fault) => fault.into(),
+            unusable => Self::refused(unusable),
+        }
+    }
+}
+
 /// Writes a backup from the survivors. If `config` is given, restores it with that node.
 pub(crate) fn run(args: &RecoverArgs, config: Option<Config>) -> Result<Exit, Failure> {
     let file = args.file.display();
@@ -72,10 +96,12 @@ pub(crate) fn run(args: &RecoverArgs, config: Option<Config>) -> Result<Exit, Fa
         )));
     }
     let scratch = Scratch::beside(&args.file)?;
-    let salvage = Salvage::of(survivor::newest(&args.directories, &scratch.path)?)?;
+    let survivors = args.directories.iter().map(|directory| stopped_survivor(directory));
+    let remains = Remains::read(survivors.collect::<Result<_, _>>()?, &scratch.path, &Stderr)?;
+    let salvage = Salvage::of(remains, BackupId(rand::random()))?;
     // A restore may print a token, which must be the only output on stdout.
     let show = if args.bootstraps() { output::progress } else { output::data };
-    show(salvage.report(args.output));
+    show(report(&salvage, args.output));
     if args.dry_run {
         return Ok(Exit::Success);
     }
@@ -86,10 +112,55 @@ pub(crate) fn run(args: &RecoverArgs, config: Option<Config>) -> Result<Exit, Fa
     config.map_or(Ok(Exit::Success), |config| restore::run(config, &args.file, args.keep_tokens))
 }
 
+/// Opens a survivor's directory, unless a node is using it.
+fn stopped_survivor(directory: &Path) -> Result<Survivor<'_>, Failure> {
+    let reject = |why: &str| Failure::refused(format!("{} {why}", directory.display()));
+    if let Some(pid) = process::holder(directory) {
+        return Err(reject(&format!("is in use by pid {pid}; stop its node first")));
+    }
+    if disk::DirectoryLock::is_held(directory) {
+        return Err(reject("is in use by another container or user; stop its node first"));
+    }
+    access::check_listable(directory)?;
+    Ok(Survivor::at(directory)?)
+}
+
+fn report(salvage: &Salvage, format: OutputFormat) -> String {
+    let Salvage { groups, lost, nameless_rows, .. } = salvage;
+    let cluster = salvage.cluster();
+    if format == OutputFormat::Json {
+        let report = json!({
+            "cluster": cluster, "groups": groups, "lost_shards": lost,
+            "nameless_rows": nameless_rows, "other_nodes": salvage.others(),
+        });
+        return report.to_string();
+    }
+    let rows = groups.iter().map(|RecoveredGroup { group, node, term, index, time, shards }| {
+        let cells: [&dyn ToString; 6] = [group, node, term, index, time, &shards.len()];
+        cells.map(|cell| cell.to_string())
+    });
+    let header = ["GROUP", "FROM", "TERM", "INDEX", "LAST ENTRY", "SHARDS"];
+    let table = cli::table::align(header, rows, 1);
+    let mut lines = vec![format!("cluster {cluster}"), table.trim_end().to_owned()];
+    lines.push(match lost.len() {
+        0 => "All shards survived.".to_owned(),
+        count => format!("{count} shards are lost and will be empty: {lost}"),
+    });
+    if *nameless_rows > 0 {
+        lines.push(format!(
+            "{nameless_rows} rows are omitted because the names of their collections are lost."
+        ));
+    }
+    lines.push("Writes after a group's last entry may be missing.".to_owned());
+    lines.join("\n")
+}
+
 fn write(salvage: &Salvage, draft: &Path, file: &Path) -> Result<(), Failure> {
     let to = File::options().write(true).create_new(true).mode(0o600).open(draft);
     let to = to.or_fault("create backup", draft)?;
-    salvage.write(BufWriter::new(&to)).map_err(Failure::cannot("write the backup"))?;
+    let mut progress = output::progress_lines();
+    let count = |rows| progress.count(|| format!("saved {rows} rows"));
+    salvage.write(BufWriter::new(&to), count).map_err(Failure::cannot("write the backup"))?;
     to.sync_all().or_fault("sync backup", draft)?;
     Ok(disk::file::rename_durably(draft, &std::path::absolute(file).or_fault("find", file)?)?)
 }

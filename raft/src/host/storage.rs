@@ -3,10 +3,12 @@
 //! The simulation replaces [`Storage`]. In production, [`MachineStorage`] uses LMDB on the local
 //! disk, and the log and each state have their own writer thread.
 
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::GroupId;
 use disk::Fault;
 use disk::machine::{self, Space};
 
@@ -18,6 +20,20 @@ pub const STATE_FOLDER: &str = "state";
 
 /// The most that a copy of a state must leave free above the floor.
 const FLOOR_MARGIN_BYTES_MAX: u64 = 64 << 20;
+
+/// Returns each group's state folder in the data directory `data`, sorted by group id. Entries
+/// that cannot be listed are left out.
+pub fn state_folders(data: &Path) -> Vec<(GroupId, PathBuf)> {
+    let entries = fs::read_dir(data.join(STATE_FOLDER)).into_iter().flatten().flatten();
+    let mut groups: Vec<_> = entries
+        .filter_map(|entry| {
+            let group = GroupId(entry.file_name().to_str()?.parse().ok()?);
+            Some((group, entry.path()))
+        })
+        .collect();
+    groups.sort();
+    groups
+}
 
 /// The storage underneath the log and the states.
 pub trait Storage: Send + Sync + 'static {

@@ -36,7 +36,7 @@ const CRATES: [Crate; 26] = [
     },
     Crate {
         name: "control",
-        uses: &["api", "disk", "failpoints", "raft", "state"],
+        uses: &["api", "backup", "disk", "failpoints", "raft", "state", "wal"],
         tests_use: &[],
     },
     Crate {

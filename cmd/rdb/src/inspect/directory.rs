@@ -1,12 +1,11 @@
 //! Finds the identity file, the log and the groups' states in a data directory.
 
-use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use api::GroupId;
 use disk::environment::DATA_FILE;
-use raft::host::storage::{LOG_FOLDER, STATE_FOLDER};
+use raft::host::storage::{LOG_FOLDER, STATE_FOLDER, state_folders};
 use serde_json::Value;
 
 use crate::dev::process;
@@ -44,16 +43,7 @@ impl Directory {
     /// Returns the state folder of each selected group, sorted by group id.
     #[must_use]
     pub fn groups(&self) -> Vec<(GroupId, PathBuf)> {
-        let entries = fs::read_dir(self.path.join(STATE_FOLDER)).into_iter().flatten().flatten();
-        let mut groups: Vec<_> = entries
-            .filter_map(|entry| {
-                let group = GroupId(entry.file_name().to_str()?.parse().ok()?);
-                Some((group, entry.path()))
-            })
-            .filter(|(group, _)| self.selects(*group))
-            .collect();
-        groups.sort();
-        groups
+        state_folders(&self.path).into_iter().filter(|(group, _)| self.selects(*group)).collect()
     }
 
     /// Returns the inodes of the data files of the log and the selected groups.

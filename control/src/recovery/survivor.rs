@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::fs;
 use std::ops::ControlFlow;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,18 +16,14 @@ use api::{ClusterId, GroupId, Incarnation};
 use bytes::Bytes;
 use disk::fault::OrFault;
 use raft::consensus::codec::Codec;
-use raft::host::storage::{LOG_FOLDER, STATE_FOLDER};
+use raft::host::storage::{LOG_FOLDER, STATE_FOLDER, state_folders};
 use raft::identity::Identity;
 use state::membership::LogId;
 use state::{LogWatermark, OpenOptions, Store};
 use wal::Codec as _;
 use wal::inspect::Inspector;
 
-use crate::dev::process;
-use crate::exit::Failure;
-use crate::inspect::access;
-use crate::inspect::directory::Directory;
-use crate::{output, runtime};
+use super::{RecoveryError, RecoveryLog};
 
 /// How many bytes of log entries are applied in one batch.
 const REPLAY_BYTES: usize = 4 << 20;
@@ -40,46 +36,51 @@ pub(super) struct Replica {
 }
 
 /// The names of the survivors, and the newest replica of each group among them.
-pub(super) struct Remains {
+pub struct Remains {
     pub(super) names: Vec<String>,
     pub(super) groups: BTreeMap<GroupId, Replica>,
 }
 
-struct Survivor<'a> {
+/// The data directory of a surviving node.
+pub struct Survivor<'a> {
     directory: &'a Path,
     name: String,
     cluster: ClusterId,
     incarnation: Incarnation,
 }
 
-pub(super) fn newest(directories: &[PathBuf], scratch: &Path) -> Result<Remains, Failure> {
-    let survivors = directories.iter().map(|it| Survivor::at(it)).collect::<Result<Vec<_>, _>>()?;
-    if let Some([one, other]) = survivors.array_windows().find(|[a, b]| a.cluster != b.cluster) {
-        let [one, other] = [one, other].map(|it| it.directory.display());
-        return Err(Failure::refused(format!("{one} and {other} belong to different clusters")));
-    }
-    let mut groups = BTreeMap::<_, Replica>::new();
-    for (number, survivor) in survivors.iter().enumerate() {
-        let (name, work) = (&survivor.name, scratch.join(number.to_string()));
-        output::progress(format_args!("reading {name} in {}", survivor.directory.display()));
-        let log = survivor.log(&work)?;
-        let found = Directory::find(survivor.directory, None);
-        for (gid, folder) in found.iter().flat_map(Directory::groups) {
-            let copy = work.join(STATE_FOLDER).join(gid.to_string());
-            // A failed copy, for example on a full disk, must not be mistaken for a lost group.
-            copy_files(&folder, &copy)?;
-            match survivor.replay(gid, &copy, log.as_ref()) {
-                Ok(new) if Some(new.last()) > groups.get(&gid).map(Replica::last) => {
-                    groups.insert(gid, new);
-                }
-                Ok(_) => {}
-                Err(why) => {
-                    output::warning(format_args!("skipping unusable group {gid} of {name}: {why}"))
+impl Remains {
+    /// Copies the survivors into `scratch`, replays their logs, and keeps the newest replicas.
+    pub fn read(
+        survivors: Vec<Survivor<'_>>,
+        scratch: &Path,
+        output: &dyn RecoveryLog,
+    ) -> Result<Self, RecoveryError> {
+        if let Some([a, b]) = survivors.array_windows().find(|[a, b]| a.cluster != b.cluster) {
+            return Err(RecoveryError::DifferentClusters(a.directory.into(), b.directory.into()));
+        }
+        let mut groups = BTreeMap::<_, Replica>::new();
+        for (number, survivor) in survivors.iter().enumerate() {
+            let name = &survivor.name;
+            let work = scratch.join(number.to_string());
+            output.progress(format_args!("reading {name} in {}", survivor.directory.display()));
+            let log = survivor.log(&work, output)?;
+            for (gid, folder) in state_folders(survivor.directory) {
+                let copy = work.join(STATE_FOLDER).join(gid.to_string());
+                // A failed copy, for example on a full disk, must not be mistaken for a lost group.
+                copy_files(&folder, &copy)?;
+                match survivor.replay(gid, &copy, log.as_ref(), output) {
+                    Ok(new) if Some(new.last()) > groups.get(&gid).map(Replica::last) => {
+                        groups.insert(gid, new);
+                    }
+                    Ok(_) => {}
+                    Err(why) => output
+                        .warning(format_args!("skipping unusable group {gid} of {name}: {why}")),
                 }
             }
         }
+        Ok(Self { names: survivors.into_iter().map(|survivor| survivor.name).collect(), groups })
     }
-    Ok(Remains { names: survivors.into_iter().map(|it| it.name).collect(), groups })
 }
 
 impl Replica {
@@ -95,32 +96,26 @@ impl Drop for Replica {
 }
 
 impl<'a> Survivor<'a> {
-    fn at(directory: &'a Path) -> Result<Self, Failure> {
-        let reject = |why: &str| Failure::refused(format!("{} {why}", directory.display()));
-        if let Some(pid) = process::holder(directory) {
-            return Err(reject(&format!("is in use by pid {pid}; stop its node first")));
-        }
-        if disk::DirectoryLock::is_held(directory) {
-            return Err(reject("is in use by another container or user; stop its node first"));
-        }
-        access::check_listable(directory)?;
-        let text = disk::sealed::read(&directory.join("identity")).map_err(Failure::refused)?;
+    /// Reads the identity in `directory`. The caller must ensure that no node is using it.
+    pub fn at(directory: &'a Path) -> Result<Self, RecoveryError> {
+        let text = disk::sealed::read(&directory.join("identity"))
+            .map_err(RecoveryError::UnreadableIdentity)?;
         let identity = text.and_then(|text| serde_json::from_slice(&text).ok());
         let Identity { name, incarnation, adopted, .. } =
-            identity.ok_or_else(|| reject("is not an rdb data directory"))?;
-        let cluster = adopted.ok_or_else(|| reject("never belonged to a cluster"))?.cluster_id;
+            identity.ok_or_else(|| RecoveryError::NoIdentity(directory.into()))?;
+        let cluster = adopted.ok_or_else(|| RecoveryError::NoCluster(directory.into()))?.cluster_id;
         Ok(Self { directory, name, cluster, incarnation })
     }
 
     /// Copies and opens the log. Returns `None` if it is missing or damaged, in which case the
     /// states are used without replay.
-    fn log(&self, work: &Path) -> Result<Option<Inspector>, Failure> {
+    fn log(&self, work: &Path, output: &dyn RecoveryLog) -> Result<Option<Inspector>, disk::Fault> {
         let (log, copy) = (self.directory.join(LOG_FOLDER), work.join(LOG_FOLDER));
         if log.exists() {
             copy_files(&log, &copy)?;
         }
         let warn =
-            |why: &_| output::warning(format_args!("cannot read the log of {}: {why}", self.name));
+            |why: &_| output.warning(format_args!("cannot read the log of {}: {why}", self.name));
         Ok(Inspector::open(&copy).inspect_err(warn).ok())
     }
 
@@ -129,6 +124,7 @@ impl<'a> Survivor<'a> {
         gid: GroupId,
         folder: &Path,
         log: Option<&Inspector>,
+        output: &dyn RecoveryLog,
     ) -> Result<Replica, Box<dyn Error>> {
         let boot_id = disk::machine::boot_id()?;
         let mut options =
@@ -139,9 +135,9 @@ impl<'a> Survivor<'a> {
         // A snapshot may unpack to many times its size.
         options.map_bytes = options.map_bytes.max(stored.next_power_of_two().saturating_mul(8));
         let replica = Replica { node: self.name.clone(), store: Store::open(folder, options)? };
-        let runtime = runtime::current_thread()?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         while let Some(log) = log {
-            let (entries, is_last) = entries(log, gid, replica.last());
+            let (entries, is_last) = entries(log, gid, replica.last(), output);
             runtime.block_on(async {
                 replica.store.apply_soon(entries).await?;
                 replica.store.settle().await
@@ -160,6 +156,7 @@ fn entries(
     log: &Inspector,
     gid: GroupId,
     mut last: Option<LogId>,
+    output: &dyn RecoveryLog,
 ) -> (Vec<state::store::Entry>, bool) {
     let next = |last: Option<LogId>| last.map_or(0, |last| last.index + 1);
     let (mut entries, mut bytes) = (Vec::new(), 0);
@@ -170,14 +167,14 @@ fn entries(
             entry.filter(|it| it.log_id.index == next(last) && Some(it.log_id) > last)
         else {
             let index = next(last);
-            output::warning(format_args!("group {gid}: entry {index} is missing or damaged"));
+            output.warning(format_args!("group {gid}: entry {index} is missing or damaged"));
             return ControlFlow::Break(());
         };
         (last, bytes) = (Some(entry.log_id), bytes + record.bytes);
         entries.push(entry);
         if bytes < REPLAY_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
-    let read = read.inspect_err(|fault| output::warning(fault));
+    let read = read.inspect_err(|fault| output.warning(format_args!("{fault}")));
     (entries, read.is_err() || bytes < REPLAY_BYTES)
 }
 

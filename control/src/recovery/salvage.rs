@@ -11,59 +11,61 @@ use std::io::Write;
 use api::auth::audit::time_text;
 use api::backup::{BackupId, Extension, Manifest, frame};
 use api::moves::{End, Part};
-use api::{CollectionId, GroupId, ShardSet};
+use api::{ClusterId, CollectionId, GroupId, ShardSet};
 use serde::Serialize;
-use serde_json::json;
 use state::MetaView;
 use state::data::backup::Selection;
 
+use super::RecoveryError;
 use super::survivor::Remains;
-use crate::exit::Failure;
-use crate::inspect::OutputFormat;
-use crate::output;
 
-pub(super) struct Salvage {
+/// The data that can be recovered, and what is lost.
+pub struct Salvage {
     remains: Remains,
     meta: MetaView,
     manifest: Manifest,
     /// The backup always has format 2, because a data group may be at a later cluster version than
     /// the surviving meta group shows.
     extension: Extension,
-    groups: Vec<GroupReport>,
+    /// The surviving groups, in the order of their ids.
+    pub groups: Vec<RecoveredGroup>,
     /// Collections that are being dropped, or that any group has fenced even though the catalogue
     /// still lists them.
     dropped: BTreeSet<CollectionId>,
     /// Shards of which no surviving group has all rows.
-    lost: ShardSet,
+    pub lost: ShardSet,
     /// The number of rows in collections that are newer than the catalogue. Only the catalogue
     /// holds collection names, so these rows cannot be recovered.
-    nameless_rows: u64,
+    pub nameless_rows: u64,
 }
 
 /// How recent the surviving state of one group is, and which shards are taken from it.
 #[derive(Serialize)]
-struct GroupReport {
-    group: GroupId,
-    node: String,
-    term: u64,
-    index: u64,
-    time: String,
-    shards: ShardSet,
+pub struct RecoveredGroup {
+    /// The group's id.
+    pub group: GroupId,
+    /// The name of the survivor that has the newest state.
+    pub node: String,
+    /// The term of the last entry.
+    pub term: u64,
+    /// The index of the last entry.
+    pub index: u64,
+    /// The group time of the last entry, in RFC 3339 format.
+    pub time: String,
+    /// The shards that are taken from this group.
+    pub shards: ShardSet,
 }
 
 impl Salvage {
-    pub(super) fn of(remains: Remains) -> Result<Self, Failure> {
+    /// Chooses the source of each shard, for a backup with this `id`.
+    pub fn of(remains: Remains, id: BackupId) -> Result<Self, RecoveryError> {
         let meta = remains.groups.get(&GroupId::META).and_then(|it| it.store.meta());
         let meta = meta.map(|meta| meta.borrow().clone()).filter(|meta| meta.cluster().is_some());
-        let no_meta = "none of the directories has the meta group, which holds the collection \
-                       names; restore from a backup instead";
-        let meta = meta.ok_or_else(|| Failure::refused(no_meta))?;
+        let meta = meta.ok_or(RecoveryError::NoMetaGroup)?;
         if meta.topology.restoring.is_some() {
-            return Err(Failure::refused(
-                "this cluster was in the middle of a restore; restore its backup again",
-            ));
+            return Err(RecoveryError::UnfinishedRestore);
         }
-        let mut manifest = meta.manifest(BackupId(rand::random()), 0);
+        let mut manifest = meta.manifest(id, 0);
         let (mut dropped, mut newest) =
             (BTreeSet::from_iter(meta.drops.keys().copied()), BTreeMap::new());
         for (&gid, replica) in &remains.groups {
@@ -95,53 +97,32 @@ impl Salvage {
             nameless_rows += sizes.map(|it| it.1.rows).sum::<u64>();
             let (term, index) = last.map_or((0, 0), |last| (last.leader_id.term, last.index));
             let (node, time) = (replica.node.clone(), time_text(view.group_time_ms()?));
-            groups.push(GroupReport { group, node, term, index, time, shards });
+            groups.push(RecoveredGroup { group, node, term, index, time, shards });
         }
         Ok(Self { remains, meta, manifest, extension, groups, dropped, lost, nameless_rows })
     }
 
     /// Returns the names of the members whose directories were not given.
-    pub(super) fn others(&self) -> Vec<String> {
+    pub fn others(&self) -> Vec<String> {
         let members = self.meta.topology.members().map(|(_, member)| member.name.clone());
         members.filter(|name| !self.remains.names.contains(name)).collect()
     }
 
-    pub(super) fn report(&self, format: OutputFormat) -> String {
-        let Self { groups, lost, nameless_rows, .. } = self;
-        let cluster = self.manifest.cluster;
-        if format == OutputFormat::Json {
-            let report = json!({
-                "cluster": cluster, "groups": groups, "lost_shards": lost,
-                "nameless_rows": nameless_rows, "other_nodes": self.others(),
-            });
-            return report.to_string();
-        }
-        let rows = groups.iter().map(|GroupReport { group, node, term, index, time, shards }| {
-            let cells: [&dyn ToString; 6] = [group, node, term, index, time, &shards.len()];
-            cells.map(|cell| cell.to_string())
-        });
-        let header = ["GROUP", "FROM", "TERM", "INDEX", "LAST ENTRY", "SHARDS"];
-        let table = cli::table::align(header, rows, 1);
-        let mut lines = vec![format!("cluster {cluster}"), table.trim_end().to_owned()];
-        lines.push(match lost.len() {
-            0 => "All shards survived.".to_owned(),
-            count => format!("{count} shards are lost and will be empty: {lost}"),
-        });
-        if *nameless_rows > 0 {
-            lines.push(format!(
-                "{nameless_rows} rows are omitted because the names of their collections are lost."
-            ));
-        }
-        lines.push("Writes after a group's last entry may be missing.".to_owned());
-        lines.join("\n")
+    /// Returns the id of the old cluster.
+    pub fn cluster(&self) -> ClusterId {
+        self.manifest.cluster
     }
 
-    pub(super) fn write(&self, to: impl Write) -> Result<(), Box<dyn Error>> {
+    /// Writes the backup. After each part, calls `progress` with the number of rows so far.
+    pub fn write(
+        &self,
+        to: impl Write,
+        mut progress: impl FnMut(u64),
+    ) -> Result<(), Box<dyn Error>> {
         let mut file = backup::Writer::begin(to, &self.manifest, Some(&self.extension))?;
-        let mut progress = output::progress_lines();
         let mut add = |part: &Part| -> Result<(), Box<dyn Error>> {
             file.add(frame(part))?;
-            progress.count(|| format!("saved {} rows", file.rows()));
+            progress(file.rows());
             Ok(())
         };
         for (found, replica) in self.groups.iter().zip(self.remains.groups.values()) {
