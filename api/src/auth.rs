@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub use change::{Change, Part, RoleChange};
+pub use change::{AuthPart, Change, RoleChange};
 pub use token::{Listed, Token, TokenHash, TokenId};
 
 #[doc(hidden)]

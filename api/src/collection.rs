@@ -111,7 +111,7 @@ impl Settings {
 /// A change of the catalog that involves settings. It is stored in the meta group's log as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Change {
+pub enum CatalogChange {
     /// Creates the collection unless one of that name exists, whatever its settings.
     Create {
         /// The collection's name.

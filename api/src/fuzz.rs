@@ -9,7 +9,7 @@ mod resharding;
 use bytes::Bytes;
 use fuzz::{Taken, Target};
 
-use crate::topology::Change;
+use crate::topology::TopologyChange;
 use crate::{
     ApplyError, ClusterId, CollectionId, Command, CommandResult, CommandResults, Condition,
     ConfigVersion, Content, Epoch, GroupId, Header, Incarnation, Member, MetaCommand,
@@ -62,8 +62,11 @@ fn meta_commands() -> Vec<Bytes> {
         MetaOperation::AckFence { collection, group },
         MetaOperation::AckSwept { collection, group },
         MetaOperation::IndexValues { collection },
-        MetaOperation::Change(Change::Register { member: member(3).1, replaces: Some(NodeId(1)) }),
-        MetaOperation::Change(Change::Advance { group, node: NodeId(3), id: 2, to: None }),
+        MetaOperation::Change(TopologyChange::Register {
+            member: member(3).1,
+            replaces: Some(NodeId(1)),
+        }),
+        MetaOperation::Change(TopologyChange::Advance { group, node: NodeId(3), id: 2, to: None }),
     ];
     let operations = operations
         .into_iter()

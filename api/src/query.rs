@@ -24,8 +24,8 @@ pub struct Query {
 
 encode_struct!(Query { collection, shards, read });
 
-/// What a [`Query`] reads. Its result is the [`Found`] variant of the same name, unless the variant
-/// says otherwise.
+/// What a [`Query`] reads. Its result is the [`ReadOutput`] variant of the same name, unless the
+/// variant says otherwise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Read {
     /// The size of the collection and of its history.
@@ -67,7 +67,8 @@ pub enum Read {
         /// Whether events include the previous row.
         previous: bool,
     },
-    /// A page of an ordered collection with one row for each common prefix, as [`Found::Rows`].
+    /// A page of an ordered collection with one row for each common prefix, as
+    /// [`ReadOutput::Rows`].
     Delimited {
         /// The page.
         read: RangeRead,
@@ -142,14 +143,14 @@ pub struct Reply {
     /// The current revision of an ordered collection, and 0 for a hashed one.
     pub revision: u64,
     /// The result.
-    pub found: Found,
+    pub found: ReadOutput,
 }
 
 encode_struct!(Reply { served, applied, term, revision, found });
 
 /// The result of a [`Read`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum ReadOutput {
     /// The sizes.
     Stats(Stats),
     /// The number of rows.
@@ -185,7 +186,7 @@ pub enum Found {
     Locks(LockPage),
 }
 
-encode_enum!(Found {
+encode_enum!(ReadOutput {
     1 => Stats(stats),
     2 => Count(count),
     3 => Rows { rows, more },

@@ -68,13 +68,13 @@ struct Usage {
 }
 
 /// The total usage of each node at one time.
-struct Sample {
+struct ClusterSample {
     at: Instant,
     nodes: Vec<Usage>,
 }
 
 /// The result of one action at one cluster size.
-struct Cost {
+struct ActionCost {
     per_second: f64,
     /// Each node's usage per request, without its idle cost.
     nodes: Vec<Usage>,
@@ -87,14 +87,14 @@ struct Size {
     overview: Overview,
     /// Each node's usage per second without load.
     idle: Vec<Usage>,
-    puts: Cost,
-    gets: Cost,
+    puts: ActionCost,
+    gets: ActionCost,
     puts_per_entry: f64,
     forwarded_percent: f64,
 }
 
 /// Selects the puts or the gets of a size.
-type CostOf = fn(&Size) -> &Cost;
+type CostOf = fn(&Size) -> &ActionCost;
 
 impl Capacity {
     pub(crate) async fn run(&self) -> Result<(), String> {
@@ -114,22 +114,22 @@ impl Capacity {
     async fn measure(&self, cluster: &Cluster, nodes: u32) -> Result<Size, String> {
         balance_leaders(cluster).await?;
         let (keys, size) = (nodes * self.keys_per_node, nodes * self.burst_per_node);
-        let start = Sample::of(cluster)?;
+        let start = ClusterSample::of(cluster)?;
         sleep(IDLE_TIME).await;
-        let idle = Sample::of(cluster)?.rates_since(&start);
+        let idle = ClusterSample::of(cluster)?.rates_since(&start);
         // Filling also teaches the clients each shard's leader.
         let target = Nodes::of(cluster)?;
         fill(&target, 0..keys, VALUE_BYTES, size).await?;
         sleep(DEFERRAL_MAX).await;
         let run = async |action, interval, deferral| {
-            let (time, start) = (Duration::from_secs(self.seconds), Sample::of(cluster)?);
+            let (time, start) = (Duration::from_secs(self.seconds), ClusterSample::of(cluster)?);
             let bursts = Bursts { action, size, interval, time, keys, value_bytes: VALUE_BYTES };
             let requests = f64::from(bursts.run(&target).await?);
             sleep(deferral).await;
-            let (end, per_second) = (Sample::of(cluster)?, requests / time.as_secs_f64());
+            let (end, per_second) = (ClusterSample::of(cluster)?, requests / time.as_secs_f64());
             let [nodes, with_idle] = [&idle, &vec![Usage::default(); idle.len()]]
                 .map(|idle| end.per_request_since(&start, idle, requests));
-            Ok::<_, String>((Cost { per_second, nodes, with_idle }, requests))
+            Ok::<_, String>((ActionCost { per_second, nodes, with_idle }, requests))
         };
         let (overview, before) = (cluster.overview().await, counters(cluster).await);
         let (puts, requests) = run(Action::Put, PUT_INTERVAL, DEFERRAL_MAX).await?;
@@ -180,7 +180,7 @@ async fn counters(cluster: &Cluster) -> Counters {
     counters
 }
 
-impl Sample {
+impl ClusterSample {
     fn of(cluster: &Cluster) -> Result<Self, String> {
         let nodes = cluster.nodes.iter().map(|node| {
             let pid = node.pid()?;
@@ -271,8 +271,9 @@ mod tests {
     #[test]
     fn the_cost_of_a_request_excludes_the_idle_cost_of_the_elapsed_time() {
         let usage = |cpu_us, written_bytes| vec![Usage { cpu_us, written_bytes }];
-        let start = Sample { at: Instant::now(), nodes: usage(100.0, 100.0) };
-        let end = Sample { at: start.at + Duration::from_secs(4), nodes: usage(1_100.0, 120.0) };
+        let start = ClusterSample { at: Instant::now(), nodes: usage(100.0, 100.0) };
+        let end =
+            ClusterSample { at: start.at + Duration::from_secs(4), nodes: usage(1_100.0, 120.0) };
         assert_eq!(end.per_request_since(&start, &usage(50.0, 10.0), 8.0), usage(100.0, 0.0));
     }
 }

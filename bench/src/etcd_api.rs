@@ -15,7 +15,7 @@ use clap::Subcommand;
 #[derive(Debug, Subcommand)]
 pub(crate) enum EtcdApi {
     /// Measure rdb and etcd in turn with the same etcd client, and print the ratios.
-    Compare(compare::Compare),
+    Compare(compare::EtcdCompare),
     /// List many objects in pages while they are overwritten, and then in one large response.
     Lists(lists::Lists),
     /// Overwrite a store under a small history limit, and check that disk usage stops growing.

@@ -34,7 +34,7 @@ pub(crate) struct Idle {
 }
 
 /// The resource usage of one node at one time.
-struct Sample {
+struct NodeSample {
     at: Instant,
     cpu: Duration,
     threads: u32,
@@ -63,7 +63,7 @@ impl Idle {
         println!("NODE            LEADS    FEW   MANY  A GROUP    MANY  A GROUP  START    END");
         let added = f64::from(self.groups - FEW);
         for ((Node { name, .. }, few), many) in cluster.nodes.iter().zip(&few).zip(&many) {
-            let (start, Sample { leads, threads, resident_mib, .. }) = many;
+            let (start, NodeSample { leads, threads, resident_mib, .. }) = many;
             let threads_each = (f64::from(*threads) - f64::from(few.1.threads)) / added;
             let [few, many] = [few, many].map(|(start, end)| end.percent_since(start));
             println!(
@@ -82,19 +82,23 @@ impl Idle {
 }
 
 /// Samples each node at the start and at the end of `time`.
-async fn measure(cluster: &Cluster, time: Duration) -> Result<Vec<(Sample, Sample)>, String> {
+async fn measure(
+    cluster: &Cluster,
+    time: Duration,
+) -> Result<Vec<(NodeSample, NodeSample)>, String> {
     let all_after = async |pause| {
         sleep(pause).await;
         let mut samples = Vec::new();
         for node in &cluster.nodes {
-            samples.push(Sample::of(node).await.ok_or(format!("{} does not respond", node.name))?);
+            samples
+                .push(NodeSample::of(node).await.ok_or(format!("{} does not respond", node.name))?);
         }
         Ok::<_, String>(samples)
     };
     Ok(all_after(SETTLE_TIME).await?.into_iter().zip(all_after(time).await?).collect())
 }
 
-impl Sample {
+impl NodeSample {
     async fn of(node: &Node) -> Option<Self> {
         let (pid, groups) = (node.pid()?, node.status().await.ok()?.groups);
         Some(Self {

@@ -34,12 +34,12 @@ pub(crate) struct Cost {
     /// The sum over all nodes.
     pub(crate) cpu: Duration,
     /// Each node's anonymous memory.
-    pub(crate) memory: Vec<Memory>,
+    pub(crate) memory: Vec<NodeMemory>,
 }
 
 /// A node's anonymous memory, in bytes.
 #[derive(Clone, Copy)]
-pub(crate) struct Memory {
+pub(crate) struct NodeMemory {
     pub(crate) before: u64,
     pub(crate) peak: u64,
 }
@@ -95,7 +95,7 @@ impl Trio {
         work: impl Future<Output = Result<T, String>>,
     ) -> Result<(T, Cost), String> {
         let sample = || self.pids.iter().map(|pid| process::anonymous_bytes(*pid).unwrap_or(0));
-        let mut memory = Vec::from_iter(sample().map(|before| Memory { before, peak: before }));
+        let mut memory = Vec::from_iter(sample().map(|before| NodeMemory { before, peak: before }));
         let (start, cpu_before, mut work) = (Instant::now(), self.cpu_time(), pin!(work));
         loop {
             let ended = timeout(POLL_INTERVAL, &mut work).await;

@@ -43,7 +43,7 @@ use serde_json::{Value, json};
 
 use crate::calls::Client;
 use crate::error::Error;
-use crate::manage::Request;
+use crate::manage::RestRequest;
 use crate::response::json;
 
 /// A newly created token. The `Debug` output does not include the secret.
@@ -198,8 +198,10 @@ impl Client {
     /// a page is empty. The cluster keeps the latest 100,000 records.
     pub async fn audit(&self, after: u64) -> Result<Vec<Record>, Error> {
         let query = [("after", &*after.to_string())];
-        let request =
-            Request { query: &query, ..Request::new("audit", Method::GET, &["auth", "audit"]) };
+        let request = RestRequest {
+            query: &query,
+            ..RestRequest::new("audit", Method::GET, &["auth", "audit"])
+        };
         self.send(request).await?.split_inclusive(|byte| *byte == b'\n').map(json).collect()
     }
 
@@ -212,12 +214,13 @@ impl Client {
         let token = Token::secret(rand::random());
         let (hash, path) = (TokenHash::of(&token), ["auth", route]);
         let request =
-            Request { body: body(hash), code, ..Request::new(route, Method::POST, &path) };
+            RestRequest { body: body(hash), code, ..RestRequest::new(route, Method::POST, &path) };
         Ok(NewToken { id: hash.id(), token, changed: self.manage(request).await? })
     }
 
     async fn list_auth<T: DeserializeOwned>(&self, kind: &str) -> Result<Vec<T>, Error> {
-        let lists: Value = self.manage(Request::new(kind, Method::GET, &["auth", kind])).await?;
+        let lists: Value =
+            self.manage(RestRequest::new(kind, Method::GET, &["auth", kind])).await?;
         json(lists.get(kind).unwrap_or(&lists).to_string().as_bytes())
     }
 
@@ -228,6 +231,7 @@ impl Client {
         name: &str,
         body: Value,
     ) -> Result<T, Error> {
-        self.manage(Request { body, ..Request::new(kind, method, &["auth", kind, name]) }).await
+        self.manage(RestRequest { body, ..RestRequest::new(kind, method, &["auth", kind, name]) })
+            .await
     }
 }

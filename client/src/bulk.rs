@@ -15,7 +15,7 @@ use reqwest::Method;
 use crate::calls::{Client, Range};
 use crate::entry::Entries;
 use crate::error::Error;
-use crate::manage::Request;
+use crate::manage::RestRequest;
 
 /// One page of rows from [`Client::pairs`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -61,9 +61,9 @@ impl Client {
     ///
     /// Fails unless every group has a majority.
     pub async fn start_backup(&self) -> Result<Backup, Error> {
-        let request = || Request::new("backup", Method::POST, &["backups"]);
+        let request = || RestRequest::new("backup", Method::POST, &["backups"]);
         let format = api::backup::FORMAT.to_string();
-        match self.manage(Request { query: &[("format", &format)], ..request() }).await {
+        match self.manage(RestRequest { query: &[("format", &format)], ..request() }).await {
             // A node of release 0.2.0 rejects the parameter, and its cluster needs only format 1.
             Err(Error::Rejected { status: 400, .. }) => self.manage(request()).await,
             result => result,
@@ -79,7 +79,7 @@ impl Client {
     /// with the code `backup_failed`, if the cluster has ordered collections, history settings,
     /// TTLs or keys of more than 480 bytes.
     pub async fn cut(&self) -> Result<Cut, Error> {
-        self.manage(Request::new("backup", Method::POST, &["backups"])).await
+        self.manage(RestRequest::new("backup", Method::POST, &["backups"])).await
     }
 
     /// Reads whole frames from a spool of the backup `id`, starting at the byte `offset`.
@@ -97,7 +97,8 @@ impl Client {
             [spool.group.into(), spool.node, offset].map(|it| it.to_string());
         let query = &[("group", &*group), ("node", &node), ("offset", &offset)];
         let path = ["backups", &id.to_string()];
-        let frames = self.send(Request { query, ..Request::new("frames", Method::GET, &path) });
+        let frames =
+            self.send(RestRequest { query, ..RestRequest::new("frames", Method::GET, &path) });
         frames.await.map(Bytes::from)
     }
 
@@ -106,6 +107,6 @@ impl Client {
     /// The call is idempotent.
     pub async fn release(&self, id: BackupId) -> Result<(), Error> {
         let path = ["backups", &id.to_string()];
-        self.send(Request::new("release", Method::DELETE, &path)).await.map(drop)
+        self.send(RestRequest::new("release", Method::DELETE, &path)).await.map(drop)
     }
 }

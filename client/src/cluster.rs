@@ -32,7 +32,7 @@ use serde_json::{Value, json};
 
 use crate::calls::Client;
 use crate::error::Error;
-use crate::manage::Request;
+use crate::manage::RestRequest;
 
 impl Client {
     /// Returns the cluster's nodes, groups, settings and pending work.
@@ -45,7 +45,7 @@ impl Client {
         if let Some(newest) = overviews.into_iter().max_by_key(freshness) {
             return Ok(newest);
         }
-        self.manage(Request::new("overview", Method::GET, &["cluster"])).await
+        self.manage(RestRequest::new("overview", Method::GET, &["cluster"])).await
     }
 
     /// Submits an admin operation, and returns the plan for executing it.
@@ -90,8 +90,12 @@ impl Client {
             AdminOp::Unpin(_) => ("unpin", Method::POST, &["shards", "unpin"]),
             AdminOp::BalanceLeaders => ("balance", Method::POST, &["leaders", "balance"]),
         };
-        self.manage(Request { body: body(op), query: &query, ..Request::new(what, method, path) })
-            .await
+        self.manage(RestRequest {
+            body: body(op),
+            query: &query,
+            ..RestRequest::new(what, method, path)
+        })
+        .await
     }
 
     /// Returns a version of the shard map, which assigns each shard to a group.
@@ -105,16 +109,16 @@ impl Client {
     pub async fn map(&self, number: Option<u64>) -> Result<Map, Error> {
         let number = number.map(|number| number.to_string());
         let query = number.as_deref().map(|number| ("number", number));
-        self.manage(Request {
+        self.manage(RestRequest {
             query: query.as_slice(),
-            ..Request::new("map", Method::GET, &["map"])
+            ..RestRequest::new("map", Method::GET, &["map"])
         })
         .await
     }
 
     /// Returns the running and waiting shard moves with their progress, as one node sees them.
     pub async fn moves(&self) -> Result<Moves, Error> {
-        self.manage(Request::new("moves", Method::GET, &["moves"])).await
+        self.manage(RestRequest::new("moves", Method::GET, &["moves"])).await
     }
 }
 

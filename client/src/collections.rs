@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use crate::calls::Client;
 use crate::entry::millis;
 use crate::error::Error;
-use crate::manage::Request;
+use crate::manage::RestRequest;
 
 /// How a collection's rows are spread over shards. It is fixed when the collection is created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -137,15 +137,15 @@ impl Client {
             None => json!({"layout": layout}),
         };
         let path = ["collections", collection];
-        let request = Request::new("create collection", Method::PUT, &path);
-        self.send(Request { body, ..request }).await.map(drop)
+        let request = RestRequest::new("create collection", Method::PUT, &path);
+        self.send(RestRequest { body, ..request }).await.map(drop)
     }
 
     /// Replaces a collection's history setting.
     pub async fn set_history(&self, collection: &str, history: History) -> Result<(), Error> {
         let (path, body) = (["collections", collection], json!({"history": history.limits}));
-        let request = Request::new("set history", Method::PATCH, &path);
-        self.send(Request { body, ..request }).await.map(drop)
+        let request = RestRequest::new("set history", Method::PATCH, &path);
+        self.send(RestRequest { body, ..request }).await.map(drop)
     }
 
     /// Returns the names and layouts of the collections.
@@ -154,7 +154,7 @@ impl Client {
         struct Listed {
             collections: Vec<Summary>,
         }
-        let request = Request::new("list collections", Method::GET, &["collections"]);
+        let request = RestRequest::new("list collections", Method::GET, &["collections"]);
         Ok(self.manage::<Listed>(request).await?.collections)
     }
 
@@ -165,13 +165,13 @@ impl Client {
     /// Returns [`Error::Rejected`] with the code `no_such_collection` if it does not exist.
     pub async fn collection(&self, collection: &str) -> Result<Collection, Error> {
         let path = ["collections", collection];
-        self.manage(Request::new("show collection", Method::GET, &path)).await
+        self.manage(RestRequest::new("show collection", Method::GET, &path)).await
     }
 
     /// Discards the history of an ordered collection before `revision`.
     pub async fn compact(&self, collection: &str, revision: u64) -> Result<(), Error> {
         let (path, body) = (["collections", collection, "compact"], json!({"revision": revision}));
-        let request = Request::new("compact", Method::POST, &path).ordered(collection);
-        self.send(Request { body, ..request }).await.map(drop)
+        let request = RestRequest::new("compact", Method::POST, &path).ordered(collection);
+        self.send(RestRequest { body, ..request }).await.map(drop)
     }
 }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer};
 
 use crate::calls::{Client, Range, STALE};
 use crate::error::{Error, absent};
-use crate::manage::{Request, is_dot_segment};
+use crate::manage::{RestRequest, is_dot_segment};
 use crate::request::Payload;
 use crate::response::header;
 
@@ -204,7 +204,7 @@ impl Client {
     ) -> Result<Option<Entry>, Error> {
         let query = self.read_query(Range::default(), Some(revision));
         let (path, query) = (["kv", collection, key], borrowed(&query));
-        let request = Request { query: &query, ..Request::new("get", Method::GET, &path) };
+        let request = RestRequest { query: &query, ..RestRequest::new("get", Method::GET, &path) };
         let found = absent(self.exchange(request.ordered(collection)).await)?;
         Ok(found.map(|it| Entry {
             key: key.to_owned().into(),
@@ -244,7 +244,8 @@ impl Client {
         }
         let query = self.read_query(range, revision);
         let (path, query) = (["kv", collection], borrowed(&query));
-        self.manage(Request { query: &query, ..Request::new("range", Method::GET, &path) }).await
+        self.manage(RestRequest { query: &query, ..RestRequest::new("range", Method::GET, &path) })
+            .await
     }
 
     /// Returns one page like [`Self::entries`], with keys grouped by a delimiter or without values.
@@ -278,7 +279,8 @@ impl Client {
         query.extend(options.delimiter.map(|delimiter| ("delimiter", delimiter.to_owned())));
         query.extend(options.keys_only.then(|| ("keys_only", "true".to_owned())));
         let (path, query) = (["kv", collection], borrowed(&query));
-        self.manage(Request { query: &query, ..Request::new("range", Method::GET, &path) }).await
+        self.manage(RestRequest { query: &query, ..RestRequest::new("range", Method::GET, &path) })
+            .await
     }
 
     /// Counts the rows whose keys are in `range`, now or at `revision` of an ordered collection.
@@ -294,7 +296,8 @@ impl Client {
         let mut query = self.read_query(Range { limit: None, cursor: None, ..range }, revision);
         query.push(("count", "true".to_owned()));
         let (path, query) = (["kv", collection], borrowed(&query));
-        self.manage(Request { query: &query, ..Request::new("count", Method::GET, &path) }).await
+        self.manage(RestRequest { query: &query, ..RestRequest::new("count", Method::GET, &path) })
+            .await
     }
 
     /// Writes a row like [`Self::put`], and returns its version. The key and the value may be any
@@ -320,8 +323,8 @@ impl Client {
             Lifetime::Lease(id) => vec![("lease", id.to_string())],
         };
         let (path, query) = (["kv", collection], borrowed(&query));
-        let request = Request::new("put", Method::PUT, &path);
-        let request = Request { query: &query, key: Some(key), raw: value, ..request };
+        let request = RestRequest::new("put", Method::PUT, &path);
+        let request = RestRequest { query: &query, key: Some(key), raw: value, ..request };
         let echo = Entry::from_headers(&self.exchange(request).await?.headers);
         echo.confirms(self.lifetime).map(|()| echo.version)
     }

@@ -51,11 +51,11 @@ struct Connection {
 /// The last line of a response that ends with an error.
 #[derive(Deserialize)]
 struct LastLine {
-    error: Problem,
+    error: StreamProblem,
 }
 
 #[derive(Deserialize)]
-struct Problem {
+struct StreamProblem {
     #[serde(default)]
     status: u16,
     code: String,

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::calls::Client;
 use crate::entry::{Encoding, millis};
 use crate::error::Error;
-use crate::manage::Request;
+use crate::manage::RestRequest;
 use crate::response::json;
 
 /// The pause after a call has failed for a temporary reason, before a background task repeats it.
@@ -219,8 +219,8 @@ impl Client {
     /// `needs_ordered` if the collection is hashed.
     pub async fn grant_lease(&self, collection: &str, ttl: Duration) -> Result<Grant, Error> {
         let (path, ttl_ms) = (["leases", collection], millis(ttl).to_string());
-        let request = Request::new("grant lease", Method::POST, &path).ordered(collection);
-        self.manage(Request { query: &[("ttl_ms", &ttl_ms)], ..request }).await
+        let request = RestRequest::new("grant lease", Method::POST, &path).ordered(collection);
+        self.manage(RestRequest { query: &[("ttl_ms", &ttl_ms)], ..request }).await
     }
 
     /// Renews a lease once, so that it lives for its whole TTL again.
@@ -235,7 +235,7 @@ impl Client {
     /// Revokes a lease and deletes its rows. Fails like [`Self::renew_lease`].
     pub async fn revoke_lease(&self, collection: &str, lease: LeaseId) -> Result<(), Error> {
         let path = ["leases", collection, &lease.to_string()];
-        let request = Request::new("revoke lease", Method::DELETE, &path);
+        let request = RestRequest::new("revoke lease", Method::DELETE, &path);
         self.send(request.ordered(collection)).await.map(drop)
     }
 
@@ -246,7 +246,7 @@ impl Client {
             leases: Vec<Status>,
         }
         let path = ["leases", collection];
-        let request = Request::new("list leases", Method::GET, &path).ordered(collection);
+        let request = RestRequest::new("list leases", Method::GET, &path).ordered(collection);
         Ok(self.manage::<Listed>(request).await?.leases)
     }
 
@@ -261,7 +261,7 @@ impl Client {
             encoding: Encoding,
         }
         let path = ["leases", collection, &lease.to_string()];
-        let request = Request::new("show lease", Method::GET, &path).ordered(collection);
+        let request = RestRequest::new("show lease", Method::GET, &path).ordered(collection);
         let Shown { status, keys, encoding } = self.manage(request).await?;
         let keys: Result<_, _> = keys.into_iter().map(|key| encoding.decode(key)).collect();
         Ok(Details { status, keys: keys.map_err(|it| Error::Garbled { message: it.to_string() })? })
@@ -271,8 +271,8 @@ impl Client {
     /// replays a renewal, so that attempt renewed the lease itself.
     async fn renew(&self, collection: &str, lease: LeaseId) -> Result<(Grant, Instant), Error> {
         let path = ["leases", collection, &lease.to_string(), "renew"];
-        let request = Request::new("renew lease", Method::POST, &path).ordered(collection);
-        let received = self.exchange(Request { is_repeatable: true, ..request }).await?;
+        let request = RestRequest::new("renew lease", Method::POST, &path).ordered(collection);
+        let received = self.exchange(RestRequest { is_repeatable: true, ..request }).await?;
         Ok((json(&received.body)?, received.sent))
     }
 }

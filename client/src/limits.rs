@@ -5,7 +5,7 @@ use serde::Deserialize;
 
 use crate::calls::Client;
 use crate::error::Error;
-use crate::manage::Request;
+use crate::manage::RestRequest;
 
 /// The limits that a node enforces. Any role with at least one rule may read them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -23,7 +23,7 @@ impl Client {
     pub async fn limits(&self) -> Result<Limits, Error> {
         match self.try_limits().await {
             Some(limits) => Ok(limits),
-            None => self.manage(Request::new("limits", Method::GET, &["limits"])).await,
+            None => self.manage(RestRequest::new("limits", Method::GET, &["limits"])).await,
         }
     }
 

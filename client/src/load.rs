@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use crate::calls::Client;
 use crate::entry::millis;
 use crate::error::Error;
-use crate::manage::Request;
+use crate::manage::RestRequest;
 
 /// The maximum number of rows or leases in one call.
 pub const ITEMS_MAX: usize = api::limits::LOAD_ITEMS_MAX;
@@ -94,7 +94,7 @@ impl Client {
 
     async fn load_step(&self, collection: &str, body: Value) -> Result<(), Error> {
         let path = ["collections", collection, "load"];
-        let request = Request::new("load", Method::POST, &path).ordered(collection);
-        self.send(Request { body, ..request }).await.map(drop)
+        let request = RestRequest::new("load", Method::POST, &path).ordered(collection);
+        self.send(RestRequest { body, ..request }).await.map(drop)
     }
 }

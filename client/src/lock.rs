@@ -37,7 +37,7 @@ use crate::entry::Encoding;
 use crate::error::{Error, absent};
 use crate::feed::Feed;
 use crate::lease::{Lease, Loss, RETRY_PAUSE, State};
-use crate::manage::Request;
+use crate::manage::RestRequest;
 
 /// A lock that this client holds. Create it with [`Client::lock`] or [`Client::campaign`].
 ///
@@ -193,8 +193,8 @@ impl Claim {
         let (path, id) = (["locks", collection, name], self.lease().id().to_string());
         let mut query = vec![("lease", id.as_str())];
         query.extend(wait.then_some(("wait", "true")));
-        let request = Request::new("lock", Method::POST, &path).ordered(collection);
-        let request = Request { query: &query, raw: value, is_repeatable: true, ..request };
+        let request = RestRequest::new("lock", Method::POST, &path).ordered(collection);
+        let request = RestRequest { query: &query, raw: value, is_repeatable: true, ..request };
         let Queued { key, encoding, token } = client.manage(request).await?;
         let key = encoding.decode(key).map_err(|it| Error::Garbled { message: it.to_string() })?;
         Ok(token.map(|token| Acquired { key, token }))
@@ -297,7 +297,9 @@ impl Client {
     /// Returns the holder of a lock or the leader of an election, if there is one.
     pub async fn holder(&self, collection: &str, name: &str) -> Result<Option<Holder>, Error> {
         let path = ["locks", collection, name];
-        absent(self.manage(Request::new("holder", Method::GET, &path).ordered(collection)).await)
+        absent(
+            self.manage(RestRequest::new("holder", Method::GET, &path).ordered(collection)).await,
+        )
     }
 
     /// Follows the holder of a lock or the leader of an election.

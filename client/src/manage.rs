@@ -34,7 +34,7 @@ pub(crate) const RESERVED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// A request to a route under `/v1`.
-pub(crate) struct Request<'r> {
+pub(crate) struct RestRequest<'r> {
     /// The name of the request in traces.
     pub(crate) what: &'r str,
     pub(crate) method: Method,
@@ -54,7 +54,7 @@ pub(crate) struct Request<'r> {
     pub(crate) is_repeatable: bool,
 }
 
-impl<'r> Request<'r> {
+impl<'r> RestRequest<'r> {
     pub(crate) fn new(what: &'r str, method: Method, path: &'r [&'r str]) -> Self {
         Self {
             what,
@@ -78,7 +78,10 @@ impl<'r> Request<'r> {
 
 impl Client {
     /// Sends a request with retries, and parses the response as JSON.
-    pub(crate) async fn manage<T: DeserializeOwned>(&self, it: Request<'_>) -> Result<T, Error> {
+    pub(crate) async fn manage<T: DeserializeOwned>(
+        &self,
+        it: RestRequest<'_>,
+    ) -> Result<T, Error> {
         json(&self.send(it).await?)
     }
 
@@ -100,14 +103,14 @@ impl Client {
     }
 
     /// Sends a request with retries under one idempotency key, and returns the response body.
-    pub(crate) async fn send(&self, request: Request<'_>) -> Result<Vec<u8>, Error> {
+    pub(crate) async fn send(&self, request: RestRequest<'_>) -> Result<Vec<u8>, Error> {
         Ok(self.exchange(request).await?.body)
     }
 
     /// Like [`Self::send`], but returns the whole response.
-    pub(crate) async fn exchange(&self, request: Request<'_>) -> Result<Received, Error> {
-        let Request { what, method, path, query, body, code, raw, .. } = request;
-        let Request { key: last_segment, ordered, is_repeatable, .. } = request;
+    pub(crate) async fn exchange(&self, request: RestRequest<'_>) -> Result<Received, Error> {
+        let RestRequest { what, method, path, query, body, code, raw, .. } = request;
+        let RestRequest { key: last_segment, ordered, is_repeatable, .. } = request;
         check_path(path)?;
         check_path(last_segment.and_then(|key| str::from_utf8(key).ok()).as_slice())?;
         let body = if body.is_null() { raw.to_vec() } else { body.to_string().into_bytes() };

@@ -34,7 +34,7 @@ use crate::calls::Client;
 use crate::entry::{Encoding, Entry, millis};
 use crate::error::Error;
 use crate::keys::Keys;
-use crate::manage::Request;
+use crate::manage::RestRequest;
 use crate::response::{header, json};
 
 type Object = Map<String, Value>;
@@ -333,8 +333,8 @@ impl Client {
 
     async fn post_txn(&self, collection: &str, body: Value) -> Result<Received, Error> {
         let path = ["txn", collection];
-        let request = Request::new("txn", Method::POST, &path).ordered(collection);
-        self.exchange(Request { body, ..request }).await
+        let request = RestRequest::new("txn", Method::POST, &path).ordered(collection);
+        self.exchange(RestRequest { body, ..request }).await
     }
 }
 

@@ -6,7 +6,7 @@ use api::backup::Restore;
 use api::cluster::{Setting, Settings};
 use api::limits::SHARDS;
 use api::service::RequestError;
-use api::topology::Change;
+use api::topology::TopologyChange;
 use api::{MetaOperation, version};
 use raft::Router;
 use raft::group::Group;
@@ -80,11 +80,11 @@ impl Bootstrap<'_> {
             return Ok(());
         }
         let supported = peers.values().map(|peer| version_of(peer)).fold(version::LATEST, u32::min);
-        self.propose_meta(MetaOperation::Change(Change::RaiseTo(supported))).await?;
+        self.propose_meta(MetaOperation::Change(TopologyChange::RaiseTo(supported))).await?;
         let Settings { replicas, replace_after_ms } = self.router.node.options.settings;
         let settings = replicas.map(Setting::Replicas).into_iter();
         let settings = settings.chain([Setting::ReplaceAfterMs(replace_after_ms)]).collect();
-        self.propose_meta(MetaOperation::Change(Change::Set(settings))).await
+        self.propose_meta(MetaOperation::Change(TopologyChange::Set(settings))).await
     }
 
     async fn propose_meta(&self, operation: MetaOperation) -> Result<(), RequestError> {

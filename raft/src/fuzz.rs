@@ -323,11 +323,11 @@ fn fuzz_pulls_and_parts_of_moves() {
     let pulls = Target::new("pulls", [write(&next).encode_to_vec()]);
     pulls.memory(MESSAGE_MEMORY).run(|input| converted(input, read, write));
 
-    let rows = vec![moves::Row {
+    let rows = vec![moves::MovedRow {
         key: next.row.clone(),
         version: 3,
         value: "v".into(),
-        ..moves::Row::default()
+        ..moves::MovedRow::default()
     }];
     let end = Some(End { sequences: vec![(7.into(), 3)], ..End::default() });
     let write = |part: &Part| {

@@ -71,7 +71,7 @@ pub struct EnvironmentReport {
     /// which [`Depth::Verify`] reports.
     pub sizes: Option<Vec<(CollectionId, Size)>>,
     /// The result of checking every data row, with [`Depth::Verify`].
-    pub scrub: Option<verify::Report>,
+    pub scrub: Option<verify::VerifyReport>,
     /// The meta state, if this is the meta group.
     pub meta: Option<MetaView>,
 }

@@ -18,7 +18,7 @@ use crate::data::{indexing, lifecycle, moves, shard_time, sweep};
 use crate::dedup::Dedup;
 use crate::format::fences;
 use crate::format::membership::{LeaderId, StoredMembership};
-use crate::format::system::Position;
+use crate::format::system::AppliedPosition;
 use crate::format::tables::Tables;
 use crate::format::time::GroupTime;
 use crate::meta::MetaMachine;
@@ -59,7 +59,7 @@ impl Machine {
         rows: &mut RowTable,
         txn: &mut RwTxn<'_>,
         entry: &Entry,
-        position: &mut Position,
+        position: &mut AppliedPosition,
     ) -> Result<CommandResults, Fault> {
         let id = entry.log_id;
         assert!(Some(id) > position.last, "entry {id} is not after {:?}", position.last);

@@ -12,7 +12,7 @@ use parking_lot::{Condvar, Mutex};
 /// A handle to one group's watermark. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Flushed {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<FlushedState>>,
     changed: Arc<Condvar>,
 }
 
@@ -28,7 +28,7 @@ pub enum WaitResult {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct FlushedState {
     flushed: Option<u64>,
     epoch: u64,
     stopped: bool,
@@ -69,7 +69,9 @@ impl Flushed {
 
     /// Resets the watermark to `index` when the group's log is opened.
     pub(crate) fn restart(&self, index: Option<u64>) {
-        self.change(|state| *state = State { flushed: index, epoch: 0, stopped: state.stopped });
+        self.change(|state| {
+            *state = FlushedState { flushed: index, epoch: 0, stopped: state.stopped }
+        });
     }
 
     /// Lowers the watermark for an accepted truncation, and starts the truncation's epoch.
@@ -95,13 +97,13 @@ impl Flushed {
         self.change(|state| state.stopped = true);
     }
 
-    fn change(&self, change: impl FnOnce(&mut State)) {
+    fn change(&self, change: impl FnOnce(&mut FlushedState)) {
         change(&mut self.state.lock());
         self.changed.notify_all();
     }
 }
 
-impl State {
+impl FlushedState {
     fn ended(&self, index: u64) -> Option<WaitResult> {
         if self.flushed >= Some(index) {
             return Some(WaitResult::Flushed);

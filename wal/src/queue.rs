@@ -22,7 +22,7 @@ use crate::store::Change;
 
 /// The waiting operations of all groups.
 pub(crate) struct Queue {
-    state: Mutex<State>,
+    state: Mutex<QueueState>,
     arrived: Condvar,
     ops: Arc<Semaphore>,
     bytes: Arc<Semaphore>,
@@ -73,7 +73,7 @@ struct Piggyback {
 }
 
 #[derive(Default)]
-struct State {
+struct QueueState {
     ops: VecDeque<Op>,
     piggybacked: BTreeMap<GroupId, Piggyback>,
     pushed: u64,
@@ -154,7 +154,9 @@ impl Queue {
     pub(crate) fn gather(&self, many: usize, timeout: Duration) {
         let mut state = self.state.lock();
         let fewer = |many| {
-            move |state: &mut State| matches!(state.phase, Phase::Open) && state.ops.len() < many
+            move |state: &mut QueueState| {
+                matches!(state.phase, Phase::Open) && state.ops.len() < many
+            }
         };
         self.arrived.wait_while(&mut state, fewer(1));
         let _late = self.arrived.wait_while_for(&mut state, fewer(many), timeout);
@@ -185,7 +187,7 @@ impl Queue {
         }
     }
 
-    fn drain(&self, state: &mut State) -> Vec<Op> {
+    fn drain(&self, state: &mut QueueState) -> Vec<Op> {
         let mut bytes = 0;
         let mut fits = 0;
         for op in state.ops.iter().take(self.batch_ops) {
@@ -235,7 +237,7 @@ impl Queue {
     }
 }
 
-impl State {
+impl QueueState {
     /// Takes the piggybacked writes whose preceding operations have all been taken.
     fn take_piggybacked(&mut self) -> Vec<Change> {
         let taken = self.taken;

@@ -15,7 +15,7 @@ use trial::{Caught, Lab};
 
 /// The command's arguments.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Plan {
+pub(crate) struct BugsPlan {
     /// Lists the bugs without running anything.
     list: bool,
     /// Tries only this bug.
@@ -26,7 +26,7 @@ pub(crate) struct Plan {
     turn: usize,
 }
 
-impl Plan {
+impl BugsPlan {
     /// Reads `[--only NAME] [--list] [--rotate N --turn T]`.
     pub(crate) fn parse(arguments: impl IntoIterator<Item = String>) -> Option<Self> {
         let mut plan = Self::default();
@@ -104,8 +104,8 @@ mod tests {
 
     use super::*;
 
-    fn parse(line: &str) -> Option<Plan> {
-        Plan::parse(line.split_whitespace().map(str::to_owned))
+    fn parse(line: &str) -> Option<BugsPlan> {
+        BugsPlan::parse(line.split_whitespace().map(str::to_owned))
     }
 
     #[test]
@@ -125,7 +125,9 @@ mod tests {
             let turns = EXPECTED.len().div_ceil(count);
             for first in [0, 1, 1000, usize::MAX / 2] {
                 let tried: BTreeSet<_> = (first..first + turns)
-                    .flat_map(|turn| Plan { rotate: Some(count), turn, ..Plan::default() }.chosen())
+                    .flat_map(|turn| {
+                        BugsPlan { rotate: Some(count), turn, ..BugsPlan::default() }.chosen()
+                    })
                     .map(|expected| expected.bug)
                     .collect();
                 assert_eq!(tried.len(), EXPECTED.len(), "{count} from turn {first}");

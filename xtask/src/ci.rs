@@ -66,7 +66,7 @@ const LINT: &[(&str, &str)] =
 
 /// The steps to run.
 #[derive(Debug)]
-pub(crate) struct Plan {
+pub(crate) struct CiPlan {
     names: Vec<&'static str>,
 }
 
@@ -74,7 +74,7 @@ fn steps() -> impl Iterator<Item = &'static Step> {
     std::iter::once(&TEST).chain(LANES.into_iter().flatten())
 }
 
-impl Plan {
+impl CiPlan {
     /// Parses `[STEP...] [--skip STEP]...`.
     pub(crate) fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Self, String> {
         let all: Vec<_> = steps().map(|step| step.name).collect();
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     fn names(line: &str) -> Result<Vec<&'static str>, String> {
-        Plan::parse(line.split_whitespace().map(str::to_owned)).map(|plan| plan.names)
+        CiPlan::parse(line.split_whitespace().map(str::to_owned)).map(|plan| plan.names)
     }
 
     #[test]

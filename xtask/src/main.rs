@@ -84,13 +84,13 @@ fn main() -> ExitCode {
             chosen => suite::test(&root, &Vec::from_iter(chosen.iter().map(String::as_str))),
         },
         Some("ci") => {
-            let passed = ci::Plan::parse(arguments).and_then(|plan| plan.run(&root));
+            let passed = ci::CiPlan::parse(arguments).and_then(|plan| plan.run(&root));
             passed.inspect_err(|why| eprintln!("ci: {why}")).unwrap_or(false)
         }
         Some("setup") => setup::for_tests(&root),
         Some("fix") => cargo::fix(&root),
         Some("tidy") => report("tidy", tidy::check(&root)),
-        Some("package") => match package::Plan::parse(arguments) {
+        Some("package") => match package::PackagePlan::parse(arguments) {
             Some(plan) => plan.run(&root),
             None => return misused(),
         },
@@ -104,7 +104,7 @@ fn main() -> ExitCode {
             None => return misused(),
         },
         Some("bench") => bench::run(&root, arguments),
-        Some("bugs") => match bugs::Plan::parse(arguments) {
+        Some("bugs") => match bugs::BugsPlan::parse(arguments) {
             Some(plan) => plan.run(&root),
             None => return misused(),
         },

@@ -10,14 +10,14 @@ const BUILD: [&str; 8] =
 
 /// The command's arguments.
 #[derive(Debug, Default)]
-pub(crate) struct Plan {
+pub(crate) struct PackagePlan {
     /// A folder with `rdb` and `rdbctl`; without one they are built.
     binaries: Option<PathBuf>,
     /// Where the package goes, if not to `target/debian`.
     out: Option<PathBuf>,
 }
 
-impl Plan {
+impl PackagePlan {
     /// Reads `[--binaries DIR] [--out DIR]`.
     pub(crate) fn parse(mut arguments: impl Iterator<Item = String>) -> Option<Self> {
         let mut plan = Self::default();

@@ -18,7 +18,7 @@ use crate::auth::{Binding, Role, Switch, Token};
 use crate::collection::Settings;
 use crate::id::byte_id;
 use crate::limits::KEY_BYTES_MAX_V3;
-use crate::moves::{Cursor, End, Part, Row};
+use crate::moves::{Cursor, End, MovedRow, Part};
 use crate::reshard::Watermark;
 use crate::row::Attributes;
 use crate::{ClusterId, RowKind, Verdict};
@@ -178,7 +178,7 @@ pub fn shard_time_ms(part: &Part) -> u64 {
 /// Whether a backup of format 1 can hold this part.
 #[must_use]
 pub fn fits_format_1(part: &Part) -> bool {
-    let is_plain = |row: &Row| {
+    let is_plain = |row: &MovedRow| {
         let is_short_user_key = row.place().is_some_and(|(_, collection, key)| {
             collection.kind() == Some(RowKind::User) && key.len() <= KEY_BYTES_MAX_V3
         });

@@ -12,10 +12,10 @@ mod report;
 use serde::Serialize;
 
 pub use problem::{
-    ADD_A_GROUP, LAG_ENTRIES_MAX, Problem, RECENT_ELECTIONS_MAX, SEE_MOVES, UNAPPLIED_ENTRIES_MAX,
-    problems,
+    ADD_A_GROUP, ClusterProblem, LAG_ENTRIES_MAX, RECENT_ELECTIONS_MAX, SEE_MOVES,
+    UNAPPLIED_ENTRIES_MAX, problems,
 };
-pub use report::{Endpoint, Group, Node, Replica, Report, Response};
+pub use report::{Endpoint, EndpointResponse, GroupHealth, NodeHealth, ReplicaHealth, Report};
 
 use crate::cluster::{GroupState, WarningCode};
 
@@ -45,14 +45,15 @@ pub fn notices(report: &Report) -> Vec<Notice> {
 /// Says in one line how many problems there are, and how many more nodes may fail. In an outage,
 /// it says what is unavailable and what to start instead.
 #[must_use]
-pub fn summary(report: &Report, problems: &[Problem]) -> String {
+pub fn summary(report: &Report, problems: &[ClusterProblem]) -> String {
     let Some(spare) = report.spare() else { return outage(report) };
     let health = match problems.len() {
         0 => "healthy".to_owned(),
         1 => "1 problem".to_owned(),
         many => format!("{many} problems"),
     };
-    let lacks_leader = |group: &Group| group.leader.is_none() && group.state != GroupState::Forming;
+    let lacks_leader =
+        |group: &GroupHealth| group.leader.is_none() && group.state != GroupState::Forming;
     let outlook = match spare {
         _ if report.groups.iter().any(lacks_leader) => "a group has no leader".to_owned(),
         _ if report.nodes.iter().all(|node| node.ready == Some(false)) => {

@@ -70,12 +70,14 @@ impl Record {
             MetaOperation::Auth(change) => of_auth(change),
             MetaOperation::Change(change) => of_nodes(change, topology),
             MetaOperation::Reshard(change) => of_groups(change, group),
-            MetaOperation::Collection(collection::Change::Create { name, settings }) => {
+            MetaOperation::Collection(collection::CatalogChange::Create { name, settings }) => {
                 ("create_collection", json!({"name": name, "settings": settings}))
             }
-            MetaOperation::Collection(collection::Change::SetHistory { name, history, .. }) => {
-                ("set_history", json!({"name": name, "history": history}))
-            }
+            MetaOperation::Collection(collection::CatalogChange::SetHistory {
+                name,
+                history,
+                ..
+            }) => ("set_history", json!({"name": name, "history": history})),
             _ => INTERNAL,
         };
         Self { number, time: time_text(time_ms), actor, action: action.to_owned(), detail }
@@ -119,14 +121,15 @@ pub fn of_auth(change: &Change) -> (&'static str, Value) {
     }
 }
 
-fn of_nodes(change: &topology::Change, topology: &Topology) -> (&'static str, Value) {
+fn of_nodes(change: &topology::TopologyChange, topology: &Topology) -> (&'static str, Value) {
     match change {
-        topology::Change::Set(settings) => ("set_cluster", json!({"settings": settings})),
-        topology::Change::Register { member, .. } => ("join_node", named(&member.name)),
-        topology::Change::Shrink(node) => {
-            of_nodes(&topology::Change::Mark { node: *node, state: State::Draining }, topology)
-        }
-        topology::Change::Mark { node, state } => {
+        topology::TopologyChange::Set(settings) => ("set_cluster", json!({"settings": settings})),
+        topology::TopologyChange::Register { member, .. } => ("join_node", named(&member.name)),
+        topology::TopologyChange::Shrink(node) => of_nodes(
+            &topology::TopologyChange::Mark { node: *node, state: State::Draining },
+            topology,
+        ),
+        topology::TopologyChange::Mark { node, state } => {
             let action = match state {
                 State::Active => "undrain_node",
                 State::Draining => "drain_node",

@@ -82,7 +82,7 @@ pub struct RoleChange {
 
 /// A part of the auth store that is persisted separately.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum AuthPart {
     /// [`AuthStore::switch`].
     Switch,
     /// The role with this name.
@@ -94,7 +94,7 @@ pub enum Part {
 }
 
 /// The parts that changed.
-type Applied = Result<Vec<Part>, Verdict>;
+type ChangeEffect = Result<Vec<AuthPart>, Verdict>;
 
 fn require(holds: bool, otherwise: Verdict) -> Result<(), Verdict> {
     holds.then_some(()).ok_or(otherwise)
@@ -104,7 +104,7 @@ impl AuthStore {
     /// Applies the change at `now_ms`, and returns the parts that changed. It fails without effect
     /// if auth is disabled (`Mismatch`), something that it names does not exist (`NotFound`), it
     /// conflicts with the store (`Conflict`), or it would exceed a limit (`TooLarge`).
-    pub fn apply(&mut self, change: &Change, now_ms: u64) -> Applied {
+    pub fn apply(&mut self, change: &Change, now_ms: u64) -> ChangeEffect {
         require(
             self.switch.is_some() || matches!(change, Change::Enable { .. }),
             Verdict::Mismatch,
@@ -121,23 +121,23 @@ impl AuthStore {
             }
             Change::RevokeToken(id) => {
                 self.tokens.remove(id).ok_or(Verdict::NotFound)?;
-                vec![Part::Token(*id)]
+                vec![AuthPart::Token(*id)]
             }
             Change::PutCertificate { name, role } => self.bind(name, role, now_ms)?,
             Change::DeleteCertificate(name) => {
                 self.certificates.remove(name).ok_or(Verdict::NotFound)?;
-                vec![Part::Certificate(name.clone())]
+                vec![AuthPart::Certificate(name.clone())]
             }
             Change::Used(ids) => return Ok(self.record_use(ids, now_ms)),
         };
         if let Some(switch) = self.switch.as_mut().filter(|_| !parts.is_empty()) {
             switch.version += 1;
-            parts.push(Part::Switch);
+            parts.push(AuthPart::Switch);
         }
         Ok(parts)
     }
 
-    fn enable(&mut self, hash: TokenHash, closed: bool, now_ms: u64) -> Applied {
+    fn enable(&mut self, hash: TokenHash, closed: bool, now_ms: u64) -> ChangeEffect {
         // The token limit does not apply, so that the operator cannot be locked out.
         let mut parts = self.add_token(token(hash, ADMIN, Some(ADMIN), now_ms), usize::MAX)?;
         if self.switch.is_none() {
@@ -145,7 +145,7 @@ impl AuthStore {
             let open = Role { limits: [(Limit::QueuePercent, 100)].into(), ..Role::admin() };
             for (name, role) in [(ADMIN, Role::admin()), (ANONYMOUS, open)] {
                 self.roles.insert(name.to_owned(), Arc::new(role));
-                parts.push(Part::Role(name.to_owned()));
+                parts.push(AuthPart::Role(name.to_owned()));
             }
         }
         if closed {
@@ -154,7 +154,7 @@ impl AuthStore {
         Ok(parts)
     }
 
-    fn put_role(&mut self, name: &str, change: &RoleChange, replace: bool) -> Applied {
+    fn put_role(&mut self, name: &str, change: &RoleChange, replace: bool) -> ChangeEffect {
         require(name != ADMIN, Verdict::Conflict)?;
         let old = self.roles.get(name);
         require(old.is_some() || self.roles.len() < ROLES_MAX, Verdict::TooLarge)?;
@@ -184,16 +184,16 @@ impl AuthStore {
         }
         self.switch.iter_mut().for_each(|switch| switch.narrowed |= narrows);
         self.roles.insert(name.to_owned(), Arc::new(role));
-        Ok(vec![Part::Role(name.to_owned())])
+        Ok(vec![AuthPart::Role(name.to_owned())])
     }
 
-    fn delete_role(&mut self, name: &str) -> Applied {
+    fn delete_role(&mut self, name: &str) -> ChangeEffect {
         let is_used = [ADMIN, ANONYMOUS].contains(&name)
             || self.tokens.values().any(|token| token.role == name)
             || self.certificates.values().any(|binding| binding.role == name);
         require(!is_used, Verdict::Conflict)?;
         self.roles.remove(name).ok_or(Verdict::NotFound)?;
-        Ok(vec![Part::Role(name.to_owned())])
+        Ok(vec![AuthPart::Role(name.to_owned())])
     }
 
     fn can_have(&self, role: &str) -> Result<(), Verdict> {
@@ -202,24 +202,24 @@ impl AuthStore {
     }
 
     /// Adds a token. Expired tokens stay listed until the limit is reached.
-    fn add_token(&mut self, token: Token, max: usize) -> Applied {
+    fn add_token(&mut self, token: Token, max: usize) -> ChangeEffect {
         let id = token.hash.id();
         if let Some(old) = self.tokens.get(&id) {
             let is_same =
                 (old.hash, &old.name, &old.role) == (token.hash, &token.name, &token.role);
             return require(is_same, Verdict::Conflict).map(|()| Vec::new());
         }
-        let mut parts = vec![Part::Token(id)];
+        let mut parts = vec![AuthPart::Token(id)];
         if self.tokens.len() >= max {
             let expired = self.tokens.extract_if(.., |_, it| it.has_expired(token.created_ms));
-            parts.extend(expired.map(|(id, _)| Part::Token(id)));
+            parts.extend(expired.map(|(id, _)| AuthPart::Token(id)));
             require(parts.len() > 1, Verdict::TooLarge)?;
         }
         self.tokens.insert(id, Arc::new(token));
         Ok(parts)
     }
 
-    fn bind(&mut self, name: &str, role: &str, now_ms: u64) -> Applied {
+    fn bind(&mut self, name: &str, role: &str, now_ms: u64) -> ChangeEffect {
         self.can_have(role)?;
         let old = self.certificates.get(name);
         require(old.is_some() || self.certificates.len() < CERTIFICATES_MAX, Verdict::TooLarge)?;
@@ -228,14 +228,14 @@ impl AuthStore {
         }
         let since_ms = old.map_or(now_ms, |old| old.since_ms);
         self.certificates.insert(name.to_owned(), Binding { role: role.to_owned(), since_ms });
-        Ok(vec![Part::Certificate(name.to_owned())])
+        Ok(vec![AuthPart::Certificate(name.to_owned())])
     }
 
-    fn record_use(&mut self, ids: &BTreeSet<TokenId>, now_ms: u64) -> Vec<Part> {
+    fn record_use(&mut self, ids: &BTreeSet<TokenId>, now_ms: u64) -> Vec<AuthPart> {
         let record = |id: &TokenId| {
             let token = Arc::make_mut(self.tokens.get_mut(id)?);
             token.last_used_ms = token.last_used_ms.max(Some(now_ms));
-            Some(Part::Token(*id))
+            Some(AuthPart::Token(*id))
         };
         ids.iter().filter_map(record).collect()
     }

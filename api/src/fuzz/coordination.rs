@@ -13,10 +13,10 @@ use crate::listing::Delimiter;
 use crate::load::Load;
 use crate::moves::{self, Part};
 use crate::query::{
-    Found, Lease, Lock, LockFilter, LockPage, Query, QueryError, Read, Reply, Stats,
+    Lease, Lock, LockFilter, LockPage, Query, QueryError, Read, ReadOutput, Reply, Stats,
 };
 use crate::row::{Attributes, KeyRange, LeaseId, Lifetime, Lineage, Row};
-use crate::topology::{self, Change};
+use crate::topology::{self, TopologyChange};
 use crate::txn::{Compare, Keep, OpResult, Operand, RangeRead, Relation, Txn, TxnOp};
 use crate::txn::{TxnOutcome, TxnResults};
 use crate::watch::{Cause, Event, EventKind, Positions};
@@ -157,7 +157,7 @@ pub(super) fn catalog_changes() -> [MetaOperation; 4] {
 
 fn part() -> Bytes {
     let row =
-        |attributes| moves::Row { key: "k".into(), version: 3, value: "v".into(), attributes };
+        |attributes| moves::MovedRow { key: "k".into(), version: 3, value: "v".into(), attributes };
     let rows = vec![
         row(Attributes { expiry_ms: Some(6), lineage: None }),
         row(Attributes { expiry_ms: None, lineage: Some(lineage()) }),
@@ -182,7 +182,7 @@ fn the_entries_from_cluster_version_four_on_never_change() {
         let head = [11, 0, 0, 0, json.len().try_into().unwrap()];
         assert_eq!(encoded[Header::ENCODED_BYTES..], [&head, json.as_bytes()].concat());
     }
-    assert_eq!(topology::encode(&Change::RaiseTo(4)), r#"{"raise_to":4}"#);
+    assert_eq!(topology::encode(&TopologyChange::RaiseTo(4)), r#"{"raise_to":4}"#);
     let rows = "#0 #0 #0 #0 00000002  000000016b 8000000000000003 01 #6 00 0000000176 \
         000000016b 8000000000000003 00 01 #1 #2 01 #9 0000000176  00000000 00";
     assert_eq!(hex::encode(part()), hex_of(rows));
@@ -303,14 +303,14 @@ fn fuzz_replies() {
     let events = [EventKind::Put, EventKind::Delete(Cause::Ttl)].map(event).into();
     let lock = Lock { name: "l".into(), holder: row(), queue: vec![row()], waiting: 2 };
     let found = [
-        Found::Locks(LockPage { locks: vec![lock], more: true }),
-        Found::Stats(Stats::default()),
-        Found::Count(2),
-        Found::Rows { rows: vec![row()], more: false },
-        Found::Txn(TxnResults { succeeded: true, results }),
-        Found::Leases { leases: vec![lease.clone()], more: true },
-        Found::Lease(Some(lease)),
-        Found::Changes { events, position: 3, more: false },
+        ReadOutput::Locks(LockPage { locks: vec![lock], more: true }),
+        ReadOutput::Stats(Stats::default()),
+        ReadOutput::Count(2),
+        ReadOutput::Rows { rows: vec![row()], more: false },
+        ReadOutput::Txn(TxnResults { succeeded: true, results }),
+        ReadOutput::Leases { leases: vec![lease.clone()], more: true },
+        ReadOutput::Lease(Some(lease)),
+        ReadOutput::Changes { events, position: 3, more: false },
     ];
     let reply = |found| Reply { served: ShardSet::ALL, applied: 1, term: 2, revision: 4, found };
     fuzz_encoding("query replies", &found.map(reply));

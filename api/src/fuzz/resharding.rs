@@ -2,10 +2,10 @@
 
 use fuzz::{Taken, Target};
 
-use crate::moves::{Cursor, End, Part, Row, Step};
+use crate::moves::{Cursor, End, MoveOp, MovedRow, Part};
 use crate::payload::Prepare;
 use crate::reshard::{Size, Watermark};
-use crate::topology::{self, Change};
+use crate::topology::{self, TopologyChange};
 use crate::{
     CollectionId, ConfigVersion, Content, Epoch, Header, MetaCommand, MetaOperation, MoveId,
     Outcome, Payload, ShardId, ShardSet, Verdict,
@@ -43,7 +43,12 @@ pub(super) fn entries() -> [(Content, u8, String); 13] {
     let part = Part {
         next: Cursor { parts: 1, row: "r".into(), requests, change: "n".into() },
         time_ms: 2,
-        rows: vec![Row { key: "k".into(), version: 3, value: "v".into(), ..Row::default() }],
+        rows: vec![MovedRow {
+            key: "k".into(),
+            version: 3,
+            value: "v".into(),
+            ..MovedRow::default()
+        }],
         requests: vec![(Header::sample(), Outcome::bare(Verdict::Done, 4))],
         end: Some(End {
             floors_ms: [5, 6],
@@ -64,19 +69,19 @@ pub(super) fn entries() -> [(Content, u8, String); 13] {
     let set = format!("0000000000000201 {:0224} 8000000000000000", 0);
     let step = |step, body: &str| (Content::Move(MoveId(9), step), 6, format!("{:016}{body}", 9));
     [
-        step(Step::Send(shards), &format!("01 {set}")),
-        step(Step::Receive(shards), &format!("02 {set}")),
-        step(Step::Import(Box::default()), &format!("03 {:082}", 0)),
-        step(Step::Import(Box::new(part)), LAST_PART),
-        step(Step::Freeze, "04"),
-        step(Step::Activate(Epoch(10)), "05 000000000000000a"),
-        step(Step::Release(Epoch(10)), "06 000000000000000a"),
-        step(Step::Cancel, "07"),
-        step(Step::Clear(2_000), "08 000007d0"),
+        step(MoveOp::Send(shards), &format!("01 {set}")),
+        step(MoveOp::Receive(shards), &format!("02 {set}")),
+        step(MoveOp::Import(Box::default()), &format!("03 {:082}", 0)),
+        step(MoveOp::Import(Box::new(part)), LAST_PART),
+        step(MoveOp::Freeze, "04"),
+        step(MoveOp::Activate(Epoch(10)), "05 000000000000000a"),
+        step(MoveOp::Release(Epoch(10)), "06 000000000000000a"),
+        step(MoveOp::Cancel, "07"),
+        step(MoveOp::Clear(2_000), "08 000007d0"),
         (Content::Prepare(prepare), 7, format!("{:016}{:016}{:016} 00000004 000102", 1, 2, 3)),
         (Content::Close, 8, String::new()),
         (Content::SkipTime { to_ms: 5 }, 9, format!("{:016}", 5)),
-        step(Step::Import(timed), &format!("03 {:080} 02 {:048} 00000001 0007 {:016}", 0, 0, 8)),
+        step(MoveOp::Import(timed), &format!("03 {:080} 02 {:048} 00000001 0007 {:016}", 0, 0, 8)),
     ]
 }
 
@@ -95,12 +100,12 @@ fn the_entries_of_cluster_version_two_never_change() {
         assert_eq!(encoded[Header::ENCODED_BYTES..], [&head, json.as_bytes()].concat());
     }
     for (version, name) in [(1, "raise"), (2, "raise_to_reshard"), (3, "raise_to_rights")] {
-        let encoded = topology::encode(&Change::RaiseTo(version));
+        let encoded = topology::encode(&TopologyChange::RaiseTo(version));
         assert_eq!(encoded, format!("{name:?}"));
-        assert_eq!(topology::decode(&encoded), Ok(Change::RaiseTo(version)));
+        assert_eq!(topology::decode(&encoded), Ok(TopologyChange::RaiseTo(version)));
     }
-    let unsupported = topology::encode(&Change::RaiseTo(crate::version::LATEST + 1));
-    assert!(topology::decode::<Change>(&unsupported).is_err());
+    let unsupported = topology::encode(&TopologyChange::RaiseTo(crate::version::LATEST + 1));
+    assert!(topology::decode::<TopologyChange>(&unsupported).is_err());
 }
 
 #[test]

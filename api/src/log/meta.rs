@@ -17,7 +17,7 @@ use crate::collection;
 use crate::command::Header;
 use crate::id::{ClusterId, CollectionId, Fingerprint, GroupId, Incarnation, NodeId};
 use crate::reshard::Reshard;
-use crate::topology::{self, Change};
+use crate::topology::{self, TopologyChange};
 
 pub use result::{
     AuthResult, BeginDrop, CollectionResult, CreateCollection, MetaRequest, ReshardResult,
@@ -102,7 +102,7 @@ pub enum MetaOperation {
         collection: CollectionId,
     },
     /// Changes nodes, replicas or settings.
-    Change(Change),
+    Change(TopologyChange),
     /// Changes groups, pins or moves.
     Reshard(Reshard),
     /// Changes roles, tokens or certificates.
@@ -110,7 +110,7 @@ pub enum MetaOperation {
     /// Restores the catalogue and the auth store from a backup.
     Restore(Restore),
     /// Creates a collection with settings, or changes them. Requires cluster version 4.
-    Collection(collection::Change),
+    Collection(collection::CatalogChange),
 }
 
 const OPERATION_BOOTSTRAP: u8 = 1;

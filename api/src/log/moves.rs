@@ -37,7 +37,7 @@ const END_WITH_TIMES: u8 = 2;
 
 /// One step of a move, in the source or the target. A step that is out of order has no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum MoveOp {
     /// The source starts to track which rows of these shards change.
     Send(ShardSet),
     /// The target prepares to receive these shards.
@@ -79,7 +79,7 @@ pub struct Part {
     /// The source's group time.
     pub time_ms: u64,
     /// The rows. Each replaces whatever the target has under its key.
-    pub rows: Vec<Row>,
+    pub rows: Vec<MovedRow>,
     /// The dedup items. In their headers, the issue time is an upper bound and the collection is 0.
     pub requests: Vec<(Header, Outcome)>,
     /// The summary that marks the last part. Only a source that has frozen the shards sends it.
@@ -88,7 +88,7 @@ pub struct Part {
 
 /// A row that is being moved.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Row {
+pub struct MovedRow {
     /// The storage key: `shard:2 | collection:4 | user key`.
     pub key: Bytes,
     /// The row's version, or 0 if the row was deleted.
@@ -113,7 +113,7 @@ pub struct End {
     pub times_ms: Vec<(ShardId, u64)>,
 }
 
-impl Row {
+impl MovedRow {
     /// Splits the key into shard, collection and user key. Returns `None` if it is too short.
     #[must_use]
     pub fn place(&self) -> Option<(ShardId, CollectionId, &[u8])> {
@@ -155,7 +155,7 @@ impl Row {
     }
 }
 
-impl Step {
+impl MoveOp {
     /// Returns the step's name, as `rdb inspect` prints it.
     #[must_use]
     pub fn name(&self) -> &'static str {
@@ -234,7 +234,7 @@ impl Part {
     pub fn encode(&self, buf: &mut BytesMut) {
         self.next.encode(buf);
         buf.put_u64(self.time_ms);
-        put_counted(buf, &self.rows, Row::encode);
+        put_counted(buf, &self.rows, MovedRow::encode);
         put_counted(buf, &self.requests, |(header, outcome), buf| {
             header.encode(buf);
             outcome.encode(buf);
@@ -251,7 +251,7 @@ impl Part {
         Ok(Self {
             next: Cursor::decode(reader)?,
             time_ms: reader.u64("group time")?,
-            rows: reader.counted("rows", PART_ITEMS_MAX, Row::decode)?,
+            rows: reader.counted("rows", PART_ITEMS_MAX, MovedRow::decode)?,
             requests: reader.counted("requests", PART_ITEMS_MAX, request)?,
             end: End::decode(reader)?,
         })

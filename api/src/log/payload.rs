@@ -10,7 +10,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use crate::codec::{Malformed, Reader, put_bytes};
 use crate::id::{CollectionId, ConfigVersion, Epoch, MoveId, ShardId};
 use crate::limits::{BATCH_COMMANDS_MAX, COLLECTIONS_MAX, SHARDS};
-use crate::moves::Step;
+use crate::moves::MoveOp;
 use crate::reshard::Watermark;
 
 /// The encoded content of one log entry. It is cheap to clone.
@@ -53,7 +53,7 @@ pub enum Content {
         rows_max: u32,
     },
     /// A step of a move. The entry has one result, whose verdict is `Done` if the step took effect.
-    Move(MoveId, Step),
+    Move(MoveId, MoveOp),
     /// Gives a group that has never owned a shard the history from before its creation.
     Prepare(Prepare),
     /// Stops the group from serving anything, because the cluster's last groups are being removed.
@@ -124,7 +124,7 @@ impl Content {
     #[must_use]
     pub fn earliest_ms(&self) -> u64 {
         match self {
-            Self::Move(_, Step::Import(part)) => part.time_ms,
+            Self::Move(_, MoveOp::Import(part)) => part.time_ms,
             Self::Prepare(prepare) => prepare.watermark.time_ms.saturating_add(1),
             _ => 0,
         }
@@ -148,7 +148,7 @@ impl Content {
         match self {
             Self::Commands(commands) => 16 + commands.iter().map(|c| c.len() + 4).sum::<usize>(),
             Self::Assign { shards, .. } => 32 + 2 * shards.len(),
-            Self::Move(_, Step::Import(part)) => part.bytes(),
+            Self::Move(_, MoveOp::Import(part)) => part.bytes(),
             _ => 32,
         }
     }
@@ -208,7 +208,7 @@ impl Content {
                 collection: CollectionId(reader.u32("collection")?),
                 rows_max: reader.u32("row limit")?,
             },
-            KIND_MOVE => Self::Move(MoveId(reader.u64("move")?), Step::decode(reader)?),
+            KIND_MOVE => Self::Move(MoveId(reader.u64("move")?), MoveOp::decode(reader)?),
             KIND_PREPARE => Self::Prepare(Prepare {
                 config: ConfigVersion(reader.u64("config")?),
                 watermark: Watermark {

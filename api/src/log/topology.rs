@@ -1,8 +1,8 @@
 //! The cluster's topology: its nodes, and the placement of each group's replicas on them.
 //!
-//! The meta group updates the topology one [`Change`] at a time. It describes the desired state;
-//! the current voters of a group are recorded in that group's own log. The topology is encoded as
-//! JSON in the log, on disk and between nodes.
+//! The meta group updates the topology one [`TopologyChange`] at a time. It describes the desired
+//! state; the current voters of a group are recorded in that group's own log. The topology is
+//! encoded as JSON in the log, on disk and between nodes.
 //!
 //! # Invariants
 //!
@@ -20,7 +20,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-pub use change::{Change, Move};
+pub use change::{Move, TopologyChange};
 
 use crate::backup::BackupId;
 use crate::cluster::Settings;
@@ -28,7 +28,8 @@ use crate::codec::Malformed;
 use crate::limits::GROUPS_MAX;
 use crate::{GroupId, Member, NodeId};
 
-/// The fewest voters that survive the loss of one. Only [`Change::Shrink`] takes a group below it.
+/// The fewest voters that survive the loss of one. Only [`TopologyChange::Shrink`] takes a group
+/// below it.
 pub const VOTERS_MIN: usize = 3;
 
 /// The cluster's nodes and replicas, as of one entry in the meta group's log.
@@ -43,7 +44,7 @@ pub struct Topology {
     /// The cluster's settings.
     pub settings: Settings,
     /// Every node that ever had an id.
-    pub nodes: BTreeMap<NodeId, Node>,
+    pub nodes: BTreeMap<NodeId, NodeRecord>,
     /// Every group, the meta group included.
     pub groups: BTreeMap<GroupId, Placement>,
     /// The highest id among the groups that have ended.
@@ -61,7 +62,7 @@ pub struct Topology {
 /// The topology's record of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Node {
+pub struct NodeRecord {
     /// The node's name, address and incarnation.
     pub member: Member,
     /// The node's administrative state.
@@ -98,7 +99,7 @@ pub struct Placement {
     /// The voters when the placement was last settled.
     pub settled_voters: BTreeSet<NodeId>,
     /// The group's replicas, including those that are being added or removed.
-    pub replicas: BTreeMap<NodeId, Replica>,
+    pub replicas: BTreeMap<NodeId, ReplicaRecord>,
     /// The desired number of replicas, or `None` to follow `cluster.replicas`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<usize>,
@@ -131,7 +132,7 @@ impl GroupState {
 /// One replica of a group on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Replica {
+pub struct ReplicaRecord {
     /// The topology's version when the replica was added; 0 for initial members. It distinguishes
     /// this replica from earlier ones of the same group on the same node.
     #[serde(rename = "stay")]
@@ -186,7 +187,8 @@ impl Topology {
     #[must_use]
     pub fn bootstrapped(self, members: BTreeMap<NodeId, Member>, groups: u32) -> Self {
         let placement = Placement::bootstrapped(members.keys().copied().collect(), 0);
-        let node = |(id, member)| (id, Node { member, state: State::Active, controller: false });
+        let node =
+            |(id, member)| (id, NodeRecord { member, state: State::Active, controller: false });
         Self {
             nodes: members.into_iter().map(node).collect(),
             groups: (0..=groups.min(GROUPS_MAX))
@@ -239,14 +241,15 @@ impl Topology {
     /// may hold only the meta group.
     #[must_use]
     pub fn may_host(&self, node: NodeId, group: GroupId) -> bool {
-        let may =
-            |it: &Node| it.state == State::Active && (group == GroupId::META || !it.controller);
+        let may = |it: &NodeRecord| {
+            it.state == State::Active && (group == GroupId::META || !it.controller)
+        };
         self.nodes.get(&node).is_some_and(may)
     }
 
     /// Returns the newest node of this name, even if it was removed.
     #[must_use]
-    pub fn named(&self, name: &str) -> Option<(NodeId, &Node)> {
+    pub fn named(&self, name: &str) -> Option<(NodeId, &NodeRecord)> {
         self.nodes.iter().rfind(|(_, node)| node.member.name == name).map(|(id, node)| (*id, node))
     }
 
@@ -258,12 +261,12 @@ impl Topology {
 
     /// Returns the replica of `group` on `node`, if there is one.
     #[must_use]
-    pub fn replica(&self, group: GroupId, node: NodeId) -> Option<Replica> {
+    pub fn replica(&self, group: GroupId, node: NodeId) -> Option<ReplicaRecord> {
         self.groups.get(&group)?.replicas.get(&node).copied()
     }
 
     /// Iterates over all replicas on a node.
-    pub fn replicas_of(&self, node: NodeId) -> impl Iterator<Item = (GroupId, Replica)> {
+    pub fn replicas_of(&self, node: NodeId) -> impl Iterator<Item = (GroupId, ReplicaRecord)> {
         self.groups.iter().filter_map(move |(gid, it)| Some((*gid, *it.replicas.get(&node)?)))
     }
 
@@ -278,7 +281,7 @@ impl Placement {
     /// Creates the placement of a new group with these voters, at this version of the topology.
     #[must_use]
     pub fn bootstrapped(voters: BTreeSet<NodeId>, version: u64) -> Self {
-        let replica = Replica { id: version, phase: Phase::Ready };
+        let replica = ReplicaRecord { id: version, phase: Phase::Ready };
         let replicas = voters.iter().map(|id| (*id, replica)).collect();
         let settled_voters = voters.clone();
         Self { version, settled: true, voters, settled_voters, replicas, ..Self::default() }
@@ -296,7 +299,7 @@ impl Placement {
     }
 }
 
-/// Encodes a [`Topology`], a [`Change`] or another value of the meta group as JSON.
+/// Encodes a [`Topology`], a [`TopologyChange`] or another value of the meta group as JSON.
 #[must_use]
 pub fn encode(value: &impl Serialize) -> Bytes {
     serde_json::to_vec(value).expect("a topology is plain data").into()

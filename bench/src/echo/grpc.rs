@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status, Streaming};
 const VALUE_BYTES: usize = 100;
 
 /// Returns the responses that the benchmark expects.
-struct Echo;
+struct EchoService;
 
 /// Serves with the certificate of node `name` until the process is killed.
 pub(super) async fn listen(folder: &Path, name: &str, port: u16) -> Result<(), String> {
@@ -26,7 +26,8 @@ pub(super) async fn listen(folder: &Path, name: &str, port: u16) -> Result<(), S
     let tls = ServerTlsConfig::new().identity(Identity::from_pem(file("crt")?, file("key")?));
     let server = Server::builder().tls_config(tls).map_err(|error| error.to_string())?;
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    let served = server.tcp_nodelay(true).add_service(KvServer::new(Echo)).serve(address).await;
+    let served =
+        server.tcp_nodelay(true).add_service(KvServer::new(EchoService)).serve(address).await;
     served.map_err(|error| format!("listen on {address}: {error}"))
 }
 
@@ -39,7 +40,7 @@ fn value(key: &[u8]) -> String {
 }
 
 #[tonic::async_trait]
-impl Kv for Echo {
+impl Kv for EchoService {
     type StreamStream = Streaming<kv::StreamAnswers>;
 
     async fn put(&self, _: Request<kv::PutRequest>) -> Result<Response<kv::WriteResponse>, Status> {

@@ -35,7 +35,7 @@ const COLUMNS: [&str; 9] = [
 
 /// The arguments of `bench etcd compare`.
 #[derive(Debug, Args)]
-pub(crate) struct Compare {
+pub(crate) struct EtcdCompare {
     /// The numbers of clients.
     #[arg(long, value_delimiter = ',', default_value = "1,64,256")]
     clients: Vec<u32>,
@@ -53,7 +53,7 @@ pub(crate) struct Compare {
     value_bytes: u32,
 }
 
-impl Compare {
+impl EtcdCompare {
     pub(super) async fn run(&self) -> Result<(), String> {
         let version = etcd::version()?;
         let (trio, etcd) = (Trio::start().await?, SecureEtcd::start(NODES).await?);

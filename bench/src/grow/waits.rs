@@ -63,14 +63,14 @@ impl Connection for Recorded<ToNode> {
 /// One sample of each measurement per shard and round.
 #[derive(Default)]
 pub(super) struct Waits {
-    moving: Stats,
-    staying: Stats,
+    moving: WaitStats,
+    staying: WaitStats,
     /// One sample per move: from the freeze request until the activation is visible.
     pauses: Latencies,
 }
 
 #[derive(Default)]
-struct Stats {
+struct WaitStats {
     handover: Latencies,
     /// The longest call of the whole round.
     round: Latencies,
@@ -121,7 +121,7 @@ impl Waits {
     }
 }
 
-impl Stats {
+impl WaitStats {
     fn add(&mut self, calls: &[Call]) {
         self.round.record(calls.iter().map(|it| it.ended - it.begun).max().unwrap_or_default());
         let gaps = calls.iter().zip(calls.iter().skip(1)).map(|(it, next)| next.ended - it.ended);
@@ -159,7 +159,8 @@ mod tests {
             begun: start + ms(begun),
             ended: start + ms(ended),
         }));
-        let maxima = |it: Stats| [it.handover, it.round, it.silence].map(|it| it.max().unwrap());
+        let maxima =
+            |it: WaitStats| [it.handover, it.round, it.silence].map(|it| it.max().unwrap());
         assert_eq!(maxima(waits.moving), [40, 90, 40].map(ms));
         assert_eq!(maxima(waits.staying), [3, 80, 107].map(ms));
     }

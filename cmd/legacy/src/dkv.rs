@@ -18,7 +18,7 @@ The cluster bootstraps once all its nodes are running. Any node serves any reque
 /// Runs an rdb node that is configured by dkv's environment variables.
 #[derive(Parser)]
 #[command(name = "dkv", version, after_help = EXAMPLE, max_term_width = 100)]
-struct Args {
+struct DkvArgs {
     /// This node's id. A numeric id gets the prefix `node-`.
     #[arg(long, env = "DKV_NODE_ID")]
     node_id: String,
@@ -52,7 +52,7 @@ fn name(id: &str) -> String {
 
 /// Parses the command line, and replaces this process with `rdb node`.
 pub fn run() -> Result<(), Failure> {
-    let Args { node_id, rpc_port, rest_port, db_path, cluster, log_level } = Args::parse();
+    let DkvArgs { node_id, rpc_port, rest_port, db_path, cluster, log_level } = DkvArgs::parse();
     let name = &name(&node_id);
     let own = cluster.iter().find(|(id, rpc)| id == name && rpc.port() == rpc_port);
     let &(_, rpc) = own.ok_or_else(|| {

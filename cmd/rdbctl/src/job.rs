@@ -23,7 +23,7 @@ use std::time::Instant;
 use nix::sys::signal::Signal;
 use nix::unistd::dup;
 
-pub(crate) use self::channel::Outcome;
+pub(crate) use self::channel::JobOutcome;
 use self::channel::{Channel, Deadline, Report, Request, Start};
 use self::signals::{Received, Signals};
 use self::tree::Tree;
@@ -109,7 +109,7 @@ impl Job {
     }
 
     /// Acts on an event. Returns the outcome once all of the command's processes have ended.
-    pub(crate) async fn handle(&mut self, event: Event) -> Option<Outcome> {
+    pub(crate) async fn handle(&mut self, event: Event) -> Option<JobOutcome> {
         match event {
             Event::Signal(Received { signal: Signal::SIGCONT, .. }) => {
                 self.channel.send(&Request::Resume { stops: self.stops }).await;
@@ -149,7 +149,7 @@ impl Job {
                     !self.is_started
                         && signals::ENDING.map(|ending| ending as i32).contains(&signal)
                 });
-                return Some(interrupt.map_or(Outcome::Unsupervised, Outcome::Signaled));
+                return Some(interrupt.map_or(JobOutcome::Unsupervised, JobOutcome::Signaled));
             }
         }
         None

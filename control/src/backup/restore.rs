@@ -23,7 +23,7 @@ use tonic::{Code, Status};
 
 use api::backup::{Extension, Manifest, Restore};
 use api::limits::CLOCK_TOLERANCE_MS;
-use api::moves::{Cursor, End, Part, Step};
+use api::moves::{Cursor, End, MoveOp, Part};
 use api::reshard::Size;
 use api::wire::peer;
 use api::{
@@ -126,7 +126,7 @@ impl Control {
                 self.send(cluster, gid, step).await?;
             }
             let epoch = meta.shards_of(load.gid).first().map(|it| it.1).unwrap_or_default();
-            let activate = Content::Move(MOVE, Step::Activate(epoch));
+            let activate = Content::Move(MOVE, MoveOp::Activate(epoch));
             if self.send(cluster, load.gid, activate).await? != u64::MAX {
                 return Err(format!("group {} has not received all its parts", load.gid));
             }
@@ -159,7 +159,8 @@ impl Control {
         for prepare in lifecycle::preparations(meta) {
             self.send(cluster, gid, prepare).await?;
         }
-        let imported = self.send(cluster, gid, Content::Move(MOVE, Step::Receive(shards))).await?;
+        let imported =
+            self.send(cluster, gid, Content::Move(MOVE, MoveOp::Receive(shards))).await?;
         let (floors_ms, sequences, counts) = Default::default();
         Ok(Load { gid, shards, parts: 0, imported, floors_ms, sequences, counts })
     }
@@ -258,7 +259,7 @@ impl Load {
         self.parts += 1;
         let part = Part { next: Cursor { parts: self.parts, ..Cursor::default() }, ..part };
         (self.parts > self.imported)
-            .then(|| (self.gid, Content::Move(MOVE, Step::Import(part.into()))))
+            .then(|| (self.gid, Content::Move(MOVE, MoveOp::Import(part.into()))))
     }
 
     fn add(&mut self, end: &End) {

@@ -65,13 +65,13 @@ struct Held {
     hold: Option<AbortOnDropHandle<()>>,
 }
 
-enum Source {
+enum SpoolSource {
     File(FileSpool),
     Direct(DirectSpool),
 }
 
 struct Spool {
-    source: Source,
+    source: SpoolSource,
     read_at: Mutex<Instant>,
     is_read: AtomicBool,
 }
@@ -181,9 +181,9 @@ async fn start(
     let store = group.store.clone();
     let source = if has_space_for_files(node) {
         let path = node.options.data.join(format!("spool-{}-{}", key.0, key.1));
-        Source::File(FileSpool::start(path, store, encoder).await.map_err(unavailable)?)
+        SpoolSource::File(FileSpool::start(path, store, encoder).await.map_err(unavailable)?)
     } else {
-        Source::Direct(DirectSpool::new(node, store, encoder))
+        SpoolSource::Direct(DirectSpool::new(node, store, encoder))
     };
     let read_at = Mutex::new(Instant::now());
     let spool = Arc::new(Spool { source, read_at, is_read: AtomicBool::new(false) });
@@ -242,15 +242,15 @@ pub(super) async fn read(spools: &Spools, request: &peer::FetchRequest) -> Resul
         }
     }
     let chunk = match &spool.source {
-        Source::File(file) => file.read(offset).await,
-        Source::Direct(direct) => direct.read(offset).await,
+        SpoolSource::File(file) => file.read(offset).await,
+        SpoolSource::Direct(direct) => direct.read(offset).await,
     };
     let chunk = chunk.map_err(Status::not_found)?;
     spool.is_read.fetch_or(chunk.is_last, Ordering::Relaxed);
     Ok(chunk.frames)
 }
 
-impl Source {
+impl SpoolSource {
     fn reason_to_cancel(&self, node: &Node) -> Option<&'static str> {
         match self {
             Self::File(_) => {

@@ -1,10 +1,10 @@
 //! Creates, describes, configures, compacts and loads collections.
 
 use api::action::Action;
-use api::collection::{Change, History, Layout, Settings};
+use api::collection::{CatalogChange, History, Layout, Settings};
 use api::load::Load;
 use api::meta::CreateCollection;
-use api::query::{Found, Read, Stats};
+use api::query::{Read, ReadOutput, Stats};
 use api::service::{
     Ack, Call, Collections, Consistency, Created, Description, LogPosition, RequestError, Response,
     Revised,
@@ -30,7 +30,7 @@ impl Collections for Control {
                 router
                     .require_version(cluster, version::COORDINATION, steps.read().timeout)
                     .await?;
-                let create = Change::Create { name: name.clone(), settings };
+                let create = CatalogChange::Create { name: name.clone(), settings };
                 router.meta_write(cluster, steps.write(), create).await?
             }
         };
@@ -91,7 +91,7 @@ impl Collections for Control {
         };
         let (mut stats, mut revision, mut position) = (Stats::default(), None, None);
         for reply in replies {
-            let Found::Stats(part) = reply.found else { continue };
+            let ReadOutput::Stats(part) = reply.found else { continue };
             stats.rows += part.rows;
             stats.bytes += part.bytes;
             stats.history_bytes += part.history_bytes;
@@ -114,7 +114,7 @@ impl Collections for Control {
     ) -> Result<Ack, RequestError> {
         let (cluster, steps) = (&self.node.cluster()?, Steps::new(call));
         self.router.require_version(cluster, version::COORDINATION, steps.read().timeout).await?;
-        let change = Change::SetHistory { name: name.clone(), history, if_unset: false };
+        let change = CatalogChange::SetHistory { name: name.clone(), history, if_unset: false };
         let (result, replay) = self.router.meta_write(cluster, steps.write(), change).await?;
         match result.verdict {
             Verdict::NotFound => Err(RequestError::NoSuchCollection { name }),

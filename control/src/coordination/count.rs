@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use parking_lot::Mutex;
 
 use api::collection::Layout;
-use api::query::{Found, Read};
+use api::query::{Read, ReadOutput};
 use api::row::KeyRange;
 use api::service::{Call, Count, Counted, RequestError};
 use raft::Router;
@@ -83,7 +83,7 @@ async fn read(router: &Router, call: Call, count: &Count) -> Result<Counted, Req
         return Ok(counted);
     };
     for reply in replies {
-        let Found::Count(rows) = reply.found else { continue };
+        let ReadOutput::Count(rows) = reply.found else { continue };
         counted.rows += rows;
         counted.revision =
             (target.layout() == Layout::Ordered).then(|| revision.unwrap_or(reply.revision));

@@ -5,7 +5,7 @@ use api::action::{Action, LeaseOp, Scope};
 use api::collection::Layout;
 use api::encode::Encode;
 use api::outcome::Value;
-use api::query::{Found, Lease, Read};
+use api::query::{Lease, Read, ReadOutput};
 use api::row::LeaseId;
 use api::service::{Call, Consistency, Grant, Granted, Leases, RequestError, Revised};
 
@@ -77,7 +77,7 @@ impl Leases for Control {
         keys: bool,
     ) -> Result<Lease, RequestError> {
         match self.read_ordered(call, &collection, Read::Lease { id, keys }).await? {
-            Some((Found::Lease(Some(lease)), _)) => Ok(lease),
+            Some((ReadOutput::Lease(Some(lease)), _)) => Ok(lease),
             _ => Err(RequestError::NoSuchLease { id }),
         }
     }
@@ -91,7 +91,7 @@ impl Leases for Control {
         loop {
             let read = Read::Leases { after: all.last().map(|lease| lease.id) };
             let page = self.read_ordered(steps.read(), &collection, read).await?;
-            let Some((Found::Leases { leases, more }, _)) = page else { return Ok(all) };
+            let Some((ReadOutput::Leases { leases, more }, _)) = page else { return Ok(all) };
             all.extend(leases);
             if !more {
                 return Ok(all);
@@ -131,7 +131,7 @@ impl Control {
         call: Call,
         collection: &str,
         read: Read,
-    ) -> Result<Option<(Found, u64)>, RequestError> {
+    ) -> Result<Option<(ReadOutput, u64)>, RequestError> {
         let read = |layout| (layout == Layout::Ordered).then(|| read.clone());
         let found = self.router.read_collection(call, collection, Consistency::Linearizable, read);
         let reply = found.await?.and_then(|(_, mut replies)| replies.pop());

@@ -20,7 +20,7 @@ use futures::StreamExt;
 use tokio::time::{sleep, timeout_at};
 
 use api::action::{LeaseOp, Scope};
-use api::query::{Found, LockFilter, LockPage, Read};
+use api::query::{LockFilter, LockPage, Read, ReadOutput};
 use api::row::{KeyRange, LeaseId, Lifetime, Row};
 use api::service::{
     Ack, Applied, Call, Granted, Holder, Holders, Leases, LockLease, LockName, LockRequest,
@@ -100,7 +100,7 @@ impl Locks for Control {
         filter: LockFilter,
     ) -> Result<LockPage, RequestError> {
         match self.read_ordered(call, &collection, Read::Locks(filter)).await? {
-            Some((Found::Locks(page), _)) => Ok(page),
+            Some((ReadOutput::Locks(page), _)) => Ok(page),
             _ => Ok(LockPage::default()),
         }
     }
@@ -232,7 +232,7 @@ impl Control {
             let read =
                 Read::Rows(RangeRead { range: range.clone(), revision, limit, keys_only: true });
             let page = self.read_ordered(steps.read(), &lock.collection, read).await?;
-            let Some((Found::Rows { rows, more }, current)) = page else { return Ok(None) };
+            let Some((ReadOutput::Rows { rows, more }, current)) = page else { return Ok(None) };
             let revision = *revision.get_or_insert(current);
             contenders.extend(rows.iter().filter_map(|row| contender(lock, row)));
             match rows.last().filter(|_| more) {
@@ -251,7 +251,7 @@ impl Control {
     ) -> Result<Option<Holder>, RequestError> {
         let Some((token, key)) = queue.contenders.first().cloned() else { return Ok(None) };
         let read = Read::Rows(RangeRead { revision: Some(queue.revision), ..RangeRead::key(key) });
-        let Some((Found::Rows { mut rows, .. }, _)) =
+        let Some((ReadOutput::Rows { mut rows, .. }, _)) =
             self.read_ordered(call, &lock.collection, read).await?
         else {
             return Ok(None);

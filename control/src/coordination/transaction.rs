@@ -5,7 +5,7 @@
 
 use api::action::Action;
 use api::collection::Layout;
-use api::query::{Found, QueryError, Read, Reply};
+use api::query::{QueryError, Read, ReadOutput, Reply};
 use api::service::{Call, Consistency, RequestError, Transacted, Transaction};
 use api::txn::{TxnOutcome, TxnResults};
 use raft::{Router, Target};
@@ -77,6 +77,8 @@ async fn evaluate(
 }
 
 fn results_of(mut replies: Vec<Reply>) -> Option<(TxnResults, u64)> {
-    let Reply { found: Found::Txn(results), revision, .. } = replies.pop()? else { return None };
+    let Reply { found: ReadOutput::Txn(results), revision, .. } = replies.pop()? else {
+        return None;
+    };
     Some((results, revision))
 }

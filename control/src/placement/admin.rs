@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use api::cluster::{AdminOp, Plan, Setting};
 use api::limits::{NODES_MAX, REPLACE_AFTER_MIN_MS};
 use api::service::{Call, RequestError};
-use api::topology::{Change, GroupState, State, Topology, VOTERS_MIN};
+use api::topology::{GroupState, State, Topology, TopologyChange, VOTERS_MIN};
 use api::version;
 use api::{NodeId, Verdict};
 
@@ -37,13 +37,13 @@ pub(crate) async fn execute(
         AdminOp::Drain(name) => mark(&topology, name, State::Draining)?,
         AdminOp::Shrink(name) => {
             let node = named(&topology, name)?;
-            (Change::Shrink(node), Some(node))
+            (TopologyChange::Shrink(node), Some(node))
         }
         AdminOp::Undrain(name) => mark(&topology, name, State::Active)?,
         AdminOp::Remove(name) => mark(&topology, name, State::Leaving)?,
         AdminOp::Set(settings) => {
             settings.iter().try_for_each(|setting| check(*setting))?;
-            (Change::Set(settings.clone()), None)
+            (TopologyChange::Set(settings.clone()), None)
         }
         AdminOp::BalanceLeaders => return balance(&cluster, &topology, &health, dry_run).await,
         _ => {
@@ -96,9 +96,9 @@ fn mark(
     topology: &Topology,
     name: &str,
     state: State,
-) -> Result<(Change, Option<NodeId>), RequestError> {
+) -> Result<(TopologyChange, Option<NodeId>), RequestError> {
     let node = named(topology, name)?;
-    Ok((Change::Mark { node, state }, Some(node)))
+    Ok((TopologyChange::Mark { node, state }, Some(node)))
 }
 
 fn named(topology: &Topology, name: &str) -> Result<NodeId, RequestError> {
@@ -125,15 +125,15 @@ fn check(setting: Setting) -> Result<(), RequestError> {
 pub(super) fn simulate(
     topology: &mut Topology,
     health: &Health,
-    change: &Change,
+    change: &TopologyChange,
     name: &str,
 ) -> Result<Topology, RequestError> {
     let before = topology.clone();
     check_verdict(topology.apply(change), name)?;
     let future = policy::forecast(topology, health);
     let (node, state) = match *change {
-        Change::Mark { node, state } => (node, state),
-        Change::Shrink(node) => (node, State::Draining),
+        TopologyChange::Mark { node, state } => (node, state),
+        TopologyChange::Shrink(node) => (node, State::Draining),
         _ => return Ok(future),
     };
     if state == State::Active || before.state(node) >= Some(state) {

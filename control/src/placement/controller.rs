@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::limits::{CONTROLLERS_MAX, NODES_MAX};
-use api::topology::Change;
+use api::topology::TopologyChange;
 use api::version;
 
 use raft::group::view::Cluster;
@@ -18,7 +18,10 @@ pub(crate) async fn run(router: &Router, cluster: &Cluster) {
     let mut views = cluster.subscribe();
     while cluster.topology().nodes.get(&node).is_some_and(|it| it.controller != controller) {
         drop(views.wait_for(|view| view.topology.cluster_version >= version::NODE_ROLES).await);
-        if !matches!(router.change(cluster, Change::Control { node, controller }).await, Ok(true)) {
+        if !matches!(
+            router.change(cluster, TopologyChange::Control { node, controller }).await,
+            Ok(true)
+        ) {
             tracing::warn!(
                 "node.controller has not taken effect yet: it needs a meta group majority, enough \
                  other nodes for the data, and a cluster within the limits of {CONTROLLERS_MAX} \

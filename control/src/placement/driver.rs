@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use failpoints::CrashPoint;
 
-use api::topology::{Change, Phase, Placement, Topology};
+use api::topology::{Phase, Placement, Topology, TopologyChange};
 use api::{NodeId, majority};
 
 use crate::control_loop::{ControlLoop, Step, StepResult};
@@ -81,14 +81,14 @@ impl Driver<'_> {
 
     /// Returns the change that starts copying a waiting replica, if its node is reachable and is
     /// not copying another one (M7).
-    fn next_copy(&self, topology: &Topology, placement: &Placement) -> Option<Change> {
+    fn next_copy(&self, topology: &Topology, placement: &Placement) -> Option<TopologyChange> {
         let (&node, replica) = placement.replicas.iter().find(|(node, replica)| {
             replica.phase == Phase::Waiting
                 && !topology.is_copying(**node)
                 && self.cluster.is_reachable(**node)
         })?;
         let (group, to) = (self.group.gid, Some(Phase::Copying));
-        Some(Change::Advance { group, node, id: replica.id, to })
+        Some(TopologyChange::Advance { group, node, id: replica.id, to })
     }
 
     async fn settle(&self) -> StepResult {
@@ -124,7 +124,8 @@ impl Driver<'_> {
             Next::Wait => Ok(Step::Idle),
             Next::Report => {
                 let confirmed = group.reader.read_index(false, INTERNAL_CALL.timeout).await?;
-                let report = Change::Settled { group: group.gid, version: placement.version };
+                let report =
+                    TopologyChange::Settled { group: group.gid, version: placement.version };
                 let still_leads = confirmed.leader == Some(leader);
                 Ok(Step::after(still_leads && router.change(cluster, report).await?))
             }

@@ -4,7 +4,7 @@
 use failpoints::CrashPoint;
 
 use api::GroupId;
-use api::topology::Change;
+use api::topology::TopologyChange;
 use api::version;
 
 use super::health::Health;
@@ -26,7 +26,7 @@ async fn step(router: &Router, cluster: &Cluster) -> StepResult {
     let topology = cluster.topology();
     let mut higher = (topology.cluster_version + 1..=version::LATEST).rev();
     if let Some(version) = higher.find(|version| cluster.outdated(*version).is_empty()) {
-        return router.change(cluster, Change::RaiseTo(version)).await.map(Step::after);
+        return router.change(cluster, TopologyChange::RaiseTo(version)).await.map(Step::after);
     }
     if topology.cluster_version < version::NODE_CHANGES {
         return Ok(Step::Idle);
@@ -35,7 +35,7 @@ async fn step(router: &Router, cluster: &Cluster) -> StepResult {
     let Some(step) = policy::next(&topology, &health) else { return Ok(Step::Idle) };
     let [voters, add, drop] = [&step.voters, &step.add, &step.drop].map(|ids| cluster.names(ids));
     let group = step.group;
-    let placed = router.change(cluster, Change::Place(step)).await?;
+    let placed = router.change(cluster, TopologyChange::Place(step)).await?;
     if placed {
         tracing::info!(%group, voters, add, drop, "changed a group's placement");
         CrashPoint::PlacementChanged.reached();

@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::topology::{
-    Change, GroupState, Move, Phase, Placement, Replica, State, Topology, VOTERS_MIN,
+    GroupState, Move, Phase, Placement, ReplicaRecord, State, Topology, TopologyChange, VOTERS_MIN,
 };
 use api::{GroupId, NodeId, majority};
 
@@ -133,7 +133,7 @@ pub(super) fn forecast(topology: &Topology, health: &Health) -> Topology {
         for &group in topology.groups.keys().rev() {
             if let Some(step) = Choice::of(&future, health, &loaded, group).and_then(|it| it.step())
             {
-                future.apply(&Change::Place(step));
+                future.apply(&TopologyChange::Place(step));
                 loaded = loads(&future);
             }
         }
@@ -155,7 +155,7 @@ fn spread_at_once(future: &mut Topology, health: &Health) -> Option<()> {
     let (group, to) =
         spread(&choices(future, health, &loads(future))).map(|(it, to)| (it.group, to))?;
     future.version += 1;
-    let replica = Replica { id: future.version, phase: Phase::Ready };
+    let replica = ReplicaRecord { id: future.version, phase: Phase::Ready };
     future.groups.get_mut(&group)?.replicas.insert(to, replica);
     let loads = loads(future);
     let choice = Choice::of(future, health, &loads, group)?;
@@ -168,16 +168,16 @@ fn spread_at_once(future: &mut Topology, health: &Health) -> Option<()> {
 }
 
 /// Predicts the reports that leaders and nodes will send to the meta group next.
-pub(super) fn reports(topology: &Topology, health: &Health) -> Vec<Change> {
+pub(super) fn reports(topology: &Topology, health: &Health) -> Vec<TopologyChange> {
     let mut reports = Vec::new();
     for (&group, placement) in &topology.groups {
         if !placement.settled {
-            reports.push(Change::Settled { group, version: placement.version });
+            reports.push(TopologyChange::Settled { group, version: placement.version });
         }
         for (&node, replica) in
             placement.replicas.iter().filter(|(id, _)| health.is_reachable(**id))
         {
-            let advance = |to| Change::Advance { group, node, id: replica.id, to };
+            let advance = |to| TopologyChange::Advance { group, node, id: replica.id, to };
             match replica.phase {
                 Phase::Waiting => {
                     reports.extend([Phase::Copying, Phase::Ready].map(Some).map(advance))

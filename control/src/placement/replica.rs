@@ -13,7 +13,7 @@ use failpoints::CrashPoint;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use api::topology::{Change, Phase, Replica};
+use api::topology::{Phase, ReplicaRecord, TopologyChange};
 use api::{GroupId, Unavailable};
 
 use crate::control_loop::{ControlLoop, NODE_POLL_INTERVAL, Step, StepResult};
@@ -60,7 +60,7 @@ impl ReplicaReconciler<'_> {
         let _reported = node.delete_ended(self.gid).await.map_err(|error| self.fatal(error));
     }
 
-    fn replica(&self) -> Option<Replica> {
+    fn replica(&self) -> Option<ReplicaRecord> {
         self.cluster.topology().replica(self.gid, self.cluster.me)
     }
 
@@ -93,14 +93,14 @@ impl ReplicaReconciler<'_> {
         }
         let (group, node, id) = (self.gid, self.cluster.me, replica.id);
         self.router
-            .change(self.cluster, Change::Advance { group, node, id, to })
+            .change(self.cluster, TopologyChange::Advance { group, node, id, to })
             .await
             .map(Step::after)
     }
 
     /// Waits for the replica to catch up, and returns `Ready`. Returns `Waiting` instead if the
     /// copy stalls, or if the topology changes the replica meanwhile.
-    async fn copy(&self, group: &Group, replica: Replica) -> Phase {
+    async fn copy(&self, group: &Group, replica: ReplicaRecord) -> Phase {
         let mut progress_at = Instant::now();
         let may_continue =
             |since: Instant| self.gid == GroupId::META || since.elapsed() < STALL_TIMEOUT;

@@ -6,7 +6,7 @@ mod spreading;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::cluster::Setting;
-use api::topology::{self, Change, Move, Phase, State, Topology};
+use api::topology::{self, Move, Phase, State, Topology, TopologyChange};
 use api::{GroupId, Incarnation, Member, NodeId, Verdict, majority};
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
@@ -50,7 +50,7 @@ impl Model {
 
     fn with_groups(nodes: u64, replicas: usize, groups: u32) -> Self {
         let mut model = Self::old(nodes, groups);
-        model.topology.apply(&Change::Set(vec![Setting::Replicas(replicas)]));
+        model.topology.apply(&TopologyChange::Set(vec![Setting::Replicas(replicas)]));
         model.converge();
         model
     }
@@ -61,7 +61,7 @@ impl Model {
         let replaces = self.topology.named(&format!("n{name}")).map(|(id, _)| id);
         self.health.usable_bytes.retain(|id, _| Some(*id) != replaces);
         self.health.usable_bytes.insert(NodeId(id), 1000);
-        self.topology.apply(&Change::Register { member: member(name, id), replaces })
+        self.topology.apply(&TopologyChange::Register { member: member(name, id), replaces })
     }
 
     /// Assigns all nodes, including future ones, round-robin to `count` machines.
@@ -80,7 +80,8 @@ impl Model {
     }
 
     fn mark(&mut self, id: u64, state: State) -> Result<(), String> {
-        let (mut next, change) = (self.topology.clone(), Change::Mark { node: NodeId(id), state });
+        let (mut next, change) =
+            (self.topology.clone(), TopologyChange::Mark { node: NodeId(id), state });
         simulate(&mut next, &self.health, &change, "it").map_err(|why| why.to_string())?;
         self.topology = next;
         Ok(())
@@ -97,7 +98,7 @@ impl Model {
     }
 
     fn advance(&mut self, group: GroupId, node: u64, id: u64, to: Option<Phase>) -> Verdict {
-        self.topology.apply(&Change::Advance { group, node: NodeId(node), id, to })
+        self.topology.apply(&TopologyChange::Advance { group, node: NodeId(node), id, to })
     }
 }
 
@@ -124,7 +125,8 @@ fn m5_a_wiped_node_gets_a_new_id_and_the_old_ones_place_though_there_is_a_spare(
     assert_eq!(model.converge(), "1 3 4 5 7");
     assert!(model.topology.groups.values().all(|it| it.voters == ids([1, 3, 4, 5, 7])));
     for incarnation in [2, 7] {
-        let again = Change::Register { member: member(2, incarnation), replaces: Some(NodeId(7)) };
+        let again =
+            TopologyChange::Register { member: member(2, incarnation), replaces: Some(NodeId(7)) };
         assert_eq!(model.topology.apply(&again), Verdict::Already);
     }
     assert!(model.mark(2, State::Active).unwrap_err().contains("was removed"));
@@ -172,7 +174,7 @@ fn a_copy_to_a_node_that_stays_away_goes_to_another_spare() {
     model.mark(1, State::Draining).unwrap();
     let step = policy::next(&model.topology, &model.health).unwrap();
     assert_eq!((step.group, &step.add), (GROUP, &ids([4])));
-    model.topology.apply(&Change::Place(step));
+    model.topology.apply(&TopologyChange::Place(step));
     model.health.usable_bytes.remove(&NodeId(4));
     assert_eq!(model.converge(), "1 2 3");
     assert_ne!(steps(&model.topology, &model.topology), [], "the drain is not done");
@@ -199,7 +201,7 @@ fn three_voters_stay_three_and_a_living_node_is_drained_before_it_is_removed() {
 #[test]
 fn a_cluster_of_the_first_release_keeps_its_voters_until_its_nodes_change() {
     let mut model = Model::old(6, 1);
-    assert_eq!(model.topology.apply(&Change::RaiseTo(1)), Verdict::Done);
+    assert_eq!(model.topology.apply(&TopologyChange::RaiseTo(1)), Verdict::Done);
     assert_eq!(model.converge(), "1 2 3 4 5 6");
     model.start(7);
     assert_eq!(model.converge(), "1 2 3 4 5");
@@ -214,7 +216,7 @@ fn m7_a_node_rejoins_a_group_only_after_its_previous_replica_is_deleted() {
     let add = |model: &mut Model, voters| {
         let version = model.topology.groups[&GROUP].version;
         let step = Move { group: GROUP, version, voters, add: ids([1]), drop: ids([]) };
-        model.topology.apply(&Change::Place(step))
+        model.topology.apply(&TopologyChange::Place(step))
     };
     assert_eq!(add(&mut model, ids([2, 3, 4])), Verdict::Mismatch);
     assert_eq!(model.advance(GROUP, 1, 9, None), Verdict::NotFound);
@@ -242,10 +244,11 @@ fn m6_in_any_order_of_events_voters_have_the_data_and_the_cluster_converges() {
                 6 => drop(model.mark(id, State::Draining)),
                 7 => drop(model.mark(id, State::Active)),
                 8 => drop(model.mark(id, State::Leaving)),
-                9 => proposed.push(Change::Set(vec![Setting::Replicas(rng.random_range(1..=7))])),
-                10..20 => {
-                    proposed.extend(policy::next(&model.topology, &model.health).map(Change::Place))
-                }
+                9 => proposed
+                    .push(TopologyChange::Set(vec![Setting::Replicas(rng.random_range(1..=7))])),
+                10..20 => proposed.extend(
+                    policy::next(&model.topology, &model.health).map(TopologyChange::Place),
+                ),
                 _ => proposed.extend(
                     policy::reports(&model.topology, &model.health).into_iter().choose(&mut rng),
                 ),

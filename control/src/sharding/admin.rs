@@ -13,7 +13,7 @@ use api::limits::{GROUPS_MAX, NODES_MAX};
 use api::meta::ReshardResult;
 use api::reshard::Reshard;
 use api::service::{Call, RequestError};
-use api::topology::{Change, GroupState, Topology};
+use api::topology::{GroupState, Topology, TopologyChange};
 use api::version;
 use api::{GroupId, MetaOperation, Verdict};
 use state::MetaState;
@@ -40,7 +40,8 @@ pub(crate) async fn execute(
     let mut meta = MetaState::clone(&*cluster.meta()?);
     let health = Health::observe(&router.node, cluster, &meta.topology);
     let (change, named) = change_of(router, cluster, &meta.topology, &health, op)?;
-    let raise = Arc::make_mut(&mut meta.topology).apply(&Change::RaiseTo(version::RESHARDING));
+    let raise =
+        Arc::make_mut(&mut meta.topology).apply(&TopologyChange::RaiseTo(version::RESHARDING));
     let mut outcome = meta.reshard(&change, 0);
     if matches!(change, Reshard::RemoveGroup { .. }) && outcome.verdict == Verdict::Done {
         can_close(&meta.topology, &health)?;
@@ -55,7 +56,7 @@ pub(crate) async fn execute(
                 .meta_write(
                     cluster,
                     call,
-                    MetaOperation::Change(Change::RaiseTo(version::RESHARDING)),
+                    MetaOperation::Change(TopologyChange::RaiseTo(version::RESHARDING)),
                 )
                 .await?;
         }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use failpoints::CrashPoint;
 use tokio::time::timeout;
 
-use api::moves::Step as MoveStep;
+use api::moves::MoveOp as MoveStep;
 use api::reshard::Reshard;
 use api::{Content, MoveId, Unavailable};
 use state::MetaState;

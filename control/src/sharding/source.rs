@@ -9,7 +9,7 @@ use failpoints::CrashPoint;
 use tonic::{Request, Response, Status};
 
 use api::codec::Reader;
-use api::moves::{Cursor, Part, Step};
+use api::moves::{Cursor, MoveOp, Part};
 use api::wire::peer;
 use api::wire::peer::pull_request::Mode;
 use api::wire::peer::sharding_client::ShardingClient;
@@ -83,12 +83,12 @@ impl Pull {
         group.outbound.progress(id, self.cursor.parts);
         let stage = group.read(|state| state.side(id))?.map(|side| side.stage);
         if stage.is_none() {
-            let results = group.take_step(Content::Move(id, Step::Send(shards))).await?;
+            let results = group.take_step(Content::Move(id, MoveOp::Send(shards))).await?;
             is_taken(&results, CrashPoint::MoveSending);
         }
         match self.mode {
             Mode::Freeze if stage != Some(Stage::Frozen) => {
-                let results = group.take_step(Content::Move(id, Step::Freeze)).await?;
+                let results = group.take_step(Content::Move(id, MoveOp::Freeze)).await?;
                 if is_taken(&results, CrashPoint::MoveFrozen) {
                     group.outbound.set_frozen(shards);
                 }

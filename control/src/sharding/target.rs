@@ -9,7 +9,7 @@ use failpoints::CrashPoint;
 use tokio::time::{Instant, sleep, timeout};
 
 use api::limits::CLOCK_TOLERANCE_MS;
-use api::moves::{Part, Step as MoveStep};
+use api::moves::{MoveOp as MoveStep, Part};
 use api::reshard::{Reshard, Size};
 use api::service::RequestError;
 use api::wire::peer::pull_request::Mode;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use api::query::{Found, Query, QueryError, Read, Reply};
+use api::query::{Query, QueryError, Read, ReadOutput, Reply};
 use api::row::KeyRange;
 use api::watch::{Event, Positions};
 use api::{CollectionId, GroupId, ShardSet};
@@ -137,7 +137,7 @@ async fn run(node: Arc<Node>, feeds: Arc<Feeds>, key: FeedKey, feed: Arc<Mutex<F
             Ok(Ok(Reply {
                 served,
                 applied: index,
-                found: Found::Changes { events, position, more },
+                found: ReadOutput::Changes { events, position, more },
                 ..
             })) => {
                 let mut feed = feed.lock();

@@ -11,7 +11,7 @@ use futures::FutureExt;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-use api::query::{Found, Query, QueryError, Read, Reply};
+use api::query::{Query, QueryError, Read, ReadOutput, Reply};
 use api::watch::{Event, Positions};
 use api::{GroupId, ShardSet, Unavailable};
 use raft::request::lookup::{self, Freshness, QueryResult};
@@ -27,13 +27,13 @@ pub(super) struct Lane {
     pub(super) shards: ShardSet,
     /// Whether the lane reports the feed's position at its next poll, even without events.
     pub(super) must_report: bool,
-    source: Source,
+    source: EventSource,
     /// Since when the group's leader has not been confirmed, if the last attempt failed.
     unconfirmed_since: Option<Instant>,
 }
 
 /// Where a lane's next events come from.
-enum Source {
+enum EventSource {
     /// A direct read, which the next poll starts.
     Unread {
         pause: Duration,
@@ -52,7 +52,7 @@ pub(super) type Advance = Result<Vec<Arc<Event>>, QueryError>;
 
 impl Lane {
     pub(super) fn new(gid: GroupId, shards: ShardSet) -> Self {
-        let source = Source::Unread { pause: Duration::ZERO };
+        let source = EventSource::Unread { pause: Duration::ZERO };
         Self { gid, shards, must_report: false, source, unconfirmed_since: None }
     }
 
@@ -68,21 +68,21 @@ impl Lane {
         positions: &mut Positions,
     ) -> Poll<Advance> {
         match &mut self.source {
-            Source::Feed(subscription) => {
+            EventSource::Feed(subscription) => {
                 let must_report = std::mem::take(&mut self.must_report);
                 let delivery = ready!(subscription.poll_take(cx, must_report));
                 positions.merge(&delivery.positions);
                 self.unconfirmed_since = delivery.confirmed_at;
                 if delivery.confirmed_at.is_none() {
-                    self.source = Source::Unread { pause: Duration::ZERO };
+                    self.source = EventSource::Unread { pause: Duration::ZERO };
                 }
                 Poll::Ready(Ok(delivery.events))
             }
-            &mut Source::Unread { pause } => {
+            &mut EventSource::Unread { pause } => {
                 self.source = self.start_read(subject, positions.of(self.shards), pause);
                 self.poll_advance(cx, subject, positions)
             }
-            Source::Reading { task, started } => {
+            EventSource::Reading { task, started } => {
                 let (read, started) = (ready!(task.poll_unpin(cx)), *started);
                 let read = read.unwrap_or(Err(Unavailable::Stopping));
                 Poll::Ready(self.finish_read(subject, positions, read, started))
@@ -91,7 +91,7 @@ impl Lane {
     }
 
     /// Starts to read one page from the group.
-    fn start_read(&self, subject: &Subject, after: Positions, pause: Duration) -> Source {
+    fn start_read(&self, subject: &Subject, after: Positions, pause: Duration) -> EventSource {
         let (node, gid, range) = (Arc::clone(&subject.node), self.gid, subject.range.clone());
         let read = Read::Changes { range, after: Some(after), previous: subject.previous };
         let query = Query { collection: subject.collection, shards: self.shards, read };
@@ -102,7 +102,7 @@ impl Lane {
             let deadline = feed::read_deadline(&node);
             lookup::send(&node, gid, query, Freshness::Linearizable, deadline).await
         });
-        Source::Reading { task: AbortOnDropHandle::new(task), started: Instant::now() + pause }
+        EventSource::Reading { task: AbortOnDropHandle::new(task), started: Instant::now() + pause }
     }
 
     /// Takes a page, and subscribes to the feed if it was the last.
@@ -113,11 +113,11 @@ impl Lane {
         read: Result<QueryResult, Unavailable>,
         started: Instant,
     ) -> Advance {
-        self.source = Source::Unread { pause: RETRY_PAUSE };
+        self.source = EventSource::Unread { pause: RETRY_PAUSE };
         let (served, events, position, more) = match read {
-            Ok(Ok(Reply { served, found: Found::Changes { events, position, more }, .. })) => {
-                (served, events, position, more)
-            }
+            Ok(Ok(Reply {
+                served, found: ReadOutput::Changes { events, position, more }, ..
+            })) => (served, events, position, more),
             Ok(Err(error)) if error != QueryError::NotOwner => return Err(error),
             Err(Unavailable::Busy { .. }) => return Ok(Vec::new()),
             _ => {
@@ -133,9 +133,9 @@ impl Lane {
             && let Some(subscription) =
                 feed::subscribe(subject, self.gid, positions.of(self.shards), position)
         {
-            self.source = Source::Feed(subscription);
+            self.source = EventSource::Feed(subscription);
         } else if more || !events.is_empty() {
-            self.source = Source::Unread { pause: Duration::ZERO };
+            self.source = EventSource::Unread { pause: Duration::ZERO };
         }
         Ok(events.into_iter().map(Arc::new).collect())
     }

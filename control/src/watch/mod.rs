@@ -23,8 +23,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use api::collection::{Change, History, Layout};
-use api::query::{Found, QueryError, Read, Reply};
+use api::collection::{CatalogChange, History, Layout};
+use api::query::{QueryError, Read, ReadOutput, Reply};
 use api::row::KeyRange;
 use api::service::{Call, Consistency, RequestError, Watch, WatchRequest, WatchStream};
 use api::watch::Positions;
@@ -94,7 +94,7 @@ impl Control {
             (None, _) if request.cursor.is_some() => Err(RequestError::Compacted { oldest: None }),
             (None, History::Unset) if request.may_enable_history => {
                 let history = History::Kept(Layout::Hashed.default_retention());
-                let change = Change::SetHistory { name: name(), history, if_unset: true };
+                let change = CatalogChange::SetHistory { name: name(), history, if_unset: true };
                 let call = Call { request_id: None, ..steps.write() };
                 self.router.meta_write(&*self.node.cluster()?, call, change).await?;
                 Ok(target)
@@ -133,7 +133,7 @@ impl Control {
         };
         let mut positions = Positions::default();
         for reply in replies {
-            if let Found::Changes { position, .. } = reply.found {
+            if let ReadOutput::Changes { position, .. } = reply.found {
                 positions.advance(reply.served, position);
             }
         }
@@ -168,7 +168,7 @@ impl Control {
 /// cluster cannot have issued such a cursor (WATCH-1), and a watch would skip the changes up to it.
 fn check_reached(positions: &Positions, replies: &[Reply]) -> Result<(), RequestError> {
     for reply in replies {
-        if let Found::Changes { position: current, .. } = reply.found
+        if let ReadOutput::Changes { position: current, .. } = reply.found
             && positions.of(reply.served).highest() > Some(current)
         {
             return Err(RequestError::FutureRevision { current });
@@ -191,7 +191,7 @@ mod tests {
     fn a_hashed_cursor_is_compared_with_the_group_of_each_shard() {
         let [quiet, busy] = ["0-3", "4-9"].map(|shards| shards.parse().unwrap());
         let replies = [(quiet, 5), (busy, 90)].map(|(served, position)| {
-            let found = Found::Changes { events: Vec::new(), position, more: false };
+            let found = ReadOutput::Changes { events: Vec::new(), position, more: false };
             Reply { served, applied: 1, term: 1, revision: 0, found }
         });
         let mut positions = Positions::uniform(busy, 90);

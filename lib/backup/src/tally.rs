@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::backup::{Extension, Manifest, fits_format_1};
 use api::codec::Reader;
-use api::moves::{End, Part, Row};
+use api::moves::{End, MovedRow, Part};
 use api::reshard::Size;
 use api::{RowKind, ShardId, ShardSet};
 use bytes::Bytes;
@@ -60,7 +60,7 @@ impl Tally {
         }
     }
 
-    fn row(&mut self, row: &Row) -> Result<(), Error> {
+    fn row(&mut self, row: &MovedRow) -> Result<(), Error> {
         let (shard, collection, key) = row.place().ok_or_else(|| damaged("a key is too short"))?;
         self.is_open(shard)?;
         let (kind, collection) = (collection.kind(), collection.base());

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 
 use api::backup::{Collection, Extension, Manifest, frame};
 use api::collection::Settings;
-use api::moves::{End, Part, Row};
+use api::moves::{End, MovedRow, Part};
 use api::reshard::Size;
 use api::{CollectionId, RowKind, ShardId, ShardSet};
 use flate2::Compression;
@@ -15,9 +15,9 @@ use fuzz::{Taken, Target};
 use super::*;
 
 /// A row of 8 bytes in shard 7 and collection 1.
-fn row(kind: RowKind) -> Row {
+fn row(kind: RowKind) -> MovedRow {
     let key = [b"\0\x07", &CollectionId(1).with_kind(kind).0.to_be_bytes()[..], b"key"].concat();
-    Row { key: key.into(), version: 3, value: "value".into(), ..Row::default() }
+    MovedRow { key: key.into(), version: 3, value: "value".into(), ..MovedRow::default() }
 }
 
 /// One row in shard 7, and the ends of all shards.

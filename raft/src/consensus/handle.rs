@@ -29,7 +29,7 @@ use crate::consensus::{
 };
 
 /// A boxed stream of append results.
-pub type AppendResults =
+pub type LocalAppendResults =
     std::pin::Pin<Box<dyn Stream<Item = Result<AppendResult, Fatal<Types>>> + Send>>;
 
 /// One group's openraft instance. Clones share it.
@@ -155,7 +155,7 @@ impl Handle {
     }
 
     /// Appends the entries that the leader streams. Results are returned in request order.
-    pub fn append<S>(&self, requests: S) -> AppendResults
+    pub fn append<S>(&self, requests: S) -> LocalAppendResults
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {

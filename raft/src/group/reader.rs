@@ -59,7 +59,7 @@ pub trait Confirm: Send + Sync + 'static {
 pub struct Reader {
     group: GroupId,
     confirmer: Arc<dyn Confirm>,
-    queue: Mutex<Queue>,
+    queue: Mutex<ReadQueue>,
     pipeline: Pipeline,
     /// How long readers waited for their index.
     pub(crate) waits: DurationHistogram,
@@ -68,7 +68,7 @@ pub struct Reader {
 type Waiter = oneshot::Sender<Result<ReadIndex, Unavailable>>;
 
 #[derive(Default)]
-struct Queue {
+struct ReadQueue {
     waiting: Vec<Waiter>,
     /// Whether a waiting reader came from another node, in which case the round must not be
     /// forwarded.

@@ -77,7 +77,7 @@ pub trait Propose: Send + Sync + 'static {
 pub struct Writer {
     group: GroupId,
     proposer: Arc<dyn Propose>,
-    queue: Mutex<Queue>,
+    queue: Mutex<WriteQueue>,
     pipeline: Pipeline,
     /// Since when all writes that need space have been rejected. The lock is held only to read or
     /// replace it.
@@ -91,7 +91,7 @@ pub struct Writer {
 }
 
 #[derive(Default)]
-struct Queue {
+struct WriteQueue {
     waiting: VecDeque<Unit>,
     commands: usize,
     bytes: usize,
@@ -191,7 +191,7 @@ impl Writer {
     }
 
     /// Takes the next batch and holds the slot for it. Frees the slot if the queue is empty.
-    fn next_batch(&self, queue: &mut Queue) -> Option<Vec<Unit>> {
+    fn next_batch(&self, queue: &mut WriteQueue) -> Option<Vec<Unit>> {
         let batch = queue.take();
         self.pipeline.group_commit.set_queued(queue.commands);
         queue.slot_taken = !batch.is_empty();
@@ -291,7 +291,7 @@ impl Writer {
     }
 }
 
-impl Queue {
+impl WriteQueue {
     /// Takes the next batch, and drops the units whose callers have timed out.
     fn take(&mut self) -> Vec<Unit> {
         let mut batch: Vec<Unit> = Vec::new();

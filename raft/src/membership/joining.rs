@@ -16,7 +16,7 @@ use failpoints::CrashPoint;
 use api::auth::audit::Actor;
 use api::limits::NODES_MAX;
 use api::service::{Call, RequestError};
-use api::topology::{self, Change, State, Topology};
+use api::topology::{self, State, Topology, TopologyChange};
 use api::wire::peer;
 use api::wire::peer::founding_client::FoundingClient;
 use api::{ClusterId, Member, NodeId, Verdict};
@@ -132,7 +132,8 @@ async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result
             ));
         }
     }
-    let change = Change::Register { member: member.clone(), replaces: known.map(|(id, _)| id) };
+    let change =
+        TopologyChange::Register { member: member.clone(), replaces: known.map(|(id, _)| id) };
     if Topology::clone(&topology).apply(&change) == Verdict::TooLarge {
         return Err(format!("a cluster has at most {NODES_MAX} nodes; remove one first"));
     }

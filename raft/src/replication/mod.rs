@@ -181,13 +181,13 @@ pub struct ReplicationService(pub Arc<GroupRegistry>);
 
 #[tonic::async_trait]
 impl Replication for ReplicationService {
-    type AppendStream = Responses;
-    type HeartbeatStream = Responses;
+    type AppendStream = AppendResponses;
+    type HeartbeatStream = AppendResponses;
 
     async fn append(
         &self,
         request: Request<Streaming<peer::AppendRequest>>,
-    ) -> Result<Response<Responses>, Status> {
+    ) -> Result<Response<AppendResponses>, Status> {
         let results = self.take(request, Kind::Entries)?;
         let results = results.inspect(|_| CrashPoint::EntriesAcknowledging.reached());
         Ok(Response::new(Box::pin(results)))
@@ -196,12 +196,12 @@ impl Replication for ReplicationService {
     async fn heartbeat(
         &self,
         request: Request<Streaming<peer::AppendRequest>>,
-    ) -> Result<Response<Responses>, Status> {
+    ) -> Result<Response<AppendResponses>, Status> {
         self.take(request, Kind::Heartbeats).map(Response::new)
     }
 }
 
-type Responses = Pin<Box<dyn Stream<Item = Result<peer::AppendResponse, Status>> + Send>>;
+type AppendResponses = Pin<Box<dyn Stream<Item = Result<peer::AppendResponse, Status>> + Send>>;
 
 /// What a stream carries.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -215,7 +215,7 @@ impl ReplicationService {
         &self,
         request: Request<Streaming<peer::AppendRequest>>,
         kind: Kind,
-    ) -> Result<Responses, Status> {
+    ) -> Result<AppendResponses, Status> {
         let name = peer_name(&request)?;
         let groups = Arc::clone(&self.0);
         // Send the response headers without waiting for the first message. The leader may have
@@ -236,7 +236,7 @@ async fn open(
     name: &PeerName,
     mut messages: Streaming<peer::AppendRequest>,
     kind: Kind,
-) -> Result<Responses, Status> {
+) -> Result<AppendResponses, Status> {
     let Some(first) = messages.message().await? else { return Ok(Box::pin(stream::empty())) };
     let group = groups.group_of(first.route.as_ref(), name)?;
     let cluster = groups.cluster().ok_or_else(|| Status::unavailable("the node is stopping"))?;

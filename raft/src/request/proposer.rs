@@ -29,7 +29,7 @@ pub(crate) struct Proposer {
 }
 
 /// Where a call goes.
-enum Target {
+enum ProposalTarget {
     Here,
     There(NodeId),
 }
@@ -40,11 +40,11 @@ impl Proposer {
         Self { confirmations: Arc::new(Confirmations::new(group.gid, cluster, log)), group }
     }
 
-    fn target(&self, may_forward: bool) -> Result<Target, Unavailable> {
+    fn target(&self, may_forward: bool) -> Result<ProposalTarget, Unavailable> {
         let group = self.group.gid;
         match self.group.leadership.borrow().leader {
-            Some(leader) if leader == self.group.cluster.me => Ok(Target::Here),
-            Some(leader) if may_forward => Ok(Target::There(leader)),
+            Some(leader) if leader == self.group.cluster.me => Ok(ProposalTarget::Here),
+            Some(leader) if may_forward => Ok(ProposalTarget::There(leader)),
             leader @ Some(_) => Err(Unavailable::NotLeader { group, leader }),
             None => Err(Unavailable::NoLeader { group }),
         }
@@ -69,7 +69,7 @@ impl Propose for Proposer {
         let group = self.group.gid;
         match self.target(may_forward) {
             Err(error) => Box::pin(async { Err(error) }),
-            Ok(Target::Here) => {
+            Ok(ProposalTarget::Here) => {
                 let rejected = self.group.outbound.filter(&mut commands);
                 if commands.is_empty() {
                     return Box::pin(async { Ok(rejected.merge(Vec::new())) });
@@ -92,7 +92,7 @@ impl Propose for Proposer {
                     Ok(rejected.merge(handle.propose(group, payload, commits).await?.0))
                 })
             }
-            Ok(Target::There(leader)) => {
+            Ok(ProposalTarget::There(leader)) => {
                 self.group.forwarded.add_many(commands.len() as u64);
                 Box::pin(forward::propose(
                     Arc::clone(&self.group.cluster),
@@ -128,7 +128,7 @@ impl Confirm for Proposer {
         let group = self.group.gid;
         match self.target(may_forward) {
             Err(error) => Box::pin(async { Err(error) }),
-            Ok(Target::Here) => {
+            Ok(ProposalTarget::Here) => {
                 let (handle, confirmations) =
                     (self.group.handle.clone(), Arc::clone(&self.confirmations));
                 let limit = CONFIRMED_MAX + self.round_trip();
@@ -150,7 +150,7 @@ impl Confirm for Proposer {
                     ReadIndex::if_confirmed(named, confirmed).ok_or_else(no_leader)
                 })
             }
-            Ok(Target::There(leader)) => Box::pin(forward::read_index(
+            Ok(ProposalTarget::There(leader)) => Box::pin(forward::read_index(
                 Arc::clone(&self.group.cluster),
                 group,
                 leader,

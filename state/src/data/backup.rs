@@ -35,7 +35,7 @@ pub struct Selection {
 
 /// The progress of exporting a selection from one view. The parts with the rows and dedup items
 /// come first, and then one final part for each shard.
-pub struct Export {
+pub struct BackupExport {
     selection: Selection,
     time_ms: u64,
     /// An empty part with the position of the next one, until all rows and items are exported.
@@ -44,7 +44,7 @@ pub struct Export {
     unfinished: VecDeque<ShardId>,
 }
 
-impl Export {
+impl BackupExport {
     /// Starts an export from `view`.
     pub fn new(view: &View, mut selection: Selection) -> Self {
         selection.dropped.extend(view.loading());
@@ -79,13 +79,13 @@ impl Export {
 }
 
 impl View {
-    /// Calls `emit` with each part of an [`Export`].
+    /// Calls `emit` with each part of a [`BackupExport`].
     pub fn back_up<E: From<Fault>>(
         &self,
         selection: &Selection,
         mut emit: impl FnMut(&Part) -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut export = Export::new(self, selection.clone());
+        let mut export = BackupExport::new(self, selection.clone());
         while let Some(part) = export.next_part(self)? {
             emit(&part)?;
         }

@@ -35,7 +35,7 @@ use crate::rows::partition::{PartitionReader, numbered};
 const PAGE_LEASES: usize = 10_000;
 
 /// A row's lease, and the bytes that the row adds to it.
-type Binding = Option<(LeaseId, u64)>;
+type LeaseBinding = Option<(LeaseId, u64)>;
 
 /// The sizes that leases will have after the writes that were planned so far.
 #[derive(Default)]
@@ -48,7 +48,7 @@ impl Bindings {
         &mut self,
         reader: PartitionReader<'_>,
         key: &[u8],
-        before: Binding,
+        before: LeaseBinding,
         new: &NewRow,
     ) -> Result<Result<(), Verdict>, Fault> {
         let Some(id) = new.lease else { return Ok(Ok(())) };
@@ -128,8 +128,8 @@ impl Mutation<'_, '_> {
     pub(super) fn rebind(
         &mut self,
         key: &[u8],
-        before: Binding,
-        after: Binding,
+        before: LeaseBinding,
+        after: LeaseBinding,
     ) -> Result<(), Fault> {
         let stays = before.map(|it| it.0) == after.map(|it| it.0);
         for (binding, is_added) in [(before, false), (after, true)] {

@@ -15,7 +15,7 @@
 use std::ops::Bound;
 
 use api::codec::{Malformed, Reader};
-use api::moves::{Cursor, Step};
+use api::moves::{Cursor, MoveOp};
 use api::{Epoch, MoveId, ShardSet, Verdict};
 use bytes::{BufMut, Bytes, BytesMut};
 use disk::Fault;
@@ -81,7 +81,7 @@ pub(crate) fn step(
     txn: &mut RwTxn<'_>,
     dedup: &mut Dedup,
     id: MoveId,
-    step: &Step,
+    step: &MoveOp,
     now_ms: u64,
 ) -> Result<Verdict, Fault> {
     use Ownership::{Absent, Arriving, Frozen, Leaving, Sending, Serving};
@@ -89,44 +89,45 @@ pub(crate) fn step(
     let stage = known.as_ref().map(|side| side.stage);
     let (shards, mut cursor) = match (known, step) {
         (Some(side), _) => (side.shards, side.cursor),
-        (None, Step::Send(shards)) if are_free(rows, txn, id, *shards, Serving)? => {
+        (None, MoveOp::Send(shards)) if are_free(rows, txn, id, *shards, Serving)? => {
             (*shards, Cursor::default())
         }
-        (None, Step::Receive(shards)) if are_free(rows, txn, id, *shards, Absent)? => {
+        (None, MoveOp::Receive(shards)) if are_free(rows, txn, id, *shards, Absent)? => {
             (*shards, Cursor::default())
         }
         (None, _) => return Ok(Verdict::Mismatch),
     };
     let (stage, state) = match (stage, step) {
-        (None, Step::Send(_)) => (Some(Stage::Sending), Some(Sending)),
-        (None, Step::Receive(_)) => (Some(Stage::Receiving), Some(Arriving)),
-        (Some(Stage::Receiving), Step::Import(part)) if part.next.parts == cursor.parts + 1 => {
+        (None, MoveOp::Send(_)) => (Some(Stage::Sending), Some(Sending)),
+        (None, MoveOp::Receive(_)) => (Some(Stage::Receiving), Some(Arriving)),
+        (Some(Stage::Receiving), MoveOp::Import(part)) if part.next.parts == cursor.parts + 1 => {
             cursor = part.next.clone();
             (Some(import::part(rows, txn, dedup, shards, part, now_ms)?), None)
         }
-        (Some(Stage::Sending), Step::Freeze) => {
+        (Some(Stage::Sending), MoveOp::Freeze) => {
             pass_watchers(rows, txn, shards)?;
             (Some(Stage::Frozen), Some(Frozen))
         }
-        (Some(Stage::Complete), Step::Activate(_)) => (None, Some(Serving)),
-        (Some(Stage::Frozen), Step::Release(_)) if InjectedBug::BothGroupsActive.is_active() => {
+        (Some(Stage::Complete), MoveOp::Activate(_)) => (None, Some(Serving)),
+        (Some(Stage::Frozen), MoveOp::Release(_)) if InjectedBug::BothGroupsActive.is_active() => {
             (Some(Stage::Clearing), Some(Serving))
         }
-        (Some(Stage::Sending | Stage::Frozen), Step::Cancel) => {
+        (Some(Stage::Sending | Stage::Frozen), MoveOp::Cancel) => {
             (Some(Stage::Clearing), Some(Serving))
         }
-        (Some(Stage::Frozen), Step::Release(_))
-        | (Some(Stage::Receiving | Stage::Complete | Stage::Failed), Step::Cancel) => {
+        (Some(Stage::Frozen), MoveOp::Release(_))
+        | (Some(Stage::Receiving | Stage::Complete | Stage::Failed), MoveOp::Cancel) => {
             (Some(Stage::Clearing), Some(Leaving))
         }
-        (Some(Stage::Clearing), Step::Clear(rows_max)) => {
+        (Some(Stage::Clearing), MoveOp::Clear(rows_max)) => {
             let is_clear = clear(rows, txn, id, shards, *rows_max as usize)?;
             (stage.filter(|_| !is_clear), None)
         }
         _ => return Ok(Verdict::Mismatch),
     };
     if let Some(state) = state {
-        let epoch = if let Step::Activate(it) | Step::Release(it) = step { *it } else { Epoch(0) };
+        let epoch =
+            if let MoveOp::Activate(it) | MoveOp::Release(it) = step { *it } else { Epoch(0) };
         for number in shards.iter() {
             let shard = rows.shards.get(txn, number)?.get_or_insert_default();
             (shard.state, shard.epoch, shard.last_migration) =

@@ -1,7 +1,7 @@
 //! Serves a [`Query`] from one view.
 
 use api::limits::TXN_OPS_MAX;
-use api::query::{Found, Query, QueryError, Read, Reply, Stats};
+use api::query::{Query, QueryError, Read, ReadOutput, Reply, Stats};
 use api::row::KeyRange;
 use api::txn::{OpResult, RangeRead, Txn, TxnOp, TxnResults};
 use api::{CollectionId, RowKind, ShardId};
@@ -54,9 +54,9 @@ impl View {
         let found = match read {
             Read::Stats => {
                 let oldest_revision = metadata.map_or(0, |metadata| metadata.oldest_revision());
-                Found::Stats(Stats { oldest_revision, ..self.stats(*collection, &served)? })
+                ReadOutput::Stats(Stats { oldest_revision, ..self.stats(*collection, &served)? })
             }
-            Read::Count { range, revision } => Found::Count(self.count(
+            Read::Count { range, revision } => ReadOutput::Count(self.count(
                 *collection,
                 &served,
                 range,
@@ -64,29 +64,29 @@ impl View {
             )?),
             Read::Rows(read) => {
                 let (rows, more) = reader.page_at(read, point(metadata, read.revision)?, now_ms)?;
-                Found::Rows { rows, more }
+                ReadOutput::Rows { rows, more }
             }
             Read::Delimited { read, delimiter } => {
                 let point = point(metadata, read.revision)?;
                 let (rows, more) = reader.delimited_page_at((read, delimiter), point, now_ms)?;
-                Found::Rows { rows, more }
+                ReadOutput::Rows { rows, more }
             }
-            Read::Locks(filter) => Found::Locks(reader.list_locks(filter, now_ms)?),
+            Read::Locks(filter) => ReadOutput::Locks(reader.list_locks(filter, now_ms)?),
             // Operations are numbered in 16 bits, and the decoder of queries has no such limit.
             Read::Txn { txn, .. } if txn.all_ops().count() > TXN_OPS_MAX => {
                 return Err(QueryError::TooLarge.into());
             }
-            Read::Txn { txn, outcome } => Found::Txn(match (outcome, lone_get(txn)) {
+            Read::Txn { txn, outcome } => ReadOutput::Txn(match (outcome, lone_get(txn)) {
                 (Some(outcome), _) => ResultReader { reader, now_ms }.read(txn, outcome)?,
                 (None, Some(key)) => get(reader, key, now_ms)?,
                 (None, None) => ResultReader { reader, now_ms }.evaluate(txn)?,
             }),
             Read::Leases { after } => {
                 let (leases, more) = reader.list_leases(*after, now_ms())?;
-                Found::Leases { leases, more }
+                ReadOutput::Leases { leases, more }
             }
             Read::Lease { id, keys } => {
-                Found::Lease(reader.describe_lease(*id, *keys, now_ms())?)
+                ReadOutput::Lease(reader.describe_lease(*id, *keys, now_ms())?)
             }
             Read::Changes { range, after, previous } => {
                 let (collection, after, previous) = (*collection, after.as_ref(), *previous);

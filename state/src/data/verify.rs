@@ -32,7 +32,7 @@ const DESCRIBED_MAX: usize = 100;
 
 /// The result of a consistency check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Report {
+pub struct VerifyReport {
     /// The counts of all rows together.
     pub total: Counts,
     /// The number of dedup items.
@@ -45,7 +45,7 @@ pub struct Report {
     pub described: Vec<String>,
 }
 
-impl Report {
+impl VerifyReport {
     /// Whether no problem was found.
     #[must_use]
     pub fn is_sound(&self) -> bool {
@@ -73,8 +73,8 @@ impl View {
     /// Checks each table, and the tables against each other. Reads all data, in constant memory.
     ///
     /// An `Err` is a fault of the underlying storage. Corrupt data is listed in the report instead.
-    pub fn verify(&self) -> Result<Report, Fault> {
-        let mut report = Report::default();
+    pub fn verify(&self) -> Result<VerifyReport, Fault> {
+        let mut report = VerifyReport::default();
         let all = (Bound::Unbounded, Bound::Unbounded);
         let indexed = verify_rows(self, &all, &mut report)?;
         let entries = self.tables.values.len(&self.txn).or_fault("verify index", self.path())?;
@@ -95,7 +95,11 @@ impl View {
     }
 
     /// Checks the rows, index entries and counts of one shard.
-    pub(crate) fn verify_shard(&self, shard: ShardId, report: &mut Report) -> Result<(), Fault> {
+    pub(crate) fn verify_shard(
+        &self,
+        shard: ShardId,
+        report: &mut VerifyReport,
+    ) -> Result<(), Fault> {
         let first = shard.0.to_be_bytes();
         let next = shard.0.checked_add(1).map(u16::to_be_bytes);
         let past = next.as_ref().map_or(Bound::Unbounded, |next| Bound::Excluded(&next[..]));
@@ -129,7 +133,7 @@ impl View {
 /// Checks that every row has a valid checksum (K1), is in a shard that is present and whose
 /// sequence covers its version (K2), is counted (K3), and has an index entry if it is indexed (K4).
 /// Returns the number of indexed rows.
-fn verify_rows(view: &View, keys: &KeyBounds<'_>, report: &mut Report) -> Result<u64, Fault> {
+fn verify_rows(view: &View, keys: &KeyBounds<'_>, report: &mut VerifyReport) -> Result<u64, Fault> {
     let mut indexed = Coverage::new(view);
     let mut indexed_rows = 0;
     let mut current: Option<(Partition, Counts)> = None;
@@ -217,7 +221,7 @@ fn verify_system(
     view: &View,
     (shard, id): Partition,
     (user_key, row): (&[u8], &Row<'_>),
-    report: &mut Report,
+    report: &mut VerifyReport,
 ) -> Result<(), Fault> {
     let is_plain = id.kind() == Some(RowKind::User) && row.attributes == Attributes::default();
     // A sweep deletes the kinds one after another.
@@ -231,7 +235,7 @@ fn verify_system(
     Ok(())
 }
 
-fn verify_version(shard: Shard, row: &Row<'_>, row_key: &[u8], report: &mut Report) {
+fn verify_version(shard: Shard, row: &Row<'_>, row_key: &[u8], report: &mut VerifyReport) {
     let (version, sequence) = (row.version, shard.sequence);
     if shard.state == Ownership::Absent {
         report.problem(|| format!("row {} is in an absent shard", hex::encode(row_key)));
@@ -246,7 +250,7 @@ fn verify_version(shard: Shard, row: &Row<'_>, row_key: &[u8], report: &mut Repo
 fn close_partition(
     view: &View,
     counted: Option<(Partition, Counts)>,
-    report: &mut Report,
+    report: &mut VerifyReport,
 ) -> Result<(), Fault> {
     let Some((partition, counted)) = counted else { return Ok(()) };
     report.total = report.total.plus(counted);
@@ -260,7 +264,7 @@ fn close_partition(
 
 /// Checks that every index entry has its row (K4). Together with `verify_rows`, this shows that
 /// entries and indexed rows match one to one.
-fn verify_index(view: &View, keys: &KeyBounds<'_>, report: &mut Report) -> Result<(), Fault> {
+fn verify_index(view: &View, keys: &KeyBounds<'_>, report: &mut VerifyReport) -> Result<(), Fault> {
     let mut indexed = Coverage::new(view);
     let entries = view.tables.values.range(&view.txn, keys);
     for found in entries.or_fault("verify index", view.path())? {
@@ -296,7 +300,11 @@ fn verify_index(view: &View, keys: &KeyBounds<'_>, report: &mut Report) -> Resul
 }
 
 /// Checks that every counts record is readable, and that its collection has rows in its shard.
-fn verify_counts(view: &View, keys: &KeyBounds<'_>, report: &mut Report) -> Result<(), Fault> {
+fn verify_counts(
+    view: &View,
+    keys: &KeyBounds<'_>,
+    report: &mut VerifyReport,
+) -> Result<(), Fault> {
     let counted = view.tables.counts.range(&view.txn, keys);
     for found in counted.or_fault("verify counts", view.path())? {
         let (key, value) = found.or_fault("verify counts", view.path())?;
@@ -316,7 +324,7 @@ fn verify_counts(view: &View, keys: &KeyBounds<'_>, report: &mut Report) -> Resu
 }
 
 /// Checks the seals of the small tables, and decodes the records that are rarely read.
-pub(crate) fn verify_sealed(view: &View, report: &mut Report) -> Result<(), Fault> {
+pub(crate) fn verify_sealed(view: &View, report: &mut VerifyReport) -> Result<(), Fault> {
     let sealed: [(&str, Table); 6] = [
         ("recent", view.tables.recent),
         ("indexed", view.tables.indexed),
@@ -361,7 +369,7 @@ pub(crate) fn verify_dedup(
     view: &View,
     after: Option<&[u8]>,
     rows_max: u64,
-    report: &mut Report,
+    report: &mut VerifyReport,
 ) -> Result<Option<Vec<u8>>, Fault> {
     let now_ms = view.group_time_ms().unwrap_or(u64::MAX);
     let from = after.map_or(Bound::Unbounded, Bound::Excluded);

@@ -14,7 +14,7 @@ use crate::format::system_rows::{ChangeRecord, LeaseRecord, Metadata};
 use crate::rows::partition::{PartitionReader, numbered};
 
 /// Whether a row from another group or from a backup can be stored and summarized.
-pub(super) fn is_well_formed(row: &moves::Row) -> bool {
+pub(super) fn is_well_formed(row: &moves::MovedRow) -> bool {
     let Some((_, id, key)) = row.place() else { return false };
     let (is_deleted, value) = (row.version == 0, row.value.clone());
     let fits = match id.kind() {

@@ -56,7 +56,7 @@ use heed::{RoTxn, RwTxn};
 
 use self::expiry::Lifetime;
 use self::index::{Address, Index};
-use self::row::{Item, Pending, item_at, malformed, missing, row_key};
+use self::row::{Item, PendingRow, item_at, malformed, missing, row_key};
 pub(crate) use self::row::{RowReader, parse_key};
 use crate::format::seal;
 use crate::format::tables::Tables;
@@ -114,7 +114,7 @@ struct Class {
     /// How many of the stored items were imported by moves.
     imported: u64,
     /// The items of the entry that is being applied.
-    pending: Pending,
+    pending: PendingRow,
 }
 
 /// A dedup row's key, its item count, and the address of its first item.
@@ -135,7 +135,7 @@ enum Recalled {
 }
 
 /// Caches the row whose seal was checked last: one row may hold thousands of imported requests.
-type Opened<'t> = Option<(RequestClass, Address, &'t [u8])>;
+type VerifiedRow<'t> = Option<(RequestClass, Address, &'t [u8])>;
 
 impl Dedup {
     /// Reads all rows and builds the map.
@@ -298,7 +298,7 @@ impl Class {
             index: Index::default(),
             items: 0,
             imported: 0,
-            pending: Pending::default(),
+            pending: PendingRow::default(),
         };
         let prefix = [class.tag()];
         let rows =
@@ -348,7 +348,7 @@ impl Class {
         header: &Header,
         tables: &Tables,
         txn: &'t RoTxn<'_>,
-        opened: &mut Opened<'t>,
+        opened: &mut VerifiedRow<'t>,
     ) -> Result<Recalled, Fault> {
         let mut recalled = Recalled::Nothing;
         for place in self.index.candidates(&header.id) {
@@ -383,7 +383,7 @@ impl Class {
         place: Address,
         tables: &Tables,
         txn: &'t RoTxn<'_>,
-        opened: &mut Opened<'t>,
+        opened: &mut VerifiedRow<'t>,
     ) -> Result<Item, Fault> {
         let Some(mark) = self.mark(place) else {
             let item = self.pending.item(place.wrapping_sub(self.end));

@@ -30,7 +30,7 @@ pub(crate) struct Item {
 
 /// The row being built for the current entry.
 #[derive(Default)]
-pub(super) struct Pending {
+pub(super) struct PendingRow {
     /// The group time and index of the entry, once it has begun.
     pub mark: Option<(u64, u64)>,
     /// The number of items so far.
@@ -41,7 +41,7 @@ pub(super) struct Pending {
     items: BytesMut,
 }
 
-impl Pending {
+impl PendingRow {
     /// Adds an item, and returns its byte offset from the first item.
     pub(super) fn push(&mut self, header: &Header, outcome: &Outcome) -> u32 {
         let offset = u32::try_from(self.items.len()).expect("an entry's items fit 4 GiB");
@@ -197,7 +197,7 @@ mod tests {
         };
         let value = || Value::Bytes(Bytes::from_static(b"value"));
         [vec![], vec![Value::None], vec![value(), Value::Omitted, value()]].map(|values| {
-            let mut pending = Pending::default();
+            let mut pending = PendingRow::default();
             for value in values {
                 pending.push(&header, &Outcome { verdict: Verdict::Done, number: 4, value });
             }

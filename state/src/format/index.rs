@@ -47,7 +47,7 @@ const _: () = assert!(
 
 /// One entry of the index.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Entry<'k> {
+pub(crate) struct IndexEntry<'k> {
     /// The entry's key in the table `values`.
     pub key: Vec<u8>,
     /// The entry's value in the table `values`.
@@ -69,7 +69,7 @@ pub(crate) fn entry<'k>(
     collection: CollectionId,
     user_key: &'k [u8],
     value: &[u8],
-) -> Entry<'k> {
+) -> IndexEntry<'k> {
     // This capacity is enough unless the value has many zeros to escape.
     let parts = value.len().min(VALUE_PART_BYTES) + user_key.len().min(KEY_PART_BYTES);
     let mut key = Vec::with_capacity(PREFIX_BYTES + parts + MARK_WHOLE.len() + HASH_BYTES);
@@ -78,12 +78,12 @@ pub(crate) fn entry<'k>(
     match truncated(user_key, KEY_PART_BYTES) {
         None => {
             key.extend_from_slice(user_key);
-            Entry { key, value: &[] }
+            IndexEntry { key, value: &[] }
         }
         Some(part) => {
             key.extend_from_slice(part);
             key.extend_from_slice(&xxh3_128(user_key).to_be_bytes());
-            Entry { key, value: user_key }
+            IndexEntry { key, value: user_key }
         }
     }
 }
@@ -137,7 +137,11 @@ pub(crate) fn parse<'t>(stored_key: &'t [u8], stored_value: &'t [u8]) -> Option<
 }
 
 /// Inserts the entry of an indexed row that does not have one yet.
-pub(crate) fn insert(tables: &Tables, txn: &mut RwTxn<'_>, entry: &Entry<'_>) -> Result<(), Fault> {
+pub(crate) fn insert(
+    tables: &Tables,
+    txn: &mut RwTxn<'_>,
+    entry: &IndexEntry<'_>,
+) -> Result<(), Fault> {
     tables.values.put(txn, &entry.key, entry.value).or_fault("write value index", tables.path())
 }
 
@@ -200,7 +204,7 @@ mod tests {
 
     const PLACE: (ShardId, CollectionId) = (ShardId(1), CollectionId(2));
 
-    fn entry_of<'k>(value: &[u8], user_key: &'k [u8]) -> Entry<'k> {
+    fn entry_of<'k>(value: &[u8], user_key: &'k [u8]) -> IndexEntry<'k> {
         entry(PLACE.0, PLACE.1, user_key, value)
     }
 

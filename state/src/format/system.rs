@@ -49,7 +49,7 @@ pub(crate) struct Origin {
 
 /// The applied position of a group's state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Position {
+pub(crate) struct AppliedPosition {
     /// The last applied entry.
     pub last: Option<LogId>,
     /// The last applied membership.
@@ -88,11 +88,11 @@ pub(crate) fn write_origin(
 }
 
 /// Reads the applied position.
-pub(crate) fn read_position(tables: &Tables, txn: &RoTxn<'_>) -> Result<Position, Fault> {
+pub(crate) fn read_position(tables: &Tables, txn: &RoTxn<'_>) -> Result<AppliedPosition, Fault> {
     let applied = seal::read(tables.system, txn, KEY_APPLIED, tables.path())?;
     let membership = seal::read(tables.system, txn, KEY_MEMBERSHIP, tables.path())?;
-    let decode = || -> Result<Position, Malformed> {
-        let mut position = Position::default();
+    let decode = || -> Result<AppliedPosition, Malformed> {
+        let mut position = AppliedPosition::default();
         if let Some(body) = applied {
             let mut reader = Reader::new(Bytes::copy_from_slice(body));
             position.last = Some(read_log_id(&mut reader)?);

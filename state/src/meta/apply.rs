@@ -19,12 +19,12 @@ use super::{history, restore};
 /// The outcome of a command, and the parts of the state that it changed.
 pub(super) struct Step {
     pub outcome: Outcome,
-    pub changes: Vec<Change>,
+    pub changes: Vec<MetaChange>,
 }
 
 /// A part of the state that has to be written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Change {
+pub(super) enum MetaChange {
     /// The cluster's bootstrap parameters and its initial members.
     Bootstrap,
     /// The topology, which is stored from cluster version 1 on.
@@ -44,7 +44,7 @@ pub(super) enum Change {
     /// The difference from the previous shard map.
     Map(history::Groups),
     /// This part of the auth state.
-    Auth(auth::Part),
+    Auth(auth::AuthPart),
 }
 
 /// Whether the operation must wait. A collection cannot be created before the cluster is
@@ -52,7 +52,7 @@ pub(super) enum Change {
 pub(super) fn is_blocked(state: &MetaState, operation: &MetaOperation) -> bool {
     match operation {
         MetaOperation::CreateCollection { name }
-        | MetaOperation::Collection(collection::Change::Create { name, .. }) => {
+        | MetaOperation::Collection(collection::CatalogChange::Create { name, .. }) => {
             state.bootstrap.is_none() || state.is_dropping(name)
         }
         MetaOperation::Bootstrap { .. }
@@ -92,7 +92,7 @@ pub(super) fn run(state: &mut MetaState, operation: &MetaOperation, now_ms: u64)
             Step { outcome: state.reshard(change, now_ms).into(), changes: changes(&before, state) }
         }
     };
-    let moved = step.changes.contains(&Change::Counters);
+    let moved = step.changes.contains(&MetaChange::Counters);
     let expected = config.0 + u64::from(moved);
     assert_eq!(state.config.0, expected, "M2: config advances by one, and only with the counters");
     step
@@ -100,7 +100,7 @@ pub(super) fn run(state: &mut MetaState, operation: &MetaOperation, now_ms: u64)
 
 /// Changes the topology. From cluster version 2 on, the numbered map includes the nodes of each
 /// data group, so changing them advances the config.
-fn change_topology(state: &mut MetaState, change: &topology::Change) -> Step {
+fn change_topology(state: &mut MetaState, change: &topology::TopologyChange) -> Step {
     let before = state.clone();
     let verdict = Arc::make_mut(&mut state.topology).apply(change);
     if state.topology.cluster_version >= api::version::RESHARDING
@@ -123,33 +123,33 @@ fn change_auth(state: &mut MetaState, change: &auth::Change, now_ms: u64) -> Ste
         Ok(parts) => (Verdict::Done, parts),
         Err(verdict) => (verdict, Vec::new()),
     };
-    let mut changes = Vec::from_iter(parts.into_iter().map(Change::Auth));
+    let mut changes = Vec::from_iter(parts.into_iter().map(MetaChange::Auth));
     if state.auth.switch.is_some() && !state.topology.auth_enabled {
         let topology = Arc::make_mut(&mut state.topology);
         (topology.auth_enabled, topology.version) = (true, topology.version + 1);
-        changes.push(Change::Topology);
+        changes.push(MetaChange::Topology);
     }
     Step { outcome: AuthResult { verdict, auth_version: state.auth.version() }.into(), changes }
 }
 
 /// Lists what differs after a change of nodes, groups or shards. Such a change never creates a
 /// collection or a drop.
-fn changes(before: &MetaState, after: &MetaState) -> Vec<Change> {
+fn changes(before: &MetaState, after: &MetaState) -> Vec<MetaChange> {
     let mut changes =
-        Vec::from_iter((before.topology != after.topology).then_some(Change::Topology));
+        Vec::from_iter((before.topology != after.topology).then_some(MetaChange::Topology));
     if before.config == after.config {
         return changes;
     }
-    changes.extend([Change::Counters, Change::Sharding]);
+    changes.extend([MetaChange::Counters, MetaChange::Sharding]);
     let difference = history::difference(before, after);
-    changes.extend((!difference.is_empty()).then_some(Change::Map(difference)));
+    changes.extend((!difference.is_empty()).then_some(MetaChange::Map(difference)));
     let moved = ShardSet::ALL.iter().filter(|id| before.shard(*id) != after.shard(*id));
-    changes.extend(moved.map(Change::Shard));
+    changes.extend(moved.map(MetaChange::Shard));
     if before.groups != after.groups {
-        changes.extend((&*before.groups ^ &*after.groups).into_iter().map(Change::Group));
-        changes.extend(before.drops.keys().copied().map(Change::Drop));
+        changes.extend((&*before.groups ^ &*after.groups).into_iter().map(MetaChange::Group));
+        changes.extend(before.drops.keys().copied().map(MetaChange::Drop));
         let dropping = before.collections.iter().filter(|(_, it)| it.dropping);
-        changes.extend(dropping.map(|(name, _)| Change::Collection(name.clone())));
+        changes.extend(dropping.map(|(name, _)| MetaChange::Collection(name.clone())));
     }
     changes
 }
@@ -185,20 +185,22 @@ fn bootstrap_cluster(
     state.topology = Arc::new(topology.bootstrapped(members.iter().cloned().collect(), groups));
     state.groups = Arc::new((1..=groups).map(GroupId).collect());
     state.shards = Arc::new((0..shards).map(owner).collect());
-    let mut changes = vec![Change::Counters, Change::Bootstrap, Change::Topology];
-    changes.extend(state.groups.iter().copied().map(Change::Group));
-    changes.extend(ShardSet::ALL.iter().map(Change::Shard));
+    let mut changes = vec![MetaChange::Counters, MetaChange::Bootstrap, MetaChange::Topology];
+    changes.extend(state.groups.iter().copied().map(MetaChange::Group));
+    changes.extend(ShardSet::ALL.iter().map(MetaChange::Shard));
     Step { changes, ..bare(Verdict::Done) }
 }
 
 const NO_CLUSTER: ClusterId = ClusterId([0; 16]);
 
-fn change_collection(state: &mut MetaState, change: &collection::Change) -> Step {
+fn change_collection(state: &mut MetaState, change: &collection::CatalogChange) -> Step {
     let (name, history, if_unset) = match change {
-        collection::Change::Create { name, settings } => {
+        collection::CatalogChange::Create { name, settings } => {
             return create_collection(state, name, *settings);
         }
-        collection::Change::SetHistory { name, history, if_unset } => (name, *history, *if_unset),
+        collection::CatalogChange::SetHistory { name, history, if_unset } => {
+            (name, *history, *if_unset)
+        }
     };
     let Some(mut collection) = state.collection(name).filter(|it| !it.dropping) else {
         return bare(Verdict::NotFound);
@@ -214,7 +216,7 @@ fn change_collection(state: &mut MetaState, change: &collection::Change) -> Step
     let name: Arc<str> = name.as_str().into();
     Arc::make_mut(&mut state.collections).insert(name.clone(), collection);
     advance(state);
-    done(collection.id, vec![Change::Counters, Change::Collection(name)])
+    done(collection.id, vec![MetaChange::Counters, MetaChange::Collection(name)])
 }
 
 fn create_collection(state: &mut MetaState, name: &str, settings: Settings) -> Step {
@@ -233,7 +235,7 @@ fn create_collection(state: &mut MetaState, name: &str, settings: Settings) -> S
     let before = Arc::make_mut(&mut state.collections).insert(name.clone(), collection);
     assert_eq!(before, None, "collection names are unique");
     advance(state);
-    done(id, vec![Change::Counters, Change::Collection(name)])
+    done(id, vec![MetaChange::Counters, MetaChange::Collection(name)])
 }
 
 fn begin_drop(state: &mut MetaState, name: &str) -> Step {
@@ -252,7 +254,7 @@ fn begin_drop(state: &mut MetaState, name: &str) -> Step {
     if state.groups.is_empty() {
         state.conclude_drops();
     }
-    done(id, vec![Change::Counters, Change::Collection(name), Change::Drop(id)])
+    done(id, vec![MetaChange::Counters, MetaChange::Collection(name), MetaChange::Drop(id)])
 }
 
 fn ack_fence(state: &mut MetaState, id: CollectionId, group: GroupId) -> Step {
@@ -267,13 +269,13 @@ fn ack_fence(state: &mut MetaState, id: CollectionId, group: GroupId) -> Step {
         return unchanged(Verdict::Already, id);
     }
     if drop.fenced != *groups {
-        return done(id, vec![Change::Drop(id)]);
+        return done(id, vec![MetaChange::Drop(id)]);
     }
     // The last group has fenced the collection, so the drop takes effect now.
     let (name, _) = find(state, id).expect("M4: the name is taken until the last fence");
     Arc::make_mut(&mut state.collections).remove(&name);
     advance(state);
-    done(id, vec![Change::Counters, Change::Collection(name), Change::Drop(id)])
+    done(id, vec![MetaChange::Counters, MetaChange::Collection(name), MetaChange::Drop(id)])
 }
 
 fn ack_swept(state: &mut MetaState, id: CollectionId, group: GroupId) -> Step {
@@ -294,7 +296,7 @@ fn ack_swept(state: &mut MetaState, id: CollectionId, group: GroupId) -> Step {
     if drop.swept.is_superset(&groups) {
         Arc::make_mut(&mut state.drops).remove(&id);
     }
-    done(id, vec![Change::Drop(id)])
+    done(id, vec![MetaChange::Drop(id)])
 }
 
 fn index_values(state: &mut MetaState, id: CollectionId) -> Step {
@@ -306,7 +308,7 @@ fn index_values(state: &mut MetaState, id: CollectionId) -> Step {
     let indexed = Collection { indexed: true, ..collection };
     Arc::make_mut(&mut state.collections).insert(name.clone(), indexed);
     advance(state);
-    done(id, vec![Change::Counters, Change::Collection(name)])
+    done(id, vec![MetaChange::Counters, MetaChange::Collection(name)])
 }
 
 /// Handles a fence or sweep report for a collection that is not being dropped: it is live, its drop
@@ -329,7 +331,7 @@ fn advance(state: &mut MetaState) {
     state.config = ConfigVersion(state.config.0 + 1);
 }
 
-fn done(collection: CollectionId, changes: Vec<Change>) -> Step {
+fn done(collection: CollectionId, changes: Vec<MetaChange>) -> Step {
     Step { outcome: CollectionResult { verdict: Verdict::Done, collection }.into(), changes }
 }
 

@@ -40,7 +40,7 @@ pub use state::{Bootstrap, Collection, Drop, MetaState, ShardOwner};
 
 use crate::dedup::Dedup;
 use crate::format::tables::Tables;
-use apply::{Change, Step};
+use apply::{MetaChange, Step};
 
 /// The meta state as of one commit.
 pub type MetaView = Arc<MetaState>;
@@ -83,7 +83,7 @@ impl MetaMachine {
         }
         let Step { outcome, changes } = apply::run(&mut self.state, operation, command.time_ms());
         for change in &changes {
-            if let Change::Map(difference) = change {
+            if let MetaChange::Map(difference) = change {
                 history::record(tables, txn, &mut self.state, difference, self.changes_kept)?;
             }
         }

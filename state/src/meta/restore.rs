@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use api::auth::{Part, Role, Token};
+use api::auth::{AuthPart, Role, Token};
 use api::backup::{self, BackupId, Extension, Manifest, Restore};
 use api::collection::Settings;
 use api::{CollectionId, Outcome, Verdict};
 
-use super::apply::{Change, Step};
+use super::apply::{MetaChange, Step};
 use super::state::{Collection, MetaState};
 
 impl MetaState {
@@ -63,52 +63,53 @@ pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
         Restore::Begin(id) => {
             let topology = Arc::make_mut(&mut state.topology);
             (topology.restoring, topology.version) = (Some(*id), topology.version + 1);
-            changes.push(Change::Topology);
+            changes.push(MetaChange::Topology);
         }
         Restore::Collections { next, collections } => {
             state.next_collection = state.next_collection.max(CollectionId(*next));
             state.config.0 += 1;
-            changes.push(Change::Counters);
+            changes.push(MetaChange::Counters);
             for backup::Collection { name, id, indexed } in collections {
                 let (id, settings) = (CollectionId(*id), Settings::default());
                 let it = Collection { id, dropping: false, indexed: *indexed, settings };
                 Arc::make_mut(&mut state.collections).insert(name.as_str().into(), it);
-                changes.push(Change::Collection(name.as_str().into()));
+                changes.push(MetaChange::Collection(name.as_str().into()));
             }
         }
         Restore::Settings(all) => {
             state.config.0 += 1;
-            changes.push(Change::Counters);
+            changes.push(MetaChange::Counters);
             for (name, settings) in all {
                 if let Some(it) = Arc::make_mut(&mut state.collections).get_mut(name.as_str()) {
                     it.settings = *settings;
-                    changes.push(Change::Collection(name.as_str().into()));
+                    changes.push(MetaChange::Collection(name.as_str().into()));
                 }
             }
         }
         // A new cluster's watermark is 0 until the first run of the restore raises it.
         Restore::Jump(sequence) if state.sharding.watermark.sequence == 0 => {
             Arc::make_mut(&mut state.sharding).watermark.sequence = *sequence;
-            changes.push(Change::Sharding);
+            changes.push(MetaChange::Sharding);
         }
         Restore::Jump(_) => {}
         Restore::Roles(roles) => {
             auth.roles.extend(roles.iter().cloned().map(|(name, it)| (name, Arc::new(it))));
-            changes.extend(roles.iter().map(|it| Change::Auth(Part::Role(it.0.clone()))));
+            changes.extend(roles.iter().map(|it| MetaChange::Auth(AuthPart::Role(it.0.clone()))));
         }
         Restore::Tokens(tokens) => {
             auth.tokens.extend(tokens.iter().map(|it| (it.hash.id(), Arc::new(it.clone()))));
-            changes.extend(tokens.iter().map(|it| Change::Auth(Part::Token(it.hash.id()))));
+            changes.extend(tokens.iter().map(|it| MetaChange::Auth(AuthPart::Token(it.hash.id()))));
         }
         Restore::Certificates(all) => {
             auth.certificates.extend(all.iter().cloned());
-            changes.extend(all.iter().map(|it| Change::Auth(Part::Certificate(it.0.clone()))));
+            changes
+                .extend(all.iter().map(|it| MetaChange::Auth(AuthPart::Certificate(it.0.clone()))));
         }
         Restore::Finish(switch) => {
             let topology = Arc::make_mut(&mut state.topology);
             (auth.switch, topology.auth_enabled) = (*switch, switch.is_some());
             (topology.restoring, topology.version) = (None, topology.version + 1);
-            changes.extend([Change::Topology, Change::Auth(Part::Switch)]);
+            changes.extend([MetaChange::Topology, MetaChange::Auth(AuthPart::Switch)]);
         }
     }
     Step { outcome: Outcome::bare(Verdict::Done, state.config.0), changes }

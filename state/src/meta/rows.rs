@@ -26,7 +26,7 @@ use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 
-use api::auth::{AuthStore, Part, TokenId};
+use api::auth::{AuthPart, AuthStore, TokenId};
 use api::codec::{Malformed, Reader, put_bytes};
 use api::collection::Settings;
 use api::topology::{self, Topology};
@@ -38,7 +38,7 @@ use disk::Fault;
 use disk::fault::OrFault;
 use heed::{RoTxn, RwTxn};
 
-use super::apply::Change;
+use super::apply::MetaChange;
 use super::sharding::Sharding;
 use super::state::{Bootstrap, Collection, Drop, MetaState, ShardOwner};
 use crate::format::seal;
@@ -90,7 +90,7 @@ pub(super) fn write(
     tables: &Tables,
     txn: &mut RwTxn<'_>,
     state: &MetaState,
-    changes: &[Change],
+    changes: &[MetaChange],
 ) -> Result<(), Fault> {
     let (table, path) = (tables.meta, tables.path());
     let mut set = |key: Vec<u8>, body: Option<Vec<u8>>| match body {
@@ -101,39 +101,43 @@ pub(super) fn write(
     };
     for change in changes {
         match change {
-            Change::Bootstrap => {
+            MetaChange::Bootstrap => {
                 set(key(KIND_BOOTSTRAP, &[]), state.bootstrap.as_ref().map(bootstrap_body))?;
                 for (id, member) in state.topology.members() {
                     set(key(KIND_NODE, &id.0.to_be_bytes()), Some(member_body(member)))?;
                 }
             }
-            Change::Group(id) => {
+            MetaChange::Group(id) => {
                 let body = state.groups.contains(id).then(|| vec![GROUP_ACTIVE]);
                 set(key(KIND_GROUP, &id.0.to_be_bytes()), body)?;
             }
-            Change::Shard(id) => {
+            MetaChange::Shard(id) => {
                 set(
                     key(KIND_SHARD, &id.0.to_be_bytes()),
                     state.shard(*id).as_ref().map(owner_body),
                 )?;
             }
-            Change::Topology if state.topology.cluster_version == 0 => {}
-            Change::Topology => set(key(KIND_TOPOLOGY, &[]), Some(json_body(&*state.topology)))?,
-            Change::Sharding => set(key(KIND_SHARDING, &[]), Some(json_body(&*state.sharding)))?,
-            Change::Map(_) => {}
-            Change::Auth(part) => {
+            MetaChange::Topology if state.topology.cluster_version == 0 => {}
+            MetaChange::Topology => {
+                set(key(KIND_TOPOLOGY, &[]), Some(json_body(&*state.topology)))?
+            }
+            MetaChange::Sharding => {
+                set(key(KIND_SHARDING, &[]), Some(json_body(&*state.sharding)))?
+            }
+            MetaChange::Map(_) => {}
+            MetaChange::Auth(part) => {
                 let (key, body) = auth_row(&state.auth, part);
                 set(key, body)?;
             }
-            Change::Counters => {
+            MetaChange::Counters => {
                 let mut body = state.config.0.to_be_bytes().to_vec();
                 body.extend_from_slice(&state.next_collection.0.to_be_bytes());
                 set(key(KIND_COUNTERS, &[]), Some(body))?;
             }
-            Change::Collection(name) => {
+            MetaChange::Collection(name) => {
                 set(collection_key(name), state.collections.get(name).map(collection_body))?;
             }
-            Change::Drop(id) => {
+            MetaChange::Drop(id) => {
                 set(key(KIND_DROP, &id.0.to_be_bytes()), state.drops.get(id).map(drop_body))?;
             }
         }
@@ -245,15 +249,15 @@ fn collection_key(name: &str) -> Vec<u8> {
 }
 
 /// Returns the key of a part of the auth state, and its body unless the part was deleted.
-fn auth_row(auth: &AuthStore, part: &Part) -> (Vec<u8>, Option<Vec<u8>>) {
+fn auth_row(auth: &AuthStore, part: &AuthPart) -> (Vec<u8>, Option<Vec<u8>>) {
     let AuthStore { switch, roles, tokens, certificates } = auth;
     match part {
-        Part::Switch => (key(KIND_SWITCH, &[]), switch.as_ref().map(json_body)),
-        Part::Role(name) => {
+        AuthPart::Switch => (key(KIND_SWITCH, &[]), switch.as_ref().map(json_body)),
+        AuthPart::Role(name) => {
             (key(KIND_ROLE, name.as_bytes()), roles.get(name).map(|it| json_body(&**it)))
         }
-        Part::Token(id) => (key(KIND_TOKEN, &id.0), tokens.get(id).map(|it| json_body(&**it))),
-        Part::Certificate(name) => {
+        AuthPart::Token(id) => (key(KIND_TOKEN, &id.0), tokens.get(id).map(|it| json_body(&**it))),
+        AuthPart::Certificate(name) => {
             (key(KIND_CERTIFICATE, name.as_bytes()), certificates.get(name).map(json_body))
         }
     }

@@ -32,6 +32,6 @@ impl PartBuilder {
         let attributes = row.map(|row| row.attributes).unwrap_or_default();
         self.spend(row_key.len() + value.len());
         let (key, value) = (Bytes::copy_from_slice(row_key), Bytes::copy_from_slice(value));
-        self.part.rows.push(moves::Row { key, version, value, attributes });
+        self.part.rows.push(moves::MovedRow { key, version, value, attributes });
     }
 }

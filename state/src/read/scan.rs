@@ -240,18 +240,18 @@ struct Merge<'v, 's> {
 }
 
 /// Keys and values of `rows` or `values`, in order.
-type Entries<'v> = Box<dyn Iterator<Item = heed::Result<(&'v [u8], &'v [u8])>> + 'v>;
+type TableEntries<'v> = Box<dyn Iterator<Item = heed::Result<(&'v [u8], &'v [u8])>> + 'v>;
 
 /// One shard's range and its next entry.
 struct Cursor<'v> {
     shard: ShardId,
-    entries: Entries<'v>,
-    next: Option<Entry<'v>>,
+    entries: TableEntries<'v>,
+    next: Option<ScanEntry<'v>>,
 }
 
 /// The parts of an entry of `rows` or `values` that the merge needs.
 #[derive(Clone, Copy)]
-struct Entry<'v> {
+struct ScanEntry<'v> {
     class: &'v [u8],
     user_key: &'v [u8],
     /// The encoded row, if the entry is from `rows`.
@@ -308,7 +308,7 @@ impl<'v, 's> Merge<'v, 's> {
     }
 
     /// Opens a shard's range, from the class `first` to the end of the span.
-    fn entries(&self, shard: ShardId, first: &[u8]) -> Result<Entries<'v>, Fault> {
+    fn entries(&self, shard: ShardId, first: &[u8]) -> Result<TableEntries<'v>, Fault> {
         let prefix = key::prefix(shard, self.collection);
         let first = [&prefix, first].concat();
         let past = match &self.span.classes.1 {
@@ -355,12 +355,12 @@ impl<'v, 's> Merge<'v, 's> {
             None => None,
             Some((stored_key, stored_value)) => {
                 let entry = match self.span.by_value {
-                    true => index::parse(stored_key, stored_value).map(|parsed| Entry {
+                    true => index::parse(stored_key, stored_value).map(|parsed| ScanEntry {
                         class: parsed.class,
                         user_key: parsed.user_key,
                         stored: None,
                     }),
-                    false => stored_key.get(PREFIX_BYTES..).map(|user_key| Entry {
+                    false => stored_key.get(PREFIX_BYTES..).map(|user_key| ScanEntry {
                         class: user_key,
                         user_key,
                         stored: Some(stored_value),
@@ -376,7 +376,7 @@ impl<'v, 's> Merge<'v, 's> {
         Ok(())
     }
 
-    fn candidate(&self, shard: ShardId, entry: &Entry<'v>) -> Result<Candidate<'v>, Fault> {
+    fn candidate(&self, shard: ShardId, entry: &ScanEntry<'v>) -> Result<Candidate<'v>, Fault> {
         let (View { rows, txn, .. }, path) = (self.view, self.view.path());
         let row_key = || key::row(shard, self.collection, entry.user_key);
         let row: Row<'v> = match entry.stored {

@@ -96,7 +96,7 @@ pub(crate) struct Old {
 
 impl Target<'_> {
     /// Returns the row's index entry for `value`, if the row is indexed.
-    fn entry(&self, value: &[u8]) -> Option<index::Entry<'_>> {
+    fn entry(&self, value: &[u8]) -> Option<index::IndexEntry<'_>> {
         self.indexed.then(|| index::entry(self.shard, self.collection, self.user_key, value))
     }
 

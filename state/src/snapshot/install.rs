@@ -18,7 +18,7 @@ use super::store::SnapshotStore;
 use super::{BadSnapshot, SnapshotFile, pack};
 use crate::files::folder::{Folder, Workdir};
 use crate::files::step::Steps;
-use crate::format::system::{self, Origin, Position};
+use crate::format::system::{self, AppliedPosition, Origin};
 use crate::format::tables::{TABLES_MAX, Tables};
 use crate::machine::Machine;
 use crate::read::view::View;
@@ -32,7 +32,7 @@ const RAW_BYTES_MIN: u64 = 2 << 12;
 pub(crate) struct Prepared {
     workdir: Workdir,
     /// The data file's applied position.
-    pub position: Position,
+    pub position: AppliedPosition,
     /// The snapshot that the data file was unpacked from.
     pub snapshot: SnapshotFile,
 }
@@ -105,7 +105,7 @@ fn read_content(
     directory: &Path,
     map_bytes: usize,
     group: GroupId,
-) -> Result<Option<(Origin, Position)>, Fault> {
+) -> Result<Option<(Origin, AppliedPosition)>, Fault> {
     let options = Options { map_bytes, databases: TABLES_MAX, readers: 4, sync: Sync::ReadOnly };
     let environment = Environment::open(directory, &options)?;
     let content = View::load(&environment).and_then(|view| {

@@ -13,7 +13,7 @@ use disk::pages::CompactCopy;
 use disk::{Environment, Fault};
 
 use super::Shared;
-use crate::format::system::{self, Position};
+use crate::format::system::{self, AppliedPosition};
 
 /// How much is read between two measurements of the free disk space.
 const CHECK_INTERVAL_BYTES: usize = 1 << 20;
@@ -77,7 +77,7 @@ impl Read for CopyReader<'_> {
 pub(crate) fn stream<T>(
     shared: &Shared,
     on_low_space: OnLowSpace,
-    consume: impl FnOnce(&mut CopyReader<'_>, Position) -> Result<T, Fault>,
+    consume: impl FnOnce(&mut CopyReader<'_>, AppliedPosition) -> Result<T, Fault>,
 ) -> Result<T, Fault> {
     let _environment_stays = shared.snapshots.copying.lock();
     let environment = &shared.gate.environment()?;

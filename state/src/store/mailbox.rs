@@ -53,13 +53,13 @@ impl Mailbox {
     }
 
     /// Waits for a free slot in the queue.
-    pub(super) async fn reserve(&self, store: &Shared) -> Result<Slot<'_>, Fault> {
+    pub(super) async fn reserve(&self, store: &Shared) -> Result<MailboxSlot<'_>, Fault> {
         store.health.check()?;
         match self {
             Self::Thread(sender) => {
-                sender.reserve().await.map(Slot::Thread).map_err(|_| store.health.gone())
+                sender.reserve().await.map(MailboxSlot::Thread).map_err(|_| store.health.gone())
             }
-            Self::Inline(worker) => Ok(Slot::Inline(worker)),
+            Self::Inline(worker) => Ok(MailboxSlot::Inline(worker)),
         }
     }
 
@@ -76,12 +76,12 @@ impl Mailbox {
 }
 
 /// A reserved slot for one message. Sending needs no `await`, so it can be done under a lock.
-pub(super) enum Slot<'o> {
+pub(super) enum MailboxSlot<'o> {
     Thread(mpsc::Permit<'o, Message>),
     Inline(&'o Mutex<StateWorker>),
 }
 
-impl Slot<'_> {
+impl MailboxSlot<'_> {
     pub(super) fn send(self, message: Message) {
         match self {
             Self::Thread(permit) => permit.send(message),

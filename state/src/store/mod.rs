@@ -53,7 +53,7 @@ use tokio::sync::watch;
 use crate::files::folder::Folder;
 use crate::files::step::Steps;
 use crate::format::membership::{LogId, StoredMembership};
-use crate::format::system::Position;
+use crate::format::system::AppliedPosition;
 use crate::machine::Machine;
 use crate::meta::MetaView;
 use crate::read::view::{View, begin_read};
@@ -117,7 +117,7 @@ pub(crate) struct Shared {
     pub(crate) steps: Steps,
     pub(crate) applied: watch::Sender<Applied>,
     /// The position of the state thread's last commit.
-    pub(crate) position: Mutex<Position>,
+    pub(crate) position: Mutex<AppliedPosition>,
     /// The most recently accepted snapshot, unpacked.
     pub(crate) prepared: Mutex<Option<Prepared>>,
     /// The entries that the copy of a running shrink still lacks.

@@ -11,7 +11,7 @@ use super::OpenOptions;
 use super::recovery::{self, OpenError};
 use crate::files::folder::Folder;
 use crate::files::step::Steps;
-use crate::format::system::{self, FORMAT, Origin, Position};
+use crate::format::system::{self, AppliedPosition, FORMAT, Origin};
 use crate::format::tables::{TABLES_MAX, Tables};
 use crate::read::view::{View, begin_read};
 use crate::rows::table::RowTable;
@@ -31,7 +31,7 @@ pub(super) struct Opened {
     pub snapshots: SnapshotStore,
     pub environment: Environment,
     pub rows: RowTable,
-    pub position: Position,
+    pub position: AppliedPosition,
 }
 
 /// Opens a group's directory. Discards an environment that may be torn, installs the newest
@@ -75,7 +75,7 @@ pub(super) fn open(
 /// Unpacks the newest valid snapshot that is ahead of `position`. Invalid ones are not used again.
 fn prepare_newer(
     context: &InstallContext<'_>,
-    position: &Position,
+    position: &AppliedPosition,
 ) -> Result<Option<Prepared>, Fault> {
     for snapshot in
         context.snapshots.files().iter().filter(|file| file.header().last > position.last)
@@ -111,7 +111,7 @@ pub(super) fn open_environment(
     folder: &Folder,
     options: &OpenOptions,
     open_pages: OpenPages,
-) -> Result<(Environment, Arc<Tables>, Position), OpenError> {
+) -> Result<(Environment, Arc<Tables>, AppliedPosition), OpenError> {
     let path = folder.path();
     let environment = open_pages(path, &environment_options(options))?;
     let mut txn = environment.heed().write_txn().or_fault("begin write", path)?;

@@ -16,7 +16,7 @@ use disk::Fault;
 
 use super::recovery;
 use super::{Shared, Store};
-use crate::data::verify::{self, Report};
+use crate::data::verify::{self, VerifyReport};
 use crate::snapshot::BadSnapshot;
 
 /// How many dedup rows one step reads.
@@ -76,7 +76,7 @@ impl Store {
 }
 
 fn step(shared: &Shared, pass: &mut Pass) -> Result<u64, Fault> {
-    let mut report = Report::default();
+    let mut report = VerifyReport::default();
     let next = match std::mem::take(&mut pass.at) {
         At::Pages => {
             // Makes an install wait for this lock, instead of waiting for the environment to close.

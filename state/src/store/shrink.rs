@@ -31,7 +31,7 @@ use super::copy::{self, OnLowSpace};
 use super::thread::{Done, Message};
 use super::{Entry, Shared, Store, open};
 use crate::files::folder::Workdir;
-use crate::format::system::{self, Position};
+use crate::format::system::{self, AppliedPosition};
 use crate::format::tables::Tables;
 use crate::machine::Machine;
 use crate::rows::table::{Limits, RowTable};
@@ -108,7 +108,7 @@ pub(crate) struct Compacted {
     pub(super) replacement: Replacement,
     pub(super) machine: Machine,
     pub(super) rows: RowTable,
-    pub(super) position: Position,
+    pub(super) position: AppliedPosition,
 }
 
 impl Compacted {

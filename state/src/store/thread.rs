@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::recovery::{self, OpenError};
 use super::shrink::Compacted;
 use super::{Applied, Entry, Shared, open};
-use crate::format::system::{self, Position};
+use crate::format::system::{self, AppliedPosition};
 use crate::machine::Machine;
 use crate::read::view::begin_read;
 use crate::rows::table::{Limits, RowTable};
@@ -110,7 +110,7 @@ pub(super) struct StateWorker {
     shared: Arc<Shared>,
     machine: Machine,
     rows: RowTable,
-    position: Position,
+    position: AppliedPosition,
 }
 
 impl StateWorker {
@@ -251,7 +251,11 @@ impl StateWorker {
 
     /// Commits a transaction and publishes its position. Returns `None` if the store was closed
     /// first. Fails if a fault has occurred since the transaction began (G4).
-    fn commit(&mut self, mut txn: RwTxn<'_>, position: Position) -> Result<Option<()>, Fault> {
+    fn commit(
+        &mut self,
+        mut txn: RwTxn<'_>,
+        position: AppliedPosition,
+    ) -> Result<Option<()>, Fault> {
         if self.shared.health.has_failed() {
             return Err(self.shared.health.gone());
         }
@@ -284,7 +288,7 @@ impl StateWorker {
         &mut self,
         txn: &mut RwTxn<'_>,
         entry: &Entry,
-        position: &mut Position,
+        position: &mut AppliedPosition,
     ) -> Result<CommandResults, Fault> {
         let results = self.machine.apply_entry(&mut self.rows, txn, entry, position)?;
         let history_bytes = std::mem::take(&mut self.rows.history_bytes);
@@ -342,7 +346,7 @@ impl StateWorker {
     }
 
     /// Replaces the closed environment and opens the gate again.
-    fn swap(&mut self, prepared: &Prepared) -> Result<Position, Fault> {
+    fn swap(&mut self, prepared: &Prepared) -> Result<AppliedPosition, Fault> {
         let Shared { folder, options, gate, steps, .. } = &*self.shared;
         steps.reach(CrashPoint::StateClosed)?;
         install::replace(&self.shared.install_context(), prepared)?;
@@ -365,7 +369,7 @@ impl StateWorker {
     }
 
     /// Publishes the state machine's effects first, and then the position (G3).
-    fn publish(&mut self, position: Position) {
+    fn publish(&mut self, position: AppliedPosition) {
         assert!(position.last >= self.position.last, "the applied position went back");
         if let Some(meta) = &self.machine.meta {
             meta.publish();

@@ -3,7 +3,7 @@
 use oracle::coordination::locks::guard;
 use oracle::coordination::protocol::{
     AUDITOR, Api, Cause, Clocks, Event, Exchange, Keys, Lifetime, Message, OpResult, Put, Request,
-    Response, Row, Txn, TxnOp,
+    Response, StoredRow, Txn, TxnOp,
 };
 use oracle::history::FORMAT;
 use oracle::{Header, History, Line};
@@ -19,7 +19,7 @@ struct Script {
     exchanges: Vec<Exchange>,
     /// Each change, with the time at which a watcher receives it.
     changes: Vec<(u64, Event)>,
-    rows: Vec<Row>,
+    rows: Vec<StoredRow>,
     skew_ms: Option<u64>,
 }
 
@@ -52,7 +52,7 @@ impl Script {
     }
 
     /// Changes a row under the next revision, without a request.
-    fn change(&mut self, at: u64, cause: Option<Cause>, mut row: Row) -> u64 {
+    fn change(&mut self, at: u64, cause: Option<Cause>, mut row: StoredRow) -> u64 {
         let previous =
             self.rows.iter().position(|it| it.key == row.key).map(|it| self.rows.remove(it));
         row.version = self.revision() + 1;
@@ -69,7 +69,7 @@ impl Script {
     }
 
     fn remove(&mut self, at: u64, key: &str, cause: Cause) {
-        self.change(at, Some(cause), Row { key: key.to_owned(), ..Row::default() });
+        self.change(at, Some(cause), StoredRow { key: key.to_owned(), ..StoredRow::default() });
     }
 
     fn write(&mut self, at: u64, key: &str, lifetime: Lifetime) -> Put {
@@ -79,7 +79,13 @@ impl Script {
         self.change(
             at,
             None,
-            Row { key: key.clone(), value: value.clone(), lease, has_ttl, ..Row::default() },
+            StoredRow {
+                key: key.clone(),
+                value: value.clone(),
+                lease,
+                has_ttl,
+                ..StoredRow::default()
+            },
         );
         Put { key, value, lifetime }
     }
@@ -89,7 +95,7 @@ impl Script {
         self.call(at, Request::Put(put), Response::Version(self.revision()))
     }
 
-    fn read(&mut self, at: u64, past: Option<u64>, revision: u64, rows: Vec<Row>) {
+    fn read(&mut self, at: u64, past: Option<u64>, revision: u64, rows: Vec<StoredRow>) {
         let read = TxnOp::Range { keys: Keys::Prefix(String::new()), revision: past };
         let (txn, results) =
             (Txn { then: vec![read], ..Txn::default() }, vec![OpResult::Rows(rows)]);

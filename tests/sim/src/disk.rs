@@ -40,7 +40,7 @@ const PAGE_BYTES: usize = 4096;
 /// One node's disk. It survives restarts of the node.
 #[derive(Clone, Default)]
 pub struct SimDisk {
-    inner: Arc<Mutex<Inner>>,
+    inner: Arc<Mutex<DiskState>>,
 }
 
 /// A copy of a data directory; by default of an empty one.
@@ -51,7 +51,7 @@ pub struct Backup {
     files: Vec<(PathBuf, Vec<u8>)>,
 }
 
-struct Inner {
+struct DiskState {
     log: MemoryStore,
     /// Performs the state writes of the node's current run.
     flush: Arc<dyn state::Flush>,
@@ -76,7 +76,7 @@ enum Breaks {
     Broke,
 }
 
-impl Default for Inner {
+impl Default for DiskState {
     fn default() -> Self {
         Self {
             log: MemoryStore::new(),

@@ -33,9 +33,9 @@ const DATA: u8 = 0;
 
 /// All that passes between the nodes of a run.
 #[derive(Clone)]
-pub struct Wire(Arc<Inner>);
+pub struct Wire(Arc<WireState>);
 
-struct Inner {
+struct WireState {
     bytes: AtomicU64,
     requests: AtomicU64,
     loss: Mutex<Loss>,
@@ -64,7 +64,7 @@ impl Wire {
         let rng = SmallRng::seed_from_u64(seed ^ 0x105e);
         let loss = Mutex::new(Loss { unreliable: false, rng });
         let (bytes, requests) = (AtomicU64::new(0), AtomicU64::new(0));
-        Self(Arc::new(Inner { bytes, requests, loss, held: Mutex::default() }))
+        Self(Arc::new(WireState { bytes, requests, loss, held: Mutex::default() }))
     }
 
     /// Whether things are lost from now on.

@@ -14,7 +14,7 @@ const LIST: &str = "lib/failpoints/src/injected_bug.rs";
 const DOCUMENT: &str = "docs/internals/testing.md";
 
 /// A bug of the list.
-struct Listed<'t> {
+struct ListedBug<'t> {
     variant: &'t str,
     name: &'t str,
     line: usize,
@@ -33,7 +33,7 @@ fn compare(texts: &[Text], expected: &[&str], findings: &mut Vec<Finding>) {
     };
     let document = texts.iter().find(|text| text.path == DOCUMENT);
     let listed = read(&list.text);
-    for Listed { variant, name, line } in &listed {
+    for ListedBug { variant, name, line } in &listed {
         let mut found = |message: String| findings.push(Finding::at(LIST, *line, message));
         let question = format!("InjectedBug::{variant}.is_active()");
         let places = texts.iter().filter(|text| text.is("rs") && text.path != LIST);
@@ -55,14 +55,14 @@ fn compare(texts: &[Text], expected: &[&str], findings: &mut Vec<Finding>) {
 }
 
 /// The lines `Variant = "name",` of the list.
-fn read(text: &str) -> Vec<Listed<'_>> {
+fn read(text: &str) -> Vec<ListedBug<'_>> {
     text.lines()
         .enumerate()
         .filter_map(|(number, line)| {
             let (variant, name) = line.trim().split_once(" = \"")?;
             let name = name.strip_suffix("\",")?;
             let is_word = variant.chars().all(char::is_alphanumeric);
-            is_word.then_some(Listed { variant, name, line: number + 1 })
+            is_word.then_some(ListedBug { variant, name, line: number + 1 })
         })
         .collect()
 }

@@ -13,7 +13,7 @@ use crate::tree::Text;
 const LIST: &str = "docs/internals/invariants.md";
 
 /// One row of the list.
-struct Listed {
+struct ListedInvariant {
     id: String,
     line: usize,
     /// Files named as the place of the assertion.
@@ -45,7 +45,7 @@ pub(crate) fn check(texts: &[Text], findings: &mut Vec<Finding>) {
     }
 }
 
-fn places(row: &Listed, texts: &[Text], findings: &mut Vec<Finding>) {
+fn places(row: &ListedInvariant, texts: &[Text], findings: &mut Vec<Finding>) {
     for place in &row.places {
         if !texts.iter().any(|text| text.path == *place) {
             let message = format!("{}: there is no file `{place}`", row.id);
@@ -54,7 +54,7 @@ fn places(row: &Listed, texts: &[Text], findings: &mut Vec<Finding>) {
     }
 }
 
-fn tests(row: &Listed, texts: &[Text], findings: &mut Vec<Finding>) {
+fn tests(row: &ListedInvariant, texts: &[Text], findings: &mut Vec<Finding>) {
     if row.tests.is_empty() {
         findings.push(Finding::at(LIST, row.line, format!("{} names no test", row.id)));
     }
@@ -105,14 +105,14 @@ fn header_ids(text: &str) -> Vec<(usize, String)> {
     ids
 }
 
-fn rows(text: &str) -> Vec<Listed> {
+fn rows(text: &str) -> Vec<ListedInvariant> {
     let rows = text.lines().enumerate().filter_map(|(before, line)| {
         let mut cells = line.strip_prefix('|')?.split('|').map(str::trim);
         let id = cells.next().filter(|cell| is_id(cell))?.to_owned();
         let _property = cells.next()?;
         let places = quoted(cells.next().unwrap_or_default());
         let tests = quoted(cells.next().unwrap_or_default());
-        Some(Listed { id, line: before + 1, places, tests })
+        Some(ListedInvariant { id, line: before + 1, places, tests })
     });
     rows.collect()
 }

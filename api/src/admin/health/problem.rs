@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::report::{Group, Node, Replica, Report};
+use super::report::{GroupHealth, NodeHealth, ReplicaHealth, Report};
 use crate::cluster::{GroupState, NodeState, Role, Warning, WarningCode};
 use crate::majority;
 use crate::size::approximate;
@@ -38,15 +38,15 @@ const ADD_A_NODE: &str = "`rdbctl node --help` explains how to add a node";
 
 /// A problem of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ClusterProblem"))]
-pub struct Problem {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct ClusterProblem {
     /// What is wrong.
     pub what: String,
     /// What the operator should do.
     pub hint: String,
 }
 
-impl Problem {
+impl ClusterProblem {
     fn new(what: impl Into<String>, hint: impl Into<String>) -> Self {
         Self { what: what.into(), hint: hint.into() }
     }
@@ -54,7 +54,7 @@ impl Problem {
 
 /// Returns all problems, the most severe first.
 #[must_use]
-pub fn problems(report: &Report) -> Vec<Problem> {
+pub fn problems(report: &Report) -> Vec<ClusterProblem> {
     let mut problems = Vec::new();
     cluster(report, &mut problems);
     for group in &report.groups {
@@ -74,25 +74,25 @@ pub fn problems(report: &Report) -> Vec<Problem> {
 
 /// Converts a node's warning into a problem, if it is one. A rolling upgrade is not a problem, and
 /// a lost majority is determined from all responses together instead.
-pub(super) fn of_warning(warning: &Warning) -> Option<Problem> {
+pub(super) fn of_warning(warning: &Warning) -> Option<ClusterProblem> {
     let hint = match warning.code {
         WarningCode::NoSpare | WarningCode::SingleVoter => ADD_A_NODE,
         WarningCode::NoGroups => ADD_A_GROUP,
         WarningCode::MovesFail => SEE_MOVES,
         _ => return None,
     };
-    Some(Problem::new(&warning.message, hint))
+    Some(ClusterProblem::new(&warning.message, hint))
 }
 
-fn cluster(report: &Report, problems: &mut Vec<Problem>) {
+fn cluster(report: &Report, problems: &mut Vec<ClusterProblem>) {
     if report.has_responses() && report.cluster_id.is_empty() {
-        problems.push(Problem::new(
+        problems.push(ClusterProblem::new(
             "none of the responding nodes is part of a cluster yet",
             "the cluster bootstraps once all initial members are running and can reach each other",
         ));
     }
     for (name, cluster_id) in &report.foreign_nodes {
-        problems.push(Problem::new(
+        problems.push(ClusterProblem::new(
             format!(
                 "two clusters share node names or seeds: {name} belongs to cluster {cluster_id}"
             ),
@@ -105,7 +105,7 @@ fn cluster(report: &Report, problems: &mut Vec<Problem>) {
             continue;
         }
         if !endpoint.cluster_id.is_empty() && endpoint.cluster_id != report.cluster_id {
-            problems.push(Problem::new(
+            problems.push(ClusterProblem::new(
                 format!("{} belongs to another cluster: {}", endpoint.address, endpoint.cluster_id),
                 "fix --endpoints: all endpoints must belong to the same cluster",
             ));
@@ -113,28 +113,28 @@ fn cluster(report: &Report, problems: &mut Vec<Problem>) {
     }
 }
 
-fn leadership(group: &Group, report: &Report, problems: &mut Vec<Problem>) {
+fn leadership(group: &GroupHealth, report: &Report, problems: &mut Vec<ClusterProblem>) {
     let gid = group.gid;
     let (up, of) = group.voters_up();
     match (&group.leader, group.spare) {
-        (_, None) if up >= majority::of(of) => problems.push(Problem::new(
+        (_, None) if up >= majority::of(of) => problems.push(ClusterProblem::new(
             format!("group {gid} has no majority: {up} of {of} replicas are up, but partitioned"),
             CHECK_THE_NETWORK,
         )),
-        (_, None) => problems.push(Problem::new(
+        (_, None) => problems.push(ClusterProblem::new(
             format!("group {gid} has no majority: {up} of {of} replicas are up"),
             bring_back(group, report),
         )),
         (None, Some(_)) if group.state == GroupState::Forming => {}
-        (None, Some(_)) => problems.push(Problem::new(
+        (None, Some(_)) => problems.push(ClusterProblem::new(
             format!("group {gid} has no leader, though {up} of {of} replicas are up"),
             "an election takes about a second; if this persists, check the nodes' logs",
         )),
-        (Some(_), Some(0)) if up > majority::of(of) => problems.push(Problem::new(
+        (Some(_), Some(0)) if up > majority::of(of) => problems.push(ClusterProblem::new(
             format!("group {gid} is partitioned, and one more failure may cost it its majority"),
             CHECK_THE_NETWORK,
         )),
-        (Some(_), Some(0)) if of > 1 => problems.push(Problem::new(
+        (Some(_), Some(0)) if of > 1 => problems.push(ClusterProblem::new(
             format!("group {gid} loses its majority if one of its {up} live replicas fails"),
             if up == of { ADD_A_NODE.to_owned() } else { bring_back(group, report) },
         )),
@@ -143,7 +143,7 @@ fn leadership(group: &Group, report: &Report, problems: &mut Vec<Problem>) {
 }
 
 /// Returns a hint about what to do for the voters that are down.
-fn bring_back(group: &Group, report: &Report) -> String {
+fn bring_back(group: &GroupHealth, report: &Report) -> String {
     // Without a majority, a group cannot replace any replica.
     let is_lost = group.spare.is_none();
     let mut hints: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -151,16 +151,18 @@ fn bring_back(group: &Group, report: &Report) -> String {
         let hint = match report.nodes.iter().find(|node| node.name == replica.node) {
             _ if report.foreign_nodes.contains_key(&replica.node) => "running in another cluster",
             // A wiped node runs again under a new id.
-            Some(Node { state: Some(NodeState::Joining), reachable: true, .. }) if is_lost => {
+            Some(NodeHealth { state: Some(NodeState::Joining), reachable: true, .. })
+                if is_lost =>
+            {
                 "data lost (if the other nodes lost theirs too, see `rdb recover --help`)"
             }
-            Some(Node { state: Some(NodeState::Joining), reachable: true, .. })
-            | Some(Node { state: Some(NodeState::Leaving), .. })
+            Some(NodeHealth { state: Some(NodeState::Joining), reachable: true, .. })
+            | Some(NodeHealth { state: Some(NodeState::Leaving), .. })
                 if !is_lost =>
             {
                 "replicas being replaced"
             }
-            Some(Node { reachable: true, .. }) => "running but not participating (see below)",
+            Some(NodeHealth { reachable: true, .. }) => "running but not participating (see below)",
             _ => "start these nodes",
         };
         hints.entry(hint).or_default().push(&replica.node);
@@ -170,7 +172,7 @@ fn bring_back(group: &Group, report: &Report) -> String {
 }
 
 /// Finds the ports on which an etcd client would see different keys, depending on the node.
-fn etcd_ports(report: &Report, problems: &mut Vec<Problem>) {
+fn etcd_ports(report: &Report, problems: &mut Vec<ClusterProblem>) {
     let mut ports: BTreeMap<u16, BTreeMap<&str, Vec<&str>>> = BTreeMap::new();
     for node in &report.nodes {
         for (port, collection) in &node.etcd_ports {
@@ -180,7 +182,7 @@ fn etcd_ports(report: &Report, problems: &mut Vec<Problem>) {
     for (port, stores) in ports.iter().filter(|(_, stores)| stores.len() > 1) {
         let stores = stores.iter().map(|(name, nodes)| format!("{name:?} on {}", nodes.join(", ")));
         let stores = Vec::from_iter(stores).join("; ");
-        problems.push(Problem::new(
+        problems.push(ClusterProblem::new(
             format!("etcd port {port} serves different collections: {stores}"),
             "give the port the same collection in etcd.listen on every node, and restart the \
              nodes that you change",
@@ -188,14 +190,14 @@ fn etcd_ports(report: &Report, problems: &mut Vec<Problem>) {
     }
 }
 
-fn nodes(report: &Report, problems: &mut Vec<Problem>) {
+fn nodes(report: &Report, problems: &mut Vec<ClusterProblem>) {
     for node in &report.nodes {
         let name = &node.name;
         if !node.reachable && report.foreign_nodes.contains_key(name) {
             continue;
         }
-        if let Some(Group { gid, .. }) = report.needed_by(node).filter(|_| !node.reachable) {
-            problems.push(Problem::new(
+        if let Some(GroupHealth { gid, .. }) = report.needed_by(node).filter(|_| !node.reachable) {
+            problems.push(ClusterProblem::new(
                 format!("{name} is not reachable"),
                 format!("keep its disk and start it again: group {gid} needs its data"),
             ));
@@ -209,23 +211,23 @@ fn nodes(report: &Report, problems: &mut Vec<Problem>) {
                 Some(NodeState::Drained) => ("not reachable", &*remove),
                 _ => ("not reachable", "check that its process is running, and read its log"),
             };
-            problems.push(Problem::new(format!("{name} is {what}"), hint));
+            problems.push(ClusterProblem::new(format!("{name} is {what}"), hint));
         } else if !node.unreachable_from.is_empty() && !is_idle(node, report) {
             let from = node.unreachable_from.join(", ");
-            problems.push(Problem::new(
+            problems.push(ClusterProblem::new(
                 format!("{name} is up, but not reachable from {from}"),
                 "check the network between these nodes, and their certificates",
             ));
         }
         if let Some(error) = &node.dial_error {
-            problems.push(Problem::new(
+            problems.push(ClusterProblem::new(
                 format!("connections to {name} fail: {error}"),
                 "check its address in peer.seeds, its DNS record and its certificate",
             ));
         }
         if node.ready == Some(false) {
             let reason = node.reason.as_deref().unwrap_or("no reason given");
-            problems.push(Problem::new(
+            problems.push(ClusterProblem::new(
                 format!("{name} is not ready: {reason}"),
                 "GET /readyz?verbose on that node lists its checks",
             ));
@@ -236,27 +238,27 @@ fn nodes(report: &Report, problems: &mut Vec<Problem>) {
 
 /// Whether the node runs none of the replicas that it should have. Its peers then do not reach it,
 /// but the network is not at fault.
-fn is_idle(node: &Node, report: &Report) -> bool {
+fn is_idle(node: &NodeHealth, report: &Report) -> bool {
     let replicas = report.groups.iter().flat_map(|group| &group.replicas);
     let mut own = replicas.filter(|replica| replica.node == node.name).peekable();
     own.peek().is_some() && own.all(|replica| !replica.up)
 }
 
-fn low_disk_space(node: &Node) -> Option<Problem> {
+fn low_disk_space(node: &NodeHealth) -> Option<ClusterProblem> {
     let storage = node.storage.filter(|storage| storage.free_bytes < storage.reserve_bytes)?;
     let (free, reserve) = (approximate(storage.free_bytes), approximate(storage.reserve_bytes));
-    Some(Problem::new(
+    Some(ClusterProblem::new(
         format!("{} has {free} of free disk space, less than its reserve of {reserve}", node.name),
         "free disk space on that node, or delete data; history is trimmed first, and writes \
          continue while a majority of the nodes has enough space",
     ))
 }
 
-fn frequent_elections(group: &Group) -> Option<Problem> {
-    let Group { gid, recent_elections, .. } = group;
+fn frequent_elections(group: &GroupHealth) -> Option<ClusterProblem> {
+    let GroupHealth { gid, recent_elections, .. } = group;
     let seconds = ELECTIONS_WINDOW.as_secs();
     (*recent_elections > RECENT_ELECTIONS_MAX).then(|| {
-        Problem::new(
+        ClusterProblem::new(
             format!("group {gid} has had {recent_elections} leaders in the last {seconds} s"),
             "look for restarting nodes, slow disks and packet loss; for long round trips, raise \
              raft.election_min and raft.election_max",
@@ -265,7 +267,7 @@ fn frequent_elections(group: &Group) -> Option<Problem> {
 }
 
 /// Compares each clock with the median, as seen by the node that has measured the most peers.
-fn clocks(report: &Report, problems: &mut Vec<Problem>) {
+fn clocks(report: &Report, problems: &mut Vec<ClusterProblem>) {
     let Some(observer) = report.nodes.iter().max_by_key(|node| node.peers.len()) else { return };
     let peers = observer.peers.iter().map(|(name, it)| (it.clock_offset_ms, name));
     let mut offsets: Vec<_> = peers.chain([(0, &observer.name)]).collect();
@@ -276,7 +278,7 @@ fn clocks(report: &Report, problems: &mut Vec<Problem>) {
         if distance > CLOCK_OFFSET_MAX_MS {
             let seconds = Duration::from_millis(distance).as_secs_f64();
             let side = if offset > median { "ahead of" } else { "behind" };
-            problems.push(Problem::new(
+            problems.push(ClusterProblem::new(
                 format!("the clock of {name} is {seconds:.1} s {side} the cluster's"),
                 "synchronize the machines' clocks, for example with NTP",
             ));
@@ -284,21 +286,21 @@ fn clocks(report: &Report, problems: &mut Vec<Problem>) {
     }
 }
 
-fn lag(group: &Group, problems: &mut Vec<Problem>) {
+fn lag(group: &GroupHealth, problems: &mut Vec<ClusterProblem>) {
     let gid = group.gid;
     let committed = group.committed.unwrap_or(0);
     // A new replica is behind until it has copied the group.
-    let is_due = |it: &&Replica| it.up && !matches!(it.role, Role::Waiting | Role::Copying);
-    for Replica { node, applied, lag, .. } in group.replicas.iter().filter(is_due) {
+    let is_due = |it: &&ReplicaHealth| it.up && !matches!(it.role, Role::Waiting | Role::Copying);
+    for ReplicaHealth { node, applied, lag, .. } in group.replicas.iter().filter(is_due) {
         let lag = lag.unwrap_or(0);
         let unapplied = applied.map_or(0, |applied| committed.saturating_sub(applied));
         if lag > LAG_ENTRIES_MAX {
-            problems.push(Problem::new(
+            problems.push(ClusterProblem::new(
                 format!("{node} is {lag} entries behind in group {gid}"),
                 "it catches up automatically; if the lag keeps growing, check its disk",
             ));
         } else if unapplied > UNAPPLIED_ENTRIES_MAX {
-            problems.push(Problem::new(
+            problems.push(ClusterProblem::new(
                 format!("{node} has {unapplied} entries of group {gid} to apply"),
                 "reads on that node wait for them; if the backlog keeps growing, check its disk",
             ));
@@ -306,16 +308,16 @@ fn lag(group: &Group, problems: &mut Vec<Problem>) {
     }
 }
 
-fn endpoints(report: &Report, problems: &mut Vec<Problem>) {
+fn endpoints(report: &Report, problems: &mut Vec<ClusterProblem>) {
     for endpoint in &report.endpoints {
         if let Some(node) = endpoint.node.as_ref().filter(|_| endpoint.removed) {
-            problems.push(Problem::new(
+            problems.push(ClusterProblem::new(
                 format!("{} is {node}, which was removed from the cluster", endpoint.address),
                 "stop that node, and remove it from --endpoints",
             ));
         }
         if let Some(silence) = &endpoint.silence {
-            problems.push(Problem::new(
+            problems.push(ClusterProblem::new(
                 format!("{} returned no status: {silence}", endpoint.address),
                 "check that a node is running there, and that --cacert has its certificate's CA",
             ));

@@ -19,7 +19,7 @@ use crate::status::{
 
 /// The result of asking one endpoint for its status.
 #[derive(Clone, Debug)]
-pub struct Response {
+pub struct EndpointResponse {
     /// How problems refer to the endpoint, usually by its URL.
     pub endpoint: String,
     /// The node's status, or the reason why there is none.
@@ -39,9 +39,9 @@ pub struct Report {
     #[cfg_attr(feature = "schema", schemars(skip))]
     pub endpoints: Vec<Endpoint>,
     /// All nodes, sorted by name.
-    pub nodes: Vec<Node>,
+    pub nodes: Vec<NodeHealth>,
     /// All groups, sorted by id.
-    pub groups: Vec<Group>,
+    pub groups: Vec<GroupHealth>,
     /// The cluster's settings, if a node reports them.
     pub settings: Option<Settings>,
     /// The steps that remain until every replica is placed correctly.
@@ -77,8 +77,8 @@ pub struct Endpoint {
 
 /// A node of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "NodeHealth"))]
-pub struct Node {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct NodeHealth {
     /// The node's name.
     pub name: String,
     /// The node's id, or 0 before it has one.
@@ -110,8 +110,8 @@ pub struct Node {
 
 /// A Raft group of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "GroupHealth"))]
-pub struct Group {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct GroupHealth {
     /// The group's id. 0 is the meta group.
     pub gid: u32,
     /// Whether the group is forming, active or being removed.
@@ -131,7 +131,7 @@ pub struct Group {
     /// The leader's newest snapshot, or the newest of any node if the leader was not queried.
     pub snapshot: Option<SnapshotStatus>,
     /// The replicas, sorted by node name.
-    pub replicas: Vec<Replica>,
+    pub replicas: Vec<ReplicaHealth>,
     /// How many more voters may fail before the majority is lost. `None` if it is lost already.
     pub spare: Option<usize>,
     /// The highest number of recent leader changes that any node has seen.
@@ -140,8 +140,8 @@ pub struct Group {
 
 /// A replica of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ReplicaHealth"))]
-pub struct Replica {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct ReplicaHealth {
     /// The name of the replica's node.
     pub node: String,
     /// The replica's Raft state, such as leader or follower.
@@ -161,13 +161,13 @@ impl Report {
     /// Merges the responses. The report covers only the cluster that most responses belong to.
     /// Removed nodes and nodes of other clusters appear only in the list of endpoints.
     #[must_use]
-    pub fn of(responses: Vec<Response>) -> Self {
+    pub fn of(responses: Vec<EndpointResponse>) -> Self {
         let mut report = Self::of_statuses(&responses);
         report.add_diagnostics(responses.into_iter().map(|response| response.diagnostics));
         report
     }
 
-    fn of_statuses(seen: &[Response]) -> Self {
+    fn of_statuses(seen: &[EndpointResponse]) -> Self {
         let cluster_id = cluster_of_most(seen);
         let ours =
             |status: &&Status| status.cluster_id.is_empty() || status.cluster_id == cluster_id;
@@ -250,7 +250,7 @@ impl Report {
     }
 
     /// The groups that can neither serve requests nor replace replicas until a voter returns.
-    pub fn without_majority(&self) -> impl Iterator<Item = &Group> {
+    pub fn without_majority(&self) -> impl Iterator<Item = &GroupHealth> {
         self.groups.iter().filter(|group| group.spare.is_none())
     }
 
@@ -262,7 +262,7 @@ impl Report {
     }
 
     /// Returns a group without a majority in which the node votes.
-    pub(super) fn needed_by(&self, node: &Node) -> Option<&Group> {
+    pub(super) fn needed_by(&self, node: &NodeHealth) -> Option<&GroupHealth> {
         self.without_majority().find(|group| group.voters().any(|voter| voter.node == node.name))
     }
 
@@ -279,9 +279,9 @@ impl Report {
     }
 }
 
-impl Group {
+impl GroupHealth {
     /// The replicas that count in majorities.
-    pub fn voters(&self) -> impl Iterator<Item = &Replica> {
+    pub fn voters(&self) -> impl Iterator<Item = &ReplicaHealth> {
         self.replicas.iter().filter(|replica| replica.role == Role::Voter)
     }
 
@@ -309,7 +309,7 @@ fn has_ended(overview: &Overview, node_id: u64) -> bool {
         || node.is_some_and(|node| overview.node(&node.name) != Some(node))
 }
 
-fn endpoint(seen: &Response, is_gone: impl Fn(&Status) -> bool) -> Endpoint {
+fn endpoint(seen: &EndpointResponse, is_gone: impl Fn(&Status) -> bool) -> Endpoint {
     let address = seen.endpoint.clone();
     match &seen.status {
         Ok(status) => Endpoint {
@@ -323,7 +323,7 @@ fn endpoint(seen: &Response, is_gone: impl Fn(&Status) -> bool) -> Endpoint {
     }
 }
 
-fn cluster_of_most(seen: &[Response]) -> String {
+fn cluster_of_most(seen: &[EndpointResponse]) -> String {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for status in seen.iter().filter_map(|seen| seen.status.as_ref().ok()) {
         if !status.cluster_id.is_empty() {
@@ -334,9 +334,9 @@ fn cluster_of_most(seen: &[Response]) -> String {
     most.map_or_else(String::new, |(id, _)| id.to_owned())
 }
 
-fn nodes(statuses: &[&Status], overview: &Overview) -> Vec<Node> {
+fn nodes(statuses: &[&Status], overview: &Overview) -> Vec<NodeHealth> {
     let have_groups = statuses.iter().any(|status| !status.groups.is_empty());
-    let mut nodes: BTreeMap<&str, Node> = BTreeMap::new();
+    let mut nodes: BTreeMap<&str, NodeHealth> = BTreeMap::new();
     for status in statuses {
         let own = nodes.entry(&status.node).or_default();
         own.node_id = own.node_id.max(status.node_id);
@@ -359,11 +359,11 @@ fn nodes(statuses: &[&Status], overview: &Overview) -> Vec<Node> {
         let node = nodes.entry(&member.name).or_default();
         (node.node_id, node.state) = (member.node_id, Some(member.state));
     }
-    let named = nodes.into_iter().map(|(name, node)| Node { name: name.to_owned(), ..node });
+    let named = nodes.into_iter().map(|(name, node)| NodeHealth { name: name.to_owned(), ..node });
     named.collect()
 }
 
-fn groups(statuses: &[&Status], nodes: &[Node], overview: &Overview) -> Vec<Group> {
+fn groups(statuses: &[&Status], nodes: &[NodeHealth], overview: &Overview) -> Vec<GroupHealth> {
     let mut views: BTreeMap<u32, Vec<View<'_>>> =
         overview.groups.iter().map(|group| (group.gid, Vec::new())).collect();
     for status in statuses {
@@ -396,7 +396,7 @@ fn best<'a>(views: &[View<'a>]) -> Option<&'a GroupStatus> {
     views.iter().max_by_key(|view| view.precedence()).map(|view| view.group)
 }
 
-fn merged(gid: u32, views: &[View<'_>], nodes: &[Node], overview: &Overview) -> Group {
+fn merged(gid: u32, views: &[View<'_>], nodes: &[NodeHealth], overview: &Overview) -> GroupHealth {
     let best = best(views);
     let listed = overview.groups.iter().find(|group| group.gid == gid);
     let leader = best.map(|it| &it.leader).or(listed.map(|it| &it.leader)).cloned().flatten();
@@ -405,7 +405,7 @@ fn merged(gid: u32, views: &[View<'_>], nodes: &[Node], overview: &Overview) -> 
     let preferred = || at_leader.map_or(views, std::slice::from_ref).iter().map(|view| view.group);
     // While shards move, the counts add up only if they all come from the same map.
     let mapped = listed.filter(|_| overview.config > 0 || best.is_none());
-    let mut group = Group {
+    let mut group = GroupHealth {
         gid,
         state: listed.map(|it| it.state).unwrap_or_default(),
         leader,
@@ -418,12 +418,12 @@ fn merged(gid: u32, views: &[View<'_>], nodes: &[Node], overview: &Overview) -> 
             .filter_map(|it| it.snapshot.as_ref())
             .max_by_key(|it| it.index)
             .cloned(),
-        ..Group::default()
+        ..GroupHealth::default()
     };
     for node in &overview.nodes {
         let Some(held) = node.replicas.iter().find(|held| held.gid == gid) else { continue };
         group.replicas.push(if has_ended(overview, node.node_id) {
-            Replica { node: node.name.clone(), role: held.role, ..Replica::default() }
+            ReplicaHealth { node: node.name.clone(), role: held.role, ..ReplicaHealth::default() }
         } else {
             replica(&group, &node.name, held.role, views, nodes)
         });
@@ -434,15 +434,16 @@ fn merged(gid: u32, views: &[View<'_>], nodes: &[Node], overview: &Overview) -> 
     }
     group.replicas.sort_by(|a, b| a.node.cmp(&b.node));
     let majority = crate::majority::of(group.voters().count());
-    Group { spare: connected_voters(&group, nodes).checked_sub(majority), ..group }
+    GroupHealth { spare: connected_voters(&group, nodes).checked_sub(majority), ..group }
 }
 
 /// Returns the most live voters that any one of them reaches, including itself. In a partition, all
 /// voters may be up without forming a majority.
-fn connected_voters(group: &Group, nodes: &[Node]) -> usize {
-    let is_live = |node: &&Node| group.voters().any(|voter| voter.up && voter.node == node.name);
+fn connected_voters(group: &GroupHealth, nodes: &[NodeHealth]) -> usize {
+    let is_live =
+        |node: &&NodeHealth| group.voters().any(|voter| voter.up && voter.node == node.name);
     let live = Vec::from_iter(nodes.iter().filter(is_live));
-    let reaches = |from: &Node, to: &Node| match from.ready {
+    let reaches = |from: &NodeHealth, to: &NodeHealth| match from.ready {
         Some(_) => !to.unreachable_from.contains(&from.name),
         // The node was not queried, so only the opposite direction is known.
         None => !from.unreachable_from.contains(&to.name),
@@ -452,7 +453,13 @@ fn connected_voters(group: &Group, nodes: &[Node]) -> usize {
 }
 
 /// Describes the replica of `group` on the node with this name.
-fn replica(group: &Group, name: &str, role: Role, views: &[View<'_>], nodes: &[Node]) -> Replica {
+fn replica(
+    group: &GroupHealth,
+    name: &str,
+    role: Role,
+    views: &[View<'_>],
+    nodes: &[NodeHealth],
+) -> ReplicaHealth {
     let own = views.iter().find(|view| view.from == name).map(|view| view.group);
     // A wiped node's new id comes after its old one.
     let known: Option<&ReplicaStatus> = (own.into_iter().chain(best(views)))
@@ -472,7 +479,7 @@ fn replica(group: &Group, name: &str, role: Role, views: &[View<'_>], nodes: &[N
         (None, Some(_)) => ReplicaState::Follower,
         (None, None) => ReplicaState::Unknown,
     };
-    Replica {
+    ReplicaHealth {
         node: name.to_owned(),
         state,
         role,

@@ -29,7 +29,7 @@ pub struct CollectionResult {
     pub collection: CollectionId,
 }
 
-/// The result of a [`topology::Change`].
+/// The result of a [`topology::TopologyChange`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopologyResult {
     /// How the operation ended.
@@ -86,8 +86,8 @@ macro_rules! meta_request {
 meta_request! {
     CreateCollection => CollectionResult, |it| Self::CreateCollection { name: it.0 };
     BeginDrop => CollectionResult, |it| Self::BeginDrop { name: it.0 };
-    collection::Change => CollectionResult, |it| Self::Collection(it);
-    topology::Change => TopologyResult, |it| Self::Change(it);
+    collection::CatalogChange => CollectionResult, |it| Self::Collection(it);
+    topology::TopologyChange => TopologyResult, |it| Self::Change(it);
     Reshard => ReshardResult, |it| Self::Reshard(it);
     auth::Change => AuthResult, |it| Self::Auth(it);
 }

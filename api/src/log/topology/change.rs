@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{GroupState, Node, Phase, Placement, Replica, State, Topology, VOTERS_MIN};
+use super::{GroupState, NodeRecord, Phase, Placement, ReplicaRecord, State, Topology, VOTERS_MIN};
 use crate::cluster::{Setting, Settings};
 use crate::limits::{CONTROLLERS_MAX, NODES_MAX};
 use crate::{GroupId, Member, NodeId, Verdict, version};
@@ -15,7 +15,7 @@ use crate::{GroupId, Member, NodeId, Verdict, version};
 /// One change of the topology. Each one raises the cluster version to at least 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Change {
+pub enum TopologyChange {
     /// Changes cluster settings.
     Set(Vec<Setting>),
     /// Assigns the next id to a node, unless its incarnation already has one.
@@ -40,7 +40,7 @@ pub enum Change {
     Control {
         /// The node.
         node: NodeId,
-        /// The new value of [`Node::controller`].
+        /// The new value of [`NodeRecord::controller`].
         controller: bool,
     },
     /// Changes the desired replicas and voters of a group.
@@ -69,7 +69,8 @@ pub enum Change {
     RaiseTo(u32),
 }
 
-/// Encodes [`Change::RaiseTo`]. Versions up to 3 use the fixed names that older releases expect.
+/// Encodes [`TopologyChange::RaiseTo`]. Versions up to 3 use the fixed names that older releases
+/// expect.
 mod raise {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -138,25 +139,29 @@ impl Topology {
     /// * `Mismatch` or `NotFound`: the change is out of date.
     /// * `Conflict`: it would leave too few voters.
     /// * `TooLarge`: it would exceed the limit on nodes or controllers.
-    pub fn apply(&mut self, change: &Change) -> Verdict {
+    pub fn apply(&mut self, change: &TopologyChange) -> Verdict {
         let mut next = Self {
             cluster_version: self.cluster_version.max(version::NODE_CHANGES),
             version: self.version + 1,
             ..self.clone()
         };
         let checked = match change {
-            Change::RaiseTo(version) => {
+            TopologyChange::RaiseTo(version) => {
                 next.cluster_version = next.cluster_version.max(*version);
                 Ok(())
             }
-            Change::Set(settings) => settings.iter().try_for_each(|setting| next.set(*setting)),
-            Change::Register { member, replaces } => next.register(member, *replaces),
-            Change::Mark { node, state } => next.mark(*node, *state, self.nodes_min()),
-            Change::Shrink(node) => next.mark(*node, State::Draining, 1),
-            Change::Control { node, controller } => next.control(*node, *controller),
-            Change::Place(step) => next.place(step),
-            Change::Settled { group, version } => next.settle(*group, *version),
-            Change::Advance { group, node, id, to } => next.advance(*group, *node, *id, *to),
+            TopologyChange::Set(settings) => {
+                settings.iter().try_for_each(|setting| next.set(*setting))
+            }
+            TopologyChange::Register { member, replaces } => next.register(member, *replaces),
+            TopologyChange::Mark { node, state } => next.mark(*node, *state, self.nodes_min()),
+            TopologyChange::Shrink(node) => next.mark(*node, State::Draining, 1),
+            TopologyChange::Control { node, controller } => next.control(*node, *controller),
+            TopologyChange::Place(step) => next.place(step),
+            TopologyChange::Settled { group, version } => next.settle(*group, *version),
+            TopologyChange::Advance { group, node, id, to } => {
+                next.advance(*group, *node, *id, *to)
+            }
         };
         if let Err(verdict) = checked {
             return verdict;
@@ -199,7 +204,7 @@ impl Topology {
         let controller = old.as_ref().is_some_and(|old| old.controller);
         let inherited = old.map(|old| std::mem::replace(&mut old.state, State::Leaving));
         let state = inherited.unwrap_or(State::Active);
-        self.nodes.insert(id, Node { member: member.clone(), state, controller });
+        self.nodes.insert(id, NodeRecord { member: member.clone(), state, controller });
         self.check_capacity()?;
         let (version, replaces) =
             (self.version, replaces.filter(|_| inherited == Some(State::Active)));
@@ -210,7 +215,7 @@ impl Topology {
                 _ if held.is_some_and(|phase| phase <= Phase::Ready) => Phase::Waiting,
                 _ => continue,
             };
-            placement.replicas.insert(id, Replica { id: version, phase });
+            placement.replicas.insert(id, ReplicaRecord { id: version, phase });
             placement.unsettle(version);
         }
         Ok(())
@@ -267,7 +272,7 @@ impl Topology {
             replica.phase = replica.phase.max(Phase::Leaving);
         }
         for id in add {
-            let replica = Replica { id: self.version, phase: Phase::Waiting };
+            let replica = ReplicaRecord { id: self.version, phase: Phase::Waiting };
             require(placement.replicas.insert(*id, replica).is_none())?;
         }
         let is_ready = |id: &NodeId| placement.phase(*id) == Some(Phase::Ready);
@@ -298,7 +303,7 @@ impl Topology {
             (Phase::Copying, Some(Phase::Ready)) | (Phase::Left, None) => {}
             _ => return Err(Verdict::Mismatch),
         }
-        placement.replicas.extend(to.map(|phase| (node, Replica { id, phase })));
+        placement.replicas.extend(to.map(|phase| (node, ReplicaRecord { id, phase })));
         Ok(())
     }
 

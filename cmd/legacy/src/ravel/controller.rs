@@ -22,7 +22,7 @@ Requests get 503 until `ravel_node start -l` has added a group.";
 /// Runs an rdb controller with the flags of Ravel's cluster admin.
 #[derive(Parser)]
 #[command(name = "ravel_cluster_admin", version, after_help = EXAMPLES, max_term_width = 100)]
-struct Args {
+struct ControllerArgs {
     /// The address on which to serve clients.
     #[arg(long, value_name = "ADDRESS", value_parser = loopback)]
     http: SocketAddr,
@@ -39,7 +39,7 @@ struct Args {
 
 /// Parses the command line, and replaces this process with `rdb node`.
 pub fn run() -> Result<(), Failure> {
-    let Args { http, grpc, backup_path, join } = Args::parse();
+    let ControllerArgs { http, grpc, backup_path, join } = ControllerArgs::parse();
     let machine = Machine::open()?;
     let (mut name, peers) = bootstrap_controller(&machine, grpc)?;
     if join.is_some() {

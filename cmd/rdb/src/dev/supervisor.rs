@@ -38,7 +38,7 @@ const LOG_TAIL_BYTES: u64 = 8 << 10;
 const LOG_TAIL_LINES: usize = 8;
 
 /// A backup, and whether its tokens stay valid.
-type Restore<'a> = (&'a Path, bool);
+type RestoreRequest<'a> = (&'a Path, bool);
 
 /// Owns the processes of the nodes in a plan.
 #[derive(Debug)]
@@ -126,7 +126,11 @@ impl Supervisor {
     }
 
     /// Starts the nodes that are not running. The first one restores the backup, if there is one.
-    fn start(&mut self, is_new: bool, mut restore: Option<Restore<'_>>) -> Result<(), Failure> {
+    fn start(
+        &mut self,
+        is_new: bool,
+        mut restore: Option<RestoreRequest<'_>>,
+    ) -> Result<(), Failure> {
         let delay = setting::CLUSTER_FOUNDING_DELAY.name();
         let bootstraps = is_new && !self.plan.marker.set.iter().any(|set| set.starts_with(&delay));
         for node in &mut self.nodes {
@@ -345,7 +349,11 @@ impl Node {
         Self { plan, process: Process::None, pid: 0, id: 0 }
     }
 
-    fn start(&mut self, bootstraps: bool, restore: Option<Restore<'_>>) -> Result<(), Failure> {
+    fn start(
+        &mut self,
+        bootstraps: bool,
+        restore: Option<RestoreRequest<'_>>,
+    ) -> Result<(), Failure> {
         let child = spawn(&self.plan, bootstraps, restore)?;
         self.pid = child.id();
         self.process = Process::Child(child);
@@ -395,7 +403,7 @@ impl Node {
 fn spawn(
     plan: &NodePlan,
     bootstraps: bool,
-    restore: Option<Restore<'_>>,
+    restore: Option<RestoreRequest<'_>>,
 ) -> Result<Child, Failure> {
     let log = File::options()
         .append(true)

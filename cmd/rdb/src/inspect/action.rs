@@ -1,7 +1,7 @@
 //! Describes the commands of data groups, and the settings of collections. Values are never shown.
 
 use api::action::{Action, LeaseOp, Maintenance};
-use api::collection::{Change, History, Retention};
+use api::collection::{CatalogChange, History, Retention};
 use api::load::Load;
 use api::row::Lifetime;
 
@@ -64,13 +64,13 @@ fn layout(ordered: bool) -> &'static str {
 }
 
 /// Describes a change of the catalog in the meta group's log.
-pub(super) fn collection_change(change: &Change) -> String {
+pub(super) fn collection_change(change: &CatalogChange) -> String {
     match change {
-        Change::Create { name, settings } => {
+        CatalogChange::Create { name, settings } => {
             let (layout, history) = (settings.layout.name(), history(settings.history));
             format!("create {layout} collection {name:?}, history {history}")
         }
-        Change::SetHistory { name, history: setting, if_unset } => {
+        CatalogChange::SetHistory { name, history: setting, if_unset } => {
             let condition = if *if_unset { ", if it is unset" } else { "" };
             format!("set the history of collection {name:?} to {}{condition}", history(*setting))
         }

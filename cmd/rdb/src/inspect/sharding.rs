@@ -1,7 +1,7 @@
 //! Shows the shard owners, pins and moves in the meta group, and describes their log entries.
 
 use api::MoveId;
-use api::moves::Step;
+use api::moves::MoveOp;
 use api::payload::Prepare;
 use api::reshard::Reshard;
 use state::MetaState;
@@ -60,17 +60,17 @@ pub(super) fn decision(reshard: &Reshard) -> String {
 }
 
 /// Describes a step of a move in a data group's log.
-pub(super) fn step(id: MoveId, step: &Step) -> String {
+pub(super) fn step(id: MoveId, step: &MoveOp) -> String {
     match step {
-        Step::Send(shards) | Step::Receive(shards) => format!("move {id}, shards {shards}"),
-        Step::Import(part) => {
+        MoveOp::Send(shards) | MoveOp::Receive(shards) => format!("move {id}, shards {shards}"),
+        MoveOp::Import(part) => {
             let (number, rows, requests) = (part.next.parts, part.rows.len(), part.requests.len());
             let last = if part.end.is_some() { " (the last)" } else { "" };
             format!("move {id}, part {number}{last}, {rows} rows, {requests} requests")
         }
-        Step::Activate(epoch) | Step::Release(epoch) => format!("move {id}, epoch {epoch}"),
-        Step::Clear(rows_max) => format!("move {id}, {rows_max} rows at most"),
-        Step::Freeze | Step::Cancel => format!("move {id}"),
+        MoveOp::Activate(epoch) | MoveOp::Release(epoch) => format!("move {id}, epoch {epoch}"),
+        MoveOp::Clear(rows_max) => format!("move {id}, {rows_max} rows at most"),
+        MoveOp::Freeze | MoveOp::Cancel => format!("move {id}"),
     }
 }
 

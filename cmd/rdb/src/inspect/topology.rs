@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api::NodeId;
 use api::cluster::Setting;
-use api::topology::{Change, Move, Topology};
+use api::topology::{Move, Topology, TopologyChange};
 use serde::Serialize;
 use serde_json::json;
 
@@ -51,27 +51,31 @@ pub fn show(topology: &Topology, directory: &Directory, findings: &mut Findings)
 
 /// Describes a topology change in the meta group's log.
 #[must_use]
-pub fn describe(change: &Change) -> String {
+pub fn describe(change: &TopologyChange) -> String {
     match change {
-        Change::RaiseTo(version) => format!("raise the cluster version to {version}"),
-        Change::Set(settings) => {
+        TopologyChange::RaiseTo(version) => format!("raise the cluster version to {version}"),
+        TopologyChange::Set(settings) => {
             format!("set {}", settings.iter().map(setting).collect::<Vec<_>>().join(" "))
         }
-        Change::Register { member, replaces } => {
+        TopologyChange::Register { member, replaces } => {
             let old = replaces.map(|old| format!(" in place of node {old}")).unwrap_or_default();
             format!("register {} at {}{old}", member.name, member.peer)
         }
-        Change::Mark { node, state } => format!("mark node {node} as {}", word(state)),
-        Change::Shrink(node) => {
+        TopologyChange::Mark { node, state } => format!("mark node {node} as {}", word(state)),
+        TopologyChange::Shrink(node) => {
             format!("mark node {node} as draining, even if fewer than three voters remain")
         }
-        Change::Control { node, controller } => format!("set node {node} controller={controller}"),
-        Change::Place(Move { group, version, voters, add, drop }) => {
+        TopologyChange::Control { node, controller } => {
+            format!("set node {node} controller={controller}")
+        }
+        TopologyChange::Place(Move { group, version, voters, add, drop }) => {
             let parts = [ids("voters", voters), ids("add", add), ids("drop", drop)].concat();
             format!("place group {group} after version {version}{parts}")
         }
-        Change::Settled { group, version } => format!("group {group} settled at version {version}"),
-        Change::Advance { group, node, id, to } => {
+        TopologyChange::Settled { group, version } => {
+            format!("group {group} settled at version {version}")
+        }
+        TopologyChange::Advance { group, node, id, to } => {
             let phase = to.map_or_else(|| "deleted".to_owned(), word);
             format!("replica of group {group} on node {node} (replica id {id}): {phase}")
         }

@@ -28,7 +28,7 @@ pub(crate) struct Description {
 }
 
 #[derive(Serialize)]
-struct Report<'p> {
+struct PlanReport<'p> {
     action: &'static str,
     node: Option<String>,
     done: bool,
@@ -117,7 +117,7 @@ pub(super) fn render<C: AdminCommand>(
     let (noun, table) = (C::WORK.noun(), C::WORK.table(plan));
     match format {
         OutputFormat::Json | OutputFormat::Ndjson => {
-            format!("{}\n", json!(Report { action: verb, node, done, plan }))
+            format!("{}\n", json!(PlanReport { action: verb, node, done, plan }))
         }
         OutputFormat::Plain => table.plain(),
         OutputFormat::Table if C::WORK == Work::Leaders && table.is_empty() => {

@@ -50,7 +50,7 @@ pub(super) struct ExportArgs {
 }
 
 /// One run of the command.
-struct Job<'j> {
+struct ExportRun<'j> {
     args: &'j ExportArgs,
     client: Client,
     format: Format,
@@ -72,7 +72,7 @@ pub(super) async fn run(
 ) -> Result<Output, CommandError> {
     let ending = args.file.as_deref().and_then(Path::extension);
     let is_csv = ending.is_some_and(|ending| ending.eq_ignore_ascii_case("csv"));
-    let mut job = Job {
+    let mut job = ExportRun {
         args,
         client: connection.client.wait_when_throttled(),
         format: args.format.unwrap_or(if is_csv { Format::Csv } else { Format::Jsonl }),
@@ -91,7 +91,7 @@ pub(super) async fn run(
         }
         flow = job.run() => flow,
     };
-    let Job { progress, rows, lost_lifetimes, forbidden, incomplete, .. } = job;
+    let ExportRun { progress, rows, lost_lifetimes, forbidden, incomplete, .. } = job;
     drop(progress);
     // Missing data is reported even with --quiet.
     for name in &forbidden {
@@ -118,7 +118,7 @@ pub(super) async fn run(
     })
 }
 
-impl Job<'_> {
+impl ExportRun<'_> {
     /// Exports the collections. Returns `Break` if the reader has closed the pipe.
     async fn run(&mut self) -> Result<ControlFlow<()>, CommandError> {
         let names = names(&self.client, &self.args.collections).await?;

@@ -54,7 +54,7 @@ and the shards keep moving. `rdbctl wait` waits for them.")]
 Until the group is empty, `rdbctl group keep` cancels the removal. Removing the last group that
 is not already leaving fails with exit code 6, unless --last is given."
     )]
-    Remove(RemoveArgs),
+    Remove(RemoveGroupArgs),
     /// Cancel the removal of a group that still has shards.
     #[command(after_help = "Examples:
   rdbctl group keep 3
@@ -75,7 +75,7 @@ pub(super) struct AddArgs {
 
 /// The arguments of `group remove`.
 #[derive(Debug, Args)]
-pub(super) struct RemoveArgs {
+pub(super) struct RemoveGroupArgs {
     /// Group id, as shown by `rdbctl group list`.
     group: u32,
     #[command(flatten)]
@@ -130,7 +130,7 @@ impl AdminCommand for AddArgs {
     }
 }
 
-impl AdminCommand for RemoveArgs {
+impl AdminCommand for RemoveGroupArgs {
     const WORK: Work = Work::Shards;
 
     fn op(&self) -> AdminOp {

@@ -25,7 +25,7 @@ use crate::output::{self, Output};
 use crate::records::{InputFormat, Options};
 use crate::signals::interrupt;
 use source::{Source, Summary};
-use writer::Writer;
+use writer::RowWriter;
 
 /// Import rows from JSON, CSV, or an etcd or Consul dump. The input may be gzip-compressed.
 #[derive(Debug, Args)]
@@ -82,7 +82,7 @@ enum LayoutFlag {
 }
 
 /// One run of the command.
-struct Job<'j> {
+struct ImportRun<'j> {
     global: &'j GlobalFlags,
     args: &'j ImportArgs,
     progress: Progress,
@@ -97,7 +97,7 @@ pub(super) async fn run(global: &GlobalFlags, args: &ImportArgs) -> Result<Outpu
         return Box::pin(etcd::run(global, args, source)).await;
     }
     let progress = output::progress(global.verbosity());
-    let mut job = Job { global, args, progress, stored: args.skip, has_sent_more: false };
+    let mut job = ImportRun { global, args, progress, stored: args.skip, has_sent_more: false };
     let result = tokio::select! {
         biased;
         () = interrupt() => {
@@ -121,7 +121,7 @@ pub(super) async fn run(global: &GlobalFlags, args: &ImportArgs) -> Result<Outpu
     }))
 }
 
-impl Job<'_> {
+impl ImportRun<'_> {
     async fn run(&mut self) -> Result<Summary, CommandError> {
         let source = Source::open(self.args).await?;
         // An invalid file is reported, and a dry run works, even if there is no cluster.
@@ -176,7 +176,7 @@ impl Job<'_> {
             LayoutFlag::Hashed => Layout::Hashed,
             LayoutFlag::Ordered => Layout::Ordered,
         });
-        let mut writer = Writer::new(&connect::stream(self.global)?, client, layout);
+        let mut writer = RowWriter::new(&connect::stream(self.global)?, client, layout);
         let of = total.map(|total| format!(" of {total}")).unwrap_or_default();
         let mut scan = source.scan(limit);
         while let Some(batch) = scan.next().await {

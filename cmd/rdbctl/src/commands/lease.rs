@@ -39,7 +39,7 @@ pub(super) enum LeaseCommand {
     /// Renew a lease, so that it lives for its whole TTL again.
     Renew {
         #[command(flatten)]
-        target: Target,
+        target: LeaseTarget,
         /// Keep renewing until interrupted. Exit with code 6 if the lease is lost.
         #[arg(long)]
         forever: bool,
@@ -50,11 +50,11 @@ pub(super) enum LeaseCommand {
         collection: String,
     },
     /// Show a lease and the keys of its rows.
-    Show(Target),
+    Show(LeaseTarget),
     /// Revoke a lease and delete its rows.
     Revoke {
         #[command(flatten)]
-        target: Target,
+        target: LeaseTarget,
         #[command(flatten)]
         idempotency: IdempotencyFlags,
     },
@@ -62,7 +62,7 @@ pub(super) enum LeaseCommand {
 
 /// The lease that a command applies to.
 #[derive(Debug, Args)]
-pub(super) struct Target {
+pub(super) struct LeaseTarget {
     /// Collection name.
     collection: String,
     /// Lease id, in hex.
@@ -80,10 +80,10 @@ pub(super) async fn run(
             let grant = writer.check(writer.client.grant_lease(collection, *ttl).await)?;
             granted(grant, connection.format_or(OutputFormat::Plain))
         }
-        LeaseCommand::Renew { target: Target { collection, id }, forever: false } => {
+        LeaseCommand::Renew { target: LeaseTarget { collection, id }, forever: false } => {
             granted(client.renew_lease(collection, *id).await.map_err(read_error)?, format)
         }
-        LeaseCommand::Renew { target: Target { collection, id }, forever: true } => {
+        LeaseCommand::Renew { target: LeaseTarget { collection, id }, forever: true } => {
             let lease = client.keep_alive(collection, *id).await.map_err(read_error)?;
             return Err(lost(&lease.lost().await, "grant a new lease, and write its rows again"));
         }
@@ -91,10 +91,10 @@ pub(super) async fn run(
             let leases = client.leases(collection).await.map_err(read_error)?;
             table(&leases, format).render(format, || leases.iter().map(|it| json!(it)).collect())
         }
-        LeaseCommand::Show(Target { collection, id }) => {
+        LeaseCommand::Show(LeaseTarget { collection, id }) => {
             details(&client.lease_details(collection, *id).await.map_err(read_error)?, format)
         }
-        LeaseCommand::Revoke { target: Target { collection, id }, idempotency } => {
+        LeaseCommand::Revoke { target: LeaseTarget { collection, id }, idempotency } => {
             let writer = Writer::new(client, idempotency);
             writer.check(writer.client.revoke_lease(collection, *id).await)?;
             match format {

@@ -16,7 +16,7 @@ use crate::context::Connection;
 use crate::error::{CommandError, RequestKind, failed, lost, usage};
 use crate::exit::Exit;
 use crate::job::signals::Signals;
-use crate::job::{Job, Outcome};
+use crate::job::{Job, JobOutcome};
 use crate::output::{self, Output};
 use crate::runtime::block_on;
 use crate::value;
@@ -141,16 +141,16 @@ async fn replaced(client: &Client, args: &LockArgs, lock: &Lock) {
     future::pending().await
 }
 
-fn exit_code(outcome: Outcome, args: &LockArgs) -> Result<i32, CommandError> {
+fn exit_code(outcome: JobOutcome, args: &LockArgs) -> Result<i32, CommandError> {
     match outcome {
-        Outcome::Exited(code) => Ok(code),
-        Outcome::Signaled(signal) => Ok(128 + signal),
-        Outcome::NotStarted(reason) => {
+        JobOutcome::Exited(code) => Ok(code),
+        JobOutcome::Signaled(signal) => Ok(128 + signal),
+        JobOutcome::NotStarted(reason) => {
             let program = args.command.first().expect("clap requires a command").display();
             Err(usage(format!("cannot run {program}: {reason}"), "check the command after --"))
         }
-        Outcome::Expired => Err(lost(&Loss::Unconfirmed, KILLED)),
-        Outcome::Unsupervised => Err(failed("the command's supervisor has died", KILLED)),
+        JobOutcome::Expired => Err(lost(&Loss::Unconfirmed, KILLED)),
+        JobOutcome::Unsupervised => Err(failed("the command's supervisor has died", KILLED)),
     }
 }
 

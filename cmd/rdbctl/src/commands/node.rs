@@ -55,7 +55,7 @@ at most one.")]
 
 The node's data directory is not deleted. With an empty one, the node can rejoin under a new id."
     )]
-    Remove(RemoveArgs),
+    Remove(RemoveNodeArgs),
 }
 
 /// The arguments of `node drain`.
@@ -81,7 +81,7 @@ pub(super) struct UndrainArgs {
 
 /// The arguments of `node remove`.
 #[derive(Debug, Args)]
-pub(super) struct RemoveArgs {
+pub(super) struct RemoveNodeArgs {
     /// Node name, as shown by `rdbctl node list`.
     name: String,
     #[command(flatten)]
@@ -136,7 +136,7 @@ impl AdminCommand for UndrainArgs {
     }
 }
 
-impl AdminCommand for RemoveArgs {
+impl AdminCommand for RemoveNodeArgs {
     const WORK: Work = Work::Replicas;
 
     fn op(&self) -> AdminOp {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::health::{Node, Report};
+use api::health::{NodeHealth, Report};
 use api::limits::SHARDS;
 use clap::Args;
 use client::cluster::{GroupState, NodeState, WarningCode};
@@ -147,12 +147,16 @@ fn members(report: &Report, nodes: Option<u32>) -> Option<String> {
         let text = format!("{ready} of {wanted} nodes are ready");
         let absent = report.nodes.iter().find(|node| !is_ready(node));
         return Some(match absent {
-            Some(Node { name, reason: Some(reason), .. }) => format!("{text}; {name}: {reason}"),
-            Some(Node { name, state: Some(NodeState::Dead), .. }) => {
+            Some(NodeHealth { name, reason: Some(reason), .. }) => {
+                format!("{text}; {name}: {reason}")
+            }
+            Some(NodeHealth { name, state: Some(NodeState::Dead), .. }) => {
                 format!("{text}; {name} is dead: start it or remove it")
             }
-            Some(Node { name, reachable: false, .. }) => format!("{text}; {name} is not reachable"),
-            Some(Node { name, .. }) => format!("{text}; {name} is not ready"),
+            Some(NodeHealth { name, reachable: false, .. }) => {
+                format!("{text}; {name} is not reachable")
+            }
+            Some(NodeHealth { name, .. }) => format!("{text}; {name} is not ready"),
             None => text,
         });
     }
@@ -166,7 +170,7 @@ fn ready(report: &Report) -> usize {
 }
 
 /// Uses the node's own report. A node that was not queried is ready if another node reaches it.
-fn is_ready(node: &Node) -> bool {
+fn is_ready(node: &NodeHealth) -> bool {
     node.ready.unwrap_or(node.reachable)
 }
 
@@ -187,19 +191,19 @@ fn because(what: &str, report: &Report) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::health::{Endpoint, Group};
+    use api::health::{Endpoint, GroupHealth};
 
-    fn node(name: &str, ready: Option<bool>, reachable: bool) -> Node {
-        Node { name: name.to_owned(), ready, reachable, ..Node::default() }
+    fn node(name: &str, ready: Option<bool>, reachable: bool) -> NodeHealth {
+        NodeHealth { name: name.to_owned(), ready, reachable, ..NodeHealth::default() }
     }
 
     fn whole() -> Report {
-        let group = |gid, shards| Group {
+        let group = |gid, shards| GroupHealth {
             gid,
             shards,
             leader: Some("a".to_owned()),
             spare: Some(1),
-            ..Group::default()
+            ..GroupHealth::default()
         };
         let node_named = |name| node(name, Some(true), true);
         let endpoint = Endpoint { node: Some("a".to_owned()), ..Endpoint::default() };

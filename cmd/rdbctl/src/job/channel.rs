@@ -53,12 +53,12 @@ pub(crate) enum Report {
     /// The command ended a while ago, but some of its processes still run.
     Lingering,
     /// Always the last message.
-    Ended(Outcome),
+    Ended(JobOutcome),
 }
 
 /// How a job ended.
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Outcome {
+pub(crate) enum JobOutcome {
     /// The command exited with this code.
     Exited(i32),
     /// This signal ended the command.

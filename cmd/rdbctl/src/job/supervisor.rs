@@ -16,7 +16,7 @@ use rustix::process::WaitStatus;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
-use super::channel::{Channel, Outcome, Report, Request, Start};
+use super::channel::{Channel, JobOutcome, Report, Request, Start};
 use super::signals::{ENDING, JOB_CONTROL, Received, Signals};
 use super::spawn::{Spawned, spawn};
 use super::tree::{self, Tree};
@@ -43,7 +43,7 @@ struct Supervisor<'s> {
     rdbctl: Pid,
     command: Spawned,
     /// How the command's first process ended.
-    outcome: Option<Outcome>,
+    outcome: Option<JobOutcome>,
     /// Whether rdbctl was told to stop.
     is_stopped: bool,
     /// How often it was told so.
@@ -93,8 +93,8 @@ async fn serve() -> io::Result<()> {
     let mut tree = Tree::new();
     let children = signal(SignalKind::child())?;
     let outcome = match (!start.deadline.remaining().is_zero()).then(|| spawn(&start)) {
-        None => Outcome::Expired,
-        Some(Err(error)) => Outcome::NotStarted(error.to_string()),
+        None => JobOutcome::Expired,
+        Some(Err(error)) => JobOutcome::NotStarted(error.to_string()),
         Some(Ok(command)) => {
             tree.set_command(command.pid.as_raw());
             channel.send(&Report::Started(command.pid.as_raw())).await;
@@ -119,20 +119,23 @@ async fn serve() -> io::Result<()> {
 
 impl Supervisor<'_> {
     /// Returns once the command's processes have ended, by themselves or by force.
-    async fn supervise(mut self, mut children: tokio::signal::unix::Signal) -> io::Result<Outcome> {
+    async fn supervise(
+        mut self,
+        mut children: tokio::signal::unix::Signal,
+    ) -> io::Result<JobOutcome> {
         SigSet::from(Signal::SIGCHLD).thread_unblock()?;
         let mut signals = Signals::block()?;
         let reason = loop {
             let remaining = self.start.deadline.remaining();
             if remaining.is_zero() && !self.channel.has_message() {
-                break Outcome::Expired;
+                break JobOutcome::Expired;
             }
             tokio::select! {
                 request = self.channel.receive() => match request {
                     Some(Request::Extend(deadline)) => self.start.deadline = deadline,
                     Some(Request::Forward(received)) => self.forward(received),
                     Some(Request::Resume { stops }) => self.resume(stops).await,
-                    Some(Request::Start(_)) | None => break Outcome::Unsupervised,
+                    Some(Request::Start(_)) | None => break JobOutcome::Unsupervised,
                 },
                 received = signals.next() => self.forward(received),
                 _ = children.recv() => {}
@@ -140,7 +143,7 @@ impl Supervisor<'_> {
                 () = sleep(POLL_INTERVAL), if self.outcome.is_some() => {}
             }
             self.reap().await;
-            let is_last = |_: &mut Outcome| self.tree.attached(self.command.session).is_empty();
+            let is_last = |_: &mut JobOutcome| self.tree.attached(self.command.session).is_empty();
             if let Some(outcome) = self.outcome.take_if(is_last) {
                 return Ok(outcome);
             }
@@ -190,8 +193,8 @@ impl Supervisor<'_> {
             let _already_ended = kill(self.rdbctl, Signal::SIGCONT);
         }
         if self.outcome.is_none() && !status.continued() {
-            let signaled = status.terminating_signal().map(Outcome::Signaled);
-            self.outcome = signaled.or(status.exit_status().map(Outcome::Exited));
+            let signaled = status.terminating_signal().map(JobOutcome::Signaled);
+            self.outcome = signaled.or(status.exit_status().map(JobOutcome::Exited));
             self.notice_at = Some(Instant::now() + LINGER_NOTICE);
             self.send_deferred(status);
         }

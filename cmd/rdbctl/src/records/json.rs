@@ -39,7 +39,7 @@ struct Line<'l> {
 }
 
 /// The state of reading one input.
-struct Reader<'r, 's> {
+struct JsonReader<'r, 's> {
     sink: &'r mut Sink<'s>,
     format: InputFormat,
     meter: &'r Meter,
@@ -49,7 +49,7 @@ struct Reader<'r, 's> {
 
 /// Visits an object, or a list of objects.
 struct Value<'v, 'r, 's> {
-    reader: &'v mut Reader<'r, 's>,
+    reader: &'v mut JsonReader<'r, 's>,
     place: Place,
 }
 
@@ -76,7 +76,7 @@ pub(super) fn read(
 ) -> Result<(), String> {
     let meter = Meter::new();
     let mut json = serde_json::Deserializer::from_reader(meter.watch(from));
-    let mut reader = Reader { sink, format, meter: &meter, failure: None };
+    let mut reader = JsonReader { sink, format, meter: &meter, failure: None };
     let mut is_first = true;
     let error = loop {
         match json.end() {
@@ -163,7 +163,7 @@ impl<'de> Visitor<'de> for Value<'_, '_, '_> {
     }
 }
 
-impl Reader<'_, '_> {
+impl JsonReader<'_, '_> {
     fn is_detected(&self) -> bool {
         self.sink.options.format.is_none()
     }

@@ -7,7 +7,7 @@ use std::io::{self, Read};
 
 use super::text::Sample;
 use super::{CsvOptions, InputFormat, Sink, at_line, quoted};
-use layout::{Layout, Start};
+use layout::{HeaderStart, Layout};
 use tokenizer::Tokenizer;
 
 /// The header of an export. The byte order mark makes spreadsheets read UTF-8.
@@ -47,7 +47,8 @@ pub(super) fn write(to: &mut Vec<u8>, cells: [&str; 4]) {
 
 pub(super) fn read(sample: Sample<'_>, sink: &mut Sink<'_>) -> Result<(), String> {
     let options = &sink.options.csv;
-    let Some(Start { offset, line, separator }) = layout::find_header(sample.bytes(), options)
+    let Some(HeaderStart { offset, line, separator }) =
+        layout::find_header(sample.bytes(), options)
     else {
         return Err(sample.error().unwrap_or_else(|| no_header(sample.bytes(), options)));
     };

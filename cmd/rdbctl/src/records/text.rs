@@ -32,12 +32,12 @@ const UNSUPPORTED: [(&[u8], &str); 7] = [
 /// Where a tar archive has its magic number.
 const TAR_MAGIC: (usize, &[u8]) = (257, b"ustar");
 
-type Reader<'r> = Box<dyn Read + 'r>;
+type TextReader<'r> = Box<dyn Read + 'r>;
 
 /// The beginning of a text, and a reader for the rest.
 pub(super) struct Sample<'r> {
     bytes: Vec<u8>,
-    rest: Reader<'r>,
+    rest: TextReader<'r>,
     is_complete: bool,
     /// A read error at the end of the sample. It is reported after the rows before it.
     error: Option<String>,
@@ -87,7 +87,7 @@ impl<'r> Sample<'r> {
         })))
     }
 
-    fn read(rest: Reader<'r>) -> Self {
+    fn read(rest: TextReader<'r>) -> Self {
         let mut sample = Self { bytes: Vec::new(), rest, is_complete: false, error: None };
         sample.grow();
         sample
@@ -124,7 +124,7 @@ impl<'r> Sample<'r> {
 
     /// The whole text, from its beginning.
     pub(super) fn into_reader(self) -> impl BufRead + 'r {
-        let rest: Reader<'r> = match self.error {
+        let rest: TextReader<'r> = match self.error {
             Some(error) => Box::new(Broken(error)),
             // A terminal would wait for more input after its end.
             None if self.is_complete => Box::new(io::empty()),

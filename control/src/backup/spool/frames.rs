@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use api::backup::{LAST_FRAME, fits_format_1, frame};
 use state::View;
-use state::data::backup::{Export, Selection};
+use state::data::backup::{BackupExport, Selection};
 
 use crate::backup::NEEDS_FORMAT_2;
 
@@ -22,14 +22,14 @@ pub(super) struct Chunk {
 /// Produces the frames of a spool in order. It keeps its view open.
 pub(super) struct Encoder {
     view: View,
-    export: Export,
+    export: BackupExport,
     /// Whether the backup has format 2. If not, a part that needs that format is an error.
     extended: bool,
 }
 
 impl Encoder {
     pub(super) fn new(view: View, selection: Selection, extended: bool) -> Self {
-        Self { export: Export::new(&view, selection), view, extended }
+        Self { export: BackupExport::new(&view, selection), view, extended }
     }
 
     /// Encodes the next frames. Blocks on the disk.

@@ -1,6 +1,6 @@
 //! Tests what a new or wiped node waits for before it is ready.
 
-use api::topology::{Change, Phase, State};
+use api::topology::{Phase, State, TopologyChange};
 use api::{NodeId, Verdict};
 
 use super::Model;
@@ -14,7 +14,7 @@ impl Model {
     /// Applies one change at a time, and stops as soon as the node would be ready.
     fn run_until_ready(&mut self, id: u64) {
         while let Some(reason) = self.reason_to_wait(id) {
-            let planned = policy::next(&self.topology, &self.health).map(Change::Place);
+            let planned = policy::next(&self.topology, &self.health).map(TopologyChange::Place);
             let reports = policy::reports(&self.topology, &self.health);
             let mut changes = planned.into_iter().chain(reports);
             assert!(
@@ -60,8 +60,8 @@ fn added_voters_learners_and_spares_are_ready_once_they_have_their_share() {
 #[test]
 fn wiped_controller_or_drained_node_waits_only_for_the_meta_group() {
     let node = NodeId(1);
-    let controller = Change::Control { node, controller: true };
-    for change in [controller, Change::Mark { node, state: State::Draining }] {
+    let controller = TopologyChange::Control { node, controller: true };
+    for change in [controller, TopologyChange::Mark { node, state: State::Draining }] {
         let mut model = Model::new(4, 3);
         assert_eq!(model.topology.apply(&change), Verdict::Done);
         model.converge();

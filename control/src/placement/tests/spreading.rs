@@ -45,7 +45,7 @@ impl Model {
                 let wanted = (size.min(topology.active().count()) - 1) | 1;
                 assert!(step.voters.len() >= it.voters.len().min(wanted), "{step:?} of {it:?}");
                 copies += step.add.len();
-                assert_eq!(topology.apply(&Change::Place(step)), Verdict::Done);
+                assert_eq!(topology.apply(&TopologyChange::Place(step)), Verdict::Done);
             } else if reports.is_empty() {
                 assert_eq!(steps(topology, &policy::forecast(topology, health)), []);
                 return copies;
@@ -90,7 +90,7 @@ fn a_new_cluster_spreads_its_replicas_without_a_copy() {
             let mut model = Model::old(nodes, groups);
             model
                 .topology
-                .apply(&Change::Set(vec![Setting::Replicas(replicas.try_into().unwrap())]));
+                .apply(&TopologyChange::Set(vec![Setting::Replicas(replicas.try_into().unwrap())]));
             assert_eq!(model.walk(&mut rng(nodes)), 0, "{groups} x {replicas} on {nodes}");
             assert!(differ_by(model.loads()) <= 1, "{:?}", model.loads());
         }

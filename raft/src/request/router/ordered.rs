@@ -84,7 +84,7 @@ impl Router {
         match self.gather(cluster, (target, target.shards()), &read, consistency, attempts).await? {
             Ok(mut replies) => Ok(Some(match replies.pop() {
                 Some(query::Reply {
-                    found: query::Found::Rows { rows, more },
+                    found: query::ReadOutput::Rows { rows, more },
                     revision: now,
                     ..
                 }) => (rows, more, revision.unwrap_or(now)),

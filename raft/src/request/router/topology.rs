@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::service::{Call, RequestError};
-use api::topology::{Change, Topology};
+use api::topology::{Topology, TopologyChange};
 use api::{GroupId, Unavailable, Verdict};
 
 use super::Router;
@@ -35,7 +35,7 @@ impl Router {
             return Ok(());
         }
         cluster.check_supported(version)?;
-        let raise = Change::RaiseTo(version);
+        let raise = TopologyChange::RaiseTo(version);
         let raised = Box::pin(self.meta_write(cluster, Call::within(timeout), raise)).await;
         // Whether or not the version was raised, the caller's own request has not begun.
         raised.map(drop).map_err(|_| Unavailable::NoLeader { group: GroupId::META }.into())
@@ -43,7 +43,11 @@ impl Router {
 
     /// Proposes a topology change on this node's behalf, and waits until the view reflects the
     /// outcome. Returns whether the change was made.
-    pub async fn change(&self, cluster: &Cluster, change: Change) -> Result<bool, RequestError> {
+    pub async fn change(
+        &self,
+        cluster: &Cluster,
+        change: TopologyChange,
+    ) -> Result<bool, RequestError> {
         self.change_as(cluster, INTERNAL_CALL, change).await
     }
 
@@ -52,7 +56,7 @@ impl Router {
         &self,
         cluster: &Cluster,
         call: Call,
-        change: Change,
+        change: TopologyChange,
     ) -> Result<bool, RequestError> {
         let (outcome, _) = self.meta_write(cluster, call, change).await?;
         self.topology(cluster, INTERNAL_CALL).await?;

@@ -206,7 +206,7 @@ impl<'a> Submission<'a> {
                 router.meta_write(cluster, call, CreateCollection(name.to_owned())).await?
             }
             Layout::Ordered => {
-                let create = collection::Change::Create { name: name.to_owned(), settings };
+                let create = collection::CatalogChange::Create { name: name.to_owned(), settings };
                 router.meta_write(cluster, call, create).await?
             }
         };

@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use api::limits::RANGE_BYTES_MAX;
-use api::query::{Found, QueryError};
+use api::query::{QueryError, ReadOutput};
 use api::row::{self, KeyRange};
 use api::watch::{Event, EventKind, Positions};
 use api::{CollectionId, RowKind, ShardId};
@@ -40,7 +40,7 @@ impl View {
         &self,
         request: &ChangeRequest<'_>,
         shards: &[(ShardId, u64)],
-    ) -> Result<Result<Found, QueryError>, Fault> {
+    ) -> Result<Result<ReadOutput, QueryError>, Fault> {
         let (mut logs, mut newest) = (Vec::new(), self.rows.summary.highest_sequence);
         for &(shard, sequence) in shards {
             let reader = self.reader((shard, request.collection));
@@ -66,7 +66,7 @@ impl View {
         let (mut events, mut bytes, mut scanned, mut position) = (Vec::new(), 0, 0, 0);
         while let Some(Reverse((version, number))) = heap.pop() {
             if version > position && (bytes >= RANGE_BYTES_MAX || scanned >= SCANNED_MAX) {
-                return Ok(Ok(Found::Changes { events, position, more: true }));
+                return Ok(Ok(ReadOutput::Changes { events, position, more: true }));
             }
             position = version;
             let (reader, log) = logs.get_mut(number).expect("the heap holds indexes of logs");
@@ -85,7 +85,7 @@ impl View {
                 heap.push(Reverse((next.version, number)));
             }
         }
-        Ok(Ok(Found::Changes { events, position: newest, more: false }))
+        Ok(Ok(ReadOutput::Changes { events, position: newest, more: false }))
     }
 
     fn event(

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use api::action::Action;
-use api::moves::Step;
+use api::moves::MoveOp;
 use api::payload::Prepare;
 use api::reshard::Reshard;
 use api::service::Row;
@@ -18,7 +18,7 @@ use bytes::Bytes;
 use super::harness::{Harness, commands};
 use crate::data::lifecycle;
 use crate::data::moves::Stage;
-use crate::data::verify::Report;
+use crate::data::verify::VerifyReport;
 use crate::dedup::Bounds;
 use crate::meta::tests::harness::Harness as Meta;
 use crate::read::view::View;
@@ -201,7 +201,7 @@ impl Cluster {
     /// Checks O1, and runs the consistency checks of an open and of a scrub.
     pub(super) fn check(&self) {
         for (gid, group) in &self.groups {
-            let (view, mut report) = (group.view(), Report::default());
+            let (view, mut report) = (group.view(), VerifyReport::default());
             for (shard, _) in view.owned_shards().unwrap() {
                 assert_eq!(self.owner(shard.0), *gid, "O1: shard {shard} is served by another");
             }
@@ -256,10 +256,10 @@ impl Cluster {
         for &group in meta.groups.iter() {
             for (id, side) in self.view(group.0).sides().unwrap() {
                 let step = match (side.stage, meta.sharding.moves.get(&id).map(|it| it.committed)) {
-                    (Stage::Clearing, _) => Step::Clear(self.step_rows),
-                    (_, None) => Step::Cancel,
-                    (Stage::Frozen, Some(Some(epoch))) => Step::Release(epoch),
-                    (_, Some(Some(epoch))) => Step::Activate(epoch),
+                    (Stage::Clearing, _) => MoveOp::Clear(self.step_rows),
+                    (_, None) => MoveOp::Cancel,
+                    (Stage::Frozen, Some(Some(epoch))) => MoveOp::Release(epoch),
+                    (_, Some(Some(epoch))) => MoveOp::Activate(epoch),
                     (_, Some(None)) => continue,
                 };
                 due.push(Proposal::Data(group.0, vec![Content::Move(id, step)]));
@@ -278,7 +278,7 @@ impl Cluster {
         let (from, to) = (it.from.0, it.to.0);
         let step = |gid, step| Proposal::Data(gid, vec![Content::Move(id, step)]);
         let Some(side) = self.view(to).side(id).unwrap() else {
-            return self.prepared(to, Content::Move(id, Step::Receive(it.shards)));
+            return self.prepared(to, Content::Move(id, MoveOp::Receive(it.shards)));
         };
         assert_ne!(side.stage, Stage::Failed, "O3");
         if side.stage == Stage::Complete {
@@ -287,13 +287,13 @@ impl Cluster {
         let export =
             |view: &View| view.export(id, &side.cursor, 40 * self.step_rows as usize).unwrap();
         match self.lagging.get(&from).and_then(export).or_else(|| export(&self.view(from))) {
-            None => step(from, Step::Send(it.shards)),
+            None => step(from, MoveOp::Send(it.shards)),
             Some(it)
                 if it.behind == Some(0) && it.part.rows.is_empty() && it.part.end.is_none() =>
             {
-                step(from, Step::Freeze)
+                step(from, MoveOp::Freeze)
             }
-            Some(it) => step(to, Step::Import(Box::new(it.part))),
+            Some(it) => step(to, MoveOp::Import(Box::new(it.part))),
         }
     }
 

@@ -11,7 +11,7 @@ mod shard_time;
 mod verify;
 
 use api::action::{Action, LeaseOp, Maintenance};
-use api::query::{Found, Query, QueryError, Read, Reply};
+use api::query::{Query, QueryError, Read, ReadOutput, Reply};
 use api::row::{KeyRange, LeaseId, Lifetime, Row};
 use api::txn::{Keep, RangeRead, Txn, TxnOp};
 use api::watch::{Event, Positions};
@@ -53,7 +53,7 @@ impl Harness {
 
     fn rows_at(&self, revision: Option<u64>) -> Result<Vec<Row>, QueryError> {
         let read = RangeRead { range: KeyRange::default(), revision, limit: 100, keys_only: false };
-        let Found::Rows { rows, .. } = self.query(Read::Rows(read))?.found else { panic!() };
+        let ReadOutput::Rows { rows, .. } = self.query(Read::Rows(read))?.found else { panic!() };
         Ok(rows)
     }
 
@@ -116,7 +116,7 @@ fn watch(
     let after = Some(Positions::uniform(shard_set(shards), after));
     let read = Read::Changes { range: KeyRange::default(), after, previous: true };
     let found = query(view, shards, collection, read)?.found;
-    let Found::Changes { events, position, more } = found else { panic!("{found:?}") };
+    let ReadOutput::Changes { events, position, more } = found else { panic!("{found:?}") };
     Ok((events, position, more))
 }
 

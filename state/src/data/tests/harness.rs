@@ -11,7 +11,7 @@ use api::{
 use disk::{Environment, Fault};
 use tempfile::TempDir;
 
-use crate::data::verify::Report;
+use crate::data::verify::VerifyReport;
 use crate::dedup::Bounds;
 use crate::machine::Machine;
 use crate::read::ReadError;
@@ -238,7 +238,7 @@ impl Harness {
     }
 
     /// The scrub's findings.
-    pub(super) fn verify(&self) -> Report {
+    pub(super) fn verify(&self) -> VerifyReport {
         self.view().verify().unwrap()
     }
 

@@ -2,7 +2,7 @@
 //! freed.
 
 use api::limits::PART_ITEMS_MAX;
-use api::moves::{Cursor, Part, Step};
+use api::moves::{Cursor, MoveOp, Part};
 use api::{Condition, Content, Epoch, MoveId, Operation, Payload, ShardId};
 use fuzz::{Taken, Target};
 
@@ -59,7 +59,7 @@ fn t37_a_part_is_bounded_whatever_the_size_of_the_shard() {
 fn t38_an_unknown_step_stops_the_replica_and_changes_nothing() {
     let (mut cluster, id) = sending();
     let (group, freeze) =
-        (cluster.group(1), Payload::encode(0, &Content::Move(id, Step::Freeze)).0);
+        (cluster.group(1), Payload::encode(0, &Content::Move(id, MoveOp::Freeze)).0);
     let before = group.dump();
     // Another kind, another step, a longer step.
     for encoded in [[&[1, 9], &freeze[2..]], [&freeze[..18], &[9]], [&freeze[..], &[0]]] {
@@ -83,11 +83,11 @@ fn a_copy_that_differs_from_what_was_frozen_is_never_activated() {
     ];
     for flaw in flaws {
         let (mut cluster, id) = sending();
-        cluster.group(1).apply(&Content::Move(id, Step::Freeze));
+        cluster.group(1).apply(&Content::Move(id, MoveOp::Freeze));
         let mut part = cluster.view(1).export(id, &Cursor::default(), 9_999).unwrap().unwrap().part;
         flaw(&mut part);
-        cluster.group(2).apply(&Content::Move(id, Step::Import(Box::new(part))));
-        cluster.group(2).apply(&Content::Move(id, Step::Activate(Epoch(9))));
+        cluster.group(2).apply(&Content::Move(id, MoveOp::Import(Box::new(part))));
+        cluster.group(2).apply(&Content::Move(id, MoveOp::Activate(Epoch(9))));
         assert_eq!(cluster.stage(2, id), Some(Stage::Failed));
         cluster.check();
         cluster.meta.abort(id);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api::moves::Step;
+use api::moves::MoveOp;
 use api::{
     ApplyError, Command, CommandResult, Content, Operation, Outcome, ShardId, ShardSet, Verdict,
 };
@@ -65,7 +65,7 @@ impl Run {
             }
             (183, Some((id, _))) => assert_eq!(cluster.meta.abort(*id), Verdict::Done),
             (184..186, Some((id, it))) => {
-                planned.push(Proposal::Data(it.from.0, vec![Content::Move(*id, Step::Freeze)]));
+                planned.push(Proposal::Data(it.from.0, vec![Content::Move(*id, MoveOp::Freeze)]));
             }
             (186..190, _) => drop(cluster.lagging.insert(gid, cluster.view(gid))),
             (190..194, _) => cluster.lagging.clear(),

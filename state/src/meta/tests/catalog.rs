@@ -1,6 +1,6 @@
 //! The settings of collections in the catalog.
 
-use api::collection::{Change, History, Layout, Retention, Settings};
+use api::collection::{CatalogChange, History, Layout, Retention, Settings};
 use api::{MetaOperation, Verdict};
 
 use super::harness::Harness;
@@ -8,11 +8,12 @@ use super::harness::Harness;
 const KEPT: History = History::Kept(Retention { max_bytes: 1, max_age_ms: None });
 
 fn create(meta: &mut Harness, name: &str, settings: Settings) -> Verdict {
-    meta.run(MetaOperation::Collection(Change::Create { name: name.into(), settings })).verdict
+    meta.run(MetaOperation::Collection(CatalogChange::Create { name: name.into(), settings }))
+        .verdict
 }
 
 fn set(meta: &mut Harness, name: &str, history: History, if_unset: bool) -> Verdict {
-    let change = Change::SetHistory { name: name.into(), history, if_unset };
+    let change = CatalogChange::SetHistory { name: name.into(), history, if_unset };
     meta.run(MetaOperation::Collection(change)).verdict
 }
 

@@ -3,7 +3,7 @@
 use api::auth::audit::Actor;
 use api::limits::SHARDS;
 use api::reshard::Reshard;
-use api::topology::Change;
+use api::topology::TopologyChange;
 use api::{
     ClusterId, CommandResult, CommandResults, Content, GroupId, Header, Incarnation, Member,
     MetaCommand, MetaOperation, MoveId, NodeId, Outcome, Payload, RequestClass, RequestId, ShardId,
@@ -40,7 +40,7 @@ impl Harness {
     /// A cluster of three nodes and `groups` data groups, at cluster version 2 and config 1.
     pub(crate) fn bootstrapped(groups: u32) -> Self {
         let mut harness = Self::new();
-        harness.run(MetaOperation::Change(Change::RaiseTo(api::version::RESHARDING)));
+        harness.run(MetaOperation::Change(TopologyChange::RaiseTo(api::version::RESHARDING)));
         harness.run(bootstrap(groups));
         harness
     }

@@ -3,7 +3,7 @@
 use api::cluster::Map;
 use api::reshard::{Reshard, Size, Watermark};
 use api::service::RequestError;
-use api::topology::{Change, Move, Phase};
+use api::topology::{Move, Phase, TopologyChange};
 use api::{GroupId, MetaOperation, MoveId, NodeId, ShardSet, Verdict};
 
 use super::harness::{Harness, add, bootstrap, payload};
@@ -13,16 +13,16 @@ fn operations() -> Vec<MetaOperation> {
     let ([old, group], shards) = ([1, 2].map(GroupId), "17,40-63".parse().unwrap());
     let (voters, node) = ([NodeId(2)].into(), NodeId(3));
     let place = Move { group, version: 2, voters, add: [node].into(), drop: [].into() };
-    let advance = |to| Change::Advance { group, node, id: 4, to: Some(to) };
+    let advance = |to| TopologyChange::Advance { group, node, id: 4, to: Some(to) };
     let end = |group| Reshard::EndGroup { group, watermark: Some(Watermark::default()) };
     let (change, reshard) = (MetaOperation::Change, MetaOperation::Reshard);
     vec![
         bootstrap(1),
         MetaOperation::CreateCollection { name: "books".to_owned() },
-        change(Change::RaiseTo(api::version::RESHARDING)),
+        change(TopologyChange::RaiseTo(api::version::RESHARDING)),
         reshard(add(None)),
         reshard(Reshard::OpenGroup(group)),
-        change(Change::Place(place)),
+        change(TopologyChange::Place(place)),
         change(advance(Phase::Copying)),
         change(advance(Phase::Ready)),
         reshard(Reshard::Pin { shards, to: Some(group) }),

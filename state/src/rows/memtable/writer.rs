@@ -64,7 +64,7 @@ pub(super) struct Writer {
     next: u64,
     /// The bands that have records, each with the number of its last record.
     bands: BTreeMap<Band, u64>,
-    pass: Option<Pass>,
+    pass: Option<MergePass>,
     /// The band of the last finished pass.
     last: Option<Band>,
     /// This band's records below this number are already merged into `rows`.
@@ -72,7 +72,7 @@ pub(super) struct Writer {
 }
 
 /// The merge of one band, which spans transactions.
-struct Pass {
+struct MergePass {
     band: Band,
     /// The number of the first record written after the pass began.
     begun_at: u64,
@@ -96,11 +96,11 @@ impl Writer {
     }
 
     /// Returns a pass over the next band, in round-robin order.
-    fn next_pass(&self) -> Option<Pass> {
+    fn next_pass(&self) -> Option<MergePass> {
         let behind = self.last.map_or(Bound::Unbounded, Bound::Excluded);
         let next = self.bands.range((behind, Bound::Unbounded)).next();
         let (&band, _) = next.or_else(|| self.bands.first_key_value())?;
-        Some(Pass { band, begun_at: self.next, behind: band.begin().as_slice().into() })
+        Some(MergePass { band, begun_at: self.next, behind: band.begin().as_slice().into() })
     }
 }
 

@@ -19,7 +19,7 @@ impl RowTable {
     pub(crate) fn import(
         &mut self,
         txn: &mut RwTxn<'_>,
-        rows: &[&moves::Row],
+        rows: &[&moves::MovedRow],
     ) -> Result<(), Fault> {
         for run in rows.chunk_by(|one, next| one.key < next.key) {
             let (Some(first), Some(last)) = (run.first(), run.last()) else { continue };
@@ -29,7 +29,7 @@ impl RowTable {
                 .or_fault("import rows", self.tables.path())?
                 .next()
                 .is_none();
-            for moves::Row { key, version, value, attributes } in run {
+            for moves::MovedRow { key, version, value, attributes } in run {
                 let target = Target { shares_page: true, ..self.target(txn, key)? };
                 let old = if are_new { None } else { self.locate(txn, key)? };
                 let old = old.map(|row| target.old(&row));

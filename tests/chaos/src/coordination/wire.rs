@@ -4,8 +4,8 @@
 //! that a node must never send.
 
 use oracle::coordination::protocol::{
-    Compare, Event, Keys, Lifetime, Message, OpResult, Operand, Put, Request, Response, Row, Txn,
-    TxnOp,
+    Compare, Event, Keys, Lifetime, Message, OpResult, Operand, Put, Request, Response, StoredRow,
+    Txn, TxnOp,
 };
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -124,7 +124,7 @@ pub(super) fn response(request: &Request, http: &tests::Response) -> Result<Resp
         }
         _ if http.status >= 300 => failure(http),
         Request::Put(_) | Request::Delete { .. } => Response::Version(version()?),
-        Request::Get { key } => Response::Row(Some(Row {
+        Request::Get { key } => Response::Row(Some(StoredRow {
             key: key.clone(),
             value: http.text(),
             version: version()?,
@@ -208,12 +208,12 @@ fn results(txn: &Txn, json: &Value) -> Result<Vec<OpResult>, String> {
     ops.iter().zip(found).map(result).collect()
 }
 
-fn rows(json: &Value, name: &str) -> Result<Vec<Row>, String> {
+fn rows(json: &Value, name: &str) -> Result<Vec<StoredRow>, String> {
     items(json, name).iter().map(row).collect()
 }
 
-fn row(json: &Value) -> Result<Row, String> {
-    Ok(Row {
+fn row(json: &Value) -> Result<StoredRow, String> {
+    Ok(StoredRow {
         key: text(json, "key")?,
         value: text(json, "value").unwrap_or_default(),
         version: number(json, "version")?,

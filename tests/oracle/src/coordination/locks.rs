@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::log::{Log, State, apply};
+use super::log::{CollectionState, Log, apply};
 use super::protocol::{Compare, Exchange, Keys, Operand, Relation, Request, Response};
 use super::time;
 
@@ -65,7 +65,8 @@ pub fn check(log: &Log<'_>) -> Vec<String> {
 
 /// The token and key of each row that was first in the lock's queue at some revision.
 fn holders(log: &Log<'_>, name: &str) -> BTreeSet<(u64, String)> {
-    let (prefix, mut queue, mut holders) = (contender_key(name, ""), State::new(), BTreeSet::new());
+    let (prefix, mut queue, mut holders) =
+        (contender_key(name, ""), CollectionState::new(), BTreeSet::new());
     for changes in log.revisions() {
         for change in changes.iter().filter(|change| change.row.key.starts_with(&prefix)) {
             apply(&mut queue, change);

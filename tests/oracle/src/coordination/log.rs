@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::protocol::{AUDITOR, Event, Exchange, Put, Request, Row};
+use super::protocol::{AUDITOR, Event, Exchange, Put, Request, StoredRow};
 
 /// The rows of a collection, by key.
-pub(super) type State = BTreeMap<String, Row>;
+pub(super) type CollectionState = BTreeMap<String, StoredRow>;
 
 /// What a history shows of one collection.
 #[derive(Debug)]
@@ -78,8 +78,8 @@ impl<'h> Log<'h> {
     }
 
     /// The rows after all changes.
-    pub(super) fn last_state(&self) -> State {
-        let mut state = State::new();
+    pub(super) fn last_state(&self) -> CollectionState {
+        let mut state = CollectionState::new();
         for change in &self.changes {
             apply(&mut state, change);
         }
@@ -88,7 +88,10 @@ impl<'h> Log<'h> {
 }
 
 /// Makes a change, and returns the row that was there.
-pub(super) fn apply(state: &mut State, Event { cause, row, .. }: &Event) -> Option<Row> {
+pub(super) fn apply(
+    state: &mut CollectionState,
+    Event { cause, row, .. }: &Event,
+) -> Option<StoredRow> {
     match cause {
         None => state.insert(row.key.clone(), row.clone()),
         Some(_) => state.remove(&row.key),

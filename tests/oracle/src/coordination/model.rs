@@ -2,13 +2,15 @@
 
 use std::cmp::Ordering;
 
-use super::log::State;
-use super::protocol::{Compare, Keys, Lifetime, OpResult, Operand, Put, Relation, Row, Txn, TxnOp};
+use super::log::CollectionState;
+use super::protocol::{
+    Compare, Keys, Lifetime, OpResult, Operand, Put, Relation, StoredRow, Txn, TxnOp,
+};
 
 /// The state of an ordered collection at each revision.
 pub(super) struct States {
     pub(super) first: u64,
-    pub(super) states: Vec<State>,
+    pub(super) states: Vec<CollectionState>,
 }
 
 /// What a transaction does.
@@ -17,11 +19,11 @@ pub(super) struct Effect {
     pub(super) succeeded: bool,
     pub(super) results: Vec<OpResult>,
     /// The state afterwards.
-    pub(super) state: State,
+    pub(super) state: CollectionState,
 }
 
 impl States {
-    pub(super) fn at(&self, revision: u64) -> Option<&State> {
+    pub(super) fn at(&self, revision: u64) -> Option<&CollectionState> {
         self.states.get(usize::try_from(revision.checked_sub(self.first)?).ok()?)
     }
 
@@ -37,7 +39,7 @@ impl States {
         &self,
         txn: &Txn,
         revision: u64,
-        state: &mut State,
+        state: &mut CollectionState,
     ) -> Option<(bool, Vec<OpResult>)> {
         let before = self.at(revision)?;
         let succeeded = txn.compare.iter().all(|compare| holds(compare, before));
@@ -68,22 +70,30 @@ impl States {
     }
 }
 
-fn rows(state: &State, keys: &Keys) -> Vec<Row> {
+fn rows(state: &CollectionState, keys: &Keys) -> Vec<StoredRow> {
     state.values().filter(|row| keys.contains(&row.key)).cloned().collect()
 }
 
 /// Writes a row, and returns the one that it replaces.
-fn write(state: &mut State, Put { key, value, lifetime }: &Put, version: u64) -> Option<Row> {
+fn write(
+    state: &mut CollectionState,
+    Put { key, value, lifetime }: &Put,
+    version: u64,
+) -> Option<StoredRow> {
     let (created, writes) = state.get(key).map_or((version, 1), |it| (it.created, it.writes + 1));
     let lease = if let Lifetime::Lease(lease) = lifetime { Some(lease.clone()) } else { None };
     let (value, has_ttl) = (value.clone(), matches!(lifetime, Lifetime::TtlMs(_)));
-    let row = Row { key: key.clone(), value, version, created, writes, lease, has_ttl };
+    let row = StoredRow { key: key.clone(), value, version, created, writes, lease, has_ttl };
     state.insert(key.clone(), row)
 }
 
-fn increment(state: &mut State, key: &str, version: u64) -> Option<String> {
-    let new =
-        || Row { key: key.to_owned(), value: "0".to_owned(), created: version, ..Row::default() };
+fn increment(state: &mut CollectionState, key: &str, version: u64) -> Option<String> {
+    let new = || StoredRow {
+        key: key.to_owned(),
+        value: "0".to_owned(),
+        created: version,
+        ..StoredRow::default()
+    };
     let row = state.entry(key.to_owned()).or_insert_with(new);
     row.value = (row.value.parse::<i64>().ok()? + 1).to_string();
     (row.version, row.writes) = (version, row.writes + 1);
@@ -91,8 +101,8 @@ fn increment(state: &mut State, key: &str, version: u64) -> Option<String> {
 }
 
 /// A compare must hold for every row in its range. Without a row, numbers are 0 and values fail.
-fn holds(Compare { keys, relation, operand }: &Compare, state: &State) -> bool {
-    let holds_for = |row: &Row| {
+fn holds(Compare { keys, relation, operand }: &Compare, state: &CollectionState) -> bool {
+    let holds_for = |row: &StoredRow| {
         let ordering = match operand {
             Operand::Value(value) => row.value.cmp(value),
             Operand::Version(version) => row.version.cmp(version),
@@ -107,7 +117,7 @@ fn holds(Compare { keys, relation, operand }: &Compare, state: &State) -> bool {
         }
     };
     match rows(state, keys).as_slice() {
-        [] => !matches!(operand, Operand::Value(_)) && holds_for(&Row::default()),
+        [] => !matches!(operand, Operand::Value(_)) && holds_for(&StoredRow::default()),
         rows => rows.iter().all(holds_for),
     }
 }

@@ -117,9 +117,9 @@ pub enum Response {
     Done,
     /// The version that a put wrote or a delete removed. It is 0 if a delete found no row.
     Version(u64),
-    Row(Option<Row>),
+    Row(Option<StoredRow>),
     Rows {
-        rows: Vec<Row>,
+        rows: Vec<StoredRow>,
         revision: Option<u64>,
     },
     /// The results are `None` if the node omitted them.
@@ -222,7 +222,7 @@ pub enum TxnOp {
 #[serde(rename_all = "snake_case")]
 pub enum OpResult {
     /// The rows that were read or deleted, or the previous row of a put.
-    Rows(Vec<Row>),
+    Rows(Vec<StoredRow>),
     /// The value after an increment.
     Value(String),
     Txn {
@@ -233,7 +233,7 @@ pub enum OpResult {
 
 /// A row. `created` and `writes` are 0 in a hashed collection.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Row {
+pub struct StoredRow {
     pub key: String,
     pub value: String,
     pub version: u64,
@@ -256,8 +256,8 @@ pub struct Message {
 pub struct Event {
     /// Why the row was deleted, or `None` for a put.
     pub cause: Option<Cause>,
-    pub row: Row,
-    pub previous: Option<Row>,
+    pub row: StoredRow,
+    pub previous: Option<StoredRow>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::locks::contender_key;
-use super::log::{Log, State, apply};
+use super::log::{CollectionState, Log, apply};
 use super::model::{Effect, States};
 use super::protocol::{Cause, Event, Exchange, Keys, Request, Response, Txn, TxnOp};
 
@@ -52,7 +52,7 @@ pub fn check(log: &Log<'_>) -> Vec<String> {
 
 fn states(log: &Log<'_>) -> Result<States, String> {
     let first = log.origin.parse().map_err(|_| format!("cursor {} is no revision", log.origin))?;
-    let (mut state, mut states) = (State::new(), vec![State::new()]);
+    let (mut state, mut states) = (CollectionState::new(), vec![CollectionState::new()]);
     for (revision, changes) in (first + 1..).zip(log.revisions()) {
         for change in changes {
             if change.row.version != revision {

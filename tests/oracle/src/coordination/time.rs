@@ -16,7 +16,7 @@
 use std::collections::BTreeMap;
 
 use super::log::Log;
-use super::protocol::{Cause, Exchange, Lifetime, Request, Response, Row};
+use super::protocol::{Cause, Exchange, Lifetime, Request, Response, StoredRow};
 
 const NS_PER_MS: u64 = 1_000_000;
 
@@ -65,7 +65,7 @@ pub fn check(log: &Log<'_>, skew_ms: Option<u64>) -> Vec<String> {
         }
     }
     violations.extend(check_gets(log, slack_ns));
-    let is_due = |row: &Row| row.lease.is_some() || (row.has_ttl && skew_ms.is_some());
+    let is_due = |row: &StoredRow| row.lease.is_some() || (row.has_ttl && skew_ms.is_some());
     let left = log.last_state().into_values().filter(is_due);
     violations.extend(left.map(|row| format!("{row:?} never expired")));
     let mut lists = log.exchanges.iter().filter(|it| matches!(it.response, Response::Leases(_)));
@@ -75,7 +75,7 @@ pub fn check(log: &Log<'_>, skew_ms: Option<u64>) -> Vec<String> {
 }
 
 /// The row's TTL, and the exchange that wrote it.
-fn ttl_of<'h>(log: &Log<'h>, row: &Row) -> Option<(u64, &'h Exchange)> {
+fn ttl_of<'h>(log: &Log<'h>, row: &StoredRow) -> Option<(u64, &'h Exchange)> {
     let &(put, exchange) = log.puts.get(row.value.as_str())?;
     if let Lifetime::TtlMs(ms) = put.lifetime { Some((ms * NS_PER_MS, exchange)) } else { None }
 }

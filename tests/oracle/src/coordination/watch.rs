@@ -11,11 +11,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::log::{Log, State, apply};
+use super::log::{CollectionState, Log, apply};
 use super::protocol::{Api, Cause, Event, Exchange, Lifetime, Message, Request, Response};
 
 /// The watches of one client, which continue each other.
-struct Watcher<'h> {
+struct WatchChain<'h> {
     /// The first watch that delivered a message.
     first: &'h Exchange,
     prefix: &'h str,
@@ -29,11 +29,11 @@ struct Watcher<'h> {
 pub fn check(log: &Log<'_>) -> Vec<String> {
     let mut violations = check_audit(log);
     violations.extend(check_writes(log));
-    let mut watchers: BTreeMap<u64, Watcher<'_>> = BTreeMap::new();
+    let mut watchers: BTreeMap<u64, WatchChain<'_>> = BTreeMap::new();
     for &first in &log.exchanges {
         let messages = first.response.messages();
         if let (Request::Watch { prefix, cursor, .. }, [_, ..]) = (&first.request, messages) {
-            let new = Watcher { first, prefix, cursor: cursor.as_deref(), messages: Vec::new() };
+            let new = WatchChain { first, prefix, cursor: cursor.as_deref(), messages: Vec::new() };
             watchers.entry(first.client).or_insert(new).messages.extend(messages);
         }
     }
@@ -47,7 +47,8 @@ pub fn check(log: &Log<'_>) -> Vec<String> {
 }
 
 fn check_audit(log: &Log<'_>) -> Vec<String> {
-    let (mut state, mut versions, mut violations) = (State::new(), BTreeMap::new(), Vec::new());
+    let (mut state, mut versions, mut violations) =
+        (CollectionState::new(), BTreeMap::new(), Vec::new());
     for change in &log.changes {
         let replaced = apply(&mut state, change);
         let is_newer =
@@ -105,7 +106,7 @@ fn check_writes(log: &Log<'_>) -> Vec<String> {
     violations
 }
 
-impl Watcher<'_> {
+impl WatchChain<'_> {
     /// A change as this watcher's API shows it.
     fn shown(&self, change: &Event) -> Event {
         let cause = match self.first.api {

@@ -260,9 +260,9 @@ fn result(of: &OpResult) -> protocol::OpResult {
     }
 }
 
-fn row(row: &Row) -> protocol::Row {
+fn row(row: &Row) -> protocol::StoredRow {
     let lineage = row.lineage.unwrap_or_default();
-    protocol::Row {
+    protocol::StoredRow {
         key: text(&row.key),
         value: text(&row.value),
         version: row.version,

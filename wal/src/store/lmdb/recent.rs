@@ -41,12 +41,12 @@ impl Generation {
 /// Both generations, shared with the checkpointer.
 #[derive(Debug, Default)]
 pub(super) struct Recent {
-    state: Mutex<State>,
+    state: Mutex<RecentState>,
     checkpointed: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct RecentState {
     new: Generation,
     checkpointing: Option<Arc<Generation>>,
     /// Why the checkpoint failed. Its generation stays readable. The caller that receives this
@@ -56,7 +56,10 @@ struct State {
 
 impl Recent {
     pub(super) fn of(new: Generation) -> Self {
-        Self { state: Mutex::new(State { new, ..State::default() }), checkpointed: Condvar::new() }
+        Self {
+            state: Mutex::new(RecentState { new, ..RecentState::default() }),
+            checkpointed: Condvar::new(),
+        }
     }
 
     /// Adds a batch that is durable in the journal.
@@ -69,7 +72,8 @@ impl Recent {
     /// Waits until the older generation is checkpointed.
     pub(super) fn wait_for_checkpoint(&self) -> Result<(), Fault> {
         let mut state = self.state.lock();
-        let is_busy = |state: &mut State| state.checkpointing.is_some() && state.fault.is_none();
+        let is_busy =
+            |state: &mut RecentState| state.checkpointing.is_some() && state.fault.is_none();
         self.checkpointed.wait_while(&mut state, is_busy);
         state.expect_no_fault()
     }
@@ -129,7 +133,7 @@ impl Recent {
     }
 }
 
-impl State {
+impl RecentState {
     fn expect_no_fault(&mut self) -> Result<(), Fault> {
         self.fault.take().map_or(Ok(()), Err)
     }

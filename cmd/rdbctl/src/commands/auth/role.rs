@@ -26,7 +26,7 @@ pub(crate) enum RoleCommand {
   rdbctl auth role put anonymous --allow none                         remove all rules and limits
 
 The role anonymous starts with full access. Its first rule replaces that access.")]
-    Put(PutArgs),
+    Put(PutRoleArgs),
     /// Show a role.
     #[command(after_help = "Example:
   rdbctl auth role get anonymous")]
@@ -56,7 +56,7 @@ The role anonymous starts with full access. Its first rule replaces that access.
 /// The arguments of `auth role put`.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("change").required(true).multiple(true))]
-pub(crate) struct PutArgs {
+pub(crate) struct PutRoleArgs {
     /// Role name.
     name: String,
     /// Collection that the rule applies to, or `*` for all.
@@ -126,7 +126,7 @@ pub(super) async fn run(
 }
 
 /// Returns the change that the flags describe, and whether it replaces the whole role.
-fn role_change(args: &PutArgs) -> Result<(RoleChange, bool), CommandError> {
+fn role_change(args: &PutRoleArgs) -> Result<(RoleChange, bool), CommandError> {
     let permission = |word: &Allow| match word {
         Allow::Read => Some(Permission::Read),
         Allow::Write => Some(Permission::Write),

@@ -64,20 +64,20 @@ pub(super) struct EtcdFlags {
 }
 
 /// Where the keys come from.
-enum Source {
+enum EtcdSource {
     Server(Box<Server>),
     Dump(Box<Dump>),
 }
 
 /// One pass over the source's keys.
 enum Pass<'s> {
-    Server(server::Pages<'s>),
-    Dump(dump::Pages<'s>),
+    Server(server::ServerPages<'s>),
+    Dump(dump::DumpPages<'s>),
 }
 
 /// One run of the command.
 struct Migration {
-    source: Source,
+    source: EtcdSource,
     progress: Progress,
 }
 
@@ -90,7 +90,7 @@ pub(super) async fn run(
     let mut progress = output::progress(global.verbosity());
     let client = connect(global).map(|client| client.wait_when_throttled());
     let opened = until_interrupted(async {
-        let mut source = Source::open(from, &args.etcd, global.timeout).await?;
+        let mut source = EtcdSource::open(from, &args.etcd, global.timeout).await?;
         let limit = match &client {
             _ if args.dry_run => match &client {
                 Ok(client) => client.try_limits().await.map(|limits| limits.value_bytes_max),
@@ -102,7 +102,7 @@ pub(super) async fn run(
             }
             Err(failure) => return Err(failure.clone()),
         };
-        if let Source::Server(server) = &mut source {
+        if let EtcdSource::Server(server) = &mut source {
             server.start(args.dry_run, &mut progress).await?;
         }
         Ok((source, limit.unwrap_or(VALUE_BYTES_HARD_MAX).max(ETCD_REQUEST_BYTES_MAX)))
@@ -173,8 +173,8 @@ fn with_state(failure: CommandError, state: &str) -> CommandError {
 impl Migration {
     async fn validate(&mut self, value_bytes_max: usize) -> Result<Inventory, CommandError> {
         let mut inventory = match &self.source {
-            Source::Server(server) => Inventory::of_leases(server.leases()),
-            Source::Dump(dump) => Inventory::of_unknown_leases(dump.lease_ttl),
+            EtcdSource::Server(server) => Inventory::of_leases(server.leases()),
+            EtcdSource::Dump(dump) => Inventory::of_unknown_leases(dump.lease_ttl),
         };
         let mut pass = self.source.pass();
         while let Some(rows) = pass.next().await? {
@@ -209,7 +209,7 @@ impl Migration {
     }
 }
 
-impl Source {
+impl EtcdSource {
     async fn open(from: &str, flags: &EtcdFlags, timeout: Duration) -> Result<Self, CommandError> {
         if from.contains("://") {
             return Ok(Self::Server(Box::new(Server::connect(from, flags, timeout).await?)));

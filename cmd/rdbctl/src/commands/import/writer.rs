@@ -28,7 +28,7 @@ const THROTTLE_PAUSE: Duration = Duration::from_millis(250);
 /// The maximum number of concurrent HTTP requests.
 const REQUESTS_MAX: usize = 64;
 
-pub(super) struct Writer {
+pub(super) struct RowWriter {
     stream: Stream,
     client: Client,
     requests: Semaphore,
@@ -38,7 +38,7 @@ pub(super) struct Writer {
     window: usize,
 }
 
-impl Writer {
+impl RowWriter {
     pub(super) fn new(stream: &Stream, client: &Client, layout: Option<Layout>) -> Self {
         Self {
             stream: stream.fail_when_throttled(),

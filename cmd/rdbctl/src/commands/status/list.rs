@@ -1,6 +1,6 @@
 //! `rdbctl nodes` and `rdbctl groups`: list the nodes or the groups of a status report.
 
-use api::health::{Node, Report};
+use api::health::{NodeHealth, Report};
 use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
@@ -37,17 +37,17 @@ pub(crate) async fn run_groups(connection: &Connection) -> Result<Output, Comman
 
 /// A node, with a summary of its replicas.
 #[derive(Serialize)]
-struct Member<'r> {
+struct NodeSummary<'r> {
     #[serde(flatten)]
-    node: &'r Node,
+    node: &'r NodeHealth,
     /// The groups that the node leads.
     leads: Vec<u32>,
     /// The largest lag of the node's replicas, or `None` if no response includes it.
     lag: Option<u64>,
 }
 
-impl<'r> Member<'r> {
-    fn of(node: &'r Node, report: &Report) -> Self {
+impl<'r> NodeSummary<'r> {
+    fn of(node: &'r NodeHealth, report: &Report) -> Self {
         let leads = |leader: &Option<String>| leader.as_deref() == Some(node.name.as_str());
         let led = report.groups.iter().filter(|group| leads(&group.leader));
         let replicas = report.groups.iter().flat_map(|group| &group.replicas);
@@ -59,10 +59,10 @@ impl<'r> Member<'r> {
 
 /// Formats the nodes, sorted by name.
 fn nodes(report: &Report, format: OutputFormat) -> String {
-    let members: Vec<_> = report.nodes.iter().map(|node| Member::of(node, report)).collect();
+    let members: Vec<_> = report.nodes.iter().map(|node| NodeSummary::of(node, report)).collect();
     let state = ["NODE", "ID", "READY", "REACHABLE", "LEADS", "LAG"];
     let mut table = Table::new(state.into_iter().chain(["LOG", "FREE", "WHY NOT"]));
-    for Member { node, leads, lag } in &members {
+    for NodeSummary { node, leads, lag } in &members {
         let leads: Vec<_> = leads.iter().map(ToString::to_string).collect();
         table.add([
             node.name.clone(),

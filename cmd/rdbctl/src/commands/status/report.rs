@@ -1,6 +1,6 @@
 //! Builds a report from the responses of the endpoints.
 
-use api::health::{Report, Response};
+use api::health::{EndpointResponse, Report};
 use client::status::{Diagnostics, Seen};
 
 use crate::admin::progress::resharding_left;
@@ -15,9 +15,12 @@ pub(crate) fn of(seen: &[Seen]) -> Report {
 /// Merges statuses with their diagnostics.
 #[must_use]
 pub(crate) fn diagnosed(responses: Vec<(Seen, Diagnostics)>) -> Report {
-    let responses = responses.into_iter().map(|(Seen { endpoint, status }, diagnostics)| {
-        Response { endpoint, status: status.map_err(|error| error_reason(&error)), diagnostics }
-    });
+    let responses =
+        responses.into_iter().map(|(Seen { endpoint, status }, diagnostics)| EndpointResponse {
+            endpoint,
+            status: status.map_err(|error| error_reason(&error)),
+            diagnostics,
+        });
     Report::of(responses.collect())
 }
 

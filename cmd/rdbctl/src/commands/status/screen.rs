@@ -3,7 +3,7 @@
 //! The table format fits about 100 columns. It has a table of nodes with one lag column per group,
 //! a table of groups, and a table of round trips. The JSON formats have the whole report.
 
-use api::health::{Group, Node, Notice, Problem, Report, notices, summary};
+use api::health::{ClusterProblem, GroupHealth, NodeHealth, Notice, Report, notices, summary};
 use client::cluster::{GroupState, Step, Transfer};
 use client::status::PeerLatency;
 use serde::Serialize;
@@ -22,12 +22,12 @@ struct Everything<'a> {
     #[serde(flatten)]
     report: &'a Report,
     spare: Option<usize>,
-    problems: &'a [Problem],
+    problems: &'a [ClusterProblem],
 }
 
 /// Formats the report and its problems.
 #[must_use]
-pub(super) fn render(report: &Report, problems: &[Problem], format: OutputFormat) -> String {
+pub(super) fn render(report: &Report, problems: &[ClusterProblem], format: OutputFormat) -> String {
     match format {
         OutputFormat::Table => screen(report, problems),
         OutputFormat::Plain => plain(report, problems),
@@ -42,7 +42,7 @@ pub(super) fn render(report: &Report, problems: &[Problem], format: OutputFormat
     }
 }
 
-fn screen(report: &Report, problems: &[Problem]) -> String {
+fn screen(report: &Report, problems: &[ClusterProblem]) -> String {
     let mut text = format!("{}\n{}\n", cluster_line(report), summary(report, problems));
     let is_blocked = |step: &Step| report.without_majority().any(|group| group.gid == step.gid);
     let (blocked, moving): (Vec<_>, Vec<_>) = report.steps.iter().cloned().partition(is_blocked);
@@ -125,7 +125,7 @@ fn round_trip_ms(latency: &PeerLatency) -> String {
     format!("{:.1}", latency.round_trip().as_secs_f64() * 1e3)
 }
 
-pub(super) fn ready(node: &Node) -> &'static str {
+pub(super) fn ready(node: &NodeHealth) -> &'static str {
     match node.ready {
         Some(true) => "yes",
         Some(false) => "no",
@@ -133,7 +133,7 @@ pub(super) fn ready(node: &Node) -> &'static str {
     }
 }
 
-pub(super) fn reachable(node: &Node) -> &'static str {
+pub(super) fn reachable(node: &NodeHealth) -> &'static str {
     match (node.reachable, node.unreachable_from.is_empty()) {
         (false, _) => "no",
         (true, false) => "in part",
@@ -142,17 +142,17 @@ pub(super) fn reachable(node: &Node) -> &'static str {
 }
 
 /// Formats the size of a node's log. Only a node that was queried reports its sizes.
-pub(super) fn log_size(node: &Node, format: OutputFormat) -> String {
+pub(super) fn log_size(node: &NodeHealth, format: OutputFormat) -> String {
     let log_bytes = node.storage.and_then(|storage| storage.log_bytes);
     or_dash(log_bytes.map(|bytes| shown(bytes, format)))
 }
 
-pub(super) fn free_size(node: &Node, format: OutputFormat) -> String {
+pub(super) fn free_size(node: &NodeHealth, format: OutputFormat) -> String {
     or_dash(node.storage.map(|storage| shown(storage.free_bytes, format)))
 }
 
 /// Formats the lag of a node in a group: `-` if it has no replica, `?` if no response has the lag.
-fn lag(group: &Group, node: &Node) -> String {
+fn lag(group: &GroupHealth, node: &NodeHealth) -> String {
     match group.replicas.iter().rfind(|replica| replica.node == node.name) {
         None => "-".to_owned(),
         Some(replica) => replica.lag.map_or("?".to_owned(), |lag| lag.to_string()),
@@ -192,16 +192,16 @@ pub(super) fn group_table(report: &Report, format: OutputFormat) -> Table {
     table
 }
 
-fn state_size(group: &Group, format: OutputFormat) -> String {
+fn state_size(group: &GroupHealth, format: OutputFormat) -> String {
     or_dash(group.state_bytes.map(|bytes| shown(bytes, format)))
 }
 
-fn snapshot(group: &Group) -> String {
+fn snapshot(group: &GroupHealth) -> String {
     or_dash(group.snapshot.as_ref().map(|snapshot| snapshot.index))
 }
 
 /// Formats one line per item. The first field of a line is the item's type.
-fn plain(report: &Report, problems: &[Problem]) -> String {
+fn plain(report: &Report, problems: &[ClusterProblem]) -> String {
     let mut lines = vec![
         vec!["cluster".to_owned(), report.cluster_id.clone()],
         vec!["spare".to_owned(), or_dash(report.spare())],

@@ -15,7 +15,7 @@ const SEPARATORS: [u8; 4] = *b",;\t|";
 const ESCAPED: &str = "(escaped)";
 
 /// Where a header starts.
-pub(super) struct Start {
+pub(super) struct HeaderStart {
     pub(super) offset: usize,
     pub(super) line: u64,
     pub(super) separator: u8,
@@ -60,14 +60,14 @@ pub(super) fn wanted(options: &CsvOptions) -> (String, Option<String>) {
 }
 
 /// Finds the earliest header that any separator gives.
-pub(super) fn find_header(sample: &[u8], options: &CsvOptions) -> Option<Start> {
+pub(super) fn find_header(sample: &[u8], options: &CsvOptions) -> Option<HeaderStart> {
     let (key, value) = wanted(options);
     let is_header = |row: &Row| {
         let has = |name: &String| row.cells.iter().any(|it| Column::of(&it.bytes).name == *name);
         row.cells.len() > 1 && has(&key) && value.as_ref().is_none_or(has)
     };
     let with = |separator| {
-        let mut start = Start { offset: 0, line: 1, separator };
+        let mut start = HeaderStart { offset: 0, line: 1, separator };
         loop {
             let rest = sample.get(start.offset..)?;
             let mut rows = Tokenizer::new(rest, separator, !options.no_quotes, start.line);
@@ -79,7 +79,7 @@ pub(super) fn find_header(sample: &[u8], options: &CsvOptions) -> Option<Start> 
             } else if is_header(&row.ok()??) {
                 return Some(start);
             }
-            start = Start { offset: start.offset + rows.offset, line: rows.line, separator };
+            start = HeaderStart { offset: start.offset + rows.offset, line: rows.line, separator };
         }
     };
     SEPARATORS.into_iter().filter_map(with).min_by_key(|start| start.offset)

@@ -274,7 +274,9 @@ fn a_watch_looks_up_only_the_values_that_are_too_long_to_copy() {
         let after = Some(Positions::uniform(shard_set(&[0]), 1));
         let read = Read::Changes { range: KeyRange::default(), after, previous: false };
         let opened = rows_opened(|| {
-            let Found::Changes { events, .. } = group.query(read).unwrap().found else { panic!() };
+            let ReadOutput::Changes { events, .. } = group.query(read).unwrap().found else {
+                panic!()
+            };
             assert_eq!(Vec::from_iter(events.into_iter().map(|it| it.row)), expected);
         });
         assert_eq!(opened > 3, bytes > COPIED_BYTES_MAX, "{opened} rows for {bytes} bytes");

@@ -144,7 +144,7 @@ fn the_longest_keys_work_with_history_indexes_and_moves() {
         [(KeyRange::default().after(&key(1)), 2), (KeyRange::key(vec![0xff; 5_000].into()), 0)]
     {
         let found = group.query(Read::Count { range, revision: Some(4) }).unwrap().found;
-        assert_eq!(found, Found::Count(count));
+        assert_eq!(found, ReadOutput::Count(count));
     }
     assert_eq!(group.events(1).unwrap().len(), 6);
     group.act(TRIM_ALL);

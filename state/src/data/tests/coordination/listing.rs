@@ -88,7 +88,7 @@ fn a_scan_does_not_read_the_other_rows_of_a_common_prefix() {
     assert_eq!(Vec::from_iter(rows.iter().map(|row| &row.key)), ["a/1", "b"]);
     let read = RangeRead { range: KeyRange::default(), revision: None, limit: 10, keys_only: true };
     let found = group.query(Read::Delimited { read, delimiter }).unwrap().found;
-    assert_eq!(found, Found::Rows { rows, more: false });
+    assert_eq!(found, ReadOutput::Rows { rows, more: false });
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn an_ordered_collection_has_the_common_prefixes_of_the_requested_revision() {
             let read = RangeRead { range, revision, limit, keys_only: false };
             let delimiter = projection.delimiter.clone().unwrap();
             let found = group.query(Read::Delimited { read, delimiter }).unwrap().found;
-            let Found::Rows { rows, more } = found else { panic!("{found:?}") };
+            let ReadOutput::Rows { rows, more } = found else { panic!("{found:?}") };
             (rows, more)
         });
     };
@@ -113,7 +113,7 @@ fn an_ordered_collection_has_the_common_prefixes_of_the_requested_revision() {
 
 fn locks(group: &Harness, names: KeyRange, readable: &'static str, limit: u32) -> LockPage {
     let filter = LockFilter { names, readable: vec![readable.into()], limit };
-    let Found::Locks(page) = group.query(Read::Locks(filter)).unwrap().found else { panic!() };
+    let ReadOutput::Locks(page) = group.query(Read::Locks(filter)).unwrap().found else { panic!() };
     page
 }
 

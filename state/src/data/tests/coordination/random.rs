@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use api::action::{Action, LeaseOp, Maintenance};
 use api::limits::REPLAY_RESULT_BYTES_MAX;
 use api::outcome::Value;
-use api::query::{Found, QueryError, Read};
+use api::query::{QueryError, Read, ReadOutput};
 use api::row::{KeyRange, LeaseId, Lifetime};
 use api::txn::{Compare, Keep, Operand, RangeRead, Relation, Txn, TxnOp, TxnOutcome, TxnResults};
 use api::watch::Event;
@@ -201,7 +201,7 @@ impl Run {
             .filter(|it| it.serves(ShardId(shard)).unwrap())
     }
 
-    fn query(&self, part: usize, read: Read) -> Result<Found, QueryError> {
+    fn query(&self, part: usize, read: Read) -> Result<ReadOutput, QueryError> {
         let view = self.view(part).unwrap();
         query(&view, &[self.models[part].shard], self.id(part), read).map(|reply| reply.found)
     }
@@ -248,9 +248,13 @@ impl Run {
         if let (Action::Txn(txn), Some(results)) = (action, results) {
             let outcome = TxnOutcome::decode(&expected).unwrap();
             let read = |outcome| self.query(part, Read::Txn { txn: txn.clone(), outcome });
-            assert_eq!(read(Some(outcome.clone())), Ok(Found::Txn(results.clone())), "{txn:?}");
+            assert_eq!(
+                read(Some(outcome.clone())),
+                Ok(ReadOutput::Txn(results.clone())),
+                "{txn:?}"
+            );
             if txn.is_read_only() {
-                assert_eq!(read(None), Ok(Found::Txn(results.clone())), "{txn:?}");
+                assert_eq!(read(None), Ok(ReadOutput::Txn(results.clone())), "{txn:?}");
             }
             self.ran.push((txn, outcome, results));
         }
@@ -262,7 +266,7 @@ impl Run {
     fn check_leases(&mut self) {
         let view = self.view(ORDERED).unwrap();
         for id in [1, 2].map(lease) {
-            let Ok(Found::Lease(found)) = self.query(ORDERED, Read::Lease { id, keys: true })
+            let Ok(ReadOutput::Lease(found)) = self.query(ORDERED, Read::Lease { id, keys: true })
             else {
                 panic!("lease {id} cannot be read")
             };
@@ -296,17 +300,16 @@ impl Run {
                 }
                 _ => Ok(model.page(&read, now_ms)),
             };
-            let count =
-                expected.as_ref().map_err(|error| *error).map(|_| {
-                    Found::Count(
-                        model.page(&RangeRead { limit: 100, ..read.clone() }, 0).0.len() as u64
-                    )
-                });
+            let count = expected.as_ref().map_err(|error| *error).map(|_| {
+                ReadOutput::Count(
+                    model.page(&RangeRead { limit: 100, ..read.clone() }, 0).0.len() as u64
+                )
+            });
             assert_eq!(
                 self.query(part, Read::Count { range: read.range.clone(), revision }),
                 count
             );
-            let expected = expected.map(|(rows, more)| Found::Rows { rows, more });
+            let expected = expected.map(|(rows, more)| ReadOutput::Rows { rows, more });
             assert_eq!(self.query(part, Read::Rows(read.clone())), expected, "{read:?}");
         }
     }
@@ -382,7 +385,9 @@ impl Run {
             });
             let needed = reads.fold(outcome.revision - u64::from(outcome.changed), u64::min);
             match self.query(ORDERED, Read::Txn { txn, outcome: Some(outcome) }) {
-                Ok(Found::Txn(found)) => assert_eq!(without_ttls(&found), without_ttls(&results)),
+                Ok(ReadOutput::Txn(found)) => {
+                    assert_eq!(without_ttls(&found), without_ttls(&results))
+                }
                 found => {
                     assert_eq!(found, Err(QueryError::Compacted { oldest: trimmed }));
                     assert!(needed < trimmed);

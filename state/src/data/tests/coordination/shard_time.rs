@@ -47,7 +47,7 @@ fn a_skip_ages_neither_history_nor_leases() {
         assert_eq!(group.events(start).is_ok(), is_kept);
     }
     let found = group.query(Read::Lease { id: lease(1), keys: false }).unwrap().found;
-    assert!(matches!(found, Found::Lease(Some(lease)) if lease.remaining_ms == 5_000));
+    assert!(matches!(found, ReadOutput::Lease(Some(lease)) if lease.remaining_ms == 5_000));
 }
 
 #[test]

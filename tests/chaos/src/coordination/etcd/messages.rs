@@ -10,8 +10,8 @@ use api::wire::etcd::compare::{CompareResult, CompareTarget, TargetUnion};
 use api::wire::etcd::event::EventType;
 use api::wire::etcd::{self as wire, request_op, response_op};
 use oracle::coordination::protocol::{
-    Cause, Compare, Event, Keys, Lifetime, OpResult, Operand, Put, Relation, Response, Row, Txn,
-    TxnOp,
+    Cause, Compare, Event, Keys, Lifetime, OpResult, Operand, Put, Relation, Response, StoredRow,
+    Txn, TxnOp,
 };
 use tonic::{Code, Status};
 
@@ -120,13 +120,13 @@ pub(super) fn event(event: &wire::Event, with_ttl: &BTreeSet<String>) -> Event {
     }
 }
 
-pub(super) fn rows(kvs: &[wire::KeyValue], with_ttl: &BTreeSet<String>) -> Vec<Row> {
+pub(super) fn rows(kvs: &[wire::KeyValue], with_ttl: &BTreeSet<String>) -> Vec<StoredRow> {
     kvs.iter().map(|kv| row(kv, with_ttl)).collect()
 }
 
-fn row(kv: &wire::KeyValue, with_ttl: &BTreeSet<String>) -> Row {
+fn row(kv: &wire::KeyValue, with_ttl: &BTreeSet<String>) -> StoredRow {
     let [key, value] = [&kv.key, &kv.value].map(|it| String::from_utf8_lossy(it).into_owned());
-    Row {
+    StoredRow {
         has_ttl: with_ttl.contains(&value),
         key,
         value,

@@ -6,7 +6,8 @@ use super::{HASHED, KEYS, ORDERED};
 use crate::coordination::client::{Client, Driver};
 use crate::coordination::locks::guard;
 use crate::coordination::protocol::{
-    Api, Compare, Keys, Lifetime, OpResult, Operand, Relation, Request, Response, Row, Txn, TxnOp,
+    Api, Compare, Keys, Lifetime, OpResult, Operand, Relation, Request, Response, StoredRow, Txn,
+    TxnOp,
 };
 
 /// The name of the lock.
@@ -21,7 +22,7 @@ const PAUSE_MS: u64 = 300;
 /// What a client remembers, so that its compares and historical reads are plausible.
 #[derive(Default)]
 struct Seen {
-    rows: Vec<Row>,
+    rows: Vec<StoredRow>,
     revisions: Vec<u64>,
 }
 
@@ -153,8 +154,9 @@ impl<D: Driver> Client<'_, D> {
 
     fn compare(&self, seen: &Seen) -> Compare {
         use Relation::{Equal, Greater, Less, NotEqual};
-        let row =
-            self.pick(&seen.rows).unwrap_or_else(|| Row { key: self.key(), ..Row::default() });
+        let row = self
+            .pick(&seen.rows)
+            .unwrap_or_else(|| StoredRow { key: self.key(), ..StoredRow::default() });
         let operand = match self.driver.roll(4) {
             0 => Operand::Value(row.value),
             1 => Operand::Version(row.version),

@@ -28,7 +28,7 @@ pub(super) struct Dump {
 }
 
 /// One pass over a dump.
-pub(super) struct Pages<'d> {
+pub(super) struct DumpPages<'d> {
     name: &'d str,
     scan: Scan,
 }
@@ -55,8 +55,8 @@ impl Dump {
         Ok(Self { source: Source::of_etcd_dump(name.clone(), file), name, lease_ttl })
     }
 
-    pub(super) fn pages(&self) -> Pages<'_> {
-        Pages { name: &self.name, scan: self.source.scan(VALUE_BYTES_HARD_MAX) }
+    pub(super) fn pages(&self) -> DumpPages<'_> {
+        DumpPages { name: &self.name, scan: self.source.scan(VALUE_BYTES_HARD_MAX) }
     }
 }
 
@@ -76,7 +76,7 @@ fn open(path: &str) -> io::Result<(File, bool)> {
     Ok((file, is_snapshot))
 }
 
-impl Pages<'_> {
+impl DumpPages<'_> {
     pub(super) async fn next(&mut self) -> Result<Option<Vec<Row>>, CommandError> {
         let Some(records) = self.scan.next().await else { return Ok(None) };
         let rows = records.into_iter().map(|Record { key, value, revisions, .. }| {

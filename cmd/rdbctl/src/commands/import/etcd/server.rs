@@ -24,7 +24,7 @@ use super::EtcdFlags;
 use super::inventory::check_lease_count;
 use crate::error::{CommandError, usage};
 use crate::exit::Exit;
-use connection::{Connection, is_too_large};
+use connection::{EtcdConnection, is_too_large};
 
 /// The size that a page should have. Its number of keys follows from the previous page.
 const PAGE_BYTES: usize = 4 << 20;
@@ -46,7 +46,7 @@ const ZERO: Bytes = Bytes::from_static(&[0]);
 
 /// A running etcd.
 pub(super) struct Server {
-    connection: Arc<Connection>,
+    connection: Arc<EtcdConnection>,
     revision: i64,
     leases: BTreeMap<LeaseId, Duration>,
     /// Whether writers may continue, so that a store in use can be validated.
@@ -56,7 +56,7 @@ pub(super) struct Server {
 }
 
 /// One pass over the keys.
-pub(super) struct Pages<'s> {
+pub(super) struct ServerPages<'s> {
     server: &'s Server,
     /// The start of the next page, or `None` after the last.
     start: Option<Bytes>,
@@ -84,7 +84,7 @@ impl Server {
             let hint = "remove it, because a running etcd reports the TTL of each lease";
             return Err(usage("--lease-ttl only applies to a dump".to_owned(), hint));
         }
-        let connection = Arc::new(Connection::open(url, flags, timeout).await?);
+        let connection = Arc::new(EtcdConnection::open(url, flags, timeout).await?);
         let (leases, renewals) = (BTreeMap::new(), JoinSet::new());
         Ok(Self { connection, revision: 0, leases, is_dry_run: false, renewals })
     }
@@ -126,8 +126,8 @@ impl Server {
         &self.leases
     }
 
-    pub(super) fn pages(&self) -> Pages<'_> {
-        Pages { server: self, start: Some(ZERO), limit: PAGE_KEYS_FIRST }
+    pub(super) fn pages(&self) -> ServerPages<'_> {
+        ServerPages { server: self, start: Some(ZERO), limit: PAGE_KEYS_FIRST }
     }
 
     async fn lease_ids(&self) -> Result<Vec<LeaseId>, CommandError> {
@@ -159,7 +159,7 @@ impl Server {
     }
 }
 
-impl Pages<'_> {
+impl ServerPages<'_> {
     pub(super) async fn next(&mut self) -> Result<Option<Vec<Row>>, CommandError> {
         let Some(start) = self.start.take() else { return Ok(None) };
         let RangeResponse { header, kvs, more, .. } = self.fetch(start).await?;
@@ -218,7 +218,7 @@ fn row(from: KeyValue) -> Row {
 
 /// Renews each lease after a third of its TTL. A failed renewal is repeated in the next round; if
 /// the lease expires meanwhile, the import notices the new revision.
-async fn keep_renewing(connection: Arc<Connection>, leases: BTreeMap<LeaseId, Duration>) {
+async fn keep_renewing(connection: Arc<EtcdConnection>, leases: BTreeMap<LeaseId, Duration>) {
     let mut renewed = BTreeMap::from_iter(leases.keys().map(|id| (*id, Instant::now())));
     loop {
         sleep(RENEWAL_INTERVAL).await;

@@ -40,7 +40,7 @@ const CONNECTION_HINT: &str = "check the URL and its scheme (https or http); an 
                                needs --etcd-cacert, and usually --etcd-cert and --etcd-key";
 
 /// A connection to one member.
-pub(super) struct Connection {
+pub(super) struct EtcdConnection {
     url: String,
     channel: Channel,
     timeout: Duration,
@@ -54,7 +54,7 @@ pub(super) fn is_too_large(status: &Status) -> bool {
     ["length too large", "larger than max"].iter().any(|words| status.message().contains(words))
 }
 
-impl Connection {
+impl EtcdConnection {
     pub(super) async fn open(
         url: &str,
         flags: &EtcdFlags,
