@@ -173,19 +173,6 @@ impl Cluster {
         status.code()
     }
 
-    /// Waits up to `limit` for `rdb dev` to exit by itself, and returns its exit code.
-    ///
-    /// # Panics
-    ///
-    /// If it does not.
-    pub fn dev_ended(&mut self, limit: Duration) -> Option<i32> {
-        let mut dev = self.dev.take().expect("rdb dev was started");
-        let status = until_blocking("the end of rdb dev", limit, || {
-            dev.try_wait().ok().flatten().ok_or_else(|| "it runs".to_owned())
-        });
-        status.code()
-    }
-
     /// What `rdb dev` has printed.
     #[must_use]
     pub fn dev_output(&self) -> String {
