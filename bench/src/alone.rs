@@ -17,7 +17,7 @@ use crate::cell::Way;
 use crate::conclude;
 use crate::rdb::Rdb;
 use crate::row::Stats;
-use crate::{settings, speed};
+use crate::settings;
 
 /// The time before measuring starts. By then, clients with think time have sent several requests,
 /// and the proxy has finished its burst of handshakes.
@@ -115,8 +115,6 @@ struct Sample {
     /// The anonymous memory of one process. Mapped files are excluded, because the kernel can evict
     /// them.
     memory_mib: u64,
-    /// The CPU time of a fixed reference task. A higher value means that the machine was slower.
-    work_us: u128,
 }
 
 impl Alone {
@@ -131,8 +129,8 @@ impl Alone {
                 written = written.max(keys);
                 let plan = self.plan(keys, value_bytes);
                 for _ in 0..self.times {
-                    let (stats, work) = speed::beside(self.measure(&rdb, &plan)).await?;
-                    let line = Sample::of(keys, value_bytes, stats?, work, rdb.cluster()).await;
+                    let stats = self.measure(&rdb, &plan).await?;
+                    let line = Sample::of(keys, value_bytes, stats, rdb.cluster()).await;
                     println!("{}", line.text());
                     lines.push(line);
                 }
@@ -171,15 +169,9 @@ impl Alone {
 
 impl Sample {
     const HEAD: &'static str =
-        "      KEYS  VALUE B     PER S    P50 MS    P99 MS  ERRORS  DISK MIB  MEMORY MIB  WORK US";
+        "      KEYS  VALUE B     PER S    P50 MS    P99 MS  ERRORS  DISK MIB  MEMORY MIB";
 
-    async fn of(
-        keys: u32,
-        value_bytes: usize,
-        stats: Stats,
-        work: Duration,
-        cluster: &Cluster,
-    ) -> Self {
+    async fn of(keys: u32, value_bytes: usize, stats: Stats, cluster: &Cluster) -> Self {
         let (mut disk, mut memory) = (0.0_f64, 0);
         for node in &cluster.nodes {
             let page = scrape(node).await;
@@ -195,16 +187,15 @@ impl Sample {
             errors: stats.errors,
             disk_mib: disk / f64::from(1 << 20),
             memory_mib: memory >> 20,
-            work_us: work.as_micros(),
         }
     }
 
     fn text(&self) -> String {
         let Self { keys, value_bytes, per_s, p50_ms, p99_ms, errors, .. } = self;
-        let Self { disk_mib, memory_mib, work_us, .. } = self;
+        let Self { disk_mib, memory_mib, .. } = self;
         format!(
             "{keys:>10} {value_bytes:>8} {per_s:>9.0} {p50_ms:>9.2} {p99_ms:>9.2} {errors:>7} \
-             {disk_mib:>9.0} {memory_mib:>11} {work_us:>8}"
+             {disk_mib:>9.0} {memory_mib:>11}"
         )
     }
 }

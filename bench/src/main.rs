@@ -11,7 +11,7 @@
 //! * [`capacity`] projects how capacity grows with the nodes.
 //! * Nodes have the default [`settings`]. A [`launcher`] changes their ports or their machines.
 //! * [`against`] compares two clusters of rdb that differ in build, size or age.
-//! * [`alone`] measures one cluster as it grows; [`speed`] tracks the machine meanwhile.
+//! * [`alone`] measures one cluster as it grows.
 //! * [`heal`] measures how soon a wiped node is back and [`grow`] how fast shards move; [`phases`]
 //!   reports the effect of either on clients.
 //! * [`idle`] measures the cost of an idle group.
@@ -58,7 +58,6 @@ mod row;
 mod scale;
 mod server;
 mod settings;
-mod speed;
 mod table;
 mod trio;
 

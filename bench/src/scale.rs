@@ -8,7 +8,7 @@ mod history;
 mod lease_expiry;
 mod leases;
 mod locks;
-mod tenths;
+mod phase;
 mod watchers;
 
 use bytes::Bytes;

@@ -8,7 +8,7 @@ use clap::{Args, value_parser};
 use load::{Action, Plan, Watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::tenths::{self, Progress};
+use super::phase;
 use super::{COLLECTION, Report, key, value};
 use crate::cell::{Cell, WARMUP, Way};
 use crate::pool::Pool;
@@ -50,17 +50,17 @@ pub(crate) struct Expiry {
 impl Expiry {
     pub(super) async fn run(&self, trio: &Trio, divisor: u32) -> Result<Report, String> {
         let (rows, start) = (self.rows / divisor, Instant::now());
-        fill(&trio.pool, rows / SAMPLE_DIVISOR, start + REMOVAL_MAX, Progress::new()).await?;
+        fill(&trio.pool, rows / SAMPLE_DIVISOR, start + REMOVAL_MAX).await?;
         // Both sizes allow for the full load, so that idle pages have as long to leave the cache.
         let allowed = start.elapsed() * SAMPLE_DIVISOR * divisor * self.slack + MARGIN;
         let (loaded_by, time) = (Instant::now() + allowed, Duration::from_secs(self.seconds));
         let deadline = loaded_by + WARMUP + time;
         eprintln!("bench: loading {rows} rows that are due in {:.0?}", allowed + time);
-        let load = async |progress| {
-            fill(&trio.pool, rows, deadline, progress).await?;
-            tenths::catch_up(trio).await
+        let load = async {
+            fill(&trio.pool, rows, deadline).await?;
+            phase::catch_up(trio).await
         };
-        let loading = tenths::measure(trio, ("loading", rows), load).await?;
+        let loading = phase::measure(trio, load).await?;
         if Instant::now() > loaded_by {
             return Err(format!("loading took {:.0?}; raise --slack", loading.wall));
         }
@@ -74,10 +74,9 @@ impl Expiry {
         let before = load::run(&nodes, &plan, &watch).await?;
         let plan = Plan { warmup: Duration::ZERO, time: REMOVAL_MAX, ..plan };
         let removal = async {
-            let remove = async |progress| wait_until_empty(trio, rows, progress).await;
-            let removed = tenths::measure_now(trio, ("expiry and puts", rows), remove).await;
+            let removed = trio.measure(wait_until_empty(trio)).await;
             watch.stop();
-            removed.map(|cost| (cost, deadline.elapsed()))
+            removed.map(|((), cost)| (cost, deadline.elapsed()))
         };
         let (during, (cost, took)) = tokio::try_join!(load::run(&nodes, &plan, &watch), removal)?;
         verify_calls(&before).and(verify_calls(&during))?;
@@ -96,7 +95,7 @@ impl Expiry {
 }
 
 /// Writes rows whose TTLs end at `deadline`, plus the latency of their transaction.
-async fn fill(pool: &Pool, rows: u32, deadline: Instant, progress: Progress) -> Result<(), String> {
+async fn fill(pool: &Pool, rows: u32, deadline: Instant) -> Result<(), String> {
     let write = move |pool: Pool, batch: u32| {
         let left = deadline.saturating_duration_since(Instant::now());
         let ttl_ms = u64::try_from(left.as_millis().max(1)).ok();
@@ -107,33 +106,25 @@ async fn fill(pool: &Pool, rows: u32, deadline: Instant, progress: Progress) -> 
         };
         let then =
             Vec::from_iter((batch * ROWS_PER_TXN..rows).take(ROWS_PER_TXN as usize).map(put));
-        let (progress, rows) = (progress.clone(), then.len());
         let txn = Some(kv::Transaction { then, ..Default::default() });
         let request = kv::TxnRequest { collection: COLLECTION.to_owned(), txn };
         async move {
             pool.call::<kv::TxnResponse>(batch, "/rdb.v1.Kv/Txn", &request).await?;
-            progress.add(rows);
             Ok(())
         }
     };
     pool.for_each(rows.div_ceil(ROWS_PER_TXN), LOADERS, write).await
 }
 
-/// Waits until every replica has deleted all rows and leases, which are `total` together. A
-/// collection's description counts what is stored, so it includes expired ones until they are gone.
-pub(super) async fn wait_until_empty(
-    trio: &Trio,
-    total: u32,
-    progress: Progress,
-) -> Result<(), String> {
-    let (start, mut last) = (Instant::now(), u64::from(total));
+/// Waits until every replica has deleted all rows and leases. A collection's description counts
+/// what is stored, so it includes expired ones until they are gone.
+pub(super) async fn wait_until_empty(trio: &Trio) -> Result<(), String> {
+    let start = Instant::now();
     loop {
         let stored = trio.describe(COLLECTION).await?;
         let left = stored.rows + stored.leases.unwrap_or(0);
-        let gone = std::mem::replace(&mut last, left).saturating_sub(left);
-        progress.add(usize::try_from(gone).map_err(|error| error.to_string())?);
         match left {
-            0 => return tenths::catch_up(trio).await,
+            0 => return phase::catch_up(trio).await,
             _ if start.elapsed() > REMOVAL_MAX => return Err(format!("{left} did not expire")),
             _ => sleep(POLL_INTERVAL).await,
         }

@@ -6,7 +6,7 @@ use api::wire::kv;
 use clap::{Args, value_parser};
 use tokio::time::timeout;
 
-use super::tenths::{self, Progress};
+use super::phase;
 use super::{COLLECTION, Report, VALUE_BYTES, key, value_of};
 use crate::pool::Pool;
 use crate::trio::{Trio, verify};
@@ -33,21 +33,21 @@ pub(crate) struct History {
 impl History {
     pub(super) async fn run(&self, trio: &Trio, divisor: u32) -> Result<Report, String> {
         let (writes, pool) = (self.writes / divisor, &trio.pool);
-        self.write(pool, self.keys, 0, Progress::new()).await?;
+        self.write(pool, self.keys, 0).await?;
         let oldest = trio.describe(COLLECTION).await?.revision.unwrap_or(0);
         let compact = kv::CompactRequest { collection: COLLECTION.to_owned(), revision: oldest };
         pool.call::<kv::Ack>(0, "/rdb.v1.Collections/Compact", &compact).await?;
         eprintln!("bench: making {writes} writes");
-        let write = async |progress| {
-            self.write(pool, writes, 1, progress).await?;
-            tenths::catch_up(trio).await
+        let write = async {
+            self.write(pool, writes, 1).await?;
+            phase::catch_up(trio).await
         };
-        let writing = tenths::measure(trio, ("writes", writes), write).await?;
+        let writing = phase::measure(trio, write).await?;
         let (found, newest) = (trio.describe(COLLECTION).await?, oldest + u64::from(writes));
         verify("revisions", (found.oldest_revision, found.revision), (Some(oldest), Some(newest)))?;
         eprintln!("bench: replaying and listing");
-        let replay = async |progress| replay(pool, oldest, newest, progress).await;
-        let replay = timeout(REPLAY_MAX, tenths::measure(trio, ("replay", writes), replay)).await;
+        let replay = replay(pool, oldest, newest);
+        let replay = timeout(REPLAY_MAX, phase::measure(trio, replay)).await;
         let replaying = replay.map_err(|_| "the watch did not deliver all events")??;
         let ((), listing) = trio.measure(self.list(pool, oldest)).await?;
         let mut report = Report::default();
@@ -60,25 +60,15 @@ impl History {
     }
 
     /// Makes `writes` puts to the rows in turn.
-    async fn write(
-        &self,
-        pool: &Pool,
-        writes: u32,
-        generation: u64,
-        progress: Progress,
-    ) -> Result<(), String> {
+    async fn write(&self, pool: &Pool, writes: u32, generation: u64) -> Result<(), String> {
         let (keys, value_bytes) = (self.keys, self.value_bytes);
-        let put = move |pool: Pool, number: u32| {
-            let progress = progress.clone();
-            async move {
-                let key = key(number % keys);
-                let value = value_of(value_bytes, &[generation, number.into()]);
-                let collection = COLLECTION.to_owned();
-                let put = kv::PutRequest { collection, key, value, ..Default::default() };
-                pool.call::<kv::WriteResponse>(number % WRITERS, "/rdb.v1.Kv/Put", &put).await?;
-                progress.add(1);
-                Ok(())
-            }
+        let put = move |pool: Pool, number: u32| async move {
+            let key = key(number % keys);
+            let value = value_of(value_bytes, &[generation, number.into()]);
+            let collection = COLLECTION.to_owned();
+            let put = kv::PutRequest { collection, key, value, ..Default::default() };
+            pool.call::<kv::WriteResponse>(number % WRITERS, "/rdb.v1.Kv/Put", &put).await?;
+            Ok(())
         };
         pool.for_each(writes, WRITERS, put).await
     }
@@ -104,18 +94,12 @@ impl History {
 }
 
 /// Watches from `revision` to `newest`, and checks that each revision arrives once, in order.
-async fn replay(
-    pool: &Pool,
-    mut revision: u64,
-    newest: u64,
-    progress: Progress,
-) -> Result<(), String> {
+async fn replay(pool: &Pool, mut revision: u64, newest: u64) -> Result<(), String> {
     let (collection, cursor) = (COLLECTION.to_owned(), revision.to_string());
     let request = kv::WatchRequest { collection, cursor, ..Default::default() };
     let mut watch = pool.get(0).open("/rdb.v1.Watch/Watch", &request, true).await?;
     while revision < newest {
         let events = watch.next::<kv::WatchResponse>().await?.events;
-        progress.add(events.len());
         for event in events {
             revision += 1;
             verify("the revision of an event", event.row.map(|row| row.version), Some(revision))?;

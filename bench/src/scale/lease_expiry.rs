@@ -8,7 +8,6 @@ use clap::{Args, value_parser};
 use tokio::time::{Instant, sleep_until};
 
 use super::expiry::wait_until_empty;
-use super::tenths::Progress;
 use super::{COLLECTION, Report};
 use crate::pool::Pool;
 use crate::trio::{Trio, verify};
@@ -40,7 +39,7 @@ impl LeaseExpiry {
         let ((), granting) = trio.measure(trio.pool.for_each(leases, CLIENTS, grant)).await?;
         verify("granted leases", trio.describe(COLLECTION).await?.leases, Some(leases.into()))?;
         sleep_until(deadline).await;
-        let ((), expiring) = trio.measure(wait_until_empty(trio, leases, Progress::new())).await?;
+        let ((), expiring) = trio.measure(wait_until_empty(trio)).await?;
         let mut report = Report::default();
         report.add("leases", leases);
         report.add_cost("granting", &granting);

@@ -6,7 +6,7 @@ use api::wire::kv;
 use clap::{Args, value_parser};
 use serde_json::Value;
 
-use super::tenths::{self, Progress};
+use super::phase;
 use super::{COLLECTION, Report, key};
 use crate::pool::Pool;
 use crate::trio::{Trio, verify};
@@ -28,16 +28,13 @@ pub(crate) struct Locks {
 impl Locks {
     pub(super) async fn run(&self, trio: &Trio, divisor: u32) -> Result<Report, String> {
         let (locks, pool) = (self.locks / divisor, &trio.pool);
-        let reuse = async |progress: Progress| {
-            let once = move |pool, turn| lock_and_release(pool, turn, progress.clone());
-            pool.for_each(locks, CLIENTS, once).await
-        };
-        let reusing = tenths::measure(trio, ("lock and release", locks), reuse).await?;
+        let reuse = pool.for_each(locks, CLIENTS, lock_and_release);
+        let reusing = phase::measure(trio, reuse).await?;
         eprintln!("bench: taking {locks} locks");
         let hold = |pool, turn| async move { lock(&pool, turn, turn).await.map(drop) };
         pool.for_each(locks, 256, hold).await?;
-        let listed = async |progress| verify("locks", list(trio, progress).await?, locks as usize);
-        let listing = tenths::measure(trio, ("listing", locks), listed).await?;
+        let listed = async { verify("locks", list(trio).await?, locks as usize) };
+        let listing = phase::measure(trio, listed).await?;
         let mut report = Report::default();
         report.add("locks", locks);
         report.add_cost("lock and release", &reusing);
@@ -54,23 +51,21 @@ async fn lock(pool: &Pool, turn: u32, number: u32) -> Result<u64, String> {
     verify("a free lock is granted", taken.token.is_some(), true).map(|()| taken.lease)
 }
 
-async fn lock_and_release(pool: Pool, turn: u32, progress: Progress) -> Result<(), String> {
+async fn lock_and_release(pool: Pool, turn: u32) -> Result<(), String> {
     let lease = lock(&pool, turn, turn % CLIENTS).await?;
     let request = kv::LeaseRequest { collection: COLLECTION.to_owned(), lease };
     pool.call::<kv::Ack>(turn, "/rdb.v1.Lease/Revoke", &request).await?;
-    progress.add(1);
     Ok(())
 }
 
 /// Lists all locks in pages of the default size, and returns their number.
-async fn list(trio: &Trio, progress: Progress) -> Result<usize, String> {
+async fn list(trio: &Trio) -> Result<usize, String> {
     let client = &trio.cluster.nodes.first().ok_or("there is no node")?.client;
     let (mut path, mut listed) = (format!("/v1/locks/{COLLECTION}"), 0);
     loop {
         let page = client.page(&path).await.map_err(|why| format!("{path}: {why:?}"))?.json();
         let locks = page.get("locks").and_then(Value::as_array).ok_or_else(|| page.to_string())?;
         listed += locks.len();
-        progress.add(locks.len());
         let Some(cursor) = page.get("cursor").and_then(Value::as_str) else { return Ok(listed) };
         path = format!("/v1/locks/{COLLECTION}?cursor={cursor}");
     }
