@@ -21,6 +21,8 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tests::authority::{Authority, Leaf};
 use tests::binary;
+use tests::ports;
+use tests::process::Process;
 use tests::proxy::{Place, Proxy, proxy_leaf};
 use tests::stand_in;
 use tokio::net::TcpListener;
@@ -29,8 +31,6 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::grpc::Nodes;
 use crate::https::{self, HttpsConnection};
-use crate::ports;
-use crate::process::Process;
 use crate::server::Server;
 
 const NODES: u16 = 5;
@@ -80,7 +80,7 @@ impl Echo {
         let mut command = Command::new(own);
         command.arg("echo").arg("--folder").arg(folder).args(["--port", &port.to_string()]);
         command.stdin(Stdio::null());
-        let child = Process::start(&mut command, "this program")?;
+        let child = Process::start(&mut command)?;
         let place = Place {
             folder,
             port: port + NODES,

@@ -13,6 +13,8 @@ use load::{Action, Connection, Operation, Target};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 use tests::authority::{Authority, Leaf, Pair};
+use tests::ports;
+use tests::process::Process;
 use tokio::time::{sleep, timeout};
 
 use crate::call::GrpcConnection;
@@ -21,12 +23,9 @@ use crate::folder;
 use crate::grpc::{CONNECTIONS_PER_NODE, not_compared};
 use crate::https::{self, HttpsConnection};
 use crate::pool::Pool;
-use crate::ports;
-use crate::process::Process;
 use crate::relay::Relays;
 use crate::server::Server;
 
-const PACKAGE: &str = "Debian's package etcd-server";
 const MEMBERS: u16 = 5;
 const START_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -105,11 +104,7 @@ fn commands(
         let log = File::create(folder.join(format!("etcd-{n}.log")));
         let log = log.map_err(|error| format!("create a log file: {error}"))?;
         let mut command = Command::new("etcd");
-        for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("ETCD_") {
-                command.env_remove(name);
-            }
-        }
+        tests::etcd::clear_settings(&mut command);
         command.arg("--name").arg(format!("m{n}"));
         command.arg("--data-dir").arg(folder.join(format!("etcd-{n}")));
         command.args(["--listen-client-urls", &client(n)]);
@@ -122,6 +117,11 @@ fn commands(
         Ok(command)
     };
     (0..count).map(command).collect()
+}
+
+fn start_member(mut command: Command) -> Result<Process, String> {
+    Process::start(&mut command)
+        .map_err(|why| format!("{why}; it is in Debian's package etcd-server"))
 }
 
 impl SecureEtcd {
@@ -141,7 +141,7 @@ impl SecureEtcd {
             // Go's HTTP server instead of gRPC's own.
             let http = format!("https://127.0.0.1:{}", first + 2 * count + n);
             command.args(["--listen-client-http-urls", &http]);
-            members.push(Process::start(&mut command, PACKAGE)?);
+            members.push(start_member(command)?);
             servers.push(Server::secure(first + n, &authority.ca, "h2")?);
         }
         let pool = Pool::to(&servers, CONNECTIONS_PER_NODE);
@@ -174,7 +174,7 @@ impl PlainEtcd {
         let relays = round_trip.map(|it| Relays::start(relayed, peers, MEMBERS, it)).transpose()?;
         let dialed = if relays.is_some() { relayed } else { peers };
         let commands = commands(folder.path(), "http", first_port, MEMBERS, dialed)?.into_iter();
-        let processes = commands.map(|mut it| Process::start(&mut it, PACKAGE));
+        let processes = commands.map(start_member);
         let processes = processes.collect::<Result<_, _>>()?;
         let etcd = Self { first_port, processes, _relays: relays, _folder: folder };
         wait_ready(&Vec::from_iter(etcd.ports().into_iter().map(Server::plain))).await?;

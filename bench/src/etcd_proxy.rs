@@ -5,10 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use tests::authority::Authority;
+use tests::ports;
+use tests::process::Process;
 use tests::proxy::{program, proxy_leaf};
-
-use crate::ports;
-use crate::process::Process;
 
 /// A running proxy. Dropping it kills the process.
 pub(crate) struct EtcdProxy {
@@ -36,7 +35,8 @@ impl EtcdProxy {
         let mut command = program();
         command.args(["-db", "-f"]).arg(&config).stdin(Stdio::null());
         command.stdout(log.try_clone().map_err(describe)?).stderr(log);
-        let process = Process::start(&mut command, "Debian's package haproxy")?;
+        let process = Process::start(&mut command)
+            .map_err(|why| format!("{why}; it is in Debian's package haproxy"))?;
         Ok(Self { port, ca: authority.ca, _process: process })
     }
 }

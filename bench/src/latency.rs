@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::{Args, value_parser};
 use load::{Action, Pace, Plan};
-use tests::Cluster;
+use tests::{Cluster, ports};
 
 use crate::cell::{Cell, Way, once};
 use crate::etcd::{self, PlainEtcd};
@@ -16,7 +16,7 @@ use crate::grpc::{Members, Nodes};
 use crate::launcher::Launcher;
 use crate::relay::Relays;
 use crate::row::{Stats, share};
-use crate::{ports, settings, table};
+use crate::{settings, table};
 
 const NODES: u16 = 5;
 const KEYS: u32 = 100;

@@ -50,8 +50,6 @@ mod memory;
 mod ours;
 mod phases;
 mod pool;
-mod ports;
-mod process;
 mod rdb;
 mod relay;
 mod row;

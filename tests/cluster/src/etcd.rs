@@ -1,22 +1,19 @@
 //! Finds etcd's and Kubernetes' programs, and runs a real etcd for tests to compare rdb with.
 
 use std::fs::{self, File};
-use std::net::TcpListener;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use tempfile::TempDir;
 
 use crate::deadline::until_blocking;
-use crate::shell;
+use crate::process::Process;
+use crate::{ports, shell};
 
 /// Where `xtask/src/setup/etcd.rs` installs the programs, relative to the repository.
 const INSTALLED: [&str; 2] = ["target/tools/etcd/usr/bin", "target/tools/kubernetes/bin"];
 
-/// Above the ports of the clusters' slots, and below those of outgoing connections.
-const PORTS: Range<u16> = 26_000..32_000;
 const START_MAX: Duration = Duration::from_secs(60);
 
 /// The path of `etcd`, `etcdctl` or `kube-apiserver`: the one that xtask installed, or else the
@@ -46,14 +43,13 @@ pub fn program(name: &str) -> PathBuf {
 /// If it finds none.
 #[must_use]
 pub fn free_port() -> u16 {
-    let mut ports = PORTS.map(|_| rand::random_range(PORTS));
-    ports.find(|&port| TcpListener::bind(("127.0.0.1", port)).is_ok()).expect("a free port")
+    ports::free(1).expect("a free port")
 }
 
 /// A program that runs beside a test. Dropping it kills the process.
 #[derive(Debug)]
 pub struct Background {
-    child: Child,
+    child: Process,
     log: PathBuf,
 }
 
@@ -66,8 +62,7 @@ impl Background {
     pub fn start(command: &mut Command, log: &Path) -> Self {
         let file = File::create(log).expect("create a log");
         command.stdin(Stdio::null()).stdout(file.try_clone().expect("a second handle on the log"));
-        let child = command.stderr(file).spawn();
-        let child = child.unwrap_or_else(|error| panic!("start {command:?}: {error}"));
+        let child = Process::start(command.stderr(file)).unwrap_or_else(|error| panic!("{error}"));
         Self { child, log: log.to_owned() }
     }
 
@@ -79,7 +74,7 @@ impl Background {
 
     /// Whether it still runs.
     pub fn runs(&mut self) -> bool {
-        matches!(self.child.try_wait(), Ok(None))
+        self.child.runs()
     }
 
     /// Its process id.
@@ -99,13 +94,6 @@ impl Background {
             assert!(runs || output.contains(words), "it ended without {words:?}:\n{output}");
             if output.contains(words) { Ok(()) } else { Err(output) }
         });
-    }
-}
-
-impl Drop for Background {
-    fn drop(&mut self) {
-        let _gone = self.child.kill();
-        let _ended = self.child.wait();
     }
 }
 
@@ -149,10 +137,15 @@ impl Etcd {
 #[must_use]
 pub fn command(folder: &Path, name: &str) -> Command {
     let mut command = shell::program(folder, &program(name).to_string_lossy());
+    clear_settings(&mut command);
+    command
+}
+
+/// Keeps the caller's `ETCD*` variables from reaching the command.
+pub fn clear_settings(command: &mut Command) {
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("ETCD") {
             command.env_remove(name);
         }
     }
-    command
 }

@@ -60,6 +60,7 @@ pub mod ledger;
 pub mod legacy;
 pub mod marker;
 pub mod node;
+pub mod ports;
 pub mod process;
 pub mod program;
 pub mod prometheus;

@@ -1,14 +1,45 @@
-//! Signals processes, and reads their state from `/proc`.
+//! Starts and signals processes, and reads their state from `/proc`.
 //!
 //! Callers address a process by id only after its command line has shown that it belongs to the
 //! test, because the system may have reused the id.
 
 use std::fs;
 use std::path::Path;
+use std::process::{Child, Command};
 use std::time::Duration;
 
 use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
+
+/// A running program. Dropping it kills the process.
+#[derive(Debug)]
+pub struct Process(Child);
+
+impl Process {
+    /// Starts the program.
+    pub fn start(command: &mut Command) -> Result<Self, String> {
+        let child = command.spawn();
+        let program = command.get_program().display();
+        child.map(Self).map_err(|error| format!("start {program}: {error}"))
+    }
+
+    /// Whether it has not exited yet.
+    pub fn runs(&mut self) -> bool {
+        matches!(self.0.try_wait(), Ok(None))
+    }
+
+    /// Its process id.
+    pub fn id(&self) -> u32 {
+        self.0.id()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _gone = self.0.kill();
+        let _ended = self.0.wait();
+    }
+}
 
 /// Sends a signal; a process that is gone counts as having got it.
 pub fn signal(pid: u32, signal: Signal) {

@@ -5,11 +5,12 @@
 //! releases it when its holder exits.
 
 use std::fs::File;
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use nix::fcntl::{Flock, FlockArg};
+
+use crate::ports::is_free;
 
 const SLOTS: u16 = 4;
 const PORTS_START: u16 = 21_000;
@@ -98,8 +99,4 @@ fn free_ports(slot: u16) -> (u16, u16) {
         }
     }
     panic!("no {PORTS_PER_CLUSTER} free ports between {PORTS_START} and the ephemeral ones");
-}
-
-fn is_free(port: u16) -> bool {
-    TcpListener::bind(("127.0.0.1", port)).is_ok()
 }
