@@ -4,7 +4,7 @@ use api::Applied;
 use api::service::Consistency;
 use certificates::Files;
 use client::{Client, Error, Expected, Range};
-use rcgen::{CertifiedKey, generate_simple_self_signed};
+use pki::{Issued, Leaf};
 use server::Options;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -119,12 +119,11 @@ async fn a_value_that_is_no_text_is_there_but_not_shown() {
 
 #[tokio::test]
 async fn only_the_given_certificates_are_trusted() {
-    let CertifiedKey { cert, signing_key } =
-        generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    let Issued { cert, key_pem } = Leaf::localhost().self_signed();
     let folder = tempfile::tempdir().unwrap();
     let (chain, key) = (folder.path().join("chain.pem"), folder.path().join("key.pem"));
     std::fs::write(&chain, cert.pem()).unwrap();
-    std::fs::write(&key, signing_key.serialize_pem()).unwrap();
+    std::fs::write(&key, key_pem).unwrap();
     let tls = server::tls::load(Files { chain, key, ca_bundle: None }).unwrap();
     let fake = std::sync::Arc::new(fake::Fake::default());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -137,7 +136,7 @@ async fn only_the_given_certificates_are_trusted() {
         Client::builder().endpoints([endpoint]).ca_pem(pem).build().unwrap()
     };
     client(&cert.pem()).put("c", "k", "v").await.unwrap();
-    let other = generate_simple_self_signed(["localhost".to_owned()]).unwrap().cert.pem();
+    let other = Leaf::localhost().self_signed().cert.pem();
     let policy = client::retry::Policy { attempts_max: 1, ..client::retry::Policy::default() };
     let endpoint = format!("https://localhost:{port}");
     let stranger = Client::builder().endpoints([endpoint]).ca_pem(other).retries(policy);

@@ -7,70 +7,47 @@ use std::thread;
 
 use client::health::Probe;
 use client::{Builder, Client};
-use rcgen::{CertificateParams, Issuer, KeyPair};
+use pki::{Ca, Issued, Leaf};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig, ServerConnection, StreamOwned};
 
-/// A CA that issues certificates for `localhost`.
-struct Ca {
-    pem: String,
-    issuer: Issuer<'static, KeyPair>,
-}
-
-impl Ca {
-    fn new() -> Self {
-        let key = KeyPair::generate().unwrap();
-        let mut params = CertificateParams::new(Vec::new()).unwrap();
-        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        let pem = params.self_signed(&key).unwrap().pem();
-        Self { pem, issuer: Issuer::new(params, key) }
-    }
-
-    /// Issues a certificate, and returns it with its key, both as PEM.
-    fn issue(&self) -> (String, String) {
-        let key = KeyPair::generate().unwrap();
-        let params = CertificateParams::new(["localhost".to_owned()]).unwrap();
-        (params.signed_by(&key, &self.issuer).unwrap().pem(), key.serialize_pem())
-    }
-
-    /// Starts a server that requires a client certificate from this CA, and responds `ok` to every
-    /// request. Returns its URL.
-    fn serve(&self) -> String {
-        #[expect(deprecated, reason = "rdb uses ring; the root Cargo.toml says why")]
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_slice(self.pem.as_bytes()).unwrap()).unwrap();
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
-        let (certificate, key) = self.issue();
-        let config = ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_client_cert_verifier(verifier.build().unwrap())
-            .with_single_cert(
-                vec![CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap()],
-                PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap(),
-            );
-        let config = Arc::new(config.unwrap());
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = listener.local_addr().unwrap().port();
-        thread::spawn(move || {
-            for socket in listener.incoming().map_while(Result::ok) {
-                let connection = ServerConnection::new(Arc::clone(&config)).unwrap();
-                let mut stream = StreamOwned::new(connection, socket);
-                if stream.read(&mut [0; 4096]).is_ok() {
-                    let response = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
-                    let _written = stream.write_all(response.as_bytes());
-                } else {
-                    // Closing with unread data would reset the connection before the client has
-                    // read the TLS alert.
-                    let _until_it_leaves = std::io::copy(&mut stream.sock, &mut std::io::sink());
-                }
+/// Starts a server that requires a client certificate from this CA, and responds `ok` to every
+/// request. Returns its URL.
+fn serve(ca: &Ca) -> String {
+    #[expect(deprecated, reason = "rdb uses ring; the root Cargo.toml says why")]
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_slice(ca.pem.as_bytes()).unwrap()).unwrap();
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
+    let Issued { cert, key_pem } = ca.issue(&Leaf::localhost());
+    let config = ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_client_cert_verifier(verifier.build().unwrap())
+        .with_single_cert(
+            vec![cert.der().clone()],
+            PrivateKeyDer::from_pem_slice(key_pem.as_bytes()).unwrap(),
+        );
+    let config = Arc::new(config.unwrap());
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    thread::spawn(move || {
+        for socket in listener.incoming().map_while(Result::ok) {
+            let connection = ServerConnection::new(Arc::clone(&config)).unwrap();
+            let mut stream = StreamOwned::new(connection, socket);
+            if stream.read(&mut [0; 4096]).is_ok() {
+                let response = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
+                let _written = stream.write_all(response.as_bytes());
+            } else {
+                // Closing with unread data would reset the connection before the client has
+                // read the TLS alert.
+                let _until_it_leaves = std::io::copy(&mut stream.sock, &mut std::io::sink());
             }
-        });
-        format!("https://localhost:{port}")
-    }
+        }
+    });
+    format!("https://localhost:{port}")
 }
 
 /// Returns the error message of a liveness probe, or an empty string if the probe succeeds.
@@ -85,25 +62,25 @@ async fn lives(builder: Builder) -> bool {
 
 #[tokio::test]
 async fn a_client_presents_its_certificate_when_required() {
-    let ca = Ca::new();
-    let url = ca.serve();
+    let ca = Ca::generate();
+    let url = serve(&ca);
     let anonymous = || Client::builder().endpoints([&url]).ca_pem(&ca.pem);
     let error = probe_error(anonymous()).await;
     assert!(error.contains("CertificateRequired"), "{error}");
-    let (certificate, key) = ca.issue();
-    assert!(lives(anonymous().identity_pem(&certificate, &key)).await);
-    let (certificate, key) = Ca::new().issue();
-    assert!(!lives(anonymous().identity_pem(&certificate, &key)).await);
+    let Issued { cert, key_pem } = ca.issue(&Leaf::localhost());
+    assert!(lives(anonymous().identity_pem(cert.pem(), &key_pem)).await);
+    let Issued { cert, key_pem } = Ca::generate().issue(&Leaf::localhost());
+    assert!(!lives(anonymous().identity_pem(cert.pem(), &key_pem)).await);
 }
 
 #[tokio::test]
 async fn only_who_skips_verification_trusts_anybody() {
-    let ca = Ca::new();
-    let url = ca.serve();
-    let (certificate, key) = ca.issue();
-    let other = Ca::new().pem;
+    let ca = Ca::generate();
+    let url = serve(&ca);
+    let Issued { cert, key_pem } = ca.issue(&Leaf::localhost());
+    let other = Ca::generate().pem;
     let stranger =
-        || Client::builder().endpoints([&url]).identity_pem(&certificate, &key).ca_pem(&other);
+        || Client::builder().endpoints([&url]).identity_pem(cert.pem(), &key_pem).ca_pem(&other);
     assert!(!lives(stranger()).await);
     assert!(lives(stranger().insecure_skip_verify()).await);
 }

@@ -17,8 +17,8 @@ use tokio_util::sync::CancellationToken;
 fn self_signed(folder: &Path) -> Files {
     fs::create_dir(folder).unwrap();
     let path = &folder.join("ca.crt");
-    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
-    fs::write(path, made.cert.pem() + &made.signing_key.serialize_pem()).unwrap();
+    let made = pki::Leaf::localhost().self_signed();
+    fs::write(path, made.cert.pem() + &made.key_pem).unwrap();
     fs::set_permissions(path, fs::Permissions::from_mode(0o600)).unwrap();
     for name in ["admin.crt", "admin.key"] {
         fs::copy(path, path.with_file_name(name)).unwrap();

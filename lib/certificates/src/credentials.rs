@@ -135,19 +135,14 @@ fn of_versions<Side: ConfigSide>(
 
 #[cfg(test)]
 mod tests {
-    use rcgen::{CertificateParams, DnType, KeyPair};
+    use pki::Leaf;
 
     use super::*;
 
     /// Returns why a certificate with these fields is not valid for the node n0, if it is not.
     fn fault(name: &str, role: Option<&str>, alternative: &str) -> Option<String> {
-        let mut params = CertificateParams::new(vec![alternative.to_owned()]).unwrap();
-        params.distinguished_name.push(DnType::CommonName, name);
-        if let Some(role) = role {
-            params.distinguished_name.push(DnType::OrganizationalUnitName, role);
-        }
-        let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
-        fits_node(certificate.der(), "n0").err()
+        let leaf = Leaf { role, alternative, ..Leaf::node(name) };
+        fits_node(leaf.self_signed().cert.der(), "n0").err()
     }
 
     #[test]

@@ -43,15 +43,14 @@ impl fmt::Display for Expiry {
 mod tests {
     use std::time::Duration;
 
-    use rcgen::{CertificateParams, KeyPair, date_time_ymd};
+    use pki::{Leaf, Valid};
 
     use super::*;
 
     #[test]
     fn the_last_second_is_valid_and_the_next_is_not() {
-        let mut params = CertificateParams::new(vec!["n0".to_owned()]).unwrap();
-        params.not_after = date_time_ymd(2030, 1, 1);
-        let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+        let certificate =
+            Leaf { valid: Valid::Until(2030), ..Leaf::localhost() }.self_signed().cert;
         let expiry = Expiry::of(certificate.der()).unwrap();
         assert_eq!(expiry.unix_seconds(), 1_893_456_000);
         assert_eq!(expiry.to_string(), "Jan  1 00:00:00 2030 +00:00");

@@ -125,17 +125,16 @@ fn not_pem(path: &Path, error: &pem::Error) -> CertificateError {
 mod tests {
     use std::fs;
 
-    use rcgen::{CertifiedKey, generate_simple_self_signed};
+    use pki::{Issued, Leaf};
 
     use super::*;
     use crate::credentials::Clients;
 
     fn made(folder: &tempfile::TempDir) -> Files {
-        let CertifiedKey { cert, signing_key } =
-            generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        let Issued { cert, key_pem } = Leaf::localhost().self_signed();
         let (chain, key) = (folder.path().join("node.crt"), folder.path().join("node.key"));
         fs::write(&chain, cert.pem()).unwrap();
-        fs::write(&key, signing_key.serialize_pem()).unwrap();
+        fs::write(&key, key_pem).unwrap();
         Files { ca_bundle: Some(chain.clone()), chain, key }
     }
 

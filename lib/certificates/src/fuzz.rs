@@ -3,26 +3,21 @@
 use std::fs;
 
 use fuzz::{Taken, Target};
-use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
+use pki::{Issued, Leaf};
 use rustls::pki_types::CertificateDer;
 
 use crate::subject::SubjectError;
 use crate::{Expiry, Files, subject};
 
 /// Generates a certificate with this name and role, and its key.
-fn made(name: &str, role: &str) -> (rcgen::Certificate, KeyPair) {
-    let mut params = CertificateParams::new(vec!["n0".to_owned()]).unwrap();
-    params.distinguished_name = DistinguishedName::new();
-    params.distinguished_name.push(DnType::CommonName, name);
-    params.distinguished_name.push(DnType::OrganizationalUnitName, role);
-    let key = KeyPair::generate().unwrap();
-    (params.self_signed(&key).unwrap(), key)
+fn made(name: &str, role: &str) -> Issued {
+    Leaf { name: Some(name), role: Some(role), ..Leaf::node("n0") }.self_signed()
 }
 
 #[test]
 fn fuzz_certificates() {
     let seeds = [("rdb_replica_0", "node"), ("\u{fc}", "proxy")]
-        .map(|(name, role)| made(name, role).0.der().to_vec());
+        .map(|(name, role)| made(name, role).cert.der().to_vec());
     Target::new("certificates", seeds).memory(|bytes| 32 * bytes + 16_384).run(|input| {
         let read = |bytes: &[u8]| {
             let certificate = CertificateDer::from(bytes);
@@ -45,8 +40,8 @@ fn fuzz_certificates() {
 fn fuzz_pem_files() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("all.pem");
-    let (certificate, key) = made("rdb_replica_0", "node");
-    let seed = [certificate.pem(), key.serialize_pem()].concat();
+    let Issued { cert, key_pem } = made("rdb_replica_0", "node");
+    let seed = [cert.pem(), key_pem].concat();
     let files = Files { chain: path.clone(), key: path.clone(), ca_bundle: Some(path.clone()) };
     Target::new("pem files", [seed])
         .words([

@@ -109,7 +109,7 @@ fn stamps(files: &[PathBuf]) -> Vec<Stamp> {
 
 #[cfg(test)]
 mod tests {
-    use rcgen::{CertificateParams, KeyPair, date_time_ymd};
+    use pki::{Leaf, Valid};
     use rustls::ServerConfig;
     use tempfile::TempDir;
 
@@ -124,17 +124,15 @@ mod tests {
             Files { chain: path("node.crt"), key: path("node.key"), ca_bundle: None }
         }
 
-        /// Replaces the certificate by one that is valid until that year.
-        fn certify(&self, year: i32) -> KeyPair {
-            let key = KeyPair::generate().unwrap();
-            let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
-            params.not_after = date_time_ymd(year, 1, 1);
-            fs::write(self.files().chain, params.self_signed(&key).unwrap().pem()).unwrap();
-            key
+        /// Replaces the certificate by one that is valid until that year, and returns its key.
+        fn certify(&self, year: i32) -> String {
+            let issued = Leaf { valid: Valid::Until(year), ..Leaf::localhost() }.self_signed();
+            fs::write(self.files().chain, issued.cert.pem()).unwrap();
+            issued.key_pem
         }
 
-        fn store_key(&self, key: &KeyPair) {
-            fs::write(self.files().key, key.serialize_pem()).unwrap();
+        fn store_key(&self, key: &str) {
+            fs::write(self.files().key, key).unwrap();
         }
 
         fn followed(&self) -> Arc<Reloading<ServerConfig>> {

@@ -18,12 +18,13 @@ struct Crate {
 }
 
 /// Every crate of the workspace, bottom up.
-const CRATES: [Crate; 26] = [
+const CRATES: [Crate; 27] = [
     Crate { name: "fuzz", uses: &[], tests_use: &[] },
+    Crate { name: "pki", uses: &[], tests_use: &[] },
     Crate { name: "failpoints", uses: &[], tests_use: &[] },
     Crate { name: "api", uses: &[], tests_use: &["fuzz"] },
     Crate { name: "backup", uses: &["api"], tests_use: &["fuzz"] },
-    Crate { name: "certificates", uses: &[], tests_use: &["fuzz"] },
+    Crate { name: "certificates", uses: &[], tests_use: &["fuzz", "pki"] },
     Crate { name: "cli", uses: &["api"], tests_use: &[] },
     Crate { name: "linger", uses: &[], tests_use: &[] },
     Crate { name: "disk", uses: &["api", "failpoints"], tests_use: &[] },
@@ -42,13 +43,13 @@ const CRATES: [Crate; 26] = [
     Crate {
         name: "server",
         uses: &["api", "certificates", "linger"],
-        tests_use: &["fake", "fuzz"],
+        tests_use: &["fake", "fuzz", "pki"],
     },
     Crate { name: "fake", uses: &["api", "server"], tests_use: &[] },
     Crate {
         name: "client",
         uses: &["api", "failpoints"],
-        tests_use: &["certificates", "fake", "fuzz", "server"],
+        tests_use: &["certificates", "fake", "fuzz", "pki", "server"],
     },
     Crate { name: "gateway", uses: &["api", "certificates", "linger"], tests_use: &["server"] },
     Crate {
@@ -67,7 +68,7 @@ const CRATES: [Crate; 26] = [
             "state",
             "wal",
         ],
-        tests_use: &["fake", "fuzz"],
+        tests_use: &["fake", "fuzz", "pki"],
     },
     Crate { name: "load", uses: &[], tests_use: &[] },
     Crate {
@@ -84,7 +85,7 @@ const CRATES: [Crate; 26] = [
     },
     Crate {
         name: "tests",
-        uses: &["api", "client", "disk", "raft", "server", "state", "wal"],
+        uses: &["api", "client", "disk", "pki", "raft", "server", "state", "wal"],
         tests_use: &[],
     },
     Crate {
