@@ -19,12 +19,12 @@ use load::{Connection, Operation, Target};
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tests::authority::{Authority, Leaf};
 use tests::binary;
+use tests::ca::{Leaf, TestCa};
+use tests::mock_node;
 use tests::ports;
 use tests::process::Process;
-use tests::proxy::{Place, Proxy, proxy_leaf};
-use tests::stand_in;
+use tests::proxy::{Proxy, ProxyConfig, proxy_leaf};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
@@ -70,7 +70,7 @@ pub(crate) struct ToEcho(HttpsConnection);
 
 impl Echo {
     pub(crate) async fn start(folder: &Path) -> Result<Self, String> {
-        let authority = Authority::found(folder, "ca");
+        let authority = TestCa::new(folder, "ca");
         for n in 0..NODES {
             let name = node(n);
             let _files = authority.issue(&name, &Leaf::node(&name));
@@ -81,16 +81,16 @@ impl Echo {
         command.arg("echo").arg("--folder").arg(folder).args(["--port", &port.to_string()]);
         command.stdin(Stdio::null());
         let child = Process::start(&mut command)?;
-        let place = Place {
+        let proxy_config = ProxyConfig {
             folder,
             port: port + NODES,
             ca: &authority.ca,
-            shows: authority.issue("proxy", &proxy_leaf()),
+            certificate: authority.issue("proxy", &proxy_leaf()),
             nodes: [0, 1, 2, 3, 4].map(|n| format!("127.0.0.1:{}", port + n)),
             binary: binary::path(),
         };
-        let proxy = Proxy::start(&place).await;
-        let server = https::server(place.port, &proxy.ca)?;
+        let proxy = Proxy::start(&proxy_config).await;
+        let server = https::server(proxy_config.port, &proxy.ca)?;
         let node = Nodes::at(&[format!("https://localhost:{}", port + GRPC)], &authority.ca, None)?;
         Ok(Self { server, node, _proxy: proxy, _child: child })
     }
@@ -132,7 +132,7 @@ async fn listen(listener: TcpListener, tls: TlsAcceptor) {
         tokio::spawn(async move {
             let _gone = tcp.set_nodelay(true);
             if let Ok(stream) = tls.accept(tcp).await {
-                stand_in::serve(stream, respond).await;
+                mock_node::serve(stream, respond).await;
             }
         });
     }

@@ -12,7 +12,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use load::{Action, Connection, Operation, Target};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
-use tests::authority::{Authority, Leaf, Pair};
+use tests::ca::{Leaf, Pair, TestCa};
 use tests::ports;
 use tests::process::Process;
 use tokio::time::{sleep, timeout};
@@ -128,7 +128,7 @@ impl SecureEtcd {
     /// Starts `count` members, and waits until each serves a linearizable read.
     pub(crate) async fn start(count: u16) -> Result<Self, String> {
         let folder = folder::temporary()?;
-        let (first, authority) = (ports::free(3 * count)?, Authority::found(folder.path(), "ca"));
+        let (first, authority) = (ports::free(3 * count)?, TestCa::new(folder.path(), "ca"));
         let leaf = Leaf { address: Some("127.0.0.1"), ..Leaf::node("etcd") };
         let Pair { cert, key } = authority.issue("member", &leaf);
         let (mut members, mut servers) = (Vec::new(), Vec::new());

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use tests::authority::Authority;
+use tests::ca::TestCa;
 use tests::ports;
 use tests::process::Process;
 use tests::proxy::{program, proxy_leaf};
@@ -21,7 +21,7 @@ impl EtcdProxy {
     /// Starts a proxy for the plain HTTP servers at `addresses`.
     pub(crate) fn start(folder: &Path, addresses: &[String]) -> Result<Self, String> {
         let describe = |error: std::io::Error| format!("{}: {error}", folder.display());
-        let authority = Authority::found(folder, "front");
+        let authority = TestCa::new(folder, "front");
         let pair = authority.issue("front-leaf", &proxy_leaf());
         let pem = folder.join("front.pem");
         let both = [&pair.cert, &pair.key].map(fs::read);

@@ -21,8 +21,8 @@ use self::footprint::Footprint;
 use self::waits::{Recorded, Waits};
 use crate::fill::fill;
 use crate::grpc::{Nodes, Streams};
-use crate::ours::COLLECTION;
 use crate::phases::{Setup, execute, overview, report, until};
+use crate::rdb_http::COLLECTION;
 
 /// The shard that `--shard-bytes` fills.
 const HUGE: ShardId = ShardId(0);
@@ -79,7 +79,7 @@ impl Grow {
             let failed = margins.into_iter().filter(|ran| ran.tally.failed() > 0);
             phases.extend(failed.map(|ran| ("between", ran)));
             println!("{phase}: {}", moved(&old, &map(&cluster).await?, &shards, took));
-            for node in cluster.nodes.iter().filter(|node| self.kill && !node.runs()) {
+            for node in cluster.nodes.iter().filter(|node| self.kill && !node.is_running()) {
                 node.start_ready(START_MAX).await;
                 sleep(plan.warmup).await;
             }

@@ -19,7 +19,7 @@ use load::{Action, Connection, Operation, Target};
 use tests::Cluster;
 
 use crate::call::GrpcConnection;
-use crate::ours::COLLECTION;
+use crate::rdb_http::COLLECTION;
 use crate::server::Server;
 
 /// Connections to each node.

@@ -4,7 +4,7 @@
 //! take the load in turn, for seconds each, over several rounds. Results are medians.
 //!
 //! * Clients, the same for every system: [`https`] through a proxy, [`grpc`] and [`call`] direct.
-//! * Systems: [`rdb`] (over HTTPS: [`ours`]), [`etcd`] behind [`etcd_proxy`], and [`echo`].
+//! * Systems: [`rdb`] (over HTTPS: [`rdb_http`]), [`etcd`] behind [`etcd_proxy`], and [`echo`].
 //! * [`cell`] is one workload, [`row`] its result, and [`chart`] draws the results.
 //! * [`limits`] measures the disk.
 //! * [`latency`] puts a [`relay`] between the members, and [`memory`] compares their memory.
@@ -16,7 +16,7 @@
 //!   reports the effect of either on clients.
 //! * [`idle`] measures the cost of an idle group.
 //! * [`scale`] measures watchers, leases, expiry and history, and [`etcd_api`] the etcd API. Both
-//!   call a [`trio`] of nodes over a [`pool`] of connections, and print a Markdown [`table`].
+//!   call [`three_nodes`] over a [`pool`] of connections, and print a Markdown [`table`].
 //!
 //! `cargo xtask bench compare` builds this with `rdb`, in the profile `dist`, and runs it.
 
@@ -47,17 +47,17 @@ mod latency;
 mod launcher;
 mod limits;
 mod memory;
-mod ours;
 mod phases;
 mod pool;
 mod rdb;
+mod rdb_http;
 mod relay;
 mod row;
 mod scale;
 mod server;
 mod settings;
 mod table;
-mod trio;
+mod three_nodes;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -18,7 +18,7 @@ use crate::grpc::{Members, Nodes};
 use crate::row::median;
 use crate::settings;
 use crate::table::{self, mib};
-use crate::trio::verify_calls;
+use crate::three_nodes::verify_calls;
 
 const CLIENTS: u32 = 256;
 

@@ -9,7 +9,7 @@ use tests::{Cluster, Options, process};
 use crate::cell::{Way, once};
 use crate::fill::fill;
 use crate::grpc::{Nodes, Streams};
-use crate::ours::Ours;
+use crate::rdb_http::RdbHttp;
 use crate::row::Stats;
 
 /// The number of clients that write the initial rows.
@@ -17,26 +17,26 @@ pub(crate) const FILLERS: u32 = 2_048;
 
 /// A running cluster and its clients. Dropping it stops the cluster.
 pub(crate) struct Rdb {
-    ours: Ours,
+    http: RdbHttp,
     nodes: Nodes,
     streams: Streams,
 }
 
 impl Rdb {
     pub(crate) async fn start(options: Options) -> Result<Self, String> {
-        Self::of(Ours::start(options).await?, None)
+        Self::of(RdbHttp::start(options).await?, None)
     }
 
     /// Enables auth, and makes the clients send a token.
     pub(crate) async fn with_auth(mut self) -> Result<Self, String> {
-        let token = self.ours.enable_auth().await.map_err(|error| error.to_string())?;
-        Self::of(self.ours, Some(&token))
+        let token = self.http.enable_auth().await.map_err(|error| error.to_string())?;
+        Self::of(self.http, Some(&token))
     }
 
-    fn of(ours: Ours, token: Option<&str>) -> Result<Self, String> {
-        let (bases, ca) = ours.nodes();
+    fn of(http: RdbHttp, token: Option<&str>) -> Result<Self, String> {
+        let (bases, ca) = http.nodes();
         let (nodes, streams) = (Nodes::at(&bases, ca, token)?, Streams::at(&bases, ca, token)?);
-        Ok(Self { ours, nodes, streams })
+        Ok(Self { http, nodes, streams })
     }
 
     /// Writes each of these rows.
@@ -45,7 +45,7 @@ impl Rdb {
     }
 
     pub(crate) fn cluster(&self) -> &Cluster {
-        self.ours.cluster()
+        self.http.cluster()
     }
 
     /// The total CPU time of the nodes since they started.
@@ -57,7 +57,7 @@ impl Rdb {
     /// Runs the load of `plan` over the given protocol.
     pub(crate) async fn run_load(&self, way: Way, plan: &Plan) -> Result<Stats, String> {
         match way {
-            Way::Https => once(&self.ours, plan).await,
+            Way::Https => once(&self.http, plan).await,
             Way::Grpc => once(&self.nodes, plan).await,
             Way::Stream => once(&self.streams, plan).await,
         }

@@ -94,7 +94,7 @@ impl Row {
             "PATH",
             "OP",
             "CLIENTS",
-            "OURS/S",
+            "RDB/S",
             "ETCD/S",
             "ECHO/S",
             "RATIO",

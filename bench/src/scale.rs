@@ -17,7 +17,7 @@ use clap::{Args, Subcommand, value_parser};
 use crate::row::median;
 use crate::settings;
 use crate::table::{self, mib};
-use crate::trio::{Cost, Trio};
+use crate::three_nodes::{Cost, ThreeNodes};
 
 /// The ordered collection of every workload.
 const COLLECTION: &str = "ordered";
@@ -79,15 +79,16 @@ impl Scale {
     /// Runs the workload with its size divided by `divisor`.
     async fn run_part(&self, divisor: u32) -> Result<Report, String> {
         eprintln!("bench: starting three nodes for 1/{divisor} of the size");
-        let trio = Trio::start_with(settings::change(settings::defaults(), &self.set)?).await?;
-        trio.create(COLLECTION, HISTORY_BYTES).await?;
+        let rdb =
+            ThreeNodes::start_with(settings::change(settings::defaults(), &self.set)?).await?;
+        rdb.create(COLLECTION, HISTORY_BYTES).await?;
         let report = match &self.workload {
-            Workload::Watchers(it) => it.run(&trio, divisor).await?,
-            Workload::Leases(it) => it.run(&trio, divisor).await?,
-            Workload::LeaseExpiry(it) => it.run(&trio, divisor).await?,
-            Workload::Locks(it) => it.run(&trio, divisor).await?,
-            Workload::Expiry(it) => it.run(&trio, divisor).await?,
-            Workload::History(it) => it.run(&trio, divisor).await?,
+            Workload::Watchers(it) => it.run(&rdb, divisor).await?,
+            Workload::Leases(it) => it.run(&rdb, divisor).await?,
+            Workload::LeaseExpiry(it) => it.run(&rdb, divisor).await?,
+            Workload::Locks(it) => it.run(&rdb, divisor).await?,
+            Workload::Expiry(it) => it.run(&rdb, divisor).await?,
+            Workload::History(it) => it.run(&rdb, divisor).await?,
         };
         report.0.iter().for_each(|(name, value)| eprintln!("bench:   {name}: {value:.3}"));
         Ok(report)

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use expected::{EXPECTED, Expected};
-use trial::{Caught, Lab};
+use trial::{Caught, Fixture};
 
 /// The command's arguments.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -64,7 +64,7 @@ impl BugsPlan {
             chosen.iter().for_each(|expected| println!("{expected}"));
             return true;
         }
-        match Lab::open(root).and_then(|lab| try_all(&lab, &chosen)) {
+        match Fixture::open(root).and_then(|fixture| try_all(&fixture, &chosen)) {
             Ok(survived) => {
                 let (all, caught) = (chosen.len(), chosen.len() - survived.len());
                 println!("bugs: caught={caught} of={all} survived=[{}]", survived.join(","));
@@ -79,11 +79,11 @@ impl BugsPlan {
 }
 
 /// Tries the bugs one at a time, and returns the names of those that survived.
-fn try_all(lab: &Lab, chosen: &[&'static Expected]) -> Result<Vec<&'static str>, String> {
+fn try_all(fixture: &Fixture, chosen: &[&'static Expected]) -> Result<Vec<&'static str>, String> {
     let mut survived = Vec::new();
     for expected in chosen {
         let start = Instant::now();
-        let tried = trial::run(lab, expected)?;
+        let tried = trial::run(fixture, expected)?;
         let seconds = start.elapsed().as_secs();
         match tried {
             Ok(Caught { after, by }) => {

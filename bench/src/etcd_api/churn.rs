@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::client::{Clients, Kind, paced};
 use crate::grow::footprint::allocated;
 use crate::table::{self, mib};
-use crate::trio::{Trio, verify, verify_calls};
+use crate::three_nodes::{ThreeNodes, verify, verify_calls};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -58,14 +58,14 @@ pub(crate) struct Churn {
 
 impl Churn {
     pub(super) async fn run(&self) -> Result<(), String> {
-        let trio = Trio::start().await?;
-        trio.create(DEFAULT_STORE, self.history_bytes).await?;
-        let first = trio.describe(DEFAULT_STORE).await?.revision.unwrap_or(0);
+        let rdb = ThreeNodes::start().await?;
+        rdb.create(DEFAULT_STORE, self.history_bytes).await?;
+        let first = rdb.describe(DEFAULT_STORE).await?.revision.unwrap_or(0);
         let time = Duration::from_secs(self.seconds) * self.intervals;
         let plan = paced(self.keys, self.value_bytes, self.rate, time);
-        let (writers, watch) = (Clients::new(&trio.pool, Kind::PutNoise, 0), Arc::default());
+        let (writers, watch) = (Clients::new(&rdb.pool, Kind::PutNoise, 0), Arc::default());
         let writing = load::run(&writers, &plan, &watch);
-        let (written, peaks) = tokio::try_join!(writing, self.follow(&trio, first))?;
+        let (written, peaks) = tokio::try_join!(writing, self.follow(&rdb, first))?;
         let (earlier, last) = peaks.split_at(peaks.len() - peaks.len() / 3);
         let [earlier, last] = [earlier, last].map(|it| mib(it.iter().copied().max().unwrap_or(0)));
         let percent = (last / earlier - 1.0) * 100.0;
@@ -77,24 +77,24 @@ impl Churn {
         let has_stopped = percent <= GROWTH_PERCENT_MAX;
         println!("Growth has {}.", if has_stopped { "stopped" } else { "not stopped" });
         verify_calls(&written)?;
-        let revision = trio.describe(DEFAULT_STORE).await?.revision;
+        let revision = rdb.describe(DEFAULT_STORE).await?.revision;
         verify("the last revision", revision, Some(first + written.tally.ok()))?;
         if has_stopped { Ok(()) } else { Err("disk usage still grows".to_owned()) }
     }
 
     /// Prints each interval's peaks over all nodes, and returns those of the whole directory.
-    async fn follow(&self, trio: &Trio, first_revision: u64) -> Result<Vec<u64>, String> {
+    async fn follow(&self, rdb: &ThreeNodes, first_revision: u64) -> Result<Vec<u64>, String> {
         table::print_head(&COLUMNS);
         let (start, mut totals) = (Instant::now(), Vec::new());
         for interval in 1..=self.intervals {
             let (end, mut peaks) = (Duration::from_secs(self.seconds) * interval, [0; 4]);
             while start.elapsed() < end {
                 sleep(POLL_INTERVAL).await;
-                for usage in trio.cluster.nodes.iter().map(usage) {
+                for usage in rdb.cluster.nodes.iter().map(usage) {
                     peaks.iter_mut().zip(usage).for_each(|(peak, now)| *peak = now.max(*peak));
                 }
             }
-            let store = trio.describe(DEFAULT_STORE).await?;
+            let store = rdb.describe(DEFAULT_STORE).await?;
             let writes = store.revision.unwrap_or(0).saturating_sub(first_revision);
             let written = writes * u64::from(self.value_bytes);
             let [log, state, snapshots, total] = peaks;

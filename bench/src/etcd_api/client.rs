@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::call::Responses;
 use crate::grpc::checked;
 use crate::pool::Pool;
-use crate::trio::verify;
+use crate::three_nodes::verify;
 
 pub(super) const RANGE: &str = "/etcdserverpb.KV/Range";
 const PUT: &str = "/etcdserverpb.KV/Put";

@@ -12,7 +12,7 @@ use crate::etcd::{self, SecureEtcd};
 use crate::pool::Pool;
 use crate::row::{Stats, share};
 use crate::table;
-use crate::trio::{NODES, Trio};
+use crate::three_nodes::{NODES, ThreeNodes};
 
 const WORKLOADS: [(Kind, &str); 4] = [
     (Kind::Put, "put"),
@@ -56,9 +56,9 @@ pub(crate) struct EtcdCompare {
 impl EtcdCompare {
     pub(super) async fn run(&self) -> Result<(), String> {
         let version = etcd::version()?;
-        let (trio, etcd) = (Trio::start().await?, SecureEtcd::start(NODES).await?);
+        let (rdb, etcd) = (ThreeNodes::start().await?, SecureEtcd::start(NODES).await?);
         eprintln!("bench: three nodes each of rdb and etcd {version} are up; {} keys", self.keys);
-        let pools = [&trio.pool, &etcd.pool];
+        let pools = [&rdb.pool, &etcd.pool];
         for pool in pools {
             fill(pool, self.keys, self.value_bytes).await?;
         }

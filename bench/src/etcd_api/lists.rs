@@ -12,7 +12,7 @@ use prost::Message;
 use super::client::{Clients, Kind, RANGE, fill, first_put, paced};
 use crate::pool::Pool;
 use crate::table::{self, mib};
-use crate::trio::{Trio, verify, verify_calls};
+use crate::three_nodes::{ThreeNodes, verify, verify_calls};
 
 /// The range of all keys that the load generator writes.
 const PREFIX: (&str, &str) = ("key-", "key.");
@@ -45,26 +45,26 @@ pub(crate) struct Lists {
 
 impl Lists {
     pub(super) async fn run(&self) -> Result<(), String> {
-        let (trio, start) = (Trio::start().await?, Instant::now());
+        let (rdb, start) = (ThreeNodes::start().await?, Instant::now());
         eprintln!("bench: loading {} objects", self.objects);
-        fill(&trio.pool, self.objects, self.value_bytes).await?;
+        fill(&rdb.pool, self.objects, self.value_bytes).await?;
         eprintln!("bench: loaded in {:.1?}", start.elapsed());
-        let (writers, watch) = (Clients::new(&trio.pool, Kind::Put, 0), Arc::new(Watch::default()));
+        let (writers, watch) = (Clients::new(&rdb.pool, Kind::Put, 0), Arc::new(Watch::default()));
         let plan = paced(self.objects, self.value_bytes, self.rate, WRITING_MAX);
         let lists = async {
-            let listed = self.time_lists(&trio, &watch).await;
+            let listed = self.time_lists(&rdb, &watch).await;
             watch.stop();
             listed
         };
         let (written, ()) = tokio::try_join!(load::run(&writers, &plan, &watch), lists)?;
         verify_calls(&written)?;
-        self.time_large_response(&trio).await
+        self.time_large_response(&rdb).await
     }
 
-    async fn time_lists(&self, trio: &Trio, writes: &Watch) -> Result<(), String> {
+    async fn time_lists(&self, rdb: &ThreeNodes, writes: &Watch) -> Result<(), String> {
         table::print_head(&["list", "objects", "seconds", "slowest page, ms", "writes meanwhile"]);
         // The lists have their own connections, so that the writes do not queue behind pages.
-        let pool = Pool::to(&trio.servers, 1);
+        let pool = Pool::to(&rdb.servers, 1);
         for turn in 0..self.lists {
             let (start, before) = (Instant::now(), writes.done());
             let slowest = self.list(&pool, turn).await?.as_secs_f64() * 1e3;
@@ -92,11 +92,11 @@ impl Lists {
         Ok(slowest)
     }
 
-    async fn time_large_response(&self, trio: &Trio) -> Result<(), String> {
+    async fn time_large_response(&self, rdb: &ThreeNodes) -> Result<(), String> {
         let limit = self.response_bytes.div_ceil(self.value_bytes).max(1);
         let request = first_page(limit);
-        let call = trio.pool.call::<etcd::RangeResponse>(0, RANGE, &request);
-        let (response, cost) = trio.measure(call).await?;
+        let call = rdb.pool.call::<etcd::RangeResponse>(0, RANGE, &request);
+        let (response, cost) = rdb.measure(call).await?;
         let objects = self.check(&response, 0, limit, i64::MAX)?;
         let memory = cost.memory.first().ok_or("there is no node")?;
         table::print_head(&["one response", "value"]);

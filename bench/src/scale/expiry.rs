@@ -13,7 +13,7 @@ use super::{COLLECTION, Report, key, value};
 use crate::cell::{Cell, WARMUP, Way};
 use crate::pool::Pool;
 use crate::table::mib;
-use crate::trio::{Trio, verify, verify_calls};
+use crate::three_nodes::{ThreeNodes, verify, verify_calls};
 
 const ROWS_PER_TXN: u32 = 500;
 const LOADERS: u32 = 4;
@@ -48,39 +48,39 @@ pub(crate) struct Expiry {
 }
 
 impl Expiry {
-    pub(super) async fn run(&self, trio: &Trio, divisor: u32) -> Result<Report, String> {
+    pub(super) async fn run(&self, rdb: &ThreeNodes, divisor: u32) -> Result<Report, String> {
         let (rows, start) = (self.rows / divisor, Instant::now());
-        fill(&trio.pool, rows / SAMPLE_DIVISOR, start + REMOVAL_MAX).await?;
+        fill(&rdb.pool, rows / SAMPLE_DIVISOR, start + REMOVAL_MAX).await?;
         // Both sizes allow for the full load, so that idle pages have as long to leave the cache.
         let allowed = start.elapsed() * SAMPLE_DIVISOR * divisor * self.slack + MARGIN;
         let (loaded_by, time) = (Instant::now() + allowed, Duration::from_secs(self.seconds));
         let deadline = loaded_by + WARMUP + time;
         eprintln!("bench: loading {rows} rows that are due in {:.0?}", allowed + time);
         let load = async {
-            fill(&trio.pool, rows, deadline).await?;
-            phase::catch_up(trio).await
+            fill(&rdb.pool, rows, deadline).await?;
+            phase::catch_up(rdb).await
         };
-        let loading = phase::measure(trio, load).await?;
+        let loading = phase::measure(rdb, load).await?;
         if Instant::now() > loaded_by {
             return Err(format!("loading took {:.0?}; raise --slack", loading.wall));
         }
-        verify("loaded rows", trio.describe(COLLECTION).await?.rows, rows.into())?;
+        verify("loaded rows", rdb.describe(COLLECTION).await?.rows, rows.into())?;
         eprintln!("bench: loaded in {:.1?}", loading.wall);
         sleep_until(loaded_by).await;
 
         let cell = Cell { way: Way::Grpc, action: Action::Put, clients: self.clients };
-        let (nodes, watch) = (trio.nodes()?, Arc::new(Watch::default()));
+        let (nodes, watch) = (rdb.nodes()?, Arc::new(Watch::default()));
         let plan = cell.plan(OTHER_KEYS, super::VALUE_BYTES, time);
         let before = load::run(&nodes, &plan, &watch).await?;
         let plan = Plan { warmup: Duration::ZERO, time: REMOVAL_MAX, ..plan };
         let removal = async {
-            let removed = trio.measure(wait_until_empty(trio)).await;
+            let removed = rdb.measure(wait_until_empty(rdb)).await;
             watch.stop();
             removed.map(|((), cost)| (cost, deadline.elapsed()))
         };
         let (during, (cost, took)) = tokio::try_join!(load::run(&nodes, &plan, &watch), removal)?;
         verify_calls(&before).and(verify_calls(&during))?;
-        let stored = trio.describe(COLLECTION).await?;
+        let stored = rdb.describe(COLLECTION).await?;
         let mut report = Report::default();
         report.add("rows", rows);
         report.add("from the deadline until all are gone, s", took.as_secs_f64());
@@ -118,13 +118,13 @@ async fn fill(pool: &Pool, rows: u32, deadline: Instant) -> Result<(), String> {
 
 /// Waits until every replica has deleted all rows and leases. A collection's description counts
 /// what is stored, so it includes expired ones until they are gone.
-pub(super) async fn wait_until_empty(trio: &Trio) -> Result<(), String> {
+pub(super) async fn wait_until_empty(rdb: &ThreeNodes) -> Result<(), String> {
     let start = Instant::now();
     loop {
-        let stored = trio.describe(COLLECTION).await?;
+        let stored = rdb.describe(COLLECTION).await?;
         let left = stored.rows + stored.leases.unwrap_or(0);
         match left {
-            0 => return phase::catch_up(trio).await,
+            0 => return phase::catch_up(rdb).await,
             _ if start.elapsed() > REMOVAL_MAX => return Err(format!("{left} did not expire")),
             _ => sleep(POLL_INTERVAL).await,
         }

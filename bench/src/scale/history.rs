@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use super::phase;
 use super::{COLLECTION, Report, VALUE_BYTES, key, value_of};
 use crate::pool::Pool;
-use crate::trio::{Trio, verify};
+use crate::three_nodes::{ThreeNodes, verify};
 
 const WRITERS: u32 = 256;
 
@@ -31,25 +31,25 @@ pub(crate) struct History {
 }
 
 impl History {
-    pub(super) async fn run(&self, trio: &Trio, divisor: u32) -> Result<Report, String> {
-        let (writes, pool) = (self.writes / divisor, &trio.pool);
+    pub(super) async fn run(&self, rdb: &ThreeNodes, divisor: u32) -> Result<Report, String> {
+        let (writes, pool) = (self.writes / divisor, &rdb.pool);
         self.write(pool, self.keys, 0).await?;
-        let oldest = trio.describe(COLLECTION).await?.revision.unwrap_or(0);
+        let oldest = rdb.describe(COLLECTION).await?.revision.unwrap_or(0);
         let compact = kv::CompactRequest { collection: COLLECTION.to_owned(), revision: oldest };
         pool.call::<kv::Ack>(0, "/rdb.v1.Collections/Compact", &compact).await?;
         eprintln!("bench: making {writes} writes");
         let write = async {
             self.write(pool, writes, 1).await?;
-            phase::catch_up(trio).await
+            phase::catch_up(rdb).await
         };
-        let writing = phase::measure(trio, write).await?;
-        let (found, newest) = (trio.describe(COLLECTION).await?, oldest + u64::from(writes));
+        let writing = phase::measure(rdb, write).await?;
+        let (found, newest) = (rdb.describe(COLLECTION).await?, oldest + u64::from(writes));
         verify("revisions", (found.oldest_revision, found.revision), (Some(oldest), Some(newest)))?;
         eprintln!("bench: replaying and listing");
         let replay = replay(pool, oldest, newest);
-        let replay = timeout(REPLAY_MAX, phase::measure(trio, replay)).await;
+        let replay = timeout(REPLAY_MAX, phase::measure(rdb, replay)).await;
         let replaying = replay.map_err(|_| "the watch did not deliver all events")??;
-        let ((), listing) = trio.measure(self.list(pool, oldest)).await?;
+        let ((), listing) = rdb.measure(self.list(pool, oldest)).await?;
         let mut report = Report::default();
         report.add("revisions", writes);
         report.add("history, MiB", crate::table::mib(found.history_bytes));

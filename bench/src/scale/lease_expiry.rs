@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until};
 use super::expiry::wait_until_empty;
 use super::{COLLECTION, Report};
 use crate::pool::Pool;
-use crate::trio::{Trio, verify};
+use crate::three_nodes::{ThreeNodes, verify};
 
 const CLIENTS: u32 = 256;
 
@@ -26,7 +26,7 @@ pub(crate) struct LeaseExpiry {
 }
 
 impl LeaseExpiry {
-    pub(super) async fn run(&self, trio: &Trio, divisor: u32) -> Result<Report, String> {
+    pub(super) async fn run(&self, rdb: &ThreeNodes, divisor: u32) -> Result<Report, String> {
         let leases = self.leases / divisor;
         let deadline = Instant::now() + Duration::from_secs(self.seconds);
         let grant = move |pool: Pool, turn| async move {
@@ -36,10 +36,10 @@ impl LeaseExpiry {
             let request = kv::GrantLeaseRequest { collection: COLLECTION.to_owned(), ttl_ms };
             pool.call::<kv::LeaseResponse>(turn, "/rdb.v1.Lease/Grant", &request).await.map(drop)
         };
-        let ((), granting) = trio.measure(trio.pool.for_each(leases, CLIENTS, grant)).await?;
-        verify("granted leases", trio.describe(COLLECTION).await?.leases, Some(leases.into()))?;
+        let ((), granting) = rdb.measure(rdb.pool.for_each(leases, CLIENTS, grant)).await?;
+        verify("granted leases", rdb.describe(COLLECTION).await?.leases, Some(leases.into()))?;
         sleep_until(deadline).await;
-        let ((), expiring) = trio.measure(wait_until_empty(trio)).await?;
+        let ((), expiring) = rdb.measure(wait_until_empty(rdb)).await?;
         let mut report = Report::default();
         report.add("leases", leases);
         report.add_cost("granting", &granting);

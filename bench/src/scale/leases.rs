@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{COLLECTION, Report};
 use crate::pool::{Pool, join};
-use crate::trio::{NODES, Trio, verify};
+use crate::three_nodes::{NODES, ThreeNodes, verify};
 
 const TTL_MS: u64 = 10_000;
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(TTL_MS / 3);
@@ -26,21 +26,21 @@ pub(crate) struct Leases {
 }
 
 impl Leases {
-    pub(super) async fn run(&self, trio: &Trio, divisor: u32) -> Result<Report, String> {
+    pub(super) async fn run(&self, rdb: &ThreeNodes, divisor: u32) -> Result<Report, String> {
         let (leases, start, mut tasks) = (self.leases / divisor, Instant::now(), JoinSet::new());
         let end = start + RENEWAL_INTERVAL + Duration::from_secs(self.seconds);
         for turn in 0..leases {
             let grant_at = start + RENEWAL_INTERVAL * turn / leases;
-            tasks.spawn(hold(trio.pool.clone(), turn, grant_at, end));
+            tasks.spawn(hold(rdb.pool.clone(), turn, grant_at, end));
         }
         let granting = async {
             sleep_until(start + RENEWAL_INTERVAL).await;
             Ok(())
         };
-        let ((), granting) = trio.measure(granting).await?;
+        let ((), granting) = rdb.measure(granting).await?;
         eprintln!("bench: renewing {leases} leases for {} s", self.seconds);
-        let (renewals, cost) = trio.measure(join(tasks)).await?;
-        let alive = trio.describe(COLLECTION).await?.leases;
+        let (renewals, cost) = rdb.measure(join(tasks)).await?;
+        let alive = rdb.describe(COLLECTION).await?.leases;
         verify("leases at the end", alive, Some(leases.into()))?;
         let renewals = f64::from(renewals.iter().sum::<u32>());
         let mut report = Report::default();

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::phase;
 use super::{COLLECTION, Report, key};
 use crate::pool::Pool;
-use crate::trio::{Trio, verify};
+use crate::three_nodes::{ThreeNodes, verify};
 
 /// Each client reuses one lock. It calls the nodes in turn, so that all clients finish together.
 const CLIENTS: u32 = 16;
@@ -26,15 +26,15 @@ pub(crate) struct Locks {
 }
 
 impl Locks {
-    pub(super) async fn run(&self, trio: &Trio, divisor: u32) -> Result<Report, String> {
-        let (locks, pool) = (self.locks / divisor, &trio.pool);
+    pub(super) async fn run(&self, rdb: &ThreeNodes, divisor: u32) -> Result<Report, String> {
+        let (locks, pool) = (self.locks / divisor, &rdb.pool);
         let reuse = pool.for_each(locks, CLIENTS, lock_and_release);
-        let reusing = phase::measure(trio, reuse).await?;
+        let reusing = phase::measure(rdb, reuse).await?;
         eprintln!("bench: taking {locks} locks");
         let hold = |pool, turn| async move { lock(&pool, turn, turn).await.map(drop) };
         pool.for_each(locks, 256, hold).await?;
-        let listed = async { verify("locks", list(trio).await?, locks as usize) };
-        let listing = phase::measure(trio, listed).await?;
+        let listed = async { verify("locks", list(rdb).await?, locks as usize) };
+        let listing = phase::measure(rdb, listed).await?;
         let mut report = Report::default();
         report.add("locks", locks);
         report.add_cost("lock and release", &reusing);
@@ -59,8 +59,8 @@ async fn lock_and_release(pool: Pool, turn: u32) -> Result<(), String> {
 }
 
 /// Lists all locks in pages of the default size, and returns their number.
-async fn list(trio: &Trio) -> Result<usize, String> {
-    let client = &trio.cluster.nodes.first().ok_or("there is no node")?.client;
+async fn list(rdb: &ThreeNodes) -> Result<usize, String> {
+    let client = &rdb.cluster.nodes.first().ok_or("there is no node")?.client;
     let (mut path, mut listed) = (format!("/v1/locks/{COLLECTION}"), 0);
     loop {
         let page = client.page(&path).await.map_err(|why| format!("{path}: {why:?}"))?.json();

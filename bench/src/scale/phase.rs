@@ -6,7 +6,7 @@ use api::wire::kv;
 use tokio::time::sleep;
 
 use super::COLLECTION;
-use crate::trio::{Cost, NODES, Trio};
+use crate::three_nodes::{Cost, NODES, ThreeNodes};
 
 /// A node starts a snapshot within this time after it becomes due.
 const IDLE_INTERVAL: Duration = Duration::from_millis(1_200);
@@ -16,23 +16,23 @@ const IDLE_CPU: Duration = Duration::from_millis(120);
 
 /// Runs a phase on idle nodes. The CPU time includes the snapshots that it leaves unfinished.
 pub(super) async fn measure(
-    trio: &Trio,
+    rdb: &ThreeNodes,
     work: impl Future<Output = Result<(), String>>,
 ) -> Result<Cost, String> {
-    catch_up(trio).await?;
-    wait_until_idle(trio).await;
-    let ((), mut total) = trio.measure(work).await?;
-    total.cpu += wait_until_idle(trio).await;
+    catch_up(rdb).await?;
+    wait_until_idle(rdb).await;
+    let ((), mut total) = rdb.measure(work).await?;
+    total.cpu += wait_until_idle(rdb).await;
     Ok(total)
 }
 
 /// Waits until the nodes have finished their background work, and returns its CPU time.
-async fn wait_until_idle(trio: &Trio) -> Duration {
-    let start = trio.cpu_time();
+async fn wait_until_idle(rdb: &ThreeNodes) -> Duration {
+    let start = rdb.cpu_time();
     loop {
-        let before = trio.cpu_time();
+        let before = rdb.cpu_time();
         sleep(IDLE_INTERVAL).await;
-        if trio.cpu_time().saturating_sub(before) < IDLE_CPU {
+        if rdb.cpu_time().saturating_sub(before) < IDLE_CPU {
             return before.saturating_sub(start);
         }
     }
@@ -40,11 +40,11 @@ async fn wait_until_idle(trio: &Trio) -> Duration {
 
 /// Makes every replica apply and commit all writes so far, with a linearizable read at each node.
 /// A phase that writes ends with this, because followers put that work off for seconds.
-pub(super) async fn catch_up(trio: &Trio) -> Result<(), String> {
+pub(super) async fn catch_up(rdb: &ThreeNodes) -> Result<(), String> {
     let request = kv::DescribeCollectionRequest { collection: COLLECTION.to_owned() };
     for node in 0..NODES.into() {
         let path = "/rdb.v1.Collections/Describe";
-        trio.pool.call::<kv::DescribeCollectionResponse>(node, path, &request).await?;
+        rdb.pool.call::<kv::DescribeCollectionResponse>(node, path, &request).await?;
     }
     Ok(())
 }

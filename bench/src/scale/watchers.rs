@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::{COLLECTION, Report, key, value};
 use crate::call::Responses;
 use crate::pool::{Pool, join};
-use crate::trio::{NODES, Trio, verify};
+use crate::three_nodes::{NODES, ThreeNodes, verify};
 
 /// A node allows 256 streams on a connection.
 const WATCHERS_PER_CONNECTION: u32 = 200;
@@ -46,13 +46,13 @@ pub(crate) struct Watchers {
 }
 
 impl Watchers {
-    pub(super) async fn run(self, trio: &Trio, divisor: u32) -> Result<Report, String> {
+    pub(super) async fn run(self, rdb: &ThreeNodes, divisor: u32) -> Result<Report, String> {
         let watchers = self.watchers / divisor;
         let each = watchers.div_ceil(WATCHERS_PER_CONNECTION * u32::from(NODES));
-        let pool = Pool::to(&trio.servers, each);
-        let (watches, opening) = trio.measure(self.open(&pool, watchers)).await?;
+        let pool = Pool::to(&rdb.servers, each);
+        let (watches, opening) = rdb.measure(self.open(&pool, watchers)).await?;
         eprintln!("bench: {watchers} watches are open; writing for {} s", self.seconds);
-        let (latencies, cost) = trio.measure(self.deliver(&trio.pool, watches)).await?;
+        let (latencies, cost) = rdb.measure(self.deliver(&rdb.pool, watches)).await?;
         verify("events", latencies.count(), u64::from(watchers) * u64::from(self.writes()))?;
         let millis =
             |percent| latencies.percentile(percent).unwrap_or_default().as_secs_f64() * 1e3;

@@ -166,7 +166,7 @@ impl Testbed {
 impl Member {
     /// Sends an admin operation once. Returns the plan or the error, or `None` without a response.
     pub(crate) async fn send_op(&self, op: &AdminOp) -> Option<Result<Plan, String>> {
-        let response = self.node.client.order(op).await.ok()?;
+        let response = self.node.client.submit(op).await.ok()?;
         let plan = serde_json::from_slice(&response.body).ok();
         let plan = plan.filter(|_| matches!(response.status, 200 | 202));
         Some(plan.ok_or_else(|| format!("{} {}", response.status, response.text())))

@@ -70,7 +70,7 @@ impl Client {
 
     /// Sends requests until the run ends.
     pub async fn run(mut self) {
-        while self.context.recorder.runs() {
+        while self.context.recorder.is_running() {
             let pause = self.context.load.pause;
             sleep(self.rng.random_range(Duration::ZERO..=pause)).await;
             if self.rng.random_range(0..8) == 0 {

@@ -89,7 +89,7 @@ pub async fn run(plan: &Plan, context: &Arc<Context>, token: Option<String>) -> 
     let etcd = Etcd::new(Arc::clone(context), token.clone());
     let driver = ClusterDriver { context: Arc::clone(context), http, etcd, token, rng };
     let overdue = async {
-        while context.recorder.runs() {
+        while context.recorder.is_running() {
             sleep(POLL_INTERVAL).await;
         }
         sleep(END_TIMEOUT).await;

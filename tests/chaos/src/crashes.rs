@@ -163,7 +163,7 @@ impl<S: Fn(&str)> Crasher<'_, S> {
                 return Err(why);
             }
             for (n, slot) in armed.iter_mut().enumerate() {
-                if self.testbed.member(n).runs() {
+                if self.testbed.member(n).is_running() {
                     continue;
                 }
                 if let Some(dead) = slot.take()
@@ -253,7 +253,7 @@ impl<S: Fn(&str)> Crasher<'_, S> {
         let dead: Vec<_> = dead.into_iter().map(|armed| armed.trigger.case).collect();
         let hit: Vec<_> = cases.iter().map(|case| dead.contains(case)).collect();
         for &n in &victims {
-            if !self.testbed.member(n).runs() {
+            if !self.testbed.member(n).is_running() {
                 self.kill_during_recovery(n).await;
             }
         }
@@ -306,7 +306,7 @@ impl<S: Fn(&str)> Crasher<'_, S> {
     fn record_crash(&mut self, armed: &Armed) -> bool {
         let Trigger { n, case, .. } = armed.trigger;
         let spoke = self.testbed.crashes_at(n, case) > armed.before;
-        let hit = spoke && !self.testbed.member(n).runs();
+        let hit = spoke && !self.testbed.member(n).is_running();
         self.testbed.context.recorder.note(Line::Fault(Fault {
             kind: case.to_string(),
             target: self.testbed.member(n).node.name.clone(),

@@ -84,7 +84,7 @@ impl Member {
 
     /// Starts the node through the wrapper command `before`, unless it is running.
     pub fn start_through(&self, sandbox: &Sandbox, before: &[String]) {
-        if self.runs() {
+        if self.is_running() {
             return;
         }
         let mut wrapper = sandbox.wrapper(self.n);
@@ -110,7 +110,7 @@ impl Member {
 
     /// Whether the node is running. Records its exit if it has exited since the last call.
     #[must_use]
-    pub fn runs(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         let mut explained = self.explained.lock();
         if let Some(status) = self.node.ended() {
             let how = ending(status);
@@ -130,7 +130,7 @@ impl Member {
     /// Whether the node is down and last exited as `how`.
     #[must_use]
     pub fn has_ended(&self, how: ExitKind) -> bool {
-        !self.runs() && *self.ended.lock() == Some(how)
+        !self.is_running() && *self.ended.lock() == Some(how)
     }
 
     /// Empties the node's data directory. The node must be stopped.
@@ -168,7 +168,7 @@ impl Member {
     /// Treats any further exit as unexpected.
     pub fn expect_nothing(&self) {
         // Record a pending exit first, while it is still expected.
-        let _ignored = self.runs();
+        let _ignored = self.is_running();
         self.explained.lock().clear();
     }
 
@@ -181,7 +181,7 @@ impl Member {
 
     /// Kills the node with `SIGKILL`. Returns whether it was running and has exited.
     pub async fn kill(&self) -> bool {
-        if !self.runs() {
+        if !self.is_running() {
             return false;
         }
         self.expect(&[ExitKind::Signal(Signal::SIGKILL)]);
@@ -191,7 +191,7 @@ impl Member {
 
     /// Stops the node with `SIGTERM`. Returns whether it exited within `limit`.
     pub async fn terminate(&self, limit: Duration) -> bool {
-        if !self.runs() {
+        if !self.is_running() {
             return false;
         }
         self.expect(&[ExitKind::Code(0)]);
@@ -208,7 +208,7 @@ impl Member {
     /// Waits for the process to exit. Returns whether it did within `limit`.
     pub async fn is_gone_within(&self, limit: Duration) -> bool {
         let start = Instant::now();
-        while self.runs() {
+        while self.is_running() {
             if start.elapsed() > limit {
                 return false;
             }

@@ -9,9 +9,9 @@ use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
-use tests::authority::{Authority, Pair};
 use tests::binary;
-use tests::proxy::{INSTALLED, Place, Proxy, proxy_leaf};
+use tests::ca::{Pair, TestCa};
+use tests::proxy::{INSTALLED, Proxy, ProxyConfig, proxy_leaf};
 
 use crate::plan::NODES;
 use crate::shell;
@@ -29,7 +29,7 @@ pub struct ProxyProcess {
     /// Reserves the port against other runs, even while the proxy is down.
     _claim: UnixListener,
     ca: PathBuf,
-    shows: Pair,
+    certificate: Pair,
     nodes: [String; NODES],
     // Locked to start and kill the proxy.
     proxy: Mutex<Option<Proxy>>,
@@ -47,11 +47,7 @@ impl ProxyProcess {
     /// # Errors
     ///
     /// If no port is free.
-    pub fn make(
-        root: &Path,
-        authority: &Authority,
-        nodes: [String; NODES],
-    ) -> Result<Self, String> {
+    pub fn make(root: &Path, authority: &TestCa, nodes: [String; NODES]) -> Result<Self, String> {
         let is_free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
         let claim = |port: u16| {
             let name = SocketAddr::from_abstract_name(format!("rdb-chaos-{port}")).ok()?;
@@ -65,7 +61,7 @@ impl ProxyProcess {
             port,
             _claim: claim,
             ca: authority.ca.clone(),
-            shows: authority.issue("proxy", &proxy_leaf()),
+            certificate: authority.issue("proxy", &proxy_leaf()),
             nodes,
             proxy: Mutex::default(),
         })
@@ -79,15 +75,15 @@ impl ProxyProcess {
 
     /// Starts the proxy unless it is running.
     pub fn open(&self) {
-        let place = Place {
+        let proxy_config = ProxyConfig {
             folder: &self.folder,
             port: self.port,
             ca: &self.ca,
-            shows: self.shows.clone(),
+            certificate: self.certificate.clone(),
             nodes: self.nodes.clone(),
             binary: binary::path(),
         };
-        self.proxy.lock().get_or_insert_with(|| Proxy::begin(&place));
+        self.proxy.lock().get_or_insert_with(|| Proxy::begin(&proxy_config));
     }
 
     /// Kills the proxy. Returns whether it was running.

@@ -160,7 +160,9 @@ impl Testbed {
 
     async fn until_dead(&self, victims: &[usize], mut nudge: impl AsyncFnMut()) {
         let start = Instant::now();
-        while start.elapsed() < CRASH_TIMEOUT && victims.iter().any(|&n| self.member(n).runs()) {
+        while start.elapsed() < CRASH_TIMEOUT
+            && victims.iter().any(|&n| self.member(n).is_running())
+        {
             nudge().await;
             sleep(POLL_INTERVAL).await;
         }
@@ -171,7 +173,7 @@ impl Testbed {
         let start = Instant::now();
         for &n in nodes {
             let member = self.member(n);
-            while member.runs()
+            while member.is_running()
                 && start.elapsed() < CRASH_TIMEOUT
                 && !member.node.client.is_ready().await
             {
@@ -182,7 +184,9 @@ impl Testbed {
 
     async fn until_one_is_dead(&self, victims: &[usize]) {
         let start = Instant::now();
-        while start.elapsed() < CRASH_TIMEOUT && victims.iter().all(|&n| self.member(n).runs()) {
+        while start.elapsed() < CRASH_TIMEOUT
+            && victims.iter().all(|&n| self.member(n).is_running())
+        {
             sleep(POLL_INTERVAL).await;
         }
     }
@@ -192,7 +196,7 @@ impl Testbed {
         self.until_ready(victims).await;
         let start = Instant::now();
         for gid in self.groups().into_iter().cycle() {
-            let alive = victims.iter().any(|&n| self.member(n).runs());
+            let alive = victims.iter().any(|&n| self.member(n).is_running());
             if !alive || start.elapsed() > CRASH_TIMEOUT {
                 return;
             }

@@ -11,9 +11,9 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
-use tests::authority::{Authority, Leaf};
+use tests::ca::{Leaf, TestCa};
 use tests::node::Described;
-use tests::{Client, Node, Protocol, Shown, binary};
+use tests::{Client, Credentials, Node, Protocol, binary};
 use tokio::time::sleep;
 
 use crate::clock::WallClock;
@@ -48,7 +48,7 @@ pub struct Testbed {
     /// `cluster.replicas`.
     pub(crate) replicas: usize,
     /// An operator's certificate.
-    operator: Shown,
+    operator: Credentials,
     /// The newest overview that any node has reported.
     overview: Mutex<Overview>,
 }
@@ -78,7 +78,7 @@ impl Testbed {
     /// If the sandbox or the proxy cannot be set up.
     pub fn make(plan: &Plan, root: &Path) -> Result<Self, String> {
         let sandbox = Sandbox::make(root)?;
-        let authority = Authority::found(root, "ca");
+        let authority = TestCa::new(root, "ca");
         let names: Vec<_> = (0..HOSTS).map(|n| format!("rdb_replica_{n}")).collect();
         let base = |n| format!("https://{}:{HTTPS_PORT}", sandbox.address(n));
         let proxy = ProxyProcess::is_offered().then(|| {
@@ -115,15 +115,17 @@ impl Testbed {
         let slow = plan.slow.map(|slow| slow.node);
         let (replicas, (resharding, overview)) = (plan.settings.replicas, Default::default());
         let leaf = Leaf { role: Some("admin"), ..Leaf::node("operator") };
-        let operator =
-            Shown { certificate: Some(authority.issue("operator", &leaf)), ..Shown::default() };
+        let operator = Credentials {
+            certificate: Some(authority.issue("operator", &leaf)),
+            ..Credentials::default()
+        };
         Ok(Self { context, hosts, sandbox, proxy, slow, resharding, replicas, operator, overview })
     }
 
     /// Returns a client of node `n` that has an operator's certificate.
     #[must_use]
     pub fn operator(&self, n: usize) -> Client {
-        Client::showing(
+        Client::with_credentials(
             self.member(n).node.client.base(),
             &self.context.ca,
             Protocol::Http1,

@@ -52,7 +52,7 @@ impl Tracer {
         let tracer = Self { child, output: output.to_owned() };
         let start = Instant::now();
         // The injected fault may make the process exit before the check succeeds.
-        while !tracer.holds(pid) && process::runs(pid) {
+        while !tracer.holds(pid) && process::is_running(pid) {
             if start.elapsed() > ATTACH_MAX {
                 return Err(format!("strace did not attach to process {pid}"));
             }

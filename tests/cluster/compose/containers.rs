@@ -53,7 +53,7 @@ pub async fn the_proxy_stops_for_requests_only(compose: &Compose) {
     let connect = async || {
         let mut raw = Raw::connect(&base, &compose.certificate("ca.own.crt")).await.unwrap();
         raw.send(&bytes).await.unwrap();
-        assert_eq!(raw.answer(timeout).await.unwrap().status, 200);
+        assert_eq!(raw.read_response(timeout).await.unwrap().status, 200);
         raw
     };
     let (_idle, mut slow) = (connect().await, connect().await);
@@ -62,7 +62,7 @@ pub async fn the_proxy_stops_for_requests_only(compose: &Compose) {
     let mut stop = Command::new("docker").args(["stop", &compose.proxy()]).spawn().unwrap();
     tokio::time::sleep(Duration::from_secs(2)).await;
     slow.send(rest).await.unwrap();
-    assert_eq!(slow.answer(timeout).await.unwrap().status, 200);
+    assert_eq!(slow.read_response(timeout).await.unwrap().status, 200);
     assert!(stop.wait().unwrap().success());
     let exit = compose.docker(&["inspect", "--format", "{{.State.ExitCode}}", &compose.proxy()]);
     assert_ne!(exit.trim(), "137", "the engine killed it");

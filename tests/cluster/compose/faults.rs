@@ -17,7 +17,7 @@ const PROGRESS_MAX: Duration = Duration::from_secs(30);
 const LONG_BYTES: usize = 1 << 20;
 
 /// 32 clients that send each request once, and a few that retry with an idempotency key.
-const LOAD: Size = Size { writers: 6, soloists: 32, readers: 4, keys: 24 };
+const LOAD: Size = Size { writers: 6, put_writers: 32, readers: 4, keys: 24 };
 
 /// The sets of nodes to kill, as indexes into [`leaders_first`]. Nodes differ only in what they
 /// lead, so this covers a single leader, a single follower, and each kind of pair.
@@ -33,7 +33,7 @@ async fn leaders_first(compose: &Compose) -> Vec<usize> {
 
 fn load(compose: &Compose, collection: &str) -> Workload {
     // Each client has connections of its own, as 42 programs would.
-    let clients = (0..LOAD.soloists)
+    let clients = (0..LOAD.put_writers)
         .map(|n| compose.client(if n % 2 == 0 { Protocol::Http1 } else { Protocol::Http2 }));
     Workload::start(clients.collect(), collection, LOAD)
 }
@@ -41,14 +41,14 @@ fn load(compose: &Compose, collection: &str) -> Workload {
 /// Stops `load` and verifies its results. At most `failures_max` of the requests that are not
 /// retried may have failed, whether or not their outcome is known.
 pub async fn verify_load(compose: &Compose, load: Workload, failures_max: usize) {
-    let ledger = load.finish().await;
-    let (sent, failed) = ledger.solos();
+    let write_log = load.finish().await;
+    let (sent, failed) = write_log.single_puts();
     let share = format!("{} of {sent} requests failed: {:?}", failed.len(), failed.first());
-    eprintln!("       {share}, last {}", ledger.last_failure());
-    assert!(failed.len() <= failures_max, "{share}, last {}", ledger.last_failure());
+    eprintln!("       {share}, last {}", write_log.last_failure());
+    assert!(failed.len() <= failures_max, "{share}, last {}", write_log.last_failure());
     assert!(sent > 500, "too little happened: {sent} requests");
-    compose.wait_whole().await;
-    ledger.verify(&[compose.client(Protocol::Http2)]).await;
+    compose.wait_healthy().await;
+    write_log.verify(&[compose.client(Protocol::Http2)]).await;
 }
 
 /// Checks that no request fails when nodes, including leaders, are killed or stopped.
@@ -62,9 +62,9 @@ pub async fn stops_and_kills_fail_no_request(compose: &Compose, round: u32) {
         printed(process::Command::new("docker").arg("kill").args(&killed));
         load.wait_acknowledged(200, PROGRESS_MAX).await;
         printed(process::Command::new("docker").arg("start").args(&killed));
-        compose.wait_whole().await;
+        compose.wait_healthy().await;
     }
-    eprintln!("       one or two killed: {:?}", load.ledger().solos().1.len());
+    eprintln!("       one or two killed: {:?}", load.write_log().single_puts().1.len());
     let restarted = Arc::new(AtomicBool::new(false));
     let client = compose.client(Protocol::Http1);
     let long = tokio::spawn(put_long_values(client, Arc::clone(&restarted), Arc::clone(&watch)));
@@ -76,13 +76,13 @@ pub async fn stops_and_kills_fail_no_request(compose: &Compose, round: u32) {
         assert_eq!(compose.docker(&exit).trim(), "0", "a graceful stop must exit with 0");
         load.wait_acknowledged(100, PROGRESS_MAX).await;
         compose.docker(&["start", &compose.node(n)]);
-        compose.wait_whole().await;
+        compose.wait_healthy().await;
     }
-    eprintln!("       rolling restart: {:?}", load.ledger().solos().1.len());
+    eprintln!("       rolling restart: {:?}", load.write_log().single_puts().1.len());
     restarted.store(true, Ordering::Relaxed);
     let long = long.await.expect("a graceful stop must not fail requests that cannot be retried");
     assert!(long > 20, "too little happened: {long} long values");
-    verify_load(compose, load, (watch.halts() * LOAD.soloists) as usize).await;
+    verify_load(compose, load, (watch.halts() * LOAD.put_writers) as usize).await;
 }
 
 /// Repeatedly puts values that are too large for the gateway to retry, and returns their number.
@@ -92,7 +92,7 @@ async fn put_long_values(client: Client, enough: Arc<AtomicBool>, watch: Arc<Hal
     let mut done = 0;
     while !enough.load(Ordering::Relaxed) {
         let halts = watch.halts();
-        let response = client.ask(&Command::put_key("long", "k", &value)).await;
+        let response = client.response_to(&Command::put_key("long", "k", &value)).await;
         if response.status != 200 {
             // Give the halt watch time to record a stall that ended just now.
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -119,7 +119,7 @@ pub async fn frozen_and_cut_off_nodes_are_left_behind(compose: &Compose) {
         for n in nodes {
             compose.docker(&["unpause", &compose.node(*n)]);
         }
-        compose.wait_whole().await;
+        compose.wait_healthy().await;
         let addresses = || nodes.iter().map(|n| compose.address(*n)).collect::<Vec<_>>();
         let before = addresses();
         let mut highest_first = nodes.clone();
@@ -136,10 +136,10 @@ pub async fn frozen_and_cut_off_nodes_are_left_behind(compose: &Compose) {
         }
         let moved = before.iter().rev().eq(&addresses());
         assert!(moved, "{before:?} became {:?}", addresses());
-        compose.wait_whole().await;
+        compose.wait_healthy().await;
     }
     let frozen_and_cut_off = 2 * frozen.len();
-    verify_load(compose, load, frozen_and_cut_off * LOAD.soloists as usize).await;
+    verify_load(compose, load, frozen_and_cut_off * LOAD.put_writers as usize).await;
 }
 
 /// Checks that no acknowledged write is lost when all nodes are killed and the proxy restarts.
@@ -224,6 +224,6 @@ pub async fn full_disks_leave_reads_and_deletes(compose: &Compose) {
     assert_eq!(row.value, "v");
     wait_for("a delete", Command::delete_key("full", "k"), 200, "").await;
     compose.compose_with("RDB_DISK_RESERVE", "512MiB", &up);
-    compose.wait_whole().await;
+    compose.wait_healthy().await;
     client.ok(&Command::put_key("full", "k", "again")).await;
 }

@@ -76,7 +76,7 @@ pub async fn the_manual_is_true(compose: &Compose) {
     shell.env("RDB_PROMETHEUS_IMAGE", "rdb-prometheus:test").env("RDB_PROMETHEUS_PORT", port);
     let check = || readme::check(&lines, &mut shell, compose.home(), &names());
     tokio::task::block_in_place(check);
-    compose.wait_whole().await;
+    compose.wait_healthy().await;
 }
 
 /// Returns the replacements that adapt the manual to this test.
@@ -147,7 +147,7 @@ pub async fn idle_connections_still_serve(base: String, ca: PathBuf) {
     let get = Request::get_key("idle", "k").body.to_string();
     let send_get = async |raw: &mut Raw, which: &str| {
         raw.send(&request(get.as_bytes())).await.unwrap();
-        let response = raw.answer(RESPONSE_TIMEOUT).await;
+        let response = raw.read_response(RESPONSE_TIMEOUT).await;
         assert!(
             matches!(&response, Ok(response) if response.status == 200),
             "{which}: {response:?}"

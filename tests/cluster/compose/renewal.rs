@@ -10,7 +10,7 @@ use tests::{Client, Protocol};
 
 const TAKEN_MAX: Duration = Duration::from_secs(30);
 const PROGRESS_MAX: Duration = Duration::from_secs(30);
-const LOAD: Size = Size { writers: 4, soloists: 8, readers: 2, keys: 8 };
+const LOAD: Size = Size { writers: 4, put_writers: 8, readers: 2, keys: 8 };
 
 /// Renews the leaf certificates, then introduces a new CA and switches to it. No request may
 /// fail, and at the end a client that trusts only the new CA can connect.
@@ -53,7 +53,7 @@ async fn renew(compose: &Compose, load: &Workload, how: &str, taken_so_far: usiz
     .await;
     taken(compose, taken_so_far).await;
     compose.docker(&["restart", &compose.node(1)]);
-    compose.wait_whole().await;
+    compose.wait_healthy().await;
     load.wait_acknowledged(100, PROGRESS_MAX).await;
 }
 
@@ -70,11 +70,11 @@ async fn taken(compose: &Compose, times: usize) {
 }
 
 async fn finish(compose: &Compose, load: Workload) {
-    let ledger = load.finish().await;
-    let (sent, failed) = ledger.solos();
-    let why = ledger.last_failure();
+    let write_log = load.finish().await;
+    let (sent, failed) = write_log.single_puts();
+    let why = write_log.last_failure();
     assert!(failed.is_empty(), "{} of {sent} failed: {failed:?}, {why}", failed.len());
-    ledger.verify(&[compose.client(Protocol::Http2)]).await;
+    write_log.verify(&[compose.client(Protocol::Http2)]).await;
 }
 
 /// Returns the serial number of the certificate that the proxy presents.

@@ -14,7 +14,7 @@ use crate::{faults, proxy};
 
 const CHANGE_MAX: Duration = Duration::from_secs(120);
 /// A light load, which leaves CPU time for the start script.
-const LOAD: Size = Size { writers: 1, soloists: 2, readers: 1, keys: 8 };
+const LOAD: Size = Size { writers: 1, put_writers: 2, readers: 1, keys: 8 };
 
 /// Runs the manual's resizing block under load. Between growing and shrinking, one node is
 /// removed through the API and created again.

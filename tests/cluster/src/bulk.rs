@@ -83,16 +83,21 @@ impl Bulk {
     async fn compare(self, clients: &[Client], samples: u32, how: fn(Command) -> Command) {
         let step = (self.rows / samples.max(1)).max(1) as usize;
         for (row, client) in (0..self.rows).step_by(step).zip(clients.iter().cycle()) {
-            let answer = client.ok(&how(Command::get_key(COLLECTION, &key(row)))).await;
-            assert_eq!(answer.triple().value, self.value(row), "row {row} from {}", client.base());
+            let response = client.ok(&how(Command::get_key(COLLECTION, &key(row)))).await;
+            assert_eq!(
+                response.triple().value,
+                self.value(row),
+                "row {row} from {}",
+                client.base()
+            );
         }
     }
 
     async fn put(self, client: &Client, row: u32) {
         let command = Command::put_key(COLLECTION, &key(row), &self.value(row));
         until(&format!("putting row {row}"), ROW_MAX, async || match client.send(&command).await {
-            Ok(answer) if answer.status == 200 => Ok(()),
-            Ok(answer) => Err(format!("{}: {}", answer.status, answer.text())),
+            Ok(response) if response.status == 200 => Ok(()),
+            Ok(response) => Err(format!("{}: {}", response.status, response.text())),
             Err(none) => Err(none.why),
         })
         .await;

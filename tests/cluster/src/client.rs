@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use api::cluster::{AdminOp, Overview, Setting};
 use api::status::Status;
 
-use crate::authority::Pair;
+use crate::ca::Pair;
 use crate::command::Command;
 use crate::response::{NoResponse, Reply, Response};
 
@@ -30,7 +30,7 @@ pub struct Client {
 
 /// The credentials and source address that a client presents.
 #[derive(Clone, Debug, Default)]
-pub struct Shown {
+pub struct Credentials {
     /// The bearer token.
     pub token: Option<String>,
     /// The client certificate.
@@ -56,7 +56,7 @@ impl Client {
     /// If the certificate cannot be read.
     #[must_use]
     pub fn new(base: &str, ca: &Path, protocol: Protocol) -> Self {
-        Self::showing(base, ca, protocol, &Shown::default())
+        Self::with_credentials(base, ca, protocol, &Credentials::default())
     }
 
     /// Like [`Self::new`], but presents these credentials.
@@ -65,19 +65,24 @@ impl Client {
     ///
     /// If a certificate cannot be read.
     #[must_use]
-    pub fn showing(base: &str, ca: &Path, protocol: Protocol, shown: &Shown) -> Self {
+    pub fn with_credentials(
+        base: &str,
+        ca: &Path,
+        protocol: Protocol,
+        credentials: &Credentials,
+    ) -> Self {
         install_crypto();
         let pem = fs::read(ca).unwrap_or_else(|error| panic!("read {}: {error}", ca.display()));
         let ca = Certificate::from_pem(&pem).expect("dev.json names a PEM certificate");
         let bearer = |token| (AUTHORIZATION, format!("Bearer {token}").parse().expect("a token"));
         let mut builder = reqwest::Client::builder()
-            .default_headers(shown.token.iter().map(bearer).collect())
-            .local_address(shown.address)
+            .default_headers(credentials.token.iter().map(bearer).collect())
+            .local_address(credentials.address)
             .tls_certs_only([ca])
             .no_proxy()
             .timeout(TIMEOUT)
             .connect_timeout(CONNECT_TIMEOUT);
-        if let Some(Pair { cert, key }) = &shown.certificate {
+        if let Some(Pair { cert, key }) = &credentials.certificate {
             let pem = [cert, key].map(|path| fs::read(path).expect("read a certificate")).concat();
             builder =
                 builder.identity(Identity::from_pem(&pem).expect("a certificate and its key"));
@@ -128,7 +133,7 @@ impl Client {
     /// # Panics
     ///
     /// If it does not.
-    pub async fn ask(&self, command: &Command) -> Response {
+    pub async fn response_to(&self, command: &Command) -> Response {
         self.send(command)
             .await
             .unwrap_or_else(|none| panic!("{}: {command:?}: {}", self.base, none.why))
@@ -140,9 +145,9 @@ impl Client {
     ///
     /// If it does not.
     pub async fn ok(&self, command: &Command) -> Response {
-        let answer = self.ask(command).await;
-        assert_eq!(answer.status, 200, "{}: {command:?}: {}", self.base, answer.text());
-        answer
+        let response = self.response_to(command).await;
+        assert_eq!(response.status, 200, "{}: {command:?}: {}", self.base, response.text());
+        response
     }
 
     /// Sends any request.
@@ -172,9 +177,9 @@ impl Client {
 
     /// Fetches the node's status.
     pub async fn status(&self) -> Result<Status, String> {
-        let answer = self.page("/v1/status").await.map_err(|none| none.why)?;
-        serde_json::from_slice(&answer.body)
-            .map_err(|error| format!("{error} in status {}: {}", answer.status, answer.text()))
+        let response = self.page("/v1/status").await.map_err(|none| none.why)?;
+        serde_json::from_slice(&response.body)
+            .map_err(|error| format!("{error} in status {}: {}", response.status, response.text()))
     }
 
     /// Fetches the node's overview of nodes and replicas.
@@ -183,22 +188,22 @@ impl Client {
     }
 
     /// Submits an admin operation, without retries.
-    pub async fn order(&self, order: &AdminOp) -> Reply {
-        execute(self.admin_request(order)).await
+    pub async fn submit(&self, op: &AdminOp) -> Reply {
+        execute(self.admin_request(op)).await
     }
 
     /// Submits an admin operation with an idempotency key, without retries.
-    pub(crate) async fn submit_with_key(&self, order: &AdminOp, key: &str) -> Reply {
-        execute(self.admin_request(order).header("idempotency-key", key)).await
+    pub(crate) async fn submit_with_key(&self, op: &AdminOp, key: &str) -> Reply {
+        execute(self.admin_request(op).header("idempotency-key", key)).await
     }
 
-    fn admin_request(&self, order: &AdminOp) -> reqwest::RequestBuilder {
+    fn admin_request(&self, op: &AdminOp) -> reqwest::RequestBuilder {
         let field = |setting: &Setting| match setting {
             Setting::Replicas(replicas) => ("replicas", json!(replicas)),
             Setting::ReplaceAfterMs(ms) => ("replace_after_ms", json!(ms)),
         };
         let post = |path: &str| self.http.post(self.url(path));
-        match order {
+        match op {
             AdminOp::Shrink(name) => post(&format!("/v1/nodes/{name}/drain?shrink=true")),
             AdminOp::Drain(name) => post(&format!("/v1/nodes/{name}/drain")),
             AdminOp::Undrain(name) => post(&format!("/v1/nodes/{name}/undrain")),
@@ -225,7 +230,7 @@ impl Client {
 
     /// Whether the node reports that it is ready.
     pub async fn is_ready(&self) -> bool {
-        self.page("/readyz").await.is_ok_and(|answer| answer.status == 200)
+        self.page("/readyz").await.is_ok_and(|response| response.status == 200)
     }
 
     /// Whether the node reports that an LMDB map is nearly full.
@@ -247,13 +252,13 @@ impl Client {
 
 async fn execute(request: reqwest::RequestBuilder) -> Reply {
     let start = Instant::now();
-    let no_answer = |error: reqwest::Error| NoResponse {
+    let no_response = |error: reqwest::Error| NoResponse {
         connected: !error.is_connect(),
         why: format!("{error:?}"),
     };
-    let response = request.send().await.map_err(no_answer)?;
+    let response = request.send().await.map_err(no_response)?;
     let (status, headers) = (response.status().as_u16(), response.headers().clone());
-    let body = response.bytes().await.map_err(no_answer)?;
+    let body = response.bytes().await.map_err(no_response)?;
     Ok(Response { status, headers, body, took: start.elapsed() })
 }
 

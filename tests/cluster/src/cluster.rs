@@ -105,7 +105,7 @@ impl Cluster {
         let bootstrap_flags = cluster.options.bootstrap_flags.clone();
         cluster.resume(&Vec::from_iter(bootstrap_flags.iter().map(String::as_str))).await;
         if is_elastic {
-            cluster.wait_at_rest().await;
+            cluster.wait_idle().await;
         }
         cluster
     }
@@ -305,7 +305,7 @@ impl Cluster {
 
     /// The nodes that run.
     pub fn running(&self) -> impl Iterator<Item = &Node> {
-        self.nodes.iter().filter(|node| node.runs())
+        self.nodes.iter().filter(|node| node.is_running())
     }
 
     /// The node that leads a group, as most running nodes say.
@@ -327,8 +327,8 @@ impl Cluster {
 
     /// What each running node says of the cluster.
     pub async fn statuses(&self) -> Vec<Status> {
-        let asked = self.running().map(Node::status);
-        futures::future::join_all(asked).await.into_iter().flatten().collect()
+        let requests = self.running().map(Node::status);
+        futures::future::join_all(requests).await.into_iter().flatten().collect()
     }
 
     /// Waits until every running node takes requests and all know the leader of each group.
@@ -412,7 +412,7 @@ impl Cluster {
     /// Reads the file once it is there. Fails at once if `rdb dev` has ended.
     fn dev_file(&self) -> Result<DevFile, String> {
         let dev = self.dev_pid().expect("rdb dev was started");
-        assert!(process::runs(dev), "rdb dev ended:\n{}", self.dev_output());
+        assert!(process::is_running(dev), "rdb dev ended:\n{}", self.dev_output());
         let path = self.directory().join("dev.json");
         let text = fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
         let file = serde_json::from_slice(&text);
@@ -444,7 +444,7 @@ impl Cluster {
         loop {
             // A process that is ending no longer shows its command line.
             left.extend(process::all_of(&directory));
-            left.retain(|&pid| process::runs(pid));
+            left.retain(|&pid| process::is_running(pid));
             left.iter().for_each(|&pid| process::signal(pid, Signal::SIGKILL));
             for node in &self.nodes {
                 let _reaped = node.ended();

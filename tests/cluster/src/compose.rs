@@ -245,7 +245,7 @@ impl Compose {
     /// # Panics
     ///
     /// If that takes more than a minute.
-    pub async fn wait_whole(&self) {
+    pub async fn wait_healthy(&self) {
         let all: Vec<_> = (0..NODES).map(|n| format!("https://rdb_replica_{n}:8080")).collect();
         let all = all.join(",");
         until("every container to be ready", SERVES_MAX, async || {

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use crate::command::Command;
 use crate::frames::{self, Field};
-use crate::raw::{Raw, Silence, request};
+use crate::raw::{Raw, ReadError, request};
 
 /// The collection of rows that the requests write themselves.
 pub const OUTER: &str = "outer";
@@ -67,7 +67,7 @@ pub struct Case {
 
 /// What came back from one case.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Came {
+pub struct Received {
     /// The statuses of the responses, without informational (1xx) ones.
     pub statuses: Vec<u16>,
     /// Received bytes that are not part of a response.
@@ -141,16 +141,17 @@ impl Case {
     /// # Panics
     ///
     /// If the connection fails, or the server neither responds nor closes it.
-    pub async fn send(&self, endpoint: &str, expected: Outcome, base: &str, ca: &Path) -> Came {
-        let came = match self.fields(endpoint) {
+    pub async fn send(&self, endpoint: &str, expected: Outcome, base: &str, ca: &Path) -> Received {
+        let received = match self.fields(endpoint) {
             Some((fields, body)) => {
                 let request = frames::request(&fields, &body);
-                let statuses = frames::answered(base, ca, &request, RESPONSE_TIMEOUT).await;
-                statuses.map(|statuses| Came { statuses, unread: String::new() })
+                let statuses =
+                    frames::response_statuses(base, ca, &request, RESPONSE_TIMEOUT).await;
+                statuses.map(|statuses| Received { statuses, unread: String::new() })
             }
             None => http1(&self.bytes(endpoint), base, ca, expected.responses()).await,
         };
-        came.unwrap_or_else(|silence| panic!("{endpoint} {}: {silence:?}", self.name))
+        received.unwrap_or_else(|error| panic!("{endpoint} {}: {error:?}", self.name))
     }
 
     /// Describes how the result differs from the expected outcome, if it does. `outer` and `inner`
@@ -159,20 +160,20 @@ impl Case {
     pub fn verify(
         &self,
         expected: Outcome,
-        came: &Came,
+        received: &Received,
         outer: bool,
         inner: bool,
     ) -> Option<String> {
         let is_client_error = |status: &u16| (400..500).contains(status);
-        let rejected = came.statuses.iter().all(is_client_error);
+        let rejected = received.statuses.iter().all(is_client_error);
         let rejected = rejected && !outer && !inner;
-        let one = match &*came.statuses {
+        let one = match &*received.statuses {
             [200] => outer && !inner,
             [200, after] => is_client_error(after) && outer && !inner,
             _ => false,
         };
-        let two = came.statuses == [200, 200] && outer && inner;
-        let second = match &*came.statuses {
+        let two = received.statuses == [200, 200] && outer && inner;
+        let second = match &*received.statuses {
             [before, 200] => is_client_error(before) && !outer && inner,
             _ => false,
         };
@@ -184,10 +185,10 @@ impl Case {
             Outcome::Second => second,
         };
         let wrote = |wrote: bool| if wrote { "" } else { "not " };
-        (!fits || came.unread.contains("HTTP/")).then(|| {
+        (!fits || received.unread.contains("HTTP/")).then(|| {
             format!(
-                "{}: expected {expected:?}, got {came:?}; the outer row was {}written, the inner \
-                 was {}written",
+                "{}: expected {expected:?}, got {received:?}; the outer row was {}written, the \
+                 inner was {}written",
                 self.name,
                 wrote(outer),
                 wrote(inner)
@@ -288,7 +289,12 @@ fn escape(text: &str, bytes: &mut Vec<u8>) -> usize {
 }
 
 /// Sends an HTTP/1.1 request, and waits for `must_come` responses or the end of the connection.
-async fn http1(bytes: &[u8], base: &str, ca: &Path, must_come: usize) -> Result<Came, Silence> {
+async fn http1(
+    bytes: &[u8],
+    base: &str,
+    ca: &Path,
+    must_come: usize,
+) -> Result<Received, ReadError> {
     let mut raw = Raw::connect(base, ca).await.expect("a connection");
     // The server may close the connection before it has read everything.
     let _cut = raw.send(bytes).await;
@@ -301,19 +307,19 @@ async fn http1(bytes: &[u8], base: &str, ca: &Path, must_come: usize) -> Result<
             0 => PROMPT,
             _ => QUIET,
         };
-        match raw.answer(limit).await {
-            Ok(answer) if answer.status < 200 => {}
-            Ok(answer) => statuses.push(answer.status),
-            Err(Silence::Closed) => break,
-            Err(Silence::Waiting) if finished => return Err(Silence::Waiting),
+        match raw.read_response(limit).await {
+            Ok(response) if response.status < 200 => {}
+            Ok(response) => statuses.push(response.status),
+            Err(ReadError::Closed) => break,
+            Err(ReadError::Waiting) if finished => return Err(ReadError::Waiting),
             // Half-close the connection, in case the server waits for more bytes.
-            Err(Silence::Waiting) => {
+            Err(ReadError::Waiting) => {
                 raw.finish().await;
                 finished = true;
             }
         }
     }
-    Ok(Came { statuses, unread: String::from_utf8_lossy(raw.unread()).into_owned() })
+    Ok(Received { statuses, unread: String::from_utf8_lossy(raw.unread()).into_owned() })
 }
 
 #[cfg(test)]
@@ -344,18 +350,20 @@ mod tests {
     fn an_executed_smuggled_request_is_always_a_failure() {
         let file = "== a\nboth: either\n| x\n";
         let case = parse(file).remove(0);
-        let came = |statuses: &[u16]| Came { statuses: statuses.to_vec(), unread: String::new() };
-        let wrong =
-            |came: &Came, outer, inner| case.verify(case.node, came, outer, inner).is_some();
-        assert!(!wrong(&came(&[200]), true, false));
-        assert!(!wrong(&came(&[200, 400]), true, false));
-        assert!(!wrong(&came(&[400]), false, false));
-        assert!(!wrong(&came(&[]), false, false));
-        assert!(wrong(&came(&[200]), true, true));
-        assert!(wrong(&came(&[400]), false, true));
-        assert!(wrong(&came(&[200]), false, false));
-        assert!(wrong(&came(&[]), true, false));
-        assert!(wrong(&came(&[200, 200]), true, false));
-        assert!(wrong(&came(&[500]), false, false));
+        let received =
+            |statuses: &[u16]| Received { statuses: statuses.to_vec(), unread: String::new() };
+        let wrong = |received: &Received, outer, inner| {
+            case.verify(case.node, received, outer, inner).is_some()
+        };
+        assert!(!wrong(&received(&[200]), true, false));
+        assert!(!wrong(&received(&[200, 400]), true, false));
+        assert!(!wrong(&received(&[400]), false, false));
+        assert!(!wrong(&received(&[]), false, false));
+        assert!(wrong(&received(&[200]), true, true));
+        assert!(wrong(&received(&[400]), false, true));
+        assert!(wrong(&received(&[200]), false, false));
+        assert!(wrong(&received(&[]), true, false));
+        assert!(wrong(&received(&[200, 200]), true, false));
+        assert!(wrong(&received(&[500]), false, false));
     }
 }

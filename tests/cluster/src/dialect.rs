@@ -24,11 +24,11 @@ use crate::response::{Effect, Triple};
 pub async fn sets_of_values(client: &Client, other: &Client, collection: &str) {
     let expected = triple_of(collection, "test1");
     for client in [client, client, other] {
-        let answer = client.ok(&Command::put(collection, "test1")).await;
-        assert_eq!(answer.triple(), expected);
-        assert_eq!(answer.header("content-type"), "application/json");
+        let response = client.ok(&Command::put(collection, "test1")).await;
+        assert_eq!(response.triple(), expected);
+        assert_eq!(response.header("content-type"), "application/json");
         for header in ["rdb-version", "rdb-shard", "rdb-group", "rdb-leader", "rdb-served-by"] {
-            assert!(!answer.header(header).is_empty(), "{header}: {:?}", answer.headers);
+            assert!(!response.header(header).is_empty(), "{header}: {:?}", response.headers);
         }
     }
     assert_eq!(expected.key.len(), 64);
@@ -62,8 +62,8 @@ pub async fn catalogue(client: &Client, other: &Client, collection: &str) {
     }
     let created = format!("{collection}-c1");
     for client in [client, other] {
-        let answer = client.ok(&Command::create_collection(&created)).await;
-        assert_eq!(answer.triple(), Triple::new(&created, "", "created"));
+        let response = client.ok(&Command::create_collection(&created)).await;
+        assert_eq!(response.triple(), Triple::new(&created, "", "created"));
     }
     assert!(names(client).await.contains(&created));
 }
@@ -97,22 +97,22 @@ pub async fn bad_requests(client: &Client, collection: &str) {
         "null",
     ];
     for body in bodies {
-        let answer = client.request("POST", "/command", body.to_owned()).await.unwrap();
-        assert_eq!(answer.status, 400, "{body}: {}", answer.text());
-        assert_eq!(answer.effect(), Effect::None, "{body}");
+        let response = client.request("POST", "/command", body.to_owned()).await.unwrap();
+        assert_eq!(response.status, 400, "{body}: {}", response.text());
+        assert_eq!(response.effect(), Effect::None, "{body}");
     }
     for body in [r#"{"action""#, "put"] {
-        let answer = client.request("POST", "/command", body).await.unwrap();
-        assert_eq!(answer.status, 400, "{body}");
-        assert!(answer.text().starts_with("unable to parse JSON object"), "{}", answer.text());
+        let response = client.request("POST", "/command", body).await.unwrap();
+        assert_eq!(response.status, 400, "{body}");
+        assert!(response.text().starts_with("unable to parse JSON object"), "{}", response.text());
     }
     for method in ["GET", "PUT", "DELETE"] {
-        let answer = client.request(method, "/command", "").await.unwrap();
-        assert_eq!((answer.status, &*answer.text()), (405, "http method not allowed"));
+        let response = client.request(method, "/command", "").await.unwrap();
+        assert_eq!((response.status, &*response.text()), (405, "http method not allowed"));
     }
     let large = "v".repeat(32_769);
-    let answer = client.ok(&Command::put(collection, &large)).await;
-    assert_eq!(answer.triple(), triple_of(collection, &large));
+    let response = client.ok(&Command::put(collection, &large)).await;
+    assert_eq!(response.triple(), triple_of(collection, &large));
     client.ok(&Command::put(collection, "test1")).await;
 }
 
@@ -148,9 +148,9 @@ pub async fn conditions(client: &Client, other: &Client, collection: &str) {
     let cas = |value: &str, version| Command::cas(collection, "cas", value, version);
     let made = client.ok(&cas("one", 0)).await;
     let version = made.version().unwrap();
-    let again = other.ask(&cas("two", 0)).await;
+    let again = other.response_to(&cas("two", 0)).await;
     assert_eq!((again.status, again.effect()), (409, Effect::None), "{}", again.text());
-    let wrong = client.ask(&cas("two", version + 7)).await;
+    let wrong = client.response_to(&cas("two", version + 7)).await;
     assert_eq!((wrong.status, wrong.effect()), (409, Effect::None), "{}", wrong.text());
     let found = client.ok(&Command::get_key(collection, "cas")).await;
     assert_eq!(found.triple().value, "one");
@@ -183,17 +183,18 @@ fn key_of(collection: &str, value: &str) -> String {
     hex::encode(Sha256::digest([collection.as_bytes(), b"\0", value.as_bytes()].concat()))
 }
 
-fn values(answer: &Value) -> Vec<String> {
-    let entries = answer["entries"].as_array().unwrap_or_else(|| panic!("no entries: {answer}"));
+fn values(response: &Value) -> Vec<String> {
+    let entries =
+        response["entries"].as_array().unwrap_or_else(|| panic!("no entries: {response}"));
     entries.iter().map(|entry| entry["value"].as_str().unwrap().to_owned()).collect()
 }
 
 async fn names(client: &Client) -> Vec<String> {
-    let answer = client.ok(&Command::list_collections()).await;
-    let json = answer.json();
+    let response = client.ok(&Command::list_collections()).await;
+    let json = response.json();
     let names: Vec<_> = json["collections"].as_array().expect("an array of names").clone();
     let names: Vec<_> = names.iter().map(|name| name.as_str().unwrap().to_owned()).collect();
-    assert_eq!(answer.triple(), Triple::new("", "", &names.join(", ")));
+    assert_eq!(response.triple(), Triple::new("", "", &names.join(", ")));
     assert!(names.is_sorted(), "{names:?}");
     names
 }

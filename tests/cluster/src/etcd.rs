@@ -73,8 +73,8 @@ impl Background {
     }
 
     /// Whether it still runs.
-    pub fn runs(&mut self) -> bool {
-        self.child.runs()
+    pub fn is_running(&mut self) -> bool {
+        self.child.is_running()
     }
 
     /// Its process id.
@@ -90,7 +90,7 @@ impl Background {
     /// If it ends before that, or takes too long.
     pub fn wait_output(&mut self, words: &str) {
         until_blocking(&format!("the output {words:?}"), START_MAX, || {
-            let (runs, output) = (self.runs(), self.output());
+            let (runs, output) = (self.is_running(), self.output());
             assert!(runs || output.contains(words), "it ended without {words:?}:\n{output}");
             if output.contains(words) { Ok(()) } else { Err(output) }
         });

@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::raw::{Raw, Silence};
+use crate::raw::{Raw, ReadError};
 
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
@@ -53,12 +53,12 @@ pub fn request(fields: &[Field], body: &[u8]) -> Vec<u8> {
 /// # Panics
 ///
 /// If there is no connection, or no HTTP/2 on it.
-pub async fn answered(
+pub async fn response_statuses(
     base: &str,
     ca: &Path,
     request: &[u8],
     limit: Duration,
-) -> Result<Vec<u16>, Silence> {
+) -> Result<Vec<u16>, ReadError> {
     let mut raw = Raw::speaking("h2", base, ca).await.expect("a connection");
     if raw.send(request).await.is_err() {
         return Ok(Vec::new());
@@ -67,8 +67,8 @@ pub async fn answered(
     loop {
         let head = match raw.bytes(9, limit).await {
             Ok(head) => head,
-            Err(Silence::Closed) => return Ok(statuses),
-            Err(Silence::Waiting) => return Err(Silence::Waiting),
+            Err(ReadError::Closed) => return Ok(statuses),
+            Err(ReadError::Waiting) => return Err(ReadError::Waiting),
         };
         let &[high, middle, low, kind, flags, ..] = &*head else { panic!("nine bytes: {head:?}") };
         let length = u32::from_be_bytes([0, high, middle, low]) as usize;

@@ -40,7 +40,7 @@ impl Hello {
     pub const TLS_1_2: Self = Self { version: 0x0303, suites: GOOD };
 
     /// Sends the hello. Describes the server's next record, or returns its alert as an error.
-    pub(crate) async fn say(self, tcp: &mut TcpStream) -> std::io::Result<String> {
+    pub(crate) async fn send(self, tcp: &mut TcpStream) -> std::io::Result<String> {
         tcp.write_all(&self.record()).await?;
         let mut head = [0; 5];
         tcp.read_exact(&mut head).await?;

@@ -82,7 +82,7 @@ impl Machine {
 
     /// The text with this machine's ports and directory.
     #[must_use]
-    pub fn ours(&self, text: &str) -> String {
+    pub fn localize(&self, text: &str) -> String {
         let runs = text.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
         let ours = runs.map(String::from_utf8_lossy).map(|run| match run.parse() {
             Ok(theirs) if self.port(theirs) != theirs => self.port(theirs).to_string(),
@@ -99,7 +99,7 @@ impl Machine {
     pub fn start(&self, line: &str) -> u32 {
         let log = File::options().create(true).append(true).open(self.root().join("log"));
         let mut shell = shell::program(self.root(), "bash");
-        shell.arg("-c").arg(format!("exec env {} 2>&1", self.ours(line)));
+        shell.arg("-c").arg(format!("exec env {} 2>&1", self.localize(line)));
         let child = shell.stdout(log.expect("open the log")).spawn().expect("start a shell");
         let pid = child.id();
         self.children.lock().unwrap_or_else(PoisonError::into_inner).push(child);
@@ -129,7 +129,7 @@ impl Machine {
     /// Runs a line to its end.
     #[must_use]
     pub fn run(&self, line: &str) -> ShellOutput {
-        ShellOutput::of(&mut shell::command(self.root(), &self.ours(line)))
+        ShellOutput::of(&mut shell::command(self.root(), &self.localize(line)))
     }
 
     /// Runs a line of curl, and returns status and body.
@@ -155,7 +155,7 @@ impl Machine {
         let client = self.at(port, Protocol::Http1);
         until(&format!("{status} from {port}{path}"), WAIT_MAX, async || {
             match client.page(path).await {
-                Ok(answer) if answer.status == status => Ok(()),
+                Ok(response) if response.status == status => Ok(()),
                 other => Err(format!("{other:?}")),
             }
         })

@@ -10,11 +10,11 @@
 //! * [`Compose`](compose::Compose) owns the same cluster in containers behind its proxy.
 //! * [`Proxy`](proxy::Proxy) is the shipped proxy in front of the processes, or of an
 //!   [`Upstream`](upstream::Upstream) that records what reaches a node, which
-//!   [`stand_in`] serves like one.
+//!   [`mock_node`] serves like one.
 //! * [`Client`] sends a [`Command`] to one node and returns a [`Response`]. [`raw`], [`frames`] and
 //!   [`hello`] send bytes that no library would; [`desync`] reads a corpus of such requests.
-//! * [`Authority`](authority::Authority) makes certificates, good and bad.
-//! * [`Ledger`] records acknowledged writes and checks the data against them.
+//! * [`TestCa`](ca::TestCa) makes certificates, good and bad.
+//! * [`WriteLog`] records acknowledged writes and checks the data against them.
 //! * [`scrape`] reads a node's metrics; [`prometheus`] runs a real Prometheus on them.
 //! * [`released`] provides an earlier release's `rdb`; [`replicas`] compares the nodes' data.
 //! * [`etcd`] runs a real etcd, `etcdctl` and kube-apiserver.
@@ -25,7 +25,7 @@
 //! * [`legacy`] runs the command lines of the manuals of dkv and Ravel.
 //! * [`readme`] runs what the README tells its readers to paste, [`shell`] any other line.
 //! * [`stock`] runs callers that use a third-party gRPC library.
-//! * [`workload`] keeps a cluster busy and fills a ledger; [`bulk`] loads rows.
+//! * [`workload`] keeps a cluster busy and fills a write log; [`bulk`] loads rows.
 //!
 //! # Limits
 //!
@@ -39,9 +39,9 @@
 
 #![allow(clippy::print_stderr, reason = "what a test found belongs beside its result")]
 
-pub mod authority;
 pub mod binary;
 pub mod bulk;
+pub mod ca;
 pub mod client;
 pub mod cluster;
 pub mod command;
@@ -56,9 +56,9 @@ pub mod etcd;
 pub mod frames;
 pub mod halt;
 pub mod hello;
-pub mod ledger;
 pub mod legacy;
 pub mod marker;
+pub mod mock_node;
 pub mod node;
 pub mod ports;
 pub mod process;
@@ -74,17 +74,17 @@ pub mod scrape;
 pub mod shell;
 pub mod slot;
 pub mod small_disk;
-pub mod stand_in;
 pub mod stock;
 pub mod upstream;
 pub mod workload;
+pub mod write_log;
 
-pub use client::{Client, Protocol, Shown};
+pub use client::{Client, Credentials, Protocol};
 pub use cluster::{Cluster, Options};
 pub use command::Command;
-pub use ledger::Ledger;
 pub use node::Node;
 pub use response::{Effect, NoResponse, Reply, Response};
+pub use write_log::WriteLog;
 
 /// Nodes of a cluster, unless its [`Options`] say otherwise.
 pub const NODES: usize = 5;

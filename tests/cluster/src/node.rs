@@ -101,12 +101,12 @@ impl Node {
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
         let pid = fs::read_to_string(self.data.join("lock")).ok()?.trim().parse().ok()?;
-        (process::runs(pid) && process::is_of(pid, self.data.parent()?)).then_some(pid)
+        (process::is_running(pid) && process::is_of(pid, self.data.parent()?)).then_some(pid)
     }
 
     /// Whether it runs.
     #[must_use]
-    pub fn runs(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         self.pid().is_some()
     }
 
@@ -170,7 +170,7 @@ impl Node {
     ///
     /// If it runs, or cannot be started.
     pub fn start_through(&self, front: &[String]) {
-        assert!(!self.runs(), "{} runs already", self.name);
+        assert!(!self.is_running(), "{} runs already", self.name);
         let log = File::options().create(true).append(true).open(&self.log);
         let log = log.unwrap_or_else(|error| panic!("open {}: {error}", self.log.display()));
         let errors = log.try_clone().expect("a second handle on the log");
@@ -261,8 +261,8 @@ impl Node {
             if let Some(status) = self.ended() {
                 return Err(format!("it ended: {status}; see {}", self.log.display()));
             }
-            let answer = self.client.page("/readyz?verbose").await.map_err(|none| none.why)?;
-            if answer.status == 200 { Ok(()) } else { Err(answer.text()) }
+            let response = self.client.page("/readyz?verbose").await.map_err(|none| none.why)?;
+            if response.status == 200 { Ok(()) } else { Err(response.text()) }
         })
         .await;
     }
@@ -287,9 +287,9 @@ impl Node {
     /// If that takes longer than `limit`.
     pub async fn wait_reason(&self, words: &[&str], limit: Duration) {
         until(&format!("{words:?} in the reason of {}", self.name), limit, async || {
-            let answer = self.client.page("/readyz?verbose").await.map_err(|none| none.why)?;
-            let says = words.iter().all(|word| answer.text().contains(word));
-            if answer.status == 503 && says { Ok(()) } else { Err(answer.text()) }
+            let response = self.client.page("/readyz?verbose").await.map_err(|none| none.why)?;
+            let says = words.iter().all(|word| response.text().contains(word));
+            if response.status == 503 && says { Ok(()) } else { Err(response.text()) }
         })
         .await;
     }
@@ -300,7 +300,7 @@ impl Node {
     ///
     /// If it runs or the files cannot be removed.
     pub fn wipe(&self) {
-        assert!(!self.runs(), "{} runs", self.name);
+        assert!(!self.is_running(), "{} runs", self.name);
         fs::remove_dir_all(&self.data).expect("remove the data directory of a stopped node");
         fs::create_dir(&self.data).expect("make an empty one");
     }
@@ -357,7 +357,7 @@ impl Node {
     fn until_gone(&self, pid: u32, limit: Duration) {
         until_blocking(&format!("the end of {}", self.name), limit, || {
             self.ended();
-            if process::runs(pid) { Err(format!("process {pid} runs")) } else { Ok(()) }
+            if process::is_running(pid) { Err(format!("process {pid} runs")) } else { Ok(()) }
         });
         // Reap the process if the test started it. Otherwise it is a child of `rdb dev`.
         if let Some(mut child) = self.slot().take() {

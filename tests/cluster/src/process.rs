@@ -24,7 +24,7 @@ impl Process {
     }
 
     /// Whether it has not exited yet.
-    pub fn runs(&mut self) -> bool {
+    pub fn is_running(&mut self) -> bool {
         matches!(self.0.try_wait(), Ok(None))
     }
 
@@ -51,7 +51,7 @@ pub fn signal(pid: u32, signal: Signal) {
 /// Whether any thread of the process is left. Its first thread may be gone long
 /// before the last one has let go of files, locks and ports.
 #[must_use]
-pub fn runs(pid: u32) -> bool {
+pub fn is_running(pid: u32) -> bool {
     let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else { return false };
     let mut states = threads.flatten().filter_map(|thread| state(&thread.path()));
     states.any(|state| !matches!(state, 'Z' | 'X'))
@@ -87,7 +87,7 @@ pub fn all_of(directory: &Path) -> Vec<u32> {
     let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
     let pids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     let own = std::process::id();
-    pids.filter(|&pid| pid != own && runs(pid) && is_of(pid, directory)).collect()
+    pids.filter(|&pid| pid != own && is_running(pid) && is_of(pid, directory)).collect()
 }
 
 /// Bytes of memory that the process holds, pages of mapped files left out:

@@ -52,9 +52,9 @@ impl Prometheus {
     ///
     /// If Prometheus does not respond yet, or rejects the query.
     pub async fn query(&self, expression: &str) -> Result<Vec<Value>, String> {
-        let answer = self.api(&format!("query?query={}", percent_encoded(expression))).await?;
-        let result = answer.pointer("/data/result").and_then(Value::as_array).cloned();
-        result.ok_or_else(|| format!("{expression}: {answer}"))
+        let response = self.api(&format!("query?query={}", percent_encoded(expression))).await?;
+        let result = response.pointer("/data/result").and_then(Value::as_array).cloned();
+        result.ok_or_else(|| format!("{expression}: {response}"))
     }
 
     /// The alert rules as Prometheus sees them.
@@ -63,19 +63,19 @@ impl Prometheus {
     ///
     /// If Prometheus does not respond yet.
     pub async fn rules(&self) -> Result<Vec<Value>, String> {
-        let answer = self.api("rules").await?;
-        let groups = answer.pointer("/data/groups").and_then(Value::as_array);
+        let response = self.api("rules").await?;
+        let groups = response.pointer("/data/groups").and_then(Value::as_array);
         let rules = groups.into_iter().flatten().filter_map(|group| group.get("rules")?.as_array());
         Ok(rules.flatten().cloned().collect())
     }
 
     async fn api(&self, path: &str) -> Result<Value, String> {
-        let answer = self.client.page(&format!("/api/v1/{path}")).await;
-        let answer = answer.map_err(|none| format!("{}; {}", none.why, self.log.display()))?;
-        if answer.status != 200 {
-            return Err(format!("{path}: {}", answer.text()));
+        let response = self.client.page(&format!("/api/v1/{path}")).await;
+        let response = response.map_err(|none| format!("{}; {}", none.why, self.log.display()))?;
+        if response.status != 200 {
+            return Err(format!("{path}: {}", response.text()));
         }
-        Ok(answer.json())
+        Ok(response.json())
     }
 }
 

@@ -15,8 +15,8 @@ use std::time::Duration;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 
 use crate::NODES;
-use crate::authority::{Authority, Leaf, Pair};
 use crate::binary;
+use crate::ca::{Leaf, Pair, TestCa};
 use crate::client::{Client, Protocol};
 use crate::cluster::Cluster;
 use crate::compose;
@@ -64,7 +64,7 @@ pub struct Proxy {
 
 /// The parameters of a proxy.
 #[derive(Clone, Debug)]
-pub struct Place<'p> {
+pub struct ProxyConfig<'p> {
     /// Where its files go.
     pub folder: &'p Path,
     /// The port for clients. The next port serves health checks and metrics.
@@ -72,7 +72,7 @@ pub struct Place<'p> {
     /// The certificate of the nodes' CA.
     pub ca: &'p Path,
     /// The certificate that the proxy presents to clients and to nodes.
-    pub shows: Pair,
+    pub certificate: Pair,
     /// Where the nodes listen, node N at index N.
     pub nodes: [String; NODES],
     /// The `rdb` whose gateway it has.
@@ -85,18 +85,18 @@ impl Proxy {
     /// # Panics
     ///
     /// If it does not start.
-    pub async fn before(cluster: &Cluster) -> Self {
-        let shows = Authority::of(cluster).issue("proxy", &proxy_leaf());
+    pub async fn for_cluster(cluster: &Cluster) -> Self {
+        let certificate = TestCa::of(cluster).issue("proxy", &proxy_leaf());
         let nodes: Vec<_> = cluster.nodes.iter().map(|node| address(node.client.base())).collect();
-        let place = Place {
+        let options = ProxyConfig {
             folder: cluster.root(),
             port: cluster.proxy_port(),
             ca: &cluster.ca,
-            shows,
+            certificate,
             nodes: nodes.try_into().expect("a cluster has five nodes"),
             binary: cluster.binary(),
         };
-        Self::start(&place).await
+        Self::start(&options).await
     }
 
     /// Starts it in front of whatever listens there, and returns when it uses all of it.
@@ -104,8 +104,8 @@ impl Proxy {
     /// # Panics
     ///
     /// If it does not start.
-    pub async fn start(place: &Place<'_>) -> Self {
-        let mut proxy = Self::begin(place);
+    pub async fn start(options: &ProxyConfig<'_>) -> Self {
+        let mut proxy = Self::begin(options);
         proxy.wait_up().await;
         proxy
     }
@@ -116,15 +116,16 @@ impl Proxy {
     ///
     /// If a process cannot be started.
     #[must_use]
-    pub fn begin(place: &Place<'_>) -> Self {
-        let folder = place.folder.join("haproxy");
+    pub fn begin(options: &ProxyConfig<'_>) -> Self {
+        let folder = options.folder.join("haproxy");
         fs::create_dir_all(&folder).expect("make a directory");
-        fs::copy(place.ca, folder.join("ca.crt")).expect("copy the CA's certificate");
-        let both = [&place.shows.cert, &place.shows.key].map(|path| fs::read(path).expect("read"));
+        fs::copy(options.ca, folder.join("ca.crt")).expect("copy the CA's certificate");
+        let both = [&options.certificate.cert, &options.certificate.key]
+            .map(|path| fs::read(path).expect("read"));
         fs::write(folder.join("haproxy.pem"), both.concat()).expect("store the certificate");
         let config = folder.join("haproxy.cfg");
-        let etcd_port = etcd_port(place.port);
-        fs::write(&config, placed(place, &folder, etcd_port)).expect("store the configuration");
+        let etcd_port = etcd_port(options.port);
+        fs::write(&config, placed(options, &folder, etcd_port)).expect("store the configuration");
         let log = folder.join("haproxy.log");
         let output = File::create(&log).expect("make the log of haproxy");
         let start = |mut command: Command| {
@@ -137,12 +138,12 @@ impl Proxy {
         let mut haproxy = program();
         haproxy.args(["-db", "-f"]).arg(&config);
         // As deploy/haproxy.sh does it.
-        let (gateway, child) = (start(gateway(place, &folder)), start(haproxy));
-        let inside = format!("http://127.0.0.1:{}", place.port + 1);
-        let inside = Client::new(&inside, place.ca, Protocol::Http1);
-        let [base, etcd, second_store] =
-            [place.port, etcd_port, etcd_port + 1].map(|port| format!("https://localhost:{port}"));
-        Self { base, etcd, second_store, ca: place.ca.to_owned(), inside, log, child, gateway }
+        let (gateway, child) = (start(gateway(options, &folder)), start(haproxy));
+        let inside = format!("http://127.0.0.1:{}", options.port + 1);
+        let inside = Client::new(&inside, options.ca, Protocol::Http1);
+        let [base, etcd, second_store] = [options.port, etcd_port, etcd_port + 1]
+            .map(|port| format!("https://localhost:{port}"));
+        Self { base, etcd, second_store, ca: options.ca.to_owned(), inside, log, child, gateway }
     }
 
     /// How it ended by itself, if it did.
@@ -207,8 +208,12 @@ impl Proxy {
     }
 
     async fn metrics(&self) -> Result<Page, String> {
-        let answer = self.inside.page("/metrics").await.map_err(|none| none.why)?;
-        if answer.status == 200 { Ok(Page::parse(&answer.text())) } else { Err(answer.text()) }
+        let response = self.inside.page("/metrics").await.map_err(|none| none.why)?;
+        if response.status == 200 {
+            Ok(Page::parse(&response.text()))
+        } else {
+            Err(response.text())
+        }
     }
 
     async fn wait_up(&mut self) {
@@ -257,19 +262,19 @@ fn address(base: &str) -> String {
 }
 
 /// The gateway, in this place.
-fn gateway(place: &Place<'_>, folder: &Path) -> Command {
-    let nodes = place.nodes.iter().enumerate();
+fn gateway(options: &ProxyConfig<'_>, folder: &Path) -> Command {
+    let nodes = options.nodes.iter().enumerate();
     let nodes: Vec<_> = nodes.map(|(n, address)| format!("rdb_replica_{n}={address}")).collect();
     let pair = folder.join("haproxy.pem");
-    let mut command = binary::quiet(Command::new(&place.binary));
-    command.args(["gateway", "--listen", &socket(place, "gateway"), "--nodes", &nodes.join(",")]);
+    let mut command = binary::quiet(Command::new(&options.binary));
+    command.args(["gateway", "--listen", &socket(options, "gateway"), "--nodes", &nodes.join(",")]);
     command.arg("--cert").arg(&pair).arg("--key").arg(&pair).arg("--ca").arg(folder.join("ca.crt"));
     command
 }
 
 /// The name of an abstract socket. These names are machine-wide, so it includes the port.
-fn socket(place: &Place<'_>, name: &str) -> String {
-    format!("rdb-{}-{name}", place.port)
+fn socket(options: &ProxyConfig<'_>, name: &str) -> String {
+    format!("rdb-{}-{name}", options.port)
 }
 
 /// The first of two free ports. They follow from the main port, so a restarted proxy keeps them.
@@ -281,7 +286,7 @@ fn etcd_port(main: u16) -> u16 {
 }
 
 /// The shipped configuration, in this place.
-fn placed(place: &Place<'_>, folder: &Path, etcd_port: u16) -> String {
+fn placed(options: &ProxyConfig<'_>, folder: &Path, etcd_port: u16) -> String {
     let shipped = compose::root().join("deploy/haproxy.cfg");
     let mut text = fs::read_to_string(&shipped).expect("read deploy/haproxy.cfg");
     let bind = text.lines().find(|line| line.contains("bind :2379 ")).expect("an etcd port");
@@ -293,15 +298,15 @@ fn placed(place: &Place<'_>, folder: &Path, etcd_port: u16) -> String {
         text = text.replace(what, by);
     };
     let errors = compose::root().join("deploy/errors");
-    replace("bind :8443 ", 1, &format!("bind 127.0.0.1:{} ", place.port));
+    replace("bind :8443 ", 1, &format!("bind 127.0.0.1:{} ", options.port));
     replace(&bind, 1, &[store(etcd_port, "etcd"), store(etcd_port + 1, SECOND_STORE)].join("\n"));
-    replace("bind :8404\n", 1, &format!("bind 127.0.0.1:{}\n", place.port + 1));
+    replace("bind :8404\n", 1, &format!("bind 127.0.0.1:{}\n", options.port + 1));
     replace("/etc/haproxy/errors/", 22, &format!("{}/", errors.display()));
     replace("/etc/rdb/certs/", 8, &format!("{}/", folder.display()));
     replace(" 2m\n", 2, &format!(" {CLIENT_TIMEOUT_SECONDS}s\n"));
     replace(" 6m\n", 1, &format!(" {CLIENT_TIMEOUT_SECONDS}s\n"));
-    replace("abns@", 7, &format!("abns@{}", socket(place, "")));
-    for (node, address) in place.nodes.iter().enumerate() {
+    replace("abns@", 7, &format!("abns@{}", socket(options, "")));
+    for (node, address) in options.nodes.iter().enumerate() {
         replace(&format!("rdb_replica_{node}:8080"), 4, address);
     }
     text

@@ -43,7 +43,7 @@ pub struct RawResponse {
 
 /// Why nothing came back.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Silence {
+pub enum ReadError {
     /// The node closed the connection.
     Closed,
     /// It did nothing in the time it had.
@@ -95,9 +95,9 @@ impl Raw {
     /// # Errors
     ///
     /// If the node has closed the connection.
-    pub async fn send(&mut self, bytes: &[u8]) -> Result<(), Silence> {
-        self.stream.write_all(bytes).await.map_err(|_| Silence::Closed)?;
-        self.stream.flush().await.map_err(|_| Silence::Closed)
+    pub async fn send(&mut self, bytes: &[u8]) -> Result<(), ReadError> {
+        self.stream.write_all(bytes).await.map_err(|_| ReadError::Closed)?;
+        self.stream.flush().await.map_err(|_| ReadError::Closed)
     }
 
     /// Reads one response.
@@ -105,8 +105,8 @@ impl Raw {
     /// # Errors
     ///
     /// If none comes within `limit`.
-    pub async fn answer(&mut self, limit: Duration) -> Result<RawResponse, Silence> {
-        tokio::time::timeout(limit, self.next()).await.unwrap_or(Err(Silence::Waiting))
+    pub async fn read_response(&mut self, limit: Duration) -> Result<RawResponse, ReadError> {
+        tokio::time::timeout(limit, self.next()).await.unwrap_or(Err(ReadError::Waiting))
     }
 
     /// Closes the sending side of the connection.
@@ -119,13 +119,13 @@ impl Raw {
     /// # Errors
     ///
     /// If they do not come within `limit`.
-    pub async fn bytes(&mut self, count: usize, limit: Duration) -> Result<Vec<u8>, Silence> {
+    pub async fn bytes(&mut self, count: usize, limit: Duration) -> Result<Vec<u8>, ReadError> {
         let read = async {
             let mut bytes = vec![0; count];
             let read = self.stream.read_exact(&mut bytes).await;
-            read.map(|_| bytes).map_err(|_| Silence::Closed)
+            read.map(|_| bytes).map_err(|_| ReadError::Closed)
         };
-        tokio::time::timeout(limit, read).await.unwrap_or(Err(Silence::Waiting))
+        tokio::time::timeout(limit, read).await.unwrap_or(Err(ReadError::Waiting))
     }
 
     /// The number of bytes in the send queue of the other end, which must be on this machine, or
@@ -154,16 +154,16 @@ impl Raw {
         &self.rest
     }
 
-    async fn next(&mut self) -> Result<RawResponse, Silence> {
+    async fn next(&mut self) -> Result<RawResponse, ReadError> {
         loop {
-            if let Some((answer, used)) = parse(&self.rest) {
+            if let Some((response, used)) = parse(&self.rest) {
                 self.rest.drain(..used);
-                return Ok(answer);
+                return Ok(response);
             }
             let mut buffer = [0; 4096];
-            let read = self.stream.read(&mut buffer).await.map_err(|_| Silence::Closed)?;
+            let read = self.stream.read(&mut buffer).await.map_err(|_| ReadError::Closed)?;
             if read == 0 || self.rest.len() > RESPONSE_BYTES_MAX {
-                return Err(Silence::Closed);
+                return Err(ReadError::Closed);
             }
             self.rest.extend(buffer.iter().take(read));
         }
@@ -181,44 +181,49 @@ pub async fn tcp(base: &str) -> std::io::Result<TcpStream> {
 
 /// One connection attempt, with or without TLS.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Knock {
+pub struct Handshake {
     /// The source address, which identifies the attempt in the node's log.
     pub from: SocketAddr,
     /// What came back, or why nothing did.
-    pub came: Result<String, String>,
+    pub received: Result<String, String>,
 }
 
 /// Connects with TLS and HTTP/2. The client trusts the CA in `ca`, requests the server name `name`,
-/// and presents the certificate and key in `shows`, if any.
+/// and presents the certificate and key in `identity`, if any.
 ///
 /// # Panics
 ///
 /// If the files cannot be read or the TCP connection fails.
-pub async fn knock(address: &str, name: &str, ca: &Path, shows: Option<(&Path, &Path)>) -> Knock {
+pub async fn handshake(
+    address: &str,
+    name: &str,
+    ca: &Path,
+    identity: Option<(&Path, &Path)>,
+) -> Handshake {
     install_crypto();
     #[expect(deprecated, reason = "the harness installs the process-wide provider")]
     let builder = ClientConfig::builder().with_root_certificates(roots(ca));
-    let mut config = match shows {
+    let mut config = match identity {
         None => builder.with_no_client_auth(),
         // Whether certificate and key fit is for the other end to find out.
         Some((certificate, key)) => {
-            let (chain, key) = shown(certificate, key);
+            let (chain, key) = read_identity(certificate, key);
             let key = any_supported_type(&key).expect("a key that can sign");
-            let shows = SingleCertAndKey::from(CertifiedKey::new(chain, key));
-            builder.with_client_cert_resolver(Arc::new(shows))
+            let identity = SingleCertAndKey::from(CertifiedKey::new(chain, key));
+            builder.with_client_cert_resolver(Arc::new(identity))
         }
     };
     config.alpn_protocols = vec![b"h2".to_vec()];
     let name = ServerName::try_from(name.to_owned()).expect("a name");
     let tcp = tcp(address).await.expect("the port is listened on");
     let from = tcp.local_addr().expect("a connected socket has an address");
-    let answered = async {
+    let exchange = async {
         let mut stream = TlsConnector::from(Arc::new(config)).connect(name, tcp).await?;
         // An accepted client receives SETTINGS. TLS 1.3 reports a rejected certificate only now.
         stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await?;
         first_bytes(&mut stream).await
     };
-    Knock { from, came: within_limit(answered).await }
+    Handshake { from, received: within_limit(exchange).await }
 }
 
 /// Connects without TLS and sends these bytes.
@@ -226,16 +231,16 @@ pub async fn knock(address: &str, name: &str, ca: &Path, shows: Option<(&Path, &
 /// # Panics
 ///
 /// If the TCP connection fails.
-pub async fn knock_with(address: &str, bytes: &[u8]) -> Knock {
+pub async fn handshake_with_bytes(address: &str, bytes: &[u8]) -> Handshake {
     let mut tcp = tcp(address).await.expect("the port is listened on");
     let from = tcp.local_addr().expect("a connected socket has an address");
-    let answered = async {
+    let exchange = async {
         tcp.write_all(bytes).await?;
         let mut all = Vec::new();
         tcp.read_to_end(&mut all).await?;
         Ok(String::from_utf8_lossy(&all).into_owned())
     };
-    Knock { from, came: within_limit(answered).await }
+    Handshake { from, received: within_limit(exchange).await }
 }
 
 /// Connects and sends only a TLS hello.
@@ -243,10 +248,10 @@ pub async fn knock_with(address: &str, bytes: &[u8]) -> Knock {
 /// # Panics
 ///
 /// If the TCP connection fails.
-pub async fn knock_saying(address: &str, hello: Hello) -> Knock {
+pub async fn handshake_with_hello(address: &str, hello: Hello) -> Handshake {
     let mut tcp = tcp(address).await.expect("the port is listened on");
     let from = tcp.local_addr().expect("a connected socket has an address");
-    Knock { from, came: within_limit(hello.say(&mut tcp)).await }
+    Handshake { from, received: within_limit(hello.send(&mut tcp)).await }
 }
 
 async fn first_bytes(stream: &mut TlsStream<TcpStream>) -> std::io::Result<String> {
@@ -258,10 +263,10 @@ async fn first_bytes(stream: &mut TlsStream<TcpStream>) -> std::io::Result<Strin
 }
 
 async fn within_limit(
-    answered: impl Future<Output = std::io::Result<String>>,
+    exchange: impl Future<Output = std::io::Result<String>>,
 ) -> Result<String, String> {
-    let answered = tokio::time::timeout(CONNECT_MAX, answered).await;
-    answered.unwrap_or_else(|late| Err(late.into())).map_err(|error| error.to_string())
+    let exchange = tokio::time::timeout(CONNECT_MAX, exchange).await;
+    exchange.unwrap_or_else(|late| Err(late.into())).map_err(|error| error.to_string())
 }
 
 /// A certificate and its key, as rustls takes them.
@@ -270,7 +275,7 @@ async fn within_limit(
 ///
 /// If they cannot be read.
 #[must_use]
-pub fn shown(
+pub fn read_identity(
     certificate: &Path,
     key: &Path,
 ) -> (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>) {
@@ -315,7 +320,7 @@ mod tests {
     fn a_response_is_parsed_once_it_is_complete() {
         let whole = b"HTTP/1.1 400 Bad Request\r\nContent-Length: 3\r\n\r\nbad";
         assert_eq!(parse(&whole[..whole.len() - 1]), None);
-        let (answer, used) = parse(whole).unwrap();
-        assert_eq!((answer.status, &*answer.body, used), (400, "bad", whole.len()));
+        let (response, used) = parse(whole).unwrap();
+        assert_eq!((response.status, &*response.body, used), (400, "bad", whole.len()));
     }
 }

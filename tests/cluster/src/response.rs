@@ -138,7 +138,7 @@ impl NoResponse {
 #[must_use]
 pub fn effect(reply: &Reply) -> Effect {
     match reply {
-        Ok(answer) => answer.effect(),
+        Ok(response) => response.effect(),
         Err(none) => none.effect(),
     }
 }

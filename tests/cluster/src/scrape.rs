@@ -61,8 +61,8 @@ impl Page {
 ///
 /// If it gives none.
 pub async fn scrape(node: &Node) -> Page {
-    let answer = node.client.page("/metrics").await;
-    let answer = answer.unwrap_or_else(|none| panic!("{}: {}", node.name, none.why));
-    assert_eq!(answer.status, 200, "{}: {}", node.name, answer.text());
-    Page::parse(&answer.text())
+    let response = node.client.page("/metrics").await;
+    let response = response.unwrap_or_else(|none| panic!("{}: {}", node.name, none.why));
+    assert_eq!(response.status, 200, "{}: {}", node.name, response.text());
+    Page::parse(&response.text())
 }

@@ -18,10 +18,10 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use crate::NODES;
-use crate::authority::{Authority, Leaf};
+use crate::ca::{Leaf, TestCa};
 use crate::client::install_crypto;
-use crate::raw::shown;
-use crate::stand_in;
+use crate::mock_node;
+use crate::raw::read_identity;
 
 /// The first attempt of a request to this path gets no response, as if the node had died.
 pub const DIES: &str = "/dies";
@@ -48,7 +48,7 @@ impl Upstream {
     /// # Panics
     ///
     /// If there is no port or no certificate.
-    pub async fn start(authority: &Authority) -> Self {
+    pub async fn start(authority: &TestCa) -> Self {
         Self::start_as(authority, true).await
     }
 
@@ -58,13 +58,13 @@ impl Upstream {
     /// # Panics
     ///
     /// If there is no port or no certificate.
-    pub async fn start_as(authority: &Authority, knows_calls: bool) -> Self {
+    pub async fn start_as(authority: &TestCa, knows_calls: bool) -> Self {
         install_crypto();
         let (heads, mut listening, mut addresses) = (Heads::default(), JoinSet::new(), Vec::new());
         for node in 0..NODES {
             let name = format!("rdb_replica_{node}");
             let pair = authority.issue(&name, &Leaf::node(&name));
-            let (chain, key) = shown(&pair.cert, &pair.key);
+            let (chain, key) = read_identity(&pair.cert, &pair.key);
             #[expect(deprecated, reason = "the harness installs the process-wide provider")]
             let config = ServerConfig::builder().with_no_client_auth();
             let config = config.with_single_cert(chain, key);
@@ -85,7 +85,7 @@ impl Upstream {
     ///
     /// If a listener panicked.
     #[must_use]
-    pub fn heard(&self) -> Vec<String> {
+    pub fn received(&self) -> Vec<String> {
         self.heads.lock().expect("no listener panics").clone()
     }
 }
@@ -108,7 +108,7 @@ async fn serve(stream: TlsStream<TcpStream>, heads: &Heads, knows_calls: bool) {
     let (heads, dies) = (Arc::clone(heads), Arc::clone(&died));
     let handler = move |request| respond(request, Arc::clone(&heads), Arc::clone(&dies));
     tokio::select! {
-        () = stand_in::serve_as(knows_calls, stream, handler) => {}
+        () = mock_node::serve_as(knows_calls, stream, handler) => {}
         () = died.notified() => {}
     }
 }

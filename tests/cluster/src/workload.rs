@@ -1,4 +1,4 @@
-//! Background writers and readers that keep a cluster busy during faults, and fill a ledger.
+//! Background writers and readers that keep a cluster busy during faults, and fill a write log.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,13 +8,13 @@ use tokio::task::JoinSet;
 
 use crate::client::Client;
 use crate::command::Command;
-use crate::ledger::{Ledger, Token};
 use crate::response::{Effect, effect};
+use crate::write_log::{Token, WriteLog};
 
 /// How long a writer goes on trying after it was told to stop.
 const FINISH_MAX: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
-const SOLO_PAUSE: Duration = Duration::from_millis(10);
+const REQUEST_PAUSE: Duration = Duration::from_millis(10);
 /// Tasks that call the client library, and the keys that they share.
 const CALLERS: u32 = 4;
 const CALLERS_KEYS: u32 = 64;
@@ -25,7 +25,7 @@ pub struct Size {
     /// Tasks that append, each one token at a time.
     pub writers: u32,
     /// Tasks that put values under unique keys and never retry.
-    pub soloists: u32,
+    pub put_writers: u32,
     /// Tasks that read what is appended to.
     pub readers: u32,
     /// The number of keys that are appended to. If it equals `writers`, each writer has its own
@@ -33,10 +33,10 @@ pub struct Size {
     pub keys: u32,
 }
 
-/// Tasks that write to a cluster and read from it, and the ledger they keep.
+/// Tasks that write to a cluster and read from it, and the write log they keep.
 #[derive(Debug)]
 pub struct Workload {
-    ledger: Arc<Ledger>,
+    write_log: Arc<WriteLog>,
     stop: Arc<AtomicBool>,
     tasks: JoinSet<()>,
 }
@@ -46,9 +46,9 @@ pub struct Workload {
 struct Shared {
     // The clients that writers use.
     writer_clients: Arc<[Client]>,
-    // The clients that soloists and readers use.
+    // The clients that put writers and readers use.
     other_clients: Arc<[Client]>,
-    ledger: Arc<Ledger>,
+    write_log: Arc<WriteLog>,
     stop: Arc<AtomicBool>,
     keys: u32,
     own_keys: bool,
@@ -62,7 +62,7 @@ impl Workload {
         Self::start_apart(clients.clone(), clients, collection, size)
     }
 
-    /// Like [`Self::start`], but soloists and readers use different clients than writers.
+    /// Like [`Self::start`], but put writers and readers use different clients than writers.
     #[must_use]
     pub fn start_apart(
         writer_clients: Vec<Client>,
@@ -70,12 +70,12 @@ impl Workload {
         collection: &str,
         size: Size,
     ) -> Self {
-        let ledger = Arc::new(Ledger::new(collection));
+        let write_log = Arc::new(WriteLog::new(collection));
         let stop = Arc::new(AtomicBool::new(false));
         let shared = Shared {
             writer_clients: writer_clients.into(),
             other_clients: other_clients.into(),
-            ledger: Arc::clone(&ledger),
+            write_log: Arc::clone(&write_log),
             stop: Arc::clone(&stop),
             keys: size.keys,
             own_keys: size.keys == size.writers,
@@ -84,28 +84,28 @@ impl Workload {
         for writer in 0..size.writers {
             tasks.spawn(append(shared.clone(), writer));
         }
-        for soloist in 0..size.soloists {
-            tasks.spawn(put_once(shared.clone(), soloist));
+        for put_writer in 0..size.put_writers {
+            tasks.spawn(put_once(shared.clone(), put_writer));
         }
         for reader in 0..size.readers {
             tasks.spawn(read(shared.clone(), reader));
         }
-        Self { ledger, stop, tasks }
+        Self { write_log, stop, tasks }
     }
 
     /// Starts a few tasks that append and read with the client library, as an application
     /// does. A call that fails is a broken promise.
     #[must_use]
     pub fn without_failures(library: &client::Client, collection: &str) -> Self {
-        let (ledger, stop) = (Arc::new(Ledger::new(collection)), Arc::default());
-        let caller = |n| call(library.clone(), Arc::clone(&ledger), Arc::clone(&stop), n);
-        Self { tasks: (0..CALLERS).map(caller).collect(), ledger, stop }
+        let (write_log, stop) = (Arc::new(WriteLog::new(collection)), Arc::default());
+        let caller = |n| call(library.clone(), Arc::clone(&write_log), Arc::clone(&stop), n);
+        Self { tasks: (0..CALLERS).map(caller).collect(), write_log, stop }
     }
 
-    /// The ledger that the tasks fill.
+    /// The write log that the tasks fill.
     #[must_use]
-    pub fn ledger(&self) -> &Ledger {
-        &self.ledger
+    pub fn write_log(&self) -> &WriteLog {
+        &self.write_log
     }
 
     /// Waits until `more` further appends were acknowledged.
@@ -114,26 +114,27 @@ impl Workload {
     ///
     /// If that takes longer than `limit`.
     pub async fn wait_acknowledged(&self, more: usize, limit: Duration) {
-        let goal = self.ledger.count() + more;
+        let goal = self.write_log.count() + more;
         crate::deadline::until("progress of the writers", limit, async || {
-            let count = self.ledger.count();
-            let why = || format!("{count} of {goal}, last failure: {}", self.ledger.last_failure());
+            let count = self.write_log.count();
+            let why =
+                || format!("{count} of {goal}, last failure: {}", self.write_log.last_failure());
             if count >= goal { Ok(()) } else { Err(why()) }
         })
         .await;
     }
 
-    /// Lets every task finish what it is at, and returns the ledger.
+    /// Lets every task finish what it is at, and returns the write log.
     ///
     /// # Panics
     ///
     /// If a task panicked.
-    pub async fn finish(mut self) -> Arc<Ledger> {
+    pub async fn finish(mut self) -> Arc<WriteLog> {
         self.stop.store(true, Ordering::Relaxed);
         while let Some(ended) = self.tasks.join_next().await {
             ended.expect("a task of the workload panicked");
         }
-        self.ledger
+        self.write_log
     }
 }
 
@@ -165,9 +166,9 @@ async fn append(shared: Shared, writer: u32) {
     let mut number = 0;
     while !shared.stopped() {
         let (key, token) = (shared.key(writer, number), Token { writer, number });
-        shared.ledger.attempt(&key, token);
-        let id = format!("{}-{}", shared.ledger.collection(), token.text());
-        let command = Command::append(shared.ledger.collection(), &key, &token.text()).id(id);
+        shared.write_log.attempt(&key, token);
+        let id = format!("{}-{}", shared.write_log.collection(), token.text());
+        let command = Command::append(shared.write_log.collection(), &key, &token.text()).id(id);
         if !append_until_acknowledged(&shared, &mut turn, &key, token, &command).await {
             return;
         }
@@ -187,18 +188,20 @@ async fn append_until_acknowledged(
     for sent in 1.. {
         let reply = client(&shared.writer_clients, *turn).send(command).await;
         match &reply {
-            Ok(answer) if answer.status == 200 => {
-                let group = answer.group().unwrap_or_default();
-                shared.ledger.acknowledged(key, token, group, sent);
+            Ok(response) if response.status == 200 => {
+                let group = response.group().unwrap_or_default();
+                shared.write_log.acknowledged(key, token, group, sent);
                 return true;
             }
-            Ok(answer) if answer.status < 429 => {
-                let (status, text) = (answer.status, answer.text());
-                shared.ledger.broken(format!("append {}: {status} {text}", token.text()));
+            Ok(response) if response.status < 429 => {
+                let (status, text) = (response.status, response.text());
+                shared.write_log.broken(format!("append {}: {status} {text}", token.text()));
                 return false;
             }
-            Ok(answer) => shared.ledger.failed(format!("{}: {}", answer.status, answer.text())),
-            Err(none) => shared.ledger.failed(none.why.clone()),
+            Ok(response) => {
+                shared.write_log.failed(format!("{}: {}", response.status, response.text()))
+            }
+            Err(none) => shared.write_log.failed(none.why.clone()),
         }
         *turn += 1;
         if shared.stopped() {
@@ -212,56 +215,61 @@ async fn append_until_acknowledged(
     false
 }
 
-async fn call(library: client::Client, ledger: Arc<Ledger>, stop: Arc<AtomicBool>, writer: u32) {
-    let collection = ledger.collection();
+async fn call(
+    library: client::Client,
+    write_log: Arc<WriteLog>,
+    stop: Arc<AtomicBool>,
+    writer: u32,
+) {
+    let collection = write_log.collection();
     for number in (0..).take_while(|_| !stop.load(Ordering::Relaxed)) {
         let (key, token) = (format!("key-{}", number % CALLERS_KEYS), Token { writer, number });
-        ledger.attempt(&key, token);
+        write_log.attempt(&key, token);
         match library.append(collection, &key, &token.text()).await {
             // The library reports neither the group nor the number of attempts.
-            Ok(_) => ledger.acknowledged(&key, token, 0, 1),
-            Err(error) => ledger.broken(format!("an append to {key} failed: {error}")),
+            Ok(_) => write_log.acknowledged(&key, token, 0, 1),
+            Err(error) => write_log.broken(format!("an append to {key} failed: {error}")),
         }
-        let must_show = ledger.must_show(&key);
+        let must_show = write_log.must_show(&key);
         match library.get(collection, &key).await {
             Ok(row) => {
                 let value = row.and_then(|row| row.value).unwrap_or_default();
-                ledger.read(&key, &value, &must_show, "the library");
+                write_log.read(&key, &value, &must_show, "the library");
             }
-            Err(error) => ledger.broken(format!("a get of {key} failed: {error}")),
+            Err(error) => write_log.broken(format!("a get of {key} failed: {error}")),
         }
-        tokio::time::sleep(SOLO_PAUSE).await;
+        tokio::time::sleep(REQUEST_PAUSE).await;
     }
 }
 
-async fn put_once(shared: Shared, soloist: u32) {
+async fn put_once(shared: Shared, put_writer: u32) {
     let mut number = 0;
     while !shared.stopped() {
-        let key = format!("solo-{soloist}-{number}");
-        let command = Command::put_key(shared.ledger.collection(), &key, &key);
-        let reply = shared.other(soloist as usize + number).send(&command).await;
-        if let Ok(answer) = &reply
-            && answer.status != 200
-            && answer.header("rdb-applied").is_empty()
+        let key = format!("put-{put_writer}-{number}");
+        let command = Command::put_key(shared.write_log.collection(), &key, &key);
+        let reply = shared.other(put_writer as usize + number).send(&command).await;
+        if let Ok(response) = &reply
+            && response.status != 200
+            && response.header("rdb-applied").is_empty()
         {
-            let (status, text) = (answer.status, answer.text());
-            shared.ledger.broken(format!("error {status} without Rdb-Applied: {text}"));
+            let (status, text) = (response.status, response.text());
+            shared.write_log.broken(format!("error {status} without Rdb-Applied: {text}"));
             return;
         }
         let effect = effect(&reply);
-        shared.ledger.solo(&key, effect);
+        shared.write_log.single_put(&key, effect);
         if effect != Effect::Done {
-            shared.ledger.failed(match &reply {
-                Ok(answer) => format!(
+            shared.write_log.failed(match &reply {
+                Ok(response) => format!(
                     "{key}: {} by {:?} after {:?}: {}",
-                    answer.status,
-                    answer.header("rdb-served-by"),
-                    answer.took,
-                    answer.text()
+                    response.status,
+                    response.header("rdb-served-by"),
+                    response.took,
+                    response.text()
                 ),
                 Err(none) => none.why.clone(),
             });
-            tokio::time::sleep(SOLO_PAUSE).await;
+            tokio::time::sleep(REQUEST_PAUSE).await;
         }
         number += 1;
     }
@@ -272,13 +280,13 @@ async fn read(shared: Shared, reader: u32) {
     while !shared.stopped() {
         let key = shared.key(reader, number);
         let client = shared.other((reader + number) as usize);
-        let must_show = shared.ledger.must_show(&key);
-        let command = Command::get_key(shared.ledger.collection(), &key);
+        let must_show = shared.write_log.must_show(&key);
+        let command = Command::get_key(shared.write_log.collection(), &key);
         match client.send(&command).await {
-            Ok(answer) if answer.status == 200 => {
-                shared.ledger.read(&key, &answer.triple().value, &must_show, client.base());
+            Ok(response) if response.status == 200 => {
+                shared.write_log.read(&key, &response.triple().value, &must_show, client.base());
             }
-            _ => tokio::time::sleep(SOLO_PAUSE).await,
+            _ => tokio::time::sleep(REQUEST_PAUSE).await,
         }
         number = number.wrapping_add(1);
     }

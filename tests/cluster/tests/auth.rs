@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use serde_json::json;
-use tests::authority::Pair;
+use tests::ca::Pair;
 use tests::deadline::until;
-use tests::{Client, Cluster, Command, Node, Options, Protocol, Shown};
+use tests::{Client, Cluster, Command, Credentials, Node, Options, Protocol};
 
 const WAIT_MAX: Duration = Duration::from_secs(90);
 const ROW: &str = "/v1/kv/c/hidden-key";
 
-pub(crate) fn token(secret: impl Into<String>) -> Shown {
-    Shown { token: Some(secret.into()), ..Shown::default() }
+pub(crate) fn token(secret: impl Into<String>) -> Credentials {
+    Credentials { token: Some(secret.into()), ..Credentials::default() }
 }
 
 pub(crate) async fn grant(
@@ -26,7 +26,7 @@ pub(crate) async fn grant(
 }
 
 fn at(cluster: &Cluster, node: &Node, secret: &str) -> Client {
-    Client::showing(node.client.base(), &cluster.ca, Protocol::Http2, &token(secret))
+    Client::with_credentials(node.client.base(), &cluster.ca, Protocol::Http2, &token(secret))
 }
 
 /// Returns the HTTP status, or 0 if there is no response.
@@ -133,9 +133,11 @@ async fn without_the_meta_group_rows_are_served_but_stale_reads_end() {
 async fn a_retry_finds_its_first_attempt_after_its_certificate_has_got_a_role() {
     let cluster = Cluster::start_with(Options::default().nodes(1)).await;
     let [cert, key] = ["client.crt", "client.key"].map(|file| cluster.ca.with_file_name(file));
-    let shown = Shown { certificate: Some(Pair { cert, key }), ..Shown::default() };
+    let credentials =
+        Credentials { certificate: Some(Pair { cert, key }), ..Credentials::default() };
     let (anonymous, operator) = (&cluster.node(0).client, cluster.operator());
-    let client = Client::showing(anonymous.base(), &cluster.ca, Protocol::Http2, &shown);
+    let client =
+        Client::with_credentials(anonymous.base(), &cluster.ca, Protocol::Http2, &credentials);
     let append = |value, id| Command::append("c", "k", value).id(id);
     client.ok(&append("a", "own")).await;
     anonymous.ok(&append("b", "another's")).await;

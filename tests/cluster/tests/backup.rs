@@ -42,7 +42,7 @@ fn chains(cluster: &Cluster) -> [usize; WRITERS] {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_under_load_and_moves_is_one_cut_and_fits_any_cluster() {
     let old = Cluster::start().await;
-    let proxy = Proxy::before(&old).await;
+    let proxy = Proxy::for_cluster(&old).await;
     fill(&old, 5_000);
     let retried = Command::append("once", "k", "x").id("before");
     let version = old.node(0).client.ok(&retried).await.version().unwrap();
@@ -163,7 +163,8 @@ async fn auth_stays_enabled_and_tokens_are_void_unless_kept() {
             (&admin, "/v1/kv/still/1", kept),
             (&reader, "/v1/kv/still/1", kept),
         ] {
-            let client = Client::showing(node.base(), &new.ca, Protocol::Http2, &token(secret));
+            let client =
+                Client::with_credentials(node.base(), &new.ca, Protocol::Http2, &token(secret));
             assert_eq!(client.page(path).await.unwrap().status, status, "{flags:?} {path}");
         }
     }

@@ -17,7 +17,7 @@ const SECOND_BALLOT_GAP_MAX: Duration = Duration::from_secs(5);
 
 const CPU_SECONDS: &str = "process_cpu_seconds_total";
 
-const BUSY: Size = Size { writers: 16, soloists: 4, readers: 2, keys: 200 };
+const BUSY: Size = Size { writers: 16, put_writers: 4, readers: 2, keys: 200 };
 
 /// Kills every pair of nodes, then all nodes at once.
 #[tokio::test(flavor = "multi_thread")]
@@ -48,8 +48,8 @@ async fn any_two_nodes_then_all_five_killed_under_load_lose_and_repeat_nothing()
     cluster.resume(&[]).await;
     eprintln!("all five: whole after {:?}", start.elapsed());
     load.wait_acknowledged(200, PROGRESS_MAX).await;
-    let ledger = load.finish().await;
-    let checked = ledger.verify(&cluster.clients()).await;
+    let write_log = load.finish().await;
+    let checked = write_log.verify(&cluster.clients()).await;
     assert!(checked.acknowledged > 1000, "too little happened: {checked:?}");
     assert!(checked.reads > 100, "too little was read: {checked:?}");
     cluster.wait_caught_up(READY_MAX).await;
@@ -59,7 +59,7 @@ async fn any_two_nodes_then_all_five_killed_under_load_lose_and_repeat_nothing()
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_flow_again_soon_after_a_leader_is_killed_under_64_writers() {
     let cluster = Cluster::start_with(Options::default().alone()).await;
-    let size = Size { writers: 64, soloists: 0, readers: 0, keys: 64 };
+    let size = Size { writers: 64, put_writers: 0, readers: 0, keys: 64 };
     let load = Workload::start(cluster.clients(), "failover", size);
     load.wait_acknowledged(1000, PROGRESS_MAX).await;
     let disk = DiskProbe::start(cluster.root());
@@ -71,7 +71,7 @@ async fn writes_flow_again_soon_after_a_leader_is_killed_under_64_writers() {
         load.wait_acknowledged(500, PROGRESS_MAX).await;
         cluster.wait_settled().await;
         load.wait_acknowledged(500, PROGRESS_MAX).await;
-        let gaps = load.ledger().longest_gaps(killed);
+        let gaps = load.write_log().longest_gaps(killed);
         let stalled = disk.stalled_since(killed);
         eprintln!("leader of group {gid} killed: longest gap by group {gaps:?}, disk {stalled:?}");
         // All five nodes share one disk, so its stalls are not counted against them.
@@ -82,8 +82,8 @@ async fn writes_flow_again_soon_after_a_leader_is_killed_under_64_writers() {
         cluster.wait_caught_up(READY_MAX).await;
     }
     assert!(second_ballots <= 1, "{second_ballots} elections took longer than {GAP_MAX:?}");
-    let ledger = load.finish().await;
-    ledger.verify(&cluster.clients()).await;
+    let write_log = load.finish().await;
+    write_log.verify(&cluster.clients()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -105,9 +105,9 @@ async fn a_node_killed_again_and_again_while_it_starts_recovers() {
         .await;
     }
     node.wait_ready(READY_MAX).await;
-    let ledger = load.finish().await;
+    let write_log = load.finish().await;
     cluster.wait_caught_up(READY_MAX).await;
-    ledger.verify(&cluster.clients()).await;
+    write_log.verify(&cluster.clients()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -127,10 +127,10 @@ async fn a_rolling_restart_loses_nothing_and_stops_cleanly() {
         cluster.wait_caught_up(READY_MAX).await;
         eprintln!("{}: stopped in {took:?}, back in {back:?}", node.name);
     }
-    let gaps = load.ledger().longest_gaps(start);
+    let gaps = load.write_log().longest_gaps(start);
     eprintln!("rolling restart: longest gap by group {gaps:?}");
-    let ledger = load.finish().await;
-    ledger.verify(&cluster.clients()).await;
+    let write_log = load.finish().await;
+    write_log.verify(&cluster.clients()).await;
     // The bound allows for other clusters on this machine. A leadership transfer is far faster.
     assert!(gaps.values().all(|gap| *gap <= 2 * GAP_MAX), "{gaps:?}");
 }

@@ -91,14 +91,14 @@ async fn wrong(
         let expected = expected(case);
         async move { (case, expected, case.send(endpoint, expected, base, ca).await) }
     });
-    let came: Vec<_> = sent.buffered(AT_ONCE).collect().await;
+    let received: Vec<_> = sent.buffered(AT_ONCE).collect().await;
     let reader = &cluster.node(1).client;
     let mut wrong = Vec::new();
-    for (case, expected, came) in came {
+    for (case, expected, received) in received {
         let row = case.row(endpoint);
         let outer = is_there(reader, OUTER, &row).await;
         let inner = is_there(reader, INNER, &row).await;
-        wrong.extend(case.verify(expected, &came, outer, inner));
+        wrong.extend(case.verify(expected, &received, outer, inner));
     }
     wrong
 }
@@ -120,7 +120,7 @@ async fn with_collections() -> Cluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn through_the_proxy_a_request_is_one_request_and_nobody_gets_anothers_answer() {
     let cluster = with_collections().await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     let counted = async || (served(&cluster).await, proxy.responses_from_nodes().await);
     let before = counted().await;
     let canaries = Canaries::start(&proxy);

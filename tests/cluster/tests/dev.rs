@@ -65,7 +65,7 @@ async fn dev_reports_a_death_restarts_nothing_and_stops_restarted_nodes() {
     node.kill();
     wait_for_output(&cluster, &[&node.name, "died"]).await;
     cluster.node(0).client.ok(&Command::put("dev", "without it")).await;
-    assert!(!node.runs(), "rdb dev restarted it");
+    assert!(!node.is_running(), "rdb dev restarted it");
     node.start_ready(READY_MAX).await;
     wait_for_output(&cluster, &[&node.name, "back"]).await;
     node.client.ok(&Command::get("dev", "without it")).await;
@@ -254,8 +254,8 @@ async fn stays_down_and_touches_nothing(node: &Node) {
 async fn removed_nodes_leave_dev_json_and_are_not_started_again() {
     let mut cluster = Cluster::start_with(Options::default().groups(1).replicas(5)).await;
     let drained = cluster.node(1);
-    cluster.order(AdminOp::Drain(drained.name.clone())).await;
-    cluster.order(AdminOp::Remove(drained.name.clone())).await;
+    cluster.run_admin_op(AdminOp::Drain(drained.name.clone())).await;
+    cluster.run_admin_op(AdminOp::Remove(drained.name.clone())).await;
     lists(&cluster, &[1, 3, 4, 5]).await;
     wait_for_output(&cluster, &[&drained.name, "exited: exit status: 23"]).await;
     assert!(!cluster.dev_output().contains("died"), "{}", cluster.dev_output());
@@ -265,7 +265,7 @@ async fn removed_nodes_leave_dev_json_and_are_not_started_again() {
     // The node is removed while it and `rdb dev` are down, so neither sees the removal.
     cluster.end_dev(Signal::SIGKILL);
     cluster.node(3).kill();
-    cluster.order(AdminOp::Remove(cluster.node(3).name.clone())).await;
+    cluster.run_admin_op(AdminOp::Remove(cluster.node(3).name.clone())).await;
     cluster.kill_all();
     cluster.resume(&[]).await;
     lists(&cluster, &[1, 3, 5]).await;
@@ -280,14 +280,14 @@ async fn removed_nodes_leave_dev_json_and_are_not_started_again() {
 async fn dev_starts_again_with_the_groups_that_are_left_and_inspect_shows_their_past() {
     let mut cluster = Cluster::start_with(Options::default().nodes(1).groups(1)).await;
     cluster.node(0).client.ok(&Command::put("dev", "moved")).await;
-    cluster.order(AdminOp::AddGroup { replicas: None }).await;
+    cluster.run_admin_op(AdminOp::AddGroup { replicas: None }).await;
     let log = inspected(cluster.node(0), "log").to_string();
     for entry in ["add a group", "from group 1 to 2", "\"freeze\"", "(the last)", "commit move"] {
         assert!(log.contains(entry), "{entry} in {log}");
     }
     let last = Some(cluster.cluster_id.clone());
     for (gid, last, owned) in [(1, None, json!(["0-1023"])), (2, last, json!([]))] {
-        cluster.order(AdminOp::RemoveGroup { gid, last }).await;
+        cluster.run_admin_op(AdminOp::RemoveGroup { gid, last }).await;
         assert_eq!(cluster.end_dev(Signal::SIGTERM), Some(0), "{}", cluster.dev_output());
         assert_eq!(column(&inspected(cluster.node(0), "state")["shards"], "owned"), owned);
         assert_eq!(inspected(cluster.node(0), "verify")["problems"], json!([]));

@@ -113,7 +113,7 @@ async fn names_that_break_rdbv2_are_ordinary_collections() {
         }
     }
     let too_long = Command::put(&"n".repeat(256), "v");
-    assert_eq!(cluster.node(0).client.ask(&too_long).await.status, 400);
+    assert_eq!(cluster.node(0).client.response_to(&too_long).await.status, 400);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -151,7 +151,7 @@ async fn rejected_without_quorum(client: &Client) {
     let mut rejected = false;
     let start = Instant::now();
     while !rejected && start.elapsed() < 3 * RESPONSE_MAX {
-        let response = client.ask(&Command::put_key("test", "k", "without quorum")).await;
+        let response = client.response_to(&Command::put_key("test", "k", "without quorum")).await;
         assert!(response.took < RESPONSE_MAX, "{:?}", response.took);
         match response.effect() {
             Effect::None => {
@@ -164,7 +164,7 @@ async fn rejected_without_quorum(client: &Client) {
         }
     }
     assert!(rejected, "a leader without quorum goes on proposing");
-    let read = client.ask(&Command::get_key("test", "k")).await;
+    let read = client.response_to(&Command::get_key("test", "k")).await;
     assert!(matches!(read.status, 503 | 504), "{}: {}", read.status, read.text());
     assert!(read.took < RESPONSE_MAX, "{:?}", read.took);
 }

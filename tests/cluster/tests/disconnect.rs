@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use tests::deadline::until;
-use tests::ledger::Token;
 use tests::raw::{Raw, request};
 use tests::workload::{Size, Workload};
-use tests::{Cluster, Command, Ledger, Node, process};
+use tests::write_log::Token;
+use tests::{Cluster, Command, Node, WriteLog, process};
 
 const CLEAN_MAX: Duration = Duration::from_secs(20);
 const PROGRESS_MAX: Duration = Duration::from_secs(15);
@@ -30,9 +30,9 @@ fn footprint(node: &Node) -> Footprint {
 async fn clients_that_give_up_leave_nothing_hanging_and_nothing_half_done() {
     let cluster = Cluster::start().await;
     let before: Vec<_> = cluster.nodes.iter().map(footprint).collect();
-    let size = Size { writers: 8, soloists: 0, readers: 2, keys: 50 };
+    let size = Size { writers: 8, put_writers: 0, readers: 2, keys: 50 };
     let load = Workload::start(cluster.clients(), "polite", size);
-    let abandoned = Ledger::new("abandoned");
+    let abandoned = WriteLog::new("abandoned");
     for number in 0..ABORTS {
         let node = &cluster.nodes[number as usize % cluster.nodes.len()];
         let client = if number % 3 == 0 { &node.client_http1 } else { &node.client };
@@ -51,8 +51,8 @@ async fn clients_that_give_up_leave_nothing_hanging_and_nothing_half_done() {
         raw.send(&request(append.body.to_string().as_bytes())).await.unwrap();
     }
     load.wait_acknowledged(200, PROGRESS_MAX).await;
-    let ledger = load.finish().await;
-    ledger.verify(&cluster.clients()).await;
+    let write_log = load.finish().await;
+    write_log.verify(&cluster.clients()).await;
     let checked = abandoned.verify(&cluster.clients()).await;
     assert_eq!(checked.acknowledged, 0);
     for (node, before) in cluster.nodes.iter().zip(before) {

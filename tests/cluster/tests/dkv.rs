@@ -158,7 +158,7 @@ async fn k09_the_status_names_the_leader_that_lives() {
     let leader = dkv.leader(0, None).await;
     let shown = |node: usize| {
         let (id, rpc) = NODES[node % 3];
-        json!({"id": id, "addr": dkv.machine.ours(&format!("127.0.0.1:{rpc}"))})
+        json!({"id": id, "addr": dkv.machine.localize(&format!("127.0.0.1:{rpc}"))})
     };
     let follower = |by: usize| (NODES[(leader + by) % 3].0, shown(leader + by));
     let cluster =
@@ -209,7 +209,7 @@ async fn k13_the_calls_of_grpc_have_its_messages() {
     dkv.responds(GET, 1, ROW);
     let (id, rpc) = NODES[dkv.leader(2, None).await];
     let status = c.call("dkv.v0.ClusterService/Status", b"").await.unwrap().body;
-    let leader = dkv.machine.ours(&format!("\x0a\x14\x0a\x01{id}\x12\x0f127.0.0.1:{rpc}"));
+    let leader = dkv.machine.localize(&format!("\x0a\x14\x0a\x01{id}\x12\x0f127.0.0.1:{rpc}"));
     assert!(status[5..].starts_with(b"\x0a\x01c\x12"), "{status:?}");
     assert!(status[10..].starts_with(leader.as_bytes()), "{status:?}");
 }

@@ -6,9 +6,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use tests::Cluster;
-use tests::authority::Authority;
 use tests::binary;
-use tests::proxy::{Place, Proxy, proxy_leaf};
+use tests::ca::TestCa;
+use tests::proxy::{Proxy, ProxyConfig, proxy_leaf};
 use tests::raw::{Raw, request};
 use tests::slot::Slot;
 
@@ -24,7 +24,7 @@ const REJECTED_BODIES: usize = 12;
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_left_of_a_refused_body_is_in_nobody_elses_way() {
     let cluster = Cluster::start().await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     let body = cluster.root().join("body");
     fs::write(&body, vec![b' '; BODY_BYTES]).unwrap();
     let mut curl = Command::new("curl");
@@ -38,7 +38,7 @@ async fn what_is_left_of_a_refused_body_is_in_nobody_elses_way() {
         // Unlike an HTTP library, the raw client does not retry.
         let mut next = Raw::connect(&proxy.base, &proxy.ca).await.unwrap();
         next.send(b"GET /livez HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
-        let response = next.answer(RESPONSE_MAX).await.unwrap();
+        let response = next.read_response(RESPONSE_MAX).await.unwrap();
         assert_eq!(response.status, 200, "after {turn}: {response:?}");
     }
 }
@@ -46,12 +46,12 @@ async fn what_is_left_of_a_refused_body_is_in_nobody_elses_way() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_sends_an_oversized_body_before_reading_gets_413() {
     let cluster = Cluster::start().await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     for base in [cluster.node(0).client.base(), &proxy.base] {
         let mut raw = Raw::connect(base, &cluster.ca).await.unwrap();
         let sent = raw.send(&request(&vec![b' '; BODY_BYTES])).await;
         assert_eq!(sent, Ok(()), "{base}");
-        let response = raw.answer(RESPONSE_MAX).await.unwrap();
+        let response = raw.read_response(RESPONSE_MAX).await.unwrap();
         assert_eq!(response.status, 413, "{base}: {response:?}");
         assert!(response.body.contains("limits.value_bytes_max"), "{base}: {response:?}");
     }
@@ -62,24 +62,24 @@ async fn a_client_that_sends_an_oversized_body_before_reading_gets_413() {
 async fn a_client_that_sends_a_large_body_while_no_node_is_up_gets_503() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
-    let issuer = Authority::found(folder.path(), "authority");
+    let issuer = TestCa::new(folder.path(), "authority");
     let silent = [(); 5].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    let place = Place {
+    let proxy_config = ProxyConfig {
         folder: folder.path(),
         port: slot.https_port,
         ca: &issuer.ca,
-        shows: issuer.issue("proxy", &proxy_leaf()),
+        certificate: issuer.issue("proxy", &proxy_leaf()),
         nodes: silent.each_ref().map(|listener| listener.local_addr().unwrap().to_string()),
         binary: binary::path(),
     };
-    let proxy = Proxy::begin(&place);
+    let proxy = Proxy::begin(&proxy_config);
     let connected = tests::deadline::until("the proxy to listen", RESPONSE_MAX, async || {
         Raw::connect(&proxy.base, &proxy.ca).await.map(drop)
     });
     connected.await;
     let mut raw = Raw::connect(&proxy.base, &proxy.ca).await.unwrap();
     assert_eq!(raw.send(&request(&vec![b' '; BODY_BYTES])).await, Ok(()));
-    let response = raw.answer(RESPONSE_MAX).await.unwrap();
+    let response = raw.read_response(RESPONSE_MAX).await.unwrap();
     assert_eq!(response.status, 503, "{response:?}");
     assert!(response.head.contains("\r\nrdb-applied: no\r\n"), "{response:?}");
 }

@@ -14,7 +14,7 @@ use api::wire::etcd::{
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use serde_json::{Value, json};
-use tests::authority::{Authority, Leaf};
+use tests::ca::{Leaf, TestCa};
 use tests::deadline::until;
 use tests::etcd::{self, Background, Etcd};
 use tests::shell::ShellOutput;
@@ -207,7 +207,7 @@ async fn relay(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_may_need_a_certificate_or_a_password() {
     let cluster = Cluster::start_with(Options::default().nodes(1)).await;
-    let authority = Authority::found(cluster.root(), "etcd-ca");
+    let authority = TestCa::new(cluster.root(), "etcd-ca");
     let _files = ["member", "root"].map(|name| authority.issue(name, &Leaf::node(name)));
     let [secure, plain, peer] = [(); 3].map(|()| format!("127.0.0.1:{}", etcd::free_port()));
     let urls = format!("https://{secure},http://{plain}");

@@ -11,11 +11,11 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use futures::future::join_all;
 use serde_json::{Value, json};
-use tests::authority::{Authority, Leaf};
+use tests::ca::{Leaf, TestCa};
 use tests::compose::printed;
 use tests::deadline::until;
 use tests::etcd::{self, Background};
-use tests::proxy::{Place, Proxy, SECOND_STORE, proxy_leaf};
+use tests::proxy::{Proxy, ProxyConfig, SECOND_STORE, proxy_leaf};
 use tests::raw::Raw;
 use tests::scrape::Page;
 use tests::slot::Slot;
@@ -41,7 +41,7 @@ async fn get(kv: &mut KvClient<Channel>, key: &str) -> Option<(String, i64)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn etcds_clients_work_through_the_proxy_while_nodes_fail() {
     let cluster = Cluster::start().await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     let mut kv = KvClient::new(proxy.channel_to(&proxy.etcd).await);
     until("the store", WAIT_MAX, async || {
         kv.clone().put(put("a", "1")).await.map_err(|status| status.to_string())
@@ -167,23 +167,30 @@ async fn watched_node(cluster: &Cluster) -> usize {
     .await
 }
 
-fn place<'p>(
+fn proxy_config<'p>(
     folder: &'p Path,
     slot: &Slot,
-    issuer: &'p Authority,
+    issuer: &'p TestCa,
     nodes: [String; 5],
-) -> Place<'p> {
-    let shows = issuer.issue("proxy", &proxy_leaf());
-    Place { folder, port: slot.https_port, ca: &issuer.ca, shows, nodes, binary: binary::path() }
+) -> ProxyConfig<'p> {
+    let certificate = issuer.issue("proxy", &proxy_leaf());
+    ProxyConfig {
+        folder,
+        port: slot.https_port,
+        ca: &issuer.ca,
+        certificate,
+        nodes,
+        binary: binary::path(),
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_etcd_port_sets_its_own_headers_and_retries_the_largest_request_with_its_id() {
     let (slot, folder) = (Slot::take(false).await, tempfile::tempdir().unwrap());
-    let issuer = Authority::found(folder.path(), "authority");
+    let issuer = TestCa::new(folder.path(), "authority");
     let upstream = Upstream::start(&issuer).await;
     let nodes = upstream.addresses.clone();
-    let proxy = Proxy::start(&place(folder.path(), &slot, &issuer, nodes)).await;
+    let proxy = Proxy::start(&proxy_config(folder.path(), &slot, &issuer, nodes)).await;
     let pair = issuer.issue("kube", &Leaf { role: Some("client"), ..Leaf::node("kube") });
     for path in ["/v3/kv/put", "/v3/watch", "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range"] {
         let mut curl = Command::new("curl");
@@ -193,7 +200,7 @@ async fn the_etcd_port_sets_its_own_headers_and_retries_the_largest_request_with
             curl.args(["-H", &format!("{name}: forged")]);
         }
         printed(curl.arg(format!("{}{path}", proxy.second_store)));
-        let head = upstream.heard().pop().unwrap();
+        let head = upstream.received().pop().unwrap();
         let host = proxy.second_store.trim_start_matches("https://");
         for line in [
             &format!("rdb-collection: {SECOND_STORE}\n"),
@@ -207,10 +214,12 @@ async fn the_etcd_port_sets_its_own_headers_and_retries_the_largest_request_with
     }
 
     let client = Client::new(&proxy.etcd, &proxy.ca, Protocol::Http1);
-    let before = upstream.heard().len();
+    let before = upstream.received().len();
     let response = client.request("POST", &format!("/v3{DIES}"), "x".repeat(2_200_000)).await;
     assert_eq!(response.unwrap().status, 200);
-    let [first, second] = &upstream.heard()[before..] else { panic!("{:?}", upstream.heard()) };
+    let [first, second] = &upstream.received()[before..] else {
+        panic!("{:?}", upstream.received())
+    };
     let id = first.lines().find(|line| line.starts_with("rdb-proxy-request: ")).unwrap();
     assert!(second.contains(id) && second.contains("rdb-proxy-repeat"), "{first}{second}");
 
@@ -222,9 +231,9 @@ async fn the_etcd_port_sets_its_own_headers_and_retries_the_largest_request_with
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_node_every_etcd_route_is_unavailable() {
     let (slot, folder) = (Slot::take(false).await, tempfile::tempdir().unwrap());
-    let issuer = Authority::found(folder.path(), "authority");
+    let issuer = TestCa::new(folder.path(), "authority");
     let nodes = [(); 5].map(|()| format!("127.0.0.1:{}", slot.peer_port));
-    let proxy = Proxy::begin(&place(folder.path(), &slot, &issuer, nodes));
+    let proxy = Proxy::begin(&proxy_config(folder.path(), &slot, &issuer, nodes));
     until("the proxy", WAIT_MAX, async || Raw::connect(&proxy.etcd, &proxy.ca).await.map(drop))
         .await;
     let check = async |url: &String| {

@@ -134,9 +134,9 @@ async fn writes_retries_and_scans_go_on_while_groups_change_and_all_survives_a_r
     }
     stop.store(true, Ordering::Relaxed);
     querying.await.unwrap();
-    let ledger = load.finish().await;
+    let write_log = load.finish().await;
     leaves_nothing(&cluster, 1).await;
-    cluster.wait_at_rest().await;
+    cluster.wait_idle().await;
     assert_eq!(ctl::<Moves>(&cluster, "moves").moves, []);
     assert_eq!(ctl::<Plan>(&cluster, "leaders balance").handovers, []);
     let counts = Vec::from_iter(cluster.voters(3).await.iter().map(|node| threads(node, 3)));
@@ -150,7 +150,7 @@ async fn writes_retries_and_scans_go_on_while_groups_change_and_all_survives_a_r
     assert_rejected(&cluster, "group keep 1", NOT_FOUND);
     assert_eq!(append(&cluster.node(4).client, "first", true).await, versions);
     scans_see(&cluster.node(4).client, ROWS).await;
-    ledger.verify(&cluster.clients()).await;
+    write_log.verify(&cluster.clients()).await;
     replicas::compare(&cluster).await;
 }
 
@@ -173,7 +173,7 @@ async fn the_removal_of_a_dead_group_says_what_it_waits_for_and_can_be_taken_bac
     assert_rejected(&cluster, "group remove 1", CONFLICT);
     ctl::<Plan>(&cluster, "group keep 2 --no-wait");
     only.start_ready(READY_MAX).await;
-    cluster.wait_at_rest().await;
+    cluster.wait_idle().await;
     balanced(&cluster, &[1, 2]);
     assert_eq!(append(&only.client, "first", true).await, versions);
 }
@@ -193,7 +193,7 @@ async fn after_the_last_group_a_new_one_starts_empty_and_versions_go_on() {
     leaves_nothing(&cluster, 1).await;
     cluster.wait_warning(WarningCode::NoGroups, "").await;
     let client = &cluster.node(1).client;
-    let rejected = client.ask(&Command::put_key("rows", "k", "v")).await;
+    let rejected = client.response_to(&Command::put_key("rows", "k", "v")).await;
     assert_eq!((rejected.header("rdb-error"), rejected.effect()), ("no_groups", Effect::None));
     assert_eq!(client.ok(&Command::get_key("rows", &key(0))).await.triple().value, "");
     scans_see(client, 0).await;

@@ -23,7 +23,7 @@ const LONG_MS: u64 = 600_000;
 #[tokio::test(flavor = "multi_thread")]
 async fn the_grpc_services_work_end_to_end() {
     let cluster = Cluster::start().await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     let channel = proxy.channel().await;
     let all = async {
         create(&channel).await;

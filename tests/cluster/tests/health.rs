@@ -214,7 +214,8 @@ async fn second_cluster_stops_serving_and_rejoins_after_a_wipe() {
     fixture.assert_signals(0, "It bootstrapped a second cluster").await;
     fixture.assert_signals(1, "Another node bootstrapped a second cluster").await;
     fixture.wait_for_text(1, "/v1/health", "rdb_replica_0 belongs to cluster").await;
-    let rejected = fixture.node(0).client.ask(&Command::put_key("rows", "k", "stray")).await;
+    let rejected =
+        fixture.node(0).client.response_to(&Command::put_key("rows", "k", "stray")).await;
     assert_eq!((rejected.status, rejected.header("rdb-applied")), (503, "no"));
 
     fixture.wipe(0);

@@ -50,9 +50,9 @@ async fn every_kind_of_write_is_replayed_with_its_first_response() {
     ];
     for (number, write) in writes.into_iter().enumerate() {
         let write = write.id(format!("kind-{number}"));
-        let response = first.ask(&write).await;
+        let response = first.response_to(&write).await;
         assert!(!response.is_replay(), "{write:?}");
-        let again = second.ask(&write).await;
+        let again = second.response_to(&write).await;
         assert!(again.is_replay(), "{write:?}: {again:?}");
         assert_eq!(again.status, response.status, "{write:?}");
         assert_eq!(again.json(), response.json(), "{write:?}");
@@ -85,7 +85,7 @@ async fn an_id_used_for_another_request_is_rejected_and_changes_nothing() {
         Command::cas(COLLECTION, "k", "v", 0),
     ];
     for (other, node) in others.into_iter().zip(&cluster.nodes) {
-        let response = node.client.ask(&other.id("used")).await;
+        let response = node.client.response_to(&other.id("used")).await;
         assert_eq!(
             (response.status, response.effect()),
             (422, Effect::None),
@@ -95,7 +95,7 @@ async fn an_id_used_for_another_request_is_rejected_and_changes_nothing() {
         assert_eq!(value(&node.client, "k").await, "v");
     }
     let long = Command::put_key(COLLECTION, "k", "w").id("i".repeat(256));
-    let response = cluster.node(0).client.ask(&long).await;
+    let response = cluster.node(0).client.response_to(&long).await;
     assert_eq!((response.status, response.effect()), (400, Effect::None), "{}", response.text());
 }
 
@@ -148,7 +148,7 @@ async fn a_write_to_a_missing_collection_is_remembered_and_creates_it_only_with_
         (Command::cas_value(COLLECTION, "k", "new", Some("v")).id("cas-by-value"), 409),
     ];
     for (write, status) in &misses {
-        let response = client.ask(write).await;
+        let response = client.response_to(write).await;
         assert_eq!((response.status, response.is_replay()), (*status, false), "{write:?}");
     }
     assert_eq!(collections(client).await, "");
@@ -157,7 +157,7 @@ async fn a_write_to_a_missing_collection_is_remembered_and_creates_it_only_with_
     assert!(!client.ok(&put).await.is_replay());
     client.ok(&Command::put(COLLECTION, "member")).await;
     for (write, status) in &misses {
-        let response = client.ask(write).await;
+        let response = client.response_to(write).await;
         assert_eq!((response.status, response.is_replay()), (*status, true), "{write:?}");
     }
     assert_eq!(value(client, "k").await, "v");
@@ -168,7 +168,7 @@ async fn a_write_to_a_missing_collection_is_remembered_and_creates_it_only_with_
     client.ok(&Command::drop_collection(COLLECTION)).await;
     assert_eq!(client.ok(&delete).await.triple().value, "v");
     assert!(client.ok(&put).await.is_replay());
-    let reused = client.ask(&Command::put_key(COLLECTION, "k", "other").id("put")).await;
+    let reused = client.response_to(&Command::put_key(COLLECTION, "k", "other").id("put")).await;
     assert_eq!((reused.status, reused.effect()), (422, Effect::None));
     assert_eq!(collections(client).await, "");
 }
@@ -182,7 +182,7 @@ async fn a_write_that_fails_without_effect_leaves_no_collection() {
     for millis in (1..=40).chain(1..=40) {
         let name = format!("<{millis}-{}>", failed.len());
         let put = Command::put_key(&name, "k", "v").within(Duration::from_millis(millis));
-        failed.push((name, client.ask(&put).await.effect() == Effect::None));
+        failed.push((name, client.response_to(&put).await.effect() == Effect::None));
     }
     let names = collections(client).await;
     assert_eq!(failed.iter().find(|(name, no_effect)| *no_effect && names.contains(name)), None);

@@ -140,7 +140,7 @@ async fn t28_a_directory_of_another_cluster_is_rejected() {
     cluster.resume(&["--fresh"]).await;
     assert_ne!(cluster.cluster_id, first);
     let load = Workload::without_failures(&cluster.library(), "second");
-    let before = cluster.wait_at_rest().await;
+    let before = cluster.wait_idle().await;
     let node = cluster.node(4);
     node.kill();
     fs::remove_dir_all(&node.data).unwrap();

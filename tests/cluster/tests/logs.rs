@@ -45,7 +45,7 @@ async fn failures_have_a_line_with_their_reason_and_values_never_do() {
     until("a rejected write and its log line", NOTICED_MAX, async || {
         let mut put = put.clone();
         put.idempotency_key = None;
-        let response = survivor.client.ask(&put).await;
+        let response = survivor.client.response_to(&put).await;
         let log = lines(&survivor.log());
         let is_logged = log.iter().any(|line| {
             line["message"] == "request failed"
@@ -77,7 +77,7 @@ const FORGED: &str = "s3cret\n2001-01-01T00:00:00.000000Z ERROR raft: \u{1b}[31m
 async fn whatever_clients_send_neither_makes_a_line_nor_colours_one() {
     let options = Options::default().set("log.level", LEVEL);
     let cluster = Cluster::start_with(options).await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     for client in [cluster.node(0).client.clone(), proxy.client(Protocol::Http1)] {
         let names = Command::put_key(FORGED, FORGED, FORGED);
         let commands = [
@@ -90,7 +90,7 @@ async fn whatever_clients_send_neither_makes_a_line_nor_colours_one() {
         ];
         for command in commands {
             // Only the log matters here, not whether the request succeeds.
-            let _response = client.ask(&command).await;
+            let _response = client.response_to(&command).await;
         }
         let body = names.body.to_string();
         for line in ["x: a\x1b[31mb\r\n", "x-request-id: a\x1b[31mb\r\n", "a\x1b[31mb: x\r\n"] {
@@ -102,7 +102,7 @@ async fn whatever_clients_send_neither_makes_a_line_nor_colours_one() {
             );
             raw.send(head.as_bytes()).await.unwrap();
             let _sent = raw.send(body.as_bytes()).await;
-            let response = raw.answer(EXIT_MAX).await.unwrap();
+            let response = raw.read_response(EXIT_MAX).await.unwrap();
             assert_eq!(response.status, 400, "{response:?}");
         }
     }

@@ -86,9 +86,9 @@ mod recover;
 #[cfg(test)]
 mod releases;
 #[cfg(test)]
-mod repeats;
-#[cfg(test)]
 mod reports;
+#[cfg(test)]
+mod retries;
 #[cfg(test)]
 mod rgkv;
 #[cfg(test)]

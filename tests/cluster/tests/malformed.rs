@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use api::limits::KEY_BYTES_MAX;
 use futures::future::join_all;
 use tests::deadline::until;
-use tests::raw::{Raw, Silence, request, tcp};
+use tests::raw::{Raw, ReadError, request, tcp};
 use tests::{Client, Cluster, Command, Effect, Node, Options, process};
 use tokio::io::AsyncWriteExt;
 
@@ -149,11 +149,11 @@ async fn sizes_beyond_the_limits_are_rejected_and_sizes_at_them_work() {
     assert_eq!(reader.ok(&Command::get_key("large", &key)).await.triple().value, value);
     client.ok(&Command::put("large", &value)).await;
     assert_eq!(reader.ok(&Command::get("large", &value)).await.triple().value, value);
-    let more = client.ask(&Command::append("large", &key, "one more")).await;
+    let more = client.response_to(&Command::append("large", &key, "one more")).await;
     assert_eq!((more.status, more.effect()), (413, Effect::None), "{}", more.text());
     let larger = format!("{value}v");
     for command in [Command::put_key("large", "k", &larger), Command::put("large", &larger)] {
-        let response = client.ask(&command).await;
+        let response = client.response_to(&command).await;
         assert_eq!(
             (response.status, response.effect()),
             (413, Effect::None),
@@ -162,7 +162,7 @@ async fn sizes_beyond_the_limits_are_rejected_and_sizes_at_them_work() {
         );
     }
     let key = "k".repeat(KEY_BYTES_MAX + 1);
-    assert_eq!(client.ask(&Command::put_key("large", &key, "v")).await.status, 400);
+    assert_eq!(client.response_to(&Command::put_key("large", &key, "v")).await.status, 400);
     let escaped = "\u{1}".repeat(1 << 20);
     client.ok(&Command::put_key("large", "escaped", &escaped)).await;
     assert_eq!(reader.ok(&Command::get_key("large", "escaped")).await.triple().value, escaped);
@@ -178,9 +178,9 @@ async fn oversized_frames(cluster: &Cluster) {
         let mut raw = connect().await;
         // The node may close the connection before it has read everything.
         let _cut = raw.send(&bytes).await;
-        match raw.answer(RESPONSE_MAX).await {
+        match raw.read_response(RESPONSE_MAX).await {
             Ok(response) => assert!(statuses.contains(&response.status), "{response:?}"),
-            Err(silence) => assert_eq!(silence, Silence::Closed),
+            Err(error) => assert_eq!(error, ReadError::Closed),
         }
     };
     rejected(

@@ -31,7 +31,7 @@ async fn deletes_its_rows(node: &Node) {
 }
 
 async fn assert_rejected(through: &Node, op: AdminOp) {
-    let response = through.client.order(&op).await.unwrap();
+    let response = through.client.submit(&op).await.unwrap();
     assert_eq!(response.status, 409, "{op:?}: {}", response.text());
 }
 
@@ -43,9 +43,9 @@ async fn t24_a_dead_node_is_replaced_and_deletes_its_lost_replicas_when_it_retur
     for expected in [NodeState::Active, NodeState::Spare] {
         let added = cluster.add_node(3);
         cluster.node(added).wait_ready(READY_MAX).await;
-        assert_eq!(state(&cluster.wait_at_rest().await, cluster.node(added)), expected);
+        assert_eq!(state(&cluster.wait_idle().await, cluster.node(added)), expected);
     }
-    cluster.order(AdminOp::Set(vec![Setting::ReplaceAfterMs(Some(5000))])).await;
+    cluster.run_admin_op(AdminOp::Set(vec![Setting::ReplaceAfterMs(Some(5000))])).await;
     load.wait_acknowledged(50, READY_MAX).await;
 
     let (dead, first_voters) = (cluster.leader(1).await, cluster.voters(1).await);
@@ -59,11 +59,11 @@ async fn t24_a_dead_node_is_replaced_and_deletes_its_lost_replicas_when_it_retur
         living == [3; 3] && state(overview, dead) == NodeState::Dead
     };
     cluster.wait_overview("three living voters in every group", replaced).await;
-    cluster.wait_at_rest().await;
+    cluster.wait_idle().await;
 
     // The group's first voters have no majority left, so the new one must count.
-    cluster.order(AdminOp::Set(vec![Setting::ReplaceAfterMs(None)])).await;
-    let second = first_voters.iter().find(|node| node.runs()).unwrap();
+    cluster.run_admin_op(AdminOp::Set(vec![Setting::ReplaceAfterMs(None)])).await;
+    let second = first_voters.iter().find(|node| node.is_running()).unwrap();
     second.kill();
     load.wait_acknowledged(100, READY_MAX).await;
     second.start_ready(READY_MAX).await;
@@ -73,7 +73,7 @@ async fn t24_a_dead_node_is_replaced_and_deletes_its_lost_replicas_when_it_retur
     assert_eq!(dead.wait_id(READY_MAX).await, dead.node_id);
     deletes_its_rows(dead).await;
     cluster.wait_overview("a spare", |overview| state(overview, dead) == NodeState::Spare).await;
-    assert_eq!(cluster.wait_at_rest().await.removed, []);
+    assert_eq!(cluster.wait_idle().await.removed, []);
     load.finish().await.verify(&cluster.clients()).await;
     replicas::compare(&cluster).await;
 }
@@ -95,39 +95,39 @@ async fn t30_a_removed_node_ends_deletes_nothing_and_does_not_come_back_from_a_c
     cluster.wait_settled().await;
     assert_rejected(node, AdminOp::Remove(node.name.clone())).await;
 
-    cluster.order(AdminOp::Drain(node.name.clone())).await;
+    cluster.run_admin_op(AdminOp::Drain(node.name.clone())).await;
     deletes_its_rows(node).await;
     node.client.ok(&Command::put("rows", "through a drained node")).await;
-    cluster.order(AdminOp::Remove(node.name.clone())).await;
+    cluster.run_admin_op(AdminOp::Remove(node.name.clone())).await;
     let ended = until("its end", READY_MAX, async || node.ended().ok_or("it runs".into())).await;
     assert_eq!(ended.code(), REMOVED, "{}", node.log());
     stays_removed(node, &[0]).await;
     node.wipe();
     copy_directory(&copy, &node.data).unwrap();
     stays_removed(node, &[0, 1, 2]).await;
-    cluster.wait_at_rest().await;
+    cluster.wait_idle().await;
 
     let dead = cluster.leader(1).await;
     dead.kill();
     let held = stored(dead);
-    cluster.order(AdminOp::Remove(dead.name.clone())).await;
+    cluster.run_admin_op(AdminOp::Remove(dead.name.clone())).await;
     stays_removed(dead, &held).await;
-    let overview = cluster.wait_at_rest().await;
+    let overview = cluster.wait_idle().await;
     assert_eq!((overview.nodes.len(), overview.removed.len()), (3, 2), "{overview:?}");
     let left: Vec<_> = cluster.running().collect();
     assert_rejected(left[0], AdminOp::Drain(left[1].name.clone())).await;
     load.wait_acknowledged(50, READY_MAX).await;
-    let ledger = load.finish().await;
+    let write_log = load.finish().await;
 
     for node in &left {
         let pid = node.pid().unwrap();
         process::signal(pid, Signal::SIGINT);
-        let ended = async || if process::runs(pid) { Err("it runs".into()) } else { Ok(()) };
+        let ended = async || if process::is_running(pid) { Err("it runs".into()) } else { Ok(()) };
         until("its end", READY_MAX, ended).await;
         assert_eq!(stored(node), [0, 1, 2]);
     }
     left.iter().for_each(|node| node.start());
-    ledger.verify(&left.iter().map(|node| node.client.clone()).collect::<Vec<_>>()).await;
+    write_log.verify(&left.iter().map(|node| node.client.clone()).collect::<Vec<_>>()).await;
 }
 
 /// Starts a removed node, and asserts that it reports its removal, exits, and keeps these groups.
@@ -145,8 +145,8 @@ async fn a_node_without_replicas_serves_every_action() {
     let spare = cluster.add_node(0);
     let spare = cluster.node(spare);
     spare.wait_ready(READY_MAX).await;
-    cluster.order(AdminOp::Drain(spare.name.clone())).await;
-    cluster.wait_at_rest().await;
+    cluster.run_admin_op(AdminOp::Drain(spare.name.clone())).await;
+    cluster.wait_idle().await;
     deletes_its_rows(spare).await;
     let (client, other) = (&spare.client, &cluster.node(0).client);
     for (client, other, name) in [(client, other, "asked"), (other, client, "other")] {
@@ -196,8 +196,8 @@ async fn a_node_that_joined_rebuilds_a_state_and_gives_its_replicas_back() {
     let joined = cluster.add_node(seed);
     let (seed, joined) = (cluster.node(seed), cluster.node(joined));
     joined.wait_ready(READY_MAX).await;
-    cluster.order(AdminOp::Drain(seed.name.clone())).await;
-    assert_eq!(state(&cluster.wait_at_rest().await, joined), NodeState::Active);
+    cluster.run_admin_op(AdminOp::Drain(seed.name.clone())).await;
+    assert_eq!(state(&cluster.wait_idle().await, joined), NodeState::Active);
 
     joined.kill();
     for gid in [0, 1] {
@@ -207,11 +207,11 @@ async fn a_node_that_joined_rebuilds_a_state_and_gives_its_replicas_back() {
     }
     joined.start_ready(READY_MAX).await;
     load.wait_acknowledged(50, READY_MAX).await;
-    let ledger = load.finish().await;
+    let write_log = load.finish().await;
     replicas::compare(&cluster).await;
 
-    cluster.order(AdminOp::Undrain(seed.name.clone())).await;
-    cluster.order(AdminOp::Drain(joined.name.clone())).await;
-    assert_eq!(state(&cluster.wait_at_rest().await, seed), NodeState::Active);
-    ledger.verify(&cluster.clients()).await;
+    cluster.run_admin_op(AdminOp::Undrain(seed.name.clone())).await;
+    cluster.run_admin_op(AdminOp::Drain(joined.name.clone())).await;
+    assert_eq!(state(&cluster.wait_idle().await, seed), NodeState::Active);
+    write_log.verify(&cluster.clients()).await;
 }

@@ -34,7 +34,7 @@ async fn nodes_hold_little_when_idle_bounded_under_load_and_start_soon_after_a_k
             let now = pids.iter().filter_map(|&pid| process::anonymous_bytes(pid)).max();
             most = most.max(now.unwrap_or_default());
             tokio::time::sleep(SAMPLE).await;
-            if pids.iter().all(|&pid| !process::runs(pid)) {
+            if pids.iter().all(|&pid| !process::is_running(pid)) {
                 return most;
             }
         }

@@ -67,7 +67,7 @@ async fn what_five_nodes_show_adds_up_to_what_was_done() {
             node.client.ok(&Command::put_key("confidential", &key, "classified")).await;
         }
         node.client.ok(&Command::get_key("confidential", "absent")).await;
-        assert_eq!(node.client.ask(&Command::new("fly", &Value::Null)).await.status, 400);
+        assert_eq!(node.client.response_to(&Command::new("fly", &Value::Null)).await.status, 400);
     }
     let pages = pages(&cluster).await;
     let count = |op: &str, code: &str| {

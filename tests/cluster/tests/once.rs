@@ -46,9 +46,9 @@ struct Outcomes {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_under_way_at_a_node_that_is_killed_takes_effect_once() {
     let cluster = Cluster::start().await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     let secret = cluster.operator().enable_auth(true, None).await.unwrap().token;
-    let client = Client::showing(&proxy.base, &proxy.ca, Protocol::Http2, &token(&secret));
+    let client = Client::with_credentials(&proxy.base, &proxy.ca, Protocol::Http2, &token(&secret));
     let builder = client::Client::builder().endpoints([&proxy.base]).token(&secret);
     let stream = builder.ca_pem(fs::read(&proxy.ca).unwrap()).stream().unwrap();
     let (outcomes, is_over) = (ROUTES.map(|_| Outcomes::default()), Cell::new(false));

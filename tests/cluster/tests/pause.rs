@@ -9,8 +9,8 @@ use tests::{Cluster, Options};
 const PAUSE: Duration = Duration::from_millis(3500);
 const PROGRESS_MAX: Duration = Duration::from_secs(15);
 
-/// Writers use the other nodes, while readers and soloists use only the paused node. Their requests
-/// wait in its sockets, and are the first that it handles when it resumes.
+/// Writers use the other nodes, while readers and put writers use only the paused node. Their
+/// requests wait in its sockets, and are the first that it handles when it resumes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_paused_leader_that_wakes_shows_nothing_old_and_acknowledges_nothing_false() {
     let cluster = Cluster::start().await;
@@ -18,7 +18,7 @@ async fn a_paused_leader_that_wakes_shows_nothing_old_and_acknowledges_nothing_f
         let leader = cluster.leader(1 + round % 2).await;
         let awake = cluster.clients_but(leader.index);
         let paused = vec![leader.client.clone(), leader.client_http1.clone()];
-        let size = Size { writers: 8, soloists: 16, readers: 16, keys: 16 };
+        let size = Size { writers: 8, put_writers: 16, readers: 16, keys: 16 };
         let load = Workload::start_apart(awake, paused, &format!("pause-{round}"), size);
         load.wait_acknowledged(100, PROGRESS_MAX).await;
         leader.pause();
@@ -27,8 +27,8 @@ async fn a_paused_leader_that_wakes_shows_nothing_old_and_acknowledges_nothing_f
         leader.resume();
         load.wait_acknowledged(300, PROGRESS_MAX).await;
         cluster.wait_settled().await;
-        let ledger = load.finish().await;
-        let checked = ledger.verify(&cluster.clients()).await;
+        let write_log = load.finish().await;
+        let checked = write_log.verify(&cluster.clients()).await;
         assert!(checked.reads > 50, "too little was read: {checked:?}");
         cluster.wait_caught_up(PROGRESS_MAX).await;
     }
@@ -43,7 +43,7 @@ async fn a_paused_follower_costs_no_election_and_no_write() {
     let follower = voters.iter().find(|node| !leaders.contains(&node.index)).unwrap();
     let awake = cluster.clients_but(follower.index);
     let terms = terms(&cluster).await;
-    let size = Size { writers: 8, soloists: 4, readers: 2, keys: 64 };
+    let size = Size { writers: 8, put_writers: 4, readers: 2, keys: 64 };
     let load = Workload::start(awake, "strobe", size);
     for _ in 0..3 {
         follower.pause();
@@ -52,8 +52,8 @@ async fn a_paused_follower_costs_no_election_and_no_write() {
         follower.resume();
         load.wait_acknowledged(100, PROGRESS_MAX).await;
     }
-    let ledger = load.finish().await;
-    ledger.verify(&cluster.clients()).await;
+    let write_log = load.finish().await;
+    write_log.verify(&cluster.clients()).await;
     cluster.wait_caught_up(PROGRESS_MAX).await;
     assert_eq!(self::terms(&cluster).await, terms, "there was an election");
 }

@@ -8,14 +8,14 @@ use api::wire::kv::kv_client::KvClient;
 use api::wire::kv::{PutRequest, StreamRequests};
 use futures::stream::pending;
 use serde_json::{Value, json};
-use tests::authority::{Authority, Pair};
+use tests::ca::{Pair, TestCa};
 use tests::compose::{printed, root};
 use tests::deadline::until;
-use tests::proxy::{Place, Proxy, proxy_leaf};
+use tests::proxy::{Proxy, ProxyConfig, proxy_leaf};
 use tests::scrape::scrape;
 use tests::slot::Slot;
 use tests::upstream::{DIES, KILLS, Upstream};
-use tests::{Client, Cluster, Protocol, Shown, binary};
+use tests::{Client, Cluster, Credentials, Protocol, binary};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tonic_health::pb::HealthCheckRequest;
@@ -27,7 +27,7 @@ const QUIET: Duration = Duration::from_secs(14);
 #[tokio::test(flavor = "multi_thread")]
 async fn limits_origins_and_quiet_streams_are_the_same_through_the_proxy() {
     let cluster = Cluster::start().await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     tokio::join!(quiet_streams_last(&proxy), long_messages_have_a_code(&proxy));
     for (origin, status) in [("https://evil.example", "403"), (&proxy.base, "200")] {
         let mut curl = curl(&proxy);
@@ -135,7 +135,7 @@ impl Events {
 #[tokio::test(flavor = "multi_thread")]
 async fn watches_transactions_leases_and_locks_work_through_the_proxy() {
     let cluster = Cluster::start().await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     let client = proxy.client(Protocol::Http1);
     let send = async |method, path: &str, body: String, status| {
         let response = client.request(method, path, body).await.unwrap();
@@ -176,7 +176,7 @@ async fn watches_transactions_leases_and_locks_work_through_the_proxy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_event_source_gets_a_stream_without_events_while_no_node_is_up() {
     let cluster = Cluster::start().await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     cluster.nodes.iter().for_each(tests::Node::kill);
     let get = |path: &str| {
         let curl = format!("curl -si --cacert {} -H Accept:text/event-stream", proxy.ca.display());
@@ -199,22 +199,22 @@ async fn an_event_source_gets_a_stream_without_events_while_no_node_is_up() {
 async fn only_watches_bypass_the_gateway_and_its_retries() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
-    let issuer = Authority::found(folder.path(), "authority");
+    let issuer = TestCa::new(folder.path(), "authority");
     let upstream = Upstream::start(&issuer).await;
-    let proxy = Proxy::start(&Place {
+    let proxy = Proxy::start(&ProxyConfig {
         folder: folder.path(),
         port: slot.https_port,
         ca: &issuer.ca,
-        shows: issuer.issue("proxy", &proxy_leaf()),
+        certificate: issuer.issue("proxy", &proxy_leaf()),
         nodes: upstream.addresses.clone(),
         binary: binary::path(),
     })
     .await;
     let client = proxy.client(Protocol::Http1);
     let heads = async |method, path: &str| {
-        let before = upstream.heard().len();
+        let before = upstream.received().len();
         assert_eq!(client.request(method, path, "").await.unwrap().status, 200, "{path}");
-        upstream.heard().split_off(before)
+        upstream.received().split_off(before)
     };
     let id = |head: &str| {
         head.lines().find_map(|line| line.strip_prefix("rdb-proxy-request: ")).map(str::to_owned)
@@ -240,8 +240,8 @@ async fn only_watches_bypass_the_gateway_and_its_retries() {
     let lost = client.request("GET", &format!("/v1/watch{KILLS}"), "").await.unwrap();
     assert_eq!((lost.status, lost.header("rdb-applied")), (502, "no"), "{lost:?}");
     // The method's path is fixed, so a header tells the mock to die.
-    let shown = Shown { token: Some(KILLS.to_owned()), ..Shown::default() };
-    let client = Client::showing(&proxy.base, &proxy.ca, Protocol::Http1, &shown);
+    let credentials = Credentials { token: Some(KILLS.to_owned()), ..Credentials::default() };
+    let client = Client::with_credentials(&proxy.base, &proxy.ca, Protocol::Http1, &credentials);
     let lost = client.call("rdb.v1.Watch/Watch", b"").await.unwrap();
     assert_eq!(lost.header("grpc-status"), "14", "{lost:?}");
 }
@@ -254,11 +254,11 @@ async fn a_client_of_tls_1_2_finds_a_cipher_for_an_rsa_certificate() {
     let mut make = Command::new("openssl");
     make.args(["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=localhost"]);
     printed(make.arg("-keyout").arg(&key).arg("-out").arg(&cert));
-    let proxy = Proxy::begin(&Place {
+    let proxy = Proxy::begin(&ProxyConfig {
         folder: folder.path(),
         port: slot.https_port,
         ca: &cert,
-        shows: Pair { cert: cert.clone(), key },
+        certificate: Pair { cert: cert.clone(), key },
         nodes: [(); 5].map(|()| format!("127.0.0.1:{}", slot.peer_port)),
         binary: binary::path(),
     });
@@ -276,7 +276,7 @@ async fn the_proxy_forwards_a_subject_as_utf8_whatever_its_string_type() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str| folder.path().join(name);
-    let issuer = Authority::found(folder.path(), "authority");
+    let issuer = TestCa::new(folder.path(), "authority");
     let upstream = Upstream::start(&issuer).await;
     // OpenSSL's default mask picks the narrowest type: Printable, Teletex or BMP.
     fs::write(file("cnf"), "[req]\ndistinguished_name=dn\nstring_mask=default\n[dn]\n").unwrap();
@@ -301,11 +301,11 @@ async fn the_proxy_forwards_a_subject_as_utf8_whatever_its_string_type() {
         trusted.extend(fs::read(file(&format!("{number}.crt"))).unwrap());
     }
     fs::write(file("trusted.crt"), trusted).unwrap();
-    let proxy = Proxy::start(&Place {
+    let proxy = Proxy::start(&ProxyConfig {
         folder: folder.path(),
         port: slot.https_port,
         ca: &file("trusted.crt"),
-        shows: issuer.issue("proxy", &proxy_leaf()),
+        certificate: issuer.issue("proxy", &proxy_leaf()),
         nodes: upstream.addresses.clone(),
         binary: binary::path(),
     })
@@ -313,7 +313,7 @@ async fn the_proxy_forwards_a_subject_as_utf8_whatever_its_string_type() {
     for (number, (subject, name)) in subjects.into_iter().enumerate() {
         let (cert, key) = (file(&format!("{number}.crt")), file(&format!("{number}.key")));
         printed(curl(&proxy).arg("--cert").arg(cert).arg("--key").arg(key).arg(&proxy.base));
-        let head = upstream.heard().pop().unwrap();
+        let head = upstream.received().pop().unwrap();
         let forwarded = |field: &str| {
             let prefix = format!("x-forwarded-client-{field}: ");
             let value = head.lines().find_map(|line| line.strip_prefix(&prefix))?;
@@ -364,7 +364,7 @@ impl Drop for Gateway {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_gateway_follows_its_file_and_a_removed_node_finishes_its_requests() {
     let folder = tempfile::tempdir().unwrap();
-    let issuer = Authority::found(folder.path(), "authority");
+    let issuer = TestCa::new(folder.path(), "authority");
     let (old, new) = (Upstream::start(&issuer).await, Upstream::start(&issuer).await);
     let (file, log) = (folder.path().join("nodes"), folder.path().join("log"));
     let list = |address: &str| fs::write(&file, format!("rdb_replica_0={address}\n")).unwrap();
@@ -394,7 +394,7 @@ async fn the_gateway_follows_its_file_and_a_removed_node_finishes_its_requests()
         stream.write_all(b"x").await.unwrap();
         stream.read_to_string(&mut response).await.unwrap();
         assert!(response.starts_with("HTTP/1.1 200"), "{response}");
-        (old.heard().len(), new.heard().len())
+        (old.received().len(), new.received().len())
     };
     logged("connected to a node").await;
     let begun = begin().await;

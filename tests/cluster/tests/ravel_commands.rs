@@ -211,7 +211,7 @@ async fn a24_a_group_outlives_all_its_replicas() {
     ravel.load(ROWS).await;
     let overview = ravel.wait_idle(2, 6).await;
     let holds = |n: &u16| {
-        let name = ravel.machine.ours(&format!("node-{}-", 50_000 + n));
+        let name = ravel.machine.localize(&format!("node-{}-", 50_000 + n));
         let node = overview.nodes.iter().find(|it| it.name.starts_with(&name)).unwrap();
         node.replicas.iter().any(|it| it.gid == 1)
     };
@@ -246,7 +246,7 @@ async fn a26_the_controller_comes_back_after_kill_9() {
     ravel.machine.start(ADMIN);
     ravel.machine.wait_page(5000, "/get?key=key-1", 200).await;
     ravel.has(ROWS).await;
-    assert!(pids.into_iter().all(process::runs));
+    assert!(pids.into_iter().all(process::is_running));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -256,12 +256,12 @@ async fn a27_all_five_keys_of_the_yaml_file_count() {
     let yaml = "storagedir: <dir>/from_yaml\ngrpcaddr: localhost:50007\n\
                 raftaddr: \"localhost:60007\"\n\
                 adminrpcaddr: localhost:42001 # not the default\nleader: true\n";
-    fs::write(machine.root().join("node.yaml"), machine.ours(yaml)).unwrap();
+    fs::write(machine.root().join("node.yaml"), machine.localize(yaml)).unwrap();
     machine.start("ravel_node start -y node.yaml");
     machine.wait_page(50_007, "/get?key=k", 404).await;
     let ravel = Ravel { machine, admin };
     let (overview, machine) = (ravel.wait_idle(1, 1).await, &ravel.machine);
-    assert!(overview.nodes.iter().any(|it| it.address == machine.ours("127.0.0.1:60007")));
+    assert!(overview.nodes.iter().any(|it| it.address == machine.localize("127.0.0.1:60007")));
     assert!(machine.root().join("from_yaml/data/identity").exists());
     machine.run("echo 'storage: x' >bad.yaml; ravel_node start -y bad.yaml").fails(2, "`storage`");
 }

@@ -31,7 +31,8 @@ async fn the_newest_survivor_counts_and_the_originals_stay() {
     old.shell("rdb recover cluster/rdb_replica_1 --dry-run").fails(22, "stop its node first");
     old.wait_caught_up(std::time::Duration::from_secs(30)).await;
     let (rows, id) = (old.shell("rdbctl export").ok(), old.cluster_id.clone());
-    let survivor = &old.voters(3).await.into_iter().find(|it| it.runs()).unwrap().name.clone();
+    let survivor =
+        &old.voters(3).await.into_iter().find(|it| it.is_running()).unwrap().name.clone();
     old.kill_all();
     let both = &format!("cluster/rdb_replica_0 cluster/{survivor}");
     let found: Value = old.shell(&format!("rdb recover {both} --dry-run -o json")).json();

@@ -25,7 +25,7 @@ use crate::dev::{add_node, added, failed};
 const READY_MAX: Duration = Duration::from_secs(30);
 const PROGRESS_MAX: Duration = Duration::from_secs(30);
 /// Light, because each upgrade waits for hundreds of requests that are sent one by one.
-const SIZE: Size = Size { writers: 3, soloists: 2, readers: 1, keys: 100 };
+const SIZE: Size = Size { writers: 3, put_writers: 2, readers: 1, keys: 100 };
 
 /// Restarts the node with this build, after the others have taken snapshots beyond its log.
 async fn upgrade(cluster: &Cluster, index: usize) {
@@ -53,7 +53,7 @@ async fn several_of_everything(node: &Node, turn: usize) {
         client.ok(&Command::cas(collection, "k4", "two", version)).await;
         // The first search has every group make an index.
         until("a search", READY_MAX, async || {
-            let found = client.ask(&Command::find(collection, "two")).await;
+            let found = client.response_to(&Command::find(collection, "two")).await;
             if found.status == 200 { Ok(()) } else { Err(found.text()) }
         })
         .await;
@@ -149,7 +149,7 @@ async fn rolling_upgrade(
 ) -> Cluster {
     let mut cluster = upgradable(release, NODES).await;
     several_of_everything(cluster.node(0), 90).await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     // Compared while one node still runs the release, and when all run this build.
     for (part, upgraded) in [("most", 0..4), ("all", 4..5)] {
         let load = Workload::start(cluster.clients(), part, SIZE);
@@ -168,10 +168,14 @@ async fn rolling_upgrade(
             _ => has_voters(&cluster, NODES).await,
         }
         load.wait_acknowledged(100, PROGRESS_MAX).await;
-        let (ledger, proxied) = (load.finish().await, proxied.finish().await);
-        assert!(proxied.solos().1.is_empty(), "through the proxy: {}", proxied.last_failure());
+        let (write_log, proxied) = (load.finish().await, proxied.finish().await);
+        assert!(
+            proxied.single_puts().1.is_empty(),
+            "through the proxy: {}",
+            proxied.last_failure()
+        );
         proxied.verify(&cluster.clients()).await;
-        ledger.verify(&cluster.clients()).await;
+        write_log.verify(&cluster.clients()).await;
         quoted_keys_run_once(&cluster, "new-first", 0).await;
         quoted_keys_run_once(&cluster, "old-first", 4).await;
         compare(&cluster).await;
@@ -220,9 +224,9 @@ async fn upgrade_all_at_once(release: &'static str) {
     let (library, client) = (cluster.library(), &cluster.node(0).client);
     let first = library.map(Some(1)).await.unwrap();
     assert!(first.groups.iter().map(|it| (it.shards.len(), it.nodes.len())).eq([(512, NODES); 2]));
-    cluster.order(AdminOp::AddGroup { replicas: None }).await;
+    cluster.run_admin_op(AdminOp::AddGroup { replicas: None }).await;
     for gid in [1, 2] {
-        cluster.order(AdminOp::RemoveGroup { gid, last: None }).await;
+        cluster.run_admin_op(AdminOp::RemoveGroup { gid, last: None }).await;
         assert_eq!(client.ok(&all).await.json(), before);
     }
     let again = client.ok(&once).await;
@@ -230,13 +234,13 @@ async fn upgrade_all_at_once(release: &'static str) {
     quoted_keys_run_once(&cluster, "before", 0).await;
     assert_eq!(client.ok(&Command::find("kept-1", "two")).await.json()["entries"][0]["key"], "k4");
     assert_eq!(library.map(Some(1)).await.unwrap(), first);
-    cluster.wait_at_rest().await;
+    cluster.wait_idle().await;
     compare(&cluster).await;
 }
 
 /// Shards move, and both builds take increments and backups, while `old` runs the release.
 async fn changes_and_backups_work_beside(cluster: &Cluster, old: usize) {
-    cluster.order(AdminOp::Pin { shards: "0-99".parse().unwrap(), to: 2 }).await;
+    cluster.run_admin_op(AdminOp::Pin { shards: "0-99".parse().unwrap(), to: 2 }).await;
     for (node, sum) in [(cluster.node(old), "1"), (cluster.node(0), "2")] {
         let rdbctl = format!("rdbctl --endpoints {}", node.client.base());
         let incremented = cluster.shell_beside(&format!("{rdbctl} increment n n")).await;
@@ -274,7 +278,7 @@ async fn changes_wait_for(cluster: &mut Cluster, old: usize) {
 /// Waits until the operation is rejected with the name of a node that runs the old release.
 async fn waits_for(cluster: &Cluster, op: AdminOp, name: &str) {
     until(&format!("a rejection of {op:?} that names {name}"), READY_MAX, async || {
-        let response = cluster.node(0).client.order(&op).await.map_err(|none| none.why)?;
+        let response = cluster.node(0).client.submit(&op).await.map_err(|none| none.why)?;
         assert!(response.status >= 400, "{op:?} was accepted: {}", response.text());
         let pending = (response.status, response.header("rdb-error")) == (409, "upgrade_pending");
         if pending && response.text().contains(name) { Ok(()) } else { Err(response.text()) }
@@ -291,7 +295,7 @@ async fn restart(nodes: &[Node]) {
 
 async fn has_voters(cluster: &Cluster, voters: usize) {
     cluster.wait_overview("the latest version", |it| it.level == api::version::LATEST).await;
-    let overview = cluster.wait_at_rest().await;
+    let overview = cluster.wait_idle().await;
     for gid in cluster.groups() {
         assert_eq!(cluster.voters(gid).await.len(), voters, "group {gid}: {overview:?}");
     }
@@ -309,7 +313,7 @@ async fn a_dead_old_node_is_removed_with_the_raise_once_no_other_old_one_is_left
     restart(&cluster.nodes[3..4]).await;
     cluster.wait_warning(WarningCode::UpgradePending, &dead.name).await;
     assert_eq!(cluster.overview().await.level, 0);
-    cluster.order(remove).await;
+    cluster.run_admin_op(remove).await;
     has_voters(&cluster, 3).await;
     let ended = dead.run_to_end(&[], READY_MAX).await;
     assert_eq!(ended.code, Some(23), "upgraded too late: {}", ended.output);
@@ -339,7 +343,7 @@ async fn an_upgraded_cluster_keeps_four_voters_until_its_replicas_are_set() {
     restart(&cluster.nodes).await;
     has_voters(&cluster, 4).await;
     assert_eq!(cluster.overview().await.settings.replicas, None);
-    cluster.order(AdminOp::Set(vec![Setting::Replicas(5)])).await;
+    cluster.run_admin_op(AdminOp::Set(vec![Setting::Replicas(5)])).await;
     has_voters(&cluster, 3).await;
 
     // There is no way back.

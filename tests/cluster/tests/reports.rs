@@ -39,7 +39,7 @@ async fn health_stats_and_the_console_are_served_through_the_proxy_without_a_quo
     let cluster = Cluster::start().await;
     let console = format!("{}/console/", cluster.node(0).client.base());
     assert!(cluster.dev_output().contains(&console), "{}", cluster.dev_output());
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     let client = &proxy.client(Protocol::Http2);
     let all_report = |it: &Value| of_nodes(it, "/ready") == Value::from(vec![true; 5]);
     wait(client, "/v1/health", |it| all_report(it) && it["spare"] == 2).await;

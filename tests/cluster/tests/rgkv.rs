@@ -118,7 +118,9 @@ async fn g07_a_move_to_nowhere_is_rejected_and_not_logged() {
 async fn g08_all_groups_leave_and_one_joins_again() {
     let cluster = alone().await;
     for gid in [1, 2] {
-        cluster.order(AdminOp::RemoveGroup { gid, last: Some(cluster.cluster_id.clone()) }).await;
+        cluster
+            .run_admin_op(AdminOp::RemoveGroup { gid, last: Some(cluster.cluster_id.clone()) })
+            .await;
     }
     assert!(query(&cluster, "-1").shards.iter().all(Option::is_none));
     cluster.shell("rdbctl group add").ok();

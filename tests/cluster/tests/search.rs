@@ -54,7 +54,7 @@ async fn a_search_that_ends_before_its_index_is_made_says_so() {
     let mut errors = Vec::new();
     let client = &cluster.holder(&[1]).await.client;
     while errors.len() < 1_000 {
-        let response = client.ask(&find).await;
+        let response = client.response_to(&find).await;
         if response.status == 200 {
             break;
         }
@@ -106,7 +106,7 @@ async fn behind_a_long_row_that_changed_comes_the_right_page_or_none() {
     let next = page("x").with("cursor", first["cursor"].as_str().unwrap());
     assert_eq!(keys(&client.ok(&next).await.json()), ["k2", "k3"]);
     put(1, &format!("{long}5")).await;
-    let rejected = client.ask(&next).await;
+    let rejected = client.response_to(&next).await;
     assert_eq!((rejected.status, rejected.header("rdb-error")), (400, "bad_cursor"));
     assert!(rejected.text().ends_with("start without one"), "{}", rejected.text());
 }

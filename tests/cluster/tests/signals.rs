@@ -101,7 +101,7 @@ fn has_file(folder: &Path, part: &str) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_that_fails_or_is_interrupted_frees_its_spools_on_every_node() {
     let cluster = filled(Options::default()).await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     let backup = format!("rdbctl backup - -e {}", proxy.base);
     cluster.shell(&format!("{backup} >/dev/full")).fails(1, "No space left");
     cluster.shell(&format!("{backup} | head -c 1")).fails(1, "Broken pipe");
@@ -191,7 +191,7 @@ async fn rdb_ends_while_its_output_stalls_and_leaves_no_copies_or_nodes() {
     cluster.node(0).wait_ready(WAIT_MAX).await;
     let pid = lock().trim().parse().unwrap();
     assert_eq!(dev.end(SIGINT), Some(0));
-    assert!(!process::runs(pid));
+    assert!(!process::is_running(pid));
 }
 
 #[tokio::test(flavor = "multi_thread")]

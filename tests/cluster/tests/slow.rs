@@ -9,7 +9,7 @@ use futures::future::{join_all, try_join_all};
 use reqwest::Certificate;
 use tests::deadline::until;
 use tests::proxy::{CLIENT_TIMEOUT_SECONDS, Proxy};
-use tests::raw::{Raw, Silence, request, tcp};
+use tests::raw::{Raw, ReadError, request, tcp};
 use tests::{Client, Cluster, Command, Options, Protocol, process};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -123,8 +123,8 @@ impl Kind {
         let mut raw = Raw::connect(base, ca).await.unwrap();
         raw.send(&first).await.unwrap();
         loop {
-            match raw.answer(PAUSE).await {
-                Err(Silence::Waiting) if raw.send(then).await.is_ok() => {}
+            match raw.read_response(PAUSE).await {
+                Err(ReadError::Waiting) if raw.send(then).await.is_ok() => {}
                 Ok(response) => {
                     assert!(matches!(response.status, 400 | 408), "{self:?}: {response:?}")
                 }
@@ -161,7 +161,7 @@ async fn p99_latency(clients: &[&Client]) -> Result<Duration, String> {
         let mut took = Vec::new();
         for number in 0..LATENCY_SAMPLES {
             let key = format!("k{number}");
-            let response = client.ask(&Command::put_key("healthy", &key, "v")).await;
+            let response = client.response_to(&Command::put_key("healthy", &key, "v")).await;
             if response.status != 200 {
                 return Err(format!("{} after {:?}", response.text(), response.took));
             }
@@ -177,7 +177,7 @@ async fn p99_latency(clients: &[&Client]) -> Result<Duration, String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn whoever_takes_his_time_is_cut_in_time_and_nobody_else_notices() {
     let cluster = Cluster::start_with(Options::default().alone()).await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     let node = cluster.node(0);
     let large = Command::put_key("slow", "large", &"v".repeat(VALUE_BYTES));
     node.client.ok(&large).await;
@@ -252,7 +252,7 @@ async fn call(proxy: &Proxy, key: &str) -> reqwest::Response {
 #[tokio::test]
 async fn whoever_takes_no_answers_to_calls_holds_up_no_other_caller() {
     let cluster = Cluster::start_with(Options::default().alone()).await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     let node = &cluster.node(0).client;
     node.ok(&Command::put_key("slow", "large", &"v".repeat(VALUE_BYTES))).await;
     node.ok(&Command::put_key("slow", "small", "v")).await;

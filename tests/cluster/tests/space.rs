@@ -30,7 +30,7 @@ fn long_values(snapshot_log_bytes: &str) -> Options {
 /// Writes a row, retrying across leader changes. Returns false if the cluster is out of space.
 async fn written(client: &Client, put: &Command) -> bool {
     until("a written row or an out-of-space error", WAIT_MAX, async || {
-        let response = client.ask(put).await;
+        let response = client.response_to(put).await;
         match (response.status, response.header("rdb-applied")) {
             (200, _) => Ok(true),
             (507, "no") => Ok(false),
@@ -139,7 +139,7 @@ async fn a_leader_out_of_space_rejects_forwarded_writes() {
     })
     .await;
     assert_eq!(rejected.header("rdb-applied"), "no");
-    let created = with_space.ask(&Command::create_collection("new")).await;
+    let created = with_space.response_to(&Command::create_collection("new")).await;
     assert_eq!((created.status, created.header("rdb-applied")), (507, "no"), "{created:?}");
 
     // Deletes share a batch with puts, and must not be rejected with them.
@@ -147,7 +147,7 @@ async fn a_leader_out_of_space_rejects_forwarded_writes() {
     let deletes = keys.iter().map(|key| (Command::delete_key("rows", key), 200));
     let commands = puts.zip(deletes).flat_map(|(put, delete)| [put, delete]);
     let responses = commands.map(async |(command, status)| {
-        let response = with_space.ask(&command).await;
+        let response = with_space.response_to(&command).await;
         assert_eq!(response.status, status, "{command:?}: {response:?}");
     });
     futures::future::join_all(responses).await;
@@ -155,7 +155,7 @@ async fn a_leader_out_of_space_rejects_forwarded_writes() {
         let gone = with_space.ok(&Command::get_key("rows", key)).await;
         assert_eq!(gone.version(), Some(0), "{key}: {gone:?}");
     }
-    assert_eq!(with_space.ask(&Command::drop_collection("rows")).await.status, 200);
+    assert_eq!(with_space.response_to(&Command::drop_collection("rows")).await.status, 200);
 }
 
 /// The map size bounds the log and the states, and is the same on every node.
@@ -182,7 +182,7 @@ async fn a_nearly_full_map_accepts_only_deletes_until_space_is_freed_or_added() 
     for n in 0..rows {
         assert_eq!(any.ok(&Command::get_key("rows", &format!("k{n}"))).await.status, 200);
     }
-    assert!(cluster.nodes.iter().all(tests::Node::runs), "a node ended");
+    assert!(cluster.nodes.iter().all(tests::Node::is_running), "a node ended");
 
     for n in 0..rows / 2 {
         any.ok(&Command::delete_key("rows", &format!("k{n}"))).await;
@@ -209,7 +209,7 @@ async fn a_group_whose_state_fills_its_map_is_relieved_by_another_group() {
     until("a full map", WAIT_MAX, is_full).await;
     assert!(!written(&node.client, &put).await);
 
-    cluster.order(AdminOp::AddGroup { replicas: None }).await;
+    cluster.run_admin_op(AdminOp::AddGroup { replicas: None }).await;
     let is_taken = async || written(&node.client, &put).await.then_some(()).ok_or("full".into());
     until("a write after the moves", WAIT_MAX, is_taken).await;
     BULK.verify(&cluster.clients(), BULK.rows).await;
@@ -250,7 +250,7 @@ async fn a_node_whose_map_the_others_overfill_runs_on_and_recovers_after_deletes
         small.client.ok(&Command::delete_key("rows", &key(n))).await;
     }
     small.wait_ready(WAIT_MAX).await;
-    assert!(cluster.nodes.iter().all(tests::Node::runs), "a node ended");
+    assert!(cluster.nodes.iter().all(tests::Node::is_running), "a node ended");
 }
 
 /// Overwrites do not grow the state. Their log entries are purged once a snapshot covers them, even
@@ -272,5 +272,5 @@ async fn a_log_of_long_values_does_not_fill_its_map_for_good() {
     }
     behind.resume();
     cluster.wait_caught_up(WAIT_MAX).await;
-    assert!(cluster.nodes.iter().all(tests::Node::runs), "a node ended");
+    assert!(cluster.nodes.iter().all(tests::Node::is_running), "a node ended");
 }

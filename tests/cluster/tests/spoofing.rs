@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::json;
-use tests::authority::Authority;
 use tests::binary;
+use tests::ca::TestCa;
 use tests::frames;
-use tests::proxy::{Place, Proxy, proxy_leaf};
+use tests::proxy::{Proxy, ProxyConfig, proxy_leaf};
 use tests::raw::Raw;
 use tests::slot::Slot;
 use tests::upstream::{DIES, Upstream};
@@ -70,31 +70,32 @@ fn values<'h>(head: &'h str, name: &str) -> Vec<&'h str> {
 async fn what_a_client_says_of_itself_ends_at_the_proxy() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
-    let issuer = Authority::found(folder.path(), "authority");
+    let issuer = TestCa::new(folder.path(), "authority");
     let upstream = Upstream::start(&issuer).await;
-    let place = Place {
+    let proxy_config = ProxyConfig {
         folder: folder.path(),
         port: slot.https_port,
         ca: &issuer.ca,
-        shows: issuer.issue("proxy", &proxy_leaf()),
+        certificate: issuer.issue("proxy", &proxy_leaf()),
         nodes: upstream.addresses.clone(),
         binary: binary::path(),
     };
-    let proxy = Proxy::start(&place).await;
+    let proxy = Proxy::start(&proxy_config).await;
     let start = now_ms();
     // Headers listed in `Connection` are hop-by-hop, but the proxy's own must still arrive.
     for connection in ["keep-alive", "close, rdb-proxy-request, x-request-id"] {
         let mut raw = Raw::connect(&proxy.base, &proxy.ca).await.unwrap();
         raw.send(&http1("/command", connection)).await.unwrap();
-        assert_eq!(raw.answer(RESPONSE_MAX).await.unwrap().status, 200);
+        assert_eq!(raw.read_response(RESPONSE_MAX).await.unwrap().status, 200);
     }
-    let statuses = frames::answered(&proxy.base, &proxy.ca, &http2("/command"), RESPONSE_MAX).await;
+    let statuses =
+        frames::response_statuses(&proxy.base, &proxy.ca, &http2("/command"), RESPONSE_MAX).await;
     assert_eq!(statuses, Ok(vec![200]));
     let mut raw = Raw::connect(&proxy.base, &proxy.ca).await.unwrap();
     raw.send(&http1(DIES, "close")).await.unwrap();
-    assert_eq!(raw.answer(RESPONSE_MAX).await.unwrap().status, 200);
+    assert_eq!(raw.read_response(RESPONSE_MAX).await.unwrap().status, 200);
 
-    let heads = upstream.heard();
+    let heads = upstream.received();
     assert_eq!(heads.len(), 5, "{heads:#?}");
     let mut names = Vec::new();
     for head in &heads {
@@ -129,13 +130,13 @@ async fn sent(base: &str, ca: &std::path::Path, name: &str, body: &str) -> tests
         body.len()
     );
     raw.send(request.as_bytes()).await.unwrap();
-    raw.answer(RESPONSE_MAX).await.unwrap()
+    raw.read_response(RESPONSE_MAX).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_calls_itself_the_proxy_is_a_client() {
     let cluster = Cluster::start().await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     let node = cluster.node(0);
     for (key, base) in [("direct", node.client.base()), ("proxied", &proxy.base)] {
         // Both requests carry the same name, as they would if the proxy retried one.
@@ -160,7 +161,7 @@ async fn a_client_that_calls_itself_the_proxy_is_a_client() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_else_opens_the_gateways_stream() {
     let cluster = Cluster::start().await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     for base in [cluster.node(0).client.base(), &proxy.base] {
         // The proxy sends the first to a node itself; the gateway gets the others, the last
         // of which is too long to share a stream.
@@ -172,7 +173,7 @@ async fn nobody_else_opens_the_gateways_stream() {
                 server::relayed::PATH
             );
             raw.send(&[head.into_bytes(), vec![0; bytes]].concat()).await.unwrap();
-            let response = raw.answer(RESPONSE_MAX).await.unwrap();
+            let response = raw.read_response(RESPONSE_MAX).await.unwrap();
             assert_eq!(response.status, 404, "{kind}, {bytes} bytes, {base}: {response:?}");
         }
     }
@@ -182,7 +183,7 @@ async fn nobody_else_opens_the_gateways_stream() {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_spelling_of_the_path_leads_through_the_proxy_to_metrics() {
     let cluster = Cluster::start().await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     let paths = [
         "/metrics",
         "/metrics?",
@@ -225,10 +226,12 @@ async fn no_spelling_of_the_path_leads_through_the_proxy_to_metrics() {
         let fields = fields.into_iter().chain([(":authority", "localhost")]);
         let fields: Vec<_> = fields.map(|(name, value)| (name.into(), value.into())).collect();
         let request = frames::request(&fields, b"");
-        let came = frames::answered(&proxy.base, &proxy.ca, &request, RESPONSE_MAX).await.unwrap();
+        let received = frames::response_statuses(&proxy.base, &proxy.ca, &request, RESPONSE_MAX)
+            .await
+            .unwrap();
         // Over HTTP/2, `*` arrives as no path at all, which is the greeting at `/`.
         let is_right = |status: &u16| (400..500).contains(status) || (path, *status) == ("*", 200);
-        assert!(came.iter().all(is_right), "{path}: {came:?}");
+        assert!(received.iter().all(is_right), "{path}: {received:?}");
     }
     let page = cluster.node(0).client.page("/metrics").await.unwrap();
     assert!(page.text().contains("rdb_build_info"), "at a node they are there");

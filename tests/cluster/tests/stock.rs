@@ -16,7 +16,7 @@ const PAUSE: Duration = Duration::from_secs(5);
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_through_the_proxy_take_effect_once_and_no_means_no() {
     let cluster = Cluster::start().await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     let mut callers = Stock::start(cluster.root(), &proxy.base, &proxy.ca, COLLECTION, CALLERS);
     callers.wait_done(10 * CALLERS).await;
     for n in 0..NODES {

@@ -64,7 +64,7 @@ async fn calls_of_a_stream_whose_nodes_are_killed_all_take_effect_once() {
 #[tokio::test]
 async fn so_do_those_of_one_through_the_proxy() {
     let cluster = Cluster::start().await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     outlives_its_nodes(&cluster, &open(&[&proxy.base], &proxy.ca)).await;
 }
 
@@ -72,7 +72,7 @@ async fn so_do_those_of_one_through_the_proxy() {
 #[tokio::test]
 async fn an_unnamed_stream_alternates_requests_and_responses_through_the_proxy() {
     let cluster = Cluster::start().await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     let mut client = KvClient::new(proxy.channel().await);
     let (outbox, requests) = unbounded();
     let mut inbox = client.stream(requests).await.unwrap().into_inner();

@@ -10,12 +10,14 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use nix::sys::signal::Signal;
 use rustls::ServerConfig;
-use tests::authority::{Authority, Leaf, Pair, Valid};
+use tests::ca::{Leaf, Pair, TestCa, Valid};
 use tests::deadline::until;
 use tests::hello::Hello;
 use tests::process;
 use tests::proxy::{Proxy, proxy_leaf};
-use tests::raw::{Knock, knock, knock_saying, knock_with, request, shown};
+use tests::raw::{
+    Handshake, handshake, handshake_with_bytes, handshake_with_hello, read_identity, request,
+};
 use tests::scrape::scrape;
 use tests::{Client, Cluster, Command, NODES, Node, Protocol};
 use tokio::net::TcpListener;
@@ -46,29 +48,29 @@ async fn assert_rejected(
     log: impl Fn() -> String,
     words: &[&str],
     client_words: &str,
-    knock: impl AsyncFn() -> Knock,
+    handshake: impl AsyncFn() -> Handshake,
 ) {
     let sources = RefCell::default();
     until(&format!("{words:?} in the log"), NOTICE_MAX, async || {
-        let knock = knock().await;
-        let client_error = match &knock.came {
+        let handshake = handshake().await;
+        let client_error = match &handshake.received {
             Ok(closed) if closed.is_empty() => "closed",
             Ok(alert) if alert.starts_with(ALERT) => "an alert",
             // The client listener responds to plain HTTP with an explanation.
             Ok(response) if response.starts_with(NO_TLS) => response,
-            Ok(came) => panic!("{words:?}: expected a rejection, but received {came}"),
+            Ok(received) => panic!("{words:?}: expected a rejection, but received {received}"),
             Err(why) => why,
         };
         assert!(client_error.contains(client_words), "{words:?}: the client sees {client_error}");
-        logged(&log(), words, &from_any(&sources, &knock))
+        logged(&log(), words, &from_any(&sources, &handshake))
     })
     .await;
 }
 
 /// Returns the source addresses of this attempt and all earlier ones, as the log shows them.
-fn from_any(sources: &RefCell<Vec<String>>, knock: &Knock) -> Vec<String> {
+fn from_any(sources: &RefCell<Vec<String>>, handshake: &Handshake) -> Vec<String> {
     let mut sources = sources.borrow_mut();
-    sources.push(format!("{} ", knock.from));
+    sources.push(format!("{} ", handshake.from));
     sources.clone()
 }
 
@@ -117,7 +119,7 @@ fn restart(cluster: &mut Cluster, index: usize, endpoint: &str, pair: &Pair) {
 }
 
 /// A way to connect that must be rejected.
-enum Comes {
+enum Connects {
     /// Trusting only this CA.
     Trusting(PathBuf),
     /// Requesting this server name.
@@ -127,7 +129,7 @@ enum Comes {
     /// With this certificate and this key.
     With(Pair),
     /// Offering no more than this.
-    Saying(Hello),
+    WithHello(Hello),
     /// Without TLS.
     Plain(Vec<u8>),
 }
@@ -135,14 +137,14 @@ enum Comes {
 /// A rejected connection: how it is made, the client's error, and the reason that each of a node's
 /// two listeners logs. An empty reason means that the case does not apply to that listener.
 struct Row {
-    comes: Comes,
+    comes: Connects,
     client_error: &'static str,
     at_clients: &'static str,
     at_peers: &'static str,
     at_the_proxy: bool,
 }
 
-fn row(comes: Comes, client_error: &'static str) -> Row {
+fn row(comes: Connects, client_error: &'static str) -> Row {
     Row { comes, client_error, at_clients: "", at_peers: "", at_the_proxy: false }
 }
 
@@ -166,25 +168,25 @@ impl Row {
 
 /// Returns every reason to reject a connection before any HTTP is exchanged.
 fn table(cluster: &Cluster) -> Vec<Row> {
-    let (own, stranger) = (Authority::of(cluster), Authority::stranger_to(cluster));
+    let (own, stranger) = (TestCa::of(cluster), TestCa::untrusted(cluster));
     let leaf = Leaf::node("rdb_replica_1");
-    let with = |file, leaf: Leaf<'_>| Comes::With(own.issue(file, &leaf));
-    let foreign = Comes::With(stranger.issue("foreign", &leaf));
-    let unsigned = Comes::With(own.unsigned("unsigned", &leaf));
+    let with = |file, leaf: Leaf<'_>| Connects::With(own.issue(file, &leaf));
+    let foreign = Connects::With(stranger.issue("foreign", &leaf));
+    let unsigned = Connects::With(own.unsigned("unsigned", &leaf));
     let [mine, other] = ["mine", "other"].map(|file| own.issue(file, &leaf));
     let client = Pair { cert: cluster.client_cert.clone(), key: cluster.client_key.clone() };
     let forged = "x\n2026-01-01T00:00:00.000000Z ERROR raft: \u{1b}[31mforged";
     let untrusted = "the remote certificate is signed by a CA that this node does not trust";
     let version = "the remote end supports neither TLS 1.3 nor 1.2";
     vec![
-        row(Comes::Trusting(stranger.ca), "invalid peer certificate")
+        row(Connects::Trusting(stranger.ca), "invalid peer certificate")
             .everywhere("the remote end does not trust the CA that signed this node's certificate"),
-        row(Comes::Requesting("rdb.example"), "not valid for name")
+        row(Connects::Requesting("rdb.example"), "not valid for name")
             .everywhere("check that the requested host name is among the alternative names"),
-        row(Comes::Bare, "CertificateRequired").peers("the client presented no certificate"),
+        row(Connects::Bare, "CertificateRequired").peers("the client presented no certificate"),
         row(foreign, "DecryptError").both(untrusted),
         row(unsigned, "UnknownCA").both(untrusted),
-        row(Comes::With(Pair { key: other.key, ..mine }), "DecryptError")
+        row(Connects::With(Pair { key: other.key, ..mine }), "DecryptError")
             .both("or the remote key does not match it"),
         row(with("expired", Leaf { valid: Valid::Once, ..leaf.clone() }), "CertificateExpired")
             .both("the remote certificate has expired: renew it"),
@@ -197,30 +199,30 @@ fn table(cluster: &Cluster) -> Vec<Row> {
             .peers("has no single common name (CN)"),
         row(with("without-role", Leaf { role: None, ..leaf.clone() }), "")
             .peers("has no single organizational unit (OU)"),
-        row(Comes::With(client), "").peers("has role client, not node"),
+        row(Connects::With(client), "").peers("has role client, not node"),
         row(with("proxys", proxy_leaf()), "").peers("has role proxy, not node"),
         row(with("forged", Leaf { name: Some(forged), role: Some("client"), ..leaf.clone() }), "")
             .peers("has role client, not node"),
-        row(Comes::Saying(Hello::TLS_1_0), "alert 70").everywhere(version),
-        row(Comes::Saying(Hello::TLS_1_1), "alert 70").everywhere(version),
-        row(Comes::Saying(Hello::WEAK), "alert 40")
+        row(Connects::WithHello(Hello::TLS_1_0), "alert 70").everywhere(version),
+        row(Connects::WithHello(Hello::TLS_1_1), "alert 70").everywhere(version),
+        row(Connects::WithHello(Hello::WEAK), "alert 40")
             .everywhere("offers no TLS parameters that this node supports: NoCipherSuitesInCommon"),
-        row(Comes::Plain(request(b"{}")), "")
+        row(Connects::Plain(request(b"{}")), "")
             .everywhere("the client sent plain HTTP to a TLS port: use https://"),
-        row(Comes::Plain(b"SSH-2.0-OpenSSH_9.2\r\n".to_vec()), "")
+        row(Connects::Plain(b"SSH-2.0-OpenSSH_9.2\r\n".to_vec()), "")
             .everywhere("the remote end does not speak TLS"),
     ]
 }
 
-impl Comes {
-    async fn knock(&self, address: &str, name: &str, ca: &Path) -> Knock {
+impl Connects {
+    async fn handshake(&self, address: &str, name: &str, ca: &Path) -> Handshake {
         match self {
-            Self::Trusting(other) => knock(address, name, other, None).await,
-            Self::Requesting(other) => knock(address, other, ca, None).await,
-            Self::Bare => knock(address, name, ca, None).await,
-            Self::With(pair) => knock(address, name, ca, Some((&pair.cert, &pair.key))).await,
-            Self::Saying(hello) => knock_saying(address, *hello).await,
-            Self::Plain(bytes) => knock_with(address, bytes).await,
+            Self::Trusting(other) => handshake(address, name, other, None).await,
+            Self::Requesting(other) => handshake(address, other, ca, None).await,
+            Self::Bare => handshake(address, name, ca, None).await,
+            Self::With(pair) => handshake(address, name, ca, Some((&pair.cert, &pair.key))).await,
+            Self::WithHello(hello) => handshake_with_hello(address, *hello).await,
+            Self::Plain(bytes) => handshake_with_bytes(address, bytes).await,
         }
     }
 }
@@ -229,22 +231,23 @@ impl Comes {
 #[tokio::test(flavor = "multi_thread")]
 async fn strangers_are_turned_away_with_a_reason_on_either_side() {
     let cluster = Cluster::start().await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     let rows = table(&cluster);
     let rejections = rows.iter().enumerate().map(async |(number, row)| {
         let (node, ca) = (cluster.node(number % NODES), &cluster.ca);
         let (https, log) = (node.client.base(), || node.log());
         if !row.at_clients.is_empty() {
-            let knock = async || row.comes.knock(https, "localhost", ca).await;
-            assert_rejected(log, &[CLIENT_REJECTED, row.at_clients], row.client_error, knock).await;
+            let handshake = async || row.comes.handshake(https, "localhost", ca).await;
+            assert_rejected(log, &[CLIENT_REJECTED, row.at_clients], row.client_error, handshake)
+                .await;
         }
         if !row.at_peers.is_empty() {
-            let knock = async || row.comes.knock(&node.peer, &node.name, ca).await;
-            assert_rejected(log, &[PEER_REJECTED, row.at_peers], row.client_error, knock).await;
+            let handshake = async || row.comes.handshake(&node.peer, &node.name, ca).await;
+            assert_rejected(log, &[PEER_REJECTED, row.at_peers], row.client_error, handshake).await;
         }
         if row.at_the_proxy {
-            let knock = async || row.comes.knock(&proxy.base, "localhost", ca).await;
-            assert_rejected(|| proxy.log(), &[PROXY_REJECTED], row.client_error, knock).await;
+            let handshake = async || row.comes.handshake(&proxy.base, "localhost", ca).await;
+            assert_rejected(|| proxy.log(), &[PROXY_REJECTED], row.client_error, handshake).await;
         }
     });
     join_all(rejections).await;
@@ -256,7 +259,7 @@ async fn strangers_are_turned_away_with_a_reason_on_either_side() {
     let good = Hello::TLS_1_2;
     for endpoint in [cluster.node(0).client.base(), &cluster.node(0).peer, &proxy.base] {
         assert_eq!(
-            knock_saying(endpoint, good).await.came,
+            handshake_with_hello(endpoint, good).await.received,
             Ok("it goes on".to_owned()),
             "{endpoint}"
         );
@@ -271,9 +274,9 @@ async fn strangers_are_turned_away_with_a_reason_on_either_side() {
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_renegotiation_is_rejected() {
     let cluster = Cluster::start().await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     let node = cluster.node(0);
-    let pair = Authority::of(&cluster).issue("again", &Leaf::node("rdb_replica_1"));
+    let pair = TestCa::of(&cluster).issue("again", &Leaf::node("rdb_replica_1"));
     for endpoint in [node.client.base(), &*node.peer, &proxy.base] {
         let printed = renegotiate(endpoint.trim_start_matches("https://"), &cluster.ca, &pair);
         assert!(printed.contains("Protocol  : TLSv1.2"), "{endpoint}: {printed}");
@@ -288,7 +291,7 @@ async fn tls_renegotiation_is_rejected() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_crowd_behind_the_proxy_shakes_no_hands_with_nodes() {
     let cluster = Cluster::start().await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     let accepted = async || {
         let pages = join_all(cluster.nodes.iter().map(scrape)).await;
         pages.iter().map(|page| page.value("rdb_connections_accepted_total")).sum::<f64>()
@@ -327,17 +330,17 @@ fn renegotiate(address: &str, ca: &Path, pair: &Pair) -> String {
 async fn plain_http_gets_an_explanation() {
     let cluster = Cluster::start().await;
     let node = cluster.node(0);
-    let came = knock_with(node.client.base(), &request(b"{}")).await.came;
-    let came = came.expect("it is closed, not reset");
-    assert!(came.starts_with(NO_TLS), "{came}");
-    assert!(came.ends_with("plain HTTP on a TLS port: use https://\n"), "{came}");
-    assert_eq!(knock_with(&node.peer, &request(b"{}")).await.came, Ok(String::new()));
+    let received = handshake_with_bytes(node.client.base(), &request(b"{}")).await.received;
+    let received = received.expect("it is closed, not reset");
+    assert!(received.starts_with(NO_TLS), "{received}");
+    assert!(received.ends_with("plain HTTP on a TLS port: use https://\n"), "{received}");
+    assert_eq!(handshake_with_bytes(&node.peer, &request(b"{}")).await.received, Ok(String::new()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn expired_certificates_are_rejected_until_they_are_renewed() {
     let mut cluster = Cluster::start().await;
-    let own = Authority::of(&cluster);
+    let own = TestCa::of(&cluster);
     let names: Vec<_> = cluster.nodes.iter().map(|node| node.name.clone()).collect();
     let (at_clients, at_peers) = (Leaf::node(&names[3]), Leaf::node(&names[4]));
     let shown = own.issue("https", &Leaf { valid: Valid::Once, ..at_clients.clone() });
@@ -359,7 +362,7 @@ async fn expired_certificates_are_rejected_until_they_are_renewed() {
         || node.log(),
         &[CLIENT_REJECTED, reported],
         "certificate expired",
-        async || knock(https, "localhost", &own.ca, None).await,
+        async || handshake(https, "localhost", &own.ca, None).await,
     )
     .await;
     says(cluster.node(4), &[PEER_REJECTED, reported]).await;
@@ -380,7 +383,7 @@ async fn expired_certificates_are_rejected_until_they_are_renewed() {
 
 /// Impersonates a node: accepts handshakes on `listener` with `pair`, until dropped.
 async fn pose(listener: &TcpListener, pair: &Pair) {
-    let (chain, key) = shown(&pair.cert, &pair.key);
+    let (chain, key) = read_identity(&pair.cert, &pair.key);
     #[expect(deprecated, reason = "the harness installs the process-wide provider")]
     let config = ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key);
     let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));
@@ -394,7 +397,7 @@ async fn pose(listener: &TcpListener, pair: &Pair) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_of_another_is_refused_by_its_node_and_by_who_dials() {
     let cluster = Cluster::start().await;
-    let (own, stranger) = (Authority::of(&cluster), Authority::stranger_to(&cluster));
+    let (own, stranger) = (TestCa::of(&cluster), TestCa::untrusted(&cluster));
     let [other, node] = [cluster.node(0), cluster.node(4)];
     node.kill();
     let leaf = Leaf::node(&node.name);

@@ -28,7 +28,7 @@ async fn put(client: &Client, value: &str, version: u64, is_lossy: bool) -> Resp
         let timeout = Duration::from_micros(rand::random_range(0..2_000));
         let _lost = tokio::time::timeout(timeout, client.send(&put)).await;
     }
-    client.ask(&put).await
+    client.response_to(&put).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

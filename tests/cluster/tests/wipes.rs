@@ -27,7 +27,7 @@ async fn assert_no_bootstrap(wiped: &[Node]) {
         }
         tokio::time::sleep(WATCHED / 10).await;
     }
-    let rejected = wiped[0].client.ask(&Command::put("rows", "new")).await;
+    let rejected = wiped[0].client.response_to(&Command::put("rows", "new")).await;
     assert_eq!((rejected.status, rejected.effect()), (503, Effect::None), "{}", rejected.text());
 }
 
@@ -48,7 +48,7 @@ async fn t25_a_wiped_leader_gets_a_new_id_and_replaces_its_old_one_in_every_grou
 
     let ended = [Removed { name: wiped.name.clone(), node_id: wiped.node_id }];
     cluster.wait_overview("the end of the old id", |overview| overview.removed == ended).await;
-    let after = cluster.wait_at_rest().await;
+    let after = cluster.wait_idle().await;
     assert_eq!(after.nodes.len(), NODES);
     for node in &before.nodes {
         assert_eq!(after.node(&node.name).unwrap().replicas, node.replicas, "{}", node.name);
@@ -77,7 +77,7 @@ async fn a_wiped_node_never_votes() {
     wiped.wait_reason(&[&cluster.cluster_id], READY_MAX).await;
     for _ in 0..2 {
         for node in &cluster.nodes[..2] {
-            let response = node.client.ask(&Command::put_key("votes", "k", "after")).await;
+            let response = node.client.response_to(&Command::put_key("votes", "k", "after")).await;
             assert!(
                 matches!(response.status, 503 | 504),
                 "{}: {}",
@@ -97,7 +97,7 @@ async fn t26_three_wiped_nodes_of_five_found_nothing_and_heal_when_one_is_restor
     let mut cluster = Cluster::start_with(Options::default().replicas(5)).await;
     let load = Workload::without_failures(&cluster.library(), "rows");
     load.wait_acknowledged(100, READY_MAX).await;
-    let ledger = load.finish().await;
+    let write_log = load.finish().await;
     cluster.kill_all();
     let kept = cluster.root().join("kept");
     copy_directory(&cluster.node(0).data, &kept).unwrap();
@@ -123,11 +123,11 @@ async fn t26_three_wiped_nodes_of_five_found_nothing_and_heal_when_one_is_restor
     fs::rename(&kept, &wiped[0].data).unwrap();
     wiped[0].start_ready(READY_MAX).await;
     cluster.wait_overview("the end of two ids", |overview| overview.removed.len() == 2).await;
-    cluster.wait_at_rest().await;
+    cluster.wait_idle().await;
     for gid in cluster.groups() {
         assert_eq!(cluster.voters(gid).await.len(), 5, "group {gid}");
     }
-    ledger.verify(&cluster.clients()).await;
+    write_log.verify(&cluster.clients()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -162,7 +162,7 @@ async fn t26_the_wiped_first_node_of_a_grown_cluster_rejoins_though_it_is_its_on
     for (seed, voters) in [(0, 1), (1, 3)] {
         let added = cluster.add_node(seed);
         cluster.node(added).wait_ready(READY_MAX).await;
-        let warnings = cluster.wait_at_rest().await.warnings;
+        let warnings = cluster.wait_idle().await.warnings;
         assert_eq!(cluster.voters(1).await.len(), voters);
         let warns = warnings.iter().any(|warning| warning.code == WarningCode::SingleVoter);
         assert_eq!(warns, voters == 1, "{warnings:?}");
@@ -176,7 +176,7 @@ async fn t26_the_wiped_first_node_of_a_grown_cluster_rejoins_though_it_is_its_on
     first.start();
     assert_eq!(first.wait_id(READY_MAX).await, 4);
     assert_eq!(first.status().await.unwrap().cluster_id, cluster.cluster_id);
-    cluster.wait_at_rest().await;
+    cluster.wait_idle().await;
     assert_eq!(cluster.voters(1).await.len(), 3);
     load.finish().await.verify(&cluster.clients()).await;
     grown.verify(&cluster.clients()).await;

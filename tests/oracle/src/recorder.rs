@@ -68,7 +68,7 @@ impl Recorder {
 
     /// Whether clients should keep sending requests.
     #[must_use]
-    pub fn runs(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         !self.over.load(Ordering::Relaxed)
     }
 

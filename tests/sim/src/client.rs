@@ -138,7 +138,7 @@ impl Client {
 
     /// Sends requests until the run ends.
     pub async fn run(mut self) -> turmoil::Result {
-        while self.stage.recorder.runs() {
+        while self.stage.recorder.is_running() {
             let pause = self.stage.load.pause;
             sleep(self.rng.random_range(Duration::ZERO..=pause)).await;
             if self.rng.random_range(0..8) == 0 {

@@ -22,14 +22,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const SHOWN_CHARS: usize = 110;
 
 /// What every trial needs.
-pub(crate) struct Lab {
+pub(crate) struct Fixture {
     root: PathBuf,
     built: Built,
     /// The folder for the output of the runs.
     kept: PathBuf,
 }
 
-impl Lab {
+impl Fixture {
     /// Builds the tests and the simulator.
     pub(crate) fn open(root: &Path) -> Result<Self, String> {
         let built = Built::all(root)?;
@@ -49,28 +49,31 @@ pub(crate) struct Caught {
 
 /// Tries a bug. The inner result says what caught it, or why it survived. The outer error means
 /// that the trial could not run.
-pub(crate) fn run(lab: &Lab, expected: &Expected) -> Result<Result<Caught, String>, String> {
+pub(crate) fn run(
+    fixture: &Fixture,
+    expected: &Expected,
+) -> Result<Result<Caught, String>, String> {
     match &expected.layer {
         Layer::Sim { seeds, ticks } => {
-            simulate(lab, expected, *seeds, ["--ticks", &ticks.to_string()])
+            simulate(fixture, expected, *seeds, ["--ticks", &ticks.to_string()])
         }
-        Layer::Scenario(name) => simulate(lab, expected, SCENARIO_SEEDS, ["--scenario", name]),
-        Layer::Test { target, name } => test(lab, expected, *target, name),
+        Layer::Scenario(name) => simulate(fixture, expected, SCENARIO_SEEDS, ["--scenario", name]),
+        Layer::Test { target, name } => test(fixture, expected, *target, name),
     }
 }
 
 /// Runs seeds, one per CPU at a time, until one catches the bug.
 fn simulate(
-    lab: &Lab,
+    fixture: &Fixture,
     expected: &Expected,
     seeds: u64,
     what: [&str; 2],
 ) -> Result<Result<Caught, String>, String> {
-    let program = lab.built.binary("sim")?;
+    let program = fixture.built.binary("sim")?;
     let start = |seed: u64, bug: Option<&str>| {
         let mut command = Command::new(program);
         command.args(["--seed", &seed.to_string()]).args(what);
-        Run::start(command, lab, &format!("{}-{seed}", expected.bug), bug)
+        Run::start(command, fixture, &format!("{}-{seed}", expected.bug), bug)
     };
     let at_once = available_parallelism().map_or(1, usize::from);
     let mut others = Vec::new();
@@ -100,17 +103,17 @@ fn simulate(
 
 /// Runs one test.
 fn test(
-    lab: &Lab,
+    fixture: &Fixture,
     expected: &Expected,
     (crate_folder, target): (&str, &str),
     name: &str,
 ) -> Result<Result<Caught, String>, String> {
-    let folder = lab.root.join(crate_folder);
-    let executable = lab.built.test(&folder, target)?;
+    let folder = fixture.root.join(crate_folder);
+    let executable = fixture.built.test(&folder, target)?;
     let run = |bug: Option<&str>| {
         let mut command = Command::new(executable);
         command.args([name, "--exact"]).current_dir(&folder);
-        Run::start(command, lab, expected.bug, bug)?.wait()
+        Run::start(command, fixture, expected.bug, bug)?.wait()
     };
     let Ended { text, .. } = run(Some(expected.bug))?;
     if !text.contains("test result: FAILED. 0 passed; 1 failed") {
@@ -168,12 +171,12 @@ struct Ended {
 impl Run {
     fn start(
         mut command: Command,
-        lab: &Lab,
+        fixture: &Fixture,
         name: &str,
         bug: Option<&str>,
     ) -> Result<Self, String> {
         let suffix = if bug.is_some() { "active" } else { "control" };
-        let output = lab.kept.join(format!("{name}-{suffix}.out"));
+        let output = fixture.kept.join(format!("{name}-{suffix}.out"));
         command.env_remove(VARIABLE).env("RUST_BACKTRACE", "0");
         command.envs(bug.map(|bug| (VARIABLE, bug)));
         let child =

@@ -134,7 +134,7 @@ impl Supervisor {
         let delay = setting::CLUSTER_FOUNDING_DELAY.name();
         let bootstraps = is_new && !self.plan.marker.set.iter().any(|set| set.starts_with(&delay));
         for node in &mut self.nodes {
-            if !node.runs() && !self.roster.is_removed(&node.plan.name) {
+            if !node.is_running() && !self.roster.is_removed(&node.plan.name) {
                 node.start(bootstraps, restore.take())?;
             }
         }
@@ -176,7 +176,7 @@ impl Supervisor {
             if let Some(status) = responses.iter().flatten().rfind(|it| !it.cluster_id.is_empty()) {
                 self.cluster_id.clone_from(&status.cluster_id);
             }
-            let running: Vec<_> = self.present().map(Node::runs).collect();
+            let running: Vec<_> = self.present().map(Node::is_running).collect();
             let readiness = status::assess(&running, &responses);
             if readiness.all_ready {
                 output::progress(format_args!("cluster is up after {:.1?}", start.elapsed()));
@@ -279,7 +279,7 @@ impl Supervisor {
                 {
                     node.print(&format!("pid {} exited: {}", node.pid, describe(Some(status))));
                 }
-                if !node.runs() && node.adopt().is_none() {
+                if !node.is_running() && node.adopt().is_none() {
                     continue;
                 }
                 idle_polls = 0;
@@ -326,7 +326,7 @@ impl Supervisor {
                 Some(end) => node.report_death(end),
                 None => {}
             }
-            if !node.runs()
+            if !node.is_running()
                 && let Some(pid) = node.adopt()
             {
                 node.print(&format!("is back, pid {pid}"));
@@ -370,7 +370,7 @@ impl Node {
         output::progress(format_args!("  to restart it, run: {command}"));
     }
 
-    fn runs(&self) -> bool {
+    fn is_running(&self) -> bool {
         !matches!(self.process, Process::None)
     }
 

@@ -6,7 +6,7 @@ use futures::FutureExt;
 use tokio::time::Instant;
 
 use super::data::{entry, log_to, open, open_inline};
-use super::lab::{FakeLog, Lab, THIS_BOOT, applied, apply_and_settle};
+use super::fixture::{FakeLog, Fixture, THIS_BOOT, applied, apply_and_settle};
 use crate::store::Store;
 use crate::store::backlog::APPLY_INTERVAL;
 
@@ -19,11 +19,11 @@ const MANY: u64 = 3000;
 /// Runs `test` with a store that has applied [`BEFORE`], on a paused clock that advances only when
 /// all tasks are idle.
 fn on_a_clock_of_its_own(test: impl AsyncFnOnce(Store)) {
-    let lab = Lab::new();
+    let fixture = Fixture::new();
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async {
-        let store = open_inline(&lab);
+        let store = open_inline(&fixture);
         apply_and_settle(&store, log_to(BEFORE)).await.unwrap();
         test(store).await;
     });
@@ -73,41 +73,42 @@ fn many_do_not_wait_at_all() {
 
 #[test]
 fn an_acknowledged_write_becomes_visible_when_a_reader_needs_it() {
-    let lab = Lab::new();
-    let store = open(&lab, THIS_BOOT);
-    lab.apply(&store, &log_to(BEFORE));
-    let apply = |index| lab.wait(store.apply(vec![entry(index)], drop));
+    let fixture = Fixture::new();
+    let store = open(&fixture, THIS_BOOT);
+    fixture.apply(&store, &log_to(BEFORE));
+    let apply = |index| fixture.wait(store.apply(vec![entry(index)], drop));
     for index in BEFORE + 1..=9 {
         apply(index).unwrap();
     }
     assert_eq!(applied(&store), Some(BEFORE), "one transaction, still open");
     store.want(4);
-    lab.wait(async { store.applied().wait_for(|applied| applied.covers(4)).await.map(drop) })
+    fixture
+        .wait(async { store.applied().wait_for(|applied| applied.covers(4)).await.map(drop) })
         .unwrap();
     assert_eq!(applied(&store), Some(9));
     apply(10).unwrap();
-    lab.wait(store.settle()).unwrap();
+    fixture.wait(store.settle()).unwrap();
     assert_eq!(applied(&store), Some(10));
     apply(11).unwrap();
     store.close().unwrap();
-    assert_eq!(applied(&open(&lab, THIS_BOOT)), Some(11), "a clean close keeps it");
+    assert_eq!(applied(&open(&fixture, THIS_BOOT)), Some(11), "a clean close keeps it");
 }
 
 /// G5.
 #[test]
 fn g5_entries_with_a_waiting_caller_come_after_pending_ones() {
-    let lab = Lab::new();
-    let store = open(&lab, THIS_BOOT);
-    lab.apply(&store, &log_to(2));
-    lab.wait(store.apply_soon(vec![entry(3), entry(4)])).unwrap();
-    let results = lab.apply(&store, &[entry(5)]);
+    let fixture = Fixture::new();
+    let store = open(&fixture, THIS_BOOT);
+    fixture.apply(&store, &log_to(2));
+    fixture.wait(store.apply_soon(vec![entry(3), entry(4)])).unwrap();
+    let results = fixture.apply(&store, &[entry(5)]);
     assert_eq!(results.len(), 1, "only the result of its own entry");
     assert_eq!(applied(&store), Some(5));
 }
 
 #[test]
 fn a_snapshot_never_overtakes_what_is_kept() {
-    let (from, to) = (Lab::new(), Lab::new());
+    let (from, to) = (Fixture::new(), Fixture::new());
     let (leader, follower) = (open(&from, THIS_BOOT), open(&to, THIS_BOOT));
     from.apply(&leader, &log_to(8));
     let built = leader.build_snapshot().unwrap();
@@ -123,22 +124,26 @@ fn a_snapshot_never_overtakes_what_is_kept() {
 
 #[test]
 fn nothing_overtakes_a_commit_that_waits_for_the_log_even_if_a_close_aborts_it() {
-    let mut lab = Lab::new();
-    lab.log = FakeLog::flushed_to(BEFORE);
-    let store = open(&lab, THIS_BOOT);
-    lab.apply(&store, &log_to(BEFORE));
-    lab.wait(store.apply(vec![entry(3)], drop)).unwrap();
+    let mut fixture = Fixture::new();
+    fixture.log = FakeLog::flushed_to(BEFORE);
+    let store = open(&fixture, THIS_BOOT);
+    fixture.apply(&store, &log_to(BEFORE));
+    fixture.wait(store.apply(vec![entry(3)], drop)).unwrap();
     let (sender, mut receiver) = tokio::sync::oneshot::channel();
     let mut first = Box::pin(store.settle());
     let mut second = Box::pin(store.settle());
     let mut later = Box::pin(store.apply(vec![entry(4)], |results| drop(sender.send(results))));
-    lab.wait(async {
+    fixture.wait(async {
         assert!(first.as_mut().now_or_never().is_none());
         assert!(second.as_mut().now_or_never().is_none());
         assert!(later.as_mut().now_or_never().is_none());
     });
     store.close().unwrap();
-    assert!(lab.wait(first).is_err() && lab.wait(second).is_err() && lab.wait(later).is_err());
+    assert!(
+        fixture.wait(first).is_err()
+            && fixture.wait(second).is_err()
+            && fixture.wait(later).is_err()
+    );
     assert!(receiver.try_recv().is_err(), "entry 4 ran without entry 3");
-    assert_eq!(applied(&open(&lab, THIS_BOOT)), Some(BEFORE));
+    assert_eq!(applied(&open(&fixture, THIS_BOOT)), Some(BEFORE));
 }

@@ -9,8 +9,8 @@ use failpoints::CrashPoint;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
-use super::lab::{
-    Lab, NEXT_BOOT, THIS_BOOT, applied, apply_and_settle, copy_folder, expected, log_to, shown,
+use super::fixture::{
+    Fixture, NEXT_BOOT, THIS_BOOT, applied, apply_and_settle, copy_folder, expected, log_to, shown,
 };
 use crate::files::step::Steps;
 use crate::snapshot::BadSnapshot;
@@ -24,9 +24,9 @@ struct Images {
 }
 
 impl Images {
-    fn open(&self, lab: &Lab) -> Store {
-        let (images, path) = (self.clone(), lab.path());
-        lab.open_hooked(move |step| {
+    fn open(&self, fixture: &Fixture) -> Store {
+        let (images, path) = (self.clone(), fixture.path());
+        fixture.open_hooked(move |step| {
             if *images.recording.lock() {
                 let image = tempfile::tempdir().unwrap();
                 copy_folder(&path, image.path());
@@ -49,13 +49,13 @@ impl Images {
 /// Opens a copy of the image, checks that it matches a prefix of the log, and applies the rest.
 /// Returns the applied index that the image had.
 fn revive(image: &Path, boot: &str, log: &[Entry]) -> Option<u64> {
-    let lab = Lab::on_copy_of(image);
-    let store = lab.open_on(boot).unwrap();
+    let fixture = Fixture::on_copy_of(image);
+    let store = fixture.open_on(boot).unwrap();
     let stood = applied(&store);
     let done = stood.map_or(0, |index| usize::try_from(index).unwrap() + 1);
     assert_eq!(shown(&store), expected(&log[..done]), "a state of the log, not a mix");
     if done < log.len() {
-        lab.apply(&store, &log[done..]);
+        fixture.apply(&store, &log[done..]);
     }
     assert_eq!(shown(&store), expected(log));
     let built = store.build_snapshot().unwrap();
@@ -66,12 +66,12 @@ fn revive(image: &Path, boot: &str, log: &[Entry]) -> Option<u64> {
 
 #[test]
 fn a_crash_while_applying_leaves_whole_chunks() {
-    let (lab, images) = (Lab::new(), Images::default());
-    let store = images.open(&lab);
+    let (fixture, images) = (Fixture::new(), Images::default());
+    let store = images.open(&fixture);
     let log = log_to(12);
-    lab.apply(&store, &log[..5]);
+    fixture.apply(&store, &log[..5]);
     images.record();
-    lab.apply(&store, &log[5..]);
+    fixture.apply(&store, &log[5..]);
     for (step, image) in images.take() {
         let stood = match step {
             CrashPoint::StateApplied => Some(4),
@@ -85,15 +85,15 @@ fn a_crash_while_applying_leaves_whole_chunks() {
 
 #[test]
 fn a_crash_while_building_leaves_the_old_snapshots_or_the_new_one() {
-    let (lab, images) = (Lab::new(), Images::default());
-    let store = images.open(&lab);
+    let (fixture, images) = (Fixture::new(), Images::default());
+    let store = images.open(&fixture);
     let log = log_to(20);
     for end in [3, 6, 9] {
         let start = usize::try_from(applied(&store).map_or(0, |index| index + 1)).unwrap();
-        lab.apply(&store, &log[start..=end]);
+        fixture.apply(&store, &log[start..=end]);
         store.build_snapshot().unwrap();
     }
-    lab.apply(&store, &log[10..15]);
+    fixture.apply(&store, &log[10..15]);
     images.record();
     store.build_snapshot().unwrap();
     let taken = images.take();
@@ -111,14 +111,14 @@ fn a_crash_while_building_leaves_the_old_snapshots_or_the_new_one() {
 
 #[test]
 fn a_crash_while_installing_leaves_old_or_new() {
-    let (lab, images) = (Lab::new(), Images::default());
-    let store = images.open(&lab);
+    let (fixture, images) = (Fixture::new(), Images::default());
+    let store = images.open(&fixture);
     let log = log_to(25);
-    lab.apply(&store, &log[..=5]);
-    let name = Lab::deliver(&log[..=20], &store);
+    fixture.apply(&store, &log[..=5]);
+    let name = Fixture::deliver(&log[..=20], &store);
     images.record();
     let snapshot = store.accept(&name).unwrap();
-    lab.wait(store.install(snapshot)).unwrap();
+    fixture.wait(store.install(snapshot)).unwrap();
     let taken = images.take();
     assert_eq!(applied(&store), Some(20));
     assert_eq!(shown(&store), expected(&log[..=20]));
@@ -159,59 +159,59 @@ fn a_fault_at_any_step_stops_the_store_and_a_restart_heals_it() {
         CrashPoint::StateMarkedClean,
     ];
     for at in all {
-        let lab = Lab::new();
+        let fixture = Fixture::new();
         let armed = Arc::new(Mutex::new(false));
-        let (trigger, path) = (armed.clone(), lab.path());
-        let store = lab.open_hooked(move |step| {
+        let (trigger, path) = (armed.clone(), fixture.path());
+        let store = fixture.open_hooked(move |step| {
             if *trigger.lock() && step == at {
                 return Err(Fault::corrupt("test", &path, format!("{step:?}")));
             }
             Ok(())
         });
-        lab.apply(&store, &log[..=4]);
-        let snapshot = Lab::send_snapshot_of(&log[..=20], &store);
+        fixture.apply(&store, &log[..=4]);
+        let snapshot = Fixture::send_snapshot_of(&log[..=20], &store);
         *armed.lock() = true;
-        let failed = lab.wait(apply_and_settle(&store, log[5..=6].to_vec())).is_err()
+        let failed = fixture.wait(apply_and_settle(&store, log[5..=6].to_vec())).is_err()
             || store.build_snapshot().is_err()
-            || lab.wait(store.install(snapshot)).is_err();
+            || fixture.wait(store.install(snapshot)).is_err();
         let closed = store.close();
         assert!(closed.is_err(), "{at:?}");
         if !matches!(at, CrashPoint::StateSynced | CrashPoint::StateMarkedClean) {
             assert!(failed, "{at:?}");
-            assert_eq!(lab.faults.lock().len(), 1, "{at:?}");
+            assert_eq!(fixture.faults.lock().len(), 1, "{at:?}");
         }
         assert!(store.view().is_err(), "{at:?}");
-        revive(&lab.path(), THIS_BOOT, &log);
-        revive(&lab.path(), NEXT_BOOT, &log);
+        revive(&fixture.path(), THIS_BOOT, &log);
+        revive(&fixture.path(), NEXT_BOOT, &log);
     }
 }
 
 #[test]
 fn a_fault_while_a_snapshot_is_checked_leaves_the_store_as_it_was() {
-    let lab = Lab::new();
-    let store = lab.open_hooked(|step| match step {
+    let fixture = Fixture::new();
+    let store = fixture.open_hooked(|step| match step {
         CrashPoint::SnapshotUnpacked => {
             Err(Fault::io("test", "x", std::io::Error::other("disk full")))
         }
         _ => Ok(()),
     });
-    lab.apply(&store, &log_to(3));
-    let name = Lab::deliver(&log_to(20), &store);
+    fixture.apply(&store, &log_to(3));
+    let name = Fixture::deliver(&log_to(20), &store);
     assert!(matches!(store.accept(&name), Err(BadSnapshot::Fault(_))));
     assert!(store.incoming(&name).unwrap().exists(), "the file is not to blame");
-    lab.apply(&store, &log_to(6)[4..]);
+    fixture.apply(&store, &log_to(6)[4..]);
     store.close().unwrap();
 }
 
 #[test]
 fn a_crash_while_recovering_is_recovered_from() {
     let log = log_to(20);
-    let lab = Lab::new();
-    let store = lab.open();
-    lab.apply(&store, &log[..=9]);
+    let fixture = Fixture::new();
+    let store = fixture.open();
+    fixture.apply(&store, &log[..=9]);
     store.build_snapshot().unwrap();
-    lab.apply(&store, &log[10..=12]);
-    let crashed = Lab::on_copy_of(&lab.path());
+    fixture.apply(&store, &log[10..=12]);
+    let crashed = Fixture::on_copy_of(&fixture.path());
 
     let taken = Arc::new(Mutex::new(Vec::new()));
     let (images, path) = (taken.clone(), crashed.path());

@@ -9,21 +9,22 @@ use api::{
 use bytes::Bytes;
 use openraft::EntryPayload;
 
-use super::lab::{Lab, NEXT_BOOT, THIS_BOOT, applied, membership};
+use super::fixture::{Fixture, NEXT_BOOT, THIS_BOOT, applied, membership};
 use crate::format::membership::log_id;
 use crate::store::{Driver, Entry, OpenOptions, Store};
 
 pub(super) const GROUP: GroupId = GroupId(1);
 
-pub(super) fn open(lab: &Lab, boot: &str) -> Store {
-    let options = OpenOptions { group: GROUP, ..lab.options(boot) };
-    Store::open(&lab.path(), options).unwrap()
+pub(super) fn open(fixture: &Fixture, boot: &str) -> Store {
+    let options = OpenOptions { group: GROUP, ..fixture.options(boot) };
+    Store::open(&fixture.path(), options).unwrap()
 }
 
 /// Opens a store without a thread, in which the sender executes each message.
-pub(super) fn open_inline(lab: &Lab) -> Store {
-    let options = OpenOptions { group: GROUP, driver: Driver::Inline, ..lab.options(THIS_BOOT) };
-    Store::open(&lab.path(), options).unwrap()
+pub(super) fn open_inline(fixture: &Fixture) -> Store {
+    let options =
+        OpenOptions { group: GROUP, driver: Driver::Inline, ..fixture.options(THIS_BOOT) };
+    Store::open(&fixture.path(), options).unwrap()
 }
 
 pub(super) fn entry(index: u64) -> Entry {
@@ -71,7 +72,7 @@ fn expect_sound(store: &Store, rows: u64) {
 
 #[test]
 fn rows_and_remembered_requests_go_from_node_to_node() {
-    let (from, to) = (Lab::new(), Lab::new());
+    let (from, to) = (Fixture::new(), Fixture::new());
     let (leader, follower) = (open(&from, THIS_BOOT), open(&to, THIS_BOOT));
     assert!(leader.meta().is_none());
     from.apply(&leader, &log_to(100));
@@ -94,7 +95,7 @@ fn rows_and_remembered_requests_go_from_node_to_node() {
     let CommandResult::Executed { outcome, replay: true } = &results.0[0].0[0] else { panic!() };
     assert_eq!(outcome.verdict, Verdict::Done);
 
-    let crashed = Lab::on_copy_of(&to.path());
+    let crashed = Fixture::on_copy_of(&to.path());
     let revived = open(&crashed, NEXT_BOOT);
     assert_eq!(applied(&revived), Some(100));
     expect_sound(&revived, 50);
@@ -102,9 +103,9 @@ fn rows_and_remembered_requests_go_from_node_to_node() {
 
 #[test]
 fn views_builds_and_applies_run_beside_each_other() {
-    let lab = Lab::new();
-    let store = open(&lab, THIS_BOOT);
-    lab.apply(&store, &log_to(50));
+    let fixture = Fixture::new();
+    let store = open(&fixture, THIS_BOOT);
+    fixture.apply(&store, &log_to(50));
     let done = Arc::new(std::sync::atomic::AtomicBool::new(false));
     let reader = {
         let (store, done) = (store.clone(), done.clone());
@@ -121,7 +122,7 @@ fn views_builds_and_applies_run_beside_each_other() {
         })
     };
     for index in (51..=1500).filter(|index| index % 50 > 1) {
-        lab.apply(&store, &[entry(index)]);
+        fixture.apply(&store, &[entry(index)]);
     }
     let built = builder.join().unwrap();
     done.store(true, std::sync::atomic::Ordering::Release);

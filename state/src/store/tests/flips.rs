@@ -16,7 +16,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::data::GROUP;
-use super::lab::{Lab, THIS_BOOT, copy_folder, membership};
+use super::fixture::{Fixture, THIS_BOOT, copy_folder, membership};
 use crate::format::membership::log_id;
 use crate::store::recovery::OpenError;
 use crate::store::scrub::Pass;
@@ -79,8 +79,8 @@ fn log(entries: std::ops::Range<u64>) -> Vec<Entry> {
     entries.map(entry).collect()
 }
 
-fn open(lab: &Lab) -> Result<Store, OpenError> {
-    Store::open(&lab.path(), OpenOptions { group: GROUP, ..lab.options(THIS_BOOT) })
+fn open(fixture: &Fixture) -> Result<Store, OpenError> {
+    Store::open(&fixture.path(), OpenOptions { group: GROUP, ..fixture.options(THIS_BOOT) })
 }
 
 fn dump(store: &Store) -> Dump {
@@ -90,15 +90,16 @@ fn dump(store: &Store) -> Dump {
 /// The folders of a group that was closed, and of one that was killed, what both
 /// hold, and what they hold after some more entries.
 struct Before {
-    closed: Lab,
-    killed: Lab,
+    closed: Fixture,
+    killed: Fixture,
     rows: Dump,
     later: Dump,
 }
 
 impl Before {
     fn new() -> Self {
-        let (running, closed, killed) = (Lab::in_memory(), Lab::in_memory(), Lab::in_memory());
+        let (running, closed, killed) =
+            (Fixture::in_memory(), Fixture::in_memory(), Fixture::in_memory());
         let store = open(&running).unwrap();
         for from in (0..200).step_by(20) {
             running.apply(&store, &log(from..from + 20));
@@ -120,12 +121,12 @@ impl Before {
         Self { closed, killed, rows, later }
     }
 
-    /// Flips `bit` of `file` in a copy of `folder` in `lab`. Returns how it ended.
-    fn flip(&self, folder: &Path, lab: &Lab, file: &Path, bit: u64) -> &'static str {
-        lab.become_copy_of(folder);
-        flip(&lab.path().join(file), bit);
+    /// Flips `bit` of `file` in a copy of `folder` in `fixture`. Returns how it ended.
+    fn flip(&self, folder: &Path, fixture: &Fixture, file: &Path, bit: u64) -> &'static str {
+        fixture.become_copy_of(folder);
+        flip(&fixture.path().join(file), bit);
         let what = format!("{} bit {bit}", file.display());
-        let store = match open(lab) {
+        let store = match open(fixture) {
             Ok(store) => store,
             Err(error) => {
                 assert!(!error.to_string().is_empty(), "{what}");
@@ -137,9 +138,9 @@ impl Before {
             snapshot.verify_content().unwrap();
         }
         assert!(dump(&store) == self.rows, "{what}: something else is served");
-        lab.apply(&store, &log(240..265));
+        fixture.apply(&store, &log(240..265));
         store.close().unwrap();
-        let store = open(lab).unwrap_or_else(|error| panic!("{what}, after writing: {error}"));
+        let store = open(fixture).unwrap_or_else(|error| panic!("{what}, after writing: {error}"));
         assert!(dump(&store) == self.later, "{what}: something else is served later");
         store.close().unwrap();
         "harmless"
@@ -176,7 +177,7 @@ fn flip(path: &Path, bit: u64) {
 #[test]
 fn s1_a_bit_flipped_anywhere_in_a_stopped_folder_is_rejected_or_harmless() {
     let before = Before::new();
-    let lab = Lab::in_memory();
+    let fixture = Fixture::in_memory();
     let mut random = StdRng::seed_from_u64(1);
     let mut ends = BTreeMap::<_, usize>::new();
     let mut hit = BTreeSet::new();
@@ -188,7 +189,7 @@ fn s1_a_bit_flipped_anywhere_in_a_stopped_folder_is_rejected_or_harmless() {
             let small = run % 4 == 0;
             let file = if small { &files[random.random_range(0..files.len())] } else { &data };
             let bytes = fs::metadata(folder.join(file)).unwrap().len();
-            let end = before.flip(&folder, &lab, file, random.random_range(0..bytes * 8));
+            let end = before.flip(&folder, &fixture, file, random.random_range(0..bytes * 8));
             *ends.entry(end).or_default() += 1;
             hit.insert(file.clone());
         }
@@ -202,11 +203,15 @@ fn s1_a_bit_flipped_anywhere_in_a_stopped_folder_is_rejected_or_harmless() {
 #[test]
 fn every_flipped_bit_of_a_marker_is_rejected() {
     let before = Before::new();
-    let lab = Lab::in_memory();
+    let fixture = Fixture::in_memory();
     for folder in [before.closed.path(), before.killed.path()] {
         let bytes = fs::metadata(folder.join("marker")).unwrap().len();
         for bit in 0..bytes * 8 {
-            assert_eq!(before.flip(&folder, &lab, Path::new("marker"), bit), "rejected", "{bit}");
+            assert_eq!(
+                before.flip(&folder, &fixture, Path::new("marker"), bit),
+                "rejected",
+                "{bit}"
+            );
         }
     }
 }
@@ -223,9 +228,9 @@ fn scrub(store: &Store) -> Result<u64, disk::Fault> {
 #[test]
 fn s1_a_bit_flipped_under_a_running_group_is_found_by_the_scrub() {
     let before = Before::new();
-    let lab = Lab::in_memory();
-    lab.become_copy_of(&before.closed.path());
-    let store = open(&lab).unwrap();
+    let fixture = Fixture::in_memory();
+    fixture.become_copy_of(&before.closed.path());
+    let store = open(&fixture).unwrap();
     let rows = before.rows.len() as u64;
     // Index entries are read with their rows, too.
     assert!(scrub(&store).unwrap() >= rows);
@@ -233,7 +238,7 @@ fn s1_a_bit_flipped_under_a_running_group_is_found_by_the_scrub() {
     assert!(steps >= u64::from(SHARDS_OWNED), "{steps}");
 
     // The value of one row, wherever LMDB keeps it.
-    let data = lab.path().join("data.mdb");
+    let data = fixture.path().join("data.mdb");
     let bytes = fs::read(&data).unwrap();
     let live = before.rows.iter().filter(|(table, ..)| *table == "rows");
     let (.., row) = live.max_by_key(|(.., row)| row.len()).unwrap();
@@ -242,7 +247,7 @@ fn s1_a_bit_flipped_under_a_running_group_is_found_by_the_scrub() {
     let fault = scrub(&store).unwrap_err();
     assert!(fault.is_corruption(), "{fault}");
     assert!(fault.to_string().contains("rdb rebuild-state"), "{fault}");
-    assert_eq!(lab.faults.lock().len(), 1);
+    assert_eq!(fixture.faults.lock().len(), 1);
     assert!(store.view().is_err(), "G4: nothing is served any more");
     assert!(store.close().is_err());
 }
@@ -251,13 +256,13 @@ fn s1_a_bit_flipped_under_a_running_group_is_found_by_the_scrub() {
 fn s1_a_page_or_a_snapshot_that_changed_under_a_running_group_is_found() {
     let before = Before::new();
     for file in ["page", "snapshot"] {
-        let lab = Lab::in_memory();
-        lab.become_copy_of(&before.closed.path());
-        let store = open(&lab).unwrap();
+        let fixture = Fixture::in_memory();
+        fixture.become_copy_of(&before.closed.path());
+        let store = open(&fixture).unwrap();
         match file {
             // Flip the page's own number, which no row checksum covers.
             "page" => {
-                let data = lab.path().join("data.mdb");
+                let data = fixture.path().join("data.mdb");
                 let bytes = fs::read(&data).unwrap();
                 // A leaf whose number is right, and whose row is the newest.
                 let (.., row) = before.rows.iter().find(|(table, ..)| *table == "shards").unwrap();

@@ -11,7 +11,9 @@ use disk::{Environment, Fault};
 use heed::RwTxn;
 use parking_lot::Mutex;
 
-use super::lab::{Lab, THIS_BOOT, applied, apply_and_settle, entry, expected, log_to, shown};
+use super::fixture::{
+    Fixture, THIS_BOOT, applied, apply_and_settle, entry, expected, log_to, shown,
+};
 use crate::files::flush::{FailingFlush, Flush, LmdbFlush};
 use crate::store::{OpenOptions, Store};
 
@@ -21,14 +23,15 @@ fn a_disk_that_fails_once_stops_the_store_and_loses_nothing_acknowledged() {
     let log = log_to(12);
     let mut failures = 0;
     for k in 1.. {
-        let lab = Lab::new();
+        let fixture = Fixture::new();
         let flush = Arc::new(FailingFlush::new(LmdbFlush, k, false));
-        let options = OpenOptions { flush, ..lab.options(THIS_BOOT) };
+        let options = OpenOptions { flush, ..fixture.options(THIS_BOOT) };
         let mut acknowledged = 0;
         let run = |acknowledged: &mut usize| -> Result<(), String> {
-            let store = Store::open(&lab.path(), options).map_err(|error| error.to_string())?;
+            let store = Store::open(&fixture.path(), options).map_err(|error| error.to_string())?;
             for chunk in log.chunks(3) {
-                lab.wait(apply_and_settle(&store, chunk.to_vec()))
+                fixture
+                    .wait(apply_and_settle(&store, chunk.to_vec()))
                     .map_err(|fault| fault.to_string())?;
                 *acknowledged += chunk.len();
             }
@@ -36,13 +39,13 @@ fn a_disk_that_fails_once_stops_the_store_and_loses_nothing_acknowledged() {
             store.close().map_err(|fault| fault.to_string())
         };
         let ended = run(&mut acknowledged);
-        let store = lab.open();
+        let store = fixture.open();
         let kept = applied(&store).map_or(0, |index| usize::try_from(index).unwrap() + 1);
         // A failed commit discards the state, and the only snapshot is taken after the last entry.
         assert_eq!(kept, if k <= 6 { 0 } else { log.len() }, "effect {k}");
         assert!(acknowledged <= log.len());
         if kept < log.len() {
-            lab.apply(&store, &log[kept..]);
+            fixture.apply(&store, &log[kept..]);
         }
         assert_eq!(shown(&store), expected(&log), "effect {k}");
         match ended {
@@ -80,17 +83,17 @@ fn applied_after(
     before: impl FnOnce(&Path),
     after: impl FnOnce(&Path),
 ) -> Option<u64> {
-    let lab = Lab::new();
+    let fixture = Fixture::new();
     let flush = Arc::new(Broken::default());
-    let options = OpenOptions { flush: flush.clone(), ..lab.options(THIS_BOOT) };
-    let store = Store::open(&lab.path(), options).unwrap();
-    lab.apply(&store, &log_to(5));
-    before(&lab.path());
+    let options = OpenOptions { flush: flush.clone(), ..fixture.options(THIS_BOOT) };
+    let store = Store::open(&fixture.path(), options).unwrap();
+    fixture.apply(&store, &log_to(5));
+    before(&fixture.path());
     *flush.0.lock() = Some(cause);
-    lab.wait(apply_and_settle(&store, vec![entry(6)])).unwrap_err();
+    fixture.wait(apply_and_settle(&store, vec![entry(6)])).unwrap_err();
     drop(store);
-    after(&lab.path());
-    applied(&lab.open())
+    after(&fixture.path());
+    applied(&fixture.open())
 }
 
 #[test]
@@ -138,11 +141,11 @@ impl Flush for HeldCopy {
 
 #[test]
 fn a_store_that_closes_does_not_wait_for_a_snapshot() {
-    let lab = Lab::new();
+    let fixture = Fixture::new();
     let flush = Arc::new(HeldCopy(Barrier::new(2)));
-    let options = OpenOptions { flush: flush.clone(), ..lab.options(THIS_BOOT) };
-    let store = Store::open(&lab.path(), options).unwrap();
-    lab.apply(&store, &log_to(30));
+    let options = OpenOptions { flush: flush.clone(), ..fixture.options(THIS_BOOT) };
+    let store = Store::open(&fixture.path(), options).unwrap();
+    fixture.apply(&store, &log_to(30));
     thread::scope(|scope| {
         let build = scope.spawn(|| store.build_snapshot());
         flush.0.wait();
@@ -154,5 +157,5 @@ fn a_store_that_closes_does_not_wait_for_a_snapshot() {
         assert!(build.join().unwrap().is_err());
         close.join().unwrap().unwrap();
     });
-    assert_eq!(*lab.faults.lock(), [""; 0]);
+    assert_eq!(*fixture.faults.lock(), [""; 0]);
 }

@@ -9,38 +9,40 @@ use api::{ClusterId, GroupId};
 use flate2::{Compression, GzBuilder};
 use sha2::{Digest, Sha256};
 
-use super::lab::{Lab, THIS_BOOT, applied, apply_and_settle, entry, expected, log_to, shown};
+use super::fixture::{
+    Fixture, THIS_BOOT, applied, apply_and_settle, entry, expected, log_to, shown,
+};
 use crate::snapshot::{BadSnapshot, Header, SnapshotFile};
 use crate::store::{OpenOptions, Store};
 
 #[test]
 fn an_installed_snapshot_replaces_the_state_and_the_store_goes_on() {
-    let lab = Lab::new();
-    let store = lab.open();
-    lab.apply(&store, &log_to(3));
+    let fixture = Fixture::new();
+    let store = fixture.open();
+    fixture.apply(&store, &log_to(3));
     let mut meta = store.meta().unwrap();
     meta.mark_unchanged();
-    let snapshot = Lab::send_snapshot_of(&log_to(20), &store);
+    let snapshot = Fixture::send_snapshot_of(&log_to(20), &store);
     let name = snapshot.name();
-    lab.wait(store.install(snapshot)).unwrap();
+    fixture.wait(store.install(snapshot)).unwrap();
     assert_eq!(applied(&store), Some(20));
     assert_eq!(shown(&store), expected(&log_to(20)));
     assert!(meta.has_changed().unwrap(), "existing subscribers must see the new state");
     assert_eq!(store.newest_snapshot().unwrap().unwrap().name(), name);
-    lab.apply(&store, &[entry(21), entry(22)]);
+    fixture.apply(&store, &[entry(21), entry(22)]);
     assert_eq!(shown(&store), expected(&log_to(22)));
     store.close().unwrap();
-    assert_eq!(shown(&lab.open()), expected(&log_to(22)));
+    assert_eq!(shown(&fixture.open()), expected(&log_to(22)));
 }
 
 #[test]
 fn a_snapshot_that_is_not_ahead_changes_nothing() {
-    let lab = Lab::new();
-    let store = lab.open();
-    lab.apply(&store, &log_to(20));
+    let fixture = Fixture::new();
+    let store = fixture.open();
+    fixture.apply(&store, &log_to(20));
     for last in [10, 20] {
-        let snapshot = Lab::send_snapshot_of(&log_to(last), &store);
-        lab.wait(store.install(snapshot)).unwrap();
+        let snapshot = Fixture::send_snapshot_of(&log_to(last), &store);
+        fixture.wait(store.install(snapshot)).unwrap();
         assert_eq!(applied(&store), Some(20));
     }
     assert_eq!(shown(&store), expected(&log_to(20)));
@@ -48,14 +50,14 @@ fn a_snapshot_that_is_not_ahead_changes_nothing() {
 
 #[test]
 fn an_install_waits_for_views_and_new_views_wait_for_it() {
-    let lab = Lab::new();
-    let store = lab.open();
-    lab.apply(&store, &log_to(3));
-    let snapshot = Lab::send_snapshot_of(&log_to(20), &store);
+    let fixture = Fixture::new();
+    let store = fixture.open();
+    fixture.apply(&store, &log_to(3));
+    let snapshot = Fixture::send_snapshot_of(&log_to(20), &store);
     let view = store.view().unwrap();
     let installing = {
         let store = store.clone();
-        lab.spawn(async move { store.install(snapshot).await })
+        fixture.spawn(async move { store.install(snapshot).await })
     };
     std::thread::sleep(Duration::from_millis(200));
     assert!(!installing.is_finished());
@@ -66,43 +68,43 @@ fn an_install_waits_for_views_and_new_views_wait_for_it() {
     std::thread::sleep(Duration::from_millis(50));
     assert!(!waiting.is_finished());
     drop(view);
-    lab.wait(installing).unwrap().unwrap();
+    fixture.wait(installing).unwrap().unwrap();
     waiting.join().unwrap().unwrap();
     assert_eq!(applied(&store), Some(20));
 }
 
 #[test]
 fn an_install_that_views_hold_up_too_long_stops_the_store_and_a_restart_finishes_it() {
-    let mut lab = Lab::new();
-    lab.drain_timeout = Duration::from_millis(50);
-    let store = lab.open();
-    lab.apply(&store, &log_to(3));
-    let snapshot = Lab::send_snapshot_of(&log_to(20), &store);
+    let mut fixture = Fixture::new();
+    fixture.drain_timeout = Duration::from_millis(50);
+    let store = fixture.open();
+    fixture.apply(&store, &log_to(3));
+    let snapshot = Fixture::send_snapshot_of(&log_to(20), &store);
     let view = store.view().unwrap();
-    assert!(lab.wait(store.install(snapshot)).is_err());
+    assert!(fixture.wait(store.install(snapshot)).is_err());
     assert!(store.view().is_err());
-    assert_eq!(lab.faults.lock().len(), 1);
-    let restarted = Lab::on_copy_of(&lab.path());
+    assert_eq!(fixture.faults.lock().len(), 1);
+    let restarted = Fixture::on_copy_of(&fixture.path());
     assert_eq!(shown(&restarted.open()), expected(&log_to(20)));
     drop(view);
 }
 
 #[test]
 fn old_snapshots_are_removed() {
-    let lab = Lab::new();
-    let store = lab.open();
+    let fixture = Fixture::new();
+    let store = fixture.open();
     for index in 0..6 {
-        lab.apply(&store, &[entry(index)]);
+        fixture.apply(&store, &[entry(index)]);
         store.build_snapshot().unwrap();
     }
-    let mut kept: Vec<_> = crate::snapshot::store::list(&lab.path())
+    let mut kept: Vec<_> = crate::snapshot::store::list(&fixture.path())
         .unwrap()
         .iter()
         .map(|path| SnapshotFile::open(path).unwrap().header().last_index())
         .collect();
     kept.sort();
     assert_eq!(kept, [Some(4), Some(5)]);
-    assert!(!lab.path().join("scratch/build").exists());
+    assert!(!fixture.path().join("scratch/build").exists());
 }
 
 /// A corrupt or forged snapshot to send to a store.
@@ -129,7 +131,7 @@ impl Forgery {
 
 /// A store at index 3 and a good snapshot of index 20 to damage.
 struct Scene {
-    lab: Lab,
+    fixture: Fixture,
     store: Store,
     good: SnapshotFile,
     raw: Vec<u8>,
@@ -137,15 +139,15 @@ struct Scene {
 
 impl Scene {
     fn new() -> Self {
-        let mut lab = Lab::new();
-        lab.snapshot_raw_bytes_max = 4 << 20;
-        let store = lab.open();
-        lab.apply(&store, &log_to(3));
-        let good = Lab::send_snapshot_of(&log_to(20), &store);
+        let mut fixture = Fixture::new();
+        fixture.snapshot_raw_bytes_max = 4 << 20;
+        let store = fixture.open();
+        fixture.apply(&store, &log_to(3));
+        let good = Fixture::send_snapshot_of(&log_to(20), &store);
         let mut raw = Vec::new();
         let file = std::io::BufReader::new(File::open(good.path()).unwrap());
         std::io::copy(&mut flate2::bufread::GzDecoder::new(file), &mut raw).unwrap();
-        Self { lab, store, good, raw }
+        Self { fixture, store, good, raw }
     }
 
     fn forge(&self, change: impl FnOnce(&mut Forgery)) -> BadSnapshot {
@@ -155,13 +157,13 @@ impl Scene {
             trailing: b"",
         };
         change(&mut forgery);
-        let name = forgery.write(&self.lab.path().join("incoming"));
+        let name = forgery.write(&self.fixture.path().join("incoming"));
         self.rejected(&name)
     }
 
     /// Lists the directories that currently hold unpacked snapshots.
     fn workdirs(&self) -> Vec<std::ffi::OsString> {
-        let scratch = fs::read_dir(self.lab.path().join("scratch"));
+        let scratch = fs::read_dir(self.fixture.path().join("scratch"));
         scratch.map_or(vec![], |found| found.map(|entry| entry.unwrap().file_name()).collect())
     }
 
@@ -169,14 +171,14 @@ impl Scene {
     fn rejected(&self, name: &str) -> BadSnapshot {
         let bad = match self.store.accept(name) {
             Err(bad) => bad,
-            Ok(file) => self.lab.wait(self.store.install(file)).unwrap_err(),
+            Ok(file) => self.fixture.wait(self.store.install(file)).unwrap_err(),
         };
         assert!(!matches!(bad, BadSnapshot::Fault(_)), "{bad}");
         assert_eq!(applied(&self.store), Some(3));
         assert_eq!(shown(&self.store), expected(&log_to(3)));
         assert!(self.store.view().is_ok());
         assert!(self.store.newest_snapshot().unwrap().is_none());
-        assert_eq!(*self.lab.faults.lock(), Vec::<String>::new());
+        assert_eq!(*self.fixture.faults.lock(), Vec::<String>::new());
         bad
     }
 }
@@ -199,7 +201,7 @@ fn torn_and_flipped_snapshots_are_rejected_and_removed() {
     }
     fs::write(path, &whole).unwrap();
     let accepted = scene.store.accept(&name).unwrap();
-    scene.lab.wait(scene.store.install(accepted)).unwrap();
+    scene.fixture.wait(scene.store.install(accepted)).unwrap();
     assert_eq!(shown(&scene.store), expected(&log_to(20)));
 }
 
@@ -215,7 +217,7 @@ fn foreign_snapshots_are_rejected() {
 #[test]
 fn the_content_of_another_cluster_under_our_header_is_rejected() {
     let scene = Scene::new();
-    let other = Lab::new();
+    let other = Fixture::new();
     let options = OpenOptions { cluster: ClusterId([9; 16]), ..other.options(THIS_BOOT) };
     let stranger = Store::open(&other.path(), options).unwrap();
     other.apply(&stranger, &log_to(20));
@@ -240,7 +242,7 @@ fn compression_bombs_are_rejected() {
     assert_eq!(bytes_max, scene.good.header().raw_bytes);
     assert_eq!(bytes, bytes_max + 1, "unpacking stops at the limit");
     assert_eq!(scene.workdirs().len(), 1, "what is left is the good one, accepted before");
-    scene.lab.apply(&scene.store, &log_to(20)[4..]);
+    scene.fixture.apply(&scene.store, &log_to(20)[4..]);
     assert!(scene.workdirs().is_empty(), "and that is of no use any more");
 }
 
@@ -259,12 +261,12 @@ fn headers_that_lie_about_the_content_are_rejected() {
 
 #[test]
 fn a_snapshot_says_what_is_in_it_while_the_state_goes_on() {
-    let (lab, peer) = (Lab::new(), Lab::new());
-    let (store, receiver) = (lab.open(), peer.open());
-    lab.apply(&store, &log_to(3));
+    let (fixture, peer) = (Fixture::new(), Fixture::new());
+    let (store, receiver) = (fixture.open(), peer.open());
+    fixture.apply(&store, &log_to(3));
     let writer = {
         let store = store.clone();
-        lab.spawn(async move {
+        fixture.spawn(async move {
             for index in 4..1_000 {
                 apply_and_settle(&store, vec![entry(index)]).await.unwrap();
             }
@@ -304,17 +306,17 @@ fn content_that_is_not_a_state_is_rejected() {
 
 #[test]
 fn an_accepted_snapshot_survives_the_next_offer() {
-    let lab = Lab::new();
-    let store = lab.open();
-    lab.apply(&store, &log_to(3));
-    let first = Lab::send_snapshot_of(&log_to(10), &store);
-    let second = Lab::send_snapshot_of(&log_to(20), &store);
+    let fixture = Fixture::new();
+    let store = fixture.open();
+    fixture.apply(&store, &log_to(3));
+    let first = Fixture::send_snapshot_of(&log_to(10), &store);
+    let second = Fixture::send_snapshot_of(&log_to(20), &store);
     assert_ne!(first.name(), second.name());
     for (snapshot, last) in [(first, 10), (second, 20)] {
-        lab.wait(store.install(snapshot)).unwrap();
+        fixture.wait(store.install(snapshot)).unwrap();
         assert_eq!(shown(&store), expected(&log_to(last)));
     }
-    assert_eq!(fs::read_dir(lab.path().join("incoming")).unwrap().count(), 0);
+    assert_eq!(fs::read_dir(fixture.path().join("incoming")).unwrap().count(), 0);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Tests that a store's memory limit bounds its transactions, and does not affect its content.
 
 use super::data::{log_to, open};
-use super::lab::{Lab, THIS_BOOT};
+use super::fixture::{Fixture, THIS_BOOT};
 use crate::rows::table::Limits;
 
 /// Each of these entries writes a row of 1,000 bytes.
@@ -10,12 +10,12 @@ const ENTRIES: usize = 400;
 #[test]
 fn a_small_limit_splits_a_transaction_and_changes_nothing_else() {
     let apply = |memory_bytes| {
-        let lab = Lab::new();
-        let store = open(&lab, THIS_BOOT);
+        let fixture = Fixture::new();
+        let store = open(&fixture, THIS_BOOT);
         store.limit_memory(memory_bytes);
         let transactions = || store.view().unwrap().txn.id();
         let before = transactions();
-        let results = lab.apply(&store, &log_to(ENTRIES as u64 + 1));
+        let results = fixture.apply(&store, &log_to(ENTRIES as u64 + 1));
         (transactions() - before, (results, crate::tests::dump(&store.view().unwrap())))
     };
     let memory_bytes = 128 << 10;

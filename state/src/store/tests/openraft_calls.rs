@@ -3,7 +3,7 @@
 use futures::stream;
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 
-use super::lab::{Lab, applied, entry, expected, log_to, shown};
+use super::fixture::{Fixture, applied, entry, expected, log_to, shown};
 use crate::store::raft_machine::CHUNK_ENTRIES_MAX;
 
 openraft::declare_raft_types!(
@@ -16,21 +16,21 @@ fn machine(store: &mut impl RaftStateMachine<Types>) -> &mut impl RaftStateMachi
 
 #[test]
 fn a_stream_longer_than_a_chunk_is_applied_whole() {
-    let lab = Lab::new();
-    let mut store = lab.open();
+    let fixture = Fixture::new();
+    let mut store = fixture.open();
     let last = CHUNK_ENTRIES_MAX as u64 * 2 + 5;
     let log = log_to(last);
     let entries = stream::iter(log.clone().into_iter().map(|entry| Ok((entry, None))));
-    lab.wait(machine(&mut store).apply(entries)).unwrap();
+    fixture.wait(machine(&mut store).apply(entries)).unwrap();
     assert_eq!(applied(&store), Some(last));
-    let (found, membership) = lab.wait(machine(&mut store).applied_state()).unwrap();
+    let (found, membership) = fixture.wait(machine(&mut store).applied_state()).unwrap();
     assert_eq!(found, Some(entry(last).log_id));
     assert_eq!(membership.log_id(), &Some(entry(0).log_id));
 }
 
 #[test]
 fn a_snapshot_goes_from_one_machine_to_another() {
-    let (from, to) = (Lab::new(), Lab::new());
+    let (from, to) = (Fixture::new(), Fixture::new());
     let (mut leader, mut follower) = (from.open(), to.open());
     from.apply(&leader, &log_to(9));
     assert!(
@@ -55,17 +55,17 @@ fn a_snapshot_goes_from_one_machine_to_another() {
 
 #[test]
 fn a_snapshot_that_ends_before_the_log_starts_is_replaced() {
-    let lab = Lab::new();
-    let mut store = lab.open();
-    lab.apply(&store, &log_to(5));
+    let fixture = Fixture::new();
+    let mut store = fixture.open();
+    fixture.apply(&store, &log_to(5));
     store.build_snapshot().unwrap();
-    lab.apply(&store, &log_to(9)[6..]);
-    *lab.log.purged.lock() = Some(5);
+    fixture.apply(&store, &log_to(9)[6..]);
+    *fixture.log.purged.lock() = Some(5);
     let mut current = || {
         let current = RaftStateMachine::<Types>::get_current_snapshot(&mut store);
-        lab.wait(current).unwrap().unwrap().meta.last_log_id.map(|last| last.index)
+        fixture.wait(current).unwrap().unwrap().meta.last_log_id.map(|last| last.index)
     };
     assert_eq!(current(), Some(5));
-    *lab.log.purged.lock() = Some(8);
+    *fixture.log.purged.lock() = Some(8);
     assert_eq!(current(), Some(9));
 }

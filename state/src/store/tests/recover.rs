@@ -8,36 +8,40 @@ use std::process::{Command, Stdio};
 use api::{ClusterId, GroupId, Incarnation};
 use disk::Fault;
 
-use super::lab::{CLUSTER, Lab, NEXT_BOOT, THIS_BOOT, applied, entry, expected, log_to, shown};
+use super::fixture::{
+    CLUSTER, Fixture, NEXT_BOOT, THIS_BOOT, applied, entry, expected, log_to, shown,
+};
 use crate::inspect::{self, Depth};
 use crate::store::recovery::{self, OpenError};
 use crate::store::{OpenOptions, Store};
 
 #[test]
 fn a_clean_state_outlives_the_boot_and_a_dirty_one_does_not() {
-    let lab = Lab::new();
-    let store = lab.open();
-    lab.apply(&store, &log_to(5));
+    let fixture = Fixture::new();
+    let store = fixture.open();
+    fixture.apply(&store, &log_to(5));
     store.close().unwrap();
-    assert!(fs::read_to_string(lab.path().join("marker")).unwrap().contains("\"clean\": true"));
+    assert!(fs::read_to_string(fixture.path().join("marker")).unwrap().contains("\"clean\": true"));
 
-    let store = lab.open_on(NEXT_BOOT).unwrap();
+    let store = fixture.open_on(NEXT_BOOT).unwrap();
     assert_eq!(applied(&store), Some(5));
-    assert!(fs::read_to_string(lab.path().join("marker")).unwrap().contains("\"clean\": false"));
+    assert!(
+        fs::read_to_string(fixture.path().join("marker")).unwrap().contains("\"clean\": false")
+    );
     // Not closed: the machine goes down.
-    let crashed = Lab::on_copy_of(&lab.path());
+    let crashed = Fixture::on_copy_of(&fixture.path());
     let store = crashed.open_on("a third boot").unwrap();
     assert_eq!(applied(&store), None);
 }
 
 #[test]
 fn a_torn_environment_of_another_boot_is_never_read() {
-    let lab = Lab::new();
-    let store = lab.open();
-    lab.apply(&store, &log_to(5));
+    let fixture = Fixture::new();
+    let store = fixture.open();
+    fixture.apply(&store, &log_to(5));
     store.build_snapshot().unwrap();
-    lab.apply(&store, &log_to(9)[6..]);
-    let crashed = Lab::on_copy_of(&lab.path());
+    fixture.apply(&store, &log_to(9)[6..]);
+    let crashed = Fixture::on_copy_of(&fixture.path());
     let data = crashed.path().join("data.mdb");
     let mut torn = fs::read(&data).unwrap();
     torn.truncate(torn.len() / 2);
@@ -52,14 +56,14 @@ fn a_torn_environment_of_another_boot_is_never_read() {
 fn v1_a_state_in_use_is_not_kept_after_its_log_lost_a_write() {
     let io = |kind: io::ErrorKind| Fault::io("sync journal", "journal", kind.into());
     let after = |fault: &Fault, is_closed: bool| {
-        let lab = Lab::new();
-        let store = lab.open();
-        lab.apply(&store, &log_to(5));
+        let fixture = Fixture::new();
+        let store = fixture.open();
+        fixture.apply(&store, &log_to(5));
         if is_closed {
             store.close().unwrap();
         }
-        recovery::distrust_all(lab.path().parent().unwrap(), fault);
-        applied(&Lab::on_copy_of(&lab.path()).open())
+        recovery::distrust_all(fixture.path().parent().unwrap(), fault);
+        applied(&Fixture::on_copy_of(&fixture.path()).open())
     };
     assert_eq!(after(&io(io::ErrorKind::Other), false), None);
     assert_eq!(after(&io(io::ErrorKind::Other), true), Some(5), "it was synced");
@@ -69,13 +73,13 @@ fn v1_a_state_in_use_is_not_kept_after_its_log_lost_a_write() {
 
 #[test]
 fn a_damaged_snapshot_is_passed_over_for_the_one_before() {
-    let lab = Lab::new();
-    let store = lab.open();
-    lab.apply(&store, &log_to(5));
+    let fixture = Fixture::new();
+    let store = fixture.open();
+    fixture.apply(&store, &log_to(5));
     store.build_snapshot().unwrap();
-    lab.apply(&store, &log_to(9)[6..]);
+    fixture.apply(&store, &log_to(9)[6..]);
     let newest = store.build_snapshot().unwrap();
-    let crashed = Lab::on_copy_of(&lab.path());
+    let crashed = Fixture::on_copy_of(&fixture.path());
     let path = crashed.path().join(newest.name());
     let mut bytes = fs::read(&path).unwrap();
     let middle = bytes.len() / 2;
@@ -88,54 +92,54 @@ fn a_damaged_snapshot_is_passed_over_for_the_one_before() {
 
 #[test]
 fn foreign_and_unmarked_state_is_rejected() {
-    let lab = Lab::new();
-    lab.open().close().unwrap();
-    let own = lab.options(THIS_BOOT);
+    let fixture = Fixture::new();
+    fixture.open().close().unwrap();
+    let own = fixture.options(THIS_BOOT);
     let foreign = [
         OpenOptions { cluster: ClusterId([8; 16]), ..own.clone() },
         OpenOptions { group: GroupId(3), ..own.clone() },
         OpenOptions { incarnation: Incarnation([8; 16]), ..own.clone() },
     ];
     for options in foreign {
-        let error = Store::open(&lab.path(), options).err().unwrap();
+        let error = Store::open(&fixture.path(), options).err().unwrap();
         assert!(matches!(error, OpenError::Foreign { .. }), "{error}");
     }
-    fs::remove_file(lab.path().join("marker")).unwrap();
-    let error = Store::open(&lab.path(), own.clone()).err().unwrap();
+    fs::remove_file(fixture.path().join("marker")).unwrap();
+    let error = Store::open(&fixture.path(), own.clone()).err().unwrap();
     assert!(matches!(error, OpenError::Unmarked { .. }), "{error}");
     let later = disk::sealed::seal(br#"{"format": 9, "shape": "other"}"#);
-    fs::write(lab.path().join("marker"), later).unwrap();
-    let error = Store::open(&lab.path(), own).err().unwrap();
+    fs::write(fixture.path().join("marker"), later).unwrap();
+    let error = Store::open(&fixture.path(), own).err().unwrap();
     assert!(matches!(error, OpenError::Format { found: 9, .. }), "{error}");
 }
 
 #[test]
 fn state_under_another_groups_marker_is_rejected() {
-    let lab = Lab::new();
-    lab.open().close().unwrap();
-    let other = Lab::new();
+    let fixture = Fixture::new();
+    fixture.open().close().unwrap();
+    let other = Fixture::new();
     let options = OpenOptions { group: GroupId(3), ..other.options(THIS_BOOT) };
     Store::open(&other.path(), options.clone()).unwrap().close().unwrap();
-    fs::copy(lab.path().join("data.mdb"), other.path().join("data.mdb")).unwrap();
+    fs::copy(fixture.path().join("data.mdb"), other.path().join("data.mdb")).unwrap();
     let error = Store::open(&other.path(), options).err().unwrap();
     assert!(matches!(error, OpenError::Foreign { what: "cluster or group", .. }), "{error}");
 }
 
 #[test]
 fn state_that_its_log_cannot_reach_is_rejected_and_rebuilt_from_a_peer() {
-    let lab = Lab::new();
-    *lab.log.purged.lock() = Some(12);
-    let error = lab.open_on(THIS_BOOT).err().unwrap();
+    let fixture = Fixture::new();
+    *fixture.log.purged.lock() = Some(12);
+    let error = fixture.open_on(THIS_BOOT).err().unwrap();
     let OpenError::Lost(lost) = &error else { panic!("{error}") };
     assert_eq!((lost.applied, lost.purged), (None, 12));
     assert!(error.to_string().contains("rdb rebuild-state --config <file> --group 0"));
 
-    let peer = Lab::new();
+    let peer = Fixture::new();
     let peers = peer.open();
     peer.apply(&peers, &log_to(15));
     let snapshot = peers.build_snapshot().unwrap();
-    recovery::rebuild(&lab.path(), CLUSTER, GroupId::META, snapshot.path()).unwrap();
-    let store = lab.open();
+    recovery::rebuild(&fixture.path(), CLUSTER, GroupId::META, snapshot.path()).unwrap();
+    let store = fixture.open();
     assert_eq!(applied(&store), Some(15));
     assert_eq!(shown(&store), expected(&log_to(15)));
     let newest = store.listed_snapshot().unwrap().header().last_index();
@@ -146,12 +150,12 @@ fn state_that_its_log_cannot_reach_is_rejected_and_rebuilt_from_a_peer() {
 
 #[test]
 fn a_foreign_snapshot_rebuilds_nothing() {
-    let lab = Lab::new();
-    let store = lab.open();
-    lab.apply(&store, &log_to(5));
+    let fixture = Fixture::new();
+    let store = fixture.open();
+    fixture.apply(&store, &log_to(5));
     let snapshot = store.build_snapshot().unwrap();
     store.close().unwrap();
-    let other = Lab::new();
+    let other = Fixture::new();
     other.open().close().unwrap();
     let rebuilt = recovery::rebuild(&other.path(), CLUSTER, GroupId(4), snapshot.path());
     assert!(rebuilt.unwrap_err().to_string().contains("belongs to group 0"));
@@ -160,14 +164,14 @@ fn a_foreign_snapshot_rebuilds_nothing() {
 
 #[test]
 fn work_in_progress_is_forgotten_and_a_transfer_is_not() {
-    let lab = Lab::new();
-    lab.open().close().unwrap();
-    let (scratch, incoming) = (lab.path().join("scratch"), lab.path().join("incoming"));
+    let fixture = Fixture::new();
+    fixture.open().close().unwrap();
+    let (scratch, incoming) = (fixture.path().join("scratch"), fixture.path().join("incoming"));
     fs::create_dir_all(scratch.join("build")).unwrap();
     fs::write(scratch.join("build/data.mdb"), b"half a copy").unwrap();
     let name = format!("state_{}.gz", "ab".repeat(32));
     fs::write(incoming.join(&name), b"half a file").unwrap();
-    let store = lab.open();
+    let store = fixture.open();
     assert!(!scratch.exists());
     assert_eq!(fs::read(store.incoming(&name).unwrap()).unwrap(), b"half a file");
     // Another transfer takes its place.
@@ -178,12 +182,12 @@ fn work_in_progress_is_forgotten_and_a_transfer_is_not() {
 
 #[test]
 fn a_stopped_nodes_folder_is_described() {
-    let lab = Lab::new();
-    let store = lab.open();
-    lab.apply(&store, &log_to(9));
+    let fixture = Fixture::new();
+    let store = fixture.open();
+    fixture.apply(&store, &log_to(9));
     store.build_snapshot().unwrap();
     store.close().unwrap();
-    let report = inspect::inspect_directory(&lab.path(), Depth::Verify).unwrap();
+    let report = inspect::inspect_directory(&fixture.path(), Depth::Verify).unwrap();
     assert!(report.marker.unwrap().clean);
     let environment = report.environment.unwrap();
     assert_eq!((environment.cluster, environment.group), (Some(CLUSTER), Some(GroupId::META)));
@@ -197,7 +201,7 @@ fn a_stopped_nodes_folder_is_described() {
     assert_eq!(snapshot.file.as_ref().unwrap().header().last_index(), Some(9));
     assert!(matches!(snapshot.content, Some(Ok(()))));
     // The inspection changed nothing.
-    assert_eq!(applied(&lab.open()), Some(9));
+    assert_eq!(applied(&fixture.open()), Some(9));
 }
 
 /// In the child process: the folder that the parent has open.
@@ -213,19 +217,19 @@ fn a_running_nodes_folder_is_described_from_another_process() {
         assert!(environment.scrub.unwrap().is_sound());
         return;
     }
-    let lab = Lab::new();
-    let store = lab.open();
-    lab.apply(&store, &log_to(9));
+    let fixture = Fixture::new();
+    let store = fixture.open();
+    fixture.apply(&store, &log_to(9));
     let this_test = std::thread::current().name().unwrap().to_owned();
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", &this_test])
-        .env(INSPECT_DIR, lab.path())
+        .env(INSPECT_DIR, fixture.path())
         .stdout(Stdio::null())
         .spawn()
         .unwrap();
     let mut next = 10;
     let exit_status = loop {
-        lab.apply(&store, &[entry(next)]);
+        fixture.apply(&store, &[entry(next)]);
         next += 1;
         if let Some(status) = child.try_wait().unwrap() {
             break status;
@@ -237,9 +241,9 @@ fn a_running_nodes_folder_is_described_from_another_process() {
 
 #[test]
 fn a_stopped_nodes_folder_is_read_by_the_systems_tools() {
-    let lab = Lab::new();
-    let store = lab.open();
-    lab.apply(&store, &log_to(9));
+    let fixture = Fixture::new();
+    let store = fixture.open();
+    fixture.apply(&store, &log_to(9));
     let snapshot = store.build_snapshot().unwrap();
     store.close().unwrap();
     let run = |tool: &str, arguments: &[&std::ffi::OsStr]| {
@@ -247,7 +251,8 @@ fn a_stopped_nodes_folder_is_read_by_the_systems_tools() {
         // Not every machine has the tools.
         output.ok().map(|output| (output.status.success(), output.stdout))
     };
-    if let Some((succeeded, described)) = run("mdb_stat", &["-a".as_ref(), lab.path().as_ref()]) {
+    if let Some((succeeded, described)) = run("mdb_stat", &["-a".as_ref(), fixture.path().as_ref()])
+    {
         assert!(succeeded);
         let described = String::from_utf8(described).unwrap();
         assert!(described.contains("Status of meta"), "{described}");
@@ -261,11 +266,11 @@ fn a_stopped_nodes_folder_is_read_by_the_systems_tools() {
 
 #[test]
 fn a_state_larger_than_what_a_peer_may_send_comes_back_from_its_own_snapshot() {
-    let lab = Lab::new();
-    let store = lab.open();
-    lab.apply(&store, &log_to(30));
+    let fixture = Fixture::new();
+    let store = fixture.open();
+    fixture.apply(&store, &log_to(30));
     let snapshot = store.build_snapshot().unwrap();
-    let mut crashed = Lab::on_copy_of(&lab.path());
+    let mut crashed = Fixture::on_copy_of(&fixture.path());
     *crashed.log.purged.lock() = Some(30);
     crashed.snapshot_raw_bytes_max = snapshot.header().raw_bytes - 1;
     let store = crashed.open_on(NEXT_BOOT).unwrap();
@@ -275,7 +280,7 @@ fn a_state_larger_than_what_a_peer_may_send_comes_back_from_its_own_snapshot() {
 #[test]
 fn a_peer_may_send_any_state_that_a_map_can_hold() {
     const LARGEST_MAP_SIZE: u64 = 1 << 40;
-    let (incarnation, log) = (Incarnation([1; 16]), Lab::new().log);
+    let (incarnation, log) = (Incarnation([1; 16]), Fixture::new().log);
     let options = OpenOptions::new(CLUSTER, GroupId::META, incarnation, THIS_BOOT.to_owned(), log);
     assert!(options.snapshot_raw_bytes_max > LARGEST_MAP_SIZE);
 }

@@ -10,7 +10,7 @@ use failpoints::CrashPoint;
 use openraft::EntryPayload;
 
 use super::data::{GROUP, entry, log_to, open};
-use super::lab::{Lab, THIS_BOOT, applied};
+use super::fixture::{Fixture, THIS_BOOT, applied};
 use crate::files::step::Steps;
 use crate::format::membership::log_id;
 use crate::store::{DiskLimits, Entry, OpenOptions, Store};
@@ -19,16 +19,16 @@ fn entries(indexes: RangeInclusive<u64>) -> Vec<Entry> {
     indexes.map(entry).collect()
 }
 
-fn open_limited(lab: &Lab, disk_limits: DiskLimits) -> Store {
-    let options = OpenOptions { group: GROUP, disk_limits, ..lab.options(THIS_BOOT) };
-    Store::open(&lab.path(), options).unwrap()
+fn open_limited(fixture: &Fixture, disk_limits: DiskLimits) -> Store {
+    let options = OpenOptions { group: GROUP, disk_limits, ..fixture.options(THIS_BOOT) };
+    Store::open(&fixture.path(), options).unwrap()
 }
 
 /// Asserts that the store is sound, and has the same rows as one that only applied the log.
 fn assert_has_log_to(store: &Store, last: u64) {
-    let lab = Lab::new();
-    let expected = open(&lab, THIS_BOOT);
-    lab.apply(&expected, &log_to(last));
+    let fixture = Fixture::new();
+    let expected = open(&fixture, THIS_BOOT);
+    fixture.apply(&expected, &log_to(last));
     let report = store.view().unwrap().verify().unwrap();
     assert_eq!(report.described, Vec::<String>::new());
     assert_eq!(report.total, expected.view().unwrap().verify().unwrap().total);
@@ -37,14 +37,14 @@ fn assert_has_log_to(store: &Store, last: u64) {
 
 /// A store that has applied 100 entries, and whose file is mostly free.
 struct Bloated {
-    lab: Lab,
+    fixture: Fixture,
     store: Store,
     copied: Arc<Barrier>,
 }
 
 impl Bloated {
     fn new() -> Self {
-        let lab = Lab::new();
+        let fixture = Fixture::new();
         let copied = Arc::new(Barrier::new(2));
         let barrier = Arc::clone(&copied);
         let steps = Steps::hooked(move |step| {
@@ -54,54 +54,54 @@ impl Bloated {
             }
             Ok(())
         });
-        let options = OpenOptions { group: GROUP, ..lab.options(THIS_BOOT) };
-        let store = Store::open_watched(&lab.path(), options, steps).unwrap();
+        let options = OpenOptions { group: GROUP, ..fixture.options(THIS_BOOT) };
+        let store = Store::open_watched(&fixture.path(), options, steps).unwrap();
         let _pins_all_pages = store.view().unwrap();
         for entry in log_to(100) {
-            lab.apply(&store, &[entry]);
+            fixture.apply(&store, &[entry]);
         }
-        Self { lab, store, copied }
+        Self { fixture, store, copied }
     }
 
     /// Shrinks the file, and runs `meanwhile` between the copy and the switch.
     fn shrink(&self, meanwhile: impl FnOnce()) -> Result<(), Fault> {
         let store = self.store.clone();
-        let shrink = self.lab.spawn(async move { store.shrink(Arc::default()).await });
+        let shrink = self.fixture.spawn(async move { store.shrink(Arc::default()).await });
         self.copied.wait();
         meanwhile();
         self.copied.wait();
-        let shrunk = self.lab.wait(shrink).unwrap();
-        assert_eq!(fs::read_dir(self.lab.path().join("scratch")).unwrap().count(), 0);
-        assert_eq!(*self.lab.faults.lock(), Vec::<String>::new());
+        let shrunk = self.fixture.wait(shrink).unwrap();
+        assert_eq!(fs::read_dir(self.fixture.path().join("scratch")).unwrap().count(), 0);
+        assert_eq!(*self.fixture.faults.lock(), Vec::<String>::new());
         shrunk
     }
 
     fn apply(&self, indexes: RangeInclusive<u64>) {
-        self.lab.apply(&self.store, &entries(indexes));
+        self.fixture.apply(&self.store, &entries(indexes));
     }
 
     fn install(&self, last: u64) {
-        let lab = Lab::new();
-        let sender = open(&lab, THIS_BOOT);
-        lab.apply(&sender, &log_to(last));
-        self.lab.wait(self.store.install(sender.build_snapshot().unwrap())).unwrap();
+        let fixture = Fixture::new();
+        let sender = open(&fixture, THIS_BOOT);
+        fixture.apply(&sender, &log_to(last));
+        self.fixture.wait(self.store.install(sender.build_snapshot().unwrap())).unwrap();
     }
 
     fn file_bytes(&self) -> u64 {
-        fs::metadata(self.lab.path().join("data.mdb")).unwrap().len()
+        fs::metadata(self.fixture.path().join("data.mdb")).unwrap().len()
     }
 }
 
 #[test]
 fn a_shrink_keeps_concurrent_entries_their_request_ids_and_open_views() {
     let bloated = Bloated::new();
-    let Bloated { lab, store, .. } = &bloated;
+    let Bloated { fixture, store, .. } = &bloated;
     let bytes_before = bloated.file_bytes();
     let old_view = store.view().unwrap();
     let meanwhile = || {
         bloated.apply(101..=150);
         // These are applied, but their transaction stays open.
-        lab.wait(store.apply(entries(151..=160), drop)).unwrap();
+        fixture.wait(store.apply(entries(151..=160), drop)).unwrap();
     };
     bloated.shrink(meanwhile).unwrap();
     assert!(bloated.file_bytes() < bytes_before / 4, "{} of {bytes_before}", bloated.file_bytes());
@@ -111,7 +111,7 @@ fn a_shrink_keeps_concurrent_entries_their_request_ids_and_open_views() {
 
     for (index, retried) in [(161, 50), (162, 155)] {
         let retry = Entry { log_id: log_id(1, NodeId(1), index), ..entry(retried) };
-        let results = lab.apply(store, &[retry]);
+        let results = fixture.apply(store, &[retry]);
         assert!(matches!(results[0].0[0], CommandResult::Executed { replay: true, .. }));
     }
 }
@@ -126,7 +126,7 @@ fn a_shrunk_state_can_shrink_again_install_a_snapshot_and_reopen() {
     bloated.shrink(|| {}).unwrap();
     bloated.apply(121..=130);
     bloated.store.close().unwrap();
-    assert_has_log_to(&open(&bloated.lab, THIS_BOOT), 130);
+    assert_has_log_to(&open(&bloated.fixture, THIS_BOOT), 130);
 }
 
 #[test]
@@ -135,12 +135,12 @@ fn a_crash_during_or_after_a_shrink_leaves_a_complete_state() {
     let mut images = Vec::new();
     let meanwhile = || {
         bloated.apply(101..=110);
-        images.push(Lab::on_copy_of(&bloated.lab.path()));
+        images.push(Fixture::on_copy_of(&bloated.fixture.path()));
     };
     bloated.shrink(meanwhile).unwrap();
-    let half_renamed = Lab::on_copy_of(&bloated.lab.path());
+    let half_renamed = Fixture::on_copy_of(&bloated.fixture.path());
     fs::copy(images[0].path().join("lock.mdb"), half_renamed.path().join("lock.mdb")).unwrap();
-    images.extend([half_renamed, Lab::on_copy_of(&bloated.lab.path())]);
+    images.extend([half_renamed, Fixture::on_copy_of(&bloated.fixture.path())]);
     for image in images {
         assert_has_log_to(&open(&image, THIS_BOOT), 110);
         assert!(!image.path().join("scratch").exists());
@@ -159,24 +159,25 @@ fn a_shrink_that_cannot_catch_up_is_abandoned_without_a_fault() {
 
 #[test]
 fn copies_that_run_out_of_space_are_abandoned_without_a_fault() {
-    let lab = Lab::new();
-    let store = open_limited(&lab, DiskLimits { reserve_bytes: 0, spare_bytes: u64::MAX });
-    lab.apply(&store, &log_to(10));
+    let fixture = Fixture::new();
+    let store = open_limited(&fixture, DiskLimits { reserve_bytes: 0, spare_bytes: u64::MAX });
+    fixture.apply(&store, &log_to(10));
     let first = store.build_snapshot().unwrap();
-    lab.apply(&store, &entries(11..=20));
+    fixture.apply(&store, &entries(11..=20));
     assert_eq!(store.build_snapshot_or(Some(first.clone())).unwrap(), first);
     assert_eq!(store.builds_deferred(), 1);
-    assert!(lab.wait(store.shrink(Arc::default())).unwrap_err().is_out_of_space());
-    assert_eq!(fs::read_dir(lab.path().join("scratch")).unwrap().count(), 0);
+    assert!(fixture.wait(store.shrink(Arc::default())).unwrap_err().is_out_of_space());
+    assert_eq!(fs::read_dir(fixture.path().join("scratch")).unwrap().count(), 0);
     assert_has_log_to(&store, 20);
 }
 
 #[test]
 fn a_build_near_the_reserve_first_deletes_the_older_snapshot() {
-    let lab = Lab::new();
-    let store = open_limited(&lab, DiskLimits { reserve_bytes: u64::MAX, spare_bytes: u64::MAX });
+    let fixture = Fixture::new();
+    let store =
+        open_limited(&fixture, DiskLimits { reserve_bytes: u64::MAX, spare_bytes: u64::MAX });
     let [older, newest] = [0..=10, 11..=20].map(|indexes| {
-        lab.apply(&store, &entries(indexes));
+        fixture.apply(&store, &entries(indexes));
         store.build_snapshot().unwrap()
     });
     assert!(older.path().exists());
@@ -187,13 +188,13 @@ fn a_build_near_the_reserve_first_deletes_the_older_snapshot() {
 #[test]
 fn an_empty_entry_deletes_the_requests_that_a_view_reports_as_expired() {
     const LATER_MS: u64 = 9_000_000;
-    let lab = Lab::new();
-    let store = open(&lab, THIS_BOOT);
-    lab.apply(&store, &log_to(10));
+    let fixture = Fixture::new();
+    let store = open(&fixture, THIS_BOOT);
+    fixture.apply(&store, &log_to(10));
     let has_expired = |now_ms| store.view().unwrap().has_expired_requests(now_ms).unwrap();
     assert!(!has_expired(1_000_100));
     assert!(has_expired(LATER_MS));
     let payload = EntryPayload::Normal(Payload::encode(LATER_MS, &Content::Commands(Vec::new())));
-    lab.apply(&store, &[Entry { payload, ..entry(11) }]);
+    fixture.apply(&store, &[Entry { payload, ..entry(11) }]);
     assert!(!has_expired(LATER_MS));
 }

@@ -77,8 +77,8 @@ impl Testbed {
             if storage.is_some_and(|storage| storage.free_bytes < storage.reserve_bytes) {
                 break true;
             }
-            if start.elapsed() > NOTICED_MAX || !member.runs() {
-                break !member.runs();
+            if start.elapsed() > NOTICED_MAX || !member.is_running() {
+                break !member.is_running();
             }
             sleep(Duration::from_millis(50)).await;
         };
@@ -99,7 +99,7 @@ impl Testbed {
     async fn rejects_writes(&self, n: usize) -> Option<String> {
         let member = self.member(n);
         let start = Instant::now();
-        while member.runs() {
+        while member.is_running() {
             let response = match member.node.send(&Command::put_key("full-disk", "k", "v")).await {
                 Ok(response) if response.status == 200 => return None,
                 other => format!("{other:?}"),

@@ -136,7 +136,7 @@ impl Hogs {
     }
 
     fn running(&self) -> usize {
-        self.0.iter().filter(|hog| tests::process::runs(hog.id())).count()
+        self.0.iter().filter(|hog| tests::process::is_running(hog.id())).count()
     }
 }
 

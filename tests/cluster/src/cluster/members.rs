@@ -6,8 +6,8 @@ use std::time::Duration;
 use api::cluster::{AdminOp, GroupState, Overview, Plan, Replica, Role, WarningCode};
 use api::status::Status;
 
-use crate::authority::{Authority, Leaf};
 use crate::binary;
+use crate::ca::{Leaf, TestCa};
 use crate::cluster::{Cluster, SETTLE_MAX};
 use crate::deadline::until;
 use crate::node::{Described, Node};
@@ -49,7 +49,7 @@ impl Cluster {
     /// If there are no such nodes.
     pub fn set_seeds(&mut self, index: usize, seeds: &[usize]) {
         let node = self.node(index);
-        let pair = Authority::of(self).issue(&node.name, &Leaf::node(&node.name));
+        let pair = TestCa::of(self).issue(&node.name, &Leaf::node(&node.name));
         let seeds = seeds.iter().map(|&seed| self.node(seed));
         let seeds: Vec<_> = seeds.map(|seed| format!("{}={}", seed.name, seed.peer)).collect();
         let mut settings = vec![
@@ -143,21 +143,21 @@ impl Cluster {
     /// # Panics
     ///
     /// If that takes too long.
-    pub async fn order(&self, order: AdminOp) -> Overview {
-        let what = format!("{order:?}");
+    pub async fn run_admin_op(&self, op: AdminOp) -> Overview {
+        let what = format!("{op:?}");
         let key = format!("order-{}", rand::random::<u64>());
         let plan: Plan = until(&what, SETTLE_MAX, async || {
             let node = self.running().next().ok_or("no node runs")?;
-            let answer = match order {
+            let response = match op {
                 // Without an idempotency key, a retry would add another group.
-                AdminOp::AddGroup { .. } => node.client.submit_with_key(&order, &key).await,
-                _ => node.client.order(&order).await,
+                AdminOp::AddGroup { .. } => node.client.submit_with_key(&op, &key).await,
+                _ => node.client.submit(&op).await,
             };
-            let answer = answer.map_err(|none| none.why)?;
-            serde_json::from_slice(&answer.body).map_err(|_no_plan| answer.text())
+            let response = response.map_err(|none| none.why)?;
+            serde_json::from_slice(&response.body).map_err(|_no_plan| response.text())
         })
         .await;
-        self.wait_overview(&what, |overview| overview.has_done(&order, &plan)).await
+        self.wait_overview(&what, |overview| overview.has_done(&op, &plan)).await
     }
 
     /// Waits until all running nodes are members, agree that nothing is left to do, have the
@@ -166,7 +166,7 @@ impl Cluster {
     /// # Panics
     ///
     /// If that takes too long.
-    pub async fn wait_at_rest(&self) -> Overview {
+    pub async fn wait_idle(&self) -> Overview {
         until("a cluster at rest", CHANGE_MAX, async || {
             let statuses = self.statuses().await;
             let newest = statuses.iter().filter_map(|s| s.cluster.as_ref().map(changes)).max();

@@ -61,7 +61,7 @@ async fn ttls_survive_and_versions_rise_through_any_sequence_of_restores() {
     let mut cluster = Cluster::start_with(Options::default().nodes(1)).await;
     let written = write_after_a_wrong_clock(&mut cluster).await;
     cluster.shell(&format!("rdbctl backup {}", first.display())).ok();
-    cluster.order(AdminOp::AddGroup { replicas: None }).await;
+    cluster.run_admin_op(AdminOp::AddGroup { replicas: None }).await;
     assert_ttls_kept(&cluster, written).await;
     cluster.node(0).terminate();
     let recover = "rdb recover cluster/rdb_replica_0 --yes --only-file --file";

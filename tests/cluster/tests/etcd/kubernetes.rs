@@ -6,7 +6,7 @@ use std::time::Duration;
 use reqwest::{Method, Response};
 use serde_json::{Value, json};
 use tests::Cluster;
-use tests::authority::{Authority, Leaf};
+use tests::ca::{Leaf, TestCa};
 use tests::deadline::until;
 use tests::etcd::{self, Background};
 
@@ -25,7 +25,7 @@ struct Apiserver {
 impl Apiserver {
     /// Starts it on the cluster's client port. It serves with a certificate of the cluster's CA.
     async fn start(cluster: &Cluster) -> Self {
-        let serving = Authority::of(cluster).issue("apiserver", &Leaf::node("localhost"));
+        let serving = TestCa::of(cluster).issue("apiserver", &Leaf::node("localhost"));
         let (root, port) = (cluster.root(), etcd::free_port());
         fs::write(root.join("tokens"), format!("{TOKEN},admin,1,system:masters\n")).unwrap();
         let mut command = etcd::command(root, "kube-apiserver");
@@ -55,7 +55,7 @@ impl Apiserver {
         let start = std::time::Instant::now();
         for path in ["/readyz", "/api/v1/namespaces/default"] {
             while !this.send(Method::GET, path, None).await.is_ok_and(|it| it.status() == 200) {
-                let is_starting = this.process.runs() && start.elapsed() < START_MAX;
+                let is_starting = this.process.is_running() && start.elapsed() < START_MAX;
                 assert!(is_starting, "{path} is not served:\n{}", this.process.output());
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }

@@ -21,7 +21,7 @@ async fn nodes_of_0_3_and_of_this_build_serve_as_one_cluster() {
         let with_ttl = ShardSet::from_iter([api::shard::of_key("kept-90", b"ttl")]);
         let shards = with_ttl | api::collection::Layout::Ordered.shards("jobs");
         for (to, node) in [(1, cluster.node(4)), (2, cluster.node(0))] {
-            cluster.order(AdminOp::Pin { shards, to }).await;
+            cluster.run_admin_op(AdminOp::Pin { shards, to }).await;
             let backup = format!("rdbctl --endpoints {} backup {to}.backup", node.client.base());
             cluster.shell_beside(&backup).await.ok();
         }

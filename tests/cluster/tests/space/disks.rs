@@ -72,7 +72,7 @@ async fn deletes_and_a_drop_free_the_disks(nodes: usize) {
         (free_bytes > 96 * MIB).then_some(()).ok_or(format!("{} MiB", free_bytes / MIB))
     })
     .await;
-    assert!(cluster.nodes.iter().all(tests::Node::runs), "a node exited");
+    assert!(cluster.nodes.iter().all(tests::Node::is_running), "a node exited");
     cluster.wait_settled().await;
 }
 

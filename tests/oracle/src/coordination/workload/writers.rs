@@ -49,7 +49,7 @@ impl<D: Driver> Client<'_, D> {
     /// Pauses, and returns whether the client should send another request.
     async fn goes_on(&self, has_succeeded: bool) -> bool {
         self.driver.sleep(self.driver.roll(PAUSE_MS)).await;
-        self.driver.recorder().runs() || !has_succeeded
+        self.driver.recorder().is_running() || !has_succeeded
     }
 
     fn one_in(&self, times: u64) -> bool {

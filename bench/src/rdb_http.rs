@@ -16,14 +16,14 @@ use crate::server::Server;
 pub(crate) const COLLECTION: &str = "bench";
 
 /// A running cluster and its proxy. Dropping this stops both.
-pub(crate) struct Ours {
+pub(crate) struct RdbHttp {
     server: Server,
     _proxy: Proxy,
     cluster: Cluster,
 }
 
 /// One client's connection to the proxy.
-pub(crate) struct ToOurs(HttpsConnection);
+pub(crate) struct ToRdbHttp(HttpsConnection);
 
 #[derive(Serialize)]
 struct Command {
@@ -46,10 +46,10 @@ struct GetResponse<'a> {
     value: &'a str,
 }
 
-impl Ours {
+impl RdbHttp {
     pub(crate) async fn start(options: Options) -> Result<Self, String> {
         let cluster = Cluster::start_with(options).await;
-        let proxy = Proxy::before(&cluster).await;
+        let proxy = Proxy::for_cluster(&cluster).await;
         let server = https::server(cluster.proxy_port(), &proxy.ca)?;
         Ok(Self { server, _proxy: proxy, cluster })
     }
@@ -78,15 +78,15 @@ impl Ours {
     }
 }
 
-impl Target for Ours {
-    type Connection = ToOurs;
+impl Target for RdbHttp {
+    type Connection = ToRdbHttp;
 
-    async fn connect(&self) -> Result<ToOurs, String> {
-        HttpsConnection::to(&self.server).await.map(ToOurs)
+    async fn connect(&self) -> Result<ToRdbHttp, String> {
+        HttpsConnection::to(&self.server).await.map(ToRdbHttp)
     }
 }
 
-impl Connection for ToOurs {
+impl Connection for ToRdbHttp {
     type Failure = String;
 
     async fn call(&mut self, operation: &Operation) -> Result<(), String> {

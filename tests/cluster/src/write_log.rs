@@ -1,8 +1,8 @@
 //! Records writes and their outcomes, and checks the cluster's data against them.
 //!
 //! There are two kinds of writes. An *append* adds a unique token to the value under a key, and is
-//! retried with the same request id until a node acknowledges it. A *solo* puts a unique value
-//! under a key of its own, and is never retried.
+//! retried with the same request id until a node acknowledges it. A *single put* puts a unique
+//! value under a key of its own, and is never retried.
 //!
 //! # What must hold
 //!
@@ -10,7 +10,7 @@
 //! * No other token occurs twice, and none that was never sent.
 //! * Tokens of one writer occur in the order in which it sent them.
 //! * A read that began after an acknowledgement shows the acknowledged token.
-//! * A solo that was acknowledged is there; one that was rejected as not applied
+//! * A single put that was acknowledged is there; one that was rejected as not applied
 //!   is not, now or later.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,16 +31,16 @@ const BROKEN_SHOWN: usize = 10;
 
 /// The writes that were sent, and their outcomes.
 #[derive(Debug)]
-pub struct Ledger {
+pub struct WriteLog {
     collection: String,
-    book: Mutex<Book>,
+    state: Mutex<WriteLogState>,
 }
 
 #[derive(Debug, Default)]
-struct Book {
+struct WriteLogState {
     // By key, then token: whether it was acknowledged.
     appends: BTreeMap<String, BTreeMap<Token, bool>>,
-    solos: BTreeMap<String, Effect>,
+    single_puts: BTreeMap<String, Effect>,
     acknowledgements: Vec<Acknowledgement>,
     broken: Vec<String>,
     failures: usize,
@@ -74,7 +74,7 @@ pub struct CheckSummary {
     pub acknowledged: usize,
     /// Appends whose outcome is unknown.
     pub unknown: usize,
-    /// Solos that were rejected and did not happen.
+    /// Single puts that were rejected and did not happen.
     pub refused: usize,
     /// Reads that were compared.
     pub reads: usize,
@@ -95,11 +95,11 @@ impl Token {
     }
 }
 
-impl Ledger {
-    /// An empty ledger of one collection.
+impl WriteLog {
+    /// An empty write log of one collection.
     #[must_use]
     pub fn new(collection: &str) -> Self {
-        Self { collection: collection.to_owned(), book: Mutex::default() }
+        Self { collection: collection.to_owned(), state: Mutex::default() }
     }
 
     /// The collection.
@@ -110,68 +110,68 @@ impl Ledger {
 
     /// Records an append before it is sent.
     pub fn attempt(&self, key: &str, token: Token) {
-        self.book().appends.entry(key.to_owned()).or_default().insert(token, false);
+        self.state().appends.entry(key.to_owned()).or_default().insert(token, false);
     }
 
     /// Records that an append was acknowledged, after `sent` attempts.
     pub fn acknowledged(&self, key: &str, token: Token, group: u32, sent: usize) {
         let at = Instant::now();
-        let mut book = self.book();
-        book.appends.entry(key.to_owned()).or_default().insert(token, true);
-        book.acknowledgements.push(Acknowledgement { at, group });
-        book.retries += sent.saturating_sub(1);
+        let mut state = self.state();
+        state.appends.entry(key.to_owned()).or_default().insert(token, true);
+        state.acknowledgements.push(Acknowledgement { at, group });
+        state.retries += sent.saturating_sub(1);
     }
 
     /// Records why a request failed.
     pub fn failed(&self, why: String) {
-        let mut book = self.book();
-        book.failures += 1;
-        if book.failures <= FAILURES_SHOWN {
+        let mut state = self.state();
+        state.failures += 1;
+        if state.failures <= FAILURES_SHOWN {
             eprintln!("       failed: {why}");
         }
-        book.last_failure = why;
+        state.last_failure = why;
     }
 
     /// The reason for the most recent failure.
     #[must_use]
     pub fn last_failure(&self) -> String {
-        self.book().last_failure.clone()
+        self.state().last_failure.clone()
     }
 
-    /// Records the outcome of a solo.
-    pub fn solo(&self, key: &str, effect: Effect) {
-        self.book().solos.insert(key.to_owned(), effect);
+    /// Records the outcome of a single put.
+    pub fn single_put(&self, key: &str, effect: Effect) {
+        self.state().single_puts.insert(key.to_owned(), effect);
     }
 
-    /// How many solos there were, and which of them were not acknowledged. A solo is
+    /// How many single puts there were, and which of them were not acknowledged. A single put is
     /// sent once, so each of these is a request that failed for its client.
     #[must_use]
-    pub fn solos(&self) -> (usize, Vec<(String, Effect)>) {
-        let book = self.book();
-        let failed = book.solos.iter().filter(|(_, effect)| **effect != Effect::Done);
-        (book.solos.len(), failed.map(|(key, effect)| (key.clone(), *effect)).collect())
+    pub fn single_puts(&self) -> (usize, Vec<(String, Effect)>) {
+        let state = self.state();
+        let failed = state.single_puts.iter().filter(|(_, effect)| **effect != Effect::Done);
+        (state.single_puts.len(), failed.map(|(key, effect)| (key.clone(), *effect)).collect())
     }
 
     /// Records a violated guarantee.
     pub fn broken(&self, what: String) {
-        self.book().broken.push(what);
+        self.state().broken.push(what);
     }
 
     /// The tokens that a read of `key` that begins now must show.
     #[must_use]
     pub fn must_show(&self, key: &str) -> Vec<Token> {
-        let book = self.book();
-        let tokens = book.appends.get(key).into_iter().flatten();
+        let state = self.state();
+        let tokens = state.appends.get(key).into_iter().flatten();
         tokens.filter(|(_, acknowledged)| **acknowledged).map(|(token, _)| *token).collect()
     }
 
     /// Compares a read with the tokens it had to show when it began.
     pub fn read(&self, key: &str, value: &str, must_show: &[Token], by: &str) {
         let found = tokens(value);
-        let mut book = self.book();
-        book.reads += 1;
+        let mut state = self.state();
+        state.reads += 1;
         for token in must_show.iter().filter(|token| !found.contains(token)) {
-            book.broken.push(format!(
+            state.broken.push(format!(
                 "a read of {key} from {by} began after {} was acknowledged and lacks it",
                 token.text()
             ));
@@ -181,7 +181,7 @@ impl Ledger {
     /// How many appends were acknowledged so far.
     #[must_use]
     pub fn count(&self) -> usize {
-        self.book().acknowledgements.len()
+        self.state().acknowledgements.len()
     }
 
     /// The longest time after `from` in which nothing was acknowledged, by group.
@@ -189,7 +189,7 @@ impl Ledger {
     pub fn longest_gaps(&self, from: Instant) -> BTreeMap<u32, Duration> {
         let mut last: BTreeMap<u32, Instant> = BTreeMap::new();
         let mut gaps: BTreeMap<u32, Duration> = BTreeMap::new();
-        let mut acknowledgements = self.book().acknowledgements.clone();
+        let mut acknowledgements = self.state().acknowledgements.clone();
         acknowledgements.sort_by_key(|acknowledgement| acknowledgement.at);
         for Acknowledgement { at, group } in acknowledgements {
             let before = last.insert(group, at).unwrap_or(from).max(from);
@@ -205,9 +205,9 @@ impl Ledger {
     ///
     /// If anything does not hold.
     pub async fn verify(&self, clients: &[Client]) -> CheckSummary {
-        let (appends, solos) = {
-            let book = self.book();
-            (book.appends.clone(), book.solos.clone())
+        let (appends, single_puts) = {
+            let state = self.state();
+            (state.appends.clone(), state.single_puts.clone())
         };
         let mut turn = clients.iter().cycle();
         for (key, sent) in &appends {
@@ -215,10 +215,10 @@ impl Ledger {
             let value = self.value(client, key).await;
             self.check_appends(key, &value, sent);
         }
-        stream::iter(solos.iter().zip(turn))
+        stream::iter(single_puts.iter().zip(turn))
             .for_each_concurrent(READS_AT_ONCE, |((key, effect), client)| async move {
                 let value = self.value(client, key).await;
-                self.check_solo(key, &value, *effect);
+                self.check_single_put(key, &value, *effect);
             })
             .await;
         self.verdict()
@@ -244,10 +244,10 @@ impl Ledger {
         for (token, _) in sent.iter().filter(|(token, done)| **done && !seen.contains(token)) {
             broken.push(format!("{key} lacks {}, which was acknowledged", token.text()));
         }
-        self.book().broken.extend(broken);
+        self.state().broken.extend(broken);
     }
 
-    fn check_solo(&self, key: &str, value: &str, effect: Effect) {
+    fn check_single_put(&self, key: &str, value: &str, effect: Effect) {
         match effect {
             Effect::Done if value.is_empty() => {
                 self.broken(format!("{key} was acknowledged and is not there"));
@@ -260,36 +260,36 @@ impl Ledger {
     }
 
     fn verdict(&self) -> CheckSummary {
-        let book = self.book();
-        let broken = &book.broken;
+        let state = self.state();
+        let broken = &state.broken;
         let shown = broken.iter().take(BROKEN_SHOWN).cloned().collect::<Vec<_>>().join("\n");
         assert!(broken.is_empty(), "{} violations, among them:\n{shown}", broken.len());
-        let sent = || book.appends.values().flatten();
+        let sent = || state.appends.values().flatten();
         let summary = CheckSummary {
             acknowledged: sent().filter(|(_, acknowledged)| **acknowledged).count(),
             unknown: sent().filter(|(_, acknowledged)| !**acknowledged).count(),
-            refused: book.solos.values().filter(|effect| **effect == Effect::None).count(),
-            reads: book.reads,
-            retries: book.retries,
+            refused: state.single_puts.values().filter(|effect| **effect == Effect::None).count(),
+            reads: state.reads,
+            retries: state.retries,
         };
-        eprintln!("ledger of {}: {summary:?}", self.collection);
+        eprintln!("write log of {}: {summary:?}", self.collection);
         summary
     }
 
     async fn value(&self, client: &Client, key: &str) -> String {
         let command = Command::get_key(&self.collection, key);
         until(&format!("a read of {key} from {}", client.base()), READ_MAX, async || {
-            let answer = client.send(&command).await.map_err(|none| none.why)?;
-            match answer.status {
-                200 => Ok(answer.triple().value),
-                status => Err(format!("{status}: {}", answer.text())),
+            let response = client.send(&command).await.map_err(|none| none.why)?;
+            match response.status {
+                200 => Ok(response.triple().value),
+                status => Err(format!("{status}: {}", response.text())),
             }
         })
         .await
     }
 
-    fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, WriteLogState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -305,13 +305,13 @@ mod tests {
     const SECOND: Token = Token { writer: 1, number: 1 };
 
     fn broken(value: &str) -> Vec<String> {
-        let ledger = Ledger::new("c");
-        ledger.attempt("k", FIRST);
-        ledger.acknowledged("k", FIRST, 1, 1);
-        ledger.attempt("k", SECOND);
-        let sent = ledger.book().appends["k"].clone();
-        ledger.check_appends("k", value, &sent);
-        ledger.book().broken.clone()
+        let write_log = WriteLog::new("c");
+        write_log.attempt("k", FIRST);
+        write_log.acknowledged("k", FIRST, 1, 1);
+        write_log.attempt("k", SECOND);
+        let sent = write_log.state().appends["k"].clone();
+        write_log.check_appends("k", value, &sent);
+        write_log.state().broken.clone()
     }
 
     #[test]
@@ -331,41 +331,41 @@ mod tests {
 
     #[test]
     fn a_read_must_show_what_was_acknowledged_before_it() {
-        let ledger = Ledger::new("c");
-        ledger.attempt("k", FIRST);
-        assert_eq!(ledger.must_show("k"), []);
-        ledger.acknowledged("k", FIRST, 1, 1);
-        let must_show = ledger.must_show("k");
-        ledger.read("k", "w1.0;", &must_show, "n");
-        assert!(ledger.book().broken.is_empty());
-        ledger.read("k", "", &must_show, "n");
-        assert_eq!(ledger.book().broken.len(), 1);
+        let write_log = WriteLog::new("c");
+        write_log.attempt("k", FIRST);
+        assert_eq!(write_log.must_show("k"), []);
+        write_log.acknowledged("k", FIRST, 1, 1);
+        let must_show = write_log.must_show("k");
+        write_log.read("k", "w1.0;", &must_show, "n");
+        assert!(write_log.state().broken.is_empty());
+        write_log.read("k", "", &must_show, "n");
+        assert_eq!(write_log.state().broken.len(), 1);
     }
 
     #[test]
     fn solos_are_there_or_not_as_promised() {
-        let ledger = Ledger::new("c");
-        ledger.check_solo("done", "v", Effect::Done);
-        ledger.check_solo("none", "", Effect::None);
-        ledger.check_solo("unknown", "v", Effect::Unknown);
-        assert!(ledger.book().broken.is_empty());
-        ledger.check_solo("done", "", Effect::Done);
-        ledger.check_solo("none", "v", Effect::None);
-        assert_eq!(ledger.book().broken.len(), 2);
+        let write_log = WriteLog::new("c");
+        write_log.check_single_put("done", "v", Effect::Done);
+        write_log.check_single_put("none", "", Effect::None);
+        write_log.check_single_put("unknown", "v", Effect::Unknown);
+        assert!(write_log.state().broken.is_empty());
+        write_log.check_single_put("done", "", Effect::Done);
+        write_log.check_single_put("none", "v", Effect::None);
+        assert_eq!(write_log.state().broken.len(), 2);
     }
 
     #[test]
     fn gaps_are_measured_by_group_and_from_the_fault_on() {
-        let ledger = Ledger::new("c");
+        let write_log = WriteLog::new("c");
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
-        ledger.book().acknowledgements = vec![
+        write_log.state().acknowledgements = vec![
             Acknowledgement { at: at(10), group: 1 },
             Acknowledgement { at: at(300), group: 1 },
             Acknowledgement { at: at(350), group: 1 },
             Acknowledgement { at: at(310), group: 2 },
         ];
-        let gaps = ledger.longest_gaps(at(100));
+        let gaps = write_log.longest_gaps(at(100));
         assert_eq!(gaps[&1], Duration::from_millis(200));
         assert_eq!(gaps[&2], Duration::from_millis(210));
     }

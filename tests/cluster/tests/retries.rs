@@ -4,11 +4,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use tests::Protocol;
-use tests::authority::Authority;
 use tests::binary;
+use tests::ca::TestCa;
 use tests::deadline::until;
 use tests::frames;
-use tests::proxy::{Place, Proxy, proxy_leaf};
+use tests::proxy::{Proxy, ProxyConfig, proxy_leaf};
 use tests::raw::Raw;
 use tests::slot::Slot;
 use tests::upstream::{DIES, KILLS, Upstream, WAKES};
@@ -27,14 +27,14 @@ async fn begin_before(
     misplace: fn(&mut [String]),
     knows_calls: bool,
 ) -> (Proxy, Upstream) {
-    let issuer = Authority::found(folder, "authority");
+    let issuer = TestCa::new(folder, "authority");
     let upstream = Upstream::start_as(&issuer, knows_calls).await;
     let mut nodes = upstream.addresses.clone();
     misplace(&mut nodes);
-    let shows = issuer.issue("proxy", &proxy_leaf());
+    let certificate = issuer.issue("proxy", &proxy_leaf());
     let (port, ca, binary) = (slot.https_port, &issuer.ca, binary::path());
-    let place = Place { folder, port, ca, shows, nodes, binary };
-    let proxy = Proxy::begin(&place);
+    let proxy_config = ProxyConfig { folder, port, ca, certificate, nodes, binary };
+    let proxy = Proxy::begin(&proxy_config);
     until("the proxy to listen", STARTS_MAX, async || {
         Raw::connect(&proxy.base, &proxy.ca).await.map(drop)
     })
@@ -56,7 +56,7 @@ async fn called(proxy: &Proxy, name: &str) -> String {
          5\r\n\0\0\0\0\0\r\n0\r\n\r\n"
     );
     raw.send(head.as_bytes()).await.unwrap();
-    let response = raw.answer(RESPONSE_MAX).await.unwrap();
+    let response = raw.read_response(RESPONSE_MAX).await.unwrap();
     assert_eq!(response.status, 200, "{response:?}\n{}", proxy.log());
     response.head
 }
@@ -69,7 +69,7 @@ async fn a_call_over_grpc_whose_node_dies() {
     let (proxy, upstream) = begin(folder.path(), &slot, |_| ()).await;
     let head = called(&proxy, "Append").await;
     assert!(!head.contains("grpc-status"), "{head}");
-    assert_eq!(upstream.heard().len(), 2, "retried once");
+    assert_eq!(upstream.received().len(), 2, "retried once");
 }
 
 /// A retry would execute the call a second time.
@@ -80,7 +80,7 @@ async fn no_call_that_a_node_of_an_earlier_release_had() {
     let (proxy, upstream) = begin_before(folder.path(), &slot, |_| (), false).await;
     let head = called(&proxy, "Append").await;
     assert!(head.contains("grpc-status: 4\r\n") && head.contains("rdb-applied: unknown\r\n"));
-    assert_eq!(upstream.heard().len(), 1);
+    assert_eq!(upstream.received().len(), 1);
 }
 
 /// The stream is not retried. Nor may the client get `REFUSED_STREAM`, which means that no server
@@ -101,9 +101,9 @@ async fn no_stream_of_a_client_without_a_name() {
     ];
     let fields: Vec<_> = fields.map(|(name, value)| (name.into(), value.into())).into();
     let request = frames::request(&fields, b"\0\0\0\0\0");
-    let statuses = frames::answered(&proxy.base, &proxy.ca, &request, RESPONSE_MAX).await;
+    let statuses = frames::response_statuses(&proxy.base, &proxy.ca, &request, RESPONSE_MAX).await;
     assert_eq!(statuses, Ok(vec![200]), "{}", proxy.log());
-    assert_eq!(upstream.heard().len(), 1);
+    assert_eq!(upstream.received().len(), 1);
 }
 
 /// Covers bodies up to the largest that the gateway buffers.
@@ -114,7 +114,7 @@ async fn what_a_node_had_that_dies_short_or_long() {
     let (proxy, upstream) = begin(folder.path(), &slot, |_| ()).await;
     for (n, length) in [2, 20_000, 1 << 20].into_iter().enumerate() {
         served(&proxy, DIES, "x".repeat(length)).await;
-        assert_eq!(upstream.heard().len(), 2 * (n + 1), "{length} bytes are sent once more");
+        assert_eq!(upstream.received().len(), 2 * (n + 1), "{length} bytes are sent once more");
     }
 }
 
@@ -127,7 +127,7 @@ async fn what_is_too_long_to_be_kept_may_have_happened() {
     let client = proxy.client(Protocol::Http1);
     let response = client.request("POST", DIES, "x".repeat((1 << 20) + 1)).await.unwrap();
     assert_eq!((response.status, response.header("rdb-applied")), (502, "unknown"), "{response:?}");
-    assert_eq!(upstream.heard().len(), 1);
+    assert_eq!(upstream.received().len(), 1);
     served(&proxy, "/command", "{}").await;
 }
 
@@ -138,7 +138,7 @@ async fn what_ends_whoever_gets_it_does_not_reach_all() {
     let (proxy, upstream) = begin(folder.path(), &slot, |_| ()).await;
     let response = proxy.client(Protocol::Http1).request("POST", KILLS, "{}").await.unwrap();
     assert_eq!((response.status, response.header("rdb-applied")), (502, "unknown"), "{response:?}");
-    assert_eq!(upstream.heard().len(), 3);
+    assert_eq!(upstream.received().len(), 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -190,7 +190,7 @@ async fn a_request_that_a_starting_node_rejects_is_retried() {
     let folder = tempfile::tempdir().unwrap();
     let (proxy, upstream) = begin(folder.path(), &slot, |_| ()).await;
     served(&proxy, WAKES, "{}").await;
-    assert_eq!(upstream.heard().len(), 2, "retried once");
+    assert_eq!(upstream.received().len(), 2, "retried once");
 }
 
 /// Two restarted containers may swap addresses before the proxy's DNS lookup reflects that. The

@@ -21,7 +21,7 @@ pub(crate) const NODES: u16 = 3;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A running cluster. Dropping it stops the nodes.
-pub(crate) struct Trio {
+pub(crate) struct ThreeNodes {
     pub(crate) cluster: Cluster,
     pub(crate) servers: Vec<Server>,
     pub(crate) pool: Pool,
@@ -44,7 +44,7 @@ pub(crate) struct NodeMemory {
     pub(crate) peak: u64,
 }
 
-impl Trio {
+impl ThreeNodes {
     /// Starts the nodes with default settings.
     pub(crate) async fn start() -> Result<Self, String> {
         Self::start_with(settings::defaults()).await

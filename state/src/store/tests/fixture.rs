@@ -66,7 +66,7 @@ impl LogWatermark for FakeLog {
 }
 
 /// One folder, and how a store is opened on it.
-pub(super) struct Lab {
+pub(super) struct Fixture {
     dir: TempDir,
     pub(super) log: Arc<FakeLog>,
     pub(super) faults: Arc<Mutex<Vec<String>>>,
@@ -75,7 +75,7 @@ pub(super) struct Lab {
     runtime: Runtime,
 }
 
-impl Lab {
+impl Fixture {
     pub(super) fn new() -> Self {
         Self {
             dir: tempfile::tempdir().unwrap(),
@@ -87,14 +87,15 @@ impl Lab {
         }
     }
 
-    /// A lab in a memory-backed directory, if the machine has one. Use it for tests with many runs.
+    /// A fixture in a memory-backed directory, if the machine has one. Use it for tests with many
+    /// runs.
     pub(super) fn in_memory() -> Self {
         let memory = Path::new("/dev/shm");
         let dir = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() };
         Self { dir: dir.unwrap(), ..Self::new() }
     }
 
-    /// Replaces the lab's directory with a copy of `folder`.
+    /// Replaces the fixture's directory with a copy of `folder`.
     pub(super) fn become_copy_of(&self, folder: &Path) {
         match fs::remove_dir_all(self.path()) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => panic!("{error}"),
@@ -102,11 +103,11 @@ impl Lab {
         }
     }
 
-    /// A lab on a copy of `folder`.
+    /// A fixture on a copy of `folder`.
     pub(super) fn on_copy_of(folder: &Path) -> Self {
-        let lab = Self::new();
-        copy_folder(folder, &lab.path());
-        lab
+        let fixture = Self::new();
+        copy_folder(folder, &fixture.path());
+        fixture
     }
 
     pub(super) fn path(&self) -> PathBuf {
@@ -286,10 +287,10 @@ pub(super) fn payload(number: u64, operation: MetaOperation) -> Payload {
 
 /// Returns the state that results from applying `log`.
 pub(super) fn expected(log: &[Entry]) -> MetaState {
-    let lab = Lab::new();
-    let store = lab.open();
+    let fixture = Fixture::new();
+    let store = fixture.open();
     if !log.is_empty() {
-        lab.apply(&store, log);
+        fixture.apply(&store, log);
     }
     let state = shown(&store);
     store.close().unwrap();

@@ -17,36 +17,36 @@ use tower::ServiceExt;
 
 /// Passes every request on the connection to the handler, both direct requests and those on the
 /// gateway's stream.
-pub async fn serve<F, A>(stream: TlsStream<TcpStream>, answer: F)
+pub async fn serve<F, A>(stream: TlsStream<TcpStream>, handler: F)
 where
     F: Fn(Request<Bytes>) -> A + Clone + Send + Sync + 'static,
     A: Future<Output = Response<Full<Bytes>>> + Send + 'static,
 {
-    serve_as(true, stream, answer).await;
+    serve_as(true, stream, handler).await;
 }
 
 /// Like [`serve`]. If `knows_calls` is false, acts as an earlier release, which does not accept
 /// request ids on gRPC calls.
-pub async fn serve_as<F, A>(knows_calls: bool, stream: TlsStream<TcpStream>, answer: F)
+pub async fn serve_as<F, A>(knows_calls: bool, stream: TlsStream<TcpStream>, handler: F)
 where
     F: Fn(Request<Bytes>) -> A + Clone + Send + Sync + 'static,
     A: Future<Output = Response<Full<Bytes>>> + Send + 'static,
 {
-    let relayed = relayed::service(answer.clone());
+    let relayed = relayed::service(handler.clone());
     let service = service_fn(move |request: Request<Incoming>| {
-        let (answer, relayed) = (answer.clone(), relayed.clone());
+        let (handler, relayed) = (handler.clone(), relayed.clone());
         async move {
             if request.uri().path() == relayed::PATH {
-                let mut answers = relayed.oneshot(request).await?;
+                let mut responses = relayed.oneshot(request).await?;
                 if !knows_calls {
-                    answers.headers_mut().remove(TAKES_CALLS);
+                    responses.headers_mut().remove(TAKES_CALLS);
                 }
-                return Ok(answers);
+                return Ok(responses);
             }
             let (head, body) = request.into_parts();
             let body = body.collect().await.unwrap_or_default().to_bytes();
-            let answer = answer(Request::from_parts(head, body)).await;
-            Ok::<_, Infallible>(answer.map(Body::new))
+            let response = handler(Request::from_parts(head, body)).await;
+            Ok::<_, Infallible>(response.map(Body::new))
         }
     });
     let http = auto::Builder::new(TokioExecutor::new());

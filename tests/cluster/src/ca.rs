@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 
 /// A certificate authority.
 #[derive(Debug)]
-pub struct Authority {
+pub struct TestCa {
     /// The CA's certificate file.
     pub ca: PathBuf,
     folder: PathBuf,
@@ -28,7 +28,7 @@ pub struct Pair {
     pub key: PathBuf,
 }
 
-impl Authority {
+impl TestCa {
     /// Loads the cluster's CA.
     ///
     /// # Panics
@@ -47,8 +47,8 @@ impl Authority {
     ///
     /// If it cannot be stored.
     #[must_use]
-    pub fn stranger_to(cluster: &Cluster) -> Self {
-        Self::found(cluster.root(), "stranger")
+    pub fn untrusted(cluster: &Cluster) -> Self {
+        Self::new(cluster.root(), "stranger")
     }
 
     /// Creates a CA that stores its certificate as `name.crt` in `folder`, and issues certificates
@@ -58,7 +58,7 @@ impl Authority {
     ///
     /// If it cannot be stored.
     #[must_use]
-    pub fn found(folder: &Path, name: &str) -> Self {
+    pub fn new(folder: &Path, name: &str) -> Self {
         let issuer = Ca::generate();
         let ca = folder.join(format!("{name}.crt"));
         fs::write(&ca, &issuer.pem).expect("store a certificate");
