@@ -129,7 +129,7 @@ fn collections(names: &[String], format: OutputFormat) -> String {
 
 /// Formats the state of a collection after a command has changed it.
 fn collection(name: &str, became: &str, format: OutputFormat) -> String {
-    let mut table = Table::new(["COLLECTION", "IS"]);
+    let mut table = Table::new(["COLLECTION", "STATE"]);
     table.add([name.to_owned(), became.to_owned()]);
     match format {
         OutputFormat::Table => table.aligned(),

@@ -60,7 +60,7 @@ fn render(healths: &[Health], probe: Probe, unhealthy_only: bool, format: Output
         Probe::Live => "LIVE",
         Probe::Ready => "READY",
     };
-    let mut table = Table::new(["ENDPOINT", column, "WHY NOT"]);
+    let mut table = Table::new(["ENDPOINT", column, "REASON"]);
     for health in shown() {
         let result = if is_healthy(health) { "yes" } else { "no" };
         table.add([health.endpoint.clone(), result.to_owned(), why_not(health)]);
@@ -133,7 +133,7 @@ mod tests {
     fn an_unhealthy_endpoint_shows_its_reason() {
         let all = [says(None), says(Some("disk is full")), silent()];
         let expected = "\
-ENDPOINT     READY  WHY NOT
+ENDPOINT     READY  REASON
 https://a:1  yes
 https://a:1  no     storage: disk is full
 https://b:1  no     no response: refused

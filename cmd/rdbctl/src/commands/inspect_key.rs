@@ -102,7 +102,7 @@ fn render(location: &Location, format: OutputFormat) -> String {
 
 fn fields(location: &Location) -> Table {
     let Located { row, shard, group, served_by } = &location.located;
-    let mut table = Table::new(["WHAT", "IS"]);
+    let mut table = Table::new(["FIELD", "VALUE"]);
     for (what, is) in [
         ("collection", Some(location.collection.clone())),
         ("key", Some(location.key.clone())),
@@ -235,7 +235,7 @@ mod tests {
     #[test]
     fn a_place_is_a_line_per_thing() {
         let expected = "\
-WHAT         IS
+FIELD        VALUE
 collection   users
 key          alice
 shard        417

@@ -21,7 +21,7 @@ fn nodes_and_groups_are_lists_of_their_own() {
     servers.knows(whole());
     let (code, out, err) = ran(&["nodes", "-e", &servers.endpoints], b"");
     let expected = "\
-NODE  ID  READY      REACHABLE  LEADS  LAG  LOG      FREE     WHY NOT
+NODE  ID  READY      REACHABLE  LEADS  LAG  LOG      FREE     REASON
 n0    1   yes        yes        0,1    0    3.0 MiB  5.0 GiB
 n1    2   not asked  yes        -      0    -        -
 n2    3   not asked  yes        -      0    -        -

@@ -68,7 +68,7 @@ fn nothing_is_dropped_without_confirmation() {
     assert_eq!((code, &*out), (2, ""));
     assert!(err.contains("hint: add --yes"), "{err}");
     let (code, out, _) = ran(&["collections", "drop", "c", "--yes", "-e", &node], b"");
-    assert_eq!((code, &*out), (0, "COLLECTION  IS\nc           dropped\n"));
+    assert_eq!((code, &*out), (0, "COLLECTION  STATE\nc           dropped\n"));
 }
 
 #[test]

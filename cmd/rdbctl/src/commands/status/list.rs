@@ -61,7 +61,7 @@ impl<'r> NodeSummary<'r> {
 fn nodes(report: &Report, format: OutputFormat) -> String {
     let members: Vec<_> = report.nodes.iter().map(|node| NodeSummary::of(node, report)).collect();
     let state = ["NODE", "ID", "READY", "REACHABLE", "LEADS", "LAG"];
-    let mut table = Table::new(state.into_iter().chain(["LOG", "FREE", "WHY NOT"]));
+    let mut table = Table::new(state.into_iter().chain(["LOG", "FREE", "REASON"]));
     for NodeSummary { node, leads, lag } in &members {
         let leads: Vec<_> = leads.iter().map(ToString::to_string).collect();
         table.add([
