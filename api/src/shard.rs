@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn t01_shards_of_known_keys_never_change() {
+    fn shards_of_known_keys_never_change() {
         let golden = [
             ("test", "a", 968),
             ("test", "b", 58),
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn t01_keys_spread_evenly_and_braces_mean_nothing() {
+    fn keys_spread_evenly_and_braces_mean_nothing() {
         let mut keys = [0_u32; SHARDS as usize];
         // With 2,000 keys per shard, a deviation of 10% is 4.5 standard deviations.
         for number in 0..2_000 * u32::from(SHARDS) {

@@ -367,7 +367,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_wrong_is_said_before_the_first_call() {
+    fn builder_rejects_invalid_endpoints_and_certificates() {
         let build = |endpoint: &str| Client::builder().endpoints([endpoint]).build();
         assert!(build("https://localhost:8443").is_ok());
         for bad in ["", "localhost:8443", "ftp://localhost", "https://", "/command"] {

@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn who_speaks_otherwise_is_no_node() {
+    fn health_check_rejects_a_response_from_another_server() {
         for (status, text) in [
             (StatusCode::OK, "<html>welcome</html>"),
             (StatusCode::OK, ""),

@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_help_is_not_tried() {
+    fn policy_gives_up_on_a_final_error_or_without_attempts_or_time() {
         let policy = Policy::default();
         let give_up = |trouble, progress| {
             assert_eq!(policy.decide(trouble, progress), Decision::GiveUp);

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn w3_a_late_report_of_truncated_entries_is_ignored() {
+    fn a_late_report_of_truncated_entries_is_ignored() {
         let watermark = Flushed::default();
         watermark.restart(Some(79));
         // Entries 80-105 are queued for the disk when the log is truncated after 89.

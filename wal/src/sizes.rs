@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_beyond_a_bound_is_the_oldest() {
+    fn the_oldest_entries_are_the_ones_beyond_a_size_limit() {
         let sizes = sizes((5..9).map(|index| (index, HEAVY)));
         let beyond = |entries: u64| sizes.beyond(entries * SAMPLE_BYTES);
         assert_eq!(sizes.bytes_from(0), 4 * SAMPLE_BYTES);
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_purged_or_cut_off_weighs_nothing() {
+    fn purged_and_truncated_entries_do_not_count_towards_the_size() {
         let mut sizes = sizes((0..6).map(|index| (index, HEAVY)));
         sizes.drop_before(2);
         sizes.cut(5);

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn w5_eviction_stops_at_the_first_entry_that_is_not_flushed() {
+    fn eviction_stops_at_the_first_entry_that_is_not_flushed() {
         let mut tail = tail(5..12);
         tail.evict(None);
         assert_eq!(entries(&tail), [5, 6, 7, 8, 9, 10, 11]);

@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_older_node_does_not_say_is_absent() {
+    fn status_of_an_older_node_round_trips_without_the_newer_fields() {
         let group = concat!(
             r#"{"gid":1,"leader":null,"term":2,"committed":9,"applied":8,"shards":512,"#,
             r#""replicas":[]}"#,
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_newer_node_says_is_read_by_an_older_tool() {
+    fn status_with_unknown_fields_and_states_is_parsed() {
         let state = r#"{"node":"b","applied":null,"state":"retired","weight":5}"#;
         let replica: ReplicaStatus = serde_json::from_str(state).unwrap();
         assert_eq!(replica.state, ReplicaState::Unknown);

@@ -101,7 +101,7 @@ async fn reads_are_stale_only_on_request() {
 }
 
 #[tokio::test]
-async fn what_the_cluster_will_never_do_is_rejected_at_once() {
+async fn an_invalid_request_is_rejected_without_reaching_the_service() {
     let cluster = Cluster::start(2).await;
     let error = cluster.client().put("c", "k", "").await.unwrap_err();
     let Error::Rejected { status: 400, message, .. } = &error else { panic!("{error}") };

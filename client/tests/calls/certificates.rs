@@ -74,7 +74,7 @@ async fn a_client_presents_its_certificate_when_required() {
 }
 
 #[tokio::test]
-async fn only_who_skips_verification_trusts_anybody() {
+async fn an_unknown_ca_is_accepted_only_if_verification_is_skipped() {
     let ca = Ca::generate();
     let url = serve(&ca);
     let Issued { cert, key_pem } = ca.issue(&Leaf::localhost());

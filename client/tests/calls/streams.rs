@@ -60,7 +60,7 @@ async fn thousands_of_calls_share_a_connection() {
 }
 
 #[tokio::test]
-async fn what_a_lost_connection_had_takes_effect_once() {
+async fn writes_in_flight_on_a_lost_connection_take_effect_once() {
     let cluster = Cluster::start(1).await;
     // The greeting is shorter than 500 bytes, and a batch of responses is longer.
     let proxy = LossyProxy::for_long_responses(cluster.addresses[0], 500, 3).await;

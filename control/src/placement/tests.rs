@@ -116,7 +116,7 @@ fn one_node_grows_by_odd_numbers_of_voters_and_then_has_spares() {
 }
 
 #[test]
-fn m5_a_wiped_node_gets_a_new_id_and_the_old_ones_place_though_there_is_a_spare() {
+fn a_wiped_node_gets_a_new_id_and_its_old_replicas_despite_a_spare() {
     let mut model = Model::new(5, 5);
     model.start(6);
     model.converge();
@@ -208,7 +208,7 @@ fn a_cluster_of_the_first_release_keeps_its_voters_until_its_nodes_change() {
 }
 
 #[test]
-fn m7_a_node_rejoins_a_group_only_after_its_previous_replica_is_deleted() {
+fn a_node_rejoins_a_group_only_after_its_previous_replica_is_deleted() {
     let mut model = Model::new(3, 3);
     model.start(4);
     model.kill(1);
@@ -227,7 +227,7 @@ fn m7_a_node_rejoins_a_group_only_after_its_previous_replica_is_deleted() {
 }
 
 #[test]
-fn m6_in_any_order_of_events_voters_have_the_data_and_the_cluster_converges() {
+fn in_any_order_of_events_voters_have_the_data_and_the_cluster_converges() {
     for seed in 0..200 {
         let mut rng = SmallRng::seed_from_u64(seed);
         let (nodes, replicas) = (rng.random_range(1..=7), rng.random_range(1..=6));
@@ -292,7 +292,7 @@ fn check(topology: &Topology) {
 }
 
 #[test]
-fn c4_from_any_voters_to_any_others_a_voter_leads_and_memberships_share_a_set() {
+fn from_any_voters_to_any_others_a_voter_leads_and_memberships_share_a_set() {
     let sets =
         || (1..16).map(|bits| (1..=4).filter(|id| bits >> (id - 1) & 1 == 1).map(NodeId).collect());
     let mut placement = Model::old(4, 1).topology.groups[&GROUP].clone();
@@ -325,7 +325,7 @@ fn c4_from_any_voters_to_any_others_a_voter_leads_and_memberships_share_a_set() 
 }
 
 #[test]
-fn c4_a_leader_that_was_elected_while_it_was_demoted_transfers_leadership() {
+fn a_leader_that_was_elected_while_it_was_demoted_transfers_leadership() {
     let placement = Model::new(4, 5).topology.groups[&GROUP].clone();
     let (voters, members) = ([ids([1, 2, 3])], ids([1, 2, 3, 4]));
     let next = driver::next(NodeId(4), (&voters, &members), &placement, &ids([2, 3]));

@@ -159,7 +159,7 @@ impl Model {
 }
 
 #[test]
-fn t02_basic_joins_and_leaves_stay_balanced_with_the_fewest_moves() {
+fn basic_joins_and_leaves_stay_balanced_with_the_fewest_moves() {
     let mut model = Model::new(1, 0);
     for (joins, leaves, groups, moved) in [
         (1, &[][..], &[1, 2][..], 512),
@@ -173,7 +173,7 @@ fn t02_basic_joins_and_leaves_stay_balanced_with_the_fewest_moves() {
 }
 
 #[test]
-fn t02_a_move_puts_shards_exactly_there_until_they_are_unpinned() {
+fn a_move_puts_shards_exactly_there_until_they_are_unpinned() {
     let mut model = Model::new(2, 0);
     let halves = [(GroupId(1), shards("0-511")), (GroupId(2), shards("512-1023"))];
     for (to, shards) in halves {

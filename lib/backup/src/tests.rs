@@ -116,7 +116,7 @@ fn no_file_is_written_with_content_that_its_format_cannot_hold() {
 }
 
 #[test]
-fn y1_no_file_is_written_without_every_shard_once_and_whole() {
+fn no_file_is_written_without_every_shard_once_and_whole() {
     let all = parts();
     for (parts, words) in [
         (all[1..].to_vec(), "shard 7 has too few"),

@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_certificate_has_no_expiry() {
+    fn reading_the_expiry_of_a_malformed_certificate_fails() {
         assert!(Expiry::of(&CertificateDer::from(vec![0; 8])).is_err());
     }
 }

@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn l1_what_does_not_fit_is_tried_until_it_does() {
+    fn reload_keeps_the_old_certificate_until_the_new_key_matches() {
         let folder = folder();
         let reloading = folder.followed();
         let before = reloading.get();

@@ -153,7 +153,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn what_is_begun_gets_to_the_disk_without_a_sync() {
+    fn writeback_reaches_the_disk_without_a_sync() {
         let dir = directory_on_a_disk();
         let path = dir.path().join("changed");
         std::fs::write(&path, vec![7; CHUNK_BYTES]).unwrap();

@@ -68,14 +68,14 @@ mod tests {
 
     /// This node led in term 3, lost leadership to a node that accepted writes, and leads again.
     #[test]
-    fn r5_an_entry_named_in_an_earlier_term_is_not_vouched_for() {
+    fn a_read_index_from_an_earlier_term_is_not_confirmed() {
         let named = log_id(3, LEADER, 7);
         assert_eq!(ReadIndex::if_confirmed(named, log_id(5, LEADER, 0).leader_id), None);
         assert_eq!(ReadIndex::if_confirmed(named, named.leader_id), Some(named.into()));
     }
 
     #[test]
-    fn r6_a_read_whose_entry_was_lost_with_its_leader_waits_for_the_next_ones_first() {
+    fn a_read_whose_entry_was_lost_waits_for_the_next_leaders_first_entry() {
         let read = ReadIndex::from(log_id(3, LEADER, 18));
         assert!(!read.is_covered_by(&Applied::default()));
         assert!(!read.is_covered_by(&applied(log_id(2, NEXT, 9))), "what was committed before");
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn r6_an_entry_of_an_unknown_leader_is_waited_for_itself() {
+    fn a_read_index_without_a_leader_waits_for_its_own_index() {
         let read = ReadIndex { index: 18, leader: None };
         assert!(!read.is_covered_by(&applied(log_id(4, NEXT, 10))));
         assert!(read.is_covered_by(&applied(log_id(4, NEXT, 18))));

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn x3_entries_from_before_the_start_give_no_estimate() {
+    async fn entries_from_before_the_start_give_no_estimate() {
         let time = GroupTime::default();
         time.applied(5_000);
         assert_eq!(time.now_ms(), UNKNOWN_MS);
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn x2_what_is_applied_late_does_not_set_it_back() {
+    async fn an_entry_applied_late_does_not_set_group_time_back() {
         let time = GroupTime::default();
         time.observe(1_000);
         advance(MINUTE).await;
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn x4_stamps_go_on_as_time_does_whatever_the_clocks_say() {
+    async fn stamps_keep_advancing_when_the_wall_clock_goes_back() {
         let time = GroupTime::default();
         assert_eq!(time.stamp(1, 5_000_000), 5_000_000);
         advance(MINUTE).await;
@@ -181,7 +181,7 @@ mod tests {
 
     /// This node's timestamps from an earlier term may be in no log, and others have led since.
     #[tokio::test(start_paused = true)]
-    async fn x4_a_new_leader_goes_on_from_the_last_entry() {
+    async fn a_new_leader_continues_from_the_time_of_the_last_entry() {
         let time = GroupTime::default();
         assert_eq!(time.stamp(1, 9_000_000), 9_000_000);
         time.applied(5_000_000);

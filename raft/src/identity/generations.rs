@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn i5_a_generation_grows_with_every_start_and_stays_when_the_process_ends() {
+    fn a_generation_grows_with_every_start_and_stays_when_the_process_ends() {
         let data = tempfile::tempdir().unwrap();
         for start in 1..=3 {
             let mut generations = Generations::load(data.path(), start).unwrap();
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_met_is_remembered_by_the_next_process() {
+    fn observed_generations_survive_a_restart() {
         let data = tempfile::tempdir().unwrap();
         Generations::load(data.path(), 1).unwrap().observe(reported(5, 70)).unwrap();
         let mut next = Generations::load(data.path(), 2).unwrap();

@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn i4_an_identity_with_any_bit_flipped_is_rejected() {
+    fn an_identity_with_any_bit_flipped_is_rejected() {
         let data = tempfile::tempdir().unwrap();
         let mut identity = load(data.path(), "n0").unwrap();
         identity.adopted = Some(adopted(false));

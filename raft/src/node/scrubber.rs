@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn s1_the_steps_of_a_pass_fill_half_of_the_window() {
+    fn the_steps_of_a_pass_fill_half_of_the_window() {
         let day = Duration::from_secs(86_400);
         for steps in [1, 7, 1_100, 50_000] {
             let spent = pace(day, steps) * u32::try_from(steps).unwrap();

@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn u3_no_end_says_not_applied_once_an_attempt_may_have_run() {
+    fn errors_report_unknown_once_an_attempt_may_have_run() {
         for error in all() {
             if let Err(end) = open().handle_error(GROUP, error.clone()) {
                 assert_eq!(end.applied(), Applied::Unknown, "after {error:?}: {end:?}");
@@ -454,7 +454,7 @@ mod tests {
     /// a leader with a slow clock is replaced by one with a correct clock, or when this machine and
     /// its timers were paused.
     #[test]
-    fn u5_an_attempt_that_may_have_run_is_not_repeated_with_a_younger_issue_time() {
+    fn an_attempt_that_may_have_run_is_not_repeated_with_a_younger_issue_time() {
         for group_time_ms in [60_002, 95_002, 3_600_000, u64::MAX] {
             let end = rejected(ApplyError::Stale { group_time_ms }, true, &open());
             assert_eq!(end.err().map(|end| end.applied()), Some(Applied::Unknown));
@@ -477,7 +477,7 @@ mod tests {
     }
 
     #[test]
-    fn u4_what_left_the_proxy_too_long_ago_or_in_the_future_is_not_tried() {
+    fn a_proxy_request_that_is_too_old_or_from_the_future_is_not_tried() {
         let now_ms = 1_000_000;
         let sent = |sent_at_ms| {
             let id = RequestId::from_proxy(b"r");
@@ -499,7 +499,7 @@ mod tests {
     }
 
     #[test]
-    fn u4_a_request_from_the_proxy_keeps_its_age() {
+    fn a_request_from_the_proxy_keeps_its_age() {
         let request_id =
             Some(OutsideId::Dated { id: RequestId::from_proxy(b"r"), sent_at_ms: 900 });
         let call = Call { request_id, ..Call::within(Duration::from_secs(5)) };
@@ -513,7 +513,7 @@ mod tests {
     /// This node was paused while it had the request, and another node may have executed it
     /// meanwhile.
     #[test]
-    fn u5_an_id_from_outside_that_is_too_old_is_not_made_younger() {
+    fn an_id_from_outside_that_is_too_old_is_not_made_younger() {
         let dated = OutsideId::Dated { id: RequestId::from_proxy(b"r"), sent_at_ms: 900 };
         for id in [dated, OutsideId::Client(RequestId::from_idempotency_key(b"r"))] {
             let call = Call { request_id: Some(id), ..Call::within(Duration::from_secs(5)) };
@@ -529,14 +529,14 @@ mod tests {
     }
 
     #[test]
-    fn u4_a_request_whose_time_is_up_is_not_tried() {
+    fn a_request_whose_time_is_up_is_not_tried() {
         let call = Call::within(Duration::ZERO);
         let late = Attempts::new(call, &RequestIds::new(1, Arc::new(Upgrade::new())));
         assert!(late.in_time(GROUP, 0).is_err());
     }
 
     #[test]
-    fn u3_an_end_before_anything_ran_says_so() {
+    fn errors_report_not_applied_if_no_attempt_ran() {
         for error in all().into_iter().filter(|error| error.applied() == Applied::No) {
             let mut attempts = begun();
             if let Err(end) = attempts.handle_error(GROUP, error.clone()) {

@@ -113,7 +113,7 @@ mod tests {
     use crate::group::follows;
 
     #[test]
-    fn r3_only_a_member_whose_last_vote_is_for_the_leader_confirms_it() {
+    fn only_a_member_whose_last_vote_is_for_the_leader_confirms_it() {
         let leader = Vote::new_committed(3, NodeId(1));
         for last in [Vote::new(3, NodeId(1)), Vote::new_committed(3, NodeId(1))] {
             assert!(follows(Some(&last), &leader));

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_forwards_is_proposed_if_every_replica_can_read_it() {
+    fn forwarded_commands_are_admitted_only_if_they_decode() {
         let good = data_command();
         assert_eq!(admit(GroupId(1), &[good.clone(), good.clone()]), Ok(()));
         let torn = good.slice(..good.len() - 1);
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_forwards_fits_an_entry() {
+    fn forwarded_commands_that_exceed_an_entry_are_rejected() {
         let good = data_command();
         assert!(admit(GroupId(1), &vec![good; BATCH_COMMANDS_MAX + 1]).is_err());
         let large = Operation::PutValue { key: "k".into(), value: vec![0; ENTRY_BYTES_MAX].into() };

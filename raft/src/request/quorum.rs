@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn r3_both_halves_of_a_joint_membership_count_and_no_other_node() {
+    async fn both_halves_of_a_joint_membership_count_and_no_other_node() {
         let quorum = Quorum::default();
         let agrees = async |voters: &Voters, yes: &[u64]| {
             quorum.agrees(LEADER, voters, |id| ready(yes.contains(&id.0))).await
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn r3_a_minority_is_not_enough_whatever_the_others_do() {
+    async fn a_minority_cannot_confirm_a_read() {
         let quorum = Quorum::default();
         assert!(!quorum.agrees(LEADER, &*FIVE, |follower| ready(follower == NodeId(4))).await);
         let silent =

@@ -185,7 +185,7 @@ async fn an_offer_touches_nothing_while_another_snapshot_arrives() {
 }
 
 #[tokio::test]
-async fn what_arrived_is_installed_though_its_sender_went_away() {
+async fn a_snapshot_install_continues_after_its_sender_disconnects() {
     let arrival = Arc::new(tokio::sync::Semaphore::new(1));
     let permit = Arc::clone(&arrival).try_acquire_owned().unwrap();
     let (end, ended) = tokio::sync::oneshot::channel::<()>();

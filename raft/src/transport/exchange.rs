@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn r4_a_late_response_is_not_matched_with_the_next_request() {
+    async fn a_late_response_is_not_matched_with_the_next_request() {
         let (wires, accepted) = mpsc::channel(2);
         let service = ReplicationServer::new(Slow);
         let incoming = ReceiverStream::new(accepted);

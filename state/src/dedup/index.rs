@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn d1_ids_with_the_same_hash_are_different_requests() {
+    fn ids_with_the_same_hash_are_different_requests() {
         let dir = tempfile::tempdir().unwrap();
         let (environment, tables) = crate::tests::open(dir.path());
         let txn = &mut environment.heed().write_txn().unwrap();

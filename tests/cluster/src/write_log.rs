@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acknowledged_or_may_have_happened_is_right() {
+    fn check_accepts_acknowledged_appends_with_or_without_unknown_ones() {
         assert_eq!(broken("w1.0;"), [""; 0]);
         assert_eq!(broken("w1.0;w1.1;"), [""; 0]);
     }
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn solos_are_there_or_not_as_promised() {
+    fn check_reports_single_puts_that_contradict_their_outcome() {
         let write_log = WriteLog::new("c");
         write_log.check_single_put("done", "v", Effect::Done);
         write_log.check_single_put("none", "", Effect::None);

@@ -159,7 +159,7 @@ async fn a_node_killed_alone_has_the_same_rows_as_the_others_afterwards() {
 
 /// A leader must not burn CPU on reconnecting to a dead follower.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_follower_costs_the_others_no_processor() {
+async fn a_dead_follower_costs_the_others_no_cpu() {
     const WATCHED: Duration = Duration::from_secs(4);
     const SHARE_MAX: f64 = 0.3;
     let cluster = Cluster::start_with(Options::default().alone()).await;

@@ -81,7 +81,7 @@ impl Dkv {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn k01_a_put_succeeds_on_a_machine_that_has_nothing_yet() {
+async fn a_put_succeeds_on_a_new_cluster() {
     let dkv = Dkv::on(Machine::untouched().await).await;
     dkv.responds(PUT, 0, SUCCESS);
     dkv.responds("curl localhost:7071/v1/kv/dkv/hello", 0, "world");
@@ -91,7 +91,7 @@ async fn k01_a_put_succeeds_on_a_machine_that_has_nothing_yet() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn k02_a_get_at_another_node_sees_the_put_at_once() {
+async fn a_get_at_another_node_sees_the_put_at_once() {
     let dkv = Dkv::start().await;
     dkv.responds(PUT, 0, SUCCESS);
     dkv.responds(GET, 2, ROW);
@@ -104,24 +104,24 @@ async fn k02_a_get_at_another_node_sees_the_put_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn k03_every_node_takes_a_put() {
+async fn every_node_takes_a_put() {
     let dkv = Dkv::start().await;
     (0..3).for_each(|node| dkv.responds(PUT, node, SUCCESS));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn k04_a_missing_key_is_not_found() {
+async fn a_missing_key_is_not_found() {
     assert_eq!(Dkv::start().await.rejects(GET, 404, 5), "key is not found in the DB");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn k05_a_key_that_is_no_base64_is_rejected() {
+async fn a_key_with_invalid_base64_is_rejected() {
     let message = Dkv::start().await.rejects("curl 'localhost:7071/v0/kv/key/!!!'", 400, 3);
     assert!(message.starts_with("type mismatch, parameter: key"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn k06_an_empty_put_is_rejected_and_the_node_keeps_serving() {
+async fn an_empty_put_is_rejected_and_the_node_keeps_serving() {
     let dkv = Dkv::start().await;
     for body in ["{}", "", "[", r#"{"key":1}"#] {
         dkv.rejects(&format!("curl -X POST localhost:7071/v0/kv -d '{body}'"), 400, 3);
@@ -131,7 +131,7 @@ async fn k06_an_empty_put_is_rejected_and_the_node_keeps_serving() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn k07_keys_are_read_in_both_alphabets() {
+async fn keys_are_read_in_both_alphabets() {
     let dkv = Dkv::start().await;
     for (key, forms) in [
         ("//8=", ["///8=", "/%2F%2F8%3D", "/__8=", "/__8", "?key=//8="]),
@@ -146,14 +146,14 @@ async fn k07_keys_are_read_in_both_alphabets() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn k08_a_value_may_be_empty() {
+async fn a_value_may_be_empty() {
     let dkv = Dkv::start().await;
     dkv.responds(&PUT.replace("d29ybGQ=", ""), 0, SUCCESS);
     dkv.responds(GET, 2, &ROW.replace("d29ybGQ=", ""));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn k09_the_status_names_the_leader_that_lives() {
+async fn status_names_the_live_leader() {
     let dkv = Dkv::start().await;
     let leader = dkv.leader(0, None).await;
     let shown = |node: usize| {
@@ -169,14 +169,14 @@ async fn k09_the_status_names_the_leader_that_lives() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn k10_wrong_methods_and_paths_are_rejected_in_its_shape() {
+async fn wrong_methods_and_paths_are_rejected_in_dkvs_format() {
     let dkv = Dkv::start().await;
     dkv.rejects("curl -X DELETE localhost:7071/v0/kv", 405, 12);
     dkv.rejects("curl localhost:7071/v0/nothing", 404, 5);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn k11_a_follower_that_was_stopped_catches_up() {
+async fn a_follower_that_was_stopped_catches_up() {
     let dkv = Dkv::start().await;
     let leader = dkv.leader(0, None).await;
     let follower = (leader + 1) % 3;
@@ -188,7 +188,7 @@ async fn k11_a_follower_that_was_stopped_catches_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn k12_a_put_succeeds_after_the_leader_was_killed() {
+async fn a_put_succeeds_after_the_leader_was_killed() {
     let dkv = Dkv::start().await;
     let leader = dkv.leader(0, None).await;
     dkv.machine.end(dkv.pids[leader], Signal::SIGKILL);
@@ -198,7 +198,7 @@ async fn k12_a_put_succeeds_after_the_leader_was_killed() {
 
 /// The messages are spelled out as bytes, so that a change to `dkv.proto` fails the test.
 #[tokio::test(flavor = "multi_thread")]
-async fn k13_the_calls_of_grpc_have_its_messages() {
+async fn grpc_calls_use_dkvs_messages() {
     let dkv = Dkv::start().await;
     let [a, c] = [7070, 9090].map(|port| dkv.machine.at(port, Protocol::Http2));
     let (key, row) = (b"\x0a\x05hello", b"\x0a\x05hello\x12\x05world");
@@ -215,7 +215,7 @@ async fn k13_the_calls_of_grpc_have_its_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn k14_sigterm_ends_a_node_with_a_put_in_flight() {
+async fn sigterm_ends_a_node_with_a_put_in_flight() {
     let dkv = Dkv::start().await;
     dkv.responds(PUT, 0, SUCCESS);
     // With the other nodes stopped, the put cannot complete.
@@ -241,7 +241,7 @@ async fn k14_sigterm_ends_a_node_with_a_put_in_flight() {
 
 /// Uses the binaries under test instead of a release build, which takes minutes.
 #[tokio::test(flavor = "multi_thread")]
-async fn k15_the_targets_of_its_makefile_exist() {
+async fn dkvs_makefile_targets_exist() {
     let machine = Machine::new().await;
     fs::copy(root().join("Makefile"), machine.root().join("Makefile")).unwrap();
     let built = binary::path().with_file_name("");

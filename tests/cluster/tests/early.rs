@@ -22,7 +22,7 @@ const REJECTED_BODIES: usize = 12;
 
 /// Sends oversized bodies, each followed by another client's request.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_left_of_a_refused_body_is_in_nobody_elses_way() {
+async fn the_unread_rest_of_a_rejected_body_does_not_block_other_requests() {
     let cluster = Cluster::start().await;
     let proxy = Proxy::for_cluster(&cluster).await;
     let body = cluster.root().join("body");

@@ -15,7 +15,7 @@ const BULK: Bulk = Bulk { rows: 2500, value_bytes: 400, writers: 32 };
 const STORAGE_FAULT: Option<i32> = Some(20);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn s1_a_node_with_a_damaged_page_starts_only_after_its_state_is_rebuilt() {
+async fn a_node_with_a_damaged_page_starts_only_after_its_state_is_rebuilt() {
     let cluster = Cluster::start_with(Options::default().small_snapshots()).await;
     let marker = "a value whose page is going to be damaged ".repeat(4);
     cluster.node(0).client.ok(&Command::put_key("rows", "marked", &marker)).await;
@@ -45,7 +45,7 @@ async fn s1_a_node_with_a_damaged_page_starts_only_after_its_state_is_rebuilt() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn s1_a_bit_flipped_under_a_running_node_is_found_within_the_window() {
+async fn a_bit_flipped_under_a_running_node_is_found_within_the_window() {
     let cluster = Cluster::start_with(Options::default().set("storage.scrub_window", "2s")).await;
     let marker = "a value that nobody reads any more ".repeat(4);
     cluster.node(0).client.ok(&Command::put_key("rows", "marked", &marker)).await;

@@ -130,7 +130,7 @@ async fn directories_of_others_are_rejected() {
 
 /// The node's name, ports and certificates are the same. Only the cluster id differs.
 #[tokio::test(flavor = "multi_thread")]
-async fn t28_a_directory_of_another_cluster_is_rejected() {
+async fn a_directory_of_another_cluster_is_rejected() {
     let mut cluster = Cluster::start().await;
     cluster.node(0).client.ok(&Command::put("rows", "of the first cluster")).await;
     assert_eq!(cluster.end_dev(Signal::SIGTERM), Some(0));

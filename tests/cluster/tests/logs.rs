@@ -74,7 +74,7 @@ async fn failures_have_a_line_with_their_reason_and_values_never_do() {
 const FORGED: &str = "s3cret\n2001-01-01T00:00:00.000000Z ERROR raft: \u{1b}[31mforged\r";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whatever_clients_send_neither_makes_a_line_nor_colours_one() {
+async fn client_input_cannot_inject_lines_or_colours_into_the_log() {
     let options = Options::default().set("log.level", LEVEL);
     let cluster = Cluster::start_with(options).await;
     let proxy = Proxy::for_cluster(&cluster).await;

@@ -36,7 +36,7 @@ async fn assert_rejected(through: &Node, op: AdminOp) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn t24_a_dead_node_is_replaced_and_deletes_its_lost_replicas_when_it_returns() {
+async fn a_dead_node_is_replaced_and_deletes_its_lost_replicas_when_it_returns() {
     let mut cluster = Cluster::start_with(Options::default().replicas(3)).await;
     let load = Workload::without_failures(&cluster.library(), "replaced");
     // Six replicas: one for the sixth node, and none for the seventh.
@@ -79,7 +79,7 @@ async fn t24_a_dead_node_is_replaced_and_deletes_its_lost_replicas_when_it_retur
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn t30_a_removed_node_ends_deletes_nothing_and_does_not_come_back_from_a_copy() {
+async fn a_removed_node_ends_deletes_nothing_and_does_not_come_back_from_a_copy() {
     let cluster = Cluster::start().await;
     let load = Workload::without_failures(&cluster.library(), "removed");
     load.wait_acknowledged(50, READY_MAX).await;

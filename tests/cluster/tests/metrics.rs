@@ -59,7 +59,7 @@ fn sum(pages: &[Page], series: &str) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_five_nodes_show_adds_up_to_what_was_done() {
+async fn metrics_of_five_nodes_add_up_to_the_requests_sent() {
     let cluster = Cluster::start().await;
     for node in &cluster.nodes {
         for number in 0..PUTS {

@@ -53,7 +53,7 @@ impl Ravel {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a01_a_put_says_ok_and_other_apis_show_its_row() {
+async fn a_put_returns_ok_and_other_apis_show_its_row() {
     let ravel = Ravel::start().await;
     ravel.put("the_answer", "val", "42");
     let client = &ravel.0.node(0).client;
@@ -64,7 +64,7 @@ async fn a01_a_put_says_ok_and_other_apis_show_its_row() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a02_value_is_an_alias_of_val() {
+async fn value_is_an_alias_of_val() {
     let ravel = Ravel::start().await;
     ravel.put("the_answer", "value", "42");
     assert_eq!(ravel.post("/put", r#"{"key":"the_answer","val":42,"value":42}"#).0, 200);
@@ -73,17 +73,17 @@ async fn a02_value_is_an_alias_of_val() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a03_a_string_is_put() {
+async fn a_put_stores_a_string() {
     Ravel::start().await.put("dogegod", "value", r#""Elon Musk""#);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a04_an_object_is_put() {
+async fn a_put_stores_an_object() {
     Ravel::start().await.put("hello_friend", "value", FRIEND);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a05_a_get_responds_with_val() {
+async fn a_get_responds_with_val() {
     let ravel = Ravel::start().await;
     ravel.put("dogegod", "value", r#""Elon Musk""#);
     let row = r#"{"key":"dogegod","val":"Elon Musk"}"#;
@@ -91,7 +91,7 @@ async fn a05_a_get_responds_with_val() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a06_types_survive_a_restart_of_every_process() {
+async fn types_survive_a_restart_of_every_process() {
     let mut ravel = Ravel(Cluster::start_with(Options::default().nodes(3)).await);
     ravel.put("the_answer", "val", "42");
     ravel.put("hello_friend", "val", FRIEND);
@@ -102,7 +102,7 @@ async fn a06_types_survive_a_restart_of_every_process() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a07_a_delete_says_ok_also_when_repeated() {
+async fn a_repeated_delete_returns_ok() {
     let ravel = Ravel::start().await;
     ravel.put("dogegod", "val", "1");
     for _ in 0..2 {
@@ -111,7 +111,7 @@ async fn a07_a_delete_says_ok_also_when_repeated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a08_a_deleted_key_is_not_found() {
+async fn a_deleted_key_is_not_found() {
     let ravel = Ravel::start().await;
     ravel.put("dogegod", "val", "1");
     ravel.post("/delete", r#"{"key":"dogegod"}"#);
@@ -120,7 +120,7 @@ async fn a08_a_deleted_key_is_not_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a09_numbers_stay_exact() {
+async fn numbers_stay_exact() {
     let ravel = Ravel::start().await;
     for value in ["true", "3.5", "9007199254740993", "1.10", "1e400", "-0"] {
         ravel.put("k", "val", value);
@@ -128,19 +128,19 @@ async fn a09_numbers_stay_exact() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a10_null_and_lists_are_values() {
+async fn null_and_lists_are_values() {
     let ravel = Ravel::start().await;
     ravel.put("k", "val", "null");
     ravel.put("k", "value", "[1,2]");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a11_a_put_without_a_value_is_rejected() {
+async fn a_put_without_a_value_is_rejected() {
     Ravel::start().await.rejects("/put", r#"{"key":"k"}"#, 400, "val is missing");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a12_an_empty_or_missing_key_is_rejected() {
+async fn an_empty_or_missing_key_is_rejected() {
     let ravel = Ravel::start().await;
     for path in ["/put", "/get", "/delete"] {
         ravel.rejects(path, r#"{"key":"","val":1}"#, 400, "key is missing or empty");
@@ -149,7 +149,7 @@ async fn a12_an_empty_or_missing_key_is_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a13_a_body_is_json_whatever_its_type() {
+async fn a_body_is_parsed_as_json_with_any_content_type() {
     let ravel = Ravel::start().await;
     let row = r#"{"key":"k","val":1}"#;
     assert_eq!(ravel.curl("/put", &format!("-d '{row}'")), (200, OK.to_owned()));
@@ -157,7 +157,7 @@ async fn a13_a_body_is_json_whatever_its_type() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a14_bad_json_is_rejected_in_json() {
+async fn bad_json_is_rejected_in_json() {
     let ravel = Ravel::start().await;
     for body in [r#"{"key":"#, r#"["k",1]"#, r#"{"key":7,"val":1}"#, r#"{"key":"k","val":1}x"#] {
         ravel.rejects("/put", body, 400, "");
@@ -165,13 +165,13 @@ async fn a14_bad_json_is_rejected_in_json() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a15_the_root_responds_with_a_string() {
+async fn the_root_responds_with_a_string() {
     let (status, body) = Ravel::start().await.curl("/", "");
     assert!(status == 200 && serde_json::from_str::<String>(&body).is_ok(), "{status} {body}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a16_the_verbs_of_http_work_as_post_does() {
+async fn other_http_methods_work_like_post() {
     let ravel = Ravel::start().await;
     let row = r#"{"key":"dogegod","val":1}"#;
     for (path, flags) in [("/delete?key=dogegod", ""), ("/delete", r#"-d '{"key":"dogegod"}'"#)] {
@@ -183,7 +183,7 @@ async fn a16_the_verbs_of_http_work_as_post_does() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a17_requests_before_the_first_group_are_503() {
+async fn requests_before_the_first_group_are_503() {
     let ravel = Ravel::start().await;
     let last = format!("rdbctl group remove 1 --last --confirm {}", ravel.0.cluster_id);
     ravel.0.shell(&last).ok();

@@ -102,7 +102,7 @@ fn votes(overview: &Overview) -> Vec<usize> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a18_one_controller_or_three_start_without_groups() {
+async fn one_controller_or_three_start_without_groups() {
     let ravel = Ravel::controller().await;
     let machine = &ravel.machine;
     assert_eq!(machine.curl(r#"curl localhost:5000/get -d '{"key":"k"}'"#).0, 503);
@@ -122,21 +122,21 @@ async fn a18_one_controller_or_three_start_without_groups() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a19_two_leaders_make_two_groups() {
+async fn two_leaders_make_two_groups() {
     let (ravel, _) = Ravel::with(2, 2).await;
     let shards = Vec::from_iter(ravel.wait_idle(2, 2).await.groups.iter().map(|it| it.shards));
     assert_eq!(shards, [0, 512, 512]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a20_four_replicas_make_two_groups_of_three() {
+async fn four_replicas_make_two_groups_of_three() {
     let (ravel, _) = Ravel::with(2, 2).await;
     (2..6).for_each(|n| _ = ravel.machine.start(&node(n, false)));
     assert_eq!(votes(&ravel.wait_idle(2, 6).await), [0, 1, 1, 1, 1, 1, 1]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a21_a_third_leader_takes_its_share_while_every_key_is_read() {
+async fn a_third_leader_takes_its_share_while_every_key_is_read() {
     const ROWS: usize = 10_000;
     let (ravel, _) = Ravel::with(2, 6).await;
     ravel.load(ROWS).await;
@@ -161,7 +161,7 @@ async fn a21_a_third_leader_takes_its_share_while_every_key_is_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a22_a_node_that_is_stopped_keeps_its_data_and_catches_up() {
+async fn a_node_that_is_stopped_keeps_its_data_and_catches_up() {
     let (ravel, pids) = Ravel::with(1, 3).await;
     for (n, signal) in (0..).zip([Signal::SIGINT, Signal::SIGTERM, Signal::SIGKILL]) {
         let code = ravel.machine.end(pids[usize::from(n)], signal);
@@ -179,7 +179,7 @@ async fn a22_a_node_that_is_stopped_keeps_its_data_and_catches_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a23_kill_removes_a_node_whether_it_runs_or_not() {
+async fn kill_removes_a_node_whether_it_runs_or_not() {
     let (ravel, pids) = Ravel::with(1, 3).await;
     ravel.load(ROWS).await;
     ravel.kill(2, "");
@@ -206,7 +206,7 @@ async fn an_interrupted_kill_stops_the_node_that_it_started_and_deletes_nothing(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a24_a_group_outlives_all_its_replicas() {
+async fn a_group_keeps_its_rows_when_each_of_its_nodes_is_removed_in_turn() {
     let (ravel, _) = Ravel::with(2, 6).await;
     ravel.load(ROWS).await;
     let overview = ravel.wait_idle(2, 6).await;
@@ -223,7 +223,7 @@ async fn a24_a_group_outlives_all_its_replicas() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a25_the_last_node_goes_only_by_force() {
+async fn removing_the_last_node_requires_force() {
     let (ravel, _) = Ravel::with(2, 2).await;
     ravel.load(ROWS).await;
     ravel.kill(1, "");
@@ -239,7 +239,7 @@ async fn a25_the_last_node_goes_only_by_force() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a26_the_controller_comes_back_after_kill_9() {
+async fn the_controller_comes_back_after_kill_9() {
     let (ravel, pids) = Ravel::with(1, 2).await;
     ravel.load(ROWS).await;
     ravel.machine.end(ravel.admin, Signal::SIGKILL);
@@ -250,7 +250,7 @@ async fn a26_the_controller_comes_back_after_kill_9() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a27_all_five_keys_of_the_yaml_file_count() {
+async fn all_five_keys_of_the_yaml_file_take_effect() {
     let machine = Machine::new().await;
     let admin = machine.start(&ADMIN.replace("42000", "42001"));
     let yaml = "storagedir: <dir>/from_yaml\ngrpcaddr: localhost:50007\n\

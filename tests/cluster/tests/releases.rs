@@ -184,12 +184,12 @@ async fn rolling_upgrade(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_0_1_stored_opens_whole_and_its_requests_do_not_run_again() {
+async fn upgrade_from_0_1_keeps_all_data_and_deduplicates_old_requests() {
     upgrade_all_at_once(V0_1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_0_2_stored_opens_whole_and_its_requests_do_not_run_again() {
+async fn upgrade_from_0_2_keeps_all_data_and_deduplicates_old_requests() {
     upgrade_all_at_once(V0_2).await;
 }
 

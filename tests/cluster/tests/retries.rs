@@ -63,7 +63,7 @@ async fn called(proxy: &Proxy, name: &str) -> String {
 
 /// The request has no content length.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_over_grpc_whose_node_dies() {
+async fn gateway_retries_a_grpc_call_after_a_crash() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
     let (proxy, upstream) = begin(folder.path(), &slot, |_| ()).await;
@@ -74,7 +74,7 @@ async fn a_call_over_grpc_whose_node_dies() {
 
 /// A retry would execute the call a second time.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_call_that_a_node_of_an_earlier_release_had() {
+async fn gateway_does_not_retry_a_call_that_reached_an_earlier_release() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
     let (proxy, upstream) = begin_before(folder.path(), &slot, |_| (), false).await;
@@ -86,7 +86,7 @@ async fn no_call_that_a_node_of_an_earlier_release_had() {
 /// The stream is not retried. Nor may the client get `REFUSED_STREAM`, which means that no server
 /// saw the stream: HTTP/2 libraries would reopen it and resend everything.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_stream_of_a_client_without_a_name() {
+async fn gateway_does_not_retry_the_stream_of_an_unnamed_client() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
     let (proxy, upstream) = begin(folder.path(), &slot, |_| ()).await;
@@ -108,7 +108,7 @@ async fn no_stream_of_a_client_without_a_name() {
 
 /// Covers bodies up to the largest that the gateway buffers.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_node_had_that_dies_short_or_long() {
+async fn gateway_retries_small_and_large_bodies_after_a_crash() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
     let (proxy, upstream) = begin(folder.path(), &slot, |_| ()).await;
@@ -120,7 +120,7 @@ async fn what_a_node_had_that_dies_short_or_long() {
 
 /// The gateway has no copy of the body to resend. The next request reaches the other nodes.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_too_long_to_be_kept_may_have_happened() {
+async fn gateway_reports_unknown_for_a_body_too_large_to_retry() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
     let (proxy, upstream) = begin(folder.path(), &slot, |_| ()).await;
@@ -132,7 +132,7 @@ async fn what_is_too_long_to_be_kept_may_have_happened() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_ends_whoever_gets_it_does_not_reach_all() {
+async fn gateway_stops_retrying_after_three_nodes_crash() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
     let (proxy, upstream) = begin(folder.path(), &slot, |_| ()).await;
@@ -174,7 +174,7 @@ async fn the_gateways_errors_have_the_format_of_their_route_and_log_no_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_reaches_no_node_has_not_happened() {
+async fn gateway_reports_not_applied_if_no_node_is_reachable() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
     let unreachable = |nodes: &mut [String]| nodes.fill("127.0.0.1:1".to_owned());
@@ -196,7 +196,7 @@ async fn a_request_that_a_starting_node_rejects_is_retried() {
 /// Two restarted containers may swap addresses before the proxy's DNS lookup reflects that. The
 /// node at such an address then presents another node's certificate.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_meets_another_node_than_was_meant() {
+async fn gateway_serves_requests_when_nodes_have_swapped_addresses() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
     let swap = |nodes: &mut [String]| {

@@ -21,7 +21,7 @@ fn gids(map: &Map) -> Vec<u32> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn g01_a_get_gives_what_was_put_with_many_in_flight() {
+async fn gets_return_the_values_of_concurrent_puts() {
     let cluster = alone().await;
     let client = &cluster.node(0).client;
     let put_and_get = async |n: usize| {
@@ -33,7 +33,7 @@ async fn g01_a_get_gives_what_was_put_with_many_in_flight() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn g02_a_get_of_nothing_is_empty_or_not_found() {
+async fn a_get_of_a_missing_key_is_empty_or_not_found() {
     let cluster = alone().await;
     let client = &cluster.node(0).client;
     assert_eq!(client.ok(&Command::get_key("c", "k")).await.triple().value, "");
@@ -41,14 +41,14 @@ async fn g02_a_get_of_nothing_is_empty_or_not_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn g03_an_append_to_nothing_is_a_put() {
+async fn an_append_to_a_missing_key_creates_it() {
     let cluster = alone().await;
     cluster.node(0).client.ok(&Command::append("c", "k", "v")).await;
     assert_eq!(cluster.node(0).client.page("/v1/kv/c/k").await.unwrap().text(), "v");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn g04_appends_add_up_and_a_retry_counts_once_with_many_in_flight() {
+async fn appends_add_up_and_a_retry_counts_once_with_many_in_flight() {
     let cluster = alone().await;
     let client = &cluster.node(0).client;
     let append = async |id: usize| {
@@ -65,7 +65,7 @@ async fn g04_appends_add_up_and_a_retry_counts_once_with_many_in_flight() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn g05_a_query_gives_the_same_maps_after_each_restart() {
+async fn a_query_gives_the_same_maps_after_each_restart() {
     let cluster = Cluster::start_with(Options::default().nodes(3)).await;
     let first = query(&cluster, "-1");
     cluster.shell("rdbctl group add").ok();
@@ -85,7 +85,7 @@ async fn g05_a_query_gives_the_same_maps_after_each_restart() {
 
 /// Each admin operation creates one map, and so does each move that it causes.
 #[tokio::test(flavor = "multi_thread")]
-async fn g06_each_join_leave_and_move_makes_the_next_map() {
+async fn each_join_leave_and_move_makes_the_next_map() {
     let cluster = alone().await;
     for (op, expected) in [
         ("group add", &[1, 2, 3][..]),
@@ -103,7 +103,7 @@ async fn g06_each_join_leave_and_move_makes_the_next_map() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn g07_a_move_to_nowhere_is_rejected_and_not_logged() {
+async fn a_move_to_an_unknown_group_is_rejected_and_not_logged() {
     let cluster = alone().await;
     let node = cluster.node(0);
     let logged = async || node.status().await.unwrap().group(0).unwrap().committed;
@@ -115,7 +115,7 @@ async fn g07_a_move_to_nowhere_is_rejected_and_not_logged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn g08_all_groups_leave_and_one_joins_again() {
+async fn all_groups_leave_and_one_joins_again() {
     let cluster = alone().await;
     for gid in [1, 2] {
         cluster
@@ -129,7 +129,7 @@ async fn g08_all_groups_leave_and_one_joins_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn g09_a_node_with_an_old_map_finds_the_new_group() {
+async fn a_node_with_an_old_map_finds_the_new_group() {
     let cluster = Cluster::start_with(Options::default().nodes(3).replicas(3)).await;
     let late = cluster.node(2);
     let from = late.client.ok(&Command::put_key("c", "k", "v")).await.group().unwrap();
@@ -142,7 +142,7 @@ async fn g09_a_node_with_an_old_map_finds_the_new_group() {
 }
 
 #[test]
-fn g10_every_name_of_the_course_stands_for_a_test_that_exists() {
+fn every_course_test_maps_to_an_existing_test() {
     let read = |path: &str| fs::read_to_string(root().join(path)).unwrap();
     let files = fs::read_dir(root().join("tests/sim/src/scenarios")).unwrap();
     let scenarios =

@@ -175,7 +175,7 @@ async fn p99_latency(clients: &[&Client]) -> Result<Duration, String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_takes_his_time_is_cut_in_time_and_nobody_else_notices() {
+async fn slow_clients_time_out_without_delaying_others() {
     let cluster = Cluster::start_with(Options::default().alone()).await;
     let proxy = Proxy::for_cluster(&cluster).await;
     let node = cluster.node(0);
@@ -250,7 +250,7 @@ async fn call(proxy: &Proxy, key: &str) -> reqwest::Response {
 }
 
 #[tokio::test]
-async fn whoever_takes_no_answers_to_calls_holds_up_no_other_caller() {
+async fn slow_clients_with_unread_grpc_responses_do_not_block_others() {
     let cluster = Cluster::start_with(Options::default().alone()).await;
     let proxy = Proxy::for_cluster(&cluster).await;
     let node = &cluster.node(0).client;

@@ -67,7 +67,7 @@ fn values<'h>(head: &'h str, name: &str) -> Vec<&'h str> {
 
 /// The proxy's nodes are mocks that record the requests they receive.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_client_says_of_itself_ends_at_the_proxy() {
+async fn proxy_does_not_forward_spoofed_client_headers() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
     let issuer = TestCa::new(folder.path(), "authority");

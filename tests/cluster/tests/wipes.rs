@@ -32,7 +32,7 @@ async fn assert_no_bootstrap(wiped: &[Node]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn t25_a_wiped_leader_gets_a_new_id_and_replaces_its_old_one_in_every_group() {
+async fn a_wiped_leader_gets_a_new_id_and_replaces_its_old_one_in_every_group() {
     let cluster = Cluster::start_with(Options::default().small_snapshots()).await;
     BULK.load(&cluster.clients()).await;
     let load = Workload::without_failures(&cluster.library(), "wiped");
@@ -93,7 +93,7 @@ async fn a_wiped_node_never_votes() {
 
 /// The nodes first use their own seeds, then seeds that name only each other.
 #[tokio::test(flavor = "multi_thread")]
-async fn t26_three_wiped_nodes_of_five_found_nothing_and_heal_when_one_is_restored() {
+async fn three_wiped_nodes_of_five_do_not_bootstrap_and_heal_when_one_is_restored() {
     let mut cluster = Cluster::start_with(Options::default().replicas(5)).await;
     let load = Workload::without_failures(&cluster.library(), "rows");
     load.wait_acknowledged(100, READY_MAX).await;
@@ -131,7 +131,7 @@ async fn t26_three_wiped_nodes_of_five_found_nothing_and_heal_when_one_is_restor
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn t26_four_wiped_nodes_do_not_bootstrap_while_the_fifth_is_away_or_back() {
+async fn four_wiped_nodes_do_not_bootstrap_while_the_fifth_is_away_or_back() {
     let mut cluster = Cluster::start().await;
     cluster.kill_all();
     let (fifth, wiped) = cluster.nodes.split_first().unwrap();
@@ -151,7 +151,7 @@ async fn t26_four_wiped_nodes_do_not_bootstrap_while_the_fifth_is_away_or_back()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn t26_the_wiped_first_node_of_a_grown_cluster_rejoins_though_it_is_its_only_seed() {
+async fn the_wiped_first_node_of_a_grown_cluster_rejoins_though_it_is_its_only_seed() {
     let mut cluster = Cluster::start_with(Options::default().nodes(1)).await;
     // `rdb dev` would add the others to the seeds in its file.
     cluster.set_seeds(0, &[0]);

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_and_added_up() {
+    fn tallies_are_parsed_printed_and_added() {
         let mut tally = Tally::read("seed=x kill=3 hold=1 kill=1");
         assert_eq!(tally.to_string(), "hold=1 kill=4");
         tally.add_all(&Tally::read("hold=2"));

@@ -60,7 +60,7 @@ fn the_bytes_of_each_kind_of_line_are_these() {
 }
 
 #[test]
-fn what_is_written_is_read() {
+fn the_golden_history_parses_to_its_lines() {
     let mut reader = Reader::new(GOLDEN.as_bytes()).unwrap();
     assert_eq!(Line::Header(reader.header().clone()), lines()[0]);
     let read: Vec<Line> = reader.by_ref().map(Result::unwrap).collect();

@@ -72,7 +72,7 @@ fn operations_gather_until_they_are_as_many_as_expected_or_time_is_up() {
 }
 
 #[test]
-fn w9_a_rider_waits_for_everything_pushed_before_it() {
+fn a_piggybacked_write_waits_for_all_earlier_operations() {
     let queue = queue(10, 1000);
     (0..3).for_each(|_| queue.push(op(None)));
     queue.piggyback(GroupId(1), write(7));

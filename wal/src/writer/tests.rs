@@ -75,7 +75,7 @@ impl Bench {
 }
 
 #[test]
-fn w2_callbacks_come_in_order_after_all_marks_of_their_batch() {
+fn callbacks_come_in_order_after_all_marks_of_their_batch() {
     let mut bench = Bench::new(MemoryStore::new(), Options { batch_ops: 3, ..Options::default() });
     let (one, two) = (bench.owner(1), bench.owner(2));
     bench.push(&one, 0);
@@ -113,7 +113,7 @@ fn arrivals_during_the_first_sync_after_a_pause_are_awaited_next_time() {
 }
 
 #[test]
-fn w6_a_failed_batch_fails_itself_and_all_that_follows_once() {
+fn a_failed_batch_fails_itself_and_all_that_follows_once() {
     for failure in [Failure::Lost, Failure::Kept] {
         let store = FailingStore::new(Arc::new(MemoryStore::new()), 2, failure);
         let mut bench = Bench::new(store, Options { batch_ops: 2, ..Options::default() });

@@ -36,7 +36,7 @@ async fn texts_in(dir: &Path) -> (Vec<String>, Option<u64>) {
 }
 
 #[tokio::test]
-async fn w1_what_was_reported_durable_survives_power_loss() {
+async fn writes_reported_as_durable_survive_a_power_loss() {
     let dir = tempfile::tempdir().unwrap();
     let wal = Wal::open(dir.path(), identity(1), options(), no_fault).unwrap();
     let mut log = wal.group(GID, Plain).unwrap();

@@ -70,7 +70,7 @@ fn open_group(dir: &Path, options: Options) -> Result<(), Fault> {
 }
 
 #[tokio::test]
-async fn w8_a_bit_flipped_through_lmdb_is_found() {
+async fn a_bit_flipped_through_lmdb_is_found() {
     for byte in [0, 1, 8, 9, 30] {
         let dir = closed_log().await;
         flip_through_lmdb(dir.path(), "log", &Key::entry(GID, 9), byte);
@@ -81,7 +81,7 @@ async fn w8_a_bit_flipped_through_lmdb_is_found() {
 }
 
 #[tokio::test]
-async fn w8_a_bit_flipped_in_the_file_is_found_when_the_log_opens() {
+async fn a_bit_flipped_in_the_file_is_found_when_the_log_opens() {
     let dir = closed_log().await;
     flip_in_file(dir.path(), "needle-5-needle");
     let fault = open_group(dir.path(), options()).unwrap_err();
@@ -89,7 +89,7 @@ async fn w8_a_bit_flipped_in_the_file_is_found_when_the_log_opens() {
 }
 
 #[tokio::test]
-async fn w6_w8_a_bit_flipped_in_the_file_is_found_when_the_entry_is_read() {
+async fn a_bit_flipped_in_the_file_is_found_when_the_entry_is_read() {
     let dir = closed_log().await;
     let faults: Arc<Mutex<Vec<String>>> = Arc::default();
     let seen = Arc::clone(&faults);
@@ -111,7 +111,7 @@ async fn w6_w8_a_bit_flipped_in_the_file_is_found_when_the_entry_is_read() {
 }
 
 #[tokio::test]
-async fn s1_a_bit_flipped_under_a_running_log_is_found_by_the_scrub() {
+async fn a_bit_flipped_under_a_running_log_is_found_by_the_scrub() {
     let dir = closed_log().await;
     let faults: Arc<Mutex<Vec<String>>> = Arc::default();
     let seen = Arc::clone(&faults);

@@ -111,7 +111,7 @@ async fn flip(
 }
 
 #[tokio::test]
-async fn s1_w8_a_bit_flipped_anywhere_in_a_stopped_log_is_rejected_or_harmless() {
+async fn a_bit_flipped_anywhere_in_a_stopped_log_is_rejected_or_harmless() {
     let [running, closed, killed, flipped] = [(); 4].map(|()| directory());
     let (wal, mut logs) = open(running.path()).unwrap();
     fill(&mut logs).await;

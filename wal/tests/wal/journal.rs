@@ -73,7 +73,7 @@ fn torn(environment: &Path, before: &[u8], after: &[u8], written: u32) -> TempDi
 }
 
 #[test]
-fn j2_a_batch_whose_sync_a_power_loss_cut_short_is_there_whole_or_not_at_all() {
+fn journal_recovery_keeps_a_torn_batch_whole_or_not_at_all() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     store.apply(&[entry(0, b"durable")]).unwrap();
@@ -105,7 +105,7 @@ fn j2_a_batch_whose_sync_a_power_loss_cut_short_is_there_whole_or_not_at_all() {
 }
 
 #[test]
-fn j2_a_lost_batch_before_the_last_one_is_damage() {
+fn journal_recovery_reports_a_lost_batch_before_the_last_as_damage() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     store.apply(&[entry(0, b"one")]).unwrap();
@@ -152,7 +152,7 @@ fn a_journal_that_is_gone_and_not_needed_is_made_again() {
 }
 
 #[test]
-fn w6_j1_batches_that_lmdb_cannot_take_over_stop_the_store_and_are_not_lost() {
+fn batches_that_lmdb_cannot_take_over_stop_the_store_and_are_not_lost() {
     let dir = tempfile::tempdir().unwrap();
     let store = LmdbStore::open(dir.path(), 1 << 20).unwrap();
     let mut durable = 0;
@@ -191,7 +191,7 @@ fn batch(random: &mut StdRng) -> Vec<Change> {
 }
 
 #[test]
-fn j1_j3_reads_see_every_batch_through_turns_and_crashes() {
+fn reads_see_every_batch_across_checkpoints_and_crashes() {
     let dir = tempfile::tempdir().unwrap();
     let mut random = StdRng::seed_from_u64(5);
     let model = MemoryStore::new();

@@ -30,7 +30,7 @@ fn panics(misuse: impl AsyncFnOnce(&mut Log)) -> String {
 }
 
 #[test]
-fn w4_entries_that_leave_a_hole_are_rejected() {
+fn entries_that_leave_a_hole_are_rejected() {
     let message = panics(async |log| {
         let _never = log.append([entry(3, 7, "b")], callback().0).await;
     });
@@ -38,7 +38,7 @@ fn w4_entries_that_leave_a_hole_are_rejected() {
 }
 
 #[test]
-fn w4_entries_of_an_older_leader_are_rejected() {
+fn entries_of_an_older_leader_are_rejected() {
     let message = panics(async |log| {
         let _never = log.append([entry(2, 6, "b")], callback().0).await;
     });
@@ -46,7 +46,7 @@ fn w4_entries_of_an_older_leader_are_rejected() {
 }
 
 #[test]
-fn w4_a_truncation_into_the_purged_part_is_rejected() {
+fn a_truncation_into_the_purged_part_is_rejected() {
     let message = panics(async |log| {
         let _never = log.truncate_after(Some(log_id(3, 1))).await;
     });
@@ -54,7 +54,7 @@ fn w4_a_truncation_into_the_purged_part_is_rejected() {
 }
 
 #[test]
-fn w4_a_truncation_after_a_mismatched_entry_is_rejected() {
+fn a_truncation_after_a_mismatched_entry_is_rejected() {
     let message = panics(async |log| {
         let _never = log.truncate_after(Some(log_id(2, 4))).await;
     });
@@ -62,7 +62,7 @@ fn w4_a_truncation_after_a_mismatched_entry_is_rejected() {
 }
 
 #[test]
-fn w7_a_vote_of_an_older_term_is_rejected() {
+fn a_vote_of_an_older_term_is_rejected() {
     let message = panics(async |log| {
         let _never = log.save_vote(&vote(3)).await;
     });

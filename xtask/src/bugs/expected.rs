@@ -82,7 +82,7 @@ pub(crate) const EXPECTED: [Expected; 26] = [
         bug: "requests-left-behind",
         layer: units(
             "state",
-            "data::tests::moves::t13_a_retry_finds_its_first_attempt_in_the_new_group",
+            "data::tests::moves::a_retry_finds_its_first_attempt_in_the_new_group",
         ),
         says: &["data/tests/"],
     },

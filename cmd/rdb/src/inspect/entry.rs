@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_entry_is_a_problem() {
+    fn describing_a_malformed_entry_fails() {
         assert!(describe(GroupId(1), &[0xff; 4]).is_err());
         assert_eq!(describe(GroupId(1), &[]).unwrap_err(), "entry without an id");
         let nonsense = body(peer::entry::Content::Payload(Bytes::from_static(b"?")));

@@ -302,7 +302,7 @@ b     1      12     2.0 KiB  state_12.gz
     }
 
     #[test]
-    fn what_is_missing_is_shown_as_such() {
+    fn a_pending_snapshot_is_shown_as_dashes_or_nulls() {
         let mut round = Round::of(&[accepted("a", &[(1, 9)])]);
         round.observe(&[has("a", &[(1, 3)])]);
         assert_eq!(round.render(OutputFormat::Plain), "a\t1\t-\t-\t-\n");

@@ -113,7 +113,7 @@ fn malformed_quoting_fails_at_its_line_and_can_be_read_literally() {
 }
 
 #[test]
-fn what_is_left_out_or_suspicious_is_noted() {
+fn ignored_or_suspicious_input_produces_a_note() {
     for (file, note) in [
         ("key,value\na,\"1\nb,2\"\n", "line 2: a quoted cell spans several lines"),
         ("\n", "the input is empty"),
@@ -282,7 +282,7 @@ fn an_endless_row_fails_after_a_bounded_read() {
 }
 
 #[test]
-fn what_cannot_be_read_says_why_and_where() {
+fn invalid_input_fails_with_its_reason_and_line() {
     for (file, flags, words) in [
         (&b"name,price\na,1"[..], "", "columns \"key\" and \"value\""),
         (b"key,value\na,\"1\n\"\n\nb,1,5\n", "", "line 5: a cell has no column"),

@@ -87,7 +87,7 @@ fn status_reports_problems_and_check_sets_the_exit_code() {
 }
 
 #[test]
-fn what_cannot_be_read_is_said() {
+fn a_missing_file_argument_or_input_is_a_usage_error() {
     let (code, _, err) = ran(&["get", "c", "k", "--cacert", "/nowhere"], b"");
     assert_eq!(code, 2);
     assert!(err.contains("read /nowhere") && err.contains("\nhint: "), "{err}");

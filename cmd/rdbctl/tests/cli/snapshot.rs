@@ -43,7 +43,7 @@ n0    1      9      4.0 KiB  state_1_9.gz
 }
 
 #[test]
-fn what_is_there_already_is_not_waited_for() {
+fn snapshot_reports_current_snapshots_without_waiting() {
     let servers = Servers::open(2);
     servers.knows(saved(9));
     let args = ["snapshot", "-q", "-o", "ndjson", "-e", &servers.endpoints];

@@ -110,7 +110,7 @@ async fn each_caller_gets_its_own_result() {
 }
 
 #[tokio::test]
-async fn what_waits_during_a_batch_rides_on_the_next_one() {
+async fn queued_writes_join_the_next_batch() {
     let log = Log::new(0);
     let writer = writer(&log);
     let calls: Vec<_> = (0..50)

@@ -58,7 +58,7 @@ fn an_abort_in_any_stage_leaves_the_shards_whole_in_one_group() {
 }
 
 #[test]
-fn t10_of_commit_and_abort_one_wins_and_both_groups_agree() {
+fn when_commit_races_with_abort_one_wins_in_both_groups() {
     let (mut cluster, mut random) = (Cluster::filled(), StdRng::seed_from_u64(10));
     cluster.step_rows = 1_000;
     for _ in 0..1_000 {
@@ -82,7 +82,7 @@ fn t10_of_commit_and_abort_one_wins_and_both_groups_agree() {
 }
 
 #[test]
-fn t11_steps_that_come_twice_late_or_out_of_order_change_nothing() {
+fn steps_that_come_twice_late_or_out_of_order_change_nothing() {
     let (mut cluster, mut random) = (Cluster::filled(), StdRng::seed_from_u64(11));
     let id = cluster.meta.begin("0-1", 2).unwrap();
     cluster.reach(2, id, Stage::Complete);
@@ -109,7 +109,7 @@ fn t11_steps_that_come_twice_late_or_out_of_order_change_nothing() {
 }
 
 #[test]
-fn t12_versions_rise_and_requests_are_remembered_over_quick_moves() {
+fn versions_rise_and_requests_are_remembered_over_quick_moves() {
     let (mut cluster, mut written) = (Cluster::new(), Vec::new());
     cluster.step_rows = 100;
     for to in [2, 1, cluster.add()] {
@@ -137,7 +137,7 @@ fn t12_versions_rise_and_requests_are_remembered_over_quick_moves() {
 }
 
 #[test]
-fn t13_a_retry_finds_its_first_attempt_in_the_new_group() {
+fn a_retry_finds_its_first_attempt_in_the_new_group() {
     let mut cluster = Cluster::new();
     let before = [(); 2].map(|()| cluster.write(0, 1, append("k")));
     let id = cluster.meta.begin("0", 2).unwrap();
@@ -156,7 +156,7 @@ fn t13_a_retry_finds_its_first_attempt_in_the_new_group() {
 }
 
 #[test]
-fn t15_one_id_twice_in_an_entry_and_at_both_groups_has_one_effect() {
+fn one_id_twice_in_an_entry_and_at_both_groups_has_one_effect() {
     in_every_stage(
         |it| it.meta.begin("0", 2).unwrap(),
         |cluster, _| {
@@ -172,7 +172,7 @@ fn t15_one_id_twice_in_an_entry_and_at_both_groups_has_one_effect() {
 }
 
 #[test]
-fn t16_what_the_source_has_expired_is_rejected_by_a_target_whose_clock_is_behind() {
+fn a_retry_that_expired_at_the_source_is_rejected_by_a_target_with_a_slow_clock() {
     let mut cluster = Cluster::new();
     let old = [(); 2].map(|()| cluster.write(0, 1, append("k")).0);
     cluster.wait(HOUR_MS);
@@ -187,7 +187,7 @@ fn t16_what_the_source_has_expired_is_rejected_by_a_target_whose_clock_is_behind
 }
 
 #[test]
-fn t17_what_either_group_evicts_is_rejected_on_every_replica() {
+fn a_retry_is_rejected_after_either_group_evicted_its_request() {
     let mut cluster = Cluster::remembering(1_000);
     cluster.step_rows = 100;
     let flood = |cluster: &mut Cluster, shard| {
@@ -222,7 +222,7 @@ fn old_requests_that_arrive_do_not_evict_fresh_ones() {
 }
 
 #[test]
-fn t20_a_drop_in_any_stage_of_a_move_leaves_no_row() {
+fn a_drop_in_any_stage_of_a_move_leaves_no_row() {
     // The drop overtakes the move, or has reached one group when the move goes on.
     for fenced in [None, Some(1), Some(2)] {
         let begin = |it: &mut Cluster| {
@@ -249,7 +249,7 @@ fn t20_a_drop_in_any_stage_of_a_move_leaves_no_row() {
 }
 
 #[test]
-fn t36_a_move_goes_on_from_a_snapshot_of_any_stage() {
+fn a_move_resumes_from_a_snapshot_of_any_stage() {
     let mut cluster = Cluster::filled();
     let id = cluster.meta.begin("0-1", 2).unwrap();
     cluster.reach(1, id, Stage::Sending);

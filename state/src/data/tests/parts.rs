@@ -32,7 +32,7 @@ fn sealed(group: &Harness, table: &str) -> Vec<(String, String)> {
 }
 
 #[test]
-fn t37_a_part_is_bounded_whatever_the_size_of_the_shard() {
+fn a_part_is_bounded_whatever_the_size_of_the_shard() {
     for (rows, bytes) in [(5_000, 1), (100, 20_000)] {
         let (mut cluster, id) = sending();
         for from in (0..rows).step_by(100) {
@@ -56,7 +56,7 @@ fn t37_a_part_is_bounded_whatever_the_size_of_the_shard() {
 }
 
 #[test]
-fn t38_an_unknown_step_stops_the_replica_and_changes_nothing() {
+fn an_unknown_step_stops_the_replica_and_changes_nothing() {
     let (mut cluster, id) = sending();
     let (group, freeze) =
         (cluster.group(1), Payload::encode(0, &Content::Move(id, MoveOp::Freeze)).0);

@@ -71,7 +71,7 @@ fn change(
 }
 
 #[test]
-fn k6_rows_are_the_same_wherever_they_are() {
+fn rows_read_the_same_whether_buffered_or_merged() {
     let (records, _) = change_at_random(Limits::default());
     // Rows were buffered, and their records were eventually deleted.
     assert!(records > 100 && records < u64::from(TRANSACTIONS * CHANGES) / 4, "{records}");

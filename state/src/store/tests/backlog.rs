@@ -96,7 +96,7 @@ fn an_acknowledged_write_becomes_visible_when_a_reader_needs_it() {
 
 /// G5.
 #[test]
-fn g5_entries_with_a_waiting_caller_come_after_pending_ones() {
+fn entries_with_a_waiting_caller_come_after_pending_ones() {
     let fixture = Fixture::new();
     let store = open(&fixture, THIS_BOOT);
     fixture.apply(&store, &log_to(2));

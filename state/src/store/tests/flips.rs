@@ -175,7 +175,7 @@ fn flip(path: &Path, bit: u64) {
 }
 
 #[test]
-fn s1_a_bit_flipped_anywhere_in_a_stopped_folder_is_rejected_or_harmless() {
+fn a_bit_flipped_anywhere_in_a_stopped_folder_is_rejected_or_harmless() {
     let before = Before::new();
     let fixture = Fixture::in_memory();
     let mut random = StdRng::seed_from_u64(1);
@@ -226,7 +226,7 @@ fn scrub(store: &Store) -> Result<u64, disk::Fault> {
 }
 
 #[test]
-fn s1_a_bit_flipped_under_a_running_group_is_found_by_the_scrub() {
+fn a_bit_flipped_under_a_running_group_is_found_by_the_scrub() {
     let before = Before::new();
     let fixture = Fixture::in_memory();
     fixture.become_copy_of(&before.closed.path());
@@ -253,7 +253,7 @@ fn s1_a_bit_flipped_under_a_running_group_is_found_by_the_scrub() {
 }
 
 #[test]
-fn s1_a_page_or_a_snapshot_that_changed_under_a_running_group_is_found() {
+fn a_page_or_a_snapshot_that_changed_under_a_running_group_is_found() {
     let before = Before::new();
     for file in ["page", "snapshot"] {
         let fixture = Fixture::in_memory();

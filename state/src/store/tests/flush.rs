@@ -97,7 +97,7 @@ fn applied_after(
 }
 
 #[test]
-fn v1_an_environment_is_not_kept_after_a_write_that_the_disk_did_not_take() {
+fn an_environment_is_not_kept_after_a_write_that_the_disk_did_not_take() {
     let nothing = |_: &Path| {};
     let broken = || Cause::Io(io::Error::other("injected failure"));
     assert_eq!(applied_after(broken(), nothing, nothing), None);

@@ -53,7 +53,7 @@ fn a_torn_environment_of_another_boot_is_never_read() {
 }
 
 #[test]
-fn v1_a_state_in_use_is_not_kept_after_its_log_lost_a_write() {
+fn a_state_in_use_is_not_kept_after_its_log_lost_a_write() {
     let io = |kind: io::ErrorKind| Fault::io("sync journal", "journal", kind.into());
     let after = |fault: &Fault, is_closed: bool| {
         let fixture = Fixture::new();

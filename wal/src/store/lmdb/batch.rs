@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn what_deletes_is_large_or_of_the_environment_is_not_for_the_journal() {
+    fn batches_with_deletes_large_values_or_system_keys_bypass_the_journal() {
         let key = Key::entry(GroupId(1), 9);
         assert!(encode(&batch()).is_some());
         assert_eq!(encode(&[Change::Delete { table: Table::Log, from: key, to: key }]), None);

@@ -78,7 +78,7 @@ fn keys_are_private_and_the_ca_signs() {
 }
 
 #[test]
-fn what_is_good_is_kept_and_what_is_missing_made() {
+fn valid_certificates_are_reused_and_missing_or_damaged_ones_are_created() {
     let dir = tempfile::tempdir().unwrap();
     ensure(&plan(dir.path(), 1)).unwrap();
     let old = fs::read(plan(dir.path(), 1).ca()).unwrap();

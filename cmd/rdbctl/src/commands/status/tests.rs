@@ -247,7 +247,7 @@ fn a_node_below_its_reserve_is_a_problem() {
 }
 
 #[test]
-fn what_an_older_node_does_not_measure_is_a_dash() {
+fn sizes_that_an_older_node_omits_are_shown_as_dashes() {
     let mut older = status("a", &NAMES, 9);
     older.storage = None;
     for group in &mut older.groups {

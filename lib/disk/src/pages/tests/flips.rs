@@ -92,7 +92,7 @@ fn bits_of(at: u64, bytes: u64) -> impl Iterator<Item = u64> {
 }
 
 #[test]
-fn b4_every_flip_in_both_meta_pages_is_rejected_or_harmless() {
+fn every_flip_in_both_meta_pages_is_rejected_or_harmless() {
     let found = fates(1, |_| bits_of(0, 2 * PAGE).collect());
     let newest_bytes = 152;
     for (bit, fate) in &found {
@@ -115,7 +115,7 @@ fn newest(file: &[u8]) -> usize {
 }
 
 #[test]
-fn b1_every_flip_in_the_free_lists_root_is_rejected_or_harmless() {
+fn every_flip_in_the_free_lists_root_is_rejected_or_harmless() {
     let found = fates(2, |file| {
         let root = u64_at(file, newest(file) + 40 + 40);
         bits_of(root * PAGE, PAGE).collect()
@@ -125,7 +125,7 @@ fn b1_every_flip_in_the_free_lists_root_is_rejected_or_harmless() {
 }
 
 #[test]
-fn b2_b3_every_flip_in_a_branch_is_rejected_or_harmless() {
+fn every_flip_in_a_branch_is_rejected_or_harmless() {
     let mut branches = 0;
     let found = fates(3, |file| {
         let pages = file.len() as u64 / PAGE;

@@ -24,7 +24,7 @@ fn a_new_file_passes_and_so_does_none() {
 }
 
 #[test]
-fn b1_b2_b3_b4_random_pasts_pass_after_every_transaction() {
+fn page_check_passes_after_every_random_transaction() {
     for seed in 0..12 {
         let dir = tempfile::tempdir().unwrap();
         let mut generated = Generated::new(dir.path(), seed);
