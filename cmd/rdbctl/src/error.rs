@@ -239,10 +239,9 @@ fn not_applied(code: &str, message: &str) -> (Exit, String) {
             "set --cacert or RDBCTL_CACERT to the cluster's CA certificate; \
              for `rdb dev`, that is rdb-dev/certs/ca.crt",
         ),
-        "unreachable" => (
-            Exit::Unreachable,
-            "start the node there, or set --endpoints or RDBCTL_ENDPOINTS",
-        ),
+        "unreachable" => {
+            (Exit::Unreachable, "start the node there, or set --endpoints or RDBCTL_ENDPOINTS")
+        }
         "busy" => (Exit::Limit, "the cluster is overloaded; retry later"),
         "rate_limited" | "over_share" => (Exit::Limit, "`rdbctl auth role get` shows the limits"),
         "shard_moving" => (Exit::Unavailable, SEE_MOVES),

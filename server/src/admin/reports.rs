@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use api::health::{self, Notice, Problem, Report, Response};
+use api::health::{self, ClusterProblem, EndpointResponse, Notice, Report};
 use api::service::{PeerReport, Reporter, Topic};
 use serde::Serialize;
 
@@ -29,7 +29,7 @@ pub(crate) struct Health {
     /// The unreachable nodes that vote in a group without a majority.
     bring_back: Vec<String>,
     /// The problems, the most severe first.
-    problems: Vec<Problem>,
+    problems: Vec<ClusterProblem>,
     /// The warnings that are not problems.
     notices: Vec<Notice>,
     /// Whether auth is enabled.
@@ -84,7 +84,8 @@ impl Health {
     fn of(state: &ServerState, peers: Vec<PeerReport>) -> Self {
         let FullStatus { status, diagnostics } = FullStatus::of(state);
         let (node, auth_enabled) = (status.node.clone(), status.auth.is_some_and(|it| it.enabled));
-        let own = Response { endpoint: "this node".to_owned(), status: Ok(status), diagnostics };
+        let own =
+            EndpointResponse { endpoint: "this node".to_owned(), status: Ok(status), diagnostics };
         let mut report = Report::of(peers.iter().filter_map(parse).chain([own]).collect());
         let problems = health::problems(&report);
         report.endpoints.clear();
@@ -101,9 +102,9 @@ impl Health {
     }
 }
 
-fn parse(peer: &PeerReport) -> Option<Response> {
+fn parse(peer: &PeerReport) -> Option<EndpointResponse> {
     let json = peer.body.as_ref()?;
-    Some(Response {
+    Some(EndpointResponse {
         endpoint: "a peer".to_owned(),
         status: Ok(serde_json::from_slice(json).ok()?),
         diagnostics: serde_json::from_slice(json).ok()?,

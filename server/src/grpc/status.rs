@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_have_run_is_never_unavailable() {
+    fn an_unknown_outcome_maps_to_deadline_exceeded_instead_of_unavailable() {
         let unavailable = Unavailable::NoLeader { group: GroupId(1) };
         let error = HttpError::from_service(&unavailable.into(), true);
         let applied = |status: &Status| status.metadata().get("rdb-applied").cloned().unwrap();

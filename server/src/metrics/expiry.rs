@@ -50,7 +50,7 @@ impl Expiries {
 
 #[cfg(test)]
 mod tests {
-    use rcgen::{CertificateParams, KeyPair, date_time_ymd};
+    use pki::{Leaf, Valid};
 
     use super::*;
 
@@ -58,9 +58,8 @@ mod tests {
     fn a_new_expiry_replaces_the_previous_one() {
         let expiries = Expiries::default();
         for year in [2030, 2031] {
-            let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
-            params.not_after = date_time_ymd(year, 1, 1);
-            let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+            let leaf = Leaf { valid: Valid::Until(year), ..Leaf::localhost() };
+            let certificate = leaf.self_signed().cert;
             let expiry = Expiry::of(certificate.der()).unwrap();
             expiries.record(Role::Https, expiry);
             assert_eq!(expiries.read(), BTreeMap::from([(Role::Https, expiry)]));

@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_it_does_it_ages() {
+    fn a_connection_is_overdue_at_its_maximum_age() {
         let timeouts = Timeouts { age: 5 * SECOND, ..Timeouts::default() };
         let now = Instant::now();
         let activity = Activity::open(now);

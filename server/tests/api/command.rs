@@ -31,7 +31,7 @@ async fn ok(node: &Node, action: &str, payload: Value) -> Value {
 }
 
 #[tokio::test]
-async fn r1_to_r7_values_come_and_go() {
+async fn values_without_keys_are_put_read_and_deleted() {
     let node = start().await;
     let member = json!({ "collection": "test", "value": "test1" });
     let whole = triple("test", TEST1_KEY, "test1");
@@ -77,7 +77,7 @@ async fn a_json_syntax_error_has_line_and_column_on_every_route() {
 }
 
 #[tokio::test]
-async fn r8_to_r10_collections_come_and_go() {
+async fn collections_are_created_listed_and_dropped() {
     let node = start().await;
     for _ in 0..2 {
         let created = ok(&node, "create collection", json!({ "collection": "c1" })).await;
@@ -95,7 +95,7 @@ async fn r8_to_r10_collections_come_and_go() {
 }
 
 #[tokio::test]
-async fn r11_a_range_is_in_the_order_of_values() {
+async fn a_range_is_in_the_order_of_values() {
     let node = start().await;
     for value in ["b", "a", "c", "\u{fc}"] {
         ok(&node, "put", json!({ "collection": "test", "value": value })).await;
@@ -111,7 +111,7 @@ async fn r11_a_range_is_in_the_order_of_values() {
 }
 
 #[tokio::test]
-async fn r12_to_r15_nonsense_is_400_and_changes_nothing() {
+async fn invalid_commands_get_400_and_change_nothing() {
     let node = start().await;
     let bodies = [
         "{}",
@@ -135,7 +135,7 @@ async fn r12_to_r15_nonsense_is_400_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn r16_and_r17_sizes_and_names_that_wedged_rdbv2_work() {
+async fn large_values_and_rdbv2s_internal_names_are_accepted() {
     let node = start().await;
     let value = "v".repeat(32_769);
     ok(&node, "put", json!({ "collection": "test", "value": value })).await;
@@ -148,7 +148,7 @@ async fn r16_and_r17_sizes_and_names_that_wedged_rdbv2_work() {
 }
 
 #[tokio::test]
-async fn r18_other_methods_are_405() {
+async fn command_rejects_other_methods_with_405() {
     let node = start().await;
     for method in ["GET", "PUT", "DELETE", "OPTIONS", "PATCH", "BREW"] {
         let method = reqwest::Method::from_bytes(method.as_bytes()).unwrap();
@@ -160,7 +160,7 @@ async fn r18_other_methods_are_405() {
 }
 
 #[tokio::test]
-async fn r19_without_a_leader_it_says_so() {
+async fn a_command_without_a_leader_fails_with_that_reason() {
     let node = start().await;
     node.fake.plan([Fault::Fail(Unavailable::NoLeader { group: GroupId(3) }.into())]);
     let response = send(&node, "put", json!({ "collection": "c", "value": "v" })).await;

@@ -35,7 +35,7 @@ async fn requests_at_hand_are_finished_and_idle_connections_closed() {
 }
 
 #[tokio::test]
-async fn what_takes_too_long_is_cut() {
+async fn draining_cuts_a_request_that_exceeds_the_drain_time() {
     let node = start_with(|options| options.drain_time = Duration::from_millis(200)).await;
     node.fake.plan([Fault::Slow(Duration::from_secs(3))]);
     let mut busy = node.connect().await;

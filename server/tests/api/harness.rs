@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use certificates::Files;
 use fake::Fake;
-use rcgen::{CertifiedKey, generate_simple_self_signed};
+use pki::{Issued, Leaf};
 use reqwest::header::HeaderMap;
 use server::counters::Counters;
 use server::{Drained, Options, Tls};
@@ -96,10 +96,9 @@ pub async fn start_mutual(folder: &Path) -> Node {
 
 /// Writes a fresh certificate for localhost.
 pub fn certify(folder: &Path) -> reqwest::Certificate {
-    let CertifiedKey { cert, signing_key } =
-        generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    let Issued { cert, key_pem } = Leaf::localhost().self_signed();
     std::fs::write(folder.join("chain.pem"), cert.pem()).unwrap();
-    std::fs::write(folder.join("key.pem"), signing_key.serialize_pem()).unwrap();
+    std::fs::write(folder.join("key.pem"), key_pem).unwrap();
     reqwest::Certificate::from_pem(cert.pem().as_bytes()).unwrap()
 }
 

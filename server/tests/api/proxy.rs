@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use fake::Fault;
+use pki::{Ca, Issued, Leaf};
 use prost::Message;
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
 use api::wire::gateway;
 use api::{GroupId, Unavailable};
@@ -16,50 +16,30 @@ const APPEND: &str = r#"{"action":"append","payload":{"collection":"c","key":"k"
 /// [`APPEND`] as a gRPC message.
 const APPEND_CALL: &[u8] = b"\0\0\0\0\x09\x0a\x01c\x12\x01k\x1a\x01x";
 
-struct Ca {
-    pem: String,
-    issuer: Issuer<'static, KeyPair>,
+fn issue(ca: &Ca, role: &str) -> Issued {
+    ca.issue(&Leaf { role: Some(role), ..Leaf::node("holder") })
 }
 
-impl Ca {
-    fn new() -> Self {
-        let mut params = CertificateParams::new(Vec::new()).unwrap();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().unwrap();
-        let pem = params.self_signed(&key).unwrap().pem();
-        Self { pem, issuer: Issuer::new(params, key) }
-    }
-
-    /// Certificate and key of a holder with that role.
-    fn sign(&self, role: &str) -> (String, String) {
-        let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
-        params.distinguished_name.push(DnType::CommonName, "holder");
-        params.distinguished_name.push(DnType::OrganizationalUnitName, role);
-        let key = KeyPair::generate().unwrap();
-        (params.signed_by(&key, &self.issuer).unwrap().pem(), key.serialize_pem())
-    }
-
-    fn caller(&self, node: &Node, role: Option<&str>) -> reqwest::Client {
-        let ca = reqwest::Certificate::from_pem(self.pem.as_bytes()).unwrap();
-        let builder =
-            reqwest::Client::builder().tls_certs_only([ca]).resolve("localhost", node.address);
-        match role.map(|role| self.sign(role)) {
-            Some((chain, key)) => {
-                let both = format!("{chain}{key}");
-                builder.identity(reqwest::Identity::from_pem(both.as_bytes()).unwrap())
-            }
-            None => builder,
+fn caller(ca: &Ca, node: &Node, role: Option<&str>) -> reqwest::Client {
+    let root = reqwest::Certificate::from_pem(ca.pem.as_bytes()).unwrap();
+    let builder =
+        reqwest::Client::builder().tls_certs_only([root]).resolve("localhost", node.address);
+    match role.map(|role| issue(ca, role)) {
+        Some(Issued { cert, key_pem }) => {
+            let both = cert.pem() + &key_pem;
+            builder.identity(reqwest::Identity::from_pem(both.as_bytes()).unwrap())
         }
-        .build()
-        .unwrap()
+        None => builder,
     }
+    .build()
+    .unwrap()
 }
 
 async fn mutual(folder: &Path) -> (Node, Ca) {
-    let ca = Ca::new();
-    let (chain, key) = ca.sign("node");
-    std::fs::write(folder.join("chain.pem"), chain).unwrap();
-    std::fs::write(folder.join("key.pem"), key).unwrap();
+    let ca = Ca::generate();
+    let Issued { cert, key_pem } = issue(&ca, "node");
+    std::fs::write(folder.join("chain.pem"), cert.pem()).unwrap();
+    std::fs::write(folder.join("key.pem"), key_pem).unwrap();
     std::fs::write(folder.join("ca.pem"), &ca.pem).unwrap();
     (start_mutual(folder).await, ca)
 }
@@ -81,11 +61,11 @@ async fn only_the_proxys_certificate_makes_its_names_count() {
     let folder = tempfile::tempdir().unwrap();
     let (node, ca) = mutual(folder.path()).await;
     let name = "1700000000000-a";
-    let proxy = ca.caller(&node, Some("proxy"));
+    let proxy = caller(&ca, &node, Some("proxy"));
     let row = |value: &str| format!(r#"{{"collection":"c","key":"k","value":"{value}"}}"#);
     assert_eq!(after_two(&node, &proxy, name).await, row("x"));
     for (role, value) in [(None, "xxx"), (Some("client"), "xxxxx"), (Some("node"), "xxxxxxx")] {
-        let other = ca.caller(&node, role);
+        let other = caller(&ca, &node, role);
         assert_eq!(after_two(&node, &other, name).await, row(value), "as {role:?}");
     }
     let request = proxy.post(node.url("/command")).header("rdb-proxy-request", "no time");
@@ -93,11 +73,11 @@ async fn only_the_proxys_certificate_makes_its_names_count() {
 }
 
 #[tokio::test]
-async fn what_the_proxy_repeats_is_never_said_to_be_not_applied() {
+async fn a_failed_write_that_the_proxy_retried_reports_an_unknown_outcome() {
     let folder = tempfile::tempdir().unwrap();
     let (node, ca) = mutual(folder.path()).await;
-    let proxy = ca.caller(&node, Some("proxy"));
-    let anyone = ca.caller(&node, None);
+    let proxy = caller(&ca, &node, Some("proxy"));
+    let anyone = caller(&ca, &node, None);
     let read = r#"{"action":"get","payload":{"collection":"c","key":"k"}}"#;
     for (http, repeat, body, applied) in [
         (&proxy, false, APPEND, "no"),
@@ -123,7 +103,7 @@ async fn an_admin_op_that_the_proxy_repeats_keeps_its_id_and_may_have_been_appli
     let folder = tempfile::tempdir().unwrap();
     let (node, ca) = mutual(folder.path()).await;
     for (role, applied) in [(Some("proxy"), "unknown"), (None, "no")] {
-        let request = ca.caller(&node, role).delete(node.url("/v1/nodes/n9"));
+        let request = caller(&ca, &node, role).delete(node.url("/v1/nodes/n9"));
         let request = request.header("rdb-proxy-request", "1700000000000-a");
         let response = request.header("rdb-proxy-repeat", "true").send().await.unwrap();
         assert_eq!(response.headers()["rdb-applied"], applied);
@@ -160,7 +140,7 @@ async fn a_call_that_the_proxy_names_runs_once() {
     let (node, ca) = mutual(folder.path()).await;
     let name = ("rdb-proxy-request", "1700000000000-a");
     for (role, value) in [(Some("proxy"), "x"), (None, "xxx"), (Some("node"), "xxxxx")] {
-        let http = ca.caller(&node, role);
+        let http = caller(&ca, &node, role);
         for _ in 0..2 {
             assert_eq!(call(&node, &http, &[name], APPEND_CALL).await, None);
         }
@@ -172,7 +152,7 @@ async fn a_call_that_the_proxy_names_runs_once() {
 async fn a_call_that_the_proxy_repeats_is_never_said_to_be_not_applied() {
     let folder = tempfile::tempdir().unwrap();
     let (node, ca) = mutual(folder.path()).await;
-    let (proxy, anyone) = (ca.caller(&node, Some("proxy")), ca.caller(&node, None));
+    let (proxy, anyone) = (caller(&ca, &node, Some("proxy")), caller(&ca, &node, None));
     let (first, repeat) = (&[][..], &[("rdb-proxy-repeat", "true")][..]);
     for (http, headers, message, status, applied) in [
         (&proxy, first, APPEND_CALL, "14", "no"),
@@ -192,10 +172,11 @@ async fn a_call_that_the_proxy_repeats_is_never_said_to_be_not_applied() {
 async fn a_certificate_from_an_unknown_ca_is_rejected_and_none_is_fine() {
     let folder = tempfile::tempdir().unwrap();
     let (node, ca) = mutual(folder.path()).await;
-    let stranger = Ca { pem: ca.pem.clone(), ..Ca::new() };
-    let stranger = stranger.caller(&node, Some("proxy"));
+    let mut stranger = Ca::generate();
+    stranger.pem.clone_from(&ca.pem);
+    let stranger = caller(&stranger, &node, Some("proxy"));
     assert!(stranger.get(node.url("/livez")).send().await.is_err());
-    let anyone = ca.caller(&node, None);
+    let anyone = caller(&ca, &node, None);
     assert_eq!(anyone.get(node.url("/livez")).send().await.unwrap().status().as_u16(), 200);
 }
 
@@ -203,7 +184,7 @@ async fn a_certificate_from_an_unknown_ca_is_rejected_and_none_is_fine() {
 async fn a_watch_on_the_gateways_stream_fails_instead_of_hanging() {
     let folder = tempfile::tempdir().unwrap();
     let (node, ca) = mutual(folder.path()).await;
-    let proxy = ca.caller(&node, Some("proxy"));
+    let proxy = caller(&ca, &node, Some("proxy"));
     for (method, path) in
         [("GET", "/v1/watch/c"), ("GET", "/v1/locks/c/n?watch"), ("POST", "/rdb.v1.Watch/Watch")]
     {

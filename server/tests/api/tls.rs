@@ -44,7 +44,7 @@ async fn a_new_certificate_is_shown_to_new_connections_only() {
 }
 
 #[tokio::test]
-async fn what_is_no_tls_is_rejected_and_counted() {
+async fn failed_tls_handshakes_are_rejected_and_counted() {
     let folder = tempfile::tempdir().unwrap();
     let (node, _tls) = start_tls(folder.path()).await;
     let garbage = node.raw(b"SSH-2.0-OpenSSH_9.2\r\n").await;

@@ -9,9 +9,9 @@ use api::wire::kv::{self, put_request::Condition};
 use bytes::Bytes;
 use prost::Message;
 use serde_json::{Value, json};
-use tests::authority::{Authority, Leaf, Valid};
+use tests::ca::{Leaf, TestCa, Valid};
 use tests::proxy::Proxy;
-use tests::{Client, Cluster, Protocol, Response, Shown};
+use tests::{Client, Cluster, Credentials, Protocol, Response};
 
 use crate::auth::{grant, token};
 
@@ -56,7 +56,7 @@ fn every_route_action_and_method_has_a_row() {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_principal_is_let_in_where_the_table_says() {
     let cluster = Cluster::start().await;
-    let proxy = Proxy::before(&cluster).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
     let (operator, node) = (cluster.operator(), &cluster.node(0).client);
     let admin = operator.enable_auth(false, None).await.unwrap().token;
     for (_, request) in rows() {
@@ -68,7 +68,7 @@ async fn each_principal_is_let_in_where_the_table_says() {
     let principals = principals(&cluster, admin).await;
     let mut wrong = Vec::new();
     for base in [node.base(), &proxy.base] {
-        let client = |it| Client::showing(base, &cluster.ca, Protocol::Http2, it);
+        let client = |it| Client::with_credentials(base, &cluster.ca, Protocol::Http2, it);
         let mut clients = Vec::from_iter(principals.iter().map(client));
         // The proxy keeps metrics from its clients.
         let served =
@@ -77,8 +77,9 @@ async fn each_principal_is_let_in_where_the_table_says() {
             // Failed authentications are throttled by address, also behind the proxy.
             for guesser in [1, 3] {
                 let address = Some([127, 0, 1, n].into());
-                let shown = Shown { address, ..principals[guesser].clone() };
-                clients[guesser] = Client::showing(base, &cluster.ca, Protocol::Http2, &shown);
+                let credentials = Credentials { address, ..principals[guesser].clone() };
+                clients[guesser] =
+                    Client::with_credentials(base, &cluster.ca, Protocol::Http2, &credentials);
             }
             for request in BTreeSet::from([request, &request.replace("GET", "HEAD")]) {
                 let mut got = String::new();
@@ -94,8 +95,8 @@ async fn each_principal_is_let_in_where_the_table_says() {
 }
 
 /// Creates the principals, in the order of the table's columns.
-async fn principals(cluster: &Cluster, admin: String) -> [Shown; 13] {
-    let (operator, ca) = (cluster.operator(), Authority::of(cluster));
+async fn principals(cluster: &Cluster, admin: String) -> [Credentials; 13] {
+    let (operator, ca) = (cluster.operator(), TestCa::of(cluster));
     for collection in ["c", "ravel", "dkv"] {
         grant(&operator, "reader", collection, "", &["read"]).await;
         grant(&operator, "writer", collection, "a/", &["write"]).await;
@@ -109,10 +110,13 @@ async fn principals(cluster: &Cluster, admin: String) -> [Shown; 13] {
     let of = async |role| token(operator.create_token(role, None, None).await.unwrap().token);
     let certificate = |name, role| {
         let leaf = Leaf { name: Some(name), role: Some(role), ..Leaf::node("client") };
-        Shown { certificate: Some(ca.issue(&format!("{name}-{role}"), &leaf)), ..Shown::default() }
+        Credentials {
+            certificate: Some(ca.issue(&format!("{name}-{role}"), &leaf)),
+            ..Credentials::default()
+        }
     };
     [
-        Shown::default(),
+        Credentials::default(),
         token("rdb_guess"),
         token(expired.unwrap().token),
         token(revoked.token),
@@ -130,7 +134,7 @@ async fn principals(cluster: &Cluster, admin: String) -> [Shown; 13] {
 
 async fn certificates_that_do_not_verify_count_as_none(cluster: &Cluster, proxy: &Proxy) {
     let admin = Leaf { role: Some("admin"), ..Leaf::node("op") };
-    let (own, stranger) = (Authority::of(cluster), Authority::stranger_to(cluster));
+    let (own, stranger) = (TestCa::of(cluster), TestCa::untrusted(cluster));
     for (n, pair) in [
         own.issue("good", &admin),
         stranger.issue("foreign", &admin),
@@ -142,12 +146,13 @@ async fn certificates_that_do_not_verify_count_as_none(cluster: &Cluster, proxy:
     .into_iter()
     .enumerate()
     {
-        let shown = Shown { certificate: Some(pair), ..Shown::default() };
-        let client = Client::showing(&proxy.base, &cluster.ca, Protocol::Http1, &shown);
+        let credentials = Credentials { certificate: Some(pair), ..Credentials::default() };
+        let client =
+            Client::with_credentials(&proxy.base, &cluster.ca, Protocol::Http1, &credentials);
         // Later connections resume the first one's TLS session.
         for _ in 0..3 {
             let response = client.request_once("POST", "/v1/auth/enable").await.unwrap();
-            assert_eq!(response.status, if n == 0 { 200 } else { 401 }, "{shown:?}");
+            assert_eq!(response.status, if n == 0 { 200 } else { 401 }, "{credentials:?}");
         }
     }
 }

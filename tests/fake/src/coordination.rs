@@ -59,8 +59,6 @@ pub struct Script {
     pub tokens: VecDeque<Option<u64>>,
     /// The holder of every lock.
     pub holder: Option<Holder>,
-    /// The streams of the next observers. Without one, an observer gets [`Self::holder`] once.
-    pub holders: VecDeque<Holders>,
     /// The response to every list of locks.
     pub locks: LockPage,
     /// The number of leases granted so far. Their ids count from 1.
@@ -91,13 +89,6 @@ impl Fake {
     pub fn next_watch(&self) -> UnboundedSender<Result<WatchMessage, RequestError>> {
         let (sender, stream) = channel();
         self.script.lock().watches.push_back(stream);
-        sender
-    }
-
-    /// Like [`Self::next_watch`], for the next observer of a lock.
-    pub fn next_observer(&self) -> UnboundedSender<Result<Option<Holder>, RequestError>> {
-        let (sender, stream) = channel();
-        self.script.lock().holders.push_back(stream);
         sender
     }
 
@@ -235,7 +226,6 @@ impl Locks for Fake {
 
     async fn observe_lock(&self, call: Call, lock: LockName) -> Result<Holders, RequestError> {
         self.receive(call, Received::Observe(lock)).await?;
-        let mut script = self.script.lock();
-        Ok(script.holders.pop_front().unwrap_or_else(|| only(script.holder.clone())))
+        Ok(only(self.script.lock().holder.clone()))
     }
 }

@@ -56,7 +56,7 @@ fn null_is_absence_except_where_it_is_expected() {
 }
 
 #[test]
-fn what_is_no_json_object_is_rejected_with_rdbv2s_words() {
+fn a_body_that_is_not_a_json_object_gets_rdbv2s_error() {
     let bodies: [&[u8]; 16] = [
         b"",
         b" ",

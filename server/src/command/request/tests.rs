@@ -179,7 +179,7 @@ fn field_and_query_may_name_one_consistency() {
 
 proptest! {
     #[test]
-    fn whatever_parses_is_a_request_or_a_client_error(
+    fn any_parsed_command_becomes_a_request_or_a_client_error(
         action in prop::sample::select(vec![
             "put", "get", "delete", "append", "cas", "range", "find", "create collection",
             "drop collection", "list collections", "fly", "",
