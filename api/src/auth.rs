@@ -176,13 +176,11 @@ pub struct Named<T> {
 
 impl AuthStore {
     /// Returns the store's version, which is 0 while auth is disabled.
-    #[must_use]
     pub fn version(&self) -> u64 {
         self.switch.map_or(0, |switch| switch.version)
     }
 
     /// Returns the token with this hash.
-    #[must_use]
     pub fn token(&self, hash: &TokenHash) -> Option<&Token> {
         self.tokens.get(&hash.id()).map(|token| &**token).filter(|token| token.hash == *hash)
     }
@@ -190,7 +188,6 @@ impl AuthStore {
 
 impl Role {
     /// Returns the role that has every permission.
-    #[must_use]
     pub fn admin() -> Self {
         let (collection, allow) = (EVERYTHING.to_owned(), [Permission::Admin].into());
         Self { rules: vec![Rule { collection, prefix: String::new(), allow }], ..Self::default() }
@@ -198,7 +195,6 @@ impl Role {
 
     /// Returns whether the role has the permission on all keys that start with `prefix`, including
     /// that key itself. Pass [`EVERYTHING`] to check all collections.
-    #[must_use]
     pub fn allows(&self, permission: Permission, collection: &str, prefix: &[u8]) -> bool {
         self.prefixes(permission, collection).any(|allowed| prefix.starts_with(allowed))
     }
@@ -215,7 +211,6 @@ impl Role {
     }
 
     /// Returns whether the role may read or write any row of the collection.
-    #[must_use]
     pub fn sees(&self, collection: &str) -> bool {
         [Permission::Read, Permission::Write]
             .iter()
@@ -238,7 +233,6 @@ impl Permission {
     pub const ALL: [Self; 4] = [Self::Read, Self::Write, Self::Admin, Self::Monitor];
 
     /// Returns the permission's name in rules.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Read => "read",

@@ -21,7 +21,6 @@ pub enum Layout {
 
 impl Layout {
     /// The shard that holds `key` in the collection `name`.
-    #[must_use]
     pub fn shard(self, name: &str, key: &[u8]) -> ShardId {
         match self {
             Self::Hashed => shard::of_key(name, key),
@@ -30,7 +29,6 @@ impl Layout {
     }
 
     /// The shards that may hold rows of the collection `name`.
-    #[must_use]
     pub fn shards(self, name: &str) -> ShardSet {
         match self {
             Self::Hashed => ShardSet::ALL,
@@ -39,7 +37,6 @@ impl Layout {
     }
 
     /// The layout's name in the APIs.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Hashed => "hashed",
@@ -51,7 +48,6 @@ impl Layout {
     ///
     /// An ordered collection has no age limit, because etcd's clients resume a quiet watch at its
     /// last event, however old that is.
-    #[must_use]
     pub fn default_retention(self) -> Retention {
         let max_age_ms = (self == Self::Hashed).then_some(HISTORY_AGE_DEFAULT_MS);
         Retention { max_bytes: HISTORY_BYTES_DEFAULT, max_age_ms }
@@ -98,7 +94,6 @@ impl Settings {
     pub const ORDERED: Self = Self { layout: Layout::Ordered, history: History::Unset };
 
     /// The limits on its history, or `None` if it keeps none.
-    #[must_use]
     pub fn retention(&self) -> Option<Retention> {
         match (self.history, self.layout) {
             (History::Kept(retention), _) => Some(retention),

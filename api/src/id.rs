@@ -97,7 +97,6 @@ impl CollectionId {
     }
 
     /// The kind of the rows that are stored under this id, or `None` if it is unknown.
-    #[must_use]
     pub fn kind(self) -> Option<RowKind> {
         RowKind::ALL.get((self.0 >> KIND_SHIFT) as usize).copied()
     }
@@ -144,7 +143,6 @@ impl RowKind {
     ];
 
     /// Whether rows of this kind are part of a history. Backups leave those out.
-    #[must_use]
     pub fn is_history(self) -> bool {
         matches!(self, Self::Metadata | Self::Change | Self::Undo)
     }
@@ -236,7 +234,6 @@ impl RequestId {
     /// Builds the id that this process assigns to a request without one.
     ///
     /// `nonce` must be random for each process start, and `counter` must grow with each request.
-    #[must_use]
     pub fn made_here(nonce: u64, counter: u64) -> Self {
         let mut bytes = [0; 16];
         let (high, low) = bytes.split_at_mut(8);
@@ -246,21 +243,18 @@ impl RequestId {
     }
 
     /// Derives an id from a client's `Idempotency-Key`. A key yields the same id on every node.
-    #[must_use]
     pub fn from_idempotency_key(key: &[u8]) -> Self {
         Self::hashed(PRINCIPAL, key)
     }
 
     /// Derives an id from the name that the proxy gave a request. It cannot collide with the id of
     /// a client's key.
-    #[must_use]
     pub fn from_proxy(name: &[u8]) -> Self {
         Self::hashed(PROXY, name)
     }
 
     /// Derives an id from a stream client's sequence number. It cannot collide with the ids of
     /// other clients, or with those derived from keys and proxy names.
-    #[must_use]
     pub fn from_sequence(client: &[u8], sequence: u64) -> Self {
         Self::hashed(STREAM, &[client, &sequence.to_be_bytes()].concat())
     }

@@ -30,19 +30,16 @@ encode_struct!(Delimiter { text, offset });
 
 impl Projection {
     /// Returns the key's common prefix, if it has one.
-    #[must_use]
     pub fn common_prefix<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
         self.delimiter.as_ref()?.common_prefix(key)
     }
 
     /// Whether a row with this key is returned with its value.
-    #[must_use]
     pub fn has_value(&self, key: &[u8]) -> bool {
         !self.keys_only && self.common_prefix(key).is_none()
     }
 
     /// Returns the part of `range` that follows `key`, and all other keys with its common prefix.
-    #[must_use]
     pub fn after(&self, range: KeyRange, key: &[u8]) -> KeyRange {
         match self.common_prefix(key).map(past_prefix) {
             None => range.after(key),
@@ -54,7 +51,6 @@ impl Projection {
 
 impl Delimiter {
     /// Creates the delimiter for a list of the keys with `prefix`. Returns `None` for empty text.
-    #[must_use]
     pub fn below(prefix: &[u8], text: Bytes) -> Option<Self> {
         (!text.is_empty()).then_some(Self { text, offset: prefix.len() as u64 })
     }

@@ -8,7 +8,6 @@ use crate::NodeId;
 pub type Voters = [BTreeSet<NodeId>];
 
 /// Returns the size of the smallest majority of `count` voters.
-#[must_use]
 pub const fn of(count: usize) -> usize {
     count / 2 + 1
 }
@@ -21,7 +20,6 @@ pub fn agrees(voters: &Voters, agrees: impl Fn(NodeId) -> bool) -> bool {
 }
 
 /// Returns the union of the voter sets.
-#[must_use]
 pub fn ids(voters: &Voters) -> BTreeSet<NodeId> {
     voters.iter().flatten().copied().collect()
 }

@@ -29,13 +29,11 @@ encode_struct!(Row { key, value, version, ttl_ms, lineage });
 
 impl Row {
     /// The lease that the row is bound to.
-    #[must_use]
     pub fn lease(&self) -> Option<LeaseId> {
         self.lineage?.lease
     }
 
     /// The length of its key and value, which is what size limits count.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.key.len() + self.value.len()
     }
@@ -67,7 +65,6 @@ encode_struct!(Attributes { expiry_ms, lineage });
 
 impl Attributes {
     /// The lease that the row is bound to.
-    #[must_use]
     pub fn lease(&self) -> Option<LeaseId> {
         self.lineage?.lease
     }
@@ -102,13 +99,11 @@ pub struct BadLeaseId;
 
 impl LeaseId {
     /// Returns the id with this number, or `None` for 0, which stands for no lease.
-    #[must_use]
     pub fn new(number: u64) -> Option<Self> {
         (number != 0).then_some(Self(number))
     }
 
     /// The id's number.
-    #[must_use]
     pub fn get(self) -> u64 {
         self.0
     }
@@ -166,32 +161,27 @@ encode_struct!(KeyRange { start, end });
 
 impl KeyRange {
     /// The range that holds only `key`.
-    #[must_use]
     pub fn key(key: Bytes) -> Self {
         Self { end: Some(successor(&key)), start: key }
     }
 
     /// The range of all keys that start with `prefix`.
-    #[must_use]
     pub fn prefix(prefix: Bytes) -> Self {
         Self { end: past_prefix(&prefix).map(Bytes::from), start: prefix }
     }
 
     /// The range's only key, if it is such a range.
-    #[must_use]
     pub fn as_key(&self) -> Option<&Bytes> {
         let (last, rest) = self.end.as_ref()?.split_last()?;
         (*last == 0 && rest == self.start).then_some(&self.start)
     }
 
     /// Whether `key` is in the range.
-    #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {
         *key >= *self.start && self.end.as_ref().is_none_or(|end| *key < **end)
     }
 
     /// Whether the range can hold no key.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.end.as_ref().is_some_and(|end| *end <= self.start)
     }
@@ -212,7 +202,6 @@ impl KeyRange {
     }
 
     /// The length of its bounds.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.start.len() + self.end.as_ref().map_or(0, Bytes::len)
     }
@@ -224,7 +213,6 @@ fn successor(key: &[u8]) -> Bytes {
 
 /// The first byte string that follows everything with this prefix. There is none if the prefix is
 /// empty or has only `ff` bytes.
-#[must_use]
 pub fn past_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
     let mut past = prefix.to_vec();
     while let Some(last) = past.pop() {

@@ -65,7 +65,6 @@ pub struct Call {
 
 impl Call {
     /// Creates a call with this timeout, and without an id or an actor.
-    #[must_use]
     pub const fn within(timeout: Duration) -> Self {
         Self { request_id: None, timeout, actor: None }
     }

@@ -25,7 +25,6 @@ const SHARD_SHIFT: u32 = u64::BITS - SHARDS.ilog2();
 const _: () = assert!(SHARDS.is_power_of_two());
 
 /// Returns the shard that holds `key` of the collection named `collection`.
-#[must_use]
 pub fn of_key(collection: &str, key: &[u8]) -> ShardId {
     let mut hasher = Xxh3Default::new();
     hasher.update(collection.as_bytes());
@@ -36,14 +35,12 @@ pub fn of_key(collection: &str, key: &[u8]) -> ShardId {
 }
 
 /// Returns a stable 64-bit hash, for values that other nodes must verify, such as scan cursors.
-#[must_use]
 pub fn hash(bytes: &[u8]) -> u64 {
     xxh3_64(bytes)
 }
 
 /// Derives the key of a value that is put without one: `hex(sha256(collection, 0, value))`. The
 /// result is the same on every node and in every release.
-#[must_use]
 pub fn key_of_value(collection: &str, value: &[u8]) -> Bytes {
     let mut hasher = Sha256::new();
     hasher.update(collection.as_bytes());
@@ -58,7 +55,6 @@ pub fn key_of_value(collection: &str, value: &[u8]) -> Bytes {
 /// # Panics
 ///
 /// If `groups` is 0.
-#[must_use]
 pub fn initial_owner(shard: ShardId, groups: u32) -> GroupId {
     assert!(groups > 0, "a cluster has at least one data group");
     GroupId(1 + u32::from(shard.0) * groups / u32::from(SHARDS))

@@ -24,7 +24,6 @@ encode_struct!(Event { shard, kind, row, previous });
 
 impl Event {
     /// Roughly the memory that the event takes.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         size_of::<Self>() + self.row.bytes() + self.previous.as_ref().map_or(0, Row::bytes)
     }
@@ -56,7 +55,6 @@ encode_enum!(Cause { 1 => Client, 2 => Ttl, 3 => Lease });
 
 impl Cause {
     /// The cause's name in the APIs.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Client => "client",
@@ -80,7 +78,6 @@ encode_struct!(Positions { entries });
 
 impl Positions {
     /// The same position for all of `shards`.
-    #[must_use]
     pub fn uniform(shards: ShardSet, position: u64) -> Self {
         let mut positions = Self::default();
         positions.advance(shards, position);
@@ -88,25 +85,21 @@ impl Positions {
     }
 
     /// The shards that have a position.
-    #[must_use]
     pub fn shards(&self) -> ShardSet {
         self.entries.iter().fold(ShardSet::default(), |all, (shards, _)| all | *shards)
     }
 
     /// The position of one shard.
-    #[must_use]
     pub fn get(&self, shard: ShardId) -> Option<u64> {
         self.entries.iter().find(|(shards, _)| shards.contains(shard)).map(|entry| entry.1)
     }
 
     /// The lowest position of any shard.
-    #[must_use]
     pub fn lowest(&self) -> Option<u64> {
         self.entries.iter().map(|entry| entry.1).min()
     }
 
     /// The highest position of any shard.
-    #[must_use]
     pub fn highest(&self) -> Option<u64> {
         self.entries.iter().map(|entry| entry.1).max()
     }
@@ -117,7 +110,6 @@ impl Positions {
     }
 
     /// The positions of only these shards.
-    #[must_use]
     pub fn of(&self, wanted: ShardSet) -> Self {
         let entries = self.entries.iter().map(|(shards, position)| (*shards & wanted, *position));
         Self { entries: entries.filter(|(shards, _)| !shards.is_empty()).collect() }
@@ -157,7 +149,6 @@ impl Positions {
     }
 
     /// Reads what [`Self::pack`] wrote, up to the end of `reader`.
-    #[must_use]
     pub fn unpack(reader: &mut Reader) -> Option<Self> {
         let (mut positions, mut seen) = (Self::default(), ShardSet::default());
         while !reader.is_empty() {

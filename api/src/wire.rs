@@ -104,7 +104,6 @@ pub struct BadMessage {
 
 impl peer::Route {
     /// A route from one node to another within a group.
-    #[must_use]
     pub fn between(cluster: ClusterId, group: GroupId, from: NodeId, to: NodeId) -> Self {
         Self {
             cluster: bytes::Bytes::copy_from_slice(&cluster.0),

@@ -63,7 +63,6 @@ pub struct Control {
 impl Control {
     /// Wraps a node that has not started yet. `nonce` must be random for each process start,
     /// because request ids are derived from it.
-    #[must_use]
     pub fn new(node: Arc<Node>, nonce: u64) -> Arc<Self> {
         let router = Arc::new(Router::new(Arc::clone(&node), nonce));
         let spools = Arc::new(Spools::new(Arc::clone(&node)));
@@ -88,7 +87,6 @@ impl Control {
     }
 
     /// Returns the wrapped node.
-    #[must_use]
     pub fn node(&self) -> &Arc<Node> {
         &self.node
     }

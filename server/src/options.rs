@@ -162,7 +162,6 @@ pub struct BadOption {
 
 impl Options {
     /// Returns the default options for the node with this name.
-    #[must_use]
     pub fn new(node: impl Into<String>) -> Self {
         Self {
             node: node.into(),
@@ -183,7 +182,6 @@ impl Options {
     }
 
     /// Returns the size limit of a request body, which follows from that of a value.
-    #[must_use]
     pub fn body_bytes_max(&self) -> usize {
         body_bytes_max(self.value_bytes_max)
     }

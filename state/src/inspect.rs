@@ -112,7 +112,6 @@ pub fn inspect_directory(directory: &Path, depth: Depth) -> Result<Report, OpenE
 }
 
 /// Inspects one snapshot file, which may be in any directory.
-#[must_use]
 pub fn inspect_snapshot(path: &Path, depth: Depth) -> SnapshotReport {
     let file = SnapshotFile::open(path);
     let content = match (&file, depth) {

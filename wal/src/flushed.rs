@@ -46,14 +46,12 @@ pub(crate) struct Reached {
 impl Flushed {
     /// Returns the index of the last durable entry, or of the last purged one if that is later.
     /// Returns `None` if there is neither, because 0 is a valid index.
-    #[must_use]
     pub fn index(&self) -> Option<u64> {
         self.state.lock().flushed
     }
 
     /// Blocks the calling thread until the entry at `index` is durable. Do not call this on an
     /// async worker thread.
-    #[must_use]
     pub fn wait_until(&self, index: u64, timeout: Duration) -> WaitResult {
         let deadline = Instant::now() + timeout;
         let mut state = self.state.lock();

@@ -33,13 +33,11 @@ impl Key {
     pub const MAX: Self = Self { bytes: [u8::MAX; KEY_BYTES_MAX], length: KEY_BYTES_MAX };
 
     /// The key of an entry, in table `log`: `gid:4 | index:8`.
-    #[must_use]
     pub fn entry(gid: GroupId, index: u64) -> Self {
         Self::join(&gid.0.to_be_bytes(), &index.to_be_bytes())
     }
 
     /// The key of a fact about a group, in table `groups`: `gid:4 | kind:1`.
-    #[must_use]
     pub fn fact(gid: GroupId, fact: Fact) -> Self {
         Self::join(&gid.0.to_be_bytes(), &[fact as u8])
     }
@@ -49,13 +47,11 @@ impl Key {
     /// # Panics
     ///
     /// If the name is longer than 12 bytes.
-    #[must_use]
     pub fn system(name: &str) -> Self {
         Self::join(name.as_bytes(), &[])
     }
 
     /// Returns the key's bytes.
-    #[must_use]
     pub fn as_slice(&self) -> &[u8] {
         self.bytes.get(..self.length).expect("a key is never longer than its array")
     }
@@ -91,7 +87,6 @@ impl fmt::Debug for Key {
 }
 
 /// Parses a key built by [`Key::entry`]. Returns `None` for any other bytes.
-#[must_use]
 pub fn parse_entry(key: &[u8]) -> Option<(GroupId, u64)> {
     let (gid, index) = key.split_first_chunk::<4>()?;
     let index = u64::from_be_bytes(index.try_into().ok()?);
@@ -99,7 +94,6 @@ pub fn parse_entry(key: &[u8]) -> Option<(GroupId, u64)> {
 }
 
 /// Parses a key built by [`Key::fact`]. Returns `None` for any other bytes.
-#[must_use]
 pub fn parse_fact(key: &[u8]) -> Option<(GroupId, Fact)> {
     let (gid, code) = key.split_first_chunk::<4>()?;
     let [code] = code else { return None };

@@ -41,19 +41,16 @@ where
     K: Codec<C>,
 {
     /// Returns the id of the log's group.
-    #[must_use]
     pub fn gid(&self) -> GroupId {
         self.group.owner.gid
     }
 
     /// Returns a new reader of this log.
-    #[must_use]
     pub fn reader(&self) -> LogReader<C, K> {
         LogReader { group: Arc::clone(&self.group) }
     }
 
     /// Returns a handle to this log's watermark.
-    #[must_use]
     pub fn flushed(&self) -> Flushed {
         self.group.owner.watermark.clone()
     }

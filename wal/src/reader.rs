@@ -39,40 +39,34 @@ where
     K: Codec<C>,
 {
     /// Returns the index of the last purged entry, if any.
-    #[must_use]
     pub fn purged_index(&self) -> Option<u64> {
         self.group.span.read().purged.as_ref().map(|purged| purged.index)
     }
 
     /// Returns the last log id known to be committed. Raft saves it before it applies the entry,
     /// so it is never behind the state machine.
-    #[must_use]
     pub fn committed(&self) -> Option<LogIdOf<C>> {
         self.group.span.read().committed.clone()
     }
 
     /// Returns the latest vote, which may not be durable yet.
-    #[must_use]
     pub fn vote(&self) -> Option<VoteOf<C>> {
         self.group.span.read().vote.clone()
     }
 
     /// Bytes of records appended since the log was opened.
-    #[must_use]
     pub fn appended_bytes(&self) -> u64 {
         self.group.appended_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns the size of the records from index `first` on. The size index is sparse, so this may
     /// include some earlier records.
-    #[must_use]
     pub fn bytes_from(&self, first: u64) -> u64 {
         self.group.span.read().sizes.bytes_from(first)
     }
 
     /// Returns the index up to which the log must be purged to fit into `bytes_max`, or `None` if
     /// it already fits. The index may be past the end of the log.
-    #[must_use]
     pub fn beyond(&self, bytes_max: u64) -> Option<u64> {
         self.group.span.read().sizes.beyond(bytes_max)
     }
@@ -84,7 +78,6 @@ where
     }
 
     /// Returns the index of the last durable entry.
-    #[must_use]
     pub fn flushed_index(&self) -> Option<u64> {
         self.group.owner.watermark.index()
     }

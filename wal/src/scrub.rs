@@ -40,7 +40,6 @@ pub enum Pass {
 
 impl Pass {
     /// Whether everything was read.
-    #[must_use]
     pub fn is_over(&self) -> bool {
         *self == Self::End
     }

@@ -40,7 +40,6 @@ impl Table {
     pub const ALL: [Self; 3] = [Self::System, Self::Groups, Self::Log];
 
     /// Returns the table's name in the LMDB environment.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::System => "system",

@@ -131,13 +131,11 @@ impl Wal {
     }
 
     /// Whether the group's log is still in use, in which case it cannot be opened.
-    #[must_use]
     pub fn is_open(&self, gid: GroupId) -> bool {
         self.inner.owners.lock().get(&gid).is_some_and(|owner| owner.strong_count() > 0)
     }
 
     /// Returns a handle to a group's watermark. The group does not have to be open yet.
-    #[must_use]
     pub fn flushed(&self, gid: GroupId) -> Flushed {
         let watermark = self.inner.shared.watermarks.lock().entry(gid).or_default().clone();
         if self.inner.shared.queue.stopped().is_some() {
@@ -147,7 +145,6 @@ impl Wal {
     }
 
     /// Returns the logs' metrics. Blocks on the disk briefly.
-    #[must_use]
     pub fn metrics(&self) -> LogMetrics {
         let Shared { store, sync, entries, .. } = &*self.inner.shared;
         LogMetrics {
@@ -178,7 +175,6 @@ impl Wal {
     /// # Panics
     ///
     /// If the logs were opened with [`Driver::Thread`].
-    #[must_use]
     pub fn drive(&self) -> bool {
         let Running::Inline(writer) = &self.inner.running else {
             panic!("`drive` requires `Driver::Inline`");

@@ -102,7 +102,6 @@ pub struct Backup {
 
 impl Backup {
     /// Describes a backup whose frames are in `spools`.
-    #[must_use]
     pub fn new(manifest: Manifest, extension: Option<Extension>, spools: Vec<Spool>) -> Self {
         Self { manifest, extension, spools }
     }
@@ -163,20 +162,17 @@ pub enum Restore {
 ///
 /// A backup has no use for the part's cursor, so its counter holds the shard's own time, or 0.
 /// Older releases ignore it there, whereas they could not decode [`End::times_ms`].
-#[must_use]
 pub fn final_part(time_ms: u64, mut end: End) -> Part {
     let parts = end.times_ms.pop().map_or(0, |(_, shard_ms)| shard_ms);
     Part { next: Cursor { parts, ..Cursor::default() }, time_ms, end: Some(end), ..Part::default() }
 }
 
 /// Returns the time of the shard that a [`final_part`] ends.
-#[must_use]
 pub fn shard_time_ms(part: &Part) -> u64 {
     if part.next.parts == 0 { part.time_ms } else { part.next.parts }
 }
 
 /// Whether a backup of format 1 can hold this part.
-#[must_use]
 pub fn fits_format_1(part: &Part) -> bool {
     let is_plain = |row: &MovedRow| {
         let is_short_user_key = row.place().is_some_and(|(_, collection, key)| {
@@ -194,7 +190,6 @@ pub fn fits_format_1(part: &Part) -> bool {
 /// # Panics
 ///
 /// If the part has 4 GiB or more, which the limits rule out.
-#[must_use]
 pub fn frame(part: &Part) -> Bytes {
     let mut encoded = BytesMut::with_capacity(part.bytes());
     part.encode(&mut encoded);

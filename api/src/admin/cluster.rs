@@ -327,19 +327,16 @@ words! {
 
 impl Overview {
     /// Returns the newest node with this name.
-    #[must_use]
     pub fn node(&self, name: &str) -> Option<&Node> {
         self.nodes.iter().rfind(|node| node.name == name)
     }
 
     /// Returns whether this overview reflects the operation that returned `plan`.
-    #[must_use]
     pub fn knows(&self, plan: &Plan) -> bool {
         self.version >= plan.version && self.config >= plan.config
     }
 
     /// Returns whether the operation that returned `plan` is complete.
-    #[must_use]
     pub fn has_done(&self, op: &AdminOp, plan: &Plan) -> bool {
         let node = self.nodes.iter().find(|node| Some(node.node_id) == plan.node_id);
         let gid = plan.group.unwrap_or_default();
@@ -381,7 +378,6 @@ impl Overview {
 ///
 /// The key compares the number of topology and shard map changes that the node has seen, and then
 /// the number of nodes that it can reach.
-#[must_use]
 pub fn freshness(overview: &Overview) -> (u64, usize) {
     let changes = overview.version.saturating_add(overview.config);
     (changes, overview.nodes.iter().filter(|node| node.reachable).count())

@@ -30,7 +30,6 @@ pub struct Notice {
 }
 
 /// Returns the warnings that no problem covers.
-#[must_use]
 pub fn notices(report: &Report) -> Vec<Notice> {
     let notice = |code: &str, message: &str| Notice { code: code.into(), message: message.into() };
     let warnings = report.warnings.iter();
@@ -44,7 +43,6 @@ pub fn notices(report: &Report) -> Vec<Notice> {
 
 /// Says in one line how many problems there are, and how many more nodes may fail. In an outage,
 /// it says what is unavailable and what to start instead.
-#[must_use]
 pub fn summary(report: &Report, problems: &[ClusterProblem]) -> String {
     let Some(spare) = report.spare() else { return outage(report) };
     let health = match problems.len() {

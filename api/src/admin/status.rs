@@ -94,14 +94,12 @@ pub struct PeerLatency {
 
 impl PeerLatency {
     /// Creates a measurement.
-    #[must_use]
     pub fn new(round_trip: Duration, clock_offset_ms: i64) -> Self {
         let round_trip_us = u64::try_from(round_trip.as_micros()).unwrap_or(u64::MAX);
         Self { round_trip_us, clock_offset_ms }
     }
 
     /// Returns the round trip time.
-    #[must_use]
     pub const fn round_trip(&self) -> Duration {
         Duration::from_micros(self.round_trip_us)
     }
@@ -248,13 +246,11 @@ impl fmt::Display for ReplicaState {
 
 impl Status {
     /// Returns the group with this id, if this node has a replica of it.
-    #[must_use]
     pub fn group(&self, gid: u32) -> Option<&GroupStatus> {
         self.groups.iter().find(|group| group.gid == gid)
     }
 
     /// Returns the name of a group's leader, if the node knows it.
-    #[must_use]
     pub fn leader(&self, gid: u32) -> Option<&str> {
         self.group(gid)?.leader.as_deref()
     }

@@ -57,7 +57,6 @@ pub struct Record {
 
 impl Record {
     /// Creates the record of an operation. `group` is the group that it created, if any.
-    #[must_use]
     pub fn new(
         (number, time_ms): (u64, u64),
         actor: Actor,
@@ -88,7 +87,6 @@ impl Record {
 const INTERNAL: (&str, Value) = ("internal", Value::Null);
 
 /// Formats milliseconds since 1970 as RFC 3339, in UTC.
-#[must_use]
 pub fn time_text(time_ms: u64) -> String {
     let time = UNIX_EPOCH + Duration::from_millis(time_ms.min(TIME_MAX_MS));
     humantime::format_rfc3339_millis(time).to_string()
@@ -99,7 +97,6 @@ fn named(name: &str) -> Value {
 }
 
 /// Returns the action and the detail of a change of the auth store.
-#[must_use]
 pub fn of_auth(change: &Change) -> (&'static str, Value) {
     match change {
         Change::Enable { hash, closed } => ("enable", json!({"id": hash.id(), "closed": closed})),

@@ -270,7 +270,6 @@ impl Change {
     }
 
     /// Returns the error for a `verdict` with which [`AuthStore::apply`] rejected this change.
-    #[must_use]
     pub fn to_error(&self, verdict: Verdict) -> RequestError {
         let missing =
             |what, name: &str| RequestError::NoSuch { what, name: format!("{name:.128}") };

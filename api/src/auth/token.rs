@@ -59,20 +59,17 @@ pub struct Listed {
 
 impl Token {
     /// Returns the token as lists show it.
-    #[must_use]
     pub fn listed(&self) -> Listed {
         let Self { hash, name, role, created_ms, expires_ms, last_used_ms } = self.clone();
         Listed { id: hash.id(), name, role, created_ms, expires_ms, last_used_ms }
     }
 
     /// Formats random bits as a secret.
-    #[must_use]
     pub fn secret(bits: [u8; 32]) -> String {
         format!("rdb_{}", hex::encode(bits))
     }
 
     /// Returns whether the token has expired at this time.
-    #[must_use]
     pub fn has_expired(&self, now_ms: u64) -> bool {
         self.expires_ms.is_some_and(|end_ms| end_ms <= now_ms)
     }
@@ -80,13 +77,11 @@ impl Token {
 
 impl TokenHash {
     /// Hashes a secret.
-    #[must_use]
     pub fn of(secret: impl AsRef<[u8]>) -> Self {
         Self(Sha256::digest(secret).into())
     }
 
     /// Returns the id of the token with this hash.
-    #[must_use]
     pub fn id(&self) -> TokenId {
         TokenId(*self.0.first_chunk().expect("a hash is longer than an id"))
     }

@@ -94,7 +94,6 @@ encode_struct!(Scope { prefixes });
 
 impl Scope {
     /// Whether all of these keys may be deleted.
-    #[must_use]
     pub fn covers(&self, keys: &[Bytes]) -> bool {
         keys.iter().all(|key| self.prefixes.iter().any(|prefix| key.starts_with(prefix)))
     }
@@ -155,7 +154,6 @@ impl From<Operation> for Action {
 impl Action {
     /// Whether the action may add data. Such actions are rejected while space is low. The others
     /// must go on, or a full disk would end leases and could never be emptied.
-    #[must_use]
     pub fn grows_state(&self) -> bool {
         match self {
             Self::Write { operation, .. } => operation.grows_state(),
@@ -168,13 +166,11 @@ impl Action {
 
     /// Whether the result is remembered for retries. A replayed renewal would acknowledge time that
     /// was not granted, and maintenance has no client.
-    #[must_use]
     pub fn is_deduplicated(&self) -> bool {
         !matches!(self, Self::Lease(LeaseOp::Renew(_)) | Self::Maintain(_))
     }
 
     /// Whether only an ordered collection can run the action.
-    #[must_use]
     pub fn needs_ordered(&self) -> bool {
         match self {
             Self::Write { lifetime, .. } => matches!(lifetime, Lifetime::Lease(_)),
@@ -184,7 +180,6 @@ impl Action {
     }
 
     /// The layout with which the action creates a missing collection, if it creates one.
-    #[must_use]
     pub fn creates(&self) -> Option<Layout> {
         match self {
             Self::Write { operation, .. } => {
@@ -198,7 +193,6 @@ impl Action {
     }
 
     /// The key that picks the shard in a hashed collection.
-    #[must_use]
     pub fn key(&self) -> &[u8] {
         match self {
             Self::Write { operation, .. } => operation.key(),
@@ -208,7 +202,6 @@ impl Action {
     }
 
     /// The [cluster version](crate::version) that the action requires.
-    #[must_use]
     pub fn cluster_version(&self) -> u32 {
         match self.as_plain() {
             Some(operation) if operation.key().len() > KEY_BYTES_MAX_V3 => version::LONG_KEYS,
@@ -225,7 +218,6 @@ impl Action {
 
     /// Hashes what the client asked for, to tell a retry from a reused request id. It leaves out
     /// whatever a node chooses, so that retries through other nodes agree.
-    #[must_use]
     pub fn fingerprint(&self, collection: &str) -> Fingerprint {
         let asked = match self {
             Self::Write { operation, lifetime: Lifetime::Forever, .. } => {
@@ -251,7 +243,6 @@ impl Action {
     }
 
     /// The action's name in `rdb inspect`.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::Write { operation, .. } => operation.name(),
@@ -271,7 +262,6 @@ impl Action {
     }
 
     /// The operation of a write.
-    #[must_use]
     pub fn operation(&self) -> Option<&Operation> {
         if let Self::Write { operation, .. } = self { Some(operation) } else { None }
     }

@@ -62,7 +62,6 @@ pub struct Reader {
 
 impl Reader {
     /// Creates a reader at the start of `encoded`.
-    #[must_use]
     pub fn new(encoded: Bytes) -> Self {
         Self { rest: encoded, depth: 0 }
     }
@@ -75,7 +74,6 @@ impl Reader {
     }
 
     /// Returns the next byte without consuming it.
-    #[must_use]
     pub fn peek(&self) -> Option<u8> {
         self.rest.first().copied()
     }
@@ -177,7 +175,6 @@ impl Reader {
     }
 
     /// Returns whether all input has been read.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.rest.is_empty()
     }

@@ -121,7 +121,6 @@ const OPERATION_INCREMENT: u8 = 6;
 
 impl RequestClass {
     /// Returns the tag that encodes the class in the log and in dedup keys.
-    #[must_use]
     pub fn tag(self) -> u8 {
         match self {
             Self::Internal => CLASS_INTERNAL,
@@ -168,7 +167,6 @@ impl Header {
 
 impl Command {
     /// Encodes the command for the log.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         let size = self.action.operation().map_or(0, Operation::size);
         let mut buf = BytesMut::with_capacity(Header::ENCODED_BYTES + size + 48);
@@ -188,7 +186,6 @@ impl Command {
 
     /// Evaluates [`Action::grows_state`] for an encoded command without decoding it. Returns
     /// true if the bytes are too short to be a command.
-    #[must_use]
     pub fn grows_state(encoded: &[u8]) -> bool {
         match encoded.get(Header::ENCODED_BYTES..) {
             Some([EXTENDED, flag, ..]) => *flag != 0,
@@ -201,27 +198,23 @@ impl Command {
 impl Operation {
     /// Creates an append without a length limit. [`Write::new`](crate::service::Write::new) sets
     /// the limit.
-    #[must_use]
     pub fn append(key: Bytes, value: Bytes) -> Self {
         Self::Append { key, value, bytes_max: u32::MAX }
     }
 
     /// Returns whether the operation may make the state larger. Such operations are rejected when
     /// the disk is nearly full, while deletes still run.
-    #[must_use]
     pub fn grows_state(&self) -> bool {
         grows_state(self.tag())
     }
 
     /// Returns whether the operation writes a row if none exists. Only such an operation creates
     /// its collection.
-    #[must_use]
     pub fn creates_row(&self) -> bool {
         self.grows_state() && self.condition().is_none_or(|condition| condition.holds(None))
     }
 
     /// Returns the user key of the row.
-    #[must_use]
     pub fn key(&self) -> &Bytes {
         match self {
             Self::Put { key, .. }
@@ -234,7 +227,6 @@ impl Operation {
     }
 
     /// Returns the operation's name, as `rdb inspect` prints it.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::Put { .. } => "put",
@@ -247,7 +239,6 @@ impl Operation {
     }
 
     /// Returns the value that the client sent, if the operation takes one.
-    #[must_use]
     pub fn value(&self) -> Option<&Bytes> {
         match self {
             Self::Put { value, .. }
@@ -259,7 +250,6 @@ impl Operation {
     }
 
     /// Returns the condition, if the operation takes one.
-    #[must_use]
     pub fn condition(&self) -> Option<&Condition> {
         match self {
             Self::Put { condition, .. } | Self::Delete { condition, .. } => Some(condition),
@@ -268,7 +258,6 @@ impl Operation {
     }
 
     /// Returns the [cluster version](crate::version) that this operation requires.
-    #[must_use]
     pub fn cluster_version(&self) -> u32 {
         let is_new = matches!(self, Self::Increment { .. })
             || matches!(self.condition(), Some(Condition::Among(_) | Condition::NotAmong(_)));
@@ -278,7 +267,6 @@ impl Operation {
     /// Hashes the operation together with the collection's *name*, so that a retry still matches
     /// after the collection was dropped and created again. The entry node's settings are left out,
     /// so that a retry through another node matches too.
-    #[must_use]
     pub fn fingerprint(&self, collection: &str) -> Fingerprint {
         let mut hasher = Xxh3Default::new();
         let mut field = |bytes: &[u8]| {
@@ -314,7 +302,6 @@ impl Operation {
     }
 
     /// Returns the total length of the operation's key and values.
-    #[must_use]
     pub fn size(&self) -> usize {
         let expected = match self {
             Self::Put { condition: Condition::Value(expected), .. } => expected.len(),

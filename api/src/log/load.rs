@@ -89,7 +89,6 @@ impl Load {
     }
 
     /// The length of the step's keys and values.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         if let Self::Rows(rows) = self { rows.iter().map(Row::bytes).sum() } else { 0 }
     }

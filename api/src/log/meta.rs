@@ -37,7 +37,6 @@ pub struct Member {
 
 impl Member {
     /// Returns whether both are the same incarnation of the same node. The address is ignored.
-    #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
         self.name == other.name && self.incarnation == other.incarnation
     }
@@ -130,13 +129,11 @@ const WALL_TIME: u8 = 0xff;
 
 impl MetaCommand {
     /// Returns the wall time of the command, which dates tokens and audit records.
-    #[must_use]
     pub fn time_ms(&self) -> u64 {
         self.wall_ms.unwrap_or(self.header.issued_at_ms)
     }
 
     /// Encodes the command for the log.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::new();
         self.header.encode(&mut buf);
@@ -167,7 +164,6 @@ impl MetaCommand {
 
     /// Returns whether an encoded command is a client's request that may make the state larger.
     /// Drops and the commands that they depend on do not count, so they still run on a full disk.
-    #[must_use]
     pub fn grows_state(encoded: &[u8]) -> bool {
         let operation = encoded.get(Header::ENCODED_BYTES);
         // A change of settings may shorten a history, so only a creation counts.
@@ -183,7 +179,6 @@ impl MetaCommand {
 
 impl MetaOperation {
     /// Hashes the operation, to distinguish a retry from a reused request id.
-    #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
         let mut buf = BytesMut::new();
         let mut operation = self.clone();

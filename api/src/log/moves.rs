@@ -115,7 +115,6 @@ pub struct End {
 
 impl MovedRow {
     /// Splits the key into shard, collection and user key. Returns `None` if it is too short.
-    #[must_use]
     pub fn place(&self) -> Option<(ShardId, CollectionId, &[u8])> {
         let (shard, rest) = self.key.split_first_chunk()?;
         let (collection, key) = rest.split_first_chunk()?;
@@ -157,7 +156,6 @@ impl MovedRow {
 
 impl MoveOp {
     /// Returns the step's name, as `rdb inspect` prints it.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         self.kind().1
     }
@@ -224,7 +222,6 @@ impl Cursor {
 
 impl Part {
     /// Estimates the length of the part's encoding.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         let rows: usize = self.rows.iter().map(|row| 16 + row.key.len() + row.value.len()).sum();
         1024 + rows + (Header::ENCODED_BYTES + 10) * self.requests.len()
@@ -260,7 +257,6 @@ impl Part {
 
 impl End {
     /// Returns the shard's entry in [`Self::times_ms`].
-    #[must_use]
     pub fn time_ms(&self, shard: ShardId) -> Option<u64> {
         self.times_ms.iter().find(|(other, _)| *other == shard).map(|(_, time_ms)| *time_ms)
     }

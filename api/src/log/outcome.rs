@@ -132,7 +132,6 @@ const VALUE_OMITTED: u8 = 2;
 
 impl Verdict {
     /// Returns the tag that encodes the verdict on the wire and in dedup items.
-    #[must_use]
     pub fn tag(self) -> u8 {
         match self {
             Self::Done => 0,
@@ -176,7 +175,6 @@ impl Verdict {
 
 impl Outcome {
     /// Creates an outcome without a value.
-    #[must_use]
     pub fn bare(verdict: Verdict, number: u64) -> Self {
         Self { verdict, number, value: Value::None }
     }
@@ -255,7 +253,6 @@ impl CommandResult {
 
 impl CommandResults {
     /// Encodes the results for another node.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::new();
         self.0.iter().for_each(|result| result.encode(&mut buf));

@@ -93,7 +93,6 @@ const KIND_SKIP_TIME: u8 = 9;
 
 impl Payload {
     /// Encodes `content` with the leader's timestamp.
-    #[must_use]
     pub fn encode(time_ms: u64, content: &Content) -> Self {
         let mut buf = BytesMut::with_capacity(content.size_hint());
         buf.put_u8(VERSION);
@@ -121,7 +120,6 @@ impl Payload {
 impl Content {
     /// Returns the earliest timestamp that this entry may have. A group that takes over the
     /// requests of other groups must advance its time to theirs.
-    #[must_use]
     pub fn earliest_ms(&self) -> u64 {
         match self {
             Self::Move(_, MoveOp::Import(part)) => part.time_ms,

@@ -159,7 +159,6 @@ pub enum Phase {
 
 impl Phase {
     /// Returns whether the replica should be open on its node, and in the group's membership.
-    #[must_use]
     pub fn is_member(self) -> bool {
         matches!(self, Self::Copying | Self::Ready)
     }
@@ -204,19 +203,16 @@ impl Topology {
     }
 
     /// Returns the state of a data group, or `None` if there is no such data group.
-    #[must_use]
     pub fn group_state(&self, group: GroupId) -> Option<GroupState> {
         self.groups.get(&group).filter(|_| group != GroupId::META).map(|placement| placement.state)
     }
 
     /// Returns the highest group id that was ever assigned.
-    #[must_use]
     pub fn last_group(&self) -> GroupId {
         self.groups.keys().next_back().copied().max(self.last_ended).unwrap_or_default()
     }
 
     /// Returns whether the group once existed, and has ended permanently.
-    #[must_use]
     pub fn has_ended(&self, group: GroupId) -> bool {
         Some(group) <= self.last_ended && !self.groups.contains_key(&group)
     }
@@ -239,7 +235,6 @@ impl Topology {
 
     /// Returns whether `node` may hold a replica of `group`. It must be active, and a controller
     /// may hold only the meta group.
-    #[must_use]
     pub fn may_host(&self, node: NodeId, group: GroupId) -> bool {
         let may = |it: &NodeRecord| {
             it.state == State::Active && (group == GroupId::META || !it.controller)
@@ -248,19 +243,16 @@ impl Topology {
     }
 
     /// Returns the newest node of this name, even if it was removed.
-    #[must_use]
     pub fn named(&self, name: &str) -> Option<(NodeId, &NodeRecord)> {
         self.nodes.iter().rfind(|(_, node)| node.member.name == name).map(|(id, node)| (*id, node))
     }
 
     /// Returns the administrative state of a node, or `None` if the id was never assigned.
-    #[must_use]
     pub fn state(&self, node: NodeId) -> Option<State> {
         self.nodes.get(&node).map(|node| node.state)
     }
 
     /// Returns the replica of `group` on `node`, if there is one.
-    #[must_use]
     pub fn replica(&self, group: GroupId, node: NodeId) -> Option<ReplicaRecord> {
         self.groups.get(&group)?.replicas.get(&node).copied()
     }
@@ -271,7 +263,6 @@ impl Topology {
     }
 
     /// Returns whether the node is copying a replica (M7).
-    #[must_use]
     pub fn is_copying(&self, node: NodeId) -> bool {
         self.replicas_of(node).any(|(_, replica)| replica.phase == Phase::Copying)
     }
@@ -279,7 +270,6 @@ impl Topology {
 
 impl Placement {
     /// Creates the placement of a new group with these voters, at this version of the topology.
-    #[must_use]
     pub fn bootstrapped(voters: BTreeSet<NodeId>, version: u64) -> Self {
         let replica = ReplicaRecord { id: version, phase: Phase::Ready };
         let replicas = voters.iter().map(|id| (*id, replica)).collect();
@@ -288,7 +278,6 @@ impl Placement {
     }
 
     /// Returns the phase of the replica on `node`, if there is one.
-    #[must_use]
     pub fn phase(&self, node: NodeId) -> Option<Phase> {
         self.replicas.get(&node).map(|replica| replica.phase)
     }
@@ -300,7 +289,6 @@ impl Placement {
 }
 
 /// Encodes a [`Topology`], a [`TopologyChange`] or another value of the meta group as JSON.
-#[must_use]
 pub fn encode(value: &impl Serialize) -> Bytes {
     serde_json::to_vec(value).expect("a topology is plain data").into()
 }

@@ -71,7 +71,6 @@ encode_enum!(Relation {
 
 impl Relation {
     /// Whether the relation holds between two values.
-    #[must_use]
     pub fn holds<T: Ord + ?Sized>(self, left: &T, right: &T) -> bool {
         match self {
             Self::Equal => left == right,
@@ -179,7 +178,6 @@ encode_struct!(RangeRead { range, revision, limit, keys_only });
 
 impl RangeRead {
     /// Reads the current row under `key`.
-    #[must_use]
     pub fn key(key: Bytes) -> Self {
         Self { range: KeyRange::key(key), revision: None, limit: 1, keys_only: false }
     }
@@ -187,13 +185,11 @@ impl RangeRead {
 
 impl Txn {
     /// The operations of the branch that runs if the compares hold, or of the other.
-    #[must_use]
     pub fn branch(&self, succeeded: bool) -> &[TxnOp] {
         if succeeded { &self.then } else { &self.otherwise }
     }
 
     /// This transaction and all that are nested in either of its branches.
-    #[must_use]
     pub fn with_nested(&self) -> Vec<&Self> {
         let (mut all, mut next) = (vec![self], 0);
         while let Some(&txn) = all.get(next) {
@@ -227,19 +223,16 @@ impl Txn {
     }
 
     /// Whether neither branch can change a row.
-    #[must_use]
     pub fn is_read_only(&self) -> bool {
         self.all_ops().all(|op| matches!(op, TxnOp::Read(_) | TxnOp::Select(_) | TxnOp::Txn(_)))
     }
 
     /// Whether either branch writes a row.
-    #[must_use]
     pub fn grows_state(&self) -> bool {
         self.all_ops().any(|op| matches!(op, TxnOp::Write { .. }))
     }
 
     /// The length of all its keys and values.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         let compares = self.all_compares().map(|Compare { range, operand, .. }| match operand {
             Operand::Value(value) => range.bytes() + value.len(),

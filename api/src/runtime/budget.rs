@@ -21,7 +21,6 @@ pub struct Reservation {
 
 impl Reservation {
     /// Returns whether the reservation has never been grown.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.whole.is_none()
     }
@@ -29,13 +28,11 @@ impl Reservation {
 
 impl MemoryBudget {
     /// Creates a budget of `bytes`, all free.
-    #[must_use]
     pub fn new(bytes: usize) -> Self {
         Self { whole: Arc::new(Semaphore::new(bytes)), share: None }
     }
 
     /// Returns a budget on the same pool, whose holders may together take at most `bytes`.
-    #[must_use]
     pub fn share(&self, bytes: usize) -> Self {
         Self { whole: Arc::clone(&self.whole), share: Some(Arc::new(Semaphore::new(bytes))) }
     }

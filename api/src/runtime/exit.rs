@@ -44,7 +44,6 @@ pub enum Exit {
 
 impl Exit {
     /// Returns the numeric exit code.
-    #[must_use]
     pub fn code(self) -> u8 {
         self as u8
     }
@@ -57,7 +56,6 @@ impl From<Exit> for ExitCode {
 }
 
 /// Formats the section of `--help` that lists a program's exit codes with their meanings.
-#[must_use]
 pub fn help(codes: &[(Exit, &str)]) -> String {
     let lines = codes.iter().map(|(exit, meaning)| format!("\n  {:>3}  {meaning}", exit.code()));
     format!("Exit codes:{}", lines.collect::<String>())

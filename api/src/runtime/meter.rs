@@ -23,7 +23,6 @@ pub struct Counter(AtomicU64);
 
 impl Counter {
     /// Returns the current count.
-    #[must_use]
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -50,7 +49,6 @@ impl DurationHistogram {
     }
 
     /// Returns all observations so far, in seconds.
-    #[must_use]
     pub fn read(&self) -> Distribution {
         self.0.read(&MICROS, MICROS_PER_SECOND)
     }
@@ -67,7 +65,6 @@ impl SizeHistogram {
     }
 
     /// Returns all observations so far.
-    #[must_use]
     pub fn read(&self) -> Distribution {
         self.0.read(&COUNTS, 1.0)
     }

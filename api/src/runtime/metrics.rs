@@ -109,7 +109,6 @@ pub struct DiskSpace {
 
 impl DiskSpace {
     /// Returns whether the free space is below the reserve.
-    #[must_use]
     pub fn is_short(&self) -> bool {
         self.free_bytes < self.reserve_bytes
     }

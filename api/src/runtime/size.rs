@@ -6,7 +6,6 @@ pub const UNITS: [(&str, u64); 5] =
 
 /// Formats `bytes` with one decimal, as in `1.2 MiB`. It rounds down, so it never overstates
 /// free space.
-#[must_use]
 pub fn approximate(bytes: u64) -> String {
     match UNITS.into_iter().rfind(|(_, scale)| bytes >= *scale) {
         None | Some((_, 1)) => format!("{bytes} B"),

@@ -13,7 +13,6 @@ pub enum Text {
 }
 
 /// Escapes C0, DEL, C1, Unicode's line separators, and bidirectional overrides and isolates.
-#[must_use]
 pub fn escape(text: &str, kind: Text) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {

@@ -276,7 +276,6 @@ impl RequestError {
     pub const TOO_MANY_COLLECTIONS: Self = Self::TooManyCollections { limit: COLLECTIONS_MAX };
 
     /// Converts the outcome of a transaction, lease operation or compaction that has no result.
-    #[must_use]
     pub fn from_outcome(outcome: &Outcome) -> Self {
         let number = outcome.number;
         match (outcome.verdict, LeaseId::new(number)) {
@@ -299,7 +298,6 @@ impl RequestError {
     }
 
     /// Returns whether the failed write may have taken effect.
-    #[must_use]
     pub fn applied(&self) -> Applied {
         match self {
             Self::Unavailable(cause) => cause.applied(),
@@ -346,7 +344,6 @@ impl RequestError {
     }
 
     /// Returns the error's stable code, as used in responses, logs and metrics.
-    #[must_use]
     pub fn code(&self) -> &'static str {
         match self {
             Self::Unavailable(cause) => cause.code(),

@@ -86,7 +86,6 @@ pub enum Range {
 
 impl Range {
     /// Returns whether the scan needs the collection's value index.
-    #[must_use]
     pub fn is_by_value(&self) -> bool {
         match self {
             Self::Values(_) | Self::Value(_) => true,

@@ -110,13 +110,11 @@ pub struct LockName {
 
 impl LockName {
     /// What the keys of all contenders start with.
-    #[must_use]
     pub fn prefix(&self) -> Bytes {
         [&self.name[..], b"/"].concat().into()
     }
 
     /// The key of the contender with this lease.
-    #[must_use]
     pub fn key(&self, lease: LeaseId) -> Bytes {
         [&self.prefix()[..], lease.to_string().as_bytes()].concat().into()
     }

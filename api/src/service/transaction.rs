@@ -19,13 +19,11 @@ impl Transaction {
     }
 
     /// The collection's name.
-    #[must_use]
     pub fn collection(&self) -> &str {
         &self.collection
     }
 
     /// The compares and operations.
-    #[must_use]
     pub fn txn(&self) -> &Txn {
         &self.txn
     }

@@ -95,7 +95,6 @@ pub enum Applied {
 
 impl Unavailable {
     /// Returns whether the failed write may have taken effect.
-    #[must_use]
     pub fn applied(&self) -> Applied {
         match self {
             Self::Unknown { .. } => Applied::Unknown,
@@ -111,13 +110,11 @@ impl Unavailable {
     }
 
     /// Returns whether the cause is a lack of space. Requests that need no space still work.
-    #[must_use]
     pub fn is_out_of_space(&self) -> bool {
         matches!(self, Self::DiskFull { .. } | Self::MapFull { .. })
     }
 
     /// Returns the error's stable code, as used in responses, logs and metrics.
-    #[must_use]
     pub fn code(&self) -> &'static str {
         match self {
             Self::NoLeader { .. } => "no_leader",

@@ -45,7 +45,6 @@ pub struct WatchRequest {
 
 impl WatchRequest {
     /// A watch that checks its cursor, includes previous rows, and never turns history on.
-    #[must_use]
     pub fn new(collection: impl Into<String>, range: KeyRange, cursor: Option<String>) -> Self {
         Self {
             collection: collection.into(),
@@ -59,7 +58,6 @@ impl WatchRequest {
     }
 
     /// A watch of an ordered collection after `revision`, which needs no read to open.
-    #[must_use]
     pub fn after(collection: impl Into<String>, range: KeyRange, revision: u64) -> Self {
         Self { check_cursor: false, ..Self::new(collection, range, Some(revision.to_string())) }
     }

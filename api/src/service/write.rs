@@ -81,25 +81,21 @@ impl Write {
     }
 
     /// How long the written row lives.
-    #[must_use]
     pub fn lifetime(&self) -> Lifetime {
         self.lifetime
     }
 
     /// The write as a command's action. The router sets the collection's layout in it.
-    #[must_use]
     pub fn action(&self) -> Action {
         Action::Write { operation: self.operation.clone(), lifetime: self.lifetime, ordered: false }
     }
 
     /// The collection's name.
-    #[must_use]
     pub fn collection(&self) -> &str {
         &self.collection
     }
 
     /// What to do to the row.
-    #[must_use]
     pub fn operation(&self) -> &Operation {
         &self.operation
     }
@@ -175,7 +171,6 @@ impl WriteResult {
     }
 
     /// The version of the row that the result describes, or 0 if there is none.
-    #[must_use]
     pub fn version(&self) -> u64 {
         match self {
             Self::Stored { version, .. }
@@ -187,7 +182,6 @@ impl WriteResult {
     }
 
     /// The value that the result carries.
-    #[must_use]
     pub fn value(&self) -> &Value {
         match self {
             Self::Stored { value, .. }

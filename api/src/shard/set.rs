@@ -31,7 +31,6 @@ impl ShardSet {
     pub const ALL: Self = Self([u64::MAX; WORDS]);
 
     /// Returns whether the set contains `shard`.
-    #[must_use]
     pub fn contains(&self, shard: ShardId) -> bool {
         self.0.get(usize::from(shard.0 / 64)).is_some_and(|word| word >> (shard.0 % 64) & 1 == 1)
     }
@@ -44,19 +43,16 @@ impl ShardSet {
     }
 
     /// Returns the number of shards in the set.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.0.iter().map(|word| word.count_ones() as usize).sum()
     }
 
     /// Returns whether the set contains no shard.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
     /// Returns whether the two sets have a shard in common.
-    #[must_use]
     pub fn overlaps(&self, other: Self) -> bool {
         !(*self & other).is_empty()
     }

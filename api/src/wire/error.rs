@@ -88,7 +88,6 @@ pub struct DkvError<'p> {
 
 impl Format {
     /// The format of errors for a request with this path and these headers.
-    #[must_use]
     pub fn of(path: &str, request: &HeaderMap) -> Self {
         let mut segments = path.split('/').skip(1);
         match (segments.next(), segments.next()) {
@@ -111,7 +110,6 @@ impl Format {
     /// # Panics
     ///
     /// Never: the bodies have only strings and numbers.
-    #[must_use]
     pub fn render(self, problem: &Problem<'_>, code: Code) -> (&'static str, String) {
         let (json, message) = ("application/json", problem.detail);
         let (media_type, body) = match self {

@@ -39,7 +39,6 @@ pub const USUAL: usize = 12;
 
 /// The weight that `Accept` gives to exactly this media type, in thousandths. 0 if it does not
 /// name the type, or excludes it with `q=0`.
-#[must_use]
 pub fn quality(request: &HeaderMap, media_type: &str) -> u16 {
     let values = request.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
     let weights = values.flat_map(|value| value.split(',')).filter_map(|range| {
@@ -58,7 +57,6 @@ fn thousandths(weight: &str) -> Option<u16> {
 }
 
 /// Encodes headers as one line each: name, colon, value, line feed.
-#[must_use]
 pub fn written(headers: &HeaderMap) -> Bytes {
     let bytes = headers.iter().map(|(name, value)| name.as_str().len() + value.len() + 2).sum();
     let mut text = Vec::with_capacity(bytes);
@@ -73,7 +71,6 @@ pub fn written(headers: &HeaderMap) -> Bytes {
 }
 
 /// Decodes headers that [`written`] encoded, or returns `None` if the text is malformed.
-#[must_use]
 pub fn read(text: &Bytes) -> Option<HeaderMap> {
     let mut headers = HeaderMap::with_capacity(USUAL);
     let mut rest = text.clone();

@@ -44,7 +44,6 @@ impl From<disk::Fault> for Failure {
 }
 
 /// Prints the error, if there is one, and returns the exit code.
-#[must_use]
 pub fn end(result: Result<(), Failure>) -> ExitCode {
     let Err(Failure(code, message)) = result else { return ExitCode::SUCCESS };
     report(format_args!("error: {message}"));

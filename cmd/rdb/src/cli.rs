@@ -193,7 +193,6 @@ struct RebuildArgs {
 }
 
 /// Parses the command line of this process and runs the subcommand.
-#[must_use]
 pub fn run() -> Exit {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,

@@ -37,7 +37,6 @@ const ADMIN_CODE_FILE: &str = "admin-code";
 const CONSOLE: server::options::ConsoleFiles = include!(concat!(env!("OUT_DIR"), "/console.rs"));
 
 /// Runs the node until SIGTERM or SIGINT, a fatal error, its removal, or the end of `restore`.
-#[must_use]
 pub(crate) fn run(config: Config, restore: Option<Restore>) -> Exit {
     let runtime = match runtime::start(config.workers) {
         Ok(runtime) => runtime,

@@ -18,7 +18,6 @@ use crate::{node, runtime};
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Fetches a snapshot of the group from another node before the group opens.
-#[must_use]
 pub fn run(config: Config, group: GroupId) -> Exit {
     let done = runtime::start(1).and_then(|runtime| {
         let done = runtime.block_on(interruptible(config, group));

@@ -36,7 +36,6 @@ pub(crate) enum RequestKind<'a> {
 
 impl CommandError {
     /// The error for a row that does not exist.
-    #[must_use]
     pub(crate) fn not_found() -> Self {
         Self {
             exit: Exit::NotFound,
@@ -48,7 +47,6 @@ impl CommandError {
     }
 
     /// Converts an error of the client library.
-    #[must_use]
     pub(crate) fn from_client(error: &Error, kind: RequestKind<'_>) -> Self {
         let (exit, hint) = match error {
             Error::Conflict { present } => {
@@ -131,7 +129,6 @@ fn cause(message: &str) -> &str {
 }
 
 /// Describes why a read from an endpoint failed, without the "not applied" that only writes need.
-#[must_use]
 pub(crate) fn error_reason(error: &Error) -> String {
     match error {
         Error::NotApplied { message, .. } => cause(message).to_owned(),

@@ -109,7 +109,6 @@ pub enum Verbosity {
 
 impl GlobalFlags {
     /// The verbosity that `--quiet` and `--verbose` select.
-    #[must_use]
     pub fn verbosity(&self) -> Verbosity {
         match (self.quiet, self.verbose) {
             (true, _) => Verbosity::Quiet,

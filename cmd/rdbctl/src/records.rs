@@ -203,7 +203,6 @@ fn at_line(line: u64, cause: impl std::fmt::Display) -> String {
 
 impl Format {
     /// The text that a file in this format begins with.
-    #[must_use]
     pub fn header(self) -> &'static str {
         match self {
             Self::Jsonl => "",

@@ -10,7 +10,6 @@ use crate::job::supervisor;
 use crate::output::{self, Output};
 
 /// Runs the command on this process's command line, and returns the exit code.
-#[must_use]
 pub fn run() -> Exit {
     if supervisor::is_requested() {
         return finish(supervisor::run(), Verbosity::Normal);

@@ -3,7 +3,6 @@
 use crate::flags::OutputFormat;
 
 /// Formats `bytes` with a unit in a table, and as an exact number in the other formats.
-#[must_use]
 pub(crate) fn shown(bytes: u64, format: OutputFormat) -> String {
     match format {
         OutputFormat::Table => cli::size::approximate(bytes),

@@ -23,7 +23,6 @@ pub(crate) struct Table {
 
 impl Table {
     /// Creates a table without rows.
-    #[must_use]
     pub(crate) fn new(columns: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self { columns: columns.into_iter().map(Into::into).collect(), rows: Vec::new() }
     }
@@ -36,13 +35,11 @@ impl Table {
     }
 
     /// Whether the table has no rows.
-    #[must_use]
     pub(crate) fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
 
     /// Formats the table. For the JSON formats, `objects` returns the same rows as JSON values.
-    #[must_use]
     pub(crate) fn render(
         &self,
         format: OutputFormat,
@@ -57,14 +54,12 @@ impl Table {
     }
 
     /// Formats the rows under a header, in columns as wide as their widest cell.
-    #[must_use]
     pub(crate) fn aligned(&self) -> String {
         let rows = self.rows.iter().map(|row| row.iter().map(|cell| cut(escape_field(cell))));
         cli::table::align(&self.columns, rows, 0)
     }
 
     /// Formats each row as a line of tab-separated fields, without a header.
-    #[must_use]
     pub(crate) fn plain(&self) -> String {
         self.rows.iter().map(|row| plain_line(row)).collect()
     }
@@ -86,7 +81,6 @@ pub(crate) fn comma_list(items: impl Iterator<Item = impl ToString>) -> String {
 }
 
 /// Escapes backslashes and control characters, so that the text stays on one line.
-#[must_use]
 pub(crate) fn escape_field(text: &str) -> String {
     escape(text, Text::Field)
 }

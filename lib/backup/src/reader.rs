@@ -67,7 +67,6 @@ impl<R: BufRead> Reader<R> {
     }
 
     /// Returns the number of user rows read so far.
-    #[must_use]
     pub fn rows(&self) -> u64 {
         self.tally.summary.rows
     }

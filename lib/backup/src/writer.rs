@@ -50,7 +50,6 @@ impl<W: Write> Writer<W> {
     }
 
     /// Returns the number of user rows written so far.
-    #[must_use]
     pub fn rows(&self) -> u64 {
         self.tally.summary.rows
     }

@@ -43,7 +43,6 @@ pub struct Credentials {
 
 impl Credentials {
     /// Returns when the leaf certificate expires.
-    #[must_use]
     pub fn expiry(&self) -> Expiry {
         self.expiry
     }

@@ -19,13 +19,11 @@ impl Expiry {
     }
 
     /// Returns the expiry time in seconds since the Unix epoch.
-    #[must_use]
     pub fn unix_seconds(self) -> i64 {
         self.0.timestamp()
     }
 
     /// Whether the certificate has expired at `now`.
-    #[must_use]
     pub fn has_passed(self, now: SystemTime) -> bool {
         let since_epoch = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         i64::try_from(since_epoch.as_secs()).unwrap_or(i64::MAX) > self.unix_seconds()

@@ -42,7 +42,6 @@ impl CertificateError {
 
 impl Files {
     /// Returns all paths, so that they can be watched for changes.
-    #[must_use]
     pub fn paths(&self) -> Vec<PathBuf> {
         let mut paths = vec![self.chain.clone(), self.key.clone()];
         paths.extend(self.ca_bundle.clone());

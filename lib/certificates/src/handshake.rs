@@ -29,14 +29,12 @@ const METHODS: [&[u8]; 10] = [
 
 /// Whether a connection that starts with these bytes speaks HTTP without TLS. A TLS connection
 /// never matches, because its first byte is not a letter.
-#[must_use]
 pub fn is_plain_http(opening: &Opening) -> bool {
     METHODS.iter().any(|method| opening.starts_with(method))
 }
 
 /// Explains why a handshake failed, and how to fix it. `trusted` is the name of the setting that
 /// holds this node's trusted CAs.
-#[must_use]
 pub fn reason(error: &io::Error, trusted: &str) -> String {
     if let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref()) {
         return reason_of_tls(error, trusted);

@@ -54,13 +54,11 @@ impl<T> Reloading<T> {
     }
 
     /// Returns the current configuration, for a new connection.
-    #[must_use]
     pub fn get(&self) -> Arc<T> {
         Arc::clone(&self.current.load().config)
     }
 
     /// Returns when the certificate in use expires.
-    #[must_use]
     pub fn expiry(&self) -> Expiry {
         self.current.load().expiry
     }
@@ -79,7 +77,6 @@ impl<T> Reloading<T> {
     }
 
     /// Returns the watched files.
-    #[must_use]
     pub fn files(&self) -> &Files {
         &self.files
     }

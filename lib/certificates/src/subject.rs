@@ -43,7 +43,6 @@ pub enum SubjectError {
 
 /// Whether `name` is valid as a DNS alternative name in a certificate. For example, `1` and `db.1`
 /// are not, because they look like parts of IP addresses.
-#[must_use]
 pub fn is_dns_name(name: &str) -> bool {
     DnsName::try_from(name).is_ok()
 }

@@ -15,13 +15,11 @@ const UNITS: [(&str, u64); 4] = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3
 const INPUT_ONLY_UNITS: [(&str, u64); 2] = [("min", 60_000), ("d", 86_400_000)];
 
 /// Parses a whole number followed by `ms`, `s`, `m`, `min`, `h` or `d`. Zero is valid.
-#[must_use]
 pub fn parse(text: &str) -> Option<Duration> {
     units::parse(text, UNITS.iter().chain(&INPUT_ONLY_UNITS)).map(Duration::from_millis)
 }
 
 /// Formats the whole milliseconds of `duration`, so that [`parse`] returns them exactly.
-#[must_use]
 pub fn format(duration: Duration) -> String {
     units::format(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX), &UNITS)
 }

@@ -36,13 +36,11 @@ pub struct Progress {
 impl Progress {
     /// Creates a progress line that writes through `print`. In [`Mode::Overwrite`], `print` must
     /// pass control sequences on unchanged.
-    #[must_use]
     pub fn new(mode: Mode, print: fn(&str)) -> Self {
         Self { mode, print, last: String::new(), counted_at: Instant::now() }
     }
 
     /// Whether updates replace each other, so that frequent ones do not flood the output.
-    #[must_use]
     pub fn overwrites(&self) -> bool {
         self.mode == Mode::Overwrite
     }

@@ -6,13 +6,11 @@ pub use api::size::approximate;
 use crate::units;
 
 /// Parses a whole number followed by `B`, `KiB`, `MiB`, `GiB` or `TiB`.
-#[must_use]
 pub fn parse(text: &str) -> Option<u64> {
     units::parse(text, &UNITS)
 }
 
 /// Formats `bytes` so that [`parse`] returns them exactly.
-#[must_use]
 pub fn format(bytes: u64) -> String {
     units::format(bytes, &UNITS)
 }

@@ -20,7 +20,6 @@ pub struct SyncPacer {
 
 impl SyncPacer {
     /// Counts bytes that were just written. Returns whether the caller must sync now.
-    #[must_use]
     pub fn add(&mut self, bytes: usize) -> bool {
         self.unsynced_bytes += bytes;
         let is_full = self.unsynced_bytes >= CHUNK_BYTES;

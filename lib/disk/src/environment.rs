@@ -44,7 +44,6 @@ pub struct FileUsage {
 
 impl FileUsage {
     /// The size of the free pages, which LMDB reuses before it extends the file.
-    #[must_use]
     pub fn reusable_bytes(self) -> u64 {
         self.file_bytes.saturating_sub(self.used_bytes)
     }
@@ -141,13 +140,11 @@ impl Environment {
     }
 
     /// Returns the underlying heed environment, for transactions and databases.
-    #[must_use]
     pub fn heed(&self) -> &Env<WithoutTls> {
         &self.heed
     }
 
     /// Returns the environment's directory.
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -203,7 +200,6 @@ impl Environment {
     }
 
     /// Whether `other` is a clone of this environment.
-    #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
         std::ptr::eq(self.heed.path(), other.heed.path())
     }

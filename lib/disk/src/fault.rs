@@ -73,7 +73,6 @@ impl Fault {
     }
 
     /// Whether the disk or the environment's map is full.
-    #[must_use]
     pub fn is_out_of_space(&self) -> bool {
         match &self.cause {
             Cause::Io(error) => error.kind() == io::ErrorKind::StorageFull,
@@ -83,7 +82,6 @@ impl Fault {
     }
 
     /// Whether the fault was caused by corrupt data.
-    #[must_use]
     pub fn is_corruption(&self) -> bool {
         match &self.cause {
             Cause::Corrupt(_) => true,

@@ -67,7 +67,6 @@ impl DirectoryLock {
     }
 
     /// Whether a process holds the lock, in whichever container. This needs only read access.
-    #[must_use]
     pub fn is_held(directory: &Path) -> bool {
         File::open(directory.join("lock")).is_ok_and(|file| {
             let probe = Flock::lock(file, FlockArg::LockSharedNonblock);
@@ -76,7 +75,6 @@ impl DirectoryLock {
     }
 
     /// Returns the pid that the last holder had in its own pid namespace.
-    #[must_use]
     pub fn last_holder(directory: &Path) -> Option<u32> {
         std::fs::read_to_string(directory.join("lock")).ok()?.trim().parse().ok()
     }

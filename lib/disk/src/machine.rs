@@ -20,7 +20,6 @@ pub fn boot_id() -> Result<String, Fault> {
 const ADDRESSES: u64 = 1 << 47;
 
 /// Returns how many bytes this process may map: `ulimit -v`, or all that the CPU can address.
-#[must_use]
 pub fn addresses() -> u64 {
     getrlimit(Resource::RLIMIT_AS).map_or(ADDRESSES, |(soft, _)| soft.min(ADDRESSES))
 }

@@ -37,7 +37,6 @@ pub fn read(path: &Path) -> Result<Option<Vec<u8>>, Fault> {
 }
 
 /// Returns `text` followed by its checksum line.
-#[must_use]
 pub fn seal(text: &[u8]) -> Vec<u8> {
     let mut file = text.to_vec();
     if !file.ends_with(b"\n") {
@@ -49,7 +48,6 @@ pub fn seal(text: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the text of a sealed file, or `None` if the checksum does not match.
-#[must_use]
 pub fn open(file: &[u8]) -> Option<&[u8]> {
     let (text, found) = file.split_at(file.len().checked_sub(SEAL_BYTES)?);
     (found == line(text).as_bytes()).then_some(text)

@@ -21,7 +21,6 @@ macro_rules! crash_points {
             pub const ALL: &'static [Self] = &[$(Self::$point),*];
 
             /// Returns the name that selects this point in `RDB_CRASH_AT`.
-            #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$point => $name,)*
@@ -152,7 +151,6 @@ impl CrashPoint {
     }
 
     /// Returns the message that a process prints before it aborts at this point.
-    #[must_use]
     pub fn crash_message(self) -> String {
         format!("crash point {}: aborting the process", self.name())
     }

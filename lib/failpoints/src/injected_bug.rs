@@ -21,7 +21,6 @@ macro_rules! bugs {
             pub const ALL: &'static [Self] = &[$(Self::$variant,)+];
 
             /// Returns the name that selects this bug in `RDB_INJECTED_BUG`.
-            #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$variant => $name,)+
@@ -105,7 +104,6 @@ impl InjectedBug {
     ///
     /// If the variable names an unknown bug.
     #[inline]
-    #[must_use]
     pub fn is_active(self) -> bool {
         static CHOSEN: LazyLock<Option<InjectedBug>> = LazyLock::new(|| {
             let name = std::env::var(VARIABLE).ok()?;

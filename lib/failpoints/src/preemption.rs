@@ -18,7 +18,6 @@ pub fn set_delays(delays: impl FnMut() -> Duration + 'static) {
 }
 
 /// Returns how long the calling task must sleep, if at all.
-#[must_use]
 pub fn delay() -> Option<Duration> {
     if !crate::ARMED {
         return None;

@@ -38,19 +38,16 @@ impl Latencies {
     }
 
     /// Returns the number of recorded calls.
-    #[must_use]
     pub fn count(&self) -> u64 {
         self.micros.len()
     }
 
     /// Returns the highest latency, or `None` if no call was recorded.
-    #[must_use]
     pub fn max(&self) -> Option<Duration> {
         (self.count() > 0).then_some(self.max)
     }
 
     /// Returns the latency at a percentile from 0 to 100, or `None` if no call was recorded.
-    #[must_use]
     pub fn percentile(&self, percent: f64) -> Option<Duration> {
         let micros = self.micros.value_at_percentile(percent);
         Some(self.max()?.min(Duration::from_micros(micros)))

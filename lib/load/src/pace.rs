@@ -41,7 +41,6 @@ pub enum Pace {
 
 impl Pace {
     /// A closed loop without think time.
-    #[must_use]
     pub fn at_once() -> Self {
         Self::Closed { think: Duration::ZERO..Duration::ZERO }
     }

@@ -41,7 +41,6 @@ pub struct RunResult<F> {
 
 impl<F> RunResult<F> {
     /// Successful calls per second.
-    #[must_use]
     #[expect(clippy::cast_precision_loss, reason = "a run makes far fewer than 2^52 calls")]
     pub fn per_second(&self) -> f64 {
         self.tally.ok() as f64 / self.elapsed.as_secs_f64().max(f64::MIN_POSITIVE)
@@ -57,7 +56,6 @@ pub struct Watch {
 
 impl Watch {
     /// How many calls have ended.
-    #[must_use]
     pub fn done(&self) -> u64 {
         self.done.load(Ordering::Relaxed)
     }

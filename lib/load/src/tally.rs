@@ -52,19 +52,16 @@ impl<F: Failure> Tally<F> {
 
 impl<F> Tally<F> {
     /// Successful calls.
-    #[must_use]
     pub fn ok(&self) -> u64 {
         self.calls.values().map(|calls| calls.ok.count()).sum()
     }
 
     /// Failed calls.
-    #[must_use]
     pub fn failed(&self) -> u64 {
         self.calls.values().map(|calls| calls.failed).sum()
     }
 
     /// Latencies of the successful calls of all actions.
-    #[must_use]
     pub fn latencies(&self) -> Latencies {
         let mut all = Latencies::default();
         self.calls.values().for_each(|calls| all.merge(&calls.ok));

@@ -19,7 +19,6 @@ pub enum Action {
 
 impl Action {
     /// Returns the action's name in reports.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Put => "put",
@@ -43,13 +42,11 @@ pub struct Mix {
 
 impl Mix {
     /// A mix of a single action.
-    #[must_use]
     pub fn only(action: Action) -> Self {
         Self { main: action, other: action, other_percent: 0 }
     }
 
     /// Four reads per write, which is typical of caches and registries.
-    #[must_use]
     pub fn mixed() -> Self {
         Self { main: Action::Get, other: Action::Put, other_percent: 20 }
     }
@@ -98,14 +95,12 @@ pub struct Operation {
 
 impl Operation {
     /// Returns the row's key. Appends use separate keys, so that gets can check their values.
-    #[must_use]
     pub fn key(&self) -> String {
         let kind = if self.action == Action::Append { "log" } else { "key" };
         format!("{kind}-{:08}", self.row)
     }
 
     /// Returns the value to write. It encodes the row number, so that readers can validate it.
-    #[must_use]
     pub fn value(&self) -> String {
         let mut value = format!("{:08x}{:08x}", self.row, self.draft);
         value = value.repeat(self.value_bytes.div_ceil(HEAD_BYTES));
@@ -114,7 +109,6 @@ impl Operation {
     }
 
     /// Whether `value`, of any length, is one that the generator could have written to this row.
-    #[must_use]
     pub fn is_value(&self, value: &str) -> bool {
         let row = format!("{:08x}", self.row);
         let repeats = |from: usize| value.bytes().zip(value.bytes().skip(from));

@@ -206,7 +206,6 @@ impl Handle {
     }
 
     /// Returns a copy of openraft's current metrics.
-    #[must_use]
     pub fn metrics(&self) -> RaftMetrics<Types> {
         self.0.metrics().borrow_watched().clone()
     }

@@ -24,7 +24,6 @@ fn missing(field: &'static str) -> BadMessage {
 }
 
 /// Encodes a vote.
-#[must_use]
 pub fn vote(vote: &Vote) -> peer::Vote {
     let leader = &vote.leader_id;
     peer::Vote { term: leader.term, node: leader.node_id.0, committed: vote.committed }
@@ -39,7 +38,6 @@ pub fn read_vote(vote: Option<peer::Vote>) -> Result<Vote, BadMessage> {
 }
 
 /// Encodes a log entry.
-#[must_use]
 pub fn entry(entry: &Entry) -> peer::Entry {
     let content = match &entry.payload {
         EntryContent::Blank => peer::entry::Content::Blank(peer::Blank {}),
@@ -65,7 +63,6 @@ pub fn read_entry(message: peer::Entry) -> Result<Entry, BadMessage> {
 }
 
 /// Encodes an append request.
-#[must_use]
 pub fn append(route: peer::Route, request: &AppendEntriesRequest<Types>) -> peer::AppendRequest {
     peer::AppendRequest {
         route: Some(route),
@@ -89,7 +86,6 @@ pub fn read_append(
 }
 
 /// Encodes an append result.
-#[must_use]
 pub fn append_result(result: &AppendResult) -> peer::AppendResponse {
     use peer::append_response::Result as Kind;
     let (kind, id, higher) = match result {
@@ -115,7 +111,6 @@ pub fn read_append_result(message: peer::AppendResponse) -> Result<AppendResult,
 }
 
 /// Encodes a vote or pre-vote request.
-#[must_use]
 pub fn vote_request(
     route: peer::Route,
     request: &VoteRequest<Types>,
@@ -139,7 +134,6 @@ pub fn read_vote_request(message: peer::VoteRequest) -> Result<VoteRequest<Types
 }
 
 /// Encodes a vote response.
-#[must_use]
 pub fn vote_response(response: &VoteResponse<Types>) -> peer::VoteResponse {
     peer::VoteResponse {
         vote: Some(vote(&response.vote)),
@@ -155,7 +149,6 @@ pub fn read_vote_response(message: peer::VoteResponse) -> Result<VoteResponse<Ty
 }
 
 /// Encodes a leadership transfer request.
-#[must_use]
 pub fn transfer(
     route: peer::Route,
     request: &TransferLeaderRequest<Types>,
@@ -177,7 +170,6 @@ pub fn read_transfer(
 }
 
 /// Encodes the response to a leadership transfer. It is empty if the member accepted.
-#[must_use]
 pub fn transfer_response(refusal: Option<&TransferLeaderError<Types>>) -> peer::TransferResponse {
     use peer::transfer_response::{LogNotFlushed, Refusal, VoteChanged};
     let refusal = refusal.map(|refusal| match refusal {

@@ -69,7 +69,6 @@ impl Link {
     }
 
     /// The route of a message on this link.
-    #[must_use]
     pub fn route(&self) -> peer::Route {
         self.network.cluster.route(self.network.group, self.to)
     }

@@ -174,7 +174,6 @@ impl Group {
 
     /// Whether the replica has everything that its group committed before the replica was added,
     /// and so may vote (C5).
-    #[must_use]
     pub fn has_caught_up(&self) -> bool {
         self.caught_up.load(Ordering::SeqCst)
     }
@@ -188,7 +187,6 @@ impl Group {
 
     /// Whether the replica was removed from the view while its node keeps running. Requests must
     /// then be routed again.
-    #[must_use]
     pub fn is_closed(&self) -> bool {
         self.closed.load(Ordering::SeqCst)
     }
@@ -202,19 +200,16 @@ impl Group {
     }
 
     /// Whether this node's last vote is for `leader`.
-    #[must_use]
     pub fn follows(&self, leader: &Vote) -> bool {
         follows(self.log.vote().as_ref(), leader)
     }
 
     /// Returns the bytes appended to the log since the last snapshot, or since the process started.
-    #[must_use]
     pub fn log_bytes_behind_snapshot(&self) -> u64 {
         self.appended_bytes().saturating_sub(self.snapshot_at_bytes.load(Ordering::Relaxed))
     }
 
     /// Returns the bytes appended to the log since the process started.
-    #[must_use]
     pub fn appended_bytes(&self) -> u64 {
         self.log.appended_bytes()
     }
@@ -225,7 +220,6 @@ impl Group {
     }
 
     /// Returns the last index in the newest snapshot on disk.
-    #[must_use]
     pub fn newest_snapshot(&self) -> Option<u64> {
         self.store.listed_snapshot()?.header().last_index()
     }
@@ -278,27 +272,23 @@ impl Group {
     }
 
     /// The index of the last entry applied here; 0 before the first.
-    #[must_use]
     pub fn applied_index(&self) -> u64 {
         self.applied.borrow().index().unwrap_or(0)
     }
 
     /// Returns the last entry that the log knows to be committed. openraft's metrics may be older,
     /// because it publishes them only after its other pending work.
-    #[must_use]
     pub fn committed(&self) -> Option<LogId> {
         self.log.committed()
     }
 
     /// Returns the timestamp that an entry would get if this node proposed it now as the leader.
-    #[must_use]
     pub fn now_ms(&self) -> u64 {
         let term = self.leadership.borrow().term;
         self.time.peek(term, self.clock_ms())
     }
 
     /// Returns the wall time that a majority of the nodes supports. Group time may be ahead of it.
-    #[must_use]
     pub fn clock_ms(&self) -> u64 {
         self.shared.clock_ms()
     }
@@ -309,19 +299,16 @@ impl Group {
     }
 
     /// Returns the number of commands that this node has forwarded to the leader.
-    #[must_use]
     pub fn forwarded(&self) -> u64 {
         self.shared.forwarded.get()
     }
 
     /// Whether this replica leads, or has accepted the last message that a leader sent it.
-    #[must_use]
     pub fn is_replicating(&self) -> bool {
         self.leader() == Some(self.shared.cluster.me) || self.last_contact.lock().is_some()
     }
 
     /// Returns the current leader, as far as this node knows.
-    #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         self.leadership.borrow().leader
     }
@@ -375,7 +362,6 @@ impl state::GroupClock for Shared {
 }
 
 /// Whether a member whose last vote is `last` still follows `leader`, and has seen no newer one.
-#[must_use]
 pub fn follows(last: Option<&Vote>, leader: &Vote) -> bool {
     last.is_some_and(|last| last.leader_id == leader.leader_id)
 }

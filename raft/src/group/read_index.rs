@@ -33,19 +33,16 @@ impl From<LogId> for ReadIndex {
 
 impl ReadIndex {
     /// Returns the entry that a leader `named`, if a majority `confirmed` that same leader (R5).
-    #[must_use]
     pub fn if_confirmed(named: LogId, confirmed: LeaderId) -> Option<Self> {
         (named.leader_id == confirmed).then(|| named.into())
     }
 
     /// Returns the entry's log id, if its leader is known.
-    #[must_use]
     pub fn entry(&self) -> Option<LogId> {
         self.leader.map(|leader_id| LogId { leader_id, index: self.index })
     }
 
     /// Whether a replica at position `applied` may serve the read (R6).
-    #[must_use]
     pub fn is_covered_by(&self, applied: &Applied) -> bool {
         let led_later = |last: LogId| self.leader.is_some_and(|leader| last.leader_id > leader);
         applied.covers(self.index) || applied.last.is_some_and(led_later)

@@ -78,7 +78,6 @@ struct ReadQueue {
 
 impl Reader {
     /// Creates a reader with an empty queue.
-    #[must_use]
     pub fn new(group: GroupId, confirmer: Arc<dyn Confirm>) -> Arc<Self> {
         let (queue, waits) = (Mutex::default(), DurationHistogram::default());
         let pipeline = Pipeline::new(GroupCommit::new(LINGER_FROM));

@@ -22,7 +22,6 @@ pub struct GroupRegistry(pub(crate) ArcSwapOption<Cluster>);
 
 impl GroupRegistry {
     /// Returns the cluster, while this node accepts messages for its groups.
-    #[must_use]
     pub fn cluster(&self) -> Option<Arc<Cluster>> {
         self.0.load_full()
     }
@@ -84,7 +83,6 @@ pub fn peer_name<T>(request: &Request<T>) -> Result<PeerName, Status> {
 }
 
 /// Builds the status that rejects a malformed message before it reaches Raft.
-#[must_use]
 pub fn reject(bad: &BadMessage) -> Status {
     Status::invalid_argument(bad.to_string())
 }

@@ -61,7 +61,6 @@ impl Last {
 impl GroupTime {
     /// Returns the estimate of the group's current time, or [`UNKNOWN_MS`] if there is none yet
     /// (X3).
-    #[must_use]
     pub fn now_ms(&self) -> u64 {
         (*self.estimate.lock()).map_or(UNKNOWN_MS, since)
     }
@@ -73,7 +72,6 @@ impl GroupTime {
 
     /// Returns the timestamp that the leader of `term` puts on an entry when the wall clocks say
     /// `clock_ms` (X4).
-    #[must_use]
     pub fn stamp(&self, term: u64, clock_ms: u64) -> u64 {
         let mut last = self.last.lock();
         let continued_ms = last.continued_ms(term);

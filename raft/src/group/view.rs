@@ -61,7 +61,6 @@ pub struct View {
 
 impl Cluster {
     /// Creates the cluster from the stored identity, with no group open.
-    #[must_use]
     pub fn new(adopted: &Adopted, peers: Arc<Peers>) -> Self {
         let (id, me) = (adopted.cluster_id, adopted.node_id);
         let (lost_entries, view) = Default::default();
@@ -71,13 +70,11 @@ impl Cluster {
     }
 
     /// The newest view.
-    #[must_use]
     pub fn view(&self) -> Arc<View> {
         Arc::clone(&self.view.borrow())
     }
 
     /// Returns a watch on the view.
-    #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<Arc<View>> {
         self.view.subscribe()
     }
@@ -118,20 +115,17 @@ impl Cluster {
     }
 
     /// The newest topology.
-    #[must_use]
     pub fn topology(&self) -> Arc<Topology> {
         Arc::clone(&self.view.borrow().topology)
     }
 
     /// Whether `id` is this node, or a node that responded to the most recent hello.
-    #[must_use]
     pub fn is_reachable(&self, id: NodeId) -> bool {
         id == self.me || self.view().hello_response(id).is_some()
     }
 
     /// The round trip and the clock offset to another node. `None` for this node, and for one
     /// that is unreachable or not measured yet.
-    #[must_use]
     pub fn latency(&self, id: NodeId) -> Option<Latency> {
         self.peer(id).filter(|_| self.is_reachable(id))?.contact.latency()
     }
@@ -201,7 +195,6 @@ impl Cluster {
     }
 
     /// The groups that are open here.
-    #[must_use]
     pub fn gids(&self) -> Vec<GroupId> {
         self.view().groups.keys().copied().collect()
     }
@@ -235,13 +228,11 @@ impl Cluster {
     }
 
     /// The connections to another node.
-    #[must_use]
     pub fn peer(&self, id: NodeId) -> Option<Arc<Peer>> {
         self.view.borrow().peers.get(&id).cloned()
     }
 
     /// Returns a node's name, or `node <id>` if it is not known.
-    #[must_use]
     pub fn name(&self, id: NodeId) -> String {
         let view = self.view.borrow();
         let node = view.nodes.get(&id).or_else(|| Some(&view.topology.nodes.get(&id)?.member));
@@ -254,7 +245,6 @@ impl Cluster {
     }
 
     /// The route of a message from this node.
-    #[must_use]
     pub fn route(&self, group: GroupId, to: NodeId) -> peer::Route {
         peer::Route::between(self.id, group, self.me, to)
     }
@@ -262,13 +252,11 @@ impl Cluster {
 
 impl View {
     /// The groups that are open on this node.
-    #[must_use]
     pub fn open_groups(&self) -> Vec<Arc<Group>> {
         self.groups.values().cloned().collect()
     }
 
     /// Returns a group's voter sets, which are empty until the group has a membership here.
-    #[must_use]
     pub fn voters(&self, group: GroupId) -> &Voters {
         self.memberships.get(&group).map_or(&[], |membership| membership.get_joint_config())
     }
@@ -293,7 +281,6 @@ impl View {
     }
 
     /// Returns the open groups that `leader` leads, as far as this node knows.
-    #[must_use]
     pub fn led_by(&self, leader: NodeId) -> Vec<Arc<Group>> {
         self.groups.values().filter(|group| group.leader() == Some(leader)).cloned().collect()
     }

@@ -119,7 +119,6 @@ const GIVEN_UP: u8 = 2;
 
 impl Writer {
     /// Creates a writer with an empty queue.
-    #[must_use]
     pub(crate) fn new(group: GroupId, proposer: Arc<dyn Propose>) -> Arc<Self> {
         let (queue, failed) = (Mutex::default(), Counter::default());
         let (waits, batches) = (DurationHistogram::default(), DurationHistogram::default());
@@ -165,7 +164,6 @@ impl Writer {
     }
 
     /// Returns the number of commands that wait to be proposed.
-    #[must_use]
     pub fn pending(&self) -> usize {
         self.queue.lock().commands
     }

@@ -73,7 +73,6 @@ pub struct ClusterClock {
 
 impl ClusterClock {
     /// Creates a cluster clock that knows no peer's time yet.
-    #[must_use]
     pub fn new(own: Arc<dyn Clock>) -> Self {
         Self { own, reports: Mutex::default() }
     }
@@ -84,14 +83,12 @@ impl ClusterClock {
     }
 
     /// Returns this node's own wall time, to send to peers.
-    #[must_use]
     pub fn wall_ms(&self) -> u64 {
         self.own.wall_ms()
     }
 
     /// Returns the timestamp for an entry of a group with these voters. It is this node's wall
     /// time, unless that is behind the median or far ahead of it.
-    #[must_use]
     pub fn stamp_ms(&self, me: NodeId, voters: &Voters) -> u64 {
         let own = self.own.wall_ms();
         let reports = self.reports.lock();

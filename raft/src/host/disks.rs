@@ -45,7 +45,6 @@ pub struct DiskReport {
 
 impl DiskReport {
     /// Reads the report in a hello response. Release 0.1.0 sends none.
-    #[must_use]
     pub fn from_hello(hello: &HelloResponse) -> Option<Self> {
         let HelloResponse { free_bytes, reserve_bytes, history_bytes_max, .. } = *hello;
         let reusable = hello.reusable.iter().map(|state| (GroupId(state.group), state.bytes));
@@ -68,7 +67,6 @@ impl DiskReport {
 
     /// Returns the space for writes to `group`, once `growth_bytes` more are used. The meta group
     /// hardly grows, and accepts writes whenever some data group does.
-    #[must_use]
     pub fn space_for(&self, group: GroupId, growth_bytes: u64) -> DiskSpace {
         let reusable_bytes = match group {
             GroupId::META => self.reusable_bytes.values().max(),
@@ -105,13 +103,11 @@ impl Disks {
     }
 
     /// Whether the voter last reported free space below its reserve.
-    #[must_use]
     pub fn is_short(&self, voter: NodeId) -> bool {
         self.disk_of(voter).is_some_and(|disk| disk.is_short())
     }
 
     /// Whether the voter recently reported enough free space for its reserve and the margin.
-    #[must_use]
     pub fn has_headroom(&self, voter: NodeId) -> bool {
         let is_recent = self.reports.lock().get(&voter).is_some_and(Report::is_recent);
         is_recent && self.disk_of(voter).is_some_and(|disk| !with_margin(disk).is_short())

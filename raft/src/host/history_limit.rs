@@ -12,14 +12,12 @@ const BUDGET_BYTES_MIN: u64 = 4 << 20;
 
 /// Returns how much of `history_bytes` may stay, given `spare_bytes` for further writes. Those are
 /// negative if writes are already rejected. Trimmed history adds to the spare space.
-#[must_use]
 pub fn budget(history_bytes: u64, spare_bytes: i64) -> u64 {
     history_bytes.saturating_add_signed(spare_bytes) / 3 * 2
 }
 
 /// Returns the size to which the largest `histories` must be cut so that all fit the budget, or
 /// `None` if they already do.
-#[must_use]
 pub fn limit(mut histories: Vec<u64>, budget_bytes: u64) -> Option<u64> {
     histories.sort_unstable();
     let mut left_bytes = budget_bytes.max(BUDGET_BYTES_MIN);

@@ -33,7 +33,6 @@ const OPENED_BYTES_MIN: usize = 4 << 30;
 
 /// Returns the size at which to open maps whose bound is `map_bytes`. All `environments` together
 /// take at most half of the process's `addresses`, unless their bounds alone exceed that.
-#[must_use]
 pub fn opened_bytes(map_bytes: usize, environments: u32, addresses: u64) -> usize {
     let share = addresses / 2 / u64::from(environments.max(1));
     let share = usize::try_from(share).unwrap_or(usize::MAX) / PAGE_BYTES_MAX * PAGE_BYTES_MAX;
@@ -41,7 +40,6 @@ pub fn opened_bytes(map_bytes: usize, environments: u32, addresses: u64) -> usiz
 }
 
 /// Whether this many maps of `map_bytes` each leave a quarter of the process's `addresses` free.
-#[must_use]
 pub fn fit(map_bytes: usize, environments: usize, addresses: u64) -> bool {
     map_bytes.saturating_mul(environments) as u64 <= addresses / 4 * 3
 }

@@ -110,7 +110,6 @@ impl Space {
     }
 
     /// Whether histories could exceed their budget, and so are worth measuring.
-    #[must_use]
     pub fn may_limit_history(&self, usage: &Usage) -> bool {
         let total_bytes = usage.states.values().map(|state| state.used_bytes).sum();
         let spare_bytes = spare_bytes(self.metrics()).min(self.map.spare_bytes(total_bytes));
@@ -201,7 +200,6 @@ impl Space {
 
     /// Returns the most history that a collection may keep in a group that this node leads, if its
     /// map or the disk of any voter limits that.
-    #[must_use]
     pub fn history_bytes_max(&self, group: GroupId, voters: &Voters) -> Option<u64> {
         let by_peers = self.disks.history_bytes_max(voters);
         let measured = self.measured.lock();
@@ -210,7 +208,6 @@ impl Space {
     }
 
     /// Returns the size from which the log must be shortened, to leave space on the disk.
-    #[must_use]
     pub fn log_bytes_max(&self) -> u64 {
         let Measured { disk, usage, .. } = &*self.measured.lock();
         let file_bytes = usage.log.map_or(0, |log| log.file_bytes);
@@ -220,26 +217,22 @@ impl Space {
     }
 
     /// Whether the log must be shortened, because it takes half of its map or too much of the disk.
-    #[must_use]
     pub fn log_is_long(&self) -> bool {
         let bytes_max = self.log_bytes_max().min(self.map.map_bytes / 2);
         self.measured.lock().usage.log_bytes() >= bytes_max
     }
 
     /// Returns the last measurement of the free space.
-    #[must_use]
     pub fn metrics(&self) -> DiskSpace {
         self.measured.lock().disk.space
     }
 
     /// Returns the last measurement of the data files.
-    #[must_use]
     pub fn usage(&self) -> Usage {
         self.measured.lock().usage.clone()
     }
 
     /// Returns what this node tells its peers about its disk.
-    #[must_use]
     pub fn report(&self) -> DiskReport {
         self.measured.lock().disk.clone()
     }

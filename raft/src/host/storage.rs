@@ -84,7 +84,6 @@ pub struct StorageOptions {
 impl StorageOptions {
     /// Returns the limits for copies of a state. A copy may use most of the reserve, and stops far
     /// enough above the floor for the log entries that arrive meanwhile.
-    #[must_use]
     pub fn disk_limits(&self) -> state::DiskLimits {
         let reserve_bytes = self.disk_reserve_bytes;
         let margin_bytes = reserve_bytes.saturating_sub(self.disk_floor_bytes) / 8;

@@ -20,13 +20,11 @@ pub struct Usage {
 
 impl Usage {
     /// The size of the data in the log.
-    #[must_use]
     pub fn log_bytes(&self) -> u64 {
         self.log.map_or(0, |log| log.used_bytes)
     }
 
     /// The size of the data in a group's state.
-    #[must_use]
     pub fn state_bytes(&self, group: GroupId) -> Option<u64> {
         self.states.get(&group).map(|state| state.used_bytes)
     }

@@ -101,13 +101,11 @@ impl Generations {
     }
 
     /// Returns this directory's generation.
-    #[must_use]
     pub fn own(&self, incarnation: Incarnation) -> Generation {
         Generation { incarnation, number: self.stored.own, process: self.process }
     }
 
     /// Returns the newest generation seen from each other member.
-    #[must_use]
     pub fn met(&self) -> &[Generation] {
         &self.stored.met
     }

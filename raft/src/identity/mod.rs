@@ -203,13 +203,11 @@ impl Identity {
 impl Adopted {
     /// Whether the log must exist. Before Raft first runs there may be a partly created log, but no
     /// peer depends on it.
-    #[must_use]
     pub fn has_log(&self) -> bool {
         self.started && !InjectedBug::LostLogStarts.is_active()
     }
 
     /// Returns the newest topology that this node has received, or else the initial one.
-    #[must_use]
     pub fn topology(&self) -> Topology {
         let initial = || Topology::default().bootstrapped(self.initial_members(), self.groups);
         self.topology.clone().unwrap_or_else(initial)
@@ -221,7 +219,6 @@ impl Adopted {
     }
 
     /// Returns the initial members by id.
-    #[must_use]
     pub fn initial_members(&self) -> std::collections::BTreeMap<NodeId, Member> {
         self.members().map(|(id, member)| (id, member.clone())).collect()
     }

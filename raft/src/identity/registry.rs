@@ -60,7 +60,6 @@ impl Registry {
     }
 
     /// Returns the current identity.
-    #[must_use]
     pub fn identity(&self) -> Identity {
         self.identity.lock().clone()
     }
@@ -129,7 +128,6 @@ impl Registry {
     }
 
     /// Returns this directory's generation.
-    #[must_use]
     pub fn generation(&self) -> Generation {
         *self.generation.lock()
     }

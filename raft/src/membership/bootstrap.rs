@@ -83,7 +83,6 @@ pub enum Next {
 }
 
 /// Decides what an empty node does next, given the hello responses. Has no side effects.
-#[must_use]
 pub fn decide(
     me: &Identity,
     addresses: &BTreeMap<String, String>,

@@ -10,7 +10,6 @@ use crate::node::Node;
 
 impl Node {
     /// Returns this node's metrics. Blocks briefly on the disk.
-    #[must_use]
     pub fn metrics(&self) -> Metrics {
         let cluster = self.groups.cluster();
         let others = self.nodes().into_iter().filter(|node| node.name != self.options.name);

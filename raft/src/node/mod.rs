@@ -205,7 +205,6 @@ impl Node {
 
     /// Returns the checks behind `/readyz`. Having a leader is not one of them, because a single
     /// election would then remove every node from the proxy.
-    #[must_use]
     pub fn readiness(&self) -> Vec<Check> {
         let check = |name, failure| Check { name, failure };
         let not_ready_reason = self.not_ready_reason();
@@ -230,7 +229,6 @@ impl Node {
     }
 
     /// Returns this machine's wall time.
-    #[must_use]
     pub fn wall_ms(&self) -> u64 {
         self.clock.wall_ms()
     }

@@ -56,7 +56,6 @@ impl SnapshotRequests {
     }
 
     /// Returns the index that the group's snapshot must cover, if the group is marked.
-    #[must_use]
     pub fn goal(&self, group: GroupId) -> Option<u64> {
         self.goals.lock().get(&group).copied()
     }

@@ -26,7 +26,6 @@ const SILENCE_MARGIN: Duration = Duration::from_secs(2);
 
 impl Node {
     /// Returns this node's view of the cluster, without the overview that the control plane adds.
-    #[must_use]
     pub fn status(&self) -> Status {
         let reason = self.readiness().into_iter().find_map(|check| check.failure);
         let DiskSpace { free_bytes, reserve_bytes } = self.space.metrics();
@@ -56,7 +55,6 @@ impl Node {
     }
 
     /// Returns this node's measurements of its peers and groups.
-    #[must_use]
     pub fn diagnostics(&self) -> Diagnostics {
         let mut diagnostics = Diagnostics::default();
         diagnostics.dial_errors = self.dial_errors();

@@ -50,7 +50,6 @@ pub struct Confirmations {
 
 impl Confirmations {
     /// Creates the checker, with no stream open. `log` is this node's log of the group.
-    #[must_use]
     pub fn new(group: GroupId, cluster: Arc<Cluster>, log: LogReader) -> Self {
         Self { group, cluster, log, quorum: Quorum::default(), streams: Mutex::default() }
     }

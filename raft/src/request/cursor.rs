@@ -32,7 +32,6 @@ pub struct Place {
 }
 
 /// Encodes the cursor that continues the scan of `range` after the row `last`.
-#[must_use]
 pub fn write(collection: CollectionId, range: &Range, last: &Row) -> String {
     let Position { mut value, key } = Position::of(range, last);
     let mut encoded = BytesMut::new();
@@ -51,7 +50,6 @@ pub fn write(collection: CollectionId, range: &Range, last: &Row) -> String {
 }
 
 /// Decodes a cursor. Returns `None` if it is not a cursor of this scan.
-#[must_use]
 pub fn read(text: &str, collection: CollectionId, range: &Range) -> Option<Place> {
     let encoded = Bytes::from(hex::decode(text).ok()?);
     let place = parse(encoded, scan_hash(collection, range)).ok()?;

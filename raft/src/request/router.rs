@@ -70,7 +70,6 @@ impl Owner {
 
 impl Router {
     /// Creates the router of `node`. `nonce` must be random for each process start.
-    #[must_use]
     pub fn new(node: Arc<Node>, nonce: u64) -> Self {
         Self { ids: RequestIds::new(nonce, Arc::clone(&node.peers.upgrade)), node }
     }

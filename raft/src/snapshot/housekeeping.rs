@@ -66,7 +66,6 @@ pub struct Housekeeper {
 
 impl Housekeeper {
     /// Creates a housekeeper, which does nothing until [`Housekeeper::run`] is called.
-    #[must_use]
     pub fn new(
         cluster: Arc<Cluster>,
         space: Arc<Space>,

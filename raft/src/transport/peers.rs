@@ -219,7 +219,6 @@ pub struct RoundTrips {
 
 impl Peers {
     /// Creates the peers from the seeds, which include this node, `me`.
-    #[must_use]
     pub fn new(transport: Arc<dyn Transport>, me: &str, seeds: BTreeMap<String, String>) -> Self {
         let (me, upgrade) = (me.to_owned(), Arc::new(Upgrade::new()));
         let (known, longest) = (Mutex::default(), Mutex::default());
@@ -287,13 +286,11 @@ impl Peers {
     }
 
     /// Returns all known peers.
-    #[must_use]
     pub fn all(&self) -> Vec<Arc<Peer>> {
         self.known.lock().values().cloned().collect()
     }
 
     /// Returns the peer with this name, if it is known.
-    #[must_use]
     pub fn named(&self, name: &str) -> Option<Arc<Peer>> {
         self.known.lock().get(name).cloned()
     }

@@ -68,7 +68,6 @@ pub struct TlsTransport {
 
 impl TlsTransport {
     /// Creates a transport on a bound listener.
-    #[must_use]
     pub fn new(listener: TcpListener, tls: Arc<Reloading<PeerTls>>) -> Self {
         Self { listener, tls, errors: Mutex::default() }
     }

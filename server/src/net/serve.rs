@@ -76,13 +76,11 @@ impl Server {
     }
 
     /// Returns the counters of connections and calls.
-    #[must_use]
     pub fn counters(&self) -> Arc<Counters> {
         Arc::clone(&self.state.counters)
     }
 
     /// Returns the registry in which the code that loads certificates records their expiry.
-    #[must_use]
     pub fn expiries(&self) -> Arc<Expiries> {
         Arc::clone(&self.state.expiries)
     }

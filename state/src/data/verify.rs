@@ -47,7 +47,6 @@ pub struct VerifyReport {
 
 impl VerifyReport {
     /// Whether no problem was found.
-    #[must_use]
     pub fn is_sound(&self) -> bool {
         self.problems == 0
     }

@@ -22,25 +22,21 @@ pub type Membership = openraft::Membership<NodeId, Member>;
 pub type StoredMembership = openraft::StoredMembership<LeaderId, NodeId, Member>;
 
 /// Builds a log id from its term, leader and index.
-#[must_use]
 pub fn log_id(term: u64, node: NodeId, index: u64) -> LogId {
     LogId { leader_id: LeaderId { term, node_id: node }, index }
 }
 
 /// Converts a log id to its protobuf message.
-#[must_use]
 pub fn encode_log_id(id: &LogId) -> peer::LogId {
     peer::LogId { term: id.leader_id.term, node: id.leader_id.node_id.0, index: id.index }
 }
 
 /// Converts a protobuf message to a log id.
-#[must_use]
 pub fn decode_log_id(id: &peer::LogId) -> LogId {
     log_id(id.term, NodeId(id.node), id.index)
 }
 
 /// Converts a membership to its protobuf message.
-#[must_use]
 pub fn encode(membership: &Membership) -> peer::Membership {
     let configs = membership
         .get_joint_config()

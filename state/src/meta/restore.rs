@@ -13,7 +13,6 @@ use super::state::{Collection, MetaState};
 
 impl MetaState {
     /// Builds a backup manifest from this state. Collections that are being dropped are excluded.
-    #[must_use]
     pub fn manifest(&self, id: BackupId, taken_ms: u64) -> Manifest {
         let live = self.collections.iter().filter(|(_, it)| !it.dropping);
         let listed = |(name, it): (&Arc<str>, &Collection)| backup::Collection {
@@ -37,7 +36,6 @@ impl MetaState {
     }
 
     /// Builds what backup format 2 adds to the manifest.
-    #[must_use]
     pub fn backup_extension(&self) -> Extension {
         let live = self.collections.iter().filter(|(_, it)| !it.dropping);
         let changed = live.filter(|(_, it)| it.settings != Settings::default());

@@ -77,25 +77,21 @@ impl Sharding {
     }
 
     /// Whether the shard is part of an undecided move.
-    #[must_use]
     pub fn is_undecided(&self, shard: ShardId) -> bool {
         self.undecided().any(|(_, it)| it.shards.contains(shard))
     }
 
     /// The shards that are pinned to the group.
-    #[must_use]
     pub fn pinned_to(&self, group: GroupId) -> ShardSet {
         self.pins.get(&group).copied().unwrap_or_default()
     }
 
     /// The shards that are pinned to any group.
-    #[must_use]
     pub fn pinned(&self) -> ShardSet {
         self.pins.values().fold(ShardSet::default(), |all, some| all | *some)
     }
 
     /// Returns the current tally, or an empty one if resharding is idle.
-    #[must_use]
     pub fn tally_at(&self, now_ms: u64) -> Tally {
         match self.moves.is_empty() && now_ms.saturating_sub(self.tally.until_ms) > IDLE_MS {
             true => Tally { since_ms: now_ms, until_ms: now_ms, size: Size::default() },
@@ -104,7 +100,6 @@ impl Sharding {
     }
 
     /// Returns the abort record for two groups, if their last move was aborted.
-    #[must_use]
     pub fn abort(&self, from: GroupId, to: GroupId) -> Option<&Abort> {
         self.aborts.iter().find(|it| (it.from, it.to) == (from, to))
     }
@@ -112,7 +107,6 @@ impl Sharding {
 
 impl Move {
     /// Whether `group` is the move's source or target, and has not finished its part.
-    #[must_use]
     pub fn occupies(&self, group: GroupId) -> bool {
         [self.from, self.to].contains(&group) && self.finished != Some(group)
     }

@@ -104,31 +104,26 @@ impl Default for MetaState {
 
 impl MetaState {
     /// The cluster's id, once it is bootstrapped.
-    #[must_use]
     pub fn cluster(&self) -> Option<ClusterId> {
         self.bootstrap.map(|bootstrap| bootstrap.cluster)
     }
 
     /// The collection that has this name now, whether it is being dropped or not.
-    #[must_use]
     pub fn collection(&self, name: &str) -> Option<Collection> {
         self.collections.get(name).copied()
     }
 
     /// Whether the collection of this name is being dropped.
-    #[must_use]
     pub fn is_dropping(&self, name: &str) -> bool {
         self.collection(name).is_some_and(|collection| collection.dropping)
     }
 
     /// Whether the collection with this id is being dropped, and some group has not fenced it yet.
-    #[must_use]
     pub fn is_collection_dropping(&self, id: CollectionId) -> bool {
         self.drops.get(&id).is_some_and(|drop| drop.fenced != *self.groups)
     }
 
     /// Whether the collection of this name is live and searched by value.
-    #[must_use]
     pub fn is_indexed(&self, name: &str) -> bool {
         self.collection(name).is_some_and(|collection| collection.indexed)
     }
@@ -140,19 +135,16 @@ impl MetaState {
     }
 
     /// The group that owns the shard. `None` before the bootstrap, and while there are no groups.
-    #[must_use]
     pub fn owner(&self, shard: ShardId) -> Option<GroupId> {
         self.shard(shard)?.group
     }
 
     /// The shard's owner and epoch. `None` before the bootstrap.
-    #[must_use]
     pub fn shard(&self, shard: ShardId) -> Option<ShardOwner> {
         self.shards.get(usize::from(shard.0)).copied()
     }
 
     /// The shards that `group` owns, with their epochs.
-    #[must_use]
     pub fn shards_of(&self, group: GroupId) -> Vec<(ShardId, Epoch)> {
         let numbered = (0..).map(ShardId).zip(self.shards.iter());
         let owned = numbered.filter(|(_, owner)| owner.group == Some(group));
@@ -160,19 +152,16 @@ impl MetaState {
     }
 
     /// The shards that `group` owns.
-    #[must_use]
     pub fn owned_by(&self, group: GroupId) -> ShardSet {
         ShardSet::ALL.iter().filter(|shard| self.owner(*shard) == Some(group)).collect()
     }
 
     /// The shards of each group that owns any.
-    #[must_use]
     pub fn owners(&self) -> BTreeMap<GroupId, ShardSet> {
         self.owners_of(ShardSet::ALL)
     }
 
     /// Splits `shards` by the group that owns them. Shards without an owner are left out.
-    #[must_use]
     pub fn owners_of(&self, shards: ShardSet) -> BTreeMap<GroupId, ShardSet> {
         let mut owners = BTreeMap::<_, ShardSet>::new();
         for shard in shards.iter() {
@@ -201,14 +190,12 @@ impl MetaState {
     }
 
     /// The collections that `group` has to fence, each with the config that began its drop.
-    #[must_use]
     pub fn unfenced(&self, group: GroupId) -> Vec<(CollectionId, ConfigVersion)> {
         let waiting = self.dropping().filter(|(_, drop)| !drop.fenced.contains(&group));
         waiting.map(|(id, drop)| (id, drop.config)).collect()
     }
 
     /// The collections whose rows `group` has to delete.
-    #[must_use]
     pub fn unswept(&self, group: GroupId) -> Vec<CollectionId> {
         let waiting = self.dropped_unswept().filter(|(_, drop)| !drop.swept.contains(&group));
         waiting.map(|(id, _)| id).collect()

@@ -90,7 +90,6 @@ pub struct ScanPart {
 
 impl Position {
     /// Returns the position of a row in a scan of `range`.
-    #[must_use]
     pub fn of(range: &Range, row: &service::Row) -> Self {
         let value = match range {
             Range::Values(_) => row.value.clone(),

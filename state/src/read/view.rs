@@ -63,7 +63,6 @@ impl View {
     }
 
     /// The summary of the system rows.
-    #[must_use]
     pub fn summary(&self) -> &Summary {
         &self.rows.summary
     }

@@ -78,13 +78,11 @@ pub struct RenewalCursor {
 
 impl Summary {
     /// The state of a partition's history, if it records one.
-    #[must_use]
     pub fn metadata(&self, partition: Partition) -> Option<Metadata> {
         self.metadata.get(&partition).copied()
     }
 
     /// Whether a partition has an unfinished bulk load.
-    #[must_use]
     pub fn is_loading(&self, partition: Partition) -> bool {
         self.metadata.get(&partition).is_some_and(|metadata| metadata.loading)
     }
@@ -108,13 +106,11 @@ impl Summary {
     }
 
     /// The last renewal of a lease, if it exists.
-    #[must_use]
     pub fn lease(&self, key: LeaseKey) -> Option<Renewal> {
         self.leases.get(&key).map(|(_, renewal)| *renewal)
     }
 
     /// The number of leases.
-    #[must_use]
     pub fn lease_count(&self) -> usize {
         self.leases.len()
     }

@@ -43,31 +43,26 @@ impl SnapshotFile {
     }
 
     /// The file's path.
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
     /// The file's name, `state_<sha256>.gz`.
-    #[must_use]
     pub fn name(&self) -> String {
         name_of(&self.sha256)
     }
 
     /// The file's size.
-    #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
     /// The SHA-256 of the file.
-    #[must_use]
     pub fn sha256(&self) -> [u8; 32] {
         self.sha256
     }
 
     /// The snapshot's metadata.
-    #[must_use]
     pub fn header(&self) -> &Header {
         &self.header
     }

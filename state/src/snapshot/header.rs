@@ -93,7 +93,6 @@ impl Header {
     }
 
     /// The index of the last log entry that the snapshot includes.
-    #[must_use]
     pub fn last_index(&self) -> Option<u64> {
         self.last.map(|last| last.index)
     }

@@ -81,7 +81,6 @@ pub enum BadSnapshot {
 impl BadSnapshot {
     /// Converts the error to a fault. Use this for a snapshot that was already verified, and so
     /// must be valid.
-    #[must_use]
     pub fn into_fault(self, path: &std::path::Path) -> Fault {
         match self {
             Self::Fault(fault) => fault,

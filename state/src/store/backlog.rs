@@ -112,7 +112,6 @@ impl Store {
     }
 
     /// Returns the highest index that was passed to [`want`](Self::want).
-    #[must_use]
     pub fn wanted(&self) -> u64 {
         self.backlog.wanted.load(Ordering::Acquire)
     }
@@ -195,7 +194,6 @@ impl Store {
 }
 
 /// Returns the size of an entry's payload. Blank and membership entries count as 0.
-#[must_use]
 pub fn payload_bytes(entry: &Entry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(payload) => payload.0.len(),

@@ -84,13 +84,11 @@ pub struct Applied {
 
 impl Applied {
     /// The index of the last applied entry.
-    #[must_use]
     pub fn index(&self) -> Option<u64> {
         self.last.map(|last| last.index)
     }
 
     /// Whether the entry at `index` is applied.
-    #[must_use]
     pub fn covers(&self, index: u64) -> bool {
         self.index() >= Some(index)
     }
@@ -181,13 +179,11 @@ impl Store {
     }
 
     /// The id of the group.
-    #[must_use]
     pub fn group(&self) -> GroupId {
         self.shared.options.group
     }
 
     /// The group's directory.
-    #[must_use]
     pub fn directory(&self) -> &Path {
         self.shared.folder.path()
     }
@@ -210,26 +206,22 @@ impl Store {
 
     /// Whether the store is closing or installing a snapshot. A long-lived view must then be
     /// dropped.
-    #[must_use]
     pub fn waits_for_views(&self) -> bool {
         self.shared.health.is_closing() || !self.shared.gate.is_open()
     }
 
     /// Subscribes to the applied position.
-    #[must_use]
     pub fn applied(&self) -> watch::Receiver<Applied> {
         self.shared.applied.subscribe()
     }
 
     /// The last applied entry and membership.
-    #[must_use]
     pub fn position(&self) -> (Option<LogId>, StoredMembership) {
         let position = self.shared.position.lock();
         (position.last, position.membership.clone())
     }
 
     /// Subscribes to the meta state. Returns `None` for a data group.
-    #[must_use]
     pub fn meta(&self) -> Option<watch::Receiver<MetaView>> {
         self.shared.meta.clone()
     }
@@ -246,20 +238,17 @@ impl Store {
 
     /// Returns the size of the history that entries have written since the last call, whether or
     /// not it is committed yet.
-    #[must_use]
     pub fn take_history_bytes(&self) -> u64 {
         self.shared.history_bytes.swap(0, Ordering::Relaxed)
     }
 
     /// Whether the state's disk can take this many bytes, and keep [`DiskLimits::spare_bytes`].
     /// Blocks briefly on the disk.
-    #[must_use]
     pub fn has_space_for(&self, bytes: u64) -> bool {
         self.shared.has_space_for(bytes)
     }
 
     /// Returns the store's metrics. Blocks briefly on the disk.
-    #[must_use]
     pub fn metrics(&self) -> StateMetrics {
         let meter = &self.shared.meter;
         StateMetrics {
@@ -274,13 +263,11 @@ impl Store {
     }
 
     /// Returns the newest snapshot without verifying its content. Never blocks on the disk.
-    #[must_use]
     pub fn listed_snapshot(&self) -> Option<SnapshotFile> {
         self.shared.snapshots.files().into_iter().next()
     }
 
     /// The number of snapshot builds that were deferred because the disk is nearly full.
-    #[must_use]
     pub fn builds_deferred(&self) -> u64 {
         self.shared.meter.builds_deferred.get()
     }

@@ -83,7 +83,6 @@ pub struct OpenOptions {
 
 impl OpenOptions {
     /// Creates options with the default sizes and timeout, and a fault handler that logs the fault.
-    #[must_use]
     pub fn new(
         cluster: ClusterId,
         group: GroupId,

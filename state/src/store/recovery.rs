@@ -135,7 +135,6 @@ pub(crate) fn check(
 }
 
 /// The command that fetches a group's state from a peer.
-#[must_use]
 pub fn rebuild_command(group: GroupId) -> String {
     format!("rdb rebuild-state --config <file> --group {group}")
 }

@@ -46,7 +46,6 @@ enum At {
 
 impl Pass {
     /// Whether the pass has finished.
-    #[must_use]
     pub fn is_over(&self) -> bool {
         self.at == At::End
     }

@@ -37,7 +37,6 @@ pub struct Backups<'a> {
 
 impl<'a> Backups<'a> {
     /// Prepares to take backups of a bootstrapped cluster.
-    #[must_use]
     pub fn new(testbed: &'a Testbed, rng: SmallRng) -> Self {
         Self { testbed, rng, completed: 0 }
     }

@@ -49,7 +49,6 @@ enum Connection {
 
 impl Client {
     /// Creates a client whose random choices derive from `seed`.
-    #[must_use]
     pub fn new(context: Arc<Context>, seed: u64) -> Self {
         let mut rng = SmallRng::seed_from_u64(seed);
         let proc = context.recorder.new_proc();

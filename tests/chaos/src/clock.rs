@@ -37,7 +37,6 @@ impl WallClock {
     }
 
     /// The environment variables that make a process use this clock.
-    #[must_use]
     pub fn environment(&self) -> Vec<String> {
         vec![
             format!("LD_PRELOAD={}", self.library),

@@ -34,7 +34,6 @@ pub struct Context {
 
 impl Context {
     /// Creates a context with an empty history.
-    #[must_use]
     pub fn new(endpoints: Vec<(String, String)>, ca: PathBuf, load: Load) -> Self {
         Self {
             endpoints,
@@ -49,7 +48,6 @@ impl Context {
     }
 
     /// The number of nodes that currently take part.
-    #[must_use]
     pub fn nodes(&self) -> usize {
         if self.has_guest.load(Ordering::Relaxed) { HOSTS } else { NODES }
     }
@@ -70,13 +68,11 @@ impl Context {
     }
 
     /// The time since the run started.
-    #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.start.elapsed()
     }
 
     /// The time since the run started, as a history timestamp.
-    #[must_use]
     pub fn now_ns(&self) -> u64 {
         u64::try_from(self.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }

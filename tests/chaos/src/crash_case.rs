@@ -88,7 +88,6 @@ impl Scenario {
     ];
 
     /// The scenario's name in histories.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Bootstrap => "founding",
@@ -115,19 +114,16 @@ impl Scenario {
     }
 
     /// Whether the scenario changes the cluster's membership.
-    #[must_use]
     pub fn is_change(self) -> bool {
         matches!(self, Self::Join | Self::Remove | Self::Drain | Self::Undrain)
     }
 
     /// Whether the scenario changes groups or moves shards.
-    #[must_use]
     pub fn is_resharding(self) -> bool {
         matches!(self, Self::Abort | Self::Move | Self::Grow | Self::Shrink | Self::Close)
     }
 
     /// How many nodes can be armed at once in this scenario, each with its own case.
-    #[must_use]
     pub fn victims_max(self) -> usize {
         match self {
             Self::Bootstrap => 5,
@@ -139,7 +135,6 @@ impl Scenario {
 
 impl CrashCase {
     /// Returns all cases: each crash point in each of its scenarios.
-    #[must_use]
     pub fn all() -> Vec<Self> {
         let of = |scenario| {
             let points =
@@ -150,7 +145,6 @@ impl CrashCase {
     }
 
     /// Whether the subject of a membership change reaches this point, and the other nodes do not.
-    #[must_use]
     pub fn is_of_the_subject(self) -> bool {
         use CrashPoint as P;
         matches!(

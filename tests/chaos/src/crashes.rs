@@ -63,7 +63,6 @@ pub struct CrashReport {
 }
 
 /// Returns the plan of a crash run, which has no other faults.
-#[must_use]
 pub fn plan(seed: u64) -> Plan {
     let settings = Settings {
         groups: GROUPS,

@@ -178,20 +178,17 @@ impl Kind {
     ];
 
     /// The name of this kind in histories.
-    #[must_use]
     pub fn name(self) -> &'static str {
         Self::ALL.iter().find(|(kind, ..)| *kind == self).map_or("", |(_, name, _)| name)
     }
 
     /// Whether this fault can run alongside any other: it kills no process and sets no packet
     /// rules.
-    #[must_use]
     pub fn is_companion(self) -> bool {
         matches!(self, Self::Hogs | Self::Starve | Self::Flood | Self::Slowloris | Self::ThinLine)
     }
 
     /// Whether this fault changes the cluster's membership.
-    #[must_use]
     pub fn is_change(self) -> bool {
         matches!(
             self,
@@ -200,7 +197,6 @@ impl Kind {
     }
 
     /// Looks up a kind by name.
-    #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.iter().find(|(_, of, _)| *of == name).map(|(kind, ..)| *kind)
     }

@@ -33,7 +33,6 @@ impl GrpcClient {
     /// # Panics
     ///
     /// If the address or the certificate is invalid.
-    #[must_use]
     pub fn new(base: &str, ca: &Path) -> Self {
         Self(KvClient::new(endpoint(base, ca).connect_lazy()))
     }

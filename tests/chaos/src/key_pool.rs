@@ -55,7 +55,6 @@ pub struct Lease {
 
 impl KeyPool {
     /// Creates a pool of `load.keys` rows.
-    #[must_use]
     pub fn new(load: &Load) -> Self {
         let mut shared = Shared { rows: Vec::new(), made: 0 };
         for _ in 0..load.keys {
@@ -99,14 +98,12 @@ impl KeyPool {
     }
 
     /// The shards of the rows in use.
-    #[must_use]
     pub fn shards(&self) -> ShardSet {
         let shared = self.shared.lock();
         shared.rows.iter().map(|row| shard::of_key(COLLECTION, row.key.as_bytes())).collect()
     }
 
     /// The keys of all rows ever used.
-    #[must_use]
     pub fn all(&self) -> Vec<String> {
         (0..self.shared.lock().made).map(key).collect()
     }

@@ -62,7 +62,6 @@ pub struct Member {
 
 impl Member {
     /// Creates a member without starting it.
-    #[must_use]
     pub fn new(n: usize, node: Node, root: &Path, context: Arc<Context>) -> Self {
         let (explained, environment, ended, was_wiped) = Default::default();
         Self {
@@ -109,7 +108,6 @@ impl Member {
     }
 
     /// Whether the node is running. Records its exit if it has exited since the last call.
-    #[must_use]
     pub fn is_running(&self) -> bool {
         let mut explained = self.explained.lock();
         if let Some(status) = self.node.ended() {
@@ -128,7 +126,6 @@ impl Member {
     }
 
     /// Whether the node is down and last exited as `how`.
-    #[must_use]
     pub fn has_ended(&self, how: ExitKind) -> bool {
         !self.is_running() && *self.ended.lock() == Some(how)
     }
@@ -147,14 +144,12 @@ impl Member {
     }
 
     /// The groups that have a state directory on the node's disk.
-    #[must_use]
     pub fn stored_groups(&self) -> BTreeSet<u32> {
         let folders = fs::read_dir(self.node.data.join("state")).into_iter().flatten().flatten();
         folders.filter_map(|folder| folder.file_name().to_str()?.parse().ok()).collect()
     }
 
     /// The node's process id.
-    #[must_use]
     pub fn pid(&self) -> Option<u32> {
         self.node.started()
     }
@@ -200,7 +195,6 @@ impl Member {
     }
 
     /// Whether the process is paused.
-    #[must_use]
     pub fn is_paused(&self) -> bool {
         self.pid().is_some_and(process::is_paused)
     }

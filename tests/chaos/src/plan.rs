@@ -112,7 +112,6 @@ pub struct Planned {
 
 impl Plan {
     /// Creates the plan for a run of length `run`, with faults from `kinds`.
-    #[must_use]
     pub fn new(seed: u64, run: Duration, kinds: &[Kind], replicas: usize) -> Self {
         let mut rng = SmallRng::seed_from_u64(seed);
         let ms = Duration::from_millis;
@@ -136,13 +135,11 @@ impl Plan {
     }
 
     /// Whether the run enables auth, which odd seeds do.
-    #[must_use]
     pub fn has_auth(&self) -> bool {
         !self.seed.is_multiple_of(2)
     }
 
     /// What a valid run must achieve: every planned fault, and enough operations.
-    #[must_use]
     pub fn goal(&self) -> Goal {
         let outcomes = match self.run >= OUTCOMES_FROM {
             true => vec![Outcome::Ok, Outcome::Fail, Outcome::Unknown],

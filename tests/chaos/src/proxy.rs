@@ -37,7 +37,6 @@ pub struct ProxyProcess {
 
 impl ProxyProcess {
     /// Whether HAProxy is installed.
-    #[must_use]
     pub fn is_offered() -> bool {
         Path::new(INSTALLED).is_file() || shell::has("haproxy")
     }
@@ -68,7 +67,6 @@ impl ProxyProcess {
     }
 
     /// The URL for clients.
-    #[must_use]
     pub fn base(&self) -> String {
         format!("https://localhost:{}", self.port)
     }
@@ -93,13 +91,11 @@ impl ProxyProcess {
     }
 
     /// The proxy's process id, while it runs.
-    #[must_use]
     pub fn pid(&self) -> Option<u32> {
         self.proxy.lock().as_ref().map(Proxy::pid)
     }
 
     /// The proxy's exit status and log, if it exited on its own.
-    #[must_use]
     pub fn ended(&self) -> Option<String> {
         let mut proxy = self.proxy.lock();
         let proxy = proxy.as_mut()?;

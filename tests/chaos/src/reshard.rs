@@ -53,7 +53,6 @@ pub struct Resharder<'a> {
 
 impl<'a> Resharder<'a> {
     /// Creates a resharder for a bootstrapped cluster.
-    #[must_use]
     pub fn new(testbed: &'a Testbed, rng: SmallRng) -> Self {
         let groups_min = testbed.owners().len().min(GROUPS_MAX - 1);
         Self {

@@ -38,14 +38,12 @@ pub enum Action {
 }
 
 /// Returns rules that drop all packets to and from `peers`.
-#[must_use]
 pub fn cut(peers: &[Ipv4Addr]) -> Vec<Rule> {
     let rule = |direction| Rule { direction, peers: peers.to_vec(), action: Action::Drop };
     vec![rule(Direction::In), rule(Direction::Out)]
 }
 
 /// Returns an nft script that replaces all existing rules with `rules`.
-#[must_use]
 pub fn script(rules: &[Rule]) -> String {
     let mut text = format!("add table ip {TABLE}\ndelete table ip {TABLE}\n");
     if rules.is_empty() {
@@ -78,7 +76,6 @@ pub fn script(rules: &[Rule]) -> String {
 }
 
 /// Sums the packet counters in nft's listing of the table.
-#[must_use]
 pub fn hits(listed: &str) -> u64 {
     let words: Vec<_> = listed.split_whitespace().collect();
     let counts = words.iter().zip(words.iter().skip(1)).filter(|(word, _)| **word == "packets");

@@ -51,7 +51,6 @@ enum Net {
 }
 
 /// Returns the kinds of faults that this machine supports.
-#[must_use]
 pub fn kinds() -> Vec<Kind> {
     let root = is_root();
     let namespaces = root && shell::has("ip") && shell::has("nft");
@@ -69,7 +68,6 @@ pub fn kinds() -> Vec<Kind> {
 }
 
 /// Returns the path of libfaketime, if it is installed.
-#[must_use]
 pub fn faketime() -> Option<&'static str> {
     FAKETIME.into_iter().find(|path| Path::new(path).is_file())
 }
@@ -107,21 +105,18 @@ impl Sandbox {
     }
 
     /// A node's address.
-    #[must_use]
     pub fn address(&self, n: usize) -> Ipv4Addr {
         let (Net::Namespaces([a, b, c]) | Net::Loopback([a, b, c])) = self.net;
         Ipv4Addr::new(a, b, c, u8::try_from(n + 1).unwrap_or(u8::MAX))
     }
 
     /// The clients' address. On loopback, clients also use others.
-    #[must_use]
     pub fn clients(&self) -> Ipv4Addr {
         let (Net::Namespaces([a, b, c]) | Net::Loopback([a, b, c])) = self.net;
         Ipv4Addr::new(a, b, c, 254)
     }
 
     /// The command prefix that runs a program in the node's network namespace.
-    #[must_use]
     pub fn wrapper(&self, n: usize) -> Vec<String> {
         match self.net {
             Net::Namespaces(_) => {
@@ -141,7 +136,6 @@ impl Sandbox {
     }
 
     /// The number of packets that matched the node's rules.
-    #[must_use]
     pub fn hits(&self, n: usize) -> u64 {
         let listed = self.inside(n, &["nft", "list", "table", "ip", rules::TABLE], "");
         rules::hits(&listed.unwrap_or_default())
@@ -163,7 +157,6 @@ impl Sandbox {
     }
 
     /// The number of the node's packets that the bandwidth limit delayed or dropped.
-    #[must_use]
     pub fn waited(&self, n: usize) -> u64 {
         let words: Vec<_> = "tc -s qdisc show dev eth0".split(' ').collect();
         let listed = self.inside(n, &words, "").unwrap_or_default();
@@ -200,7 +193,6 @@ impl Sandbox {
     }
 
     /// The path of the node's cgroup for `controller`.
-    #[must_use]
     pub fn cgroup(&self, controller: &str, n: usize) -> PathBuf {
         Path::new(CGROUPS).join(controller).join(format!("{}-{n}", self.name))
     }
@@ -305,7 +297,6 @@ fn is_root() -> bool {
 }
 
 /// The mount point of a node's file system.
-#[must_use]
 pub fn disk(root: &Path, n: usize) -> PathBuf {
     root.join(format!("disk-{n}"))
 }

@@ -137,7 +137,6 @@ impl Testbed {
     }
 
     /// Counts a node's crashes at this point in its log.
-    #[must_use]
     pub fn crashes_at(&self, n: usize, case: CrashCase) -> usize {
         self.member(n).node.log().matches(&case.point.crash_message()).count()
     }

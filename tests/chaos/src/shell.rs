@@ -36,7 +36,6 @@ pub fn feed(words: &[&str], input: &str) -> Result<String, String> {
 }
 
 /// Whether `program` is in `PATH`.
-#[must_use]
 pub fn has(program: &str) -> bool {
     let found = Command::new("sh")
         .args(["-c", "command -v -- \"$0\"", program])

@@ -123,7 +123,6 @@ impl Testbed {
     }
 
     /// Returns a client of node `n` that has an operator's certificate.
-    #[must_use]
     pub fn operator(&self, n: usize) -> Client {
         Client::with_credentials(
             self.member(n).node.client.base(),
@@ -148,7 +147,6 @@ impl Testbed {
     /// # Panics
     ///
     /// If `n` is out of range.
-    #[must_use]
     pub fn member(&self, n: usize) -> &Member {
         self.hosts.get(n).expect("the index is below HOSTS")
     }
@@ -167,13 +165,11 @@ impl Testbed {
     }
 
     /// The newest overview among all [`statuses`](Self::statuses) so far.
-    #[must_use]
     pub fn overview(&self) -> Overview {
         self.overview.lock().clone()
     }
 
     /// The voters of a group, according to the newest overview.
-    #[must_use]
     pub fn voters(&self, gid: u32) -> Vec<usize> {
         let overview = self.overview.lock();
         let names = topology::voters(&overview, gid);
@@ -182,20 +178,17 @@ impl Testbed {
     }
 
     /// Whether every group has a majority without these nodes.
-    #[must_use]
     pub fn is_minority(&self, nodes: &[usize]) -> bool {
         let mut groups = self.groups().into_iter().map(|gid| self.voters(gid));
         groups.all(|voters| 2 * voters.iter().filter(|n| nodes.contains(n)).count() < voters.len())
     }
 
     /// All groups in the newest overview, oldest first: the meta group, then the data groups.
-    #[must_use]
     pub fn groups(&self) -> Vec<u32> {
         self.overview.lock().groups.iter().map(|group| group.gid).collect()
     }
 
     /// The groups that own shards.
-    #[must_use]
     pub fn owners(&self) -> Vec<u32> {
         let overview = self.overview.lock();
         overview.groups.iter().filter(|group| group.shards > 0).map(|group| group.gid).collect()
@@ -226,7 +219,6 @@ impl Testbed {
     }
 
     /// Returns all nodes except those in `than`, in random order.
-    #[must_use]
     pub fn others(&self, rng: &mut SmallRng, than: &[usize]) -> Vec<usize> {
         let mut order: Vec<usize> = (0..NODES).filter(|n| !than.contains(n)).collect();
         order.shuffle(rng);

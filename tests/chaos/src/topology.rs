@@ -9,14 +9,12 @@ use api::cluster::{GroupState, Map, Node, NodeState, Overview, Replica, Role};
 use api::status::Status;
 
 /// The names of a group's voters.
-#[must_use]
 pub fn voters(overview: &Overview, gid: u32) -> Vec<&str> {
     let votes = |node: &&Node| node.replicas.contains(&Replica { gid, role: Role::Voter });
     overview.nodes.iter().filter(votes).map(|node| node.name.as_str()).collect()
 }
 
 /// The groups that have a replica on a node.
-#[must_use]
 pub fn groups(node: &Node) -> BTreeSet<u32> {
     node.replicas.iter().map(|replica| replica.gid).collect()
 }

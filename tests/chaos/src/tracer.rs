@@ -62,7 +62,6 @@ impl Tracer {
     }
 
     /// The number of system calls that were delayed or failed.
-    #[must_use]
     pub fn injected(&self) -> usize {
         let text = fs::read_to_string(&self.output).unwrap_or_default();
         text.lines().filter(|l| l.contains("(INJECTED)") || l.contains("(DELAYED)")).count()

@@ -15,7 +15,6 @@ pub const VARIABLE: &str = "TEST_RDB_BINARY";
 /// # Panics
 ///
 /// If there is none.
-#[must_use]
 pub fn path() -> PathBuf {
     std::env::var_os(VARIABLE).map_or_else(|| built("rdb"), PathBuf::from)
 }
@@ -25,7 +24,6 @@ pub fn path() -> PathBuf {
 /// # Panics
 ///
 /// If it has not been built.
-#[expect(clippy::must_use_candidate, reason = "callers may only check that it exists")]
 pub fn built(name: &str) -> PathBuf {
     let this = std::env::current_exe().expect("a running program has a path");
     let mut beside = this.ancestors().skip(1).take(2).map(|folder| folder.join(name));
@@ -35,7 +33,6 @@ pub fn built(name: &str) -> PathBuf {
 }
 
 /// A command that runs the binary without the caller's `RDB_*` settings.
-#[must_use]
 pub fn command() -> Command {
     quiet(Command::new(path()))
 }
@@ -64,7 +61,6 @@ pub(crate) fn quiet(mut command: Command) -> Command {
 /// # Panics
 ///
 /// If it cannot be started.
-#[must_use]
 pub fn inspect(directory: &Path, args: &[&str]) -> Output {
     command().arg("inspect").arg(directory).args(args).output().expect("start rdb inspect")
 }

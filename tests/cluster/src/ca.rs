@@ -34,7 +34,6 @@ impl TestCa {
     /// # Panics
     ///
     /// If it cannot be read.
-    #[must_use]
     pub fn of(cluster: &Cluster) -> Self {
         let key = fs::read_to_string(cluster.ca.with_extension("key"));
         let issuer = Ca::from_key_pem(&key.expect("the CA's key is beside it"));
@@ -46,7 +45,6 @@ impl TestCa {
     /// # Panics
     ///
     /// If it cannot be stored.
-    #[must_use]
     pub fn untrusted(cluster: &Cluster) -> Self {
         Self::new(cluster.root(), "stranger")
     }
@@ -57,7 +55,6 @@ impl TestCa {
     /// # Panics
     ///
     /// If it cannot be stored.
-    #[must_use]
     pub fn new(folder: &Path, name: &str) -> Self {
         let issuer = Ca::generate();
         let ca = folder.join(format!("{name}.crt"));
@@ -70,7 +67,6 @@ impl TestCa {
     /// # Panics
     ///
     /// If it cannot be stored.
-    #[must_use]
     pub fn issue(&self, file: &str, leaf: &Leaf<'_>) -> Pair {
         self.store(file, &self.issuer.issue(leaf))
     }
@@ -80,7 +76,6 @@ impl TestCa {
     /// # Panics
     ///
     /// If it cannot be stored.
-    #[must_use]
     pub fn unsigned(&self, file: &str, leaf: &Leaf<'_>) -> Pair {
         self.store(file, &leaf.self_signed())
     }

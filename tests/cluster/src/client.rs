@@ -54,7 +54,6 @@ impl Client {
     /// # Panics
     ///
     /// If the certificate cannot be read.
-    #[must_use]
     pub fn new(base: &str, ca: &Path, protocol: Protocol) -> Self {
         Self::with_credentials(base, ca, protocol, &Credentials::default())
     }
@@ -64,7 +63,6 @@ impl Client {
     /// # Panics
     ///
     /// If a certificate cannot be read.
-    #[must_use]
     pub fn with_credentials(
         base: &str,
         ca: &Path,
@@ -100,7 +98,6 @@ impl Client {
     /// # Panics
     ///
     /// Never.
-    #[must_use]
     pub fn plain(base: &str, protocol: Protocol) -> Self {
         install_crypto();
         let builder = reqwest::Client::builder().tls_certs_only([]).no_proxy().timeout(TIMEOUT);
@@ -240,7 +237,6 @@ impl Client {
     }
 
     /// The node's base URL.
-    #[must_use]
     pub fn base(&self) -> &str {
         &self.base
     }

@@ -126,7 +126,6 @@ impl Cluster {
     }
 
     /// The `rdb` that it runs.
-    #[must_use]
     pub fn binary(&self) -> PathBuf {
         self.options.binary.clone().unwrap_or_else(binary::path)
     }
@@ -174,25 +173,21 @@ impl Cluster {
     }
 
     /// What `rdb dev` has printed.
-    #[must_use]
     pub fn dev_output(&self) -> String {
         fs::read_to_string(self.dev_log()).unwrap_or_default()
     }
 
     /// The process id of `rdb dev`.
-    #[must_use]
     pub fn dev_pid(&self) -> Option<u32> {
         self.dev.as_ref().map(Child::id)
     }
 
     /// Where the cluster keeps everything.
-    #[must_use]
     pub fn directory(&self) -> PathBuf {
         self.root().join("cluster")
     }
 
     /// A directory for the test's own files, which is removed with the cluster.
-    #[must_use]
     pub fn root(&self) -> &Path {
         self.root.as_ref().expect("held until the drop").path()
     }
@@ -202,25 +197,21 @@ impl Cluster {
     /// # Panics
     ///
     /// If there is none of that number.
-    #[must_use]
     pub fn node(&self, index: usize) -> &Node {
         self.nodes.get(index).expect("a node of the cluster")
     }
 
     /// Another node than this one.
-    #[must_use]
     pub fn beside(&self, node: &Node) -> &Node {
         self.node((node.index + 1) % self.nodes.len())
     }
 
     /// A client of each node, in their order.
-    #[must_use]
     pub fn clients(&self) -> Vec<Client> {
         self.nodes.iter().map(|node| node.client.clone()).collect()
     }
 
     /// A client of each node except the one at `index`.
-    #[must_use]
     pub fn clients_but(&self, index: usize) -> Vec<Client> {
         let others = self.nodes.iter().filter(|node| node.index != index);
         others.map(|node| node.client.clone()).collect()
@@ -231,7 +222,6 @@ impl Cluster {
     /// # Panics
     ///
     /// If the CA's certificate cannot be read.
-    #[must_use]
     pub fn library(&self) -> client::Client {
         self.builder().build().expect("a client")
     }
@@ -241,14 +231,12 @@ impl Cluster {
     /// # Panics
     ///
     /// If that cannot be read.
-    #[must_use]
     pub fn operator(&self) -> client::Client {
         let read = |file| fs::read(self.ca.with_file_name(file)).expect("read the certificate");
         self.builder().identity_pem(read("admin.crt"), read("admin.key")).build().expect("a client")
     }
 
     /// Runs a shell line in [`Self::root`], with `rdbctl` configured for the running nodes.
-    #[must_use]
     pub fn shell(&self, line: &str) -> ShellOutput {
         ShellOutput::of(&mut self.shell_for(line))
     }
@@ -279,26 +267,22 @@ impl Cluster {
     }
 
     /// Two addresses on which no node of the cluster listens.
-    #[must_use]
     pub fn spare_addresses(&self) -> [String; 2] {
         let spare = |port| format!("127.0.0.1:{}", port + SPARE_PORT_OFFSET);
         [spare(self.slot.https_port), spare(self.slot.peer_port)]
     }
 
     /// A port for a proxy in front of the nodes; the one after it is free as well.
-    #[must_use]
     pub fn proxy_port(&self) -> u16 {
         self.slot.https_port + PROXY_PORT_OFFSET
     }
 
     /// A client of a node that shares no connection with another one.
-    #[must_use]
     pub fn another_client(&self, index: usize) -> Client {
         Client::new(self.node(index).client.base(), &self.ca, Protocol::Http2)
     }
 
     /// The ids of the initial groups, starting with the meta group.
-    #[must_use]
     pub fn groups(&self) -> Vec<u32> {
         (0..=self.options.groups).collect()
     }

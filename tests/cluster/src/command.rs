@@ -17,7 +17,6 @@ pub struct Command {
 
 impl Command {
     /// Any action with any payload.
-    #[must_use]
     pub fn new(action: &str, payload: &Value) -> Self {
         Self {
             body: json!({"action": action, "payload": payload}),
@@ -27,49 +26,41 @@ impl Command {
     }
 
     /// Adds a member to a set of values.
-    #[must_use]
     pub fn put(collection: &str, value: &str) -> Self {
         Self::new("put", &json!({"collection": collection, "value": value}))
     }
 
     /// Writes a value under a key.
-    #[must_use]
     pub fn put_key(collection: &str, key: &str, value: &str) -> Self {
         Self::new("put", &json!({"collection": collection, "key": key, "value": value}))
     }
 
     /// Looks a value up.
-    #[must_use]
     pub fn get(collection: &str, value: &str) -> Self {
         Self::new("get", &json!({"collection": collection, "value": value}))
     }
 
     /// Looks a key up.
-    #[must_use]
     pub fn get_key(collection: &str, key: &str) -> Self {
         Self::new("get", &json!({"collection": collection, "key": key}))
     }
 
     /// Removes a member from a set of values.
-    #[must_use]
     pub fn delete(collection: &str, value: &str) -> Self {
         Self::new("delete", &json!({"collection": collection, "value": value}))
     }
 
     /// Removes a key.
-    #[must_use]
     pub fn delete_key(collection: &str, key: &str) -> Self {
         Self::new("delete", &json!({"collection": collection, "key": key}))
     }
 
     /// Adds to the end of the value under a key.
-    #[must_use]
     pub fn append(collection: &str, key: &str, value: &str) -> Self {
         Self::new("append", &json!({"collection": collection, "key": key, "value": value}))
     }
 
     /// Writes under a key if what is there has this version; 0: if nothing is there.
-    #[must_use]
     pub fn cas(collection: &str, key: &str, value: &str, if_version: u64) -> Self {
         let payload =
             json!({"collection": collection, "key": key, "value": value, "if_version": if_version});
@@ -77,7 +68,6 @@ impl Command {
     }
 
     /// Writes under a key if it holds exactly this; `None`: if nothing is there.
-    #[must_use]
     pub fn cas_value(collection: &str, key: &str, value: &str, expected: Option<&str>) -> Self {
         let payload =
             json!({"collection": collection, "key": key, "value": value, "expected": expected});
@@ -85,31 +75,26 @@ impl Command {
     }
 
     /// The rows that hold a value.
-    #[must_use]
     pub fn find(collection: &str, value: &str) -> Self {
         Self::new("find", &json!({"collection": collection, "value": value}))
     }
 
     /// The rows from a value on, in the order of values.
-    #[must_use]
     pub fn range(collection: &str, value: &str) -> Self {
         Self::new("range", &json!({"collection": collection, "value": value}))
     }
 
     /// Makes a collection.
-    #[must_use]
     pub fn create_collection(collection: &str) -> Self {
         Self::new("create collection", &json!({"collection": collection}))
     }
 
     /// Drops a collection.
-    #[must_use]
     pub fn drop_collection(collection: &str) -> Self {
         Self::new("drop collection", &json!({"collection": collection}))
     }
 
     /// Names all collections.
-    #[must_use]
     pub fn list_collections() -> Self {
         Self { body: json!({"action": "list collections"}), idempotency_key: None, timeout: None }
     }
@@ -143,7 +128,6 @@ impl Command {
     }
 
     /// The fields of its payload.
-    #[must_use]
     pub fn payload(&self) -> Option<&Map<String, Value>> {
         self.body.get("payload").and_then(Value::as_object)
     }

@@ -38,7 +38,6 @@ pub struct Compose {
 }
 
 /// Whether there is an engine to run containers.
-#[must_use]
 pub fn has_engine() -> bool {
     let mut command = Command::new("docker");
     command.arg("version").stdout(Stdio::null()).stderr(Stdio::null());
@@ -51,7 +50,6 @@ impl Compose {
     /// # Panics
     ///
     /// If it does not start.
-    #[must_use]
     pub fn start() -> (Self, String) {
         let mut ports = PORTS.filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
         let port = ports.next().expect("a free port for the proxy");
@@ -66,7 +64,6 @@ impl Compose {
     /// # Panics
     ///
     /// If it fails.
-    #[must_use]
     pub fn start_again(&self) -> String {
         self.start_with(&[])
     }
@@ -76,7 +73,6 @@ impl Compose {
     /// # Panics
     ///
     /// If it fails.
-    #[must_use]
     pub fn start_with(&self, flags: &[&str]) -> String {
         let mut script = self.script("startupDev.sh");
         script.args(flags);
@@ -89,7 +85,6 @@ impl Compose {
     }
 
     /// One of the scripts at the repository's root, for this cluster.
-    #[must_use]
     pub fn script(&self, name: &str) -> Command {
         self.beside(root().join(name))
     }
@@ -106,7 +101,6 @@ impl Compose {
 
     /// A shell as its user has it: at the repository's root, with the cluster's
     /// directory for a home and the proxy on port 443.
-    #[must_use]
     pub fn shell(&self) -> Command {
         let port = format!("connect-to = \"localhost:443:localhost:{}\"\n", self.port);
         fs::write(self.home().join(".curlrc"), port).expect("write the settings of curl");
@@ -131,37 +125,31 @@ impl Compose {
     }
 
     /// Where its data and certificates are.
-    #[must_use]
     pub fn home(&self) -> &Path {
         self.home.path()
     }
 
     /// A file among its certificates.
-    #[must_use]
     pub fn certificate(&self, name: &str) -> PathBuf {
         self.home().join("rdb/certs").join(name)
     }
 
     /// The proxy's port.
-    #[must_use]
     pub fn port(&self) -> u16 {
         self.port
     }
 
     /// The proxy's port for the default etcd store.
-    #[must_use]
     pub fn etcd_port(&self) -> u16 {
         self.port + 200
     }
 
     /// The proxy's port for the etcd store `events`.
-    #[must_use]
     pub fn events_port(&self) -> u16 {
         self.port + 300
     }
 
     /// A new client for the proxy, which shares no connection with other clients.
-    #[must_use]
     pub fn client(&self, protocol: Protocol) -> Client {
         let base = format!("https://localhost:{}", self.port);
         Client::new(&base, &self.certificate("ca.crt"), protocol)
@@ -195,14 +183,12 @@ impl Compose {
     }
 
     /// What a container wrote, to stdout and stderr.
-    #[must_use]
     pub fn docker_logs(&self, name: &str) -> String {
         let logs = output(Command::new("docker").args(["logs", name]));
         String::from_utf8_lossy(&[logs.stdout, logs.stderr].concat()).into_owned()
     }
 
     /// The name of node `n`'s container.
-    #[must_use]
     pub fn node(&self, n: usize) -> String {
         format!("{PREFIX}rdb_replica_{n}")
     }
@@ -212,7 +198,6 @@ impl Compose {
     /// # Panics
     ///
     /// If there is no such container.
-    #[must_use]
     pub fn address(&self, n: usize) -> Ipv4Addr {
         let format = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}";
         let address = self.docker(&["inspect", "--format", format, &self.node(n)]);
@@ -220,7 +205,6 @@ impl Compose {
     }
 
     /// The name of the proxy's container.
-    #[must_use]
     pub fn proxy(&self) -> String {
         format!("{PREFIX}rdbproxy")
     }
@@ -300,7 +284,6 @@ impl Drop for Compose {
 }
 
 /// The repository.
-#[must_use]
 pub fn root() -> PathBuf {
     let tests = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
     tests.ancestors().nth(2).expect("this crate lies in the repository").to_owned()

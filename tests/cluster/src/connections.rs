@@ -16,7 +16,6 @@ const READINGS: usize = 3;
 /// # Panics
 ///
 /// If the kernel does not list its connections.
-#[must_use]
 pub fn unsent(local: SocketAddr, remote: SocketAddr) -> Option<u64> {
     let ends = [kernel_text(local), kernel_text(remote)];
     (0..READINGS).find_map(|_| {

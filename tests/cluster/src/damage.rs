@@ -14,7 +14,6 @@ const PAGE_BYTES: u64 = 4096;
 /// # Panics
 ///
 /// If the file cannot be read.
-#[must_use]
 pub fn positions(path: &Path, words: &str) -> Vec<u64> {
     let bytes = fs::read(path).expect("read a node's file");
     let windows = bytes.windows(words.len()).enumerate();
@@ -27,7 +26,6 @@ pub fn positions(path: &Path, words: &str) -> Vec<u64> {
 /// # Panics
 ///
 /// If neither of two has them.
-#[must_use]
 pub fn group_of(node: &Node, words: &str) -> u32 {
     let has = |gid: &u32| !positions(&node.state(*gid).join("data.mdb"), words).is_empty();
     [1, 2].into_iter().find(has).expect("one of the groups has the row")

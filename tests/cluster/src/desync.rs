@@ -79,7 +79,6 @@ pub struct Received {
 /// # Panics
 ///
 /// If a file is not as described.
-#[must_use]
 pub fn corpus() -> Vec<Case> {
     let files = [include_str!("../desync/http1.txt"), include_str!("../desync/http2.txt")];
     let cases: Vec<_> = files.iter().flat_map(|file| parse(file)).collect();
@@ -131,7 +130,6 @@ impl Outcome {
 
 impl Case {
     /// The key that the case, or the request embedded in it, writes through the named endpoint.
-    #[must_use]
     pub fn row(&self, endpoint: &str) -> String {
         format!("{endpoint} {}", self.name)
     }
@@ -156,7 +154,6 @@ impl Case {
 
     /// Describes how the result differs from the expected outcome, if it does. `outer` and `inner`
     /// say whether the two rows exist.
-    #[must_use]
     pub fn verify(
         &self,
         expected: Outcome,

@@ -174,7 +174,6 @@ pub async fn searches(client: &Client, other: &Client, collection: &str) {
 }
 
 /// The response that a set of values returns for a member.
-#[must_use]
 pub fn triple_of(collection: &str, value: &str) -> Triple {
     Triple::new(collection, &key_of(collection, value), value)
 }

@@ -32,7 +32,6 @@ impl DiskProbe {
     /// # Panics
     ///
     /// If no file can be written there.
-    #[must_use]
     pub fn start(directory: &Path) -> Self {
         let mut file = File::create(directory.join("disk-probe")).expect("the directory is ours");
         let (stalls, stop) = (Arc::default(), Arc::new(AtomicBool::new(false)));
@@ -57,7 +56,6 @@ impl DiskProbe {
     }
 
     /// The total duration of the stalls since `start`.
-    #[must_use]
     pub fn stalled_since(&self, start: Instant) -> Duration {
         let stalls = self.stalls.lock().unwrap_or_else(PoisonError::into_inner);
         stalls.iter().filter(|(at, took)| *at + *took >= start).map(|(_, took)| *took).sum()

@@ -22,7 +22,6 @@ const START_MAX: Duration = Duration::from_secs(60);
 /// # Panics
 ///
 /// If there is none.
-#[must_use]
 pub fn program(name: &str) -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -41,7 +40,6 @@ pub fn program(name: &str) -> PathBuf {
 /// # Panics
 ///
 /// If it finds none.
-#[must_use]
 pub fn free_port() -> u16 {
     ports::free(1).expect("a free port")
 }
@@ -67,7 +65,6 @@ impl Background {
     }
 
     /// What it has printed.
-    #[must_use]
     pub fn output(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
     }
@@ -78,7 +75,6 @@ impl Background {
     }
 
     /// Its process id.
-    #[must_use]
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
@@ -111,7 +107,6 @@ impl Etcd {
     /// # Panics
     ///
     /// If that fails or takes too long.
-    #[must_use]
     pub fn start() -> Self {
         let folder = tempfile::Builder::new().prefix("rdb-tests-etcd-").tempdir();
         let folder = folder.expect("make a temporary directory");
@@ -127,14 +122,12 @@ impl Etcd {
     }
 
     /// Where clients reach it, as `http://127.0.0.1:PORT`.
-    #[must_use]
     pub fn url(&self) -> &str {
         &self.url
     }
 }
 
 /// A command that runs a [`program`] in `folder`, without the caller's `ETCD*` settings.
-#[must_use]
 pub fn command(folder: &Path, name: &str) -> Command {
     let mut command = shell::program(folder, &program(name).to_string_lossy());
     clear_settings(&mut command);

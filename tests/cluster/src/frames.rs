@@ -29,7 +29,6 @@ const INDEXED_FROM: u8 = 0x88;
 pub type Field = (Vec<u8>, Vec<u8>);
 
 /// One request's frames, the first of its connection.
-#[must_use]
 pub fn request(fields: &[Field], body: &[u8]) -> Vec<u8> {
     let block: Vec<u8> = fields.iter().flat_map(|(name, value)| literal(name, value)).collect();
     let ends = if body.is_empty() { END_STREAM } else { 0 };

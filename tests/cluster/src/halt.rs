@@ -25,7 +25,6 @@ pub struct HaltWatch {
 
 impl HaltWatch {
     /// Begins to count.
-    #[must_use]
     pub fn start() -> Self {
         let (halts, stop) = (Arc::<AtomicU32>::default(), Arc::new(AtomicBool::new(false)));
         let (counted, stopped) = (Arc::clone(&halts), Arc::clone(&stop));
@@ -44,7 +43,6 @@ impl HaltWatch {
     }
 
     /// The number of halts so far.
-    #[must_use]
     pub fn halts(&self) -> u32 {
         self.halts.load(Ordering::Relaxed)
     }

@@ -70,7 +70,6 @@ impl Machine {
     }
 
     /// The home and working directory of its commands.
-    #[must_use]
     pub fn root(&self) -> &Path {
         self.root.path()
     }
@@ -81,7 +80,6 @@ impl Machine {
     }
 
     /// The text with this machine's ports and directory.
-    #[must_use]
     pub fn localize(&self, text: &str) -> String {
         let runs = text.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
         let ours = runs.map(String::from_utf8_lossy).map(|run| match run.parse() {
@@ -127,7 +125,6 @@ impl Machine {
     }
 
     /// Runs a line to its end.
-    #[must_use]
     pub fn run(&self, line: &str) -> ShellOutput {
         ShellOutput::of(&mut shell::command(self.root(), &self.localize(line)))
     }
@@ -137,7 +134,6 @@ impl Machine {
     /// # Panics
     ///
     /// If there is no response.
-    #[must_use]
     pub fn curl(&self, line: &str) -> (u16, String) {
         let out = self.run(&format!("{line} -sS -w '\\n%{{http_code}}'")).ok();
         let (body, status) = out.rsplit_once('\n').expect("curl has written the status");
@@ -145,7 +141,6 @@ impl Machine {
     }
 
     /// A client for a port that the manuals name.
-    #[must_use]
     pub fn at(&self, port: u16, protocol: Protocol) -> Client {
         Client::plain(&format!("http://127.0.0.1:{}", self.port(port)), protocol)
     }

@@ -81,7 +81,6 @@ impl Node {
     /// # Panics
     ///
     /// If the certificate of its CA cannot be read.
-    #[must_use]
     pub fn new(index: usize, described: &Described, ca: &Path, log: PathBuf) -> Self {
         Self {
             index,
@@ -98,14 +97,12 @@ impl Node {
     }
 
     /// The running process that holds the data directory.
-    #[must_use]
     pub fn pid(&self) -> Option<u32> {
         let pid = fs::read_to_string(self.data.join("lock")).ok()?.trim().parse().ok()?;
         (process::is_running(pid) && process::is_of(pid, self.data.parent()?)).then_some(pid)
     }
 
     /// Whether it runs.
-    #[must_use]
     pub fn is_running(&self) -> bool {
         self.pid().is_some()
     }
@@ -215,7 +212,6 @@ impl Node {
     /// # Panics
     ///
     /// If `rdb` cannot be started.
-    #[must_use]
     pub fn rebuild_state(&self, gid: u32) -> Output {
         let settings = self.command.get(2..).unwrap_or_default();
         let mut rebuild = binary::command();
@@ -224,7 +220,6 @@ impl Node {
     }
 
     /// The process we started, from the moment it exists until its end was seen.
-    #[must_use]
     pub fn started(&self) -> Option<u32> {
         self.slot().as_ref().map(Child::id)
     }
@@ -316,19 +311,16 @@ impl Node {
     }
 
     /// The folder of the node's log store.
-    #[must_use]
     pub fn replication(&self) -> PathBuf {
         self.data.join("replication")
     }
 
     /// The folder of one group's state.
-    #[must_use]
     pub fn state(&self, gid: u32) -> PathBuf {
         self.data.join("state").join(gid.to_string())
     }
 
     /// The whole snapshots of one group.
-    #[must_use]
     pub fn snapshots(&self, gid: u32) -> Vec<PathBuf> {
         let Ok(entries) = fs::read_dir(self.state(gid)) else { return Vec::new() };
         let is_snapshot = |path: &PathBuf| {
@@ -339,13 +331,11 @@ impl Node {
     }
 
     /// Bytes of memory it holds.
-    #[must_use]
     pub fn resident_bytes(&self) -> u64 {
         process::resident_bytes(self.running()).unwrap_or_default()
     }
 
     /// The node's output from all its runs.
-    #[must_use]
     pub fn log(&self) -> String {
         fs::read_to_string(&self.log).unwrap_or_default()
     }

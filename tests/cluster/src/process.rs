@@ -50,7 +50,6 @@ pub fn signal(pid: u32, signal: Signal) {
 
 /// Whether any thread of the process is left. Its first thread may be gone long
 /// before the last one has let go of files, locks and ports.
-#[must_use]
 pub fn is_running(pid: u32) -> bool {
     let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else { return false };
     let mut states = threads.flatten().filter_map(|thread| state(&thread.path()));
@@ -58,7 +57,6 @@ pub fn is_running(pid: u32) -> bool {
 }
 
 /// Whether the process is stopped by a signal.
-#[must_use]
 pub fn is_paused(pid: u32) -> bool {
     state(Path::new(&format!("/proc/{pid}"))) == Some('T')
 }
@@ -71,7 +69,6 @@ fn state(of: &Path) -> Option<char> {
 }
 
 /// Whether an argument of the process's command line names something in `directory`.
-#[must_use]
 pub fn is_of(pid: u32, directory: &Path) -> bool {
     let Ok(line) = fs::read(format!("/proc/{pid}/cmdline")) else { return false };
     let directory = directory.to_string_lossy();
@@ -82,7 +79,6 @@ pub fn is_of(pid: u32, directory: &Path) -> bool {
 }
 
 /// Every running process that has `directory` in its command line, or works in it.
-#[must_use]
 pub fn all_of(directory: &Path) -> Vec<u32> {
     let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
     let pids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
@@ -92,19 +88,16 @@ pub fn all_of(directory: &Path) -> Vec<u32> {
 
 /// Bytes of memory that the process holds, pages of mapped files left out:
 /// those are the system's to take back.
-#[must_use]
 pub fn anonymous_bytes(pid: u32) -> Option<u64> {
     status_bytes(pid, "RssAnon:")
 }
 
 /// Bytes of memory that the process holds, mapped files included.
-#[must_use]
 pub fn resident_bytes(pid: u32) -> Option<u64> {
     status_bytes(pid, "VmRSS:")
 }
 
 /// The CPU time that the process has used, in all its threads.
-#[must_use]
 pub fn cpu_time(pid: u32) -> Option<Duration> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let (_, after) = stat.rsplit_once(')')?;
@@ -114,7 +107,6 @@ pub fn cpu_time(pid: u32) -> Option<Duration> {
 }
 
 /// The bytes that the process has caused to be written to storage.
-#[must_use]
 pub fn written_bytes(pid: u32) -> Option<u64> {
     let io = fs::read_to_string(format!("/proc/{pid}/io")).ok()?;
     io.lines().find_map(|line| line.strip_prefix("write_bytes: "))?.parse().ok()
@@ -128,13 +120,11 @@ fn status_bytes(pid: u32, field: &str) -> Option<u64> {
 }
 
 /// Open file descriptors of the process, sockets included.
-#[must_use]
 pub fn descriptors(pid: u32) -> Option<usize> {
     fs::read_dir(format!("/proc/{pid}/fd")).ok().map(Iterator::count)
 }
 
 /// Threads of the process.
-#[must_use]
 pub fn threads(pid: u32) -> Option<usize> {
     fs::read_dir(format!("/proc/{pid}/task")).ok().map(Iterator::count)
 }

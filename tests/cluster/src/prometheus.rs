@@ -27,7 +27,6 @@ impl Prometheus {
     /// # Panics
     ///
     /// If it cannot be started.
-    #[must_use]
     pub fn start(cluster: &Cluster) -> Self {
         let folder = cluster.root().join("prometheus");
         fs::create_dir_all(&folder).expect("the directory is ours");
@@ -87,7 +86,6 @@ impl Drop for Prometheus {
 }
 
 /// A file of `deploy`.
-#[must_use]
 pub fn deployed(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy").join(path)
 }

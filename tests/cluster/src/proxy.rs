@@ -115,7 +115,6 @@ impl Proxy {
     /// # Panics
     ///
     /// If a process cannot be started.
-    #[must_use]
     pub fn begin(options: &ProxyConfig<'_>) -> Self {
         let folder = options.folder.join("haproxy");
         fs::create_dir_all(&folder).expect("make a directory");
@@ -153,7 +152,6 @@ impl Proxy {
     }
 
     /// A new client for the proxy, which shares no connection with other clients.
-    #[must_use]
     pub fn client(&self, protocol: Protocol) -> Client {
         Client::new(&self.base, &self.ca, protocol)
     }
@@ -181,14 +179,12 @@ impl Proxy {
     }
 
     /// What it has logged.
-    #[must_use]
     pub fn log(&self) -> String {
         let bytes = fs::read(&self.log).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
     /// Its process that clients connect to.
-    #[must_use]
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
@@ -240,14 +236,12 @@ impl Drop for Proxy {
 }
 
 /// What the proxy's certificate says.
-#[must_use]
 pub fn proxy_leaf() -> Leaf<'static> {
     Leaf { role: Some("proxy"), ..Leaf::node("rdbproxy") }
 }
 
 /// A command for HAProxy with OpenSSL's built-in defaults, as in the proxy's image. The machine's
 /// configuration may select a curve that makes each health check cost milliseconds on both ends.
-#[must_use]
 pub fn program() -> Command {
     let installed = Path::new(INSTALLED).is_file();
     let mut command = Command::new(if installed { INSTALLED } else { "haproxy" });

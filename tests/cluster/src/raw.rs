@@ -135,7 +135,6 @@ impl Raw {
     /// # Panics
     ///
     /// If the kernel does not list its connections.
-    #[must_use]
     pub fn untaken(&self) -> Option<u64> {
         let (tcp, _) = self.stream.get_ref();
         connections::unsent(tcp.peer_addr().ok()?, tcp.local_addr().ok()?)
@@ -149,7 +148,6 @@ impl Raw {
     }
 
     /// The received bytes that are not part of a response.
-    #[must_use]
     pub fn unread(&self) -> &[u8] {
         &self.rest
     }
@@ -274,7 +272,6 @@ async fn within_limit(
 /// # Panics
 ///
 /// If they cannot be read.
-#[must_use]
 pub fn read_identity(
     certificate: &Path,
     key: &Path,
@@ -291,7 +288,6 @@ fn roots(ca: &Path) -> RootCertStore {
 }
 
 /// A whole request to `/command` with any bytes for a body.
-#[must_use]
 pub fn request(body: &[u8]) -> Vec<u8> {
     let head = format!(
         "POST /command HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\

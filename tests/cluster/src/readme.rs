@@ -49,7 +49,6 @@ pub struct Line {
 /// # Panics
 ///
 /// If the page does not exist, or does not contain `from` followed by `to`.
-#[must_use]
 pub fn lines(page: &str, from: &str, to: &str) -> Vec<Line> {
     let text = self::page(page);
     let (_, after) = text.split_once(from).unwrap_or_else(|| panic!("no '{from}' in {page}"));
@@ -61,7 +60,6 @@ pub fn lines(page: &str, from: &str, to: &str) -> Vec<Line> {
 /// Returns the commands in all blocks of the [`MANUAL`] pages that open with `fence`.
 ///
 /// `replacements` are applied to the pages first, so that a test can use its own ports and paths.
-#[must_use]
 pub fn manual(fence: &str, replacements: &[(String, String)]) -> Vec<Line> {
     let text = MANUAL.map(page).concat();
     parse(&replacements.iter().fold(text, |text, (old, new)| text.replace(old, new)), fence)
@@ -72,7 +70,6 @@ pub fn manual(fence: &str, replacements: &[(String, String)]) -> Vec<Line> {
 /// # Panics
 ///
 /// If the page cannot be read.
-#[must_use]
 pub fn page(path: &str) -> String {
     fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("read {path}: {error}"))
 }

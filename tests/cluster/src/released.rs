@@ -28,7 +28,6 @@ pub const V0_3: &str = "3e2c094";
 pub const ARCHIVE: &str = "../shared/released";
 
 /// A file that is kept in the [`ARCHIVE`] for the release made from `commit`.
-#[must_use]
 pub fn archived(commit: &str, name: &str) -> Option<PathBuf> {
     Some(root().join(ARCHIVE).join(commit).join(name)).filter(|path| path.is_file())
 }

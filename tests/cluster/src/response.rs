@@ -55,7 +55,6 @@ pub struct Triple {
 
 impl Response {
     /// The body as text.
-    #[must_use]
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
@@ -65,7 +64,6 @@ impl Response {
     /// # Panics
     ///
     /// If the body is not JSON.
-    #[must_use]
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body)
             .unwrap_or_else(|error| panic!("{error} in response {}: {}", self.status, self.text()))
@@ -76,32 +74,27 @@ impl Response {
     /// # Panics
     ///
     /// If the status is not 200, or a field is missing.
-    #[must_use]
     pub fn triple(&self) -> Triple {
         assert_eq!(self.status, 200, "{}", self.text());
         Triple::of(&self.json())
     }
 
     /// A header as text; empty if there is none.
-    #[must_use]
     pub fn header(&self, name: &str) -> &str {
         self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
     }
 
     /// Whether it is the response of an earlier request with the same id.
-    #[must_use]
     pub fn is_replay(&self) -> bool {
         self.header("rdb-replay") == "true"
     }
 
     /// The group that served it.
-    #[must_use]
     pub fn group(&self) -> Option<u32> {
         self.header("rdb-group").parse().ok()
     }
 
     /// The row's version.
-    #[must_use]
     pub fn version(&self) -> Option<u64> {
         self.header("rdb-version").parse().ok()
     }
@@ -111,7 +104,6 @@ impl Response {
     /// # Panics
     ///
     /// If an error response has no valid `Rdb-Applied` header.
-    #[must_use]
     pub fn effect(&self) -> Effect {
         match (self.status, self.header("rdb-applied")) {
             (200..300, _) => Effect::Done,
@@ -128,14 +120,12 @@ impl Response {
 
 impl NoResponse {
     /// What is known about the effect of the write.
-    #[must_use]
     pub fn effect(&self) -> Effect {
         if self.connected { Effect::Unknown } else { Effect::None }
     }
 }
 
 /// What is known about the effect of a write after `reply`.
-#[must_use]
 pub fn effect(reply: &Reply) -> Effect {
     match reply {
         Ok(response) => response.effect(),
@@ -145,7 +135,6 @@ pub fn effect(reply: &Reply) -> Effect {
 
 impl Triple {
     /// A triple of these fields.
-    #[must_use]
     pub fn new(collection: &str, key: &str, value: &str) -> Self {
         Self { collection: collection.to_owned(), key: key.to_owned(), value: value.to_owned() }
     }
@@ -155,7 +144,6 @@ impl Triple {
     /// # Panics
     ///
     /// If one is missing or no string.
-    #[must_use]
     pub fn of(json: &Value) -> Self {
         let field = |name: &str| {
             let text = json.get(name).and_then(Value::as_str);

@@ -19,7 +19,6 @@ impl Page {
     /// # Panics
     ///
     /// If the text is not in that format.
-    #[must_use]
     pub fn parse(text: &str) -> Self {
         let mut page = Self::default();
         for line in text.lines() {
@@ -40,7 +39,6 @@ impl Page {
     /// # Panics
     ///
     /// If there is none.
-    #[must_use]
     pub fn value(&self, series: &str) -> f64 {
         let value = self.samples.get(series).copied();
         value.unwrap_or_else(|| panic!("no {series} in {:#?}", self.samples))

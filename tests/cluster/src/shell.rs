@@ -19,7 +19,6 @@ pub struct ShellOutput {
 }
 
 /// A program that works in `folder`, which is also its home.
-#[must_use]
 pub fn program(folder: &Path, name: &str) -> Command {
     let (ours, path) = (binary::path().with_file_name(""), std::env::var("PATH"));
     let mut program = binary::quiet(Command::new(name));
@@ -30,7 +29,6 @@ pub fn program(folder: &Path, name: &str) -> Command {
 }
 
 /// A shell for the line, which ends in time.
-#[must_use]
 pub fn command(folder: &Path, line: &str) -> Command {
     let mut shell = program(folder, "timeout");
     shell.args(["150", "bash", "-o", "pipefail", "-c", line]);
@@ -55,7 +53,6 @@ impl ShellOutput {
     ///
     /// If it has failed.
     #[track_caller]
-    #[expect(clippy::must_use_candidate, reason = "success is often all that counts")]
     pub fn ok(self) -> String {
         assert_eq!(self.code, Some(0), "{self:?}");
         self.out
@@ -67,7 +64,6 @@ impl ShellOutput {
     ///
     /// If the command failed, or its output does not parse.
     #[track_caller]
-    #[must_use]
     pub fn json<T: DeserializeOwned>(self) -> T {
         let out = self.ok();
         serde_json::from_str(&out).unwrap_or_else(|error| panic!("{error}: {out}"))

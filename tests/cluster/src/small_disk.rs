@@ -33,7 +33,6 @@ impl SmallDisk {
     /// # Panics
     ///
     /// If the machine does not allow user namespaces.
-    #[must_use]
     pub fn mount(node: &Node, bytes: u64) -> Self {
         let mut command = Command::new("unshare");
         command.args(["-rm", "sh", "-c", SCRIPT, &bytes.to_string()]).current_dir(&node.data);
@@ -56,7 +55,6 @@ impl SmallDisk {
     /// # Panics
     ///
     /// If the disk is gone.
-    #[must_use]
     pub fn free_bytes(&self) -> u64 {
         let space = statvfs(&self.path).expect("the disk is mounted");
         space.blocks_available() * space.fragment_size()

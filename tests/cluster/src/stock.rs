@@ -40,7 +40,6 @@ impl Stock {
     /// # Panics
     ///
     /// If they cannot be started.
-    #[must_use]
     pub fn start(folder: &Path, base: &str, ca: &Path, collection: &str, callers: usize) -> Self {
         let said = folder.join(format!("{collection}.calls"));
         let output = File::create(&said).expect("the directory is ours");
@@ -75,7 +74,6 @@ impl Stock {
     /// # Panics
     ///
     /// If they fail.
-    #[must_use]
     pub fn finish(mut self) -> BTreeMap<String, Vec<CallOutcome>> {
         drop(self.process.stdin.take());
         let ended = self.process.wait().expect("it is ours");

@@ -84,7 +84,6 @@ impl Upstream {
     /// # Panics
     ///
     /// If a listener panicked.
-    #[must_use]
     pub fn received(&self) -> Vec<String> {
         self.heads.lock().expect("no listener panics").clone()
     }

@@ -57,13 +57,11 @@ struct Shared {
 impl Workload {
     /// Starts the tasks. Each begins at another client and goes to the next one when
     /// it gets no response.
-    #[must_use]
     pub fn start(clients: Vec<Client>, collection: &str, size: Size) -> Self {
         Self::start_apart(clients.clone(), clients, collection, size)
     }
 
     /// Like [`Self::start`], but put writers and readers use different clients than writers.
-    #[must_use]
     pub fn start_apart(
         writer_clients: Vec<Client>,
         other_clients: Vec<Client>,
@@ -95,7 +93,6 @@ impl Workload {
 
     /// Starts a few tasks that append and read with the client library, as an application
     /// does. A call that fails is a broken promise.
-    #[must_use]
     pub fn without_failures(library: &client::Client, collection: &str) -> Self {
         let (write_log, stop) = (Arc::new(WriteLog::new(collection)), Arc::default());
         let caller = |n| call(library.clone(), Arc::clone(&write_log), Arc::clone(&stop), n);
@@ -103,7 +100,6 @@ impl Workload {
     }
 
     /// The write log that the tasks fill.
-    #[must_use]
     pub fn write_log(&self) -> &WriteLog {
         &self.write_log
     }

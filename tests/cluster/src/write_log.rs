@@ -89,7 +89,6 @@ impl Token {
     }
 
     /// The bytes that are appended.
-    #[must_use]
     pub fn text(self) -> String {
         format!("w{}.{};", self.writer, self.number)
     }
@@ -97,13 +96,11 @@ impl Token {
 
 impl WriteLog {
     /// An empty write log of one collection.
-    #[must_use]
     pub fn new(collection: &str) -> Self {
         Self { collection: collection.to_owned(), state: Mutex::default() }
     }
 
     /// The collection.
-    #[must_use]
     pub fn collection(&self) -> &str {
         &self.collection
     }
@@ -133,7 +130,6 @@ impl WriteLog {
     }
 
     /// The reason for the most recent failure.
-    #[must_use]
     pub fn last_failure(&self) -> String {
         self.state().last_failure.clone()
     }
@@ -145,7 +141,6 @@ impl WriteLog {
 
     /// How many single puts there were, and which of them were not acknowledged. A single put is
     /// sent once, so each of these is a request that failed for its client.
-    #[must_use]
     pub fn single_puts(&self) -> (usize, Vec<(String, Effect)>) {
         let state = self.state();
         let failed = state.single_puts.iter().filter(|(_, effect)| **effect != Effect::Done);
@@ -158,7 +153,6 @@ impl WriteLog {
     }
 
     /// The tokens that a read of `key` that begins now must show.
-    #[must_use]
     pub fn must_show(&self, key: &str) -> Vec<Token> {
         let state = self.state();
         let tokens = state.appends.get(key).into_iter().flatten();
@@ -179,13 +173,11 @@ impl WriteLog {
     }
 
     /// How many appends were acknowledged so far.
-    #[must_use]
     pub fn count(&self) -> usize {
         self.state().acknowledgements.len()
     }
 
     /// The longest time after `from` in which nothing was acknowledged, by group.
-    #[must_use]
     pub fn longest_gaps(&self, from: Instant) -> BTreeMap<u32, Duration> {
         let mut last: BTreeMap<u32, Instant> = BTreeMap::new();
         let mut gaps: BTreeMap<u32, Duration> = BTreeMap::new();

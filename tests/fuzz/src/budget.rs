@@ -30,7 +30,6 @@ impl Budget {
     /// # Panics
     ///
     /// If a variable is not a number.
-    #[must_use]
     pub fn from_environment() -> Self {
         let number = |name: &str| {
             let text = std::env::var(name).ok()?;
@@ -55,19 +54,16 @@ impl Budget {
     }
 
     /// Inputs taken so far.
-    #[must_use]
     pub fn done(&self) -> u64 {
         self.done
     }
 
     /// Time since the run began.
-    #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.start.elapsed()
     }
 
     /// Whether this is a timed run, which prints a report at the end.
-    #[must_use]
     pub fn is_long(&self) -> bool {
         self.seconds.is_some()
     }

@@ -115,7 +115,6 @@ fn edge_bytes(edge: usize, size: usize) -> Vec<u8> {
 
 impl Recipe {
     /// Builds the input.
-    #[must_use]
     pub fn made_of(&self, stock: &Stock) -> Vec<u8> {
         let mut bytes = match &self.base {
             Base::Seed(number) => pick(&stock.seeds, *number).to_vec(),

@@ -30,7 +30,6 @@ pub struct Finding {
 
 impl Finding {
     /// A finding of `checker`.
-    #[must_use]
     pub fn new(kind: Kind, checker: &'static str, what: String) -> Self {
         Self { kind, checker, what }
     }

@@ -45,7 +45,6 @@ pub struct Recorded {
 
 impl History {
     /// Creates an empty history.
-    #[must_use]
     pub fn new(header: Header) -> Self {
         let (operations, faults, digests, exits, exchanges) = Default::default();
         let clocks = Clocks { skew_ms: Some(0) };

@@ -32,14 +32,12 @@ impl Recorder {
 
     /// Returns the line recorded `back` lines ago, where 1 is the latest, or the first line if
     /// there are fewer.
-    #[must_use]
     pub fn lately(&self, back: usize) -> Option<Line> {
         let lines = self.lines.lock();
         lines.get(lines.len() - back.min(lines.len())).cloned()
     }
 
     /// Returns the keys of all recorded operations.
-    #[must_use]
     pub fn keys(&self) -> BTreeSet<String> {
         let lines = self.lines.lock();
         let keys = lines.iter().filter_map(|line| match line {
@@ -50,13 +48,11 @@ impl Recorder {
     }
 
     /// How many requests ended.
-    #[must_use]
     pub fn operations(&self) -> u64 {
         self.operations.load(Ordering::Relaxed)
     }
 
     /// How many writes were acknowledged.
-    #[must_use]
     pub fn acknowledged(&self) -> usize {
         self.acknowledged.load(Ordering::Relaxed)
     }
@@ -67,7 +63,6 @@ impl Recorder {
     }
 
     /// Whether clients should keep sending requests.
-    #[must_use]
     pub fn is_running(&self) -> bool {
         !self.over.load(Ordering::Relaxed)
     }

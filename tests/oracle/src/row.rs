@@ -56,13 +56,11 @@ impl<'h> Row<'h> {
     }
 
     /// The write that made a value.
-    #[must_use]
     pub fn maker(&self, value: &[Token]) -> Option<&Entry<'h>> {
         self.writer(*value.last()?)
     }
 
     /// The operation that writes a token.
-    #[must_use]
     pub fn writer(&self, token: Token) -> Option<&Entry<'h>> {
         self.entries.get(self.tokens.writer(token)?)
     }

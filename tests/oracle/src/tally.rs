@@ -13,7 +13,6 @@ pub struct Tally(BTreeMap<String, u64>);
 
 impl Tally {
     /// Parses `name=count` pairs from `text`, and ignores other words.
-    #[must_use]
     pub fn read(text: &str) -> Self {
         let mut tally = Self::default();
         for (name, count) in text.split(' ').filter_map(|word| word.split_once('=')) {
@@ -25,7 +24,6 @@ impl Tally {
     }
 
     /// The faults of a run that took effect, by kind.
-    #[must_use]
     pub fn of_faults(history: &History) -> Self {
         let mut tally = Self::default();
         for fault in history.faults.iter().filter(|fault| fault.installed) {
@@ -47,7 +45,6 @@ impl Tally {
     }
 
     /// Returns the counter `name`, or 0.
-    #[must_use]
     pub fn get(&self, name: &str) -> u64 {
         self.0.get(name).copied().unwrap_or_default()
     }

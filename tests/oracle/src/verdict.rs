@@ -37,7 +37,6 @@ pub struct Verdict {
 }
 
 /// Runs all checkers on a history.
-#[must_use]
 pub fn check_history(history: &History, limits: &Limits) -> Verdict {
     let mut findings = Vec::new();
     ids(history, &mut findings);
@@ -58,7 +57,6 @@ pub fn check_history(history: &History, limits: &Limits) -> Verdict {
 
 impl Verdict {
     /// Whether there are no findings.
-    #[must_use]
     pub fn is_clean(&self) -> bool {
         let Self { violations, lost, double, undecided, unexplained, .. } = self;
         [violations, lost, double, undecided, unexplained].iter().all(|count| **count == 0)

@@ -124,7 +124,6 @@ pub fn check(row: &Row<'_>, guess: Option<&[usize]>, limits: &Limits, findings: 
 
 /// Whether `order` explains all responses: it contains every required operation, respects real
 /// time, and gives each operation the state that it observed.
-#[must_use]
 pub fn explains(order: &[usize], searched: &[Searched<'_, '_>]) -> bool {
     let mut left: HashMap<usize, _> = searched.iter().map(|s| (s.entry.line, s)).collect();
     let mut state = State::ABSENT;
@@ -143,7 +142,6 @@ pub fn explains(order: &[usize], searched: &[Searched<'_, '_>]) -> bool {
 }
 
 /// Searches for an order.
-#[must_use]
 pub fn search(searched: &[Searched<'_, '_>], limits: &Limits) -> SearchResult {
     let budget: Budget = Arc::new(AtomicU64::new(limits.steps_max));
     let operations: Vec<_> = searched

@@ -28,7 +28,6 @@ impl Action {
     /// Chooses an action from a `roll` of 0 to 99. Half of the requests are reads. Otherwise a list
     /// gets `value` appended, and a register gets a put (30 %), a delete (5 %) or a `cas` that
     /// expects `guess` (15 %).
-    #[must_use]
     pub fn rolled(
         roll: u32,
         key: &str,
@@ -45,13 +44,11 @@ impl Action {
     }
 
     /// Whether it changes nothing.
-    #[must_use]
     pub fn reads(&self) -> bool {
         matches!(self, Self::Get | Self::GetStale)
     }
 
     /// Whether the action consumes its value. Each value may be written only once.
-    #[must_use]
     pub fn brings_a_value(&self) -> bool {
         matches!(self, Self::Put(_) | Self::Cas(..) | Self::Append(_))
     }
@@ -62,7 +59,6 @@ const LIST: &str = "list";
 
 /// Returns the key of row `n`. Half of the rows are lists that are appended to, and half are
 /// registers. `name` makes the key unique.
-#[must_use]
 pub fn key(n: u64, name: &str) -> String {
     let kind = if n.is_multiple_of(2) { LIST } else { "row" };
     format!("{kind}-{name}")
@@ -86,7 +82,6 @@ pub enum Reply {
 
 impl Reply {
     /// Whether the outcome is unknown.
-    #[must_use]
     pub fn is_unknown(&self) -> bool {
         matches!(self, Self::Unknown(_))
     }
@@ -134,7 +129,6 @@ pub struct Invocation {
 
 impl Invocation {
     /// Returns the history line for `reply`, which arrived at `ret_ns`.
-    #[must_use]
     pub fn complete(self, reply: Reply, ret_ns: u64) -> Operation {
         let (op, arg, expected) = match self.action {
             Action::Get | Action::GetStale => (Op::Get, None, None),

@@ -81,7 +81,6 @@ pub enum Valid {
 
 impl<'l> Leaf<'l> {
     /// A valid certificate for the node `name`.
-    #[must_use]
     pub fn node(name: &'l str) -> Self {
         Self {
             name: Some(name),

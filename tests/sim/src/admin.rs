@@ -26,7 +26,6 @@ pub struct PendingOp {
 
 impl PendingOp {
     /// Creates an operation that has not been sent yet.
-    #[must_use]
     pub fn new(op: AdminOp) -> Self {
         Self { op, again: Duration::ZERO, response: None, plan: None, failure: None }
     }
@@ -56,7 +55,6 @@ impl PendingOp {
     }
 
     /// Whether any node reports the operation as complete.
-    #[must_use]
     pub fn is_done(&self, testbed: &Testbed<'_>) -> bool {
         let mut overviews = testbed.nodes.iter().filter_map(|node| node.overview());
         self.plan.as_ref().is_some_and(|plan| overviews.any(|it| it.has_done(&self.op, plan)))

@@ -45,7 +45,6 @@ enum Act {
 
 impl Change {
     /// Whether this change may keep node `n` out of the cluster during `fault`.
-    #[must_use]
     pub fn keeps_away(&self, n: usize, fault: &Planned) -> bool {
         let is_early =
             self.acts.contains(&Act::Add) && fault.begin < self.begin + faults::RECOVERY_TIME;
@@ -55,7 +54,6 @@ impl Change {
 }
 
 /// Plans one join, one drain and one node loss, each starting in the first half of `span`.
-#[must_use]
 pub fn plan(rng: &mut SmallRng, initial_members: usize, span: Range<Duration>) -> Vec<Change> {
     let drained: (_, &[Act]) = match rng.random() {
         true => ("drain", &[Act::Drain, Act::Undrain]),
@@ -72,7 +70,6 @@ pub fn plan(rng: &mut SmallRng, initial_members: usize, span: Range<Duration>) -
 }
 
 /// Plans to add and remove a group and, concurrently, to pin and unpin shards.
-#[must_use]
 pub fn plan_groups(rng: &mut SmallRng, span: Range<Duration>) -> [Change; 2] {
     [("groups", &[Act::AddGroup, Act::RemoveGroup]), ("pins", &[Act::Pin, Act::Unpin])]
         .map(|(kind, acts)| Change { kind, node: None, begin: early(rng, &span), acts })
@@ -87,7 +84,6 @@ pub struct Operator(Vec<(Change, Option<PendingOp>)>);
 
 impl Operator {
     /// Creates an operator that has not started any of `changes`.
-    #[must_use]
     pub fn new(changes: &[Change]) -> Self {
         Self(changes.iter().map(|change| (change.clone(), None)).collect())
     }

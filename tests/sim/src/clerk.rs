@@ -34,13 +34,11 @@ pub struct Response(Arc<OnceLock<Reply>>);
 
 impl Response {
     /// Returns the reply, if the job has ended.
-    #[must_use]
     pub fn get(&self) -> Option<&Reply> {
         self.0.get()
     }
 
     /// Whether the job succeeded.
-    #[must_use]
     pub fn is_done(&self) -> bool {
         matches!(self.get(), Some(Reply::Done { .. }))
     }
@@ -81,7 +79,6 @@ pub struct Worker {
 }
 
 /// Creates a clerk that tries the nodes in `reach` in turn. The caller must run the [`Worker`].
-#[must_use]
 pub fn create(stage: &Arc<Stage>, seed: u64, reach: Reach) -> (Clerk, Worker) {
     let (sender, jobs) = mpsc::channel(JOBS_MAX);
     let worker = Worker {
@@ -138,7 +135,6 @@ impl Clerk {
     }
 
     /// Whether the workload has ended.
-    #[must_use]
     pub fn is_idle(&self) -> bool {
         !self.busy.load(Ordering::Relaxed)
     }

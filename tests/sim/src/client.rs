@@ -65,7 +65,6 @@ pub struct Stage {
 
 impl Stage {
     /// Creates the shared state with an empty trace and history.
-    #[must_use]
     pub fn new(nodes: Vec<String>, (up, wire): (Up, Wire), load: Load) -> Self {
         Self {
             nodes,
@@ -92,7 +91,6 @@ impl Stage {
     }
 
     /// Every row that was written to.
-    #[must_use]
     pub fn all_keys(&self) -> Vec<String> {
         let requests = self.requests.load(Ordering::Relaxed);
         let eras = requests / (self.load.keys * self.load.key_requests) + 1;
@@ -121,7 +119,6 @@ pub struct Client {
 
 impl Client {
     /// A client whose choices follow from `seed`.
-    #[must_use]
     pub fn new(stage: Arc<Stage>, seed: u64) -> Self {
         let mut rng = SmallRng::seed_from_u64(seed);
         let node = rng.random_range(0..stage.nodes.len());
@@ -131,7 +128,6 @@ impl Client {
 
     /// Creates a client that keeps using a node while it responds, and otherwise tries the next
     /// one. Random choice could pick an unavailable node many times in a row.
-    #[must_use]
     pub fn in_turn(stage: Arc<Stage>, seed: u64, reach: Reach) -> Self {
         Self { reach: Some(reach), ..Self::new(stage, seed) }
     }

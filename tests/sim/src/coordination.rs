@@ -60,7 +60,6 @@ pub fn spawn(
 }
 
 /// How far the plan's wrong clocks can move group time. A majority of them can move it anywhere.
-#[must_use]
 pub fn clocks(plan: &Plan) -> Clocks {
     let jumps = |n| plan.faults.iter().any(|it| matches!(it.fault, Fault::Clock(at, _) if at == n));
     let wrong = plan.skews_ms.iter().enumerate().filter(|(n, ms)| **ms != 0 || jumps(*n)).count();

@@ -23,7 +23,6 @@ impl Distance {
     pub const NONE: Self = Self { nodes: 0, round_trip: Duration::ZERO };
 
     /// Returns the timers that the manual recommends for this distance.
-    #[must_use]
     pub fn timers(self) -> Timers {
         let ms = Duration::from_millis;
         let election_min =

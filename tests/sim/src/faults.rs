@@ -93,7 +93,6 @@ pub const KINDS: [&str; 22] = [
 
 impl Fault {
     /// What it is called in histories.
-    #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Kill(nodes) if nodes.len() > 2 => "kill-all",
@@ -118,13 +117,11 @@ impl Fault {
 
     /// Whether the fault always takes effect. A disk failure does not, because the node may never
     /// reach the chosen write.
-    #[must_use]
     pub fn is_certain(&self) -> bool {
         !matches!(self, Self::BrokenLog(..) | Self::BrokenState(..))
     }
 
     /// The nodes that must have no other fault at the same time.
-    #[must_use]
     pub fn nodes(&self) -> &[usize] {
         match self {
             Self::Kill(nodes) | Self::PowerLoss(nodes) => nodes,
@@ -145,7 +142,6 @@ impl Fault {
 }
 
 /// Plans random faults within `span`, sorted by start time.
-#[must_use]
 pub fn plan(rng: &mut SmallRng, nodes: usize, span: Range<Duration>) -> Vec<Planned> {
     let third = (span.end.saturating_sub(span.start)) / 3;
     let later = span.start + third..span.end;
@@ -159,7 +155,6 @@ pub fn plan(rng: &mut SmallRng, nodes: usize, span: Range<Duration>) -> Vec<Plan
 
 /// Returns each node's constant wall clock skew. Up to `most` clocks are slow. A group that such a
 /// node leads has a wrong time from the bootstrap until the node crashes.
-#[must_use]
 pub fn skews(rng: &mut SmallRng, nodes: usize, most: usize) -> Vec<i64> {
     let mut slow = shuffled(rng, nodes);
     slow.truncate(rng.random_range(0..=most));

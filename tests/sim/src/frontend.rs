@@ -138,7 +138,6 @@ async fn perform(service: &impl Service, request: Request) -> Reply {
 /// # Panics
 ///
 /// If it exceeds them.
-#[must_use]
 pub fn valid_write(collection: &str, operation: Operation) -> Write {
     Write::new(collection.to_owned(), operation, VALUE_BYTES_DEFAULT).expect("the write is valid")
 }

@@ -59,7 +59,6 @@ struct Progress {
 
 impl Many {
     /// Runs the batch and prints the results. Returns whether all runs were clean.
-    #[must_use]
     pub fn run(&self) -> bool {
         fs::create_dir_all(&self.keep).expect("create the directory for failed runs");
         let new = (0..u64::from(self.seeds)).map(|n| Kept {

@@ -103,7 +103,6 @@ pub struct SimNode {
 
 impl SimNode {
     /// A node that has never run. `names` are its seeds.
-    #[must_use]
     pub fn new(
         (name, names): (&str, &[String]),
         (up, wire): (Up, Wire),
@@ -199,7 +198,6 @@ impl SimNode {
     }
 
     /// Copies the directory of the node, which is down.
-    #[must_use]
     pub fn back_up(&self) -> Backup {
         self.disk.back_up(&self.data).expect("the simulated disks' files can be read")
     }
@@ -210,39 +208,33 @@ impl SimNode {
     }
 
     /// Whether the node's directory has a state for the group.
-    #[must_use]
     pub fn stores(&self, gid: GroupId) -> bool {
         self.data.join(STATE_FOLDER).join(gid.to_string()).exists()
     }
 
     /// Its replica of a group, while that is open.
-    #[must_use]
     pub fn replica(&self, gid: GroupId) -> Option<Arc<Group>> {
         self.running()?.cluster().ok()?.group(gid).ok()
     }
 
     /// Its view of the meta group, while it serves.
-    #[must_use]
     pub fn meta(&self) -> Option<Arc<MetaState>> {
         self.running()?.cluster().ok()?.meta().ok()
     }
 
     /// Its status, while it runs.
-    #[must_use]
     pub fn status(&self) -> Option<Status> {
         let control = self.running.lock().clone();
         control.map(|control| control.status())
     }
 
     /// The node's view of nodes and replicas, while it serves.
-    #[must_use]
     pub fn overview(&self) -> Option<Overview> {
         self.running()?.cluster().ok()?;
         self.status()?.cluster
     }
 
     /// Whether it has stopped because it is removed.
-    #[must_use]
     pub fn is_removed(&self) -> bool {
         self.removed.load(Ordering::Relaxed)
     }
@@ -253,7 +245,6 @@ impl SimNode {
     }
 
     /// The node, while it runs.
-    #[must_use]
     pub fn running(&self) -> Option<Arc<Node>> {
         self.running.lock().as_ref().map(|control| Arc::clone(control.node()))
     }
@@ -277,7 +268,6 @@ impl SimNode {
     }
 
     /// Whether the node has reported a fatal error.
-    #[must_use]
     pub fn is_ending(&self) -> bool {
         self.fatal.lock().is_some()
     }
@@ -327,7 +317,6 @@ pub struct SeededEntropy(Mutex<SmallRng>);
 
 impl SeededEntropy {
     /// Creates a generator from `seed`.
-    #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(Mutex::new(SmallRng::seed_from_u64(seed)))
     }
@@ -340,7 +329,6 @@ impl Entropy for SeededEntropy {
 }
 
 /// Whole milliseconds.
-#[must_use]
 pub fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -39,7 +39,6 @@ pub struct One {
 
 impl One {
     /// Executes the run and prints the result. Returns whether it was clean.
-    #[must_use]
     pub fn run(&self) -> bool {
         if let Some(filter) = &self.log {
             let log = tracing_subscriber::fmt().with_env_filter(filter).with_timer(SimTime);

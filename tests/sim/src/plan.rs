@@ -72,7 +72,6 @@ pub struct Plan {
 
 impl Plan {
     /// What `seed` decides for a run of `ticks`.
-    #[must_use]
     pub fn new(seed: u64, ticks: u32) -> Self {
         let mut rng = SmallRng::seed_from_u64(seed);
         let ms = Duration::from_millis;
@@ -149,7 +148,6 @@ impl Plan {
     }
 
     /// Whether groups are added and removed. Other moves would then get in the way.
-    #[must_use]
     pub fn reshards(&self) -> bool {
         self.changes.iter().any(|change| change.node.is_none())
     }
@@ -185,7 +183,6 @@ impl Plan {
     }
 
     /// What a run must reach to count.
-    #[must_use]
     pub fn goal(&self) -> oracle::Plan {
         let certain = self.faults.iter().filter(|planned| planned.fault.is_certain());
         let kinds = certain.map(|planned| planned.fault.kind());

@@ -44,7 +44,6 @@ pub struct RunResult {
 }
 
 /// Runs the plan in `data`, which is empty.
-#[must_use]
 pub fn run(plan: &Plan, data: &Path) -> RunResult {
     disk::blocking::inline_on_this_thread();
     raft::consensus::runtime::seed_this_thread(plan.seed);
@@ -164,7 +163,6 @@ fn is_over(testbed: &mut Testbed<'_>, deadline: Duration, what: &str) -> bool {
 
 /// Returns whether the replicas of every group have applied the same entries, or `None` unless they
 /// all agree on a leader.
-#[must_use]
 pub fn are_equal(testbed: &Testbed<'_>) -> Option<bool> {
     let mut equal = true;
     let mut seen = BTreeMap::new();
@@ -184,7 +182,6 @@ pub fn are_equal(testbed: &Testbed<'_>) -> Option<bool> {
 }
 
 /// Collects the result of a finished run.
-#[must_use]
 pub fn into_result(mut testbed: Testbed<'_>) -> RunResult {
     let header = Header {
         format: oracle::history::FORMAT,

@@ -61,14 +61,12 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
 }
 
 /// Finds a scenario by name.
-#[must_use]
 pub fn find(name: &str) -> Option<&'static Scenario> {
     all().find(|scenario| scenario.name == name)
 }
 
 impl Scenario {
     /// Creates a scenario without snapshots, with one data group that is on every node.
-    #[must_use]
     pub const fn new(
         name: &'static str,
         nodes: usize,
@@ -91,13 +89,11 @@ impl Scenario {
     }
 
     /// Three data groups with one replica each, on a node of its own, and a node without any.
-    #[must_use]
     pub const fn lone(name: &'static str, play: fn(&mut Scene<'_, '_>) -> Checked) -> Self {
         Self::new(name, 4, play).with_groups(3).with_replicas(1)
     }
 
     /// Two data groups on three nodes.
-    #[must_use]
     pub const fn pair(name: &'static str, play: fn(&mut Scene<'_, '_>) -> Checked) -> Self {
         Self::new(name, 3, play).with_groups(2)
     }
@@ -157,7 +153,6 @@ impl Scenario {
     }
 
     /// Runs the scenario in the empty directory `data`.
-    #[must_use]
     pub fn run(&self, seed: u64, data: &Path) -> RunResult {
         disk::blocking::inline_on_this_thread();
         raft::consensus::runtime::seed_this_thread(seed);

@@ -130,19 +130,16 @@ impl<'s, 'p> Scene<'s, 'p> {
     }
 
     /// Returns the clerk for requests that must not wait for earlier ones.
-    #[must_use]
     pub fn runner(&self) -> &Clerk {
         &self.runner
     }
 
     /// Whether nodes take snapshots by themselves.
-    #[must_use]
     pub fn takes_snapshots(&self) -> bool {
         self.testbed.plan.settings.snapshot_log_bytes == SNAPSHOT_LOG_BYTES
     }
 
     /// How many nodes there are, with those that start later.
-    #[must_use]
     pub fn size(&self) -> usize {
         self.testbed.nodes.len()
     }
@@ -202,19 +199,16 @@ impl<'s, 'p> Scene<'s, 'p> {
     }
 
     /// The nodes that are up and connected.
-    #[must_use]
     pub fn connected(&self) -> Vec<usize> {
         self.connected.lock().clone()
     }
 
     /// All nodes but these.
-    #[must_use]
     pub fn all_but(&self, these: &[usize]) -> Vec<usize> {
         (0..self.size()).filter(|n| !these.contains(n)).collect()
     }
 
     /// The node that comes `by` after this one, in a circle.
-    #[must_use]
     pub fn after(&self, n: usize, by: usize) -> usize {
         (n + by) % self.size()
     }

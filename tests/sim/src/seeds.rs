@@ -15,7 +15,6 @@ pub struct Kept {
 }
 
 /// Returns all regression seeds, in file order.
-#[must_use]
 pub fn kept() -> Vec<Kept> {
     parse(KEPT).expect("the seeds file is valid")
 }

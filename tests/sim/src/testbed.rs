@@ -54,7 +54,6 @@ pub struct Testbed<'a> {
 
 impl<'a> Testbed<'a> {
     /// Creates the nodes, in the empty directory `data`, and the clients.
-    #[must_use]
     pub fn new(plan: &'a Plan, data: &Path) -> Self {
         let names: Vec<String> =
             (0..plan.syncs.len()).map(|n| format!("rdb_replica_{n}")).collect();
@@ -207,19 +206,16 @@ impl<'a> Testbed<'a> {
     }
 
     /// The nodes that should be in the cluster, up or down.
-    #[must_use]
     pub fn present(&self) -> Vec<usize> {
         (0..self.nodes.len()).filter(|n| !self.absent.contains(n)).collect()
     }
 
     /// The node of this number.
-    #[must_use]
     pub fn node(&self, n: usize) -> &SimNode {
         self.nodes.get(n).expect("plans and scenarios name only their own nodes")
     }
 
     /// Whether expensive checks should run in this tick.
-    #[must_use]
     pub fn is_time_to_poll(&self) -> bool {
         self.sim.elapsed().as_millis().is_multiple_of(POLL_INTERVAL.as_millis())
     }
@@ -279,7 +275,6 @@ fn client_name(n: usize) -> String {
 }
 
 /// Whole nanoseconds.
-#[must_use]
 pub fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }

@@ -25,14 +25,12 @@ impl Trace {
     }
 
     /// Takes all events, in order.
-    #[must_use]
     pub fn take(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock())
     }
 }
 
 /// Returns a hash of the trace.
-#[must_use]
 pub fn digest(trace: &[String]) -> u64 {
     let mut hash = Xxh3Default::new();
     for line in trace {

@@ -74,7 +74,6 @@ impl Watch {
     }
 
     /// The violations found so far.
-    #[must_use]
     pub fn violations(&self) -> &[String] {
         &self.violations
     }

@@ -59,7 +59,6 @@ pub struct Traffic {
 
 impl Wire {
     /// Loses nothing yet; what it will lose follows from `seed`.
-    #[must_use]
     pub fn new(seed: u64) -> Self {
         let rng = SmallRng::seed_from_u64(seed ^ 0x105e);
         let loss = Mutex::new(Loss { unreliable: false, rng });
@@ -83,7 +82,6 @@ impl Wire {
     }
 
     /// What passed so far.
-    #[must_use]
     pub fn traffic(&self) -> Traffic {
         let [bytes, requests] =
             [&self.0.bytes, &self.0.requests].map(|count| count.load(Ordering::Relaxed));
@@ -91,13 +89,11 @@ impl Wire {
     }
 
     /// Decides whether a client's request, or its response, is lost.
-    #[must_use]
     pub fn loses_a_call(&self) -> bool {
         self.loses(CALL_LOSS)
     }
 
     /// A connection that node `from` made to node `to`; requests go out on it.
-    #[must_use]
     pub fn dialled(&self, from: &str, to: &str, stream: TcpStream) -> Carried {
         let frames = Frames { rest: PREFACE_BYTES, head: Vec::new() };
         let dialled = Some(Dialled { ends: (from.to_owned(), to.to_owned()), frames });
@@ -105,7 +101,6 @@ impl Wire {
     }
 
     /// Wraps an accepted connection, which carries responses out.
-    #[must_use]
     pub fn accepted(&self, stream: TcpStream) -> Carried {
         Carried { wire: self.clone(), stream: Some(stream), dialled: None }
     }

@@ -25,13 +25,11 @@ type Disk = BTreeMap<(Table, Key), Bytes>;
 
 impl MemoryStore {
     /// Creates an empty disk.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
     /// Returns an independent copy of the disk's current contents.
-    #[must_use]
     pub fn copy(&self) -> Self {
         Self { disk: Arc::new(Mutex::new(self.disk.lock().clone())) }
     }

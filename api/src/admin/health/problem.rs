@@ -53,7 +53,6 @@ impl ClusterProblem {
 }
 
 /// Returns all problems, the most severe first.
-#[must_use]
 pub fn problems(report: &Report) -> Vec<ClusterProblem> {
     let mut problems = Vec::new();
     cluster(report, &mut problems);

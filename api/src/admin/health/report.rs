@@ -160,7 +160,6 @@ pub struct ReplicaHealth {
 impl Report {
     /// Merges the responses. The report covers only the cluster that most responses belong to.
     /// Removed nodes and nodes of other clusters appear only in the list of endpoints.
-    #[must_use]
     pub fn of(responses: Vec<EndpointResponse>) -> Self {
         let mut report = Self::of_statuses(&responses);
         report.add_diagnostics(responses.into_iter().map(|response| response.diagnostics));
@@ -243,7 +242,6 @@ impl Report {
 
     /// Whether an endpoint that did not respond could be a node that counts as up only because
     /// other nodes have not detected its failure yet.
-    #[must_use]
     pub fn may_miss_a_failure(&self) -> bool {
         self.endpoints.iter().any(|endpoint| endpoint.silence.is_some())
             && self.nodes.iter().any(|node| node.reachable && node.ready.is_none())
@@ -255,7 +253,6 @@ impl Report {
     }
 
     /// The names of the unreachable nodes that vote in a group without a majority, sorted.
-    #[must_use]
     pub fn to_bring_back(&self) -> Vec<String> {
         let down = self.nodes.iter().filter(|node| !node.reachable);
         down.filter(|node| self.needed_by(node).is_some()).map(|node| node.name.clone()).collect()
@@ -267,13 +264,11 @@ impl Report {
     }
 
     /// Whether any endpoint responded.
-    #[must_use]
     pub fn has_responses(&self) -> bool {
         self.endpoints.iter().any(|endpoint| endpoint.node.is_some())
     }
 
     /// How many more node failures every group tolerates. `None` if a group has no majority.
-    #[must_use]
     pub fn spare(&self) -> Option<usize> {
         self.groups.iter().map(|group| group.spare).min().flatten()
     }
@@ -286,7 +281,6 @@ impl GroupHealth {
     }
 
     /// Returns the number of voters that are up, and the total number of voters.
-    #[must_use]
     pub fn voters_up(&self) -> (usize, usize) {
         (self.voters().filter(|replica| replica.up).count(), self.voters().count())
     }

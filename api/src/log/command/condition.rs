@@ -33,7 +33,6 @@ pub enum Condition {
 
 impl Condition {
     /// Creates the condition that the row has this version. Version 0 means that it is absent.
-    #[must_use]
     pub fn version(version: u64) -> Self {
         match version {
             0 => Self::Absent,
@@ -42,7 +41,6 @@ impl Condition {
     }
 
     /// Evaluates the condition for a row's version and value, or for `None` if the row is absent.
-    #[must_use]
     pub fn holds(&self, row: Option<(u64, &[u8])>) -> bool {
         let version = row.map_or(0, |(version, _)| version);
         match self {

@@ -27,7 +27,6 @@ encode_struct!(TxnOutcome { revision, changed, branches });
 
 impl TxnOutcome {
     /// Whether the outermost compares held.
-    #[must_use]
     pub fn succeeded(&self) -> bool {
         self.branches.first() == Some(&true)
     }
@@ -117,7 +116,6 @@ impl TxnResults {
     }
 
     /// Returns the results if they need no read, which is the case for plain puts.
-    #[must_use]
     pub fn without_reading(txn: &Txn, branches: &[bool]) -> Option<Self> {
         let result = |_, op: &TxnOp| match op {
             TxnOp::Write { operation: Operation::Put { .. }, previous: false, .. } => {

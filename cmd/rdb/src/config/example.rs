@@ -13,7 +13,6 @@ const HEAD: &str = "\
 ";
 
 /// Returns a configuration file with every setting, its description and its default.
-#[must_use]
 pub fn example() -> String {
     let tables = tables(|setting| {
         let line = match setting.default_value() {
@@ -32,7 +31,6 @@ pub fn example() -> String {
 }
 
 /// Returns the effective settings as a configuration file, with their sources if `origin` is set.
-#[must_use]
 pub fn effective(merged: &Merged, origin: bool) -> String {
     tables(|setting| {
         Some(match (merged.value(setting), merged.origin(setting).filter(|_| origin)) {

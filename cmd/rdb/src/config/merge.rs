@@ -69,13 +69,11 @@ impl Merged {
     }
 
     /// Returns the value of the setting, if it has one.
-    #[must_use]
     pub fn value(&self, setting: &Setting) -> Option<&Value> {
         self.values.get(&setting.name()).map(|(value, _)| value)
     }
 
     /// Returns where the setting's value came from, if it has one.
-    #[must_use]
     pub fn origin(&self, setting: &Setting) -> Option<&Origin> {
         self.values.get(&setting.name()).map(|(_, origin)| origin)
     }

@@ -182,25 +182,21 @@ settings! {
 
 impl Setting {
     /// The name used in messages, such as `raft.heartbeat`.
-    #[must_use]
     pub fn name(&self) -> String {
         format!("{}.{}", self.group, self.key)
     }
 
     /// The flag without its leading dashes, such as `raft-election-min`.
-    #[must_use]
     pub fn flag(&self) -> String {
         format!("{}-{}", self.group, self.key).replace('_', "-")
     }
 
     /// The environment variable, such as `RDB_RAFT_ELECTION_MIN`.
-    #[must_use]
     pub fn variable(&self) -> String {
         format!("RDB_{}_{}", self.group, self.key).to_ascii_uppercase()
     }
 
     /// The parsed default value, if the setting has one.
-    #[must_use]
     pub fn default_value(&self) -> Option<Value> {
         self.default.map(|text| {
             Value::from_text(self.kind, text).expect("a test checks that every default parses")
@@ -208,7 +204,6 @@ impl Setting {
     }
 
     /// Looks up a setting by its table and key.
-    #[must_use]
     pub fn find(group: &str, key: &str) -> Option<&'static Self> {
         ALL.iter().find(|setting| setting.group == group && setting.key == key)
     }

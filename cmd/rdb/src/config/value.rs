@@ -119,7 +119,6 @@ impl Value {
 
 impl Kind {
     /// Describes a value of this kind, for error messages.
-    #[must_use]
     pub fn describe(self) -> &'static str {
         match self {
             Self::Text => "a string",
@@ -136,7 +135,6 @@ impl Kind {
     }
 
     /// The placeholder for the value in `--help`.
-    #[must_use]
     pub fn placeholder(self) -> &'static str {
         match self {
             Self::Text | Self::Choice(_) => "TEXT",
@@ -175,7 +173,6 @@ impl fmt::Display for Value {
 
 impl Fraction {
     /// Returns this fraction of `bytes`, rounded down.
-    #[must_use]
     pub fn of(self, bytes: u64) -> u64 {
         let part = u128::from(bytes) * u128::from(self.millionths) / 1_000_000;
         u64::try_from(part).expect("a fraction is at most 1")

@@ -94,7 +94,6 @@ impl Plan {
     }
 
     /// Builds the plan of the cluster that the marker records. `program` runs the nodes.
-    #[must_use]
     pub fn new(root: PathBuf, marker: Marker, program: String) -> Self {
         let initial = (0..marker.nodes).map(|number| Added {
             number,
@@ -107,7 +106,6 @@ impl Plan {
     }
 
     /// Whether `port` is the client port or the peer port of a node.
-    #[must_use]
     pub fn uses(&self, port: u16) -> bool {
         self.nodes.iter().any(|node| node.ports().contains(&port))
     }
@@ -131,13 +129,11 @@ impl Plan {
     }
 
     /// The directory that holds the certificates.
-    #[must_use]
     pub fn certificates(&self) -> PathBuf {
         self.root.join("certs")
     }
 
     /// The path of the CA certificate.
-    #[must_use]
     pub fn ca(&self) -> PathBuf {
         self.certificates().join("ca.crt")
     }
@@ -159,38 +155,32 @@ impl NodePlan {
     }
 
     /// The client port and the peer port.
-    #[must_use]
     pub fn ports(&self) -> [u16; 2] {
         [self.https_port, self.peer_port]
     }
 
     /// The path of the file that exists until `rdb dev add-node` has finished adding this node.
-    #[must_use]
     pub fn adding(&self) -> PathBuf {
         self.config.with_extension("adding")
     }
 
     /// The URL for clients.
-    #[must_use]
     pub fn url(&self) -> String {
         format!("https://localhost:{}", self.https_port)
     }
 
     /// The address for other nodes.
-    #[must_use]
     pub fn peer(&self) -> String {
         format!("localhost:{}", self.peer_port)
     }
 }
 
 /// The name of node N.
-#[must_use]
 pub fn node_name(n: u16) -> String {
     format!("rdb_replica_{n}")
 }
 
 /// The path of `dev.json`, which describes the cluster in `root` to other programs.
-#[must_use]
 pub fn report_file(root: &Path) -> PathBuf {
     root.join("dev.json")
 }

@@ -34,7 +34,6 @@ pub async fn wait_until_free(ports: &[u16]) -> Result<(), String> {
 
 /// Returns the first free port at or above `wanted`, or else the nearest one below it. Skips the
 /// `reserved` ports.
-#[must_use]
 pub fn free_from(wanted: u16, reserved: &[u16]) -> Option<u16> {
     let below = (UNPRIVILEGED_START..wanted.min(PORTS_END)).rev();
     let mut ports = (wanted..PORTS_END).chain(below).filter(|port| !reserved.contains(port));

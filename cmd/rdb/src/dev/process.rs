@@ -11,7 +11,6 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 /// Returns the pid of the process that holds the data directory.
-#[must_use]
 pub fn holder(data: &Path) -> Option<u32> {
     let lock = fs::canonicalize(data.join("lock")).ok()?;
     let pid = disk::DirectoryLock::last_holder(data)?;
@@ -19,7 +18,6 @@ pub fn holder(data: &Path) -> Option<u32> {
 }
 
 /// Whether a process with this pid exists.
-#[must_use]
 pub fn exists(pid: u32) -> bool {
     Path::new(&format!("/proc/{pid}")).exists()
 }

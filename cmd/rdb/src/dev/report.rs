@@ -40,7 +40,6 @@ pub struct NodeReport {
 
 impl Report {
     /// Creates a report that lists `nodes` as present, and the plan's other nodes as removed.
-    #[must_use]
     pub fn new(plan: &Plan, cluster_id: &str, nodes: Vec<NodeReport>) -> Self {
         let file = |name| plan.certificates().join(name).display().to_string();
         let names = plan.nodes.iter().map(|node| node.name.clone());
@@ -57,7 +56,6 @@ impl Report {
 
 impl NodeReport {
     /// Creates the entry for a planned node with this id and pid.
-    #[must_use]
     pub fn new(node: &NodePlan, node_id: u64, pid: u32) -> Self {
         Self {
             name: node.name.clone(),
@@ -78,13 +76,11 @@ pub fn write(root: &Path, report: &Report) -> Result<(), Failure> {
 }
 
 /// Reads `dev.json`. Returns `None` if it is missing or invalid.
-#[must_use]
 pub fn read(root: &Path) -> Option<Report> {
     serde_json::from_slice(&fs::read(report_file(root)).ok()?).ok()
 }
 
 /// Formats the nodes as a table.
-#[must_use]
 pub fn table(report: &Report) -> String {
     let rows =
         report.nodes.iter().map(|NodeReport { name, node_id, pid, https, peer, data, .. }| {
@@ -96,7 +92,6 @@ pub fn table(report: &Report) -> String {
 }
 
 /// Returns a `curl` command that writes a value, ready to be pasted into a shell.
-#[must_use]
 pub fn curl(report: &Report) -> String {
     let url = report.nodes.first().map(|it| format!("{}/command", it.https)).unwrap_or_default();
     let ca = quoted(&report.ca);
@@ -105,7 +100,6 @@ pub fn curl(report: &Report) -> String {
 }
 
 /// Returns the address of the web console, and how to make a browser trust its certificate.
-#[must_use]
 pub fn console(report: &Report) -> String {
     let url = report.nodes.first().map(|node| node.https.as_str()).unwrap_or_default();
     format!(
@@ -116,7 +110,6 @@ pub fn console(report: &Report) -> String {
 }
 
 /// Returns an `rdbctl status` command, with flags for whatever `rdbctl` cannot discover itself.
-#[must_use]
 pub fn rdbctl(root: &Path, report: &Report) -> String {
     let rdbctl = rdbctl_beside(&env::current_exe().unwrap_or_default());
     if fs::canonicalize("rdb-dev").is_ok_and(|found| found == root) {
@@ -136,13 +129,11 @@ fn rdbctl_beside(rdb: &Path) -> String {
 }
 
 /// Joins the words into a shell command, quoting them where necessary.
-#[must_use]
 pub fn command_line(words: &[String]) -> String {
     words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
 }
 
 /// Quotes `text` if necessary, so that a shell reads it as one word.
-#[must_use]
 pub fn quoted(text: &str) -> String {
     let plain = |b: u8| b.is_ascii_alphanumeric() || b"/._-=:@%+,".contains(&b);
     if !text.is_empty() && text.bytes().all(plain) {

@@ -31,7 +31,6 @@ pub struct Roster {
 
 impl Roster {
     /// Reads the identity files. Skips damaged ones, which their nodes report themselves.
-    #[must_use]
     pub fn read(plan: &Plan) -> Self {
         let mut roster = Self::default();
         roster.refresh(plan);
@@ -58,20 +57,17 @@ impl Roster {
     }
 
     /// Whether any node has belonged to a cluster.
-    #[must_use]
     pub fn is_bootstrapped(&self) -> bool {
         self.cluster.is_some()
     }
 
     /// Returns the node id recorded in the node's data directory.
-    #[must_use]
     pub fn id(&self, name: &str) -> Option<u64> {
         self.identities.get(name).map(|adopted| adopted.node_id.0)
     }
 
     /// Whether the node id in the node's data directory has been removed. If the directory has no
     /// id, this checks the most recent node with that name.
-    #[must_use]
     pub fn is_removed(&self, name: &str) -> bool {
         let state = match self.identities.get(name) {
             Some(own) if Some(own.cluster_id) == self.cluster => self.newest.state(own.node_id),
@@ -87,7 +83,6 @@ impl Roster {
     }
 
     /// Returns the addresses of the present nodes, and of members that `rdb dev` did not start.
-    #[must_use]
     pub fn seeds(&self, plan: &Plan) -> Seeds {
         let members = self.newest.members().filter(|(_, member)| !self.is_removed(&member.name));
         let members = members.map(|(_, member)| (member.name.clone(), member.peer.clone()));

@@ -68,7 +68,6 @@ impl StatusClient {
 }
 
 /// Computes the cluster's readiness from which nodes are running and from their responses.
-#[must_use]
 pub fn assess(running: &[bool], responses: &[Option<Status>]) -> Readiness {
     let statuses: Vec<_> = responses.iter().flatten().collect();
     let led = |gid| {
@@ -126,7 +125,6 @@ pub fn joined(response: Option<&Status>) -> Result<&Node, String> {
 
 /// Whether all responding members have the same topology with no pending steps, can reach each
 /// other, and have each other as seeds.
-#[must_use]
 pub fn agree(statuses: &[Status]) -> bool {
     let members = || statuses.iter().filter_map(|it| Some((&it.node, it.cluster.as_ref()?)));
     let knows = |overview: &Overview, (name, other): (&String, &Overview)| {
@@ -137,7 +135,6 @@ pub fn agree(statuses: &[Status]) -> bool {
 }
 
 /// Returns the message of the first warning with this code.
-#[must_use]
 pub fn warning(statuses: &[Status], code: WarningCode) -> Option<&str> {
     let mut all = statuses.iter().flat_map(|status| &status.cluster).flat_map(|it| &it.warnings);
     all.find(|warning| warning.code == code).map(|warning| warning.message.as_str())

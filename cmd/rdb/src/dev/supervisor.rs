@@ -71,7 +71,6 @@ enum Process {
 
 impl Supervisor {
     /// Creates a supervisor that has not started or adopted any process yet.
-    #[must_use]
     pub fn new(plan: Plan, roster: Roster) -> Self {
         let nodes = plan.nodes.iter().cloned().map(Node::idle);
         Self { nodes: nodes.collect(), plan, roster, cluster_id: String::new() }

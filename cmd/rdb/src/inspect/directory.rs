@@ -21,7 +21,6 @@ pub struct Directory {
 
 impl Directory {
     /// Returns `None` unless `path` has an identity, a log or a state. `only` selects one group.
-    #[must_use]
     pub fn find(path: &Path, only: Option<GroupId>) -> Option<Self> {
         let known = ["identity", LOG_FOLDER, STATE_FOLDER];
         let found = known.iter().any(|name| path.join(name).exists());
@@ -34,14 +33,12 @@ impl Directory {
     }
 
     /// Returns the log's folder, if it contains a log.
-    #[must_use]
     pub fn log(&self) -> Option<PathBuf> {
         let folder = self.path.join(LOG_FOLDER);
         folder.join(DATA_FILE).exists().then_some(folder)
     }
 
     /// Returns the state folder of each selected group, sorted by group id.
-    #[must_use]
     pub fn groups(&self) -> Vec<(GroupId, PathBuf)> {
         state_folders(&self.path).into_iter().filter(|(group, _)| self.selects(*group)).collect()
     }

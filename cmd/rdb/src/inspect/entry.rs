@@ -52,7 +52,6 @@ pub fn describe(group: GroupId, body: &[u8]) -> Result<Described, String> {
 }
 
 /// Formats the voters of a membership: one set, or two during joint consensus.
-#[must_use]
 pub fn voters(membership: &peer::Membership) -> String {
     let sets = membership.configs.iter().map(|voters| {
         let ids: Vec<_> = voters.ids.iter().map(ToString::to_string).collect();

@@ -25,7 +25,6 @@ pub struct Findings {
 
 impl Table {
     /// Creates an empty table. The column names are also the keys in the JSON output.
-    #[must_use]
     pub fn new(name: &'static str, columns: &'static [&'static str]) -> Self {
         Self { name, columns, rows: Vec::new() }
     }
@@ -37,7 +36,6 @@ impl Table {
     }
 
     /// Whether there are no rows.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
@@ -77,7 +75,6 @@ impl Findings {
     }
 
     /// Whether any of the problems is damage.
-    #[must_use]
     pub fn has_damage(&self) -> bool {
         self.has_damage
     }
@@ -91,13 +88,11 @@ impl Findings {
     }
 
     /// Whether there are no problems.
-    #[must_use]
     pub fn is_sound(&self) -> bool {
         self.problems.is_empty()
     }
 
     /// Formats all tables, followed by the problems.
-    #[must_use]
     pub fn render(&self, format: OutputFormat) -> String {
         let problems = Table {
             name: "problems",

@@ -50,7 +50,6 @@ pub fn show(topology: &Topology, directory: &Directory, findings: &mut Findings)
 }
 
 /// Describes a topology change in the meta group's log.
-#[must_use]
 pub fn describe(change: &TopologyChange) -> String {
     match change {
         TopologyChange::RaiseTo(version) => format!("raise the cluster version to {version}"),

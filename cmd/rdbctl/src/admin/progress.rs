@@ -7,7 +7,6 @@ use client::cluster::{
 use crate::table::escape_field;
 
 /// Summarizes the remaining replica steps on one line. Returns `None` if there are none.
-#[must_use]
 pub(crate) fn steps_left(steps: &[Step]) -> Option<String> {
     // Show a copy first, because the other steps of a group wait for its copies.
     let copy = steps.iter().find(|step| step.action == Action::Copy);
@@ -25,7 +24,6 @@ pub(crate) fn steps_left(steps: &[Step]) -> Option<String> {
 
 /// Summarizes the pending group changes and shard moves on one line. Returns `None` if there are
 /// none.
-#[must_use]
 pub(crate) fn resharding_left(
     groups: impl Iterator<Item = (u32, GroupState)>,
     transfers: &[Transfer],
@@ -53,7 +51,6 @@ pub(crate) fn shard_count(shards: ShardSet) -> String {
 
 /// Lists what may delay a change: the cluster's warnings, and unreachable nodes that are due to
 /// receive replicas.
-#[must_use]
 pub(crate) fn obstacles(overview: &Overview) -> Vec<String> {
     let is_coming = |replica: &Replica| matches!(replica.role, Role::Waiting | Role::Copying);
     let silent = overview

@@ -61,13 +61,11 @@ pub enum InputFormat {
 
 impl InputFormat {
     /// The value of `--format` that selects this format.
-    #[must_use]
     pub fn name(self) -> String {
         self.to_possible_value().expect("no format is hidden").get_name().to_owned()
     }
 
     /// The name of this format in messages.
-    #[must_use]
     pub fn description(self) -> &'static str {
         match self {
             Self::Jsonl => "JSON lines",

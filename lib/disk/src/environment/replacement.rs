@@ -31,7 +31,6 @@ impl Replacement {
     }
 
     /// Returns the new environment.
-    #[must_use]
     pub fn environment(&self) -> &Environment {
         &self.environment
     }

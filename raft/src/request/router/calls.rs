@@ -101,7 +101,6 @@ impl Router {
     }
 
     /// Whether the cluster has a data group, as far as this node knows.
-    #[must_use]
     pub fn has_groups(&self) -> bool {
         self.node.cluster().and_then(|it| it.meta()).is_ok_and(|meta| !meta.groups.is_empty())
     }

@@ -24,25 +24,21 @@ impl<'n> Target<'n> {
     }
 
     /// Stands in for a collection that does not exist. It is empty, and has no revision.
-    #[must_use]
     pub fn missing(name: &'n str, layout: Layout) -> Self {
         Self { name, id: CollectionId::NONE, settings: Settings { layout, ..Settings::default() } }
     }
 
     /// The layout.
-    #[must_use]
     pub fn layout(&self) -> Layout {
         self.settings.layout
     }
 
     /// The shard that holds `key`.
-    #[must_use]
     pub fn shard(&self, key: &[u8]) -> ShardId {
         self.layout().shard(self.name, key)
     }
 
     /// The shards that may hold its rows.
-    #[must_use]
     pub fn shards(&self) -> ShardSet {
         self.layout().shards(self.name)
     }

@@ -23,20 +23,17 @@ struct Grant<'h> {
 }
 
 /// The key of a contender's row.
-#[must_use]
 pub fn contender_key(name: &str, lease: &str) -> String {
     format!("{name}/{lease}")
 }
 
 /// The compare that holds while the contender with this lease and token has its row.
-#[must_use]
 pub fn guard(name: &str, lease: &str, token: u64) -> Compare {
     let keys = Keys::Key(contender_key(name, lease));
     Compare { keys, relation: Relation::Equal, operand: Operand::Created(token) }
 }
 
 /// Returns the violations in an ordered collection.
-#[must_use]
 pub fn check(log: &Log<'_>) -> Vec<String> {
     let mut locks: BTreeMap<&str, Vec<Grant<'_>>> = BTreeMap::new();
     for &exchange in &log.exchanges {

@@ -278,7 +278,6 @@ impl Api {
 
 impl Request {
     /// Whether a retry under the same idempotency key takes effect at most once.
-    #[must_use]
     pub fn is_deduplicated(&self) -> bool {
         use Request::{Delete, Grant, Put, Revoke, Txn, Unlock};
         matches!(
@@ -288,7 +287,6 @@ impl Request {
     }
 
     /// The puts that the request may make, in either branch.
-    #[must_use]
     pub fn puts(&self) -> Vec<&Put> {
         match self {
             Self::Put(put) => vec![put],
@@ -300,7 +298,6 @@ impl Request {
 
 impl Response {
     /// Classifies an error by its code, and by whether the node knows that it had no effect.
-    #[must_use]
     pub fn from_error(code: &str, is_unknown: bool, text: String) -> Self {
         match code {
             "no_such_lease" => Self::NoSuchLease,
@@ -318,7 +315,6 @@ impl Response {
     }
 
     /// Whether the request succeeded.
-    #[must_use]
     pub fn is_ok(&self) -> bool {
         use Response::{Locked, NoSuchLease, NotApplied, Rejected, Unknown};
         !matches!(self, NoSuchLease | Locked | Rejected(_) | NotApplied(_) | Unknown(_))
@@ -336,7 +332,6 @@ impl Response {
 
 impl Txn {
     /// The operations of the branch that runs if the compares hold, or of the other.
-    #[must_use]
     pub fn branch(&self, succeeded: bool) -> &[TxnOp] {
         if succeeded { &self.then } else { &self.otherwise }
     }

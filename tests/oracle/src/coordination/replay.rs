@@ -16,7 +16,6 @@ use super::model::{Effect, States};
 use super::protocol::{Cause, Event, Exchange, Keys, Request, Response, Txn, TxnOp};
 
 /// Returns the violations in an ordered collection.
-#[must_use]
 pub fn check(log: &Log<'_>) -> Vec<String> {
     let states = match states(log) {
         Ok(states) => states,

@@ -43,7 +43,6 @@ impl Lease {
 }
 
 /// Returns the violations in a collection, given how far group time may be off.
-#[must_use]
 pub fn check(log: &Log<'_>, skew_ms: Option<u64>) -> Vec<String> {
     let mut violations = Vec::new();
     for (id, lease) in leases(log) {

@@ -25,7 +25,6 @@ struct WatchChain<'h> {
 }
 
 /// Returns the violations in a collection.
-#[must_use]
 pub fn check(log: &Log<'_>) -> Vec<String> {
     let mut violations = check_audit(log);
     violations.extend(check_writes(log));

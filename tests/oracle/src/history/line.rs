@@ -62,7 +62,6 @@ pub struct Plan {
 
 impl Plan {
     /// Requires `ops` operations, each of `outcomes`, and one fault for each item of `kinds`.
-    #[must_use]
     pub fn requiring<'a>(
         ops: u64,
         outcomes: impl IntoIterator<Item = Outcome>,
@@ -261,7 +260,6 @@ impl Line {
 
 impl Operation {
     /// Whether the client was told that the operation changed the row.
-    #[must_use]
     pub fn acknowledged(&self) -> bool {
         self.outcome == Outcome::Ok && !self.mismatch && self.op != Op::Get
     }

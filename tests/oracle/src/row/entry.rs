@@ -44,7 +44,6 @@ pub enum Observed {
 
 impl Observed {
     /// The value, if there is one and it is shown.
-    #[must_use]
     pub fn value(&self) -> Option<&[Token]> {
         match self {
             Self::Present { value, .. } => value.as_deref(),
@@ -53,7 +52,6 @@ impl Observed {
     }
 
     /// The version, if there is one and it is known.
-    #[must_use]
     pub fn version(&self) -> Option<u64> {
         match self {
             Self::Present { version, .. } => *version,
@@ -114,13 +112,11 @@ impl<'h> Entry<'h> {
     }
 
     /// Whether the client was told that the operation changed the row.
-    #[must_use]
     pub fn acknowledged(&self) -> bool {
         self.operation.acknowledged()
     }
 
     /// Whether it changed the row or may have.
-    #[must_use]
     pub fn may_change(&self) -> bool {
         let unknown = self.operation.outcome == Outcome::Unknown;
         self.acknowledged() || (unknown && self.operation.op != Op::Get)

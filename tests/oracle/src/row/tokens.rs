@@ -8,7 +8,6 @@ pub struct Token(u32);
 
 impl Token {
     /// Its number, unique in its row.
-    #[must_use]
     pub fn number(self) -> u32 {
         self.0
     }
@@ -29,13 +28,11 @@ impl<'h> Tokens<'h> {
     }
 
     /// The operation that writes a token, if any does.
-    #[must_use]
     pub fn writer(&self, token: Token) -> Option<usize> {
         self.texts.get(token.0 as usize)?.1
     }
 
     /// The text of a token.
-    #[must_use]
     pub fn text(&self, token: Token) -> &'h str {
         self.texts.get(token.0 as usize).map_or("", |(text, _)| text)
     }

@@ -61,13 +61,11 @@ impl State {
     pub const ABSENT: Self = Self(0);
 
     /// A row with this value.
-    #[must_use]
     pub fn of(value: &[Token]) -> Self {
         value.iter().fold(Self::ABSENT, |state, token| state.with(*token))
     }
 
     /// Returns the state that a response shows, unless the response omits the value.
-    #[must_use]
     pub fn seen(observed: &Observed) -> Option<Self> {
         match observed {
             Observed::Nothing => None,
@@ -88,7 +86,6 @@ impl State {
 
 impl Found {
     /// Returns what a response reveals about the state.
-    #[must_use]
     pub fn of(observed: &Observed) -> Self {
         match observed {
             Observed::Nothing => Self::Any,
@@ -108,7 +105,6 @@ impl Found {
 
 impl Step {
     /// Takes the step from a state, if that is possible.
-    #[must_use]
     pub fn from(self, state: State) -> Option<State> {
         let found = self.found.is(state) && self.missed != Some(state);
         match (found, self.change) {

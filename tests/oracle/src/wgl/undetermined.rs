@@ -22,7 +22,6 @@ use crate::history::{Op, Outcome};
 use crate::row::{Entry, FOREVER, Observed, Row, Token};
 
 /// The operations that matter for the search, with all that is known of them.
-#[must_use]
 pub fn searched<'r, 'h>(row: &'r Row<'h>) -> Vec<Searched<'r, 'h>> {
     let evidence = Evidence::new(row);
     row.entries.iter().filter_map(|entry| evidence.searched(entry)).collect()

@@ -120,7 +120,6 @@ async fn dispatch(
 }
 
 /// The settings of a collection whose history no jump of a clock can trim.
-#[must_use]
 pub fn settings(ordered: bool) -> Settings {
     let layout = if ordered { Layout::Ordered } else { Layout::Hashed };
     let history = History::Kept(Retention { max_age_ms: None, ..layout.default_retention() });

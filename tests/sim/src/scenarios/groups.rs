@@ -42,7 +42,6 @@ pub const ALL: [Scenario; 7] = [
 pub const ADD: AdminOp = AdminOp::AddGroup { replicas: None };
 
 /// Removes one that is not the last.
-#[must_use]
 pub const fn remove(gid: u32) -> AdminOp {
     AdminOp::RemoveGroup { gid, last: None }
 }

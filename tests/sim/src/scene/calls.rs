@@ -25,14 +25,12 @@ const PAGE_ROWS: usize = 16;
 pub type CallResult<T> = Checked<Result<T, RequestError>>;
 
 /// A put.
-#[must_use]
 pub fn put(collection: &str, key: &str, value: &str, condition: Condition) -> Write {
     let (key, value) = (key.to_owned().into(), value.to_owned().into());
     crate::frontend::valid_write(collection, Operation::Put { key, value, condition })
 }
 
 /// A linearizable get.
-#[must_use]
 pub fn get(collection: &str, key: &str) -> Get {
     let (collection, key) = (collection.to_owned(), key.to_owned().into());
     Get { collection, key, revision: None, consistency: Consistency::Linearizable }

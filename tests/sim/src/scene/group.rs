@@ -30,32 +30,27 @@ pub struct Reign {
 
 impl Scene<'_, '_> {
     /// The node's replica of the data group, if it runs.
-    #[must_use]
     pub fn replica(&self, n: usize) -> Option<Arc<Group>> {
         self.testbed.nodes.get(n)?.replica(GROUP)
     }
 
     /// The node's id, if it runs.
-    #[must_use]
     pub fn id(&self, n: usize) -> Option<NodeId> {
         Some(self.testbed.nodes.get(n)?.running()?.cluster().ok()?.me)
     }
 
     /// The term in which the node says that it leads.
-    #[must_use]
     pub fn leads(&self, n: usize) -> Option<u64> {
         let leadership = *self.replica(n)?.leadership.borrow();
         (leadership.leader.is_some() && leadership.leader == self.id(n)).then_some(leadership.term)
     }
 
     /// The node's term.
-    #[must_use]
     pub fn term(&self, n: usize) -> u64 {
         self.replica(n).map_or(0, |group| group.leadership.borrow().term)
     }
 
     /// Returns the leader that all these nodes follow, if it is one of them.
-    #[must_use]
     pub fn reign(&self, among: &[usize]) -> Option<Reign> {
         let reigns = among.iter().filter_map(|n| Some(Reign { leader: *n, term: self.leads(*n)? }));
         let reign = reigns.max_by_key(|reign| reign.term)?;
@@ -99,38 +94,32 @@ impl Scene<'_, '_> {
     }
 
     /// The last index that the node has applied.
-    #[must_use]
     pub fn applied(&self, n: usize) -> u64 {
         self.replica(n).map_or(0, |group| group.applied_index())
     }
 
     /// The furthest that any node has applied.
-    #[must_use]
     pub fn applied_anywhere(&self) -> u64 {
         (0..self.size()).map(|n| self.applied(n)).max().unwrap_or(0)
     }
 
     /// The last index in the node's log.
-    #[must_use]
     pub fn last_index(&self, n: usize) -> u64 {
         self.replica(n).and_then(|group| group.handle.metrics().last_log_index).unwrap_or(0)
     }
 
     /// The last index that the node's log has purged.
-    #[must_use]
     pub fn purged(&self, n: usize) -> u64 {
         let purged = self.replica(n).and_then(|group| group.handle.metrics().purged);
         purged.map_or(0, |last| last.index)
     }
 
     /// Bytes of the node's log behind its last snapshot.
-    #[must_use]
     pub fn log_bytes(&self, n: usize) -> u64 {
         self.replica(n).map_or(0, |group| group.log_bytes_behind_snapshot())
     }
 
     /// Bytes of the node's newest snapshot.
-    #[must_use]
     pub fn snapshot_bytes(&self, n: usize) -> u64 {
         let snapshot = self.replica(n).and_then(|group| group.store.listed_snapshot());
         snapshot.map_or(0, |snapshot| snapshot.bytes())

@@ -28,7 +28,6 @@ pub fn one_of(nodes: &[usize], but: &[usize]) -> Checked<usize> {
 }
 
 /// The rows of [`Scene::under_load`].
-#[must_use]
 pub fn load_rows() -> Vec<String> {
     (0..8).map(|n| workload::key(n, &n.to_string())).collect()
 }
@@ -48,7 +47,6 @@ impl Scene<'_, '_> {
     }
 
     /// The node's name.
-    #[must_use]
     pub fn name(&self, n: usize) -> String {
         self.testbed.node(n).name.clone()
     }
@@ -166,13 +164,11 @@ impl Scene<'_, '_> {
     }
 
     /// The connected nodes with a replica of the data group.
-    #[must_use]
     pub fn holders(&self) -> Vec<usize> {
         self.connected().into_iter().filter(|n| self.replica(*n).is_some()).collect()
     }
 
     /// The node that leads the group in the newest term that any connected node has.
-    #[must_use]
     pub fn newest_leader(&self, gid: GroupId) -> Option<usize> {
         let claims = self.connected().into_iter().filter_map(|n| {
             let (now, id) = (*self.testbed.node(n).replica(gid)?.leadership.borrow(), self.id(n));
@@ -188,14 +184,12 @@ impl Scene<'_, '_> {
     }
 
     /// The last membership in the node's log of the group; an empty one without a replica.
-    #[must_use]
     pub fn membership(&self, n: usize, gid: GroupId) -> Arc<StoredMembership> {
         let replica = self.testbed.node(n).replica(gid);
         replica.map(|group| group.handle.metrics().membership_config).unwrap_or_default()
     }
 
     /// The running nodes that are voters in node `n`'s membership of the group.
-    #[must_use]
     pub fn voters(&self, n: usize, gid: GroupId) -> Vec<usize> {
         let membership = self.membership(n, gid);
         let votes = |n: &usize| membership.voter_ids().any(|id| Some(id) == self.id(*n));

@@ -49,27 +49,23 @@ pub struct Trip {
 }
 
 /// The shard of the scenario's row.
-#[must_use]
 pub fn shard() -> ShardId {
     of_key(COLLECTION, ROW.as_bytes())
 }
 
 /// Returns `count` keys of a collection that are in [`shard`].
-#[must_use]
 pub fn moving_rows(collection: &str, prefix: &str, count: usize) -> Vec<String> {
     let (rows, shard) = ((0_u64..).map(|n| format!("{prefix}-{n}")), shard());
     rows.filter(|row| of_key(collection, row.as_bytes()) == shard).take(count).collect()
 }
 
 /// Returns a key in [`shard`] for a probe.
-#[must_use]
 pub fn moving_row() -> String {
     moving_rows(COLLECTION, "probe", 1).concat()
 }
 
 impl Scene<'_, '_> {
     /// The newest view of the meta group that any node has.
-    #[must_use]
     pub fn meta(&self) -> Arc<MetaState> {
         let views = self.testbed.nodes.iter().filter_map(|node| node.meta());
         views.max_by_key(|meta| meta.config).unwrap_or_default()
@@ -152,7 +148,6 @@ impl Scene<'_, '_> {
     }
 
     /// Whether node `n` shows the trip at that step.
-    #[must_use]
     pub fn is_at(&self, n: usize, trip: Trip, at: At) -> bool {
         let node = self.testbed.node(n);
         let (gid, stage) = match at {

@@ -171,13 +171,11 @@ impl Scene<'_, '_> {
     }
 
     /// Whether the node is up.
-    #[must_use]
     pub fn is_up(&self, n: usize) -> bool {
         !self.down.contains(&n)
     }
 
     /// Whether the node is isolated from the others.
-    #[must_use]
     pub fn is_cut(&self, n: usize) -> bool {
         self.cut.contains(&n)
     }

@@ -25,7 +25,6 @@ pub struct Probe {
 
 impl Probe {
     /// The longest call so far.
-    #[must_use]
     pub fn longest(&self) -> Duration {
         *self.longest.lock()
     }
@@ -66,7 +65,6 @@ impl Scene<'_, '_> {
 
     /// Reads and writes a row that has no other writer. Each read must return the last write, and
     /// each write, which would fail if it ran twice, must raise the version.
-    #[must_use]
     pub fn probe(&self, n: usize, row: String) -> Probe {
         let (mut read, mut written) = (None, None);
         self.repeat(n, async move |control| {

@@ -146,14 +146,12 @@ pub(super) enum SpreadKind {
 
 impl BenchArgs {
     /// The names of the collections that the benchmark uses.
-    #[must_use]
     pub(super) fn collection_names(&self) -> Vec<String> {
         let others = (2..=self.collections).map(|n| format!("{}-{n}", self.collection));
         std::iter::once(self.collection.clone()).chain(others).collect()
     }
 
     /// Converts the arguments into a plan for the load generator.
-    #[must_use]
     pub(super) fn plan(&self) -> Plan {
         let spread = match self.spread {
             SpreadKind::Uniform => Spread::Uniform,

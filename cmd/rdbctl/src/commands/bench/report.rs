@@ -12,7 +12,6 @@ use crate::table::Table;
 use crate::value;
 
 /// Formats the throughput, latencies and failures of a run.
-#[must_use]
 pub(super) fn render<F>(bench: &BenchArgs, ran: &RunResult<F>, format: OutputFormat) -> String {
     let RunResult { tally, elapsed } = ran;
     let mut calls =

@@ -12,7 +12,6 @@ use crate::table::{Table, plain_line};
 const NOT_SHOWN: &str = "(not shown)";
 
 /// Formats the key and version that a write produced.
-#[must_use]
 pub(super) fn written(written: &Written, format: OutputFormat) -> String {
     let Written { key, version, replay, .. } = written;
     let mut table = Table::new(["KEY", "VERSION"]);
@@ -27,7 +26,6 @@ pub(super) fn written(written: &Written, format: OutputFormat) -> String {
 }
 
 /// Formats one row. The plain format has only the value, and is empty if that cannot be shown.
-#[must_use]
 pub(super) fn one(row: &Row, format: OutputFormat) -> String {
     match format {
         OutputFormat::Table => {
@@ -44,14 +42,12 @@ pub(super) fn one(row: &Row, format: OutputFormat) -> String {
 }
 
 /// Converts a row to text. A value that is not UTF-8 becomes `None`.
-#[must_use]
 pub(super) fn as_row(entry: &Entry) -> Row {
     let value = str::from_utf8(&entry.value).ok().map(str::to_owned);
     Row { key: lossy(&entry.key), value, version: Some(entry.version) }
 }
 
 /// Formats one row like [`one`], and adds its lifetime and revisions if it has any.
-#[must_use]
 pub(super) fn detailed(entry: &Entry, format: OutputFormat) -> String {
     let row = as_row(entry);
     match (format, object(&row)) {
@@ -78,7 +74,6 @@ pub(super) fn detailed(entry: &Entry, format: OutputFormat) -> String {
 }
 
 /// Formats a list of rows. Only the JSON format includes the cursor.
-#[must_use]
 pub(super) fn many(rows: &[Row], cursor: Option<&str>, format: OutputFormat) -> String {
     let mut table = Table::new(["KEY", "VALUE"]);
     for row in rows {
@@ -103,7 +98,6 @@ pub(super) struct Item {
 }
 
 /// Formats keys and common prefixes. The plain format has only their names.
-#[must_use]
 pub(super) fn items(items: &[Item], cursor: Option<&str>, format: OutputFormat) -> String {
     let objects = items.iter().map(|Item { name, version }| match version {
         Some(version) => json!({"key": lossy(name), "version": version}),

@@ -7,13 +7,11 @@ use crate::admin::progress::resharding_left;
 use crate::error::error_reason;
 
 /// Merges statuses that come without diagnostics.
-#[must_use]
 pub(crate) fn of(seen: &[Seen]) -> Report {
     diagnosed(seen.iter().map(|seen| (seen.clone(), Diagnostics::default())).collect())
 }
 
 /// Merges statuses with their diagnostics.
-#[must_use]
 pub(crate) fn diagnosed(responses: Vec<(Seen, Diagnostics)>) -> Report {
     let responses =
         responses.into_iter().map(|(Seen { endpoint, status }, diagnostics)| EndpointResponse {
@@ -25,7 +23,6 @@ pub(crate) fn diagnosed(responses: Vec<(Seen, Diagnostics)>) -> Report {
 }
 
 /// Summarizes the pending group changes and shard moves on one line.
-#[must_use]
 pub(crate) fn resharding(report: &Report) -> Option<String> {
     resharding_left(report.groups.iter().map(|group| (group.gid, group.state)), &report.transfers)
 }

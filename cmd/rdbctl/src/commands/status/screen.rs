@@ -26,7 +26,6 @@ struct Everything<'a> {
 }
 
 /// Formats the report and its problems.
-#[must_use]
 pub(super) fn render(report: &Report, problems: &[ClusterProblem], format: OutputFormat) -> String {
     match format {
         OutputFormat::Table => screen(report, problems),
