@@ -76,10 +76,6 @@ pub async fn enable_auth(testbed: &Testbed) -> Result<String, String> {
 
 /// Runs the workload until the run has ended and both collections are audited. Returns what
 /// succeeded through etcd's API.
-///
-/// # Panics
-///
-/// If the CA certificate cannot be read.
 pub async fn run(plan: &Plan, context: &Arc<Context>, token: Option<String>) -> Tally {
     let ca = fs::read(&context.ca).expect("the test created the CA certificate");
     let ca = Certificate::from_pem(&ca).expect("the CA certificate is valid");

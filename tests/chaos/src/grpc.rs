@@ -29,10 +29,6 @@ pub struct GrpcClient(KvClient<Channel>);
 
 impl GrpcClient {
     /// Creates a client of the endpoint at `base`, whose certificate is signed by the CA in `ca`.
-    ///
-    /// # Panics
-    ///
-    /// If the address or the certificate is invalid.
     pub fn new(base: &str, ca: &Path) -> Self {
         Self(KvClient::new(endpoint(base, ca).connect_lazy()))
     }

@@ -143,10 +143,6 @@ impl Testbed {
     }
 
     /// Returns node `n`.
-    ///
-    /// # Panics
-    ///
-    /// If `n` is out of range.
     pub fn member(&self, n: usize) -> &Member {
         self.hosts.get(n).expect("the index is below HOSTS")
     }

@@ -11,19 +11,11 @@ use serde_json::Value;
 pub const VARIABLE: &str = "TEST_RDB_BINARY";
 
 /// The binary under test.
-///
-/// # Panics
-///
-/// If there is none.
 pub fn path() -> PathBuf {
     std::env::var_os(VARIABLE).map_or_else(|| built("rdb"), PathBuf::from)
 }
 
 /// One of the workspace's programs.
-///
-/// # Panics
-///
-/// If it has not been built.
 pub fn built(name: &str) -> PathBuf {
     let this = std::env::current_exe().expect("a running program has a path");
     let mut beside = this.ancestors().skip(1).take(2).map(|folder| folder.join(name));
@@ -57,10 +49,6 @@ pub(crate) fn quiet(mut command: Command) -> Command {
 }
 
 /// Runs `rdb inspect DIRECTORY ARGS`.
-///
-/// # Panics
-///
-/// If it cannot be started.
 pub fn inspect(directory: &Path, args: &[&str]) -> Output {
     command().arg("inspect").arg(directory).args(args).output().expect("start rdb inspect")
 }

@@ -35,10 +35,6 @@ pub struct Loaded {
 
 impl Bulk {
     /// Puts every row, through all clients; a row that fails is sent again.
-    ///
-    /// # Panics
-    ///
-    /// If a row is not acknowledged in half a minute.
     pub async fn load(self, clients: &[Client]) -> Loaded {
         let start = Instant::now();
         let next = Arc::new(AtomicU32::new(0));
@@ -63,19 +59,11 @@ impl Bulk {
     }
 
     /// Reads about `samples` rows back through all clients.
-    ///
-    /// # Panics
-    ///
-    /// If one is not what was put.
     pub async fn verify(self, clients: &[Client], samples: u32) {
         self.compare(clients, samples, |get| get).await;
     }
 
     /// Like [`Self::verify`], but with stale reads, which show each node's local state.
-    ///
-    /// # Panics
-    ///
-    /// If one is not what was put.
     pub async fn verify_stale(self, clients: &[Client], samples: u32) {
         self.compare(clients, samples, Command::stale).await;
     }

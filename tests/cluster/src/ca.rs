@@ -30,10 +30,6 @@ pub struct Pair {
 
 impl TestCa {
     /// Loads the cluster's CA.
-    ///
-    /// # Panics
-    ///
-    /// If it cannot be read.
     pub fn of(cluster: &Cluster) -> Self {
         let key = fs::read_to_string(cluster.ca.with_extension("key"));
         let issuer = Ca::from_key_pem(&key.expect("the CA's key is beside it"));
@@ -41,20 +37,12 @@ impl TestCa {
     }
 
     /// Creates an untrusted CA with the same name as the cluster's CA.
-    ///
-    /// # Panics
-    ///
-    /// If it cannot be stored.
     pub fn untrusted(cluster: &Cluster) -> Self {
         Self::new(cluster.root(), "stranger")
     }
 
     /// Creates a CA that stores its certificate as `name.crt` in `folder`, and issues certificates
     /// into that folder.
-    ///
-    /// # Panics
-    ///
-    /// If it cannot be stored.
     pub fn new(folder: &Path, name: &str) -> Self {
         let issuer = Ca::generate();
         let ca = folder.join(format!("{name}.crt"));
@@ -63,19 +51,11 @@ impl TestCa {
     }
 
     /// Issues a certificate, and stores it as `file.crt` and `file.key` in the CA's folder.
-    ///
-    /// # Panics
-    ///
-    /// If it cannot be stored.
     pub fn issue(&self, file: &str, leaf: &Leaf<'_>) -> Pair {
         self.store(file, &self.issuer.issue(leaf))
     }
 
     /// Creates a self-signed certificate.
-    ///
-    /// # Panics
-    ///
-    /// If it cannot be stored.
     pub fn unsigned(&self, file: &str, leaf: &Leaf<'_>) -> Pair {
         self.store(file, &leaf.self_signed())
     }

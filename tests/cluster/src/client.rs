@@ -50,19 +50,11 @@ pub enum Protocol {
 
 impl Client {
     /// A client for the node at `base`, whose certificate is signed by the CA in `ca`.
-    ///
-    /// # Panics
-    ///
-    /// If the certificate cannot be read.
     pub fn new(base: &str, ca: &Path, protocol: Protocol) -> Self {
         Self::with_credentials(base, ca, protocol, &Credentials::default())
     }
 
     /// Like [`Self::new`], but presents these credentials.
-    ///
-    /// # Panics
-    ///
-    /// If a certificate cannot be read.
     pub fn with_credentials(
         base: &str,
         ca: &Path,
@@ -94,10 +86,6 @@ impl Client {
     }
 
     /// A client for the node at `base`, without TLS.
-    ///
-    /// # Panics
-    ///
-    /// Never.
     pub fn plain(base: &str, protocol: Protocol) -> Self {
         install_crypto();
         let builder = reqwest::Client::builder().tls_certs_only([]).no_proxy().timeout(TIMEOUT);
@@ -126,10 +114,6 @@ impl Client {
     }
 
     /// Sends a command to which the node must respond.
-    ///
-    /// # Panics
-    ///
-    /// If it does not.
     pub async fn response_to(&self, command: &Command) -> Response {
         self.send(command)
             .await
@@ -137,10 +121,6 @@ impl Client {
     }
 
     /// Sends a command that must succeed.
-    ///
-    /// # Panics
-    ///
-    /// If it does not.
     pub async fn ok(&self, command: &Command) -> Response {
         let response = self.response_to(command).await;
         assert_eq!(response.status, 200, "{}: {command:?}: {}", self.base, response.text());

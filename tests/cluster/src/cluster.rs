@@ -75,10 +75,6 @@ impl Cluster {
     }
 
     /// Starts a cluster and waits until every node takes requests.
-    ///
-    /// # Panics
-    ///
-    /// If that fails or takes too long.
     pub async fn start_with(options: Options) -> Self {
         let slot = Slot::take(options.alone).await;
         let root = tempfile::Builder::new().prefix("rdb-tests-").tempdir();
@@ -112,10 +108,6 @@ impl Cluster {
 
     /// Runs `rdb dev` on the directory, again or for the first time, and waits
     /// until every node takes requests.
-    ///
-    /// # Panics
-    ///
-    /// If it runs already, fails or takes too long.
     pub async fn resume(&mut self, args: &[&str]) {
         self.spawn_dev(args);
         let start = Instant::now();
@@ -131,10 +123,6 @@ impl Cluster {
     }
 
     /// Runs `rdb dev` and waits for nothing.
-    ///
-    /// # Panics
-    ///
-    /// If it runs already or cannot be started.
     pub fn spawn_dev(&mut self, args: &[&str]) {
         assert!(self.dev.is_none(), "rdb dev runs already");
         // Remove an earlier run's file, so that it is not mistaken for this run's.
@@ -159,10 +147,6 @@ impl Cluster {
     }
 
     /// Sends a signal to `rdb dev`; returns its exit code.
-    ///
-    /// # Panics
-    ///
-    /// If it does not run or does not end in time.
     pub fn end_dev(&mut self, with: Signal) -> Option<i32> {
         let mut dev = self.dev.take().expect("rdb dev runs");
         process::signal(dev.id(), with);
@@ -193,10 +177,6 @@ impl Cluster {
     }
 
     /// A node.
-    ///
-    /// # Panics
-    ///
-    /// If there is none of that number.
     pub fn node(&self, index: usize) -> &Node {
         self.nodes.get(index).expect("a node of the cluster")
     }
@@ -218,19 +198,11 @@ impl Cluster {
     }
 
     /// The client library with its default settings, and every node as an endpoint.
-    ///
-    /// # Panics
-    ///
-    /// If the CA's certificate cannot be read.
     pub fn library(&self) -> client::Client {
         self.builder().build().expect("a client")
     }
 
     /// Like [`Self::library`], but with the admin certificate.
-    ///
-    /// # Panics
-    ///
-    /// If that cannot be read.
     pub fn operator(&self) -> client::Client {
         let read = |file| fs::read(self.ca.with_file_name(file)).expect("read the certificate");
         self.builder().identity_pem(read("admin.crt"), read("admin.key")).build().expect("a client")
@@ -242,10 +214,6 @@ impl Cluster {
     }
 
     /// Like [`Self::shell`], but does not block the caller's other futures.
-    ///
-    /// # Panics
-    ///
-    /// If the shell cannot be started.
     pub async fn shell_beside(&self, line: &str) -> ShellOutput {
         let mut shell = self.shell_for(line);
         tokio::task::spawn_blocking(move || ShellOutput::of(&mut shell))
@@ -293,10 +261,6 @@ impl Cluster {
     }
 
     /// The node that leads a group, as most running nodes say.
-    ///
-    /// # Panics
-    ///
-    /// If they do not come to agree.
     pub async fn leader(&self, gid: u32) -> &Node {
         until(&format!("agreement on the leader of group {gid}"), SETTLE_MAX, async || {
             let statuses = self.statuses().await;
@@ -316,10 +280,6 @@ impl Cluster {
     }
 
     /// Waits until every running node takes requests and all know the leader of each group.
-    ///
-    /// # Panics
-    ///
-    /// If that takes too long.
     pub async fn wait_settled(&self) {
         for node in self.running() {
             node.wait_ready(SETTLE_MAX).await;
@@ -330,10 +290,6 @@ impl Cluster {
     /// Waits until all running nodes name the same one of them as leader of each group.
     ///
     /// A majority is not enough: after a start, it may name a former leader.
-    ///
-    /// # Panics
-    ///
-    /// If that takes too long.
     pub async fn wait_led(&self) {
         until("a leader of every group, known everywhere", SETTLE_MAX, async || {
             let statuses = self.statuses().await;
@@ -349,10 +305,6 @@ impl Cluster {
     }
 
     /// Waits until every running replica has applied what any of its group has committed by now.
-    ///
-    /// # Panics
-    ///
-    /// If that takes longer than `limit`.
     pub async fn wait_caught_up(&self, limit: Duration) {
         let now = self.statuses().await;
         let committed = |gid| now.iter().filter_map(|s| Some(s.group(gid)?.committed)).max();

@@ -46,10 +46,6 @@ pub fn has_engine() -> bool {
 
 impl Compose {
     /// Starts the cluster, waits until it is ready, and also returns the output of the script.
-    ///
-    /// # Panics
-    ///
-    /// If it does not start.
     pub fn start() -> (Self, String) {
         let mut ports = PORTS.filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
         let port = ports.next().expect("a free port for the proxy");
@@ -60,19 +56,11 @@ impl Compose {
     }
 
     /// Runs the start script again, on the existing containers and data.
-    ///
-    /// # Panics
-    ///
-    /// If it fails.
     pub fn start_again(&self) -> String {
         self.start_with(&[])
     }
 
     /// Runs the start script with these flags.
-    ///
-    /// # Panics
-    ///
-    /// If it fails.
     pub fn start_with(&self, flags: &[&str]) -> String {
         let mut script = self.script("startupDev.sh");
         script.args(flags);
@@ -90,10 +78,6 @@ impl Compose {
     }
 
     /// Runs Compose as docs/operations/containers.md shows, with one additional variable.
-    ///
-    /// # Panics
-    ///
-    /// If it fails.
     pub fn compose_with(&self, variable: &str, value: &str, words: &[&str]) {
         let mut compose = self.script("deploy/compose.sh");
         printed(compose.args(words).env(variable, value));
@@ -156,20 +140,12 @@ impl Compose {
     }
 
     /// Runs docker with these words.
-    ///
-    /// # Panics
-    ///
-    /// If it fails.
     pub fn docker(&self, words: &[&str]) -> String {
         printed(Command::new("docker").args(words))
     }
 
     /// Pauses node `n`'s container. Retries, because the engine fails to pause a container while
     /// one of its processes waits for the disk.
-    ///
-    /// # Panics
-    ///
-    /// If it cannot for a minute.
     pub async fn pause(&self, n: usize) {
         let name = self.node(n);
         until(&format!("{name} to freeze"), SERVES_MAX, async || {
@@ -194,10 +170,6 @@ impl Compose {
     }
 
     /// The address of node `n` among the containers.
-    ///
-    /// # Panics
-    ///
-    /// If there is no such container.
     pub fn address(&self, n: usize) -> Ipv4Addr {
         let format = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}";
         let address = self.docker(&["inspect", "--format", format, &self.node(n)]);
@@ -210,10 +182,6 @@ impl Compose {
     }
 
     /// The number of the node that leads a group.
-    ///
-    /// # Panics
-    ///
-    /// If the group has no leader for a minute.
     pub async fn leader(&self, gid: u32) -> usize {
         let client = self.client(Protocol::Http1);
         until(&format!("a leader of group {gid}"), SERVES_MAX, async || {
@@ -225,10 +193,6 @@ impl Compose {
     }
 
     /// Waits until every node says that it is ready and knows all leaders.
-    ///
-    /// # Panics
-    ///
-    /// If that takes more than a minute.
     pub async fn wait_healthy(&self) {
         let all: Vec<_> = (0..NODES).map(|n| format!("https://rdb_replica_{n}:8080")).collect();
         let all = all.join(",");
@@ -245,10 +209,6 @@ impl Compose {
     }
 
     /// Waits until the proxy has exactly `count` servers, and all are up.
-    ///
-    /// # Panics
-    ///
-    /// If that takes more than a minute.
     pub async fn wait_backends(&self, count: usize) {
         let words = ["exec", &self.proxy(), "rdb-haproxy", "servers"];
         until("the proxy to use every node", SERVES_MAX, async || {
@@ -290,10 +250,6 @@ pub fn root() -> PathBuf {
 }
 
 /// What the program prints to stdout.
-///
-/// # Panics
-///
-/// If it fails.
 pub fn printed(command: &mut Command) -> String {
     let output = output(command);
     let error = String::from_utf8_lossy(&output.stderr);

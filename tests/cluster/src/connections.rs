@@ -12,10 +12,6 @@ const READINGS: usize = 3;
 ///
 /// The kernel does not write the list atomically, so a line may be missing while other connections
 /// open and close. The list is therefore read several times before this returns `None`.
-///
-/// # Panics
-///
-/// If the kernel does not list its connections.
 pub fn unsent(local: SocketAddr, remote: SocketAddr) -> Option<u64> {
     let ends = [kernel_text(local), kernel_text(remote)];
     (0..READINGS).find_map(|_| {

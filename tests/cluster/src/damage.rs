@@ -10,10 +10,6 @@ use crate::node::Node;
 const PAGE_BYTES: u64 = 4096;
 
 /// The offsets of `words` in the file, both in live pages and in replaced ones.
-///
-/// # Panics
-///
-/// If the file cannot be read.
 pub fn positions(path: &Path, words: &str) -> Vec<u64> {
     let bytes = fs::read(path).expect("read a node's file");
     let windows = bytes.windows(words.len()).enumerate();
@@ -22,10 +18,6 @@ pub fn positions(path: &Path, words: &str) -> Vec<u64> {
 }
 
 /// The data group whose state has `words` on this node.
-///
-/// # Panics
-///
-/// If neither of two has them.
 pub fn group_of(node: &Node, words: &str) -> u32 {
     let has = |gid: &u32| !positions(&node.state(*gid).join("data.mdb"), words).is_empty();
     [1, 2].into_iter().find(has).expect("one of the groups has the row")
@@ -33,10 +25,6 @@ pub fn group_of(node: &Node, words: &str) -> u32 {
 
 /// Flips a bit of the byte at `at`, in place because the file may be mapped. A second call undoes
 /// it.
-///
-/// # Panics
-///
-/// If the file has no such byte, or cannot be written.
 pub fn flip(path: &Path, at: u64) {
     let file = File::options().read(true).write(true).open(path).expect("open a node's file");
     let mut byte = [0];
@@ -47,10 +35,6 @@ pub fn flip(path: &Path, at: u64) {
 /// Flips a bit in the page number of each LMDB page that contains `words`. No rdb checksum covers
 /// that number. Each page is changed once, although it may contain `words` twice: LMDB moves rows
 /// when it deletes one, and does not clear the old bytes.
-///
-/// # Panics
-///
-/// If the file cannot be read or written.
 pub fn flip_page_numbers(path: &Path, words: &str) {
     let pages: BTreeSet<u64> =
         positions(path, words).into_iter().map(|at| at / PAGE_BYTES).collect();

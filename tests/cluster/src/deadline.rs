@@ -6,10 +6,6 @@ use std::time::{Duration, Instant};
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Retries `attempt` until it succeeds, and returns its result.
-///
-/// # Panics
-///
-/// When `limit` has passed, with the last reason.
 pub async fn until<T, F>(what: &str, limit: Duration, mut attempt: impl FnMut() -> F) -> T
 where
     F: Future<Output = Result<T, String>>,
@@ -27,10 +23,6 @@ where
 }
 
 /// Like [`until`], but for a synchronous attempt. Blocks the thread.
-///
-/// # Panics
-///
-/// When `limit` has passed, with the last reason.
 pub fn until_blocking<T>(
     what: &str,
     limit: Duration,

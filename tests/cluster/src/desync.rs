@@ -75,10 +75,6 @@ pub struct Received {
 }
 
 /// Every case of the corpus.
-///
-/// # Panics
-///
-/// If a file is not as described.
 pub fn corpus() -> Vec<Case> {
     let files = [include_str!("../desync/http1.txt"), include_str!("../desync/http2.txt")];
     let cases: Vec<_> = files.iter().flat_map(|file| parse(file)).collect();
@@ -135,10 +131,6 @@ impl Case {
     }
 
     /// Sends it on a connection of its own.
-    ///
-    /// # Panics
-    ///
-    /// If the connection fails, or the server neither responds nor closes it.
     pub async fn send(&self, endpoint: &str, expected: Outcome, base: &str, ca: &Path) -> Received {
         let received = match self.fields(endpoint) {
             Some((fields, body)) => {

@@ -28,10 +28,6 @@ pub struct DiskProbe {
 
 impl DiskProbe {
     /// Probes the disk that `directory` lies on.
-    ///
-    /// # Panics
-    ///
-    /// If no file can be written there.
     pub fn start(directory: &Path) -> Self {
         let mut file = File::create(directory.join("disk-probe")).expect("the directory is ours");
         let (stalls, stop) = (Arc::default(), Arc::new(AtomicBool::new(false)));

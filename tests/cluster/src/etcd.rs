@@ -18,10 +18,6 @@ const START_MAX: Duration = Duration::from_secs(60);
 
 /// The path of `etcd`, `etcdctl` or `kube-apiserver`: the one that xtask installed, or else the
 /// first in `PATH`.
-///
-/// # Panics
-///
-/// If there is none.
 pub fn program(name: &str) -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -36,10 +32,6 @@ pub fn program(name: &str) -> PathBuf {
 }
 
 /// A loopback port that is free now, and that no test cluster uses.
-///
-/// # Panics
-///
-/// If it finds none.
 pub fn free_port() -> u16 {
     ports::free(1).expect("a free port")
 }
@@ -53,10 +45,6 @@ pub struct Background {
 
 impl Background {
     /// Starts the command, with its stdout and stderr in the file `log`.
-    ///
-    /// # Panics
-    ///
-    /// If it cannot be started.
     pub fn start(command: &mut Command, log: &Path) -> Self {
         let file = File::create(log).expect("create a log");
         command.stdin(Stdio::null()).stdout(file.try_clone().expect("a second handle on the log"));
@@ -80,10 +68,6 @@ impl Background {
     }
 
     /// Waits until it has printed these words.
-    ///
-    /// # Panics
-    ///
-    /// If it ends before that, or takes too long.
     pub fn wait_output(&mut self, words: &str) {
         until_blocking(&format!("the output {words:?}"), START_MAX, || {
             let (runs, output) = (self.is_running(), self.output());
@@ -103,10 +87,6 @@ pub struct Etcd {
 
 impl Etcd {
     /// Starts it on free loopback ports, and blocks until it takes requests.
-    ///
-    /// # Panics
-    ///
-    /// If that fails or takes too long.
     pub fn start() -> Self {
         let folder = tempfile::Builder::new().prefix("rdb-tests-etcd-").tempdir();
         let folder = folder.expect("make a temporary directory");

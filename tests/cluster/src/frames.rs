@@ -48,10 +48,6 @@ pub fn request(fields: &[Field], body: &[u8]) -> Vec<u8> {
 /// # Errors
 ///
 /// If nothing is decided within `limit`.
-///
-/// # Panics
-///
-/// If there is no connection, or no HTTP/2 on it.
 pub async fn response_statuses(
     base: &str,
     ca: &Path,

@@ -39,10 +39,6 @@ fn manual_ports() -> impl Iterator<Item = u16> {
 
 impl Machine {
     /// A machine whose commands choose their own peer ports. Two such machines would conflict.
-    ///
-    /// # Panics
-    ///
-    /// If one of the commands is not built, or there is no temporary directory.
     pub async fn untouched() -> Self {
         for name in ["dkv", "ravel_node", "ravel_cluster_admin", "rdbctl"] {
             binary::built(name);
@@ -53,10 +49,6 @@ impl Machine {
     }
 
     /// A machine whose peer ports are assigned in advance, from the test's own range.
-    ///
-    /// # Panics
-    ///
-    /// If its files cannot be written.
     pub async fn new() -> Self {
         let machine = Self::untouched().await;
         let folder = machine.root().join(".local/state/rdb/peer-ports");
@@ -90,10 +82,6 @@ impl Machine {
     }
 
     /// Starts a command, and returns its pid.
-    ///
-    /// # Panics
-    ///
-    /// If it cannot be started.
     pub fn start(&self, line: &str) -> u32 {
         let log = File::options().create(true).append(true).open(self.root().join("log"));
         let mut shell = shell::program(self.root(), "bash");
@@ -111,10 +99,6 @@ impl Machine {
     }
 
     /// Waits for its exit code.
-    ///
-    /// # Panics
-    ///
-    /// If it does not end.
     pub fn ended(&self, pid: u32) -> Option<i32> {
         let ended = || {
             let mut children = self.children.lock().unwrap_or_else(PoisonError::into_inner);
@@ -130,10 +114,6 @@ impl Machine {
     }
 
     /// Runs a line of curl, and returns status and body.
-    ///
-    /// # Panics
-    ///
-    /// If there is no response.
     pub fn curl(&self, line: &str) -> (u16, String) {
         let out = self.run(&format!("{line} -sS -w '\\n%{{http_code}}'")).ok();
         let (body, status) = out.rsplit_once('\n').expect("curl has written the status");

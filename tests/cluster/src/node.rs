@@ -77,10 +77,6 @@ pub struct Ended {
 
 impl Node {
     /// A handle for the described node, which need not be running. Its output goes to `log`.
-    ///
-    /// # Panics
-    ///
-    /// If the certificate of its CA cannot be read.
     pub fn new(index: usize, described: &Described, ca: &Path, log: PathBuf) -> Self {
         Self {
             index,
@@ -108,10 +104,6 @@ impl Node {
     }
 
     /// Kills the node with SIGKILL.
-    ///
-    /// # Panics
-    ///
-    /// If it does not run, or outlives the signal.
     pub fn kill(&self) {
         let pid = self.running();
         process::signal(pid, Signal::SIGKILL);
@@ -119,10 +111,6 @@ impl Node {
     }
 
     /// Sends SIGTERM, waits for the node to exit, and returns how long that took.
-    ///
-    /// # Panics
-    ///
-    /// If it does not run, or does not end in time.
     pub fn terminate(&self) -> Duration {
         let (pid, start) = (self.running(), Instant::now());
         process::signal(pid, Signal::SIGTERM);
@@ -131,10 +119,6 @@ impl Node {
     }
 
     /// Pauses the node with SIGSTOP until [`resume`](Self::resume).
-    ///
-    /// # Panics
-    ///
-    /// If it does not run.
     pub fn pause(&self) {
         let pid = self.running();
         process::signal(pid, Signal::SIGSTOP);
@@ -144,28 +128,16 @@ impl Node {
     }
 
     /// Resumes a paused node.
-    ///
-    /// # Panics
-    ///
-    /// If it is gone.
     pub fn resume(&self) {
         process::signal(self.running(), Signal::SIGCONT);
     }
 
     /// Starts it as dev.json says, and does not wait for it.
-    ///
-    /// # Panics
-    ///
-    /// If it runs, or cannot be started.
     pub fn start(&self) {
         self.start_through(&[]);
     }
 
     /// Starts the node through a wrapper that executes it in the same process, such as `env`.
-    ///
-    /// # Panics
-    ///
-    /// If it runs, or cannot be started.
     pub fn start_through(&self, front: &[String]) {
         assert!(!self.is_running(), "{} runs already", self.name);
         let log = File::options().create(true).append(true).open(&self.log);
@@ -179,10 +151,6 @@ impl Node {
     }
 
     /// Runs it, with more arguments, and expects that it ends by itself within `limit`.
-    ///
-    /// # Panics
-    ///
-    /// If it does not.
     pub async fn run_to_end(&self, args: &[&str], limit: Duration) -> Ended {
         let command = as_command(&self.command)
             .args(args)
@@ -208,10 +176,6 @@ impl Node {
 
     /// Runs `rdb rebuild-state`, so that the group's state is fetched from another node. The node
     /// must be stopped.
-    ///
-    /// # Panics
-    ///
-    /// If `rdb` cannot be started.
     pub fn rebuild_state(&self, gid: u32) -> Output {
         let settings = self.command.get(2..).unwrap_or_default();
         let mut rebuild = binary::command();
@@ -235,10 +199,6 @@ impl Node {
     }
 
     /// Starts it and waits until it takes requests; returns how long that took.
-    ///
-    /// # Panics
-    ///
-    /// If that takes longer than `limit`.
     pub async fn start_ready(&self, limit: Duration) -> Duration {
         let start = Instant::now();
         self.start();
@@ -247,10 +207,6 @@ impl Node {
     }
 
     /// Waits until it takes requests.
-    ///
-    /// # Panics
-    ///
-    /// If that takes longer than `limit`.
     pub async fn wait_ready(&self, limit: Duration) {
         until(&format!("readiness of {}", self.name), limit, async || {
             if let Some(status) = self.ended() {
@@ -263,10 +219,6 @@ impl Node {
     }
 
     /// Waits until it has an id, and returns it.
-    ///
-    /// # Panics
-    ///
-    /// If that takes longer than `limit`.
     pub async fn wait_id(&self, limit: Duration) -> u64 {
         until(&format!("an id for {}", self.name), limit, async || {
             let status = self.status().await?;
@@ -276,10 +228,6 @@ impl Node {
     }
 
     /// Waits until it says that it is not ready, with all these words.
-    ///
-    /// # Panics
-    ///
-    /// If that takes longer than `limit`.
     pub async fn wait_reason(&self, words: &[&str], limit: Duration) {
         until(&format!("{words:?} in the reason of {}", self.name), limit, async || {
             let response = self.client.page("/readyz?verbose").await.map_err(|none| none.why)?;
@@ -290,10 +238,6 @@ impl Node {
     }
 
     /// Empties its data directory. It must not run.
-    ///
-    /// # Panics
-    ///
-    /// If it runs or the files cannot be removed.
     pub fn wipe(&self) {
         assert!(!self.is_running(), "{} runs", self.name);
         fs::remove_dir_all(&self.data).expect("remove the data directory of a stopped node");

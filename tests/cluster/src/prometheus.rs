@@ -23,10 +23,6 @@ pub struct Prometheus {
 impl Prometheus {
     /// Starts Prometheus with the configuration in `deploy/prometheus`, changed to scrape this
     /// cluster's nodes, and more often.
-    ///
-    /// # Panics
-    ///
-    /// If it cannot be started.
     pub fn start(cluster: &Cluster) -> Self {
         let folder = cluster.root().join("prometheus");
         fs::create_dir_all(&folder).expect("the directory is ours");
@@ -91,10 +87,6 @@ pub fn deployed(path: &str) -> PathBuf {
 }
 
 /// Runs promtool, which must succeed.
-///
-/// # Panics
-///
-/// If it is not there, or complains.
 pub fn promtool(args: &[&str], input: &str) {
     let mut command = Command::new("promtool");
     command.args(args).current_dir(deployed("prometheus"));

@@ -81,10 +81,6 @@ pub struct ProxyConfig<'p> {
 
 impl Proxy {
     /// Starts it in front of a cluster, and returns when it uses every node.
-    ///
-    /// # Panics
-    ///
-    /// If it does not start.
     pub async fn for_cluster(cluster: &Cluster) -> Self {
         let certificate = TestCa::of(cluster).issue("proxy", &proxy_leaf());
         let nodes: Vec<_> = cluster.nodes.iter().map(|node| address(node.client.base())).collect();
@@ -100,10 +96,6 @@ impl Proxy {
     }
 
     /// Starts it in front of whatever listens there, and returns when it uses all of it.
-    ///
-    /// # Panics
-    ///
-    /// If it does not start.
     pub async fn start(options: &ProxyConfig<'_>) -> Self {
         let mut proxy = Self::begin(options);
         proxy.wait_up().await;
@@ -111,10 +103,6 @@ impl Proxy {
     }
 
     /// Starts the proxy without waiting for the nodes.
-    ///
-    /// # Panics
-    ///
-    /// If a process cannot be started.
     pub fn begin(options: &ProxyConfig<'_>) -> Self {
         let folder = options.folder.join("haproxy");
         fs::create_dir_all(&folder).expect("make a directory");
@@ -157,19 +145,11 @@ impl Proxy {
     }
 
     /// A connection for calls over gRPC.
-    ///
-    /// # Panics
-    ///
-    /// If it takes none.
     pub async fn channel(&self) -> Channel {
         self.channel_to(&self.base).await
     }
 
     /// A gRPC connection to one of its URLs, such as [`Self::etcd`].
-    ///
-    /// # Panics
-    ///
-    /// If it takes none.
     pub async fn channel_to(&self, url: &str) -> Channel {
         let ca = Certificate::from_pem(fs::read(&self.ca).expect("read the CA"));
         let endpoint = Endpoint::from_shared(url.to_owned()).expect("an address of ours");
@@ -190,10 +170,6 @@ impl Proxy {
     }
 
     /// The number of responses that the proxy has received from nodes, without health checks.
-    ///
-    /// # Panics
-    ///
-    /// If it does not say.
     pub async fn responses_from_nodes(&self) -> f64 {
         let page = self.metrics().await.expect("the proxy's metrics");
         let of = |backend| format!("haproxy_server_http_responses_total{{proxy=\"{backend}\",");

@@ -56,10 +56,6 @@ impl Raw {
     /// # Errors
     ///
     /// If the node does not take the connection.
-    ///
-    /// # Panics
-    ///
-    /// If the certificate or the address cannot be read.
     pub async fn connect(base: &str, ca: &Path) -> Result<Self, String> {
         Self::speaking("http/1.1", base, ca).await
     }
@@ -69,10 +65,6 @@ impl Raw {
     /// # Errors
     ///
     /// If the node does not take the connection.
-    ///
-    /// # Panics
-    ///
-    /// If the certificate or the address cannot be read.
     pub async fn speaking(protocol: &str, base: &str, ca: &Path) -> Result<Self, String> {
         install_crypto();
         #[expect(deprecated, reason = "the harness installs the process-wide provider")]
@@ -131,10 +123,6 @@ impl Raw {
     /// The number of bytes in the send queue of the other end, which must be on this machine, or
     /// `None` if it has closed the connection. Reading would not reveal this: data may still be
     /// buffered here, and each read lets the other end send more.
-    ///
-    /// # Panics
-    ///
-    /// If the kernel does not list its connections.
     pub fn untaken(&self) -> Option<u64> {
         let (tcp, _) = self.stream.get_ref();
         connections::unsent(tcp.peer_addr().ok()?, tcp.local_addr().ok()?)
@@ -188,10 +176,6 @@ pub struct Handshake {
 
 /// Connects with TLS and HTTP/2. The client trusts the CA in `ca`, requests the server name `name`,
 /// and presents the certificate and key in `identity`, if any.
-///
-/// # Panics
-///
-/// If the files cannot be read or the TCP connection fails.
 pub async fn handshake(
     address: &str,
     name: &str,
@@ -225,10 +209,6 @@ pub async fn handshake(
 }
 
 /// Connects without TLS and sends these bytes.
-///
-/// # Panics
-///
-/// If the TCP connection fails.
 pub async fn handshake_with_bytes(address: &str, bytes: &[u8]) -> Handshake {
     let mut tcp = tcp(address).await.expect("the port is listened on");
     let from = tcp.local_addr().expect("a connected socket has an address");
@@ -242,10 +222,6 @@ pub async fn handshake_with_bytes(address: &str, bytes: &[u8]) -> Handshake {
 }
 
 /// Connects and sends only a TLS hello.
-///
-/// # Panics
-///
-/// If the TCP connection fails.
 pub async fn handshake_with_hello(address: &str, hello: Hello) -> Handshake {
     let mut tcp = tcp(address).await.expect("the port is listened on");
     let from = tcp.local_addr().expect("a connected socket has an address");
@@ -268,10 +244,6 @@ async fn within_limit(
 }
 
 /// A certificate and its key, as rustls takes them.
-///
-/// # Panics
-///
-/// If they cannot be read.
 pub fn read_identity(
     certificate: &Path,
     key: &Path,

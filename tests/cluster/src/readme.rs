@@ -45,10 +45,6 @@ pub struct Line {
 /// Returns the commands in the `sh` blocks of a page, between the texts `from` and `to`.
 ///
 /// `page` is a path relative to the root of the repository.
-///
-/// # Panics
-///
-/// If the page does not exist, or does not contain `from` followed by `to`.
 pub fn lines(page: &str, from: &str, to: &str) -> Vec<Line> {
     let text = self::page(page);
     let (_, after) = text.split_once(from).unwrap_or_else(|| panic!("no '{from}' in {page}"));
@@ -66,19 +62,11 @@ pub fn manual(fence: &str, replacements: &[(String, String)]) -> Vec<Line> {
 }
 
 /// Reads a page, given its path relative to the root of the repository.
-///
-/// # Panics
-///
-/// If the page cannot be read.
 pub fn page(path: &str) -> String {
     fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("read {path}: {error}"))
 }
 
 /// Runs `prelude` and then the commands in one shell, in order, and checks every claim.
-///
-/// # Panics
-///
-/// If a command fails or a claim is not true.
 pub fn check(lines: &[Line], shell: &mut Command, directory: &Path, prelude: &str) {
     let mut script = format!("{prelude}\n");
     for (n, line) in lines.iter().enumerate() {

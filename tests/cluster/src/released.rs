@@ -33,10 +33,6 @@ pub fn archived(commit: &str, name: &str) -> Option<PathBuf> {
 }
 
 /// The `rdb` of the release made from `commit`.
-///
-/// # Panics
-///
-/// If it can be neither unpacked nor built.
 pub async fn binary(commit: &'static str) -> PathBuf {
     let _only_one = slot::lock(&format!("release-{commit}")).await;
     let folder = root().join("target/released").join(commit);

@@ -42,10 +42,6 @@ pub fn inspect(data: &Path) -> Result<Option<BTreeMap<u64, Replica>>, String> {
 }
 
 /// Waits until each group's replicas on running nodes are at one index, and compares them.
-///
-/// # Panics
-///
-/// If they differ, or do not come to one index.
 pub async fn compare(cluster: &Cluster) {
     cluster.wait_caught_up(EQUAL_MAX).await;
     until("replicas at one index", EQUAL_MAX, async || {

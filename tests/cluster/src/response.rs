@@ -60,20 +60,12 @@ impl Response {
     }
 
     /// The body as JSON.
-    ///
-    /// # Panics
-    ///
-    /// If the body is not JSON.
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body)
             .unwrap_or_else(|error| panic!("{error} in response {}: {}", self.status, self.text()))
     }
 
     /// The body as rdbv2's three fields, from a successful response.
-    ///
-    /// # Panics
-    ///
-    /// If the status is not 200, or a field is missing.
     pub fn triple(&self) -> Triple {
         assert_eq!(self.status, 200, "{}", self.text());
         Triple::of(&self.json())
@@ -100,10 +92,6 @@ impl Response {
     }
 
     /// What the response implies about the effect of a write.
-    ///
-    /// # Panics
-    ///
-    /// If an error response has no valid `Rdb-Applied` header.
     pub fn effect(&self) -> Effect {
         match (self.status, self.header("rdb-applied")) {
             (200..300, _) => Effect::Done,
@@ -140,10 +128,6 @@ impl Triple {
     }
 
     /// Reads the three fields, which are always there, as strings.
-    ///
-    /// # Panics
-    ///
-    /// If one is missing or no string.
     pub fn of(json: &Value) -> Self {
         let field = |name: &str| {
             let text = json.get(name).and_then(Value::as_str);

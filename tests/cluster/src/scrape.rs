@@ -15,10 +15,6 @@ pub struct Page {
 
 impl Page {
     /// Reads the text format.
-    ///
-    /// # Panics
-    ///
-    /// If the text is not in that format.
     pub fn parse(text: &str) -> Self {
         let mut page = Self::default();
         for line in text.lines() {
@@ -35,10 +31,6 @@ impl Page {
     }
 
     /// The value of one series.
-    ///
-    /// # Panics
-    ///
-    /// If there is none.
     pub fn value(&self, series: &str) -> f64 {
         let value = self.samples.get(series).copied();
         value.unwrap_or_else(|| panic!("no {series} in {:#?}", self.samples))
@@ -54,10 +46,6 @@ impl Page {
 }
 
 /// A node's page as it is now.
-///
-/// # Panics
-///
-/// If it gives none.
 pub async fn scrape(node: &Node) -> Page {
     let response = node.client.page("/metrics").await;
     let response = response.unwrap_or_else(|none| panic!("{}: {}", node.name, none.why));

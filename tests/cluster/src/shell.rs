@@ -37,10 +37,6 @@ pub fn command(folder: &Path, line: &str) -> Command {
 
 impl ShellOutput {
     /// Runs it to its end.
-    ///
-    /// # Panics
-    ///
-    /// If it cannot be started.
     pub fn of(command: &mut Command) -> Self {
         let output = tokio::task::block_in_place(|| command.output()).expect("start a shell");
         let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
@@ -48,10 +44,6 @@ impl ShellOutput {
     }
 
     /// Its stdout.
-    ///
-    /// # Panics
-    ///
-    /// If it has failed.
     #[track_caller]
     pub fn ok(self) -> String {
         assert_eq!(self.code, Some(0), "{self:?}");
@@ -59,10 +51,6 @@ impl ShellOutput {
     }
 
     /// Parses stdout as JSON.
-    ///
-    /// # Panics
-    ///
-    /// If the command failed, or its output does not parse.
     #[track_caller]
     pub fn json<T: DeserializeOwned>(self) -> T {
         let out = self.ok();

@@ -33,10 +33,6 @@ pub struct Slot {
 
 impl Slot {
     /// Waits for a slot. A cluster that is `alone` takes all of them.
-    ///
-    /// # Panics
-    ///
-    /// If none gets free in half an hour, or none of its ports is.
     pub async fn take(alone: bool) -> Self {
         let waited = tokio::time::timeout(WAIT_MAX, take(alone)).await;
         let (first, held) = waited.expect("a slot gets free within half an hour");

@@ -29,10 +29,6 @@ pub struct SmallDisk {
 
 impl SmallDisk {
     /// Moves the data of a stopped node onto a new disk of this size.
-    ///
-    /// # Panics
-    ///
-    /// If the machine does not allow user namespaces.
     pub fn mount(node: &Node, bytes: u64) -> Self {
         let mut command = Command::new("unshare");
         command.args(["-rm", "sh", "-c", SCRIPT, &bytes.to_string()]).current_dir(&node.data);
@@ -51,20 +47,12 @@ impl SmallDisk {
     }
 
     /// Returns the free space.
-    ///
-    /// # Panics
-    ///
-    /// If the disk is gone.
     pub fn free_bytes(&self) -> u64 {
         let space = statvfs(&self.path).expect("the disk is mounted");
         space.blocks_available() * space.fragment_size()
     }
 
     /// Lets a file of another program take all but `left_bytes`, in place of any earlier one.
-    ///
-    /// # Panics
-    ///
-    /// If the file cannot be written.
     pub fn fill(&self, left_bytes: u64) {
         self.remove_filler();
         let bytes = usize::try_from(self.free_bytes().saturating_sub(left_bytes));

@@ -36,10 +36,6 @@ pub struct CallOutcome {
 
 impl Stock {
     /// Starts callers that each append to a row of `collection`, one call at a time.
-    ///
-    /// # Panics
-    ///
-    /// If they cannot be started.
     pub fn start(folder: &Path, base: &str, ca: &Path, collection: &str, callers: usize) -> Self {
         let said = folder.join(format!("{collection}.calls"));
         let output = File::create(&said).expect("the directory is ours");
@@ -54,10 +50,6 @@ impl Stock {
     }
 
     /// Waits until `more` further appends have succeeded.
-    ///
-    /// # Panics
-    ///
-    /// If they do not.
     pub async fn wait_done(&mut self, more: usize) {
         let goal = self.done() + more;
         until("progress of the callers", STARTS_MAX, || {
@@ -70,10 +62,6 @@ impl Stock {
     }
 
     /// Stops the callers, and returns their outcomes by row.
-    ///
-    /// # Panics
-    ///
-    /// If they fail.
     pub fn finish(mut self) -> BTreeMap<String, Vec<CallOutcome>> {
         drop(self.process.stdin.take());
         let ended = self.process.wait().expect("it is ours");

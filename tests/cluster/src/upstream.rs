@@ -44,20 +44,12 @@ type Heads = Arc<std::sync::Mutex<Vec<String>>>;
 
 impl Upstream {
     /// Starts them with certificates of this CA.
-    ///
-    /// # Panics
-    ///
-    /// If there is no port or no certificate.
     pub async fn start(authority: &TestCa) -> Self {
         Self::start_as(authority, true).await
     }
 
     /// Starts the listeners. If `knows_calls` is false, they act as an earlier release, which does
     /// not accept request ids on gRPC calls.
-    ///
-    /// # Panics
-    ///
-    /// If there is no port or no certificate.
     pub async fn start_as(authority: &TestCa, knows_calls: bool) -> Self {
         install_crypto();
         let (heads, mut listening, mut addresses) = (Heads::default(), JoinSet::new(), Vec::new());
@@ -80,10 +72,6 @@ impl Upstream {
     }
 
     /// The heads of all requests so far but the proxy's checks, in lower case.
-    ///
-    /// # Panics
-    ///
-    /// If a listener panicked.
     pub fn received(&self) -> Vec<String> {
         self.heads.lock().expect("no listener panics").clone()
     }

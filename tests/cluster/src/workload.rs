@@ -105,10 +105,6 @@ impl Workload {
     }
 
     /// Waits until `more` further appends were acknowledged.
-    ///
-    /// # Panics
-    ///
-    /// If that takes longer than `limit`.
     pub async fn wait_acknowledged(&self, more: usize, limit: Duration) {
         let goal = self.write_log.count() + more;
         crate::deadline::until("progress of the writers", limit, async || {
@@ -121,10 +117,6 @@ impl Workload {
     }
 
     /// Lets every task finish what it is at, and returns the write log.
-    ///
-    /// # Panics
-    ///
-    /// If a task panicked.
     pub async fn finish(mut self) -> Arc<WriteLog> {
         self.stop.store(true, Ordering::Relaxed);
         while let Some(ended) = self.tasks.join_next().await {

@@ -192,10 +192,6 @@ impl WriteLog {
     }
 
     /// Reads everything back through `clients` and compares.
-    ///
-    /// # Panics
-    ///
-    /// If anything does not hold.
     pub async fn verify(&self, clients: &[Client]) -> CheckSummary {
         let (appends, single_puts) = {
             let state = self.state();

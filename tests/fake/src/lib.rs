@@ -27,10 +27,6 @@ pub struct Running {
 }
 
 /// Serves `node` on `listener` in a new task, until `shutdown` is cancelled.
-///
-/// # Panics
-///
-/// If the options are invalid.
 pub fn serve(
     node: Arc<Fake>,
     options: Options,

@@ -26,10 +26,6 @@ pub struct Budget {
 
 impl Budget {
     /// Reads the budget from the environment.
-    ///
-    /// # Panics
-    ///
-    /// If a variable is not a number.
     pub fn from_environment() -> Self {
         let number = |name: &str| {
             let text = std::env::var(name).ok()?;

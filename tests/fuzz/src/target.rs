@@ -60,10 +60,6 @@ struct Tally {
 
 impl Taken {
     /// Reports that the decoder rejected the input with the error `why`.
-    ///
-    /// # Panics
-    ///
-    /// If the reason is empty or too long to be logged.
     pub fn refused(why: impl Display) -> Self {
         let why = why.to_string();
         assert!(!why.is_empty(), "the error message is empty");
@@ -74,10 +70,6 @@ impl Taken {
 
 impl Input<'_> {
     /// Runs a decoder on the bytes.
-    ///
-    /// # Panics
-    ///
-    /// If the decoder panics, or its peak memory use exceeds the target's limit.
     pub fn decode<T>(&self, decoder: impl FnOnce(&[u8]) -> T) -> T {
         let mut decoded = None;
         // Unwinding through the measurement would spoil the next one.
@@ -117,10 +109,6 @@ impl Target {
     }
 
     /// Tries the seeds, all their corruptions, and random inputs.
-    ///
-    /// # Panics
-    ///
-    /// If a seed is rejected or `check` panics. The failing input is printed.
     pub fn run(self, check: impl Fn(&Input<'_>) -> Taken) {
         let tally = Tally::default();
         for seed in &self.stock.seeds {

@@ -134,10 +134,6 @@ async fn perform(service: &impl Service, request: Request) -> Reply {
 }
 
 /// Builds a write with the default limits.
-///
-/// # Panics
-///
-/// If it exceeds them.
 pub fn valid_write(collection: &str, operation: Operation) -> Write {
     Write::new(collection.to_owned(), operation, VALUE_BYTES_DEFAULT).expect("the write is valid")
 }

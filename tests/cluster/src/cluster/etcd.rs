@@ -8,10 +8,6 @@ impl Cluster {
     ///
     /// An entry is the part of the setting before the address: `""`, `"events="`, `"http://"` or
     /// `"events=http://"`.
-    ///
-    /// # Panics
-    ///
-    /// If the node does not run, or does not start again.
     pub async fn listen_etcd<const N: usize>(
         &mut self,
         index: usize,

@@ -18,10 +18,6 @@ const CHANGE_MAX: Duration = Duration::from_secs(60);
 impl Cluster {
     /// Starts one more node on an empty directory, with itself and node `seed` as its seeds.
     /// Returns its index, and waits for nothing. `rdb dev` will not start it again.
-    ///
-    /// # Panics
-    ///
-    /// If it cannot be started.
     pub fn add_node(&mut self, seed: usize) -> usize {
         let index = self.nodes.len();
         let name = format!("rdb_replica_{index}");
@@ -43,10 +39,6 @@ impl Cluster {
     }
 
     /// From its next start on, the node runs the build under test with only these seeds.
-    ///
-    /// # Panics
-    ///
-    /// If there are no such nodes.
     pub fn set_seeds(&mut self, index: usize, seeds: &[usize]) {
         let node = self.node(index);
         let pair = TestCa::of(self).issue(&node.name, &Leaf::node(&node.name));
@@ -74,19 +66,11 @@ impl Cluster {
     }
 
     /// The newest overview that a running node has.
-    ///
-    /// # Panics
-    ///
-    /// If none has one.
     pub async fn overview(&self) -> Overview {
         self.wait_overview("an overview", |_| true).await
     }
 
     /// Waits until the newest overview is as wanted, and returns it.
-    ///
-    /// # Panics
-    ///
-    /// If that takes too long.
     pub async fn wait_overview(&self, what: &str, wanted: impl Fn(&Overview) -> bool) -> Overview {
         until(what, CHANGE_MAX, async || {
             let all = self.statuses().await.into_iter().filter_map(|status| status.cluster);
@@ -97,10 +81,6 @@ impl Cluster {
     }
 
     /// Waits for a warning of this kind that has `words` in it.
-    ///
-    /// # Panics
-    ///
-    /// If that takes too long.
     pub async fn wait_warning(&self, code: WarningCode, words: &str) {
         self.wait_overview(&format!("the warning {code} with {words:?}"), |overview| {
             overview.warnings.iter().any(|it| it.code == code && it.message.contains(words))
@@ -125,10 +105,6 @@ impl Cluster {
 
     /// A running node that votes in all these groups and leads as few as possible. With three
     /// replicas on five nodes, any two groups have one.
-    ///
-    /// # Panics
-    ///
-    /// If there is none.
     pub async fn holder(&self, gids: &[u32]) -> &Node {
         let overview = self.overview().await;
         let leaders = || overview.groups.iter().filter_map(|group| group.leader.as_ref());
@@ -139,10 +115,6 @@ impl Cluster {
     }
 
     /// Submits an admin operation, retries until it is accepted, and waits until it is complete.
-    ///
-    /// # Panics
-    ///
-    /// If that takes too long.
     pub async fn run_admin_op(&self, op: AdminOp) -> Overview {
         let what = format!("{op:?}");
         let key = format!("order-{}", rand::random::<u64>());
@@ -162,10 +134,6 @@ impl Cluster {
 
     /// Waits until all running nodes are members, agree that nothing is left to do, have the
     /// replicas that they should and no others, and take requests.
-    ///
-    /// # Panics
-    ///
-    /// If that takes too long.
     pub async fn wait_idle(&self) -> Overview {
         until("a cluster at rest", CHANGE_MAX, async || {
             let statuses = self.statuses().await;
