@@ -56,6 +56,14 @@ const LAYERED: &[Layered] = &[
             "store", "inspect",
         ],
     },
+    Layered {
+        source: "server/src/",
+        layers: &[
+            "clock", "options", "metrics", "backend", "http", "framing", "auth", "state", "call",
+            "guard", "request", "command", "rest", "console", "admin", "grpc", "compat", "etcd",
+            "router", "net",
+        ],
+    },
 ];
 
 /// The top-level modules that are above all layers.
