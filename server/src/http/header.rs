@@ -200,7 +200,8 @@ mod tests {
     use super::*;
 
     fn headers(pairs: &[(&HeaderName, &str)]) -> HeaderMap {
-        pairs.iter().map(|(name, value)| ((*name).clone(), value.parse().unwrap())).collect()
+        let value = |text: &str| HeaderValue::from_bytes(text.as_bytes()).unwrap();
+        pairs.iter().map(|(name, text)| ((*name).clone(), value(text))).collect()
     }
 
     #[test]
