@@ -43,13 +43,15 @@ impl Inbox {
         self.intake.lock().take()
     }
 
-    /// Reads the request of a method that tonic does not decode. As in tonic, further messages are
-    /// checked and ignored.
+    /// Reads the request of a method that tonic does not decode. As in tonic, a second message is
+    /// an error.
     pub(super) async fn only<M>(mut self, decode: Decode<M>) -> Result<tonic::Request<M>, Status> {
         let mut first = None;
         while let Some(frame) = self.frame().await {
-            if let Ok(framed) = frame?.into_data() {
-                first.get_or_insert(decode(framed.slice(PREFIX_BYTES..))?);
+            if let Ok(framed) = frame?.into_data()
+                && first.replace(decode(framed.slice(PREFIX_BYTES..))?).is_some()
+            {
+                return Err(Status::internal("More than one request message."));
             }
         }
         first.map(tonic::Request::new).ok_or_else(|| Status::internal("Missing request message."))
