@@ -190,7 +190,7 @@ mod tests {
         for (height, place) in CRATES.iter().enumerate() {
             for used in place.uses.iter().chain(place.tests_use) {
                 let below = CRATES.iter().take(height).any(|lower| lower.name == *used);
-                // The server's own tests use the one instance of it that `fake` compiles.
+                // The server's own tests run it on the node that `fake` provides.
                 let is_exception = (place.name, *used) == ("server", "fake");
                 assert!(below || is_exception, "{} uses {used}", place.name);
             }
