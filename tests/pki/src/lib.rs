@@ -19,7 +19,7 @@ pub struct Ca {
 impl Ca {
     /// Creates a CA with a new key.
     pub fn generate() -> Self {
-        Self::with_key(KeyPair::generate().expect("a key"))
+        Self::with_key(new_key())
     }
 
     /// Recreates a CA of `rdb dev` from its key.
@@ -34,7 +34,7 @@ impl Ca {
 
     /// Issues a certificate with a new key.
     pub fn issue(&self, leaf: &Leaf<'_>) -> Issued {
-        let key = KeyPair::generate().expect("a key");
+        let key = new_key();
         let cert = leaf.params().signed_by(&key, &self.issuer).expect("a certificate");
         Issued { cert, key_pem: key.serialize_pem() }
     }
@@ -99,7 +99,7 @@ impl<'l> Leaf<'l> {
 
     /// Creates the certificate without a CA.
     pub fn self_signed(&self) -> Issued {
-        let key = KeyPair::generate().expect("a key");
+        let key = new_key();
         let cert = self.params().self_signed(&key).expect("a certificate");
         Issued { cert, key_pem: key.serialize_pem() }
     }
@@ -133,4 +133,8 @@ fn ca_params() -> CertificateParams {
     params.distinguished_name.push(DnType::CommonName, NAME);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params
+}
+
+fn new_key() -> KeyPair {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("ring has this curve")
 }

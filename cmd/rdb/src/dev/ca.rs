@@ -50,7 +50,7 @@ impl Ca {
     }
 
     fn certify(&self, name: &str, role: &str) -> Result<(), Failure> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let certificate = leaf(name, role)?.signed_by(&key, &self.issuer)?;
         Ok(store(&self.directory, name, &key.serialize_pem(), &certificate.pem())?)
     }
@@ -72,7 +72,7 @@ pub fn ensure<'a>(
     // A new CA invalidates all existing certificates.
     let fresh = !is_valid(directory, CA_FILE_STEM, LEAF_DAYS);
     if fresh {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let certificate = root()?.self_signed(&key)?;
         store(directory, CA_FILE_STEM, &key.serialize_pem(), &certificate.pem())?;
     }
