@@ -76,7 +76,7 @@ async fn neither_a_foreign_page_nor_a_head_request_enables_history() {
         ("GET", &[("origin", "null")], false),
         ("HEAD", &[], false),
     ] {
-        drop(node.fake.next_watch());
+        node.fake.next_watch().send(Err(api::service::RequestError::Dropped)).unwrap();
         node.send(&format!("{method} /v1/watch/c"), headers, b"").await;
         let Some(Received::Watch(request)) = node.fake.received.lock().pop() else { panic!() };
         assert_eq!(request.may_enable_history, may_enable, "{method} {headers:?}");
