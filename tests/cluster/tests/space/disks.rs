@@ -98,7 +98,7 @@ async fn a_disk_that_another_program_fills_allows_a_backup_and_recovers_when_it_
     let file = cluster.root().join("full.backup");
     cluster.shell(&format!("rdbctl backup {}", file.display())).ok();
     let verify = format!("rdbctl backup verify {} -o json", file.display());
-    assert_eq!(cluster.shell(&verify).json::<Value>()["rows"], ROWS);
+    assert_eq!(cluster.shell(&verify).json::<Value>()["backup"]["rows"], ROWS);
     disks[0].remove_filler();
     write_rows(&node.client, 1).await;
 
