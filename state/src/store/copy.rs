@@ -19,7 +19,7 @@ use crate::format::system::{self, AppliedPosition};
 const CHECK_INTERVAL_BYTES: usize = 1 << 20;
 
 /// Below the reserve, the state's file may grow by 1/n of the reserve during a copy.
-const GROWTH_PARTS: u64 = 8;
+const GROWTH_PARTS: u64 = 4;
 
 /// What a copy does when it is about to fill the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,8 +36,8 @@ pub(crate) struct CopyReader<'a> {
     on_low_space: OnLowSpace,
     bytes_until_check: usize,
     environment: &'a Environment,
-    /// The size of the environment's file when the copy started.
-    initial_file_bytes: u64,
+    /// The size of the environment's file at the start, or when the reserve was last intact.
+    admitted_file_bytes: u64,
 }
 
 impl CopyReader<'_> {
@@ -48,12 +48,14 @@ impl CopyReader<'_> {
 
     /// Whether only the spare space is left, or the state's own file is growing into the reserve.
     /// It cannot reuse the pages that the copy reads, and keeps its size when the copy ends.
-    fn fills_disk(&self) -> Result<bool, Fault> {
+    fn fills_disk(&mut self) -> Result<bool, Fault> {
         let reserve_bytes = self.shared.options.disk_limits.reserve_bytes;
         let file_bytes = self.environment.usage()?.file_bytes;
-        let has_grown =
-            file_bytes.saturating_sub(self.initial_file_bytes) > reserve_bytes / GROWTH_PARTS;
-        let takes_reserve = has_grown && self.shared.free_bytes() < reserve_bytes;
+        if self.shared.free_bytes() >= reserve_bytes {
+            self.admitted_file_bytes = file_bytes;
+        }
+        let grown_bytes = file_bytes.saturating_sub(self.admitted_file_bytes);
+        let takes_reserve = grown_bytes > reserve_bytes / GROWTH_PARTS;
         Ok(takes_reserve || !self.shared.has_space_for(CHECK_INTERVAL_BYTES as u64))
     }
 }
@@ -85,7 +87,7 @@ pub(crate) fn stream<T>(
     // The reader slot of a killed `rdb inspect` process must not pin pages forever.
     let _cleared = environment.heed().clear_stale_readers().or_fault("clear readers", path)?;
     environment.read_ahead()?;
-    let initial_file_bytes = environment.usage()?.file_bytes;
+    let admitted_file_bytes = environment.usage()?.file_bytes;
     thread::scope(|scope| {
         let (pipe, end) = io::pipe().or_fault("create pipe", path)?;
         let mut pipe = BufReader::with_capacity(1 << 18, pipe);
@@ -109,7 +111,7 @@ pub(crate) fn stream<T>(
                 on_low_space,
                 bytes_until_check: 0,
                 environment,
-                initial_file_bytes,
+                admitted_file_bytes,
             };
             consume(&mut copy, position)
         });
