@@ -121,9 +121,7 @@ impl Space {
         let used_bytes = fullest_bytes(&usage);
         let mut measured = self.measured.lock();
         let was_full = self.map.admit(fullest_bytes(&measured.usage)).is_err();
-        // Free pages may be too scattered for a long value, or still be held by a reader. With this
-        // cap, writes stop well above the floor even then.
-        let cap_bytes = measured.disk.space.reserve_bytes.saturating_sub(self.floor_bytes) / 4 * 3;
+        let cap_bytes = self.reusable_bytes_max(&usage, measured.disk.space.reserve_bytes);
         let states = usage.states.iter();
         measured.disk.reusable_bytes =
             states.map(|(gid, state)| (*gid, state.reusable_bytes().min(cap_bytes))).collect();
@@ -145,6 +143,18 @@ impl Space {
             (false, true) => tracing::error!(used_bytes, map_bytes, "map nearly full"),
             (true, false) => tracing::info!(used_bytes, map_bytes, "maps have capacity again"),
             _ => {}
+        }
+    }
+
+    /// Returns how much of a state's free pages counts as free space. They may be too scattered for
+    /// a long value, or still be held by a reader, so writes must stop well above the floor.
+    fn reusable_bytes_max(&self, usage: &Usage, reserve_bytes: u64) -> u64 {
+        let usable_bytes = reserve_bytes.saturating_sub(self.floor_bytes);
+        let cap_bytes = usable_bytes / 4 * 3;
+        // A log that stays long must not take the space of the snapshot that would shorten it.
+        match usage.log.filter(|log| log.used_bytes > usable_bytes / 2) {
+            Some(log) => cap_bytes.min(log.reusable_bytes() + usable_bytes / 8),
+            None => cap_bytes,
         }
     }
 

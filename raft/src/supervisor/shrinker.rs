@@ -61,7 +61,7 @@ impl DataFile {
         };
         let spare_bytes = disk.free_bytes.saturating_sub(disk.reserve_bytes);
         let is_allowed = match self {
-            Self::Log => usage.used_bytes <= LOG_BYTES_MAX && usage.file_bytes > spare_bytes,
+            Self::Log => usage.used_bytes <= LOG_BYTES_MAX && usage.file_bytes > spare_bytes / 4,
             Self::State(_) => true,
         };
         is_allowed && usage.reusable_bytes() >= freed_bytes_min

@@ -81,6 +81,17 @@ fn reusable_pages_count_for_their_own_group_until_close_to_the_floor() {
 }
 
 #[test]
+fn a_long_log_needs_reusable_pages_of_its_own() {
+    for (log, is_admitted) in [(file(200, 0), true), (file(201, 49), false), (file(201, 50), true)]
+    {
+        let space = with_free(400);
+        let usage = Usage { log: Some(log), states: [(FIRST, file(1000, 3000))].into() };
+        space.record_usage(usage, &Histories::new());
+        assert_eq!(admit(&space, FIRST, 0).is_ok(), is_admitted, "{log:?}");
+    }
+}
+
+#[test]
 fn admitted_writes_count_until_a_measurement_must_have_seen_them() {
     for (free, used) in [(2000, 0), (100_000, 6000)] {
         let space = with_free(free);
