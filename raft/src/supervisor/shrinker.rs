@@ -42,8 +42,9 @@ const TURN_MAX: Duration = Duration::from_secs(600);
 const FREED_BYTES_MIN: u64 = 16 << 20;
 const FREED_BYTES_MIN_IF_SHORT: u64 = 2 << 20;
 
-/// The longest log that is copied while appends wait.
+/// The longest log that is copied while appends wait, normally and below the reserve.
 const LOG_BYTES_MAX: u64 = 32 << 20;
+const LOG_BYTES_MAX_IF_SHORT: u64 = 256 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum DataFile {
@@ -61,6 +62,7 @@ impl DataFile {
         };
         let spare_bytes = disk.free_bytes.saturating_sub(disk.reserve_bytes);
         let is_allowed = match self {
+            Self::Log if disk.is_short() => usage.used_bytes <= LOG_BYTES_MAX_IF_SHORT,
             Self::Log => usage.used_bytes <= LOG_BYTES_MAX && usage.file_bytes > spare_bytes / 4,
             Self::State(_) => true,
         };
@@ -191,7 +193,9 @@ mod tests {
     #[test]
     fn the_log_shrinks_only_if_it_is_short_and_the_disk_needs_its_space() {
         assert!(is_due(DataFile::Log, 32, 500, 1000));
-        assert!(!is_due(DataFile::Log, 33, 500, 499));
+        assert!(!is_due(DataFile::Log, 33, 500, 500));
+        assert!(is_due(DataFile::Log, 256, 500, 499));
+        assert!(!is_due(DataFile::Log, 257, 500, 499));
         assert!(!is_due(DataFile::Log, 32, 500, 9000));
     }
 }

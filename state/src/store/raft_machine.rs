@@ -91,6 +91,9 @@ impl<C: Binding> RaftStateMachine<C> for Store {
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
         if !force && !snapshot::is_likely_to_fit(&self.shared) {
             self.defer_build();
+            let shared = self.shared.clone();
+            // Verifying the newest snapshot takes long, and entries must be applied meanwhile.
+            tokio::spawn(disk::blocking::run(move || snapshot::release_held_space(&shared)));
             return None;
         }
         let fallback = self.listed_snapshot().filter(|_| !force);

@@ -28,6 +28,17 @@ pub(crate) fn is_likely_to_fit(shared: &Shared) -> bool {
     shared.free_bytes().saturating_add(older_bytes) >= needed_bytes
 }
 
+/// Deletes the older snapshot of a group whose next one does not fit even in its place, if half of
+/// the reserve is gone. Writes and shrinks then need that space more.
+pub(crate) fn release_held_space(shared: &Shared) {
+    let _no_build_is_running = shared.snapshots.building.lock();
+    if shared.free_bytes() < shared.options.disk_limits.reserve_bytes / 2
+        && let Err(fault) = shared.snapshots.keep_only_newest()
+    {
+        shared.health.fail_unless_closing(&fault);
+    }
+}
+
 /// Builds a snapshot of the applied state, stores it, and prunes old snapshots.
 pub(crate) fn build(shared: &Shared, on_low_space: OnLowSpace) -> Result<SnapshotFile, Fault> {
     let snapshots = &shared.snapshots;

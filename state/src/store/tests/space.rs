@@ -186,6 +186,21 @@ fn a_build_near_the_reserve_first_deletes_the_older_snapshot() {
 }
 
 #[test]
+fn the_older_snapshot_is_released_only_when_half_of_the_reserve_is_gone() {
+    for (reserve_bytes, is_kept) in [(0, true), (u64::MAX, false)] {
+        let fixture = Fixture::new();
+        let store = open_limited(&fixture, DiskLimits { reserve_bytes, spare_bytes: 0 });
+        let [older, newest] = [0..=10, 11..=20].map(|indexes| {
+            fixture.apply(&store, &entries(indexes));
+            store.build_snapshot().unwrap()
+        });
+        crate::store::snapshot::release_held_space(&store.shared);
+        assert!(newest.path().exists());
+        assert_eq!(older.path().exists(), is_kept);
+    }
+}
+
+#[test]
 fn an_empty_entry_deletes_the_requests_that_a_view_reports_as_expired() {
     const LATER_MS: u64 = 9_000_000;
     let fixture = Fixture::new();
