@@ -58,7 +58,7 @@ pub enum TopologyChange {
         group: GroupId,
         /// The replica's node.
         node: NodeId,
-        /// The replica's [id](Replica::id).
+        /// The replica's [id](ReplicaRecord::id).
         #[serde(rename = "stay")]
         id: u64,
         /// The replica's new phase, or `None` if it was deleted.
