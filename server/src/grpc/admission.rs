@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use tonic::Status;
 
 use super::call::GrpcCall;
-use super::inbox::{self, Inbox};
+use super::inbox::{self, Inbox, Wanted};
 use super::status;
 use crate::auth::Need;
 use crate::auth::credentials::Credentials;
@@ -36,17 +36,23 @@ pub(crate) struct GrpcEndpoint {
     serve: Serve,
     /// The length of the longest message, unless that follows from the limit on values.
     bytes_max: Option<usize>,
+    wanted: Wanted,
     is_endless: bool,
 }
 
 impl GrpcEndpoint {
     pub(crate) fn new(need: Need, serve: Serve) -> Self {
-        Self { need, serve, bytes_max: None, is_endless: false }
+        Self { need, serve, bytes_max: None, wanted: Wanted::First, is_endless: false }
     }
 
     /// Sets another limit on the length of a message.
     pub(crate) fn up_to(self, bytes_max: usize) -> Self {
         Self { bytes_max: Some(bytes_max), ..self }
+    }
+
+    /// Marks a method that takes a stream of requests.
+    pub(crate) fn streaming(self) -> Self {
+        Self { wanted: Wanted::All, ..self }
     }
 
     /// Marks a method whose response never ends, so that the gateway cannot relay it.
@@ -105,7 +111,7 @@ impl GrpcEndpoint {
         // A conditional write has two values.
         let bytes_max = self.bytes_max.unwrap_or(2 * options.value_bytes_max + BODY_BYTES_FRAME);
         let intake = Intake::new(body, guard.body_budget(), options.timeouts.body);
-        let inbox = Inbox::new(intake, bytes_max);
+        let inbox = Inbox::new(intake, bytes_max, self.wanted);
         let call = GrpcCall {
             guard: Arc::new(guard),
             metadata,

@@ -4,7 +4,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use api::budget::Reservation;
 use axum::http::{HeaderMap, HeaderName};
@@ -24,6 +24,15 @@ const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 /// Decodes a message.
 pub(super) type Decode<M> = fn(Bytes) -> Result<M, Status>;
 
+/// Which of the messages that arrive from now on a method gets. The others are only checked.
+#[derive(Clone, Copy)]
+pub(super) enum Wanted {
+    All,
+    /// tonic would reject a second message, but released clients may rely on it being ignored.
+    First,
+    None,
+}
+
 /// The messages of one call. tonic reads them from a clone, and the method takes their memory.
 #[derive(Clone)]
 pub(crate) struct Inbox {
@@ -31,11 +40,12 @@ pub(crate) struct Inbox {
     intake: Arc<Mutex<Intake>>,
     /// The length of the longest message.
     bytes_max: usize,
+    wanted: Wanted,
 }
 
 impl Inbox {
-    pub(super) fn new(intake: Intake, bytes_max: usize) -> Self {
-        Self { intake: Arc::new(Mutex::new(intake)), bytes_max }
+    pub(super) fn new(intake: Intake, bytes_max: usize, wanted: Wanted) -> Self {
+        Self { intake: Arc::new(Mutex::new(intake)), bytes_max, wanted }
     }
 
     /// Takes the reservation of the messages that were read, and ends their deadline.
@@ -43,15 +53,12 @@ impl Inbox {
         self.intake.lock().take()
     }
 
-    /// Reads the request of a method that tonic does not decode. As in tonic, a second message is
-    /// an error.
+    /// Reads the request of a method that tonic does not decode.
     pub(super) async fn only<M>(mut self, decode: Decode<M>) -> Result<tonic::Request<M>, Status> {
         let mut first = None;
         while let Some(frame) = self.frame().await {
-            if let Ok(framed) = frame?.into_data()
-                && first.replace(decode(framed.slice(PREFIX_BYTES..))?).is_some()
-            {
-                return Err(Status::internal("More than one request message."));
+            if let Ok(framed) = frame?.into_data() {
+                first = Some(decode(framed.slice(PREFIX_BYTES..))?);
             }
         }
         first.map(tonic::Request::new).ok_or_else(|| Status::internal("Missing request message."))
@@ -63,14 +70,27 @@ impl Body for Inbox {
     type Error = Status;
 
     fn poll_frame(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let next = self.intake.lock().poll_next(cx, |buffer| split_grpc(buffer, self.bytes_max));
-        next.map(|next| match next {
-            Ok(framed) => framed.map(|framed| Ok(Frame::data(framed))),
-            Err(unread) => status_of(unread).map(Err),
-        })
+        let bytes_max = self.bytes_max;
+        loop {
+            let next = self.intake.lock().poll_next(cx, |buffer| split_grpc(buffer, bytes_max));
+            let framed = match ready!(next) {
+                Ok(Some(framed)) => framed,
+                Ok(None) => return Poll::Ready(None),
+                Err(unread) => return Poll::Ready(status_of(unread).map(Err)),
+            };
+            match self.wanted {
+                Wanted::All => {}
+                Wanted::First => self.wanted = Wanted::None,
+                Wanted::None => {
+                    decode::<()>(framed.slice(PREFIX_BYTES..))?;
+                    continue;
+                }
+            }
+            return Poll::Ready(Some(Ok(Frame::data(framed))));
+        }
     }
 }
 

@@ -63,8 +63,6 @@ async fn a_broken_request_has_its_status_and_never_reaches_the_node() {
         (PUT, "identity", framed(1, &message), Code::Internal),
         (PUT, "identity", framed(2, &message), Code::Internal),
         (PUT, "identity", b"\0\xff\xff\xff\xff".to_vec(), Code::OutOfRange),
-        (PUT, "identity", whole.repeat(2), Code::Internal),
-        ("/rdb.v1.Kv/Txn", "identity", framed(0, b"").repeat(2), Code::Internal),
         (PUT, "gzip", whole.clone(), Code::Unimplemented),
         ("/rdb.v1.Kv/Txn", "identity", framed(0, b"\xff"), Code::InvalidArgument),
         ("/rdb.v1.Kv/Other", "identity", whole.clone(), Code::Unimplemented),
@@ -77,9 +75,9 @@ async fn a_broken_request_has_its_status_and_never_reaches_the_node() {
 }
 
 #[tokio::test]
-async fn a_message_may_arrive_in_pieces() {
+async fn a_message_may_arrive_in_pieces_and_only_the_first_one_runs() {
     let node = start().await;
-    let bytes = framed(0, &request().encode_to_vec());
+    let bytes = framed(0, &request().encode_to_vec()).repeat(2);
     let pieces = bytes.iter().map(|byte| vec![*byte]).collect();
     assert_eq!(call(&node, PUT, "identity", pieces).await, None);
     assert_eq!((node.fake.calls(), node.fake.value("c", b"k").unwrap()), (1, "v".into()));
