@@ -82,8 +82,12 @@ impl EtcdInbox {
         self.encoded().and_then(|message| std::future::ready(super::decode(message))).boxed()
     }
 
-    /// Like [`Self::stream`], without decoding the requests.
-    pub(super) fn encoded(self) -> EncodedStream {
+    /// Like [`Self::stream`], but encodes the requests again, without their unknown fields.
+    pub(super) fn known_fields<M: Message + Default + 'static>(self) -> EncodedStream {
+        self.stream::<M>().map_ok(|message| message.encode_to_vec().into()).boxed()
+    }
+
+    fn encoded(self) -> EncodedStream {
         let messages = stream::try_unfold(self, |mut inbox| async move {
             let message = inbox.next().await?;
             drop(inbox.intake.take());

@@ -160,7 +160,8 @@ impl Exchange {
             Method::LeaseKeepAlive => {
                 let session = Session::new(store, guard, Reservation::default());
                 let call = EtcdCall { exchange: self, session };
-                let response = Box::pin(call.serve(method, inbox.encoded())).await?;
+                let requests = inbox.known_fields::<wire::LeaseKeepAliveRequest>();
+                let response = Box::pin(call.serve(method, requests)).await?;
                 return Ok(Endless::mark(response.into_response()));
             }
             _ => {

@@ -28,9 +28,9 @@ use super::session::Session;
 use super::{Exchange, cluster, lease, txn};
 use crate::grpc::call::GrpcResult;
 
-/// The longest request of `Lease`, whose valid ones have at most 22 bytes. tonic keeps the memory
-/// of a stream's largest message, and a node may have as many keepalive streams as watches.
-const LEASE_BYTES_MAX: usize = 1024;
+/// The longest keepalive without unknown fields. tonic keeps the memory of a stream's largest
+/// message, and a node may have as many keepalive streams as watches.
+const KEEPALIVE_BYTES_MAX: usize = 11;
 
 /// One admitted call.
 pub(super) struct EtcdCall {
@@ -63,10 +63,12 @@ impl EtcdCall {
             }
             Method::LeaseGrant
             | Method::LeaseRevoke
-            | Method::LeaseKeepAlive
             | Method::LeaseTimeToLive
             | Method::LeaseLeases => {
-                LeaseServer::new(self).max_decoding_message_size(LEASE_BYTES_MAX).call(request)
+                LeaseServer::new(self).max_decoding_message_size(usize::MAX).call(request)
+            }
+            Method::LeaseKeepAlive => {
+                LeaseServer::new(self).max_decoding_message_size(KEEPALIVE_BYTES_MAX).call(request)
             }
             Method::MemberList => ClusterServer::new(self).call(request),
             Method::Status | Method::Alarm | Method::Defragment => {

@@ -17,6 +17,7 @@ mod draining;
 mod early;
 mod errors;
 mod etcd;
+mod etcd_protocol;
 mod frames;
 mod grpc;
 mod grpc_frames;

@@ -1,0 +1,53 @@
+//! Tests how etcd's API reads requests that generated clients do not send.
+
+use api::limits::ETCD_REQUEST_BYTES_MAX;
+use api::service::Transacted;
+use api::wire::etcd::LeaseKeepAliveRequest;
+use http_body_util::BodyExt;
+use prost::Message;
+use tonic::Code;
+
+use crate::harness::{Node, start};
+
+fn framed(flag: u8, message: &[u8]) -> Vec<u8> {
+    [&[flag][..], &u32::try_from(message.len()).unwrap().to_be_bytes(), message].concat()
+}
+
+/// Appends an unknown field, so that the message has `length` bytes.
+fn padded(message: &impl Message, length: usize) -> Vec<u8> {
+    let mut bytes = message.encode_to_vec();
+    prost::encoding::bytes::encode(15, &vec![0; length - bytes.len() - 4], &mut bytes);
+    assert_eq!(bytes.len(), length);
+    bytes
+}
+
+/// Lets the next transaction succeed without results.
+fn script_revision(node: &Node) {
+    let results = Some(Vec::new());
+    let read = Transacted { succeeded: true, revision: 1, results, replay: false, route: None };
+    node.fake.script.lock().txns.push_back(read);
+}
+
+/// Makes a gRPC call, and returns its final status.
+async fn call(node: &Node, method: &str, headers: &[(&str, &str)], body: Vec<u8>) -> Code {
+    let http = reqwest::Client::builder().http2_prior_knowledge().build().unwrap();
+    let mut request = http.post(format!("http://{}/etcdserverpb.{method}", node.address));
+    for (name, value) in [("content-type", "application/grpc")].iter().chain(headers) {
+        request = request.header(*name, *value);
+    }
+    let (head, body) = hyper::Response::from(request.body(body).send().await.unwrap()).into_parts();
+    let body = body.collect().await.unwrap();
+    Code::from_bytes(body.trailers().unwrap_or(&head.headers)["grpc-status"].as_bytes())
+}
+
+#[tokio::test]
+async fn lease_requests_have_the_same_size_limit_as_others() {
+    let node = start().await;
+    let request = |length| framed(0, &padded(&LeaseKeepAliveRequest { id: -1 }, length));
+    for method in ["Lease/LeaseKeepAlive", "Lease/LeaseTimeToLive"] {
+        script_revision(&node);
+        assert_eq!(call(&node, method, &[], request(ETCD_REQUEST_BYTES_MAX)).await, Code::Ok);
+        let too_large = request(ETCD_REQUEST_BYTES_MAX + 1);
+        assert_eq!(call(&node, method, &[], too_large).await, Code::InvalidArgument);
+    }
+}
