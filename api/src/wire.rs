@@ -45,9 +45,17 @@ mod generated {
         /// The path prefix of etcd's JSON gateway.
         pub const JSON_PATH: &str = "/v3/";
 
+        /// [`JSON_PATH`], and the alias that older clients use.
+        pub const JSON_PATHS: [&str; 2] = [JSON_PATH, "/v3beta/"];
+
+        /// The part of a path below the JSON gateway's prefix.
+        pub fn json_route(path: &str) -> Option<&str> {
+            JSON_PATHS.iter().find_map(|prefix| path.strip_prefix(prefix))
+        }
+
         /// Whether the path belongs to etcd's API, in gRPC or in JSON.
         pub fn is_route(path: &str) -> bool {
-            is_grpc(path) || path.starts_with(JSON_PATH) || matches!(path, "/version" | "/health")
+            is_grpc(path) || json_route(path).is_some() || matches!(path, "/version" | "/health")
         }
 
         /// Whether the path is that of one of etcd's gRPC calls.
@@ -58,8 +66,8 @@ mod generated {
         /// Whether the response may be quiet, and never end. A keepalive in JSON ends with its
         /// request.
         pub fn is_endless(path: &str) -> bool {
-            ["/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive", "/v3/watch"]
-                .contains(&path)
+            ["/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive"].contains(&path)
+                || matches!(json_route(path), Some("watch"))
         }
 
         /// The collection that is served unless the port or a header selects another.

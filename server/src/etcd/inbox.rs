@@ -215,7 +215,7 @@ mod tests {
     fn fuzz_etcd_json() {
         let seeds = [
             r#"{"compare":[{"key":"aw==","target":"MOD","modRevision":"7"}],"x":"}\""}"#,
-            r#"{"success":[{"request_txn":{"failure":[{"request_put":{"key":"aw=="}}]}}]}"#,
+            r#"{"success":[{"request_txn":{"failure":[{"request_put":{"key":"aw\n=="}}]}}]}"#,
             r#"{"create_request":{"key":"aw==","filters":["NOPUT",1]}} {"progress_request":{}}"#,
         ];
         let long = "x".repeat(2000);

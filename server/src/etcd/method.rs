@@ -1,6 +1,6 @@
 //! The methods of etcd's API, with their paths in gRPC and in JSON.
 
-use api::wire::etcd::JSON_PATH;
+use api::wire::etcd::{JSON_PATH, JSON_PATHS, json_route};
 
 use super::error::Error;
 use crate::auth::Need;
@@ -76,14 +76,16 @@ const REPLACEMENTS: [(&str, &str, &str); 12] = [
 /// Every path of every method.
 pub(super) fn paths() -> impl Iterator<Item = (String, Protocol, Method)> {
     METHODS.into_iter().flat_map(|(method, _, paths)| {
-        let json =
-            paths.iter().map(move |path| (format!("{JSON_PATH}{path}"), Protocol::Json, method));
+        let json = paths.iter().flat_map(move |path| {
+            JSON_PATHS.map(|prefix| (format!("{prefix}{path}"), Protocol::Json, method))
+        });
         json.chain([(method.grpc_path(), Protocol::Grpc, method)])
     })
 }
 
 /// The error for any other path. It names the method's replacement, if there is one.
 pub(super) fn unimplemented(path: &str) -> Error {
+    let path = json_route(path).map_or(path.to_owned(), |route| format!("{JSON_PATH}{route}"));
     let mut all = REPLACEMENTS.iter();
     let found = all.find(|(grpc, json, _)| path.starts_with(grpc) || path.starts_with(json));
     let advice = found.map(|(.., command)| format!("; use `{command}`"));
@@ -167,6 +169,7 @@ mod tests {
             assert_eq!(method_at(&format!("/etcdserverpb.{name}")).ok(), Some(method));
             for path in paths {
                 assert_eq!(method_at(&format!("/v3/{path}")).ok(), Some(method));
+                assert_eq!(method_at(&format!("/v3beta/{path}")).ok(), Some(method));
             }
             assert_eq!(json::to_protobuf(method, b"{}").ok(), Some(bytes::Bytes::new()));
             assert!(ETCD_OPS.contains(&method.op()));

@@ -86,7 +86,8 @@ pub(crate) fn routes(listener: &Arc<Listener>) -> Router<Arc<ServerState>> {
         router = router.route(&path, serve(protocol, EtcdEndpoint::Method(method)));
     }
     let packages = wire::GRPC_PATHS.map(|prefix| (prefix, Protocol::Grpc));
-    for (prefix, protocol) in packages.into_iter().chain([(wire::JSON_PATH, Protocol::Json)]) {
+    let gateways = wire::JSON_PATHS.map(|prefix| (prefix, Protocol::Json));
+    for (prefix, protocol) in packages.into_iter().chain(gateways) {
         let others = serve(protocol, EtcdEndpoint::Unimplemented);
         router = router.route(prefix, others.clone()).route(&format!("{prefix}{{*rest}}"), others);
     }
