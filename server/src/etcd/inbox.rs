@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::budget::{MemoryBudget, Reservation};
 use api::limits::{BODY_BYTES_FRAME, TXN_OPS_MAX};
 use axum::body::Body;
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use bytes::{Buf, Bytes, BytesMut};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
@@ -13,9 +13,9 @@ use prost::Message;
 use tokio::time::timeout;
 
 use super::error::{Error, TOO_MANY_OPS};
-use super::json;
 use super::method::{Method, Protocol};
 use super::output::EncodedStream;
+use super::{gzip, json};
 use crate::framing::intake::{Intake, PREFIX_BYTES, Unread, split_grpc};
 use crate::http::error::HttpError;
 use crate::options::Options;
@@ -37,6 +37,10 @@ struct Splitter {
     protocol: Protocol,
     scanner: JsonScanner,
     bytes_max: usize,
+    /// The memory for decompressed messages, if the call uses gzip.
+    gzip_budget: Option<MemoryBudget>,
+    /// Whether the message that is arriving is compressed.
+    is_compressed: bool,
 }
 
 /// Finds the end of a JSON object that arrives in pieces, looking at each byte once.
@@ -58,8 +62,14 @@ impl EtcdInbox {
         options: &Options,
     ) -> Self {
         let (bytes_max, timeout) = (options.etcd_bytes_max(), options.timeouts.body);
-        let splitter = Splitter { method, protocol, scanner: JsonScanner::default(), bytes_max };
+        let splitter = Splitter::new(method, protocol, bytes_max);
         Self { intake: Intake::new(body, budget, timeout), splitter, timeout }
+    }
+
+    /// Accepts compressed messages, if the call's headers announce gzip.
+    pub(super) fn accept_encoding(&mut self, headers: &HeaderMap, budget: &MemoryBudget) {
+        let is_gzip = headers.get("grpc-encoding").is_some_and(|name| name == "gzip");
+        self.splitter.gzip_budget = is_gzip.then(|| budget.clone());
     }
 
     /// Reads the request of a unary method. An empty body is a message with no fields.
@@ -89,6 +99,10 @@ impl EtcdInbox {
 
     fn encoded(self) -> EncodedStream {
         let messages = stream::try_unfold(self, |mut inbox| async move {
+            if inbox.splitter.gzip_budget.is_some() {
+                // One frame may hold many messages that each expand to the limit.
+                tokio::task::yield_now().await;
+            }
             let message = inbox.next().await?;
             drop(inbox.intake.take());
             Ok(message.map(|message| (message, inbox)))
@@ -102,11 +116,28 @@ impl EtcdInbox {
 }
 
 impl Splitter {
+    fn new(method: Method, protocol: Protocol, bytes_max: usize) -> Self {
+        let scanner = JsonScanner::default();
+        Self { method, protocol, scanner, bytes_max, gzip_budget: None, is_compressed: false }
+    }
+
+    fn split_grpc(&mut self, buffer: &mut BytesMut) -> Result<Option<Bytes>, Error> {
+        if let (Some(flag @ 1), Some(_)) = (buffer.first_mut(), &self.gzip_budget) {
+            *flag = 0;
+            self.is_compressed = true;
+        }
+        let Some(mut framed) = split_grpc(buffer, self.bytes_max)? else { return Ok(None) };
+        let message = framed.split_off(PREFIX_BYTES);
+        match (std::mem::take(&mut self.is_compressed), &self.gzip_budget) {
+            (true, Some(budget)) => gzip::decompress(&message, self.bytes_max, budget).map(Some),
+            _ => Ok(Some(message)),
+        }
+    }
+
     /// Removes the first message from the buffer, if all of it has arrived.
     fn split(&mut self, buffer: &mut BytesMut) -> Result<Option<Bytes>, Error> {
         if self.protocol == Protocol::Grpc {
-            let framed = split_grpc(buffer, self.bytes_max)?;
-            return Ok(framed.map(|mut framed| framed.split_off(PREFIX_BYTES)));
+            return self.split_grpc(buffer);
         }
         buffer.advance(buffer.len() - buffer.trim_ascii_start().len());
         let Some(end) = self.scanner.end_of_object(buffer)? else {
@@ -148,7 +179,7 @@ impl JsonScanner {
 impl From<Unread> for Error {
     fn from(unread: Unread) -> Self {
         match unread {
-            Unread::Compressed(_) => Self::unimplemented("compressed messages".to_owned()),
+            Unread::Compressed(_) => Self::unimplemented("this compression; use gzip".to_owned()),
             Unread::TooLarge { .. } => Self::too_large(),
             Unread::Truncated | Unread::Interrupted => Self::invalid("the request is incomplete"),
             Unread::Busy => HttpError::busy("busy: too many large requests; try again").into(),
@@ -186,12 +217,7 @@ mod tests {
 
     /// Converts the complete messages of a JSON body that arrives in pieces of this size.
     fn convert(method: Method, body: &[u8], piece_bytes: usize) -> Result<Vec<Bytes>, String> {
-        let mut splitter = Splitter {
-            method,
-            protocol: Protocol::Json,
-            scanner: JsonScanner::default(),
-            bytes_max: 1 << 20,
-        };
+        let mut splitter = Splitter::new(method, Protocol::Json, 1 << 20);
         let mut buffer = BytesMut::new();
         let mut messages = Vec::new();
         for piece in body.chunks(piece_bytes) {

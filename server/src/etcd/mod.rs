@@ -6,6 +6,7 @@
 //! * [`method`] lists the methods with their paths and permissions.
 //! * [`services`] implements tonic's traits.
 //! * [`inbox`] and [`output`] read and write messages in either protocol, which [`json`] converts.
+//!   [`gzip`] decompresses requests.
 //! * [`session`] selects the store, and makes the calls to the service.
 //! * [`range`], [`txn`], [`watch`], [`lease`] and [`cluster`] implement the methods. They share
 //!   [`keys`] and [`selection`].
@@ -13,6 +14,7 @@
 
 mod cluster;
 mod error;
+mod gzip;
 mod inbox;
 mod json;
 mod keys;
@@ -150,6 +152,7 @@ impl Exchange {
         let guard =
             Guard::admit(state, store.credentials(), store.has_own_id(), method.need()).await?;
         let mut inbox = EtcdInbox::new(body, method, protocol, guard.body_budget(), &state.options);
+        inbox.accept_encoding(&self.head.headers, guard.body_budget());
         let budget = guard.response_budget().clone();
         let output = match method {
             Method::Watch => Output::Stream(watch::serve(store, inbox, &self.head.headers)?),

@@ -1,8 +1,12 @@
 //! Tests how etcd's API reads requests that generated clients do not send.
 
+use std::io::Read;
+
 use api::limits::ETCD_REQUEST_BYTES_MAX;
 use api::service::Transacted;
 use api::wire::etcd::LeaseKeepAliveRequest;
+use flate2::Compression;
+use flate2::bufread::GzEncoder;
 use http_body_util::BodyExt;
 use prost::Message;
 use tonic::Code;
@@ -49,5 +53,31 @@ async fn lease_requests_have_the_same_size_limit_as_others() {
         assert_eq!(call(&node, method, &[], request(ETCD_REQUEST_BYTES_MAX)).await, Code::Ok);
         let too_large = request(ETCD_REQUEST_BYTES_MAX + 1);
         assert_eq!(call(&node, method, &[], too_large).await, Code::InvalidArgument);
+    }
+}
+
+#[tokio::test]
+async fn gzip_is_accepted_up_to_the_size_limit_of_its_content() {
+    let node = start().await;
+    let request = |length| {
+        let message = padded(&LeaseKeepAliveRequest { id: 1 }, length);
+        let mut compressed = Vec::new();
+        GzEncoder::new(&*message, Compression::fast()).read_to_end(&mut compressed).unwrap();
+        framed(1, &compressed)
+    };
+    let largest = request(ETCD_REQUEST_BYTES_MAX);
+    (0..3).for_each(|_| script_revision(&node));
+    for (method, encoding, body, code) in [
+        ("Lease/LeaseTimeToLive", "gzip", largest.clone(), Code::Ok),
+        ("Lease/LeaseKeepAlive", "gzip", [largest.clone(), framed(0, b"")].concat(), Code::Ok),
+        (
+            "Lease/LeaseTimeToLive",
+            "gzip",
+            request(ETCD_REQUEST_BYTES_MAX + 1),
+            Code::InvalidArgument,
+        ),
+        ("Lease/LeaseTimeToLive", "snappy", largest, Code::Unimplemented),
+    ] {
+        assert_eq!(call(&node, method, &[("grpc-encoding", encoding)], body).await, code);
     }
 }
