@@ -9,6 +9,7 @@ use std::sync::Arc;
 use api::txn::InvalidTxn;
 use api::{Applied, Unavailable};
 use axum::http::StatusCode;
+use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use crate::framing::txn::Undecodable;
@@ -79,6 +80,15 @@ impl Error {
     pub(super) fn unknown_if(mut self, may_have_run: bool) -> Self {
         if may_have_run {
             self.cause.applied = Applied::Unknown;
+        }
+        self
+    }
+
+    /// Blames the client's deadline for unavailability, if that deadline has passed.
+    pub(super) fn at_deadline(self, deadline: Option<Instant>) -> Self {
+        let has_passed = deadline.is_some_and(|deadline| deadline <= Instant::now());
+        if has_passed && self.status().0 == Code::Unavailable {
+            return self.reworded(Code::DeadlineExceeded, "context deadline exceeded");
         }
         self
     }

@@ -72,11 +72,15 @@ impl EtcdInbox {
         self.splitter.gzip_budget = is_gzip.then(|| budget.clone());
     }
 
-    /// Reads the request of a unary method. An empty body is a message with no fields.
+    /// Reads the request of a unary method. In JSON, an empty body is a message with no fields.
     pub(super) async fn only(&mut self) -> Result<(Bytes, Reservation), Error> {
         let time = self.timeout;
         let read = async {
-            let message = self.next().await?.unwrap_or_default();
+            let message = match self.next().await? {
+                Some(message) => message,
+                None if self.splitter.protocol == Protocol::Json => Bytes::new(),
+                None => return Err(Error::invalid("the call has no message")),
+            };
             match self.next().await? {
                 Some(_) => Err(Error::invalid("this method takes only one message")),
                 None => Ok((message, self.intake.take())),

@@ -30,26 +30,29 @@ mod txn;
 mod watch;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::budget::Reservation;
 use api::wire::etcd as wire;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::Method as HttpMethod;
+use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
+use axum::http::{Method as HttpMethod, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use prost::Message;
+use tokio::time::Instant;
 
 use crate::framing::txn::check_txn;
 use crate::guard::Guard;
 use crate::http::context::{Listener, RequestContext};
 use crate::http::error::HttpError;
-use crate::http::relayed;
 use crate::http::reply::Endless;
+use crate::http::{header, relayed};
 use crate::metrics::requests::OK;
 use crate::state::ServerState;
 use error::Error;
@@ -125,7 +128,9 @@ impl Exchange {
                 timer.set_op(method.op());
                 // If the proxy repeats a write, another node may have applied it already (H4).
                 let is_repeat = method.writes() && self.context.caller.repeats(&self.head.headers);
-                self.call(method, body).await.map_err(|error| error.unknown_if(is_repeat))
+                let deadline = self.deadline();
+                let result = self.call(method, body).await;
+                result.map_err(|error| error.unknown_if(is_repeat).at_deadline(deadline))
             }
             Err(error) => Err(error),
         };
@@ -138,7 +143,27 @@ impl Exchange {
         if self.head.method != HttpMethod::POST {
             return Err(HttpError::wrong_method().into());
         }
+        if self.protocol == Protocol::Grpc && !self.has_grpc_content() {
+            let text = "a gRPC call needs the content type application/grpc";
+            let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
+            return Err(HttpError::new(status, "bad_request", text).into());
+        }
         Ok(())
+    }
+
+    fn has_grpc_content(&self) -> bool {
+        let media_type = self.head.headers.get(CONTENT_TYPE);
+        let suffix = media_type.and_then(|name| name.as_bytes().strip_prefix(b"application/grpc"));
+        matches!(suffix, Some([] | [b'+' | b';', ..]))
+    }
+
+    /// When a gRPC client stops waiting, if it says so.
+    fn deadline(&self) -> Option<Instant> {
+        if self.protocol != Protocol::Grpc {
+            return None;
+        }
+        let timeout = header::grpc_timeout(&self.head.headers, Duration::MAX);
+        Instant::now().checked_add(timeout.unwrap_or_default())
     }
 
     async fn call(self, method: Method, body: Body) -> Result<Response, Error> {

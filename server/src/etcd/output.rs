@@ -101,7 +101,12 @@ pub(super) fn error(protocol: Protocol, error: &Error) -> Response {
     let (code, text) = error.status();
     if protocol == Protocol::Grpc {
         let metadata = grpc::status::of(error.cause()).metadata().clone();
-        return Status::with_metadata(code, text, metadata).into_http();
+        let mut response = Status::with_metadata(code, text, metadata).into_http();
+        // A client that does not speak gRPC would take 200 for a success.
+        if error.cause().status == StatusCode::UNSUPPORTED_MEDIA_TYPE {
+            *response.status_mut() = error.cause().status;
+        }
+        return response;
     }
     // Builds of etcd differ in whether they send `error`, and older clients read only that.
     Reply::json(&json!({"error": text, "code": code as i32, "message": text}))

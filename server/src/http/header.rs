@@ -7,7 +7,7 @@ use api::limits::IDEMPOTENCY_KEY_BYTES_MAX;
 use api::service::{OutsideId, Route};
 use api::wire::headers::quality;
 use axum::http::header::{CONTENT_ENCODING, TRANSFER_ENCODING};
-use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 
 use crate::http::error::HttpError;
 
@@ -126,6 +126,9 @@ pub(crate) fn timeout(headers: &HeaderMap, max: Duration) -> Result<Duration, Ht
     }
 }
 
+/// A shorter `grpc-timeout` has passed by the time that its request is parsed.
+const GRPC_TIMEOUT_MIN: Duration = Duration::from_micros(10);
+
 /// Like [`timeout`], for `grpc-timeout`, which has up to eight digits and a unit.
 pub(crate) fn grpc_timeout(headers: &HeaderMap, max: Duration) -> Result<Duration, HttpError> {
     let Some(requested) = single(headers, &GRPC_TIMEOUT)? else { return Ok(max) };
@@ -144,10 +147,13 @@ pub(crate) fn grpc_timeout(headers: &HeaderMap, max: Duration) -> Result<Duratio
         Some(unit * count)
     });
     match requested {
-        Some(requested) if !requested.is_zero() => Ok(max.min(requested)),
-        _ => {
-            Err(HttpError::bad_request("header grpc-timeout must be a time above 0, such as 500m"))
+        Some(requested) if requested >= GRPC_TIMEOUT_MIN => Ok(max.min(requested)),
+        Some(_) => {
+            let text = "the call's deadline has passed; set a later one";
+            let error = HttpError::new(StatusCode::GATEWAY_TIMEOUT, "timeout", text);
+            Err(HttpError { retryable: true, ..error })
         }
+        None => Err(HttpError::bad_request("header grpc-timeout must be a time, such as 500m")),
     }
 }
 
@@ -291,7 +297,7 @@ mod tests {
 
     #[test]
     fn fuzz_grpc_timeouts() {
-        let seeds = ["100m", "99999999H", "1n"];
+        let seeds = ["100m", "99999999H", "10000n"];
         let max = Duration::from_secs(5);
         let target = Target::new("grpc timeouts", seeds);
         target.run(|input| {

@@ -81,3 +81,19 @@ async fn gzip_is_accepted_up_to_the_size_limit_of_its_content() {
         assert_eq!(call(&node, method, &[("grpc-encoding", encoding)], body).await, code);
     }
 }
+
+#[tokio::test]
+async fn an_expired_or_malformed_call_never_reaches_the_node() {
+    let node = start().await;
+    let put = framed(0, b"\x0a\x01k");
+    for timeout in ["0n", "1n"] {
+        let code = call(&node, "KV/Put", &[("grpc-timeout", timeout)], put.clone()).await;
+        assert_eq!(code, Code::DeadlineExceeded);
+    }
+    assert_eq!(call(&node, "Lease/LeaseGrant", &[], Vec::new()).await, Code::InvalidArgument);
+    for media_type in ["text/plain", "application/grpc-web"] {
+        let headers = [("content-type", media_type)];
+        assert_eq!(node.send("POST /etcdserverpb.KV/Put", &headers, &put).await.status, 415);
+    }
+    assert_eq!(node.fake.calls(), 0);
+}

@@ -28,7 +28,8 @@ async fn a_path_that_only_begins_like_a_method_is_unimplemented() {
         "/etcdserverpb.Lease/Lease",
         "/v3lockpb.Lock/Lock",
     ] {
-        let response = node.send(&format!("POST {path}"), &[], b"").await;
+        let response =
+            node.send(&format!("POST {path}"), &[("content-type", "application/grpc")], b"").await;
         assert_eq!(response.header("grpc-status"), Some("12"), "{path}");
     }
     for path in ["/v3/", "/v3/kv", "/v3/kv/put/", "/v3/auth/user/add"] {
