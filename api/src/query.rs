@@ -3,8 +3,10 @@
 //! Plain gets and scans have an older encoding, which nodes of every release understand. All of the
 //! queries here require [`version::COORDINATION`](crate::version::COORDINATION).
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
+use crate::codec::{Malformed, Reader};
+use crate::encode::Encode;
 use crate::listing::Delimiter;
 use crate::row::{KeyRange, LeaseId, Row};
 use crate::txn::{RangeRead, Txn, TxnOutcome, TxnResults};
@@ -229,9 +231,32 @@ pub struct Lease {
     pub rows: u64,
     /// The keys of those rows, if they were asked for.
     pub keys: Vec<Bytes>,
+    /// Orders the leases that were renewed in the same millisecond. It is not sent between nodes.
+    pub renewal: u64,
 }
 
-encode_struct!(Lease { id, ttl_ms, remaining_ms, owner, rows, keys });
+impl Encode for Lease {
+    fn put(&self, to: &mut BytesMut) {
+        self.id.put(to);
+        self.ttl_ms.put(to);
+        self.remaining_ms.put(to);
+        self.owner.put(to);
+        self.rows.put(to);
+        self.keys.put(to);
+    }
+
+    fn take(reader: &mut Reader) -> Result<Self, Malformed> {
+        Ok(Self {
+            id: Encode::take(reader)?,
+            ttl_ms: Encode::take(reader)?,
+            remaining_ms: Encode::take(reader)?,
+            owner: Encode::take(reader)?,
+            rows: Encode::take(reader)?,
+            keys: Encode::take(reader)?,
+            renewal: 0,
+        })
+    }
+}
 
 /// Why a replica has no result for a [`Query`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -65,12 +65,15 @@ pub(super) async fn time_to_live(
     Ok(wire::LeaseTimeToLiveResponse { header, id, ttl, granted_ttl, keys: lease.keys })
 }
 
+/// Lists the leases, the earliest expiry first.
 pub(super) async fn list(session: &Arc<Session>) -> Result<wire::LeaseLeasesResponse, Error> {
     let header = session.store.header(session.revision().await?);
     let listed = session.run(false, |session, call, name| async move {
         session.guard.list_leases(call, name).await
     });
-    let ids = listed.await?.into_iter().map(|lease| keys::lease_number(lease.id));
+    let mut leases = listed.await?;
+    leases.sort_by_key(|lease| (lease.remaining_ms, lease.renewal));
+    let ids = leases.into_iter().map(|lease| keys::lease_number(lease.id));
     Ok(wire::LeaseLeasesResponse {
         header,
         leases: ids.map(|id| wire::LeaseStatus { id }).collect(),

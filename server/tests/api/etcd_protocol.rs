@@ -9,6 +9,7 @@ use flate2::Compression;
 use flate2::bufread::GzEncoder;
 use http_body_util::BodyExt;
 use prost::Message;
+use serde_json::json;
 use tonic::Code;
 
 use crate::harness::{Node, start};
@@ -96,4 +97,16 @@ async fn an_expired_or_malformed_call_never_reaches_the_node() {
         assert_eq!(node.send("POST /etcdserverpb.KV/Put", &headers, &put).await.status, 415);
     }
     assert_eq!(node.fake.calls(), 0);
+}
+
+#[tokio::test]
+async fn leases_are_listed_with_the_earliest_expiry_first() {
+    let node = start().await;
+    for (id, ttl) in [(1, 30), (2, 10), (3, 20)] {
+        let grant = json!({"ID": id, "TTL": ttl}).to_string();
+        node.send("POST /v3/lease/grant", &[], grant.as_bytes()).await;
+    }
+    script_revision(&node);
+    let listed = node.send("POST /v3beta/lease/leases", &[], b"").await.json();
+    assert_eq!(listed["leases"], json!([{"ID": "2"}, {"ID": "3"}, {"ID": "1"}]));
 }

@@ -238,8 +238,8 @@ impl LeaseRecord {
     }
 
     fn describe(self, id: LeaseId, now_ms: u64) -> Lease {
-        let Self { ttl_ms, owner, rows, .. } = self;
+        let Self { ttl_ms, owner, rows, renewal, .. } = self;
         let remaining_ms = self.remaining_ms.saturating_sub(now_ms.saturating_sub(self.renewed_ms));
-        Lease { id, ttl_ms, remaining_ms, owner, rows, keys: Vec::new() }
+        Lease { id, ttl_ms, remaining_ms, owner, rows, keys: Vec::new(), renewal }
     }
 }

@@ -72,7 +72,15 @@ impl Script {
         if self.leases.contains_key(&id) {
             return Err(RequestError::LeaseExists { id });
         }
-        let lease = Lease { id, ttl_ms, remaining_ms: ttl_ms, owner, rows: 0, keys: Vec::new() };
+        let lease = Lease {
+            id,
+            ttl_ms,
+            remaining_ms: ttl_ms,
+            owner,
+            rows: 0,
+            keys: Vec::new(),
+            renewal: 0,
+        };
         self.leases.insert(id, lease);
         self.renew(id)
     }
