@@ -208,6 +208,10 @@ pub const TTL_MS_MAX: u64 = 36_525 * 86_400_000;
 /// The maximum number of operations in a transaction, and of compares, including nested ones.
 pub const TXN_OPS_MAX: usize = 1_000;
 
+/// The same limit in the log format, which only a setting of etcd's API lets a client reach.
+/// Operations are numbered in 16 bits.
+pub const TXN_OPS_HARD_MAX: usize = 1 << 15;
+
 /// The maximum nesting depth of transactions, counting the outermost.
 pub const TXN_DEPTH_MAX: usize = 8;
 
@@ -263,7 +267,7 @@ pub use self::RESULT_VALUES_BYTES_MAX as ANSWER_VALUES_BYTES_MAX;
 #[doc(hidden)]
 pub use self::TOKEN_USE_INTERVAL as TOKEN_USE_EVERY;
 
-const _: () = assert!(ENTRY_BYTES_MAX > TXN_BYTES_MAX + 128 * TXN_OPS_MAX);
+const _: () = assert!(ENTRY_BYTES_MAX > TXN_BYTES_MAX + 128 * TXN_OPS_HARD_MAX);
 const _: () = assert!(VALUE_BYTES_DEFAULT <= VALUE_BYTES_HARD_MAX);
 const _: () = assert!(ENTRY_BYTES_MAX > 2 * VALUE_BYTES_HARD_MAX + KEY_BYTES_MAX);
 const _: () = assert!(RANGE_ROWS_DEFAULT <= RANGE_ROWS_MAX);

@@ -31,6 +31,9 @@ pub const COORDINATION: u32 = 4;
 /// Keys longer than [`KEY_BYTES_MAX_V3`](crate::limits::KEY_BYTES_MAX_V3).
 pub const LONG_KEYS: u32 = 4;
 
+/// Transactions above [`TXN_OPS_MAX`](crate::limits::TXN_OPS_MAX) operations or compares.
+pub const WIDE_TXNS: u32 = 5;
+
 /// Trimming the newest revision of an ordered collection.
 pub const TRIM_NEWEST: u32 = 5;
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use api::limits::{
     BODY_BYTES_FRAME, BODY_BYTES_PER_VALUE_BYTE, ETCD_REQUEST_BYTES_MAX, REQUEST_TIMEOUT_DEFAULT,
-    REQUEST_TIMEOUT_MAX, VALUE_BYTES_DEFAULT, VALUE_BYTES_HARD_MAX,
+    REQUEST_TIMEOUT_MAX, TXN_OPS_MAX, VALUE_BYTES_DEFAULT, VALUE_BYTES_HARD_MAX,
 };
 
 /// The default limit on open connections. Each costs a task, two buffers and a file descriptor.
@@ -23,6 +23,9 @@ pub const REQUESTS_DEFAULT: usize = 8_192;
 
 /// The default limit on open watches. Further ones get `busy`. One principal may open half of them.
 pub const WATCHES_DEFAULT: usize = 50_000;
+
+/// etcd's default limit on the length of a transaction's lists.
+pub const ETCD_TXN_OPS_DEFAULT: usize = 128;
 
 /// The default time for which a stopping node lets requests finish.
 pub const DRAIN_TIME_DEFAULT: Duration = Duration::from_secs(10);
@@ -86,6 +89,8 @@ pub struct Options {
     pub node: String,
     /// The longest value a client may write.
     pub value_bytes_max: usize,
+    /// The longest list of compares or operations in one of etcd's transactions.
+    pub etcd_txn_ops_max: usize,
     /// How long a request may take. A client may request a shorter timeout.
     pub request_timeout: Duration,
     /// The most concurrent calls to the service.
@@ -166,6 +171,7 @@ impl Options {
         Self {
             node: node.into(),
             value_bytes_max: VALUE_BYTES_DEFAULT,
+            etcd_txn_ops_max: ETCD_TXN_OPS_DEFAULT,
             request_timeout: REQUEST_TIMEOUT_DEFAULT,
             requests_max: REQUESTS_DEFAULT,
             watches_max: WATCHES_DEFAULT,
@@ -189,6 +195,11 @@ impl Options {
     /// Returns the size limit of a request in etcd's API, and of a value in a bulk load.
     pub(crate) fn etcd_bytes_max(&self) -> usize {
         ETCD_REQUEST_BYTES_MAX.max(self.value_bytes_max)
+    }
+
+    /// Returns the most operations in all lists of one of etcd's transactions together.
+    pub(crate) fn etcd_total_ops_max(&self) -> usize {
+        TXN_OPS_MAX.max(2 * self.etcd_txn_ops_max)
     }
 
     /// Checks every setting against its bounds.

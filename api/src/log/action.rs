@@ -7,7 +7,7 @@ use crate::codec::{Malformed, Reader};
 use crate::collection::Layout;
 use crate::command::Operation;
 use crate::encode::Encode;
-use crate::limits::{KEY_BYTES_MAX_V3, VALUE_BYTES_HARD_MAX};
+use crate::limits::{KEY_BYTES_MAX_V3, TXN_OPS_MAX, VALUE_BYTES_HARD_MAX};
 use crate::load::Load;
 use crate::row::{LeaseId, Lifetime};
 use crate::txn::Txn;
@@ -211,6 +211,9 @@ impl Action {
             }
             None if matches!(self, Self::Lease(LeaseOp::RevokeWithin { .. })) => {
                 version::SCOPED_REVOKE
+            }
+            None if matches!(self, Self::Txn(txn) if txn.width() > TXN_OPS_MAX) => {
+                version::WIDE_TXNS
             }
             None => version::COORDINATION,
         }

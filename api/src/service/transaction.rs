@@ -1,6 +1,7 @@
 //! A transaction as a request to a node, and its response.
 
 use super::Route;
+use crate::limits::TXN_OPS_MAX;
 use crate::row::{LeaseId, Lifetime};
 use crate::txn::{InvalidTxn, OpResult, Txn, TxnOp};
 
@@ -15,7 +16,18 @@ impl Transaction {
     /// Validates a transaction on a collection whose name is valid. `value_bytes_max` is the node's
     /// limit on values, which also bounds the result of an append.
     pub fn new(collection: String, txn: Txn, value_bytes_max: usize) -> Result<Self, InvalidTxn> {
-        Ok(Self { collection, txn: txn.validated(value_bytes_max)? })
+        Self::with_ops_max(collection, txn, value_bytes_max, TXN_OPS_MAX)
+    }
+
+    /// Like [`Self::new`], with another limit on the number of operations and of compares.
+    pub fn with_ops_max(
+        collection: String,
+        txn: Txn,
+        value_bytes_max: usize,
+        ops_max: usize,
+    ) -> Result<Self, InvalidTxn> {
+        let txn = txn.validated(value_bytes_max, ops_max)?;
+        Ok(Self { collection, txn })
     }
 
     /// The collection's name.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::budget::{MemoryBudget, Reservation};
-use api::limits::{BODY_BYTES_FRAME, TXN_OPS_MAX};
+use api::limits::BODY_BYTES_FRAME;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use bytes::{Buf, Bytes, BytesMut};
@@ -20,9 +20,9 @@ use crate::framing::intake::{Intake, PREFIX_BYTES, Unread, split_grpc};
 use crate::http::error::HttpError;
 use crate::options::Options;
 
-/// The most objects in a JSON message, because each takes far more memory than text. The largest
+/// Limits the objects in a JSON message, because each takes far more memory than text. The largest
 /// transaction has one for each compare, and two for each operation.
-const JSON_OBJECTS_MAX: usize = 4 * TXN_OPS_MAX;
+const JSON_OBJECTS_PER_OP: usize = 4;
 
 /// The messages of one request, in protobuf.
 pub(super) struct EtcdInbox {
@@ -37,6 +37,7 @@ struct Splitter {
     protocol: Protocol,
     scanner: JsonScanner,
     bytes_max: usize,
+    objects_max: usize,
     /// The memory for decompressed messages, if the call uses gzip.
     gzip_budget: Option<MemoryBudget>,
     /// Whether the message that is arriving is compressed.
@@ -61,8 +62,8 @@ impl EtcdInbox {
         budget: &MemoryBudget,
         options: &Options,
     ) -> Self {
-        let (bytes_max, timeout) = (options.etcd_bytes_max(), options.timeouts.body);
-        let splitter = Splitter::new(method, protocol, bytes_max);
+        let timeout = options.timeouts.body;
+        let splitter = Splitter::new(method, protocol, options);
         Self { intake: Intake::new(body, budget, timeout), splitter, timeout }
     }
 
@@ -120,9 +121,16 @@ impl EtcdInbox {
 }
 
 impl Splitter {
-    fn new(method: Method, protocol: Protocol, bytes_max: usize) -> Self {
-        let scanner = JsonScanner::default();
-        Self { method, protocol, scanner, bytes_max, gzip_budget: None, is_compressed: false }
+    fn new(method: Method, protocol: Protocol, options: &Options) -> Self {
+        Self {
+            method,
+            protocol,
+            scanner: JsonScanner::default(),
+            bytes_max: options.etcd_bytes_max(),
+            objects_max: JSON_OBJECTS_PER_OP * options.etcd_total_ops_max(),
+            gzip_budget: None,
+            is_compressed: false,
+        }
     }
 
     fn split_grpc(&mut self, buffer: &mut BytesMut) -> Result<Option<Bytes>, Error> {
@@ -144,7 +152,7 @@ impl Splitter {
             return self.split_grpc(buffer);
         }
         buffer.advance(buffer.len() - buffer.trim_ascii_start().len());
-        let Some(end) = self.scanner.end_of_object(buffer)? else {
+        let Some(end) = self.scanner.end_of_object(buffer, self.objects_max)? else {
             // Base64 adds a third, and some encoders escape its slashes.
             let fits = buffer.len() <= 2 * self.bytes_max + BODY_BYTES_FRAME;
             return if fits { Ok(None) } else { Err(Error::too_large()) };
@@ -157,7 +165,7 @@ impl Splitter {
 
 impl JsonScanner {
     /// Continues to scan `text`, and returns the length of its first object once that is complete.
-    fn end_of_object(&mut self, text: &[u8]) -> Result<Option<usize>, Error> {
+    fn end_of_object(&mut self, text: &[u8], objects_max: usize) -> Result<Option<usize>, Error> {
         if text.first().is_some_and(|first| *first != b'{') {
             return Err(Error::invalid("a request must be a JSON object"));
         }
@@ -167,7 +175,7 @@ impl JsonScanner {
                 _ if self.is_escaped => self.is_escaped = false,
                 (b'\\', true) => self.is_escaped = true,
                 (b'"', _) => self.is_in_string = !self.is_in_string,
-                (b'{', false) if self.objects == JSON_OBJECTS_MAX => {
+                (b'{', false) if self.objects == objects_max => {
                     return Err(Error::invalid(TOO_MANY_OPS));
                 }
                 (b'{', false) => (self.depth, self.objects) = (self.depth + 1, self.objects + 1),
@@ -207,21 +215,24 @@ mod tests {
         let text = format!("{object}\n{{}}");
         for cut in 0..object.len() {
             let mut scanner = JsonScanner::default();
-            assert_eq!(scanner.end_of_object(&text.as_bytes()[..cut]).unwrap(), None);
-            assert_eq!(scanner.end_of_object(text.as_bytes()).unwrap(), Some(object.len()));
+            assert_eq!(scanner.end_of_object(&text.as_bytes()[..cut], 3).unwrap(), None);
+            assert_eq!(scanner.end_of_object(text.as_bytes(), 3).unwrap(), Some(object.len()));
         }
     }
 
     #[test]
     fn other_values_and_floods_of_objects_are_rejected() {
-        for text in ["[]", "}", "null", &format!("{{\"a\": [{}", "{},".repeat(JSON_OBJECTS_MAX))] {
-            assert!(JsonScanner::default().end_of_object(text.as_bytes()).is_err(), "{text:.20}");
+        for text in ["[]", "}", "null", &format!("{{\"a\": [{}", "{},".repeat(3))] {
+            assert!(
+                JsonScanner::default().end_of_object(text.as_bytes(), 3).is_err(),
+                "{text:.20}"
+            );
         }
     }
 
     /// Converts the complete messages of a JSON body that arrives in pieces of this size.
     fn convert(method: Method, body: &[u8], piece_bytes: usize) -> Result<Vec<Bytes>, String> {
-        let mut splitter = Splitter::new(method, Protocol::Json, 1 << 20);
+        let mut splitter = Splitter::new(method, Protocol::Json, &Options::new("n1"));
         let mut buffer = BytesMut::new();
         let mut messages = Vec::new();
         for piece in body.chunks(piece_bytes) {

@@ -212,7 +212,7 @@ impl Exchange {
             Method::Range => range::range(&session, decode(request)?).await?,
             Method::Put => txn::put(&session, decode(request)?).await?.into(),
             Method::Txn => {
-                check_txn(&request, NESTED_TXN)?;
+                check_txn(&request, NESTED_TXN, self.state.options.etcd_total_ops_max())?;
                 txn::txn(&session, decode(request)?).await?.into()
             }
             _ => Box::pin(EtcdCall { exchange: self, session }.unary(method, request)).await?,

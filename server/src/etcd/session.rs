@@ -144,9 +144,14 @@ impl Session {
     /// Runs a transaction. A store that does not exist is created, because every response must have
     /// a revision that the client can go on to use.
     pub(super) async fn txn(self: &Arc<Self>, txn: Txn) -> Result<Transacted, Error> {
-        let (name, bytes_max) =
-            (self.store.name.clone(), self.store.state.options.etcd_bytes_max());
-        let (writes, transaction) = (!txn.is_read_only(), Transaction::new(name, txn, bytes_max)?);
+        let options = &self.store.state.options;
+        let writes = !txn.is_read_only();
+        let transaction = Transaction::with_ops_max(
+            self.store.name.clone(),
+            txn,
+            options.etcd_bytes_max(),
+            options.etcd_total_ops_max(),
+        )?;
         self.run(writes, |session, call, name| async move {
             if writes {
                 return session.guard.txn(call, transaction).await;

@@ -19,9 +19,6 @@ use super::keys;
 use super::selection::Selection;
 use super::session::Session;
 
-/// etcd's limit on the length of a transaction's lists. A nested one may use what is left of it.
-const OPS_MAX: usize = 128;
-
 pub(super) async fn put(
     session: &Arc<Session>,
     request: wire::PutRequest,
@@ -57,7 +54,8 @@ pub(super) async fn txn(
     session: &Arc<Session>,
     request: wire::TxnRequest,
 ) -> Result<wire::TxnResponse, Error> {
-    let done = session.txn(to_txn(&request, OPS_MAX)?).await?;
+    let ops_max = session.store.state.options.etcd_txn_ops_max;
+    let done = session.txn(to_txn(&request, ops_max)?).await?;
     let results = done.results.ok_or_else(Error::results_lost)?;
     let before = done.revision - u64::from(results.iter().any(is_change));
     let mut revisions = Revisions { current: before, after: done.revision };
@@ -77,6 +75,7 @@ pub(super) async fn compact(
     Ok(wire::CompactionResponse { header: session.store.header(compacted.await?.revision) })
 }
 
+/// `ops_max` limits the length of each list. A nested transaction may use what is left of it.
 fn to_txn(request: &wire::TxnRequest, ops_max: usize) -> Result<Txn, Error> {
     let wire::TxnRequest { compare, success, failure } = request;
     let longest = compare.len().max(success.len()).max(failure.len());
@@ -241,6 +240,7 @@ mod tests {
     use super::*;
     use crate::etcd::{NESTED_TXN, decode};
     use crate::framing::txn::check_txn;
+    use crate::options::ETCD_TXN_OPS_DEFAULT;
 
     #[test]
     fn fuzz_etcd_transactions() {
@@ -267,8 +267,8 @@ mod tests {
         let target = Target::new("etcd transactions", seeds).words(words);
         target.memory(|bytes| 2 * bytes + 1024 * TXN_OPS_MAX).run(|input| {
             let parsed = input.decode(|bytes| {
-                check_txn(bytes, NESTED_TXN)?;
-                to_txn(&decode(Bytes::copy_from_slice(bytes))?, OPS_MAX)
+                check_txn(bytes, NESTED_TXN, TXN_OPS_MAX)?;
+                to_txn(&decode(Bytes::copy_from_slice(bytes))?, ETCD_TXN_OPS_DEFAULT)
             });
             parsed.map_or_else(Taken::refused, |_| Taken::Read)
         });

@@ -30,19 +30,24 @@ pub(crate) enum Undecodable {
 
 /// Checks the number of compares and operations in an encoded request, and their depth.
 pub(crate) fn check_counts(request: &[u8]) -> Result<(), Undecodable> {
-    let mut counts = Counts { nested: OP_TXN, ..Counts::default() };
+    let mut counts = Counts { nested: OP_TXN, ops_max: TXN_OPS_MAX, ..Counts::default() };
     fields(request, &[REQUEST_TXN]).try_for_each(|txn| counts.add(txn?, 1))
 }
 
 /// Like [`check_counts`], for one of etcd's transactions. It differs only in the field of an
-/// operation that holds a `nested` one.
-pub(crate) fn check_txn(txn: &[u8], nested: &'static [u32]) -> Result<(), Undecodable> {
-    Counts { nested, ..Counts::default() }.add(txn, 1)
+/// operation that holds a `nested` one, and in its limit.
+pub(crate) fn check_txn(
+    txn: &[u8],
+    nested: &'static [u32],
+    ops_max: usize,
+) -> Result<(), Undecodable> {
+    Counts { nested, ops_max, ..Counts::default() }.add(txn, 1)
 }
 
 #[derive(Default)]
 struct Counts {
     nested: &'static [u32],
+    ops_max: usize,
     compares: usize,
     ops: usize,
 }
@@ -55,7 +60,7 @@ impl Counts {
         let ops = || fields(txn, &[TXN_THEN, TXN_OTHERWISE]);
         self.compares += fields(txn, &[TXN_COMPARE]).count();
         self.ops += ops().count();
-        if self.compares.max(self.ops) > TXN_OPS_MAX {
+        if self.compares.max(self.ops) > self.ops_max {
             return Err(InvalidTxn::TooManyOps.into());
         }
         for op in ops() {
@@ -115,8 +120,8 @@ mod tests {
     #[test]
     fn a_nested_transaction_that_exceeds_its_operation_is_rejected() {
         // An operation of two bytes, which declare a transaction of two more.
-        assert_eq!(check_txn(b"\x12\x02\x3a\x02\x12\0", OP_TXN), Err(Undecodable::Malformed));
-        assert_eq!(check_txn(b"\x12\x04\x3a\x02\x12\0", OP_TXN), Ok(()));
+        assert_eq!(check_txn(b"\x12\x02\x3a\x02\x12\0", OP_TXN, 2), Err(Undecodable::Malformed));
+        assert_eq!(check_txn(b"\x12\x04\x3a\x02\x12\0", OP_TXN, 2), Ok(()));
     }
 
     #[test]

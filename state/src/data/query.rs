@@ -1,6 +1,6 @@
 //! Serves a [`Query`] from one view.
 
-use api::limits::TXN_OPS_MAX;
+use api::limits::TXN_OPS_HARD_MAX;
 use api::query::{Query, QueryError, Read, ReadOutput, Reply, Stats};
 use api::row::KeyRange;
 use api::txn::{OpResult, RangeRead, Txn, TxnOp, TxnResults};
@@ -73,7 +73,7 @@ impl View {
             }
             Read::Locks(filter) => ReadOutput::Locks(reader.list_locks(filter, now_ms)?),
             // Operations are numbered in 16 bits, and the decoder of queries has no such limit.
-            Read::Txn { txn, .. } if txn.all_ops().count() > TXN_OPS_MAX => {
+            Read::Txn { txn, .. } if txn.all_ops().count() > TXN_OPS_HARD_MAX => {
                 return Err(QueryError::TooLarge.into());
             }
             Read::Txn { txn, outcome } => ReadOutput::Txn(match (outcome, lone_get(txn)) {

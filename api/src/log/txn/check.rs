@@ -7,7 +7,8 @@ use bytes::Bytes;
 use super::{Operand, RangeRead, Txn, TxnOp};
 use crate::command::{Condition, Operation};
 use crate::limits::{
-    KEY_BYTES_MAX, RANGE_ROWS_MAX, TTL_MS_MAX, TXN_BYTES_MAX, TXN_DEPTH_MAX, TXN_OPS_MAX,
+    KEY_BYTES_MAX, RANGE_ROWS_MAX, TTL_MS_MAX, TXN_BYTES_MAX, TXN_DEPTH_MAX, TXN_OPS_HARD_MAX,
+    TXN_OPS_MAX,
 };
 use crate::row::{KeyRange, Lifetime};
 
@@ -51,9 +52,22 @@ struct Changes<'t> {
 }
 
 impl Txn {
+    /// The number of its operations or of its compares, whichever is larger.
+    pub(crate) fn width(&self) -> usize {
+        let all = self.with_nested();
+        let ops: usize = all.iter().map(|txn| txn.then.len() + txn.otherwise.len()).sum();
+        ops.max(all.iter().map(|txn| txn.compare.len()).sum())
+    }
+
     /// Checks the rules that are part of the log format.
     pub(crate) fn check(&self) -> Result<(), InvalidTxn> {
-        if self.all_ops().count().max(self.all_compares().count()) > TXN_OPS_MAX {
+        self.check_up_to(TXN_OPS_HARD_MAX)
+    }
+
+    fn check_up_to(&self, ops_max: usize) -> Result<(), InvalidTxn> {
+        // The outcome has a byte for each nested transaction, and must be kept whole for retries.
+        let nested = self.with_nested().len() - 1;
+        if self.width() > ops_max || nested > TXN_OPS_MAX {
             return Err(InvalidTxn::TooManyOps);
         }
         if self.bytes() > TXN_BYTES_MAX {
@@ -64,9 +78,13 @@ impl Txn {
         self.changes(1).map(drop)
     }
 
-    /// Checks the transaction, and applies the node's limit on values.
-    pub(crate) fn validated(self, value_bytes_max: usize) -> Result<Self, InvalidTxn> {
-        self.check()?;
+    /// Checks the transaction, and applies the node's limits.
+    pub(crate) fn validated(
+        self,
+        value_bytes_max: usize,
+        ops_max: usize,
+    ) -> Result<Self, InvalidTxn> {
+        self.check_up_to(ops_max.min(TXN_OPS_HARD_MAX))?;
         let compared = self.all_compares().filter_map(|compare| match &compare.operand {
             Operand::Value(value) => Some(value),
             _ => None,
@@ -93,7 +111,7 @@ impl Txn {
 }
 
 fn branch_changes(ops: &[TxnOp], depth: usize) -> Result<Changes<'_>, InvalidTxn> {
-    let mut all = Changes::default();
+    let mut parts = Vec::new();
     for op in ops {
         let next = match op {
             TxnOp::Read(_) | TxnOp::Select(_) => continue,
@@ -103,29 +121,39 @@ fn branch_changes(ops: &[TxnOp], depth: usize) -> Result<Changes<'_>, InvalidTxn
             TxnOp::Delete { range, .. } => Changes { deletes: vec![range], ..Changes::default() },
             TxnOp::Txn(nested) => nested.changes(depth + 1)?,
         };
-        if let Some(key) = all.conflict(&next) {
-            return Err(InvalidTxn::DuplicateKey(key.clone()));
-        }
-        all.extend(next);
+        parts.push(next);
     }
+    if parts.len() > 1
+        && let Some(key) = conflict(parts.iter()).or_else(|| conflict(parts.iter().rev()))
+    {
+        return Err(InvalidTxn::DuplicateKey(key.clone()));
+    }
+    let mut all = parts.pop().unwrap_or_default();
+    parts.into_iter().for_each(|part| all.extend(part));
     Ok(all)
 }
 
-impl<'t> Changes<'t> {
+/// Returns a key that one part writes, and that a later one writes or deletes.
+fn conflict<'p>(parts: impl Iterator<Item = &'p Changes<'p>>) -> Option<&'p Bytes> {
+    let mut written = BTreeSet::<&Bytes>::new();
+    for part in parts {
+        let deleted = part.deletes.iter().find_map(|range| {
+            let first = written.range::<Bytes, _>(&range.start..).next();
+            first.copied().filter(|key| range.contains(key))
+        });
+        let found =
+            deleted.or_else(|| part.writes.iter().copied().find(|key| !written.insert(key)));
+        if found.is_some() {
+            return found;
+        }
+    }
+    None
+}
+
+impl Changes<'_> {
     fn extend(&mut self, other: Self) {
         self.writes.extend(other.writes);
         self.deletes.extend(other.deletes);
-    }
-
-    /// Returns a key that one of the two writes, and that the other writes or deletes.
-    fn conflict(&self, next: &Self) -> Option<&'t Bytes> {
-        let rewritten = next.writes.iter().copied().find(|key| self.writes.contains(key));
-        rewritten.or_else(|| self.deleted_by(next)).or_else(|| next.deleted_by(self))
-    }
-
-    fn deleted_by(&self, other: &Self) -> Option<&'t Bytes> {
-        let within = |range: &KeyRange| self.writes.iter().copied().find(|key| range.contains(key));
-        other.deletes.iter().copied().find_map(within)
     }
 }
 
@@ -162,6 +190,8 @@ fn check_range(range: &KeyRange) -> Result<(), InvalidTxn> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::action::Action;
+    use crate::version;
 
     fn put(key: &'static str) -> TxnOp {
         let operation =
@@ -203,16 +233,27 @@ mod tests {
     }
 
     #[test]
+    fn a_wide_transaction_needs_a_higher_limit_and_cluster_version() {
+        let wide = |ops| txn(vec![delete("a"); ops], vec![]);
+        assert_eq!(wide(TXN_OPS_MAX + 1).validated(1, TXN_OPS_MAX), Err(InvalidTxn::TooManyOps));
+        assert_eq!(Action::Txn(wide(TXN_OPS_MAX)).cluster_version(), version::COORDINATION);
+        assert_eq!(Action::Txn(wide(TXN_OPS_MAX + 1)).cluster_version(), version::WIDE_TXNS);
+        let nested = |count| txn(vec![TxnOp::Txn(Txn::default()); count], vec![]).check();
+        assert_eq!(nested(TXN_OPS_MAX), Ok(()));
+        assert_eq!(nested(TXN_OPS_MAX + 1), Err(InvalidTxn::TooManyOps));
+    }
+
+    #[test]
     fn the_size_and_depth_of_a_transaction_are_limited() {
         let wide = |ops| txn(vec![delete("a"); ops], vec![]).check();
         assert_eq!(
-            (wide(TXN_OPS_MAX), wide(TXN_OPS_MAX + 1)),
+            (wide(TXN_OPS_HARD_MAX), wide(TXN_OPS_HARD_MAX + 1)),
             (Ok(()), Err(InvalidTxn::TooManyOps))
         );
         let deep =
             |depth| (1..depth).fold(Txn::default(), |it, _| txn(vec![TxnOp::Txn(it)], vec![]));
         assert_eq!(deep(TXN_DEPTH_MAX).check(), Ok(()));
         assert_eq!(deep(TXN_DEPTH_MAX + 1).check(), Err(InvalidTxn::TooDeep));
-        assert_eq!(txn(vec![put("a")], vec![]).validated(0), Err(InvalidTxn::Value(0)));
+        assert_eq!(txn(vec![put("a")], vec![]).validated(0, 1), Err(InvalidTxn::Value(0)));
     }
 }

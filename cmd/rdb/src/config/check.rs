@@ -63,6 +63,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         drain_notice,
         allowed_origins,
         advertised,
+        etcd_txn_ops_max: etcd_txn_ops_max(check),
         ..request_limits(check, &name)
     };
     let (workers, log) = (workers(check), log(check));
@@ -166,6 +167,12 @@ fn etcd(check: &mut Checker<'_>, https: &Https, peer: &Peer) -> Etcd {
         check.reject(&setting::ETCD_LISTEN, &error);
     }
     Etcd { listeners, optional: check.is_on(&setting::ETCD_OPTIONAL) }
+}
+
+/// Both branches of a transaction must fit the log format.
+fn etcd_txn_ops_max(check: &mut Checker<'_>) -> usize {
+    let count = check.within(&setting::ETCD_TXN_OPS_MAX, 1..=limits::TXN_OPS_HARD_MAX as u64 / 2);
+    usize::try_from(count).unwrap_or(1)
 }
 
 fn advertised(check: &mut Checker<'_>) -> BTreeMap<String, String> {

@@ -89,6 +89,9 @@ settings! {
         "Addresses that serve only etcd's API, as [COLLECTION=][http://]IP:PORT. The default \
          collection is etcd. A listener uses the TLS settings of the client port, unless it has \
          http://. Plaintext is allowed only on loopback addresses.";
+    ETCD_TXN_OPS_MAX: "etcd" "txn_ops_max", Kind::Count, Some("128"), "",
+        "Maximum number of compares, and of operations in each branch, in a transaction of etcd's \
+         API, like etcd's --max-txn-ops. At most 16384.";
     ETCD_OPTIONAL: "etcd" "optional", Kind::Switch, Some("false"), "",
         "If an address in etcd.listen is unavailable, log a warning and start without it, instead \
          of exiting.";
