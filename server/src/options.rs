@@ -10,6 +10,7 @@ use api::limits::{
     BODY_BYTES_FRAME, BODY_BYTES_PER_VALUE_BYTE, ETCD_REQUEST_BYTES_MAX, REQUEST_TIMEOUT_DEFAULT,
     REQUEST_TIMEOUT_MAX, TXN_OPS_MAX, VALUE_BYTES_DEFAULT, VALUE_BYTES_HARD_MAX,
 };
+use api::service::Consistency;
 
 /// The default limit on open connections. Each costs a task, two buffers and a file descriptor.
 pub const CONNECTIONS_DEFAULT: usize = 10_000;
@@ -91,6 +92,8 @@ pub struct Options {
     pub value_bytes_max: usize,
     /// The longest list of compares or operations in one of etcd's transactions.
     pub etcd_txn_ops_max: usize,
+    /// The consistency of the reads that etcd's clients mark as `serializable`.
+    pub etcd_serializable: Consistency,
     /// How long a request may take. A client may request a shorter timeout.
     pub request_timeout: Duration,
     /// The most concurrent calls to the service.
@@ -172,6 +175,7 @@ impl Options {
             node: node.into(),
             value_bytes_max: VALUE_BYTES_DEFAULT,
             etcd_txn_ops_max: ETCD_TXN_OPS_DEFAULT,
+            etcd_serializable: Consistency::Linearizable,
             request_timeout: REQUEST_TIMEOUT_DEFAULT,
             requests_max: REQUESTS_DEFAULT,
             watches_max: WATCHES_DEFAULT,

@@ -1,6 +1,6 @@
 //! A transaction as a request to a node, and its response.
 
-use super::Route;
+use super::{Consistency, Route};
 use crate::limits::TXN_OPS_MAX;
 use crate::row::{LeaseId, Lifetime};
 use crate::txn::{InvalidTxn, OpResult, Txn, TxnOp};
@@ -10,6 +10,7 @@ use crate::txn::{InvalidTxn, OpResult, Txn, TxnOp};
 pub struct Transaction {
     collection: String,
     txn: Txn,
+    consistency: Consistency,
 }
 
 impl Transaction {
@@ -27,7 +28,18 @@ impl Transaction {
         ops_max: usize,
     ) -> Result<Self, InvalidTxn> {
         let txn = txn.validated(value_bytes_max, ops_max)?;
-        Ok(Self { collection, txn })
+        Ok(Self { collection, txn, consistency: Consistency::Linearizable })
+    }
+
+    /// Sets how current the replica must be that evaluates it, if it is read-only.
+    #[must_use]
+    pub fn with_consistency(self, consistency: Consistency) -> Self {
+        Self { consistency, ..self }
+    }
+
+    /// How current the replica must be that evaluates it, if it is read-only.
+    pub fn consistency(&self) -> Consistency {
+        self.consistency
     }
 
     /// The collection's name.

@@ -54,7 +54,7 @@ async fn evaluate(
         let target = found.map_or(Ok(Target::missing(name, Layout::Ordered)), Target::ordered)?;
         let read = Read::Txn { txn: transaction.txn().clone(), outcome: None };
         let replies =
-            router.query(steps.read(), target, target.shards(), read, Consistency::Linearizable);
+            router.query(steps.read(), target, target.shards(), read, transaction.consistency());
         match replies.await? {
             Ok(replies) => {
                 let (results, revision) = results_of(replies).ok_or(RequestError::NoGroups)?;

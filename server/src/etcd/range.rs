@@ -8,7 +8,7 @@ use std::sync::Arc;
 use api::budget::Reservation;
 use api::limits::RANGE_ROWS_MAX;
 use api::row::KeyRange;
-use api::service::{Consistency, Count};
+use api::service::Count;
 use api::txn::{OpResult, Txn, TxnOp};
 use api::wire::etcd::{KeyValue, RangeRequest, RangeResponse};
 use futures::{StreamExt, stream};
@@ -43,6 +43,9 @@ struct Pages {
 }
 
 pub(super) async fn range(session: &Arc<Session>, request: RangeRequest) -> Result<Output, Error> {
+    if request.serializable {
+        session.set_serializable();
+    }
     let mut selection = Selection::new(request)?;
     let mut pages = Pages::new(session, selection.clone());
     let (kvs, pages_bytes) = match selection.is_sorted() {
@@ -75,7 +78,7 @@ async fn count(
     revision: Option<u64>,
 ) -> Result<u64, Error> {
     let counted = session.run(false, |session, call, collection| async move {
-        let consistency = Consistency::Linearizable;
+        let consistency = session.consistency();
         session.guard.count(call, Count { collection, range, revision, consistency }).await
     });
     let counted = counted.await?;

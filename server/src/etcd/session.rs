@@ -1,9 +1,9 @@
 //! Selects the store of a request, and calls the service on its behalf.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use api::budget::Reservation;
-use api::service::{Call, Transacted, Transaction};
+use api::service::{Call, Consistency, Transacted, Transaction};
 use api::txn::Txn;
 use api::wire::etcd::{DEFAULT_STORE, ResponseHeader};
 use api::wire::headers::COLLECTION;
@@ -34,6 +34,7 @@ pub(super) struct Store {
 pub(super) struct Session {
     pub(super) store: Arc<Store>,
     pub(super) guard: Guard,
+    consistency: OnceLock<Consistency>,
     _request: Reservation,
 }
 
@@ -100,7 +101,17 @@ impl Store {
 
 impl Session {
     pub(super) fn new(store: Arc<Store>, guard: Guard, request: Reservation) -> Arc<Self> {
-        Arc::new(Self { store, guard, _request: request })
+        Arc::new(Self { store, guard, consistency: OnceLock::new(), _request: request })
+    }
+
+    /// Marks the request as `serializable`. The node's settings decide what that means.
+    pub(super) fn set_serializable(&self) {
+        self.consistency.get_or_init(|| self.store.state.options.etcd_serializable);
+    }
+
+    /// The consistency of the request's reads.
+    pub(super) fn consistency(&self) -> Consistency {
+        self.consistency.get().copied().unwrap_or(Consistency::Linearizable)
     }
 
     /// Runs one call to the service, with the request's id and timeout. `call` also gets the name
@@ -152,6 +163,7 @@ impl Session {
             options.etcd_bytes_max(),
             options.etcd_total_ops_max(),
         )?;
+        let transaction = transaction.with_consistency(self.consistency());
         self.run(writes, |session, call, name| async move {
             if writes {
                 return session.guard.txn(call, transaction).await;

@@ -54,6 +54,9 @@ pub(super) async fn txn(
     session: &Arc<Session>,
     request: wire::TxnRequest,
 ) -> Result<wire::TxnResponse, Error> {
+    if is_serializable(&request) {
+        session.set_serializable();
+    }
     let ops_max = session.store.state.options.etcd_txn_ops_max;
     let done = session.txn(to_txn(&request, ops_max)?).await?;
     let results = done.results.ok_or_else(Error::results_lost)?;
@@ -73,6 +76,15 @@ pub(super) async fn compact(
         session.guard.compact(call, name, revision).await
     });
     Ok(wire::CompactionResponse { header: session.store.header(compacted.await?.revision) })
+}
+
+/// Whether it has operations, and all of them are serializable ranges.
+fn is_serializable(request: &wire::TxnRequest) -> bool {
+    let mut ops = request.success.iter().chain(&request.failure).peekable();
+    ops.peek().is_some()
+        && ops.all(
+            |op| matches!(&op.request, Some(Request::RequestRange(range)) if range.serializable),
+        )
 }
 
 /// `ops_max` limits the length of each list. A nested transaction may use what is left of it.

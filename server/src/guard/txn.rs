@@ -5,7 +5,7 @@
 
 use api::auth::Permission::{Read, Write};
 use api::auth::Role;
-use api::service::{Call, Consistency, RequestError, Row, Transacted, Transaction};
+use api::service::{Call, RequestError, Row, Transacted, Transaction};
 use api::txn::{OpResult, Txn, TxnOp};
 
 use super::Guard;
@@ -25,7 +25,7 @@ impl Guard {
         let check = |principal: &Principal| may_run(principal, collection, txn);
         let leases = transaction.leases().collect();
         let call = self.checked_with_leases(call, collection, leases, check).await?;
-        let principal = self.principal(Consistency::Linearizable)?;
+        let principal = self.principal(transaction.consistency())?;
         let partial = principal.filter(|it| !it.role.allows(Read, collection, b""));
         let partial = partial.map(|principal| (principal, transaction.clone()));
 

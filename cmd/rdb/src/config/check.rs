@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use api::cluster::Settings;
 use api::limits;
+use api::service::Consistency;
 use certificates::Files;
 use tracing_subscriber::EnvFilter;
 
@@ -64,6 +65,10 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         allowed_origins,
         advertised,
         etcd_txn_ops_max: etcd_txn_ops_max(check),
+        etcd_serializable: match check.optional(&setting::ETCD_SERIALIZABLE, text).as_deref() {
+            Some("local") => Consistency::Stale,
+            _ => Consistency::Linearizable,
+        },
         ..request_limits(check, &name)
     };
     let (workers, log) = (workers(check), log(check));

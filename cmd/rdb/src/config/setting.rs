@@ -92,6 +92,10 @@ settings! {
     ETCD_TXN_OPS_MAX: "etcd" "txn_ops_max", Kind::Count, Some("128"), "",
         "Maximum number of compares, and of operations in each branch, in a transaction of etcd's \
          API, like etcd's --max-txn-ops. At most 16384.";
+    ETCD_SERIALIZABLE: "etcd" "serializable", Kind::Choice(&["linearizable", "local"]),
+        Some("linearizable"), "",
+        "How etcd's serializable reads are served: linearizable like other reads, or local from \
+         this node's replica, which needs no majority but may be stale.";
     ETCD_OPTIONAL: "etcd" "optional", Kind::Switch, Some("false"), "",
         "If an address in etcd.listen is unavailable, log a warning and start without it, instead \
          of exiting.";
