@@ -31,15 +31,16 @@ have changed are restarted one at a time, so that the cluster stays available.
   --help                print this help
 
 Environment variables:
-  RDB_NODES         number of nodes, 1 to 9; remembered         [default: 5]
-  RDB_HOME          directory for data and certificates         [default: $HOME]
-  RDB_HTTPS_PORT    the proxy's port on 127.0.0.1               [default: 443]
-  RDB_ETCD_PORT     its port for etcd's API, or off             [default: 2379]
-  RDB_ETCD_STORES   more etcd stores, as NAME=PORT,NAME=PORT    [default: none]
-  RDB_GROUPS        number of data groups in a new cluster      [default: 2]
-  RDB_DISK_RESERVE  free space below which a disk is full       [default: 512MiB]
-  RDB_VOLUMES       named: keep data in Docker volumes          [default: on Docker Desktop]
-  RDB_PROFILE       dist: fastest binaries, slow rebuilds       [default: incremental]
+  RDB_NODES           number of nodes, 1 to 9; remembered         [default: 5]
+  RDB_HOME            directory for data and certificates         [default: $HOME]
+  RDB_HTTPS_PORT      the proxy's port on 127.0.0.1               [default: 443]
+  RDB_ETCD_PORT       its port for etcd's API, or off             [default: 2379]
+  RDB_ETCD_STORES     more etcd stores, as NAME=PORT,NAME=PORT    [default: none]
+  RDB_ETCD_PLAINTEXT  true: no TLS on the etcd ports              [default: false]
+  RDB_GROUPS          number of data groups in a new cluster      [default: 2]
+  RDB_DISK_RESERVE    free space below which a disk is full       [default: 512MiB]
+  RDB_VOLUMES         named: keep data in Docker volumes          [default: on Docker Desktop]
+  RDB_PROFILE         dist: fastest binaries, slow rebuilds       [default: incremental]
 Put other node settings in $RDB_HOME/rdb/node.env. See docs/operations/containers.md.
 
 Examples:
@@ -102,7 +103,7 @@ keep_settings() {
     while IFS='=' read -r name value; do
         case $name in
         RDB_HTTPS_PORT | RDB_ETCD_PORT | RDB_ETCD_STORES | RDB_GROUPS | RDB_DISK_RESERVE | \
-            RDB_LOG_FORMAT | RDB_NODE_MEMORY)
+            RDB_ETCD_PLAINTEXT | RDB_LOG_FORMAT | RDB_NODE_MEMORY)
             export "$name=${!name:-$value}"
             ;;
         esac
@@ -183,7 +184,7 @@ write_variables() {
     export RDB_SETTINGS RDB_PROXY_CHECKSUM
     for name in RDB_HOME RDB_UID RDB_GID RDB_PREFIX RDB_HTTPS_PORT RDB_GROUPS RDB_DISK_RESERVE \
         RDB_LOG_FORMAT RDB_NODE_MEMORY RDB_SETTINGS RDB_PROXY_CHECKSUM \
-        RDB_ETCD_PORT RDB_ETCD_STORES \
+        RDB_ETCD_PORT RDB_ETCD_STORES RDB_ETCD_PLAINTEXT \
         RDB_VOLUMES RDB_IMAGE RDB_PROXY_IMAGE COMPOSE_PROJECT_NAME; do
         if [ -n "${!name:-}" ]; then printf '%s=%s\n' "$name" "${!name}"; fi
     done >"$RDB_HOME/rdb/compose.env"

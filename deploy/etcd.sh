@@ -15,6 +15,8 @@ choose_etcd_ports() {
         fail "RDB_ETCD_PORT is '$etcd_port'" "set it to a port number, or to off"
     [[ -z $stores || $stores =~ ^$pair(,$pair)*$ ]] ||
         fail "RDB_ETCD_STORES is '$stores'" "set it to a list such as events=2381,patroni=2382"
+    [[ ${RDB_ETCD_PLAINTEXT:-false} =~ ^(true|false)$ ]] ||
+        fail "RDB_ETCD_PLAINTEXT is '$RDB_ETCD_PLAINTEXT'" "set it to true or false"
     if [ "$etcd_port" = off ] || ! map_etcd_port etcd "$etcd_port" RDB_ETCD_PORT; then etcd_port=; fi
     for store in ${stores//,/ }; do
         inside=$((inside + 1))
@@ -43,19 +45,24 @@ is_published() {
 # Writes the ports to a Compose file of their own, because a variable cannot omit a port.
 publish_etcd_ports() {
     cat >"$RDB_HOME/rdb/etcd.yml" <<TEXT
-# Written by startupDev.sh, from RDB_ETCD_PORT and RDB_ETCD_STORES.
+# Written by startupDev.sh, from RDB_ETCD_PORT, RDB_ETCD_STORES and RDB_ETCD_PLAINTEXT.
 services:
   rdbproxy:
     ports: [$etcd_mappings]
-    environment: {RDB_ETCD_STORES: "$etcd_stores"}
+    environment: {RDB_ETCD_STORES: "$etcd_stores", RDB_ETCD_PLAINTEXT: "${RDB_ETCD_PLAINTEXT:-false}"}
 TEXT
     choose_compose
 }
 
-# etcdctl_line AUTH: prints an example on a new line, with the admin certificate unless AUTH is empty.
+# etcdctl_line AUTH: prints an example on a new line, with credentials unless AUTH is empty.
 etcdctl_line() {
     [ -n "$etcd_port" ] || return 0
-    printf '\n  etcdctl --endpoints https://localhost:%s --cacert %q' "$etcd_port" "$ca"
-    [ -z "$1" ] || printf ' --cert %q --key %q' "$admin.crt" "$admin.key"
+    if [ "${RDB_ETCD_PLAINTEXT:-}" = true ]; then
+        printf '\n  etcdctl --endpoints http://localhost:%s' "$etcd_port"
+        [ -z "$1" ] || printf ' --user NAME:PASSWORD'
+    else
+        printf '\n  etcdctl --endpoints https://localhost:%s --cacert %q' "$etcd_port" "$ca"
+        [ -z "$1" ] || printf ' --cert %q --key %q' "$admin.crt" "$admin.key"
+    fi
     printf ' put greeting hello'
 }

@@ -22,6 +22,7 @@ use crate::clock;
 use crate::http::auth_codes::AUTH_ERRORS;
 use crate::metrics::counters::Counters;
 use crate::metrics::expiry::Expiries;
+use crate::metrics::plaintext::PlaintextListeners;
 use crate::metrics::requests::{ETCD_OPS, OPS, Requests};
 use crate::options::{
     BODY_BYTES_IN_FLIGHT, GRPC_STREAMS_MAX, HEALTH_READS_MAX, Options, RESPONSE_BYTES_IN_FLIGHT,
@@ -44,6 +45,7 @@ pub(crate) struct ServerState {
     pub(crate) etcd_requests: Arc<Requests>,
     /// The collection of each etcd listener, by port. Held for a copy only.
     pub(crate) etcd_ports: Mutex<BTreeMap<u16, String>>,
+    pub(crate) plaintext: PlaintextListeners,
     /// The ids of the cluster and the node in etcd's responses, once the node has joined.
     pub(crate) etcd_ids: OnceLock<(u64, u64)>,
     /// One counter for each code in [`AUTH_ERRORS`].
@@ -98,6 +100,7 @@ impl ServerState {
             rest_requests: Arc::new(Requests::new(OPS)),
             etcd_requests: Arc::new(Requests::new(ETCD_OPS)),
             etcd_ports: Mutex::default(),
+            plaintext: PlaintextListeners::default(),
             etcd_ids: OnceLock::new(),
             auth_errors: Default::default(),
             quotas: Quotas::new(&options, &body_bytes, &response_bytes),

@@ -70,6 +70,12 @@ pub struct Diagnostics {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, String>"))]
     pub etcd_ports: BTreeMap<u16, String>,
+    /// The ports of the node's etcd listeners that serve plaintext beyond loopback.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub etcd_plaintext_ports: BTreeSet<u16>,
+    /// Whether a proxy that serves etcd's API in plaintext contacted the node in the last minute.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub etcd_plaintext_proxy: bool,
     /// Why the node cannot connect to a peer, by its name, if the cause is name resolution or TLS.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub dial_errors: BTreeMap<String, String>,

@@ -19,6 +19,9 @@ pub const COLLECTION: HeaderName = HeaderName::from_static("rdb-collection");
 /// Present if the proxy has already sent the request to a node, which may have executed it.
 pub const PROXY_REPEAT: HeaderName = HeaderName::from_static("rdb-proxy-repeat");
 
+/// Present if the proxy's client used no TLS, and in the health checks of a proxy that allows that.
+pub const FORWARDED_PLAINTEXT: HeaderName = HeaderName::from_static("x-forwarded-plaintext");
+
 /// The address of the proxy's client.
 pub const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 

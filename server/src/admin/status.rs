@@ -30,6 +30,7 @@ impl FullStatus {
         let status = Status { auth: Some(state.auth_status()), ..state.service.status() };
         let mut diagnostics = state.service.diagnostics();
         diagnostics.etcd_ports = state.etcd_ports.lock().clone();
+        state.plaintext.report(&mut diagnostics);
         Self { status, diagnostics }
     }
 }

@@ -1,5 +1,6 @@
 //! Implements the methods that are not about data: members, status, alarms, login and version.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use api::Unavailable;
@@ -10,12 +11,14 @@ use api::wire::etcd::{self as wire, AlarmType};
 use api::wire::headers::PROXY_HOST;
 use axum::http::StatusCode;
 use axum::http::header::HOST;
+use axum::http::uri::Authority;
 use serde_json::json;
 use tonic::Code;
 
 use super::Exchange;
 use super::error::Error;
 use super::session::{Session, Store};
+use crate::http::context::Listener;
 use crate::http::error::HttpError;
 use crate::http::reply::Reply;
 
@@ -54,21 +57,39 @@ fn client_url(exchange: &Exchange, node: &Node) -> String {
     let Exchange { state, listener, context, head, .. } = exchange;
     let text = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
     if let Some(proxy) = text(PROXY_HOST).filter(|_| context.caller.is_proxy) {
-        return format!("https://{proxy}");
+        let scheme =
+            if context.caller.forwards_plaintext(&head.headers) { "http" } else { "https" };
+        return format!("{scheme}://{proxy}");
     }
+    let requested = head.uri.authority().map(Authority::as_str).or_else(|| text(HOST));
+    let advertised = state.options.advertised.get(&node.name).map(String::as_str);
+    direct_url(listener, requested, advertised, &node.address)
+}
+
+/// A member's URL for a client that used no proxy, from the addresses that are known.
+fn direct_url(
+    listener: &Listener,
+    requested: Option<&str>,
+    advertised: Option<&str>,
+    peer: &str,
+) -> String {
     let scheme = if listener.is_tls { "https" } else { "http" };
-    let requested = head.uri.authority().map(|it| it.as_str()).or_else(|| text(HOST));
-    let advertised = state.options.advertised.get(&node.name);
+    let address = advertised.unwrap_or(peer);
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    // An address on loopback leads nowhere from another machine.
+    let is_local = !listener.is_exposed || is_loopback(host);
     match (&listener.etcd_store, requested, advertised) {
-        // Such a listener is on loopback, so the client cannot reach those of other machines.
-        (Some(_), Some(requested), _) if !listener.is_tls => format!("{scheme}://{requested}"),
-        (None, _, Some(advertised)) => format!("{scheme}://{advertised}"),
-        _ => {
-            let address = advertised.unwrap_or(&node.address);
-            let host = address.rsplit_once(':').map_or(&**address, |(host, _)| host);
-            format!("{scheme}://{host}:{}", listener.port)
+        (Some(_), Some(requested), _) if !listener.is_tls && is_local => {
+            format!("{scheme}://{requested}")
         }
+        (None, _, Some(advertised)) => format!("{scheme}://{advertised}"),
+        _ => format!("{scheme}://{host}:{}", listener.port),
     }
+}
+
+fn is_loopback(host: &str) -> bool {
+    host == "localhost"
+        || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 pub(super) async fn status(session: &Arc<Session>) -> Result<wire::StatusResponse, Error> {
@@ -135,5 +156,24 @@ pub(super) async fn authenticate(
             Err(Error::from(error).reworded(Code::InvalidArgument, failed))
         }
         Err(error) => Err(error.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plaintext_listener_lists_urls_that_its_client_can_reach() {
+        for (is_exposed, advertised, peer, url) in [
+            (true, None, "b.example:7402", "http://b.example:2379"),
+            (true, Some("[2001:db8::2]:8080"), "b.example:7402", "http://[2001:db8::2]:2379"),
+            (true, None, "127.0.0.1:7402", "http://etcd:12379"),
+            (false, None, "b.example:7402", "http://etcd:12379"),
+        ] {
+            let etcd_store = Some("etcd".to_owned());
+            let listener = Listener { port: 2379, is_tls: false, is_exposed, etcd_store };
+            assert_eq!(direct_url(&listener, Some("etcd:12379"), advertised, peer), url);
+        }
     }
 }

@@ -40,6 +40,8 @@ impl<S: Sync> FromRequestParts<S> for RequestContext {
 pub(crate) struct Listener {
     pub(crate) port: u16,
     pub(crate) is_tls: bool,
+    /// Whether its address is not on loopback.
+    pub(crate) is_exposed: bool,
     /// The collection of an etcd listener, which serves only etcd's API and the probes.
     pub(crate) etcd_store: Option<String>,
 }

@@ -36,7 +36,7 @@ pub(crate) enum Origin {
     /// Any other page.
     Foreign,
     /// Any page at all, at a plaintext etcd listener. No certificate keeps a page from pointing its
-    /// own host name at loopback.
+    /// own host name at that address.
     Unverifiable,
 }
 

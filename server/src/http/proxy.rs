@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use api::RequestId;
 use api::service::OutsideId;
-use api::wire::headers::{MANY, PROXY_REPEAT, PROXY_REQUEST};
+use api::wire::headers::{FORWARDED_PLAINTEXT, MANY, PROXY_REPEAT, PROXY_REQUEST};
 use axum::http::HeaderMap;
 use certificates::subject::ROLE_PROXY;
 use certificates::{Subject, subject};
@@ -52,6 +52,11 @@ impl Caller {
     /// respond, so it may have executed it.
     pub(crate) fn repeats(&self, headers: &HeaderMap) -> bool {
         self.is_proxy && headers.contains_key(PROXY_REPEAT)
+    }
+
+    /// Returns whether the proxy received the request without TLS.
+    pub(crate) fn forwards_plaintext(&self, headers: &HeaderMap) -> bool {
+        self.is_proxy && headers.contains_key(FORWARDED_PLAINTEXT)
     }
 
     /// The client's own id for the request, or else the proxy's.

@@ -2,7 +2,9 @@
 //!
 //! * [`requests`] counts and times the requests of each API.
 //! * [`counters`] counts events on connections, and [`expiry`] tracks certificates.
+//! * [`plaintext`] tracks the listeners without TLS.
 
 pub mod counters;
 pub mod expiry;
+pub(crate) mod plaintext;
 pub(crate) mod requests;

@@ -130,7 +130,15 @@ impl Server {
         let port = listener.local_addr().map_or(0, |address| address.port());
         self.state.etcd_ports.lock().extend(etcd_store.clone().map(|store| (port, store)));
         let is_etcd = etcd_store.is_some();
-        let routes = Routes::of(&self.state, Listener { port, is_tls: tls.is_some(), etcd_store });
+        let is_exposed =
+            listener.local_addr().is_ok_and(|it| !it.ip().to_canonical().is_loopback());
+        if is_etcd && is_exposed && tls.is_none() {
+            self.state.plaintext.record_port(port);
+        }
+        let routes = Routes::of(
+            &self.state,
+            Listener { port, is_tls: tls.is_some(), is_exposed, etcd_store },
+        );
         let context = Arc::new(ListenerContext {
             routes,
             tls,
@@ -138,8 +146,6 @@ impl Server {
             drain: CancellationToken::new(),
             cut: CancellationToken::new(),
         });
-        let is_exposed =
-            listener.local_addr().is_ok_and(|it| !it.ip().to_canonical().is_loopback());
         self.state.is_exposed.fetch_or(is_exposed, Ordering::Relaxed);
         let _cut_when_dropped = context.cut.clone().drop_guard();
         let connections = TaskTracker::new();

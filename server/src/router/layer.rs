@@ -58,6 +58,10 @@ impl Layer<Router> for ContextLayer {
 
 impl ContextLayer {
     fn origin(&self, request: &Request) -> Origin {
+        if self.caller.forwards_plaintext(request.headers()) {
+            self.state.plaintext.record_proxy();
+            return Origin::without_tls(request.headers());
+        }
         if self.listener.etcd_store.is_some() && !self.listener.is_tls {
             return Origin::without_tls(request.headers());
         }

@@ -82,6 +82,11 @@ pub struct ProxyConfig<'p> {
 impl Proxy {
     /// Starts it in front of a cluster, and returns when it uses every node.
     pub async fn for_cluster(cluster: &Cluster) -> Self {
+        Self::for_cluster_with(cluster, &[]).await
+    }
+
+    /// Like [`Self::for_cluster`], with these environment variables for HAProxy.
+    pub async fn for_cluster_with(cluster: &Cluster, variables: &[(&str, &str)]) -> Self {
         let certificate = TestCa::of(cluster).issue("proxy", &proxy_leaf());
         let nodes: Vec<_> = cluster.nodes.iter().map(|node| address(node.client.base())).collect();
         let options = ProxyConfig {
@@ -92,7 +97,9 @@ impl Proxy {
             nodes: nodes.try_into().expect("a cluster has five nodes"),
             binary: cluster.binary(),
         };
-        Self::start(&options).await
+        let mut proxy = Self::spawn(&options, variables);
+        proxy.wait_up().await;
+        proxy
     }
 
     /// Starts it in front of whatever listens there, and returns when it uses all of it.
@@ -104,6 +111,10 @@ impl Proxy {
 
     /// Starts the proxy without waiting for the nodes.
     pub fn begin(options: &ProxyConfig<'_>) -> Self {
+        Self::spawn(options, &[])
+    }
+
+    fn spawn(options: &ProxyConfig<'_>, variables: &[(&str, &str)]) -> Self {
         let folder = options.folder.join("haproxy");
         fs::create_dir_all(&folder).expect("make a directory");
         fs::copy(options.ca, folder.join("ca.crt")).expect("copy the CA's certificate");
@@ -123,7 +134,7 @@ impl Proxy {
             })
         };
         let mut haproxy = program();
-        haproxy.args(["-db", "-f"]).arg(&config);
+        haproxy.args(["-db", "-f"]).arg(&config).envs(variables.iter().copied());
         // As deploy/haproxy.sh does it.
         let (gateway, child) = (start(gateway(options, &folder)), start(haproxy));
         let inside = format!("http://127.0.0.1:{}", options.port + 1);
@@ -270,6 +281,7 @@ fn placed(options: &ProxyConfig<'_>, folder: &Path, etcd_port: u16) -> String {
     let errors = compose::root().join("deploy/errors");
     replace("bind :8443 ", 1, &format!("bind 127.0.0.1:{} ", options.port));
     replace(&bind, 1, &[store(etcd_port, "etcd"), store(etcd_port + 1, SECOND_STORE)].join("\n"));
+    replace("bind :2379 ", 1, &format!("bind 127.0.0.1:{etcd_port} "));
     replace("bind :8404\n", 1, &format!("bind 127.0.0.1:{}\n", options.port + 1));
     replace("/etc/haproxy/errors/", 22, &format!("{}/", errors.display()));
     replace("/etc/rdb/certs/", 8, &format!("{}/", folder.display()));

@@ -30,7 +30,7 @@ async fn serves_no_native_route(client: &Client) {
     }
 }
 
-async fn rejects_web_pages(url: &str) {
+pub(crate) async fn rejects_web_pages(url: &str) {
     let http = reqwest::Client::builder().tls_certs_only([]).no_proxy().build().unwrap();
     // Even the listener's own origin is foreign, because of DNS rebinding.
     let request = http.post(format!("{url}/v3/kv/put")).header("origin", url);

@@ -52,6 +52,28 @@ async fn etcds_clients_work_through_the_proxy_while_nodes_fail() {
     a_watch_resumes_and_each_put_runs_once(&cluster, &proxy, &mut kv).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plaintext_proxy_serves_both_protocols_and_shows_in_the_status() {
+    let cluster = Cluster::start().await;
+    let proxy = Proxy::for_cluster_with(&cluster, &[("RDB_ETCD_PLAINTEXT", "true")]).await;
+    until("the notice", WAIT_MAX, async || {
+        let health = cluster.node(0).client.page("/v1/health").await.unwrap().text();
+        health.contains("the proxy: etcd's API is served in plaintext").then_some(()).ok_or(health)
+    })
+    .await;
+    let url = proxy.etcd.replace("https://localhost", "http://127.0.0.1");
+    let mut kv = KvClient::connect(url.clone()).await.unwrap();
+    until("a put", WAIT_MAX, async || {
+        kv.clone().put(put("a", "1")).await.map_err(|status| status.to_string())
+    })
+    .await;
+    assert_eq!(get(&mut kv, "a").await.unwrap().0, "1");
+    let client = Client::plain(&url, Protocol::Http1);
+    let list = client.request("POST", "/v3/cluster/member/list", "{}").await.unwrap();
+    assert_eq!(list.json()["members"][0]["clientURLs"][0], url);
+    crate::etcd_ports::rejects_web_pages(&url).await;
+}
+
 async fn each_port_has_its_store_and_its_url(proxy: &Proxy) {
     let mut second = KvClient::new(proxy.channel_to(&proxy.second_store).await);
     second.put(put("a", "2")).await.unwrap();

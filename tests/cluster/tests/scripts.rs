@@ -143,12 +143,26 @@ fn an_etcd_port_is_published_unless_another_program_has_it() {
         assert!(file.contains(&format!(r#"ports: ["127.0.0.1:{own}:{inside}"]"#)), "{file}");
     }
     assert!(machine.compose_of("stopDev.sh", "").contains("rdb/etcd.yml"));
-    for (name, wrong) in
-        [("RDB_ETCD_PORT", "no"), ("RDB_ETCD_PORT", "65536"), ("RDB_ETCD_STORES", "a")]
-    {
+    for (name, wrong) in [
+        ("RDB_ETCD_PORT", "no"),
+        ("RDB_ETCD_PORT", "65536"),
+        ("RDB_ETCD_STORES", "a"),
+        ("RDB_ETCD_PLAINTEXT", "yes"),
+    ] {
         let rejected = machine.script("startupDev.sh", "").env(name, wrong).output().unwrap();
         let stderr = String::from_utf8_lossy(&rejected.stderr);
         assert!(!rejected.status.success() && stderr.contains(name), "{wrong}: {stderr}");
+    }
+}
+
+#[test]
+fn plaintext_at_the_proxy_is_off_by_default_and_remembered() {
+    let machine = Machine::new();
+    for (given, expected) in [("", "false"), ("true", "true"), ("", "true"), ("false", "false")] {
+        let mut start = machine.script("startupDev.sh", "");
+        printed(start.env("RDB_NODES", "1").env("RDB_ETCD_PLAINTEXT", given));
+        let file = fs::read_to_string(machine.0.path().join("rdb/etcd.yml")).unwrap();
+        assert!(file.contains(&format!(r#"RDB_ETCD_PLAINTEXT: "{expected}""#)), "{file}");
     }
 }
 

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
+use super::plaintext::Plaintext;
 use crate::cluster::{
     self, GroupState, NodeState, Overview, Role, Settings, Step, Transfer, Warning,
 };
@@ -202,6 +203,7 @@ impl Report {
 
     /// Adds the diagnostics of the endpoints that belong to this cluster.
     fn add_diagnostics(&mut self, diagnostics: impl Iterator<Item = Diagnostics>) {
+        let mut plaintext = Plaintext::default();
         let mut short_histories = BTreeSet::new();
         let mut low_space_histories = BTreeSet::new();
         for (endpoint, mut diagnostics) in self.endpoints.iter().zip(diagnostics) {
@@ -213,6 +215,7 @@ impl Report {
                 node.dial_error =
                     diagnostics.dial_errors.remove(&node.name).or(node.dial_error.take());
                 if endpoint.node.as_ref() == Some(&node.name) {
+                    plaintext.add(&node.name, &diagnostics);
                     node.peers = std::mem::take(&mut diagnostics.peers);
                     node.etcd_ports = std::mem::take(&mut diagnostics.etcd_ports);
                 }
@@ -225,6 +228,7 @@ impl Report {
             short_histories.append(&mut diagnostics.short_histories);
             low_space_histories.append(&mut diagnostics.low_space_histories);
         }
+        self.auth_warnings.extend(plaintext.warning());
         self.history_warnings = Vec::from_iter(short_histories.iter().map(|name| {
             format!(
                 "the collection {name:?} keeps less than ten minutes of history, so slow watches \

@@ -167,7 +167,8 @@ fn https(check: &mut Checker<'_>) -> Https {
 
 fn etcd(check: &mut Checker<'_>, https: &Https, peer: &Peer) -> Etcd {
     let entries = check.optional(&setting::ETCD_LISTEN, list).unwrap_or_default();
-    let (listeners, errors) = etcd::listeners(&entries, https, peer);
+    let allows_plaintext = check.is_on(&setting::ETCD_PLAINTEXT);
+    let (listeners, errors) = etcd::listeners(&entries, https, peer, allows_plaintext);
     for error in errors {
         check.reject(&setting::ETCD_LISTEN, &error);
     }

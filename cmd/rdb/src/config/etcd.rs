@@ -33,10 +33,11 @@ pub(super) fn listeners(
     entries: &[String],
     https: &Https,
     peer: &Peer,
+    allows_plaintext: bool,
 ) -> (Vec<Listener>, Vec<String>) {
     let (mut listeners, mut errors) = (Vec::new(), Vec::new());
     for entry in entries {
-        let checked = parse(entry, https.tls.is_some())
+        let checked = parse(entry, https.tls.is_some(), allows_plaintext)
             .and_then(|new| clash(&new, &listeners, https, peer).map_or(Ok(new), Err));
         match checked {
             Ok(listener) => listeners.push(listener),
@@ -47,7 +48,7 @@ pub(super) fn listeners(
 }
 
 /// Parses `[COLLECTION=][http://]ADDRESS:PORT`. `has_tls` says whether the client port has TLS.
-fn parse(entry: &str, has_tls: bool) -> Result<Listener, String> {
+fn parse(entry: &str, has_tls: bool, allows_plaintext: bool) -> Result<Listener, String> {
     // A collection's name may contain `=`, but an address cannot.
     let (collection, url) = entry.rsplit_once('=').unwrap_or((DEFAULT_STORE, entry));
     if !(1..=COLLECTION_NAME_BYTES_MAX).contains(&collection.len())
@@ -68,10 +69,11 @@ fn parse(entry: &str, has_tls: bool) -> Result<Listener, String> {
          0.0.0.0:2379 or events=http://127.0.0.1:2381",
     )?;
     let is_tls = has_tls && plain.is_none();
-    if !is_tls && !address.ip().to_canonical().is_loopback() {
+    if !is_tls && !allows_plaintext && !address.ip().to_canonical().is_loopback() {
         let remedy = if has_tls { "omit http://" } else { "turn off https.plain and omit http://" };
         return Err(format!(
-            "plaintext is allowed only on loopback; listen on 127.0.0.1, or {remedy} to use TLS"
+            "plaintext beyond loopback needs etcd.plaintext = true, and a private network; \
+             otherwise listen on 127.0.0.1, or {remedy} to use TLS"
         ));
     }
     Ok(Listener { collection: collection.to_owned(), address, is_tls })

@@ -88,7 +88,7 @@ settings! {
     ETCD_LISTEN: "etcd" "listen", Kind::List, None, "0.0.0.0:2379,events=0.0.0.0:2381",
         "Addresses that serve only etcd's API, as [COLLECTION=][http://]IP:PORT. The default \
          collection is etcd. A listener uses the TLS settings of the client port, unless it has \
-         http://. Plaintext is allowed only on loopback addresses.";
+         http://. Plaintext beyond loopback needs etcd.plaintext.";
     ETCD_TXN_OPS_MAX: "etcd" "txn_ops_max", Kind::Count, Some("128"), "",
         "Maximum number of compares, and of operations in each branch, in a transaction of etcd's \
          API, like etcd's --max-txn-ops. At most 16384.";
@@ -96,6 +96,9 @@ settings! {
         Some("linearizable"), "",
         "How etcd's serializable reads are served: linearizable like other reads, or local from \
          this node's replica, which needs no majority but may be stale.";
+    ETCD_PLAINTEXT: "etcd" "plaintext", Kind::Switch, Some("false"), "",
+        "Allow plaintext listeners in etcd.listen beyond loopback. Data and passwords then travel \
+         unencrypted, so use this only on a private network.";
     ETCD_OPTIONAL: "etcd" "optional", Kind::Switch, Some("false"), "",
         "If an address in etcd.listen is unavailable, log a warning and start without it, instead \
          of exiting.";

@@ -195,3 +195,11 @@ fn the_etcd_listeners_of_a_node_without_tls_stay_on_loopback() {
     let error = listening("0.0.0.0:2379").unwrap_err().to_string();
     assert!(error.contains("turn off https.plain"), "{error}");
 }
+
+#[test]
+fn etcd_plaintext_allows_http_beyond_loopback_and_leaves_other_listeners_alone() {
+    let text = "[etcd]\nlisten = ['http://0.0.0.0:2379', '0.0.0.0:2381']";
+    assert!(error_for(text).contains("needs etcd.plaintext = true"));
+    let listeners = with(&format!("{text}\nplaintext = true")).unwrap().0.etcd.listeners;
+    assert!(!listeners[0].is_tls && listeners[1].is_tls);
+}

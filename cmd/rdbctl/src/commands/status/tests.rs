@@ -544,6 +544,18 @@ fn a_short_history_is_one_warning_and_no_problem() {
 }
 
 #[test]
+fn plaintext_is_one_warning_and_no_problem() {
+    let mut diagnostics = Diagnostics::default();
+    diagnostics.etcd_plaintext_ports.insert(2379);
+    diagnostics.etcd_plaintext_proxy = true;
+    let seen = NAMES.map(|me| (knowing(me, &overview()), diagnostics.clone()));
+    let report = report::diagnosed(seen.into());
+    assert_eq!(problems(&report), []);
+    let table = render(&report, &[], OutputFormat::Table);
+    assert!(table.contains("a:2379, b:2379, c:2379, the proxy: etcd's API is served"), "{table}");
+}
+
+#[test]
 fn an_etcd_port_with_different_collections_is_a_problem_but_a_missing_one_is_not() {
     let found = |stores: [Option<&str>; 3]| {
         let responses = NAMES.into_iter().zip(stores).map(|(me, store)| {
