@@ -31,7 +31,7 @@ pub use kv::{Ack, Bounds, Consistency, Count, Counted, Found, Get, Kv, Page, Ran
 pub use leases::{
     Grant, Granted, Holder, Holders, Leases, LockLease, LockName, LockRequest, LockState, Locks,
 };
-pub use monitor::{Check, Monitor, PeerReport, Reporter, Topic};
+pub use monitor::{Check, LocalStore, Monitor, PeerReport, Reporter, Topic};
 pub use transaction::{Transacted, Transaction};
 pub use unavailable::{Applied, Unavailable};
 pub use watch::{ProgressTarget, Watch, WatchMessage, WatchRequest, WatchStream};

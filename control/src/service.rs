@@ -11,8 +11,9 @@ use api::backup::{Backup, BackupId, Spool};
 use api::cluster::{AdminOp, Map, Moves, Plan};
 use api::metrics::Metrics;
 use api::service::{
-    Admin, Auth, Call, Check, Count, Counted, Found, Get, Kv, Monitor, Page, PeerReport, Reporter,
-    RequestError, Response, Scan, Topic, Transacted, Transaction, Write, Written,
+    Admin, Auth, Call, Check, Count, Counted, Found, Get, Kv, LocalStore, Monitor, Page,
+    PeerReport, Reporter, RequestError, Response, Scan, Topic, Transacted, Transaction, Write,
+    Written,
 };
 use api::snapshot::SnapshotRequested;
 use api::status::{Diagnostics, Status};
@@ -122,6 +123,10 @@ impl Monitor for Control {
 
     fn metrics(&self) -> Metrics {
         self.node.metrics()
+    }
+
+    async fn local_store(&self, name: String) -> LocalStore {
+        coordination::local_store::describe(&self.node, &name).await.unwrap_or_default()
     }
 
     fn set_reporter(&self, reporter: Reporter) {

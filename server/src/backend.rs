@@ -18,8 +18,9 @@ use api::query::{Lease, LockFilter, LockPage};
 use api::row::LeaseId;
 use api::service::{
     Ack, Call, Check, Count, Counted, Created, Description, Found, Get, Grant, Granted, Holder,
-    Holders, LockName, LockRequest, LockState, Page, PeerReport, Reporter, RequestError, Revised,
-    Scan, Service, Topic, Transacted, Transaction, WatchRequest, WatchStream, Write, Written,
+    Holders, LocalStore, LockName, LockRequest, LockState, Page, PeerReport, Reporter,
+    RequestError, Revised, Scan, Service, Topic, Transacted, Transaction, WatchRequest,
+    WatchStream, Write, Written,
 };
 use api::snapshot::SnapshotRequested;
 use api::status::{Diagnostics, Status};
@@ -89,6 +90,7 @@ backend! {
         fn change_auth(call: Call, change: Change) -> Served<Changed>;
         fn auth_store(call: Call) -> Served<Arc<AuthStore>>;
         fn audit(call: Call, start: Start) -> Served<Vec<Record>>;
+        fn local_store(name: String) -> LocalStore;
         fn peer_reports(topic: Topic) -> Vec<PeerReport>;
     }
     sync {

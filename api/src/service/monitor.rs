@@ -2,7 +2,10 @@
 
 use bytes::Bytes;
 
+use super::LogPosition;
+use crate::NodeId;
 use crate::metrics::Metrics;
+use crate::query::Stats;
 use crate::status::{Diagnostics, Status};
 
 /// Reports on a node, and collects the reports of the others. Nothing here needs a quorum.
@@ -19,12 +22,30 @@ pub trait Monitor {
     /// Returns this node's metrics. It blocks, because some of them are read from the disk.
     fn metrics(&self) -> Metrics;
 
+    /// Returns what this node knows of an ordered collection, without asking any other node.
+    fn local_store(&self, name: String) -> impl Future<Output = LocalStore> + Send;
+
     /// Sets the source of the reports that this node gives to others. Only the first call counts.
     fn set_reporter(&self, reporter: Reporter);
 
     /// Asks every other node for its report, and waits about a second at most. The result has one
     /// entry for each node, sorted by name.
     fn peer_reports(&self, topic: Topic) -> impl Future<Output = Vec<PeerReport>> + Send;
+}
+
+/// One node's view of an ordered collection, which may be outdated.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LocalStore {
+    /// The group that has the collection or would get it. Term and index are 0 without a replica.
+    pub position: Option<LogPosition>,
+    /// That group's leader, if the node is in contact with it and with a majority.
+    pub leader: Option<NodeId>,
+    /// The collection's size, if the node has a replica of that group.
+    pub stats: Option<Stats>,
+    /// The collection's revision in that replica, or 0.
+    pub revision: u64,
+    /// The size that the collection cannot exceed on this node.
+    pub bytes_max: u64,
 }
 
 /// The subject of a report.

@@ -6,6 +6,7 @@
 mod collections;
 pub(crate) mod count;
 mod leases;
+pub(crate) mod local_store;
 mod locks;
 mod observe;
 pub(crate) mod renewals;

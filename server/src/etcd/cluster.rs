@@ -2,10 +2,11 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::Unavailable;
 use api::cluster::Node;
-use api::service::Check;
+use api::service::{Call, Check, Description};
 use api::wire::etcd::alarm_request::AlarmAction;
 use api::wire::etcd::{self as wire, AlarmType};
 use api::wire::headers::PROXY_HOST;
@@ -16,7 +17,7 @@ use serde_json::json;
 use tonic::Code;
 
 use super::Exchange;
-use super::error::Error;
+use super::error::{Error, NO_LEADER};
 use super::session::{Session, Store};
 use crate::http::context::Listener;
 use crate::http::error::HttpError;
@@ -25,6 +26,9 @@ use crate::http::reply::Reply;
 /// The release of etcd whose behaviour rdb is tested against. Clients enable features by it.
 const VERSION: &str = "3.5.30";
 const CLUSTER_VERSION: &str = "3.5.0";
+
+/// How long `Status` waits for a majority whose loss the node has not noticed yet.
+const STATUS_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// `GET /version`.
 pub(super) fn version() -> Reply {
@@ -92,30 +96,46 @@ fn is_loopback(host: &str) -> bool {
         || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
+/// Describes the store as of now if a majority confirms that, and otherwise as this node has it.
 pub(super) async fn status(session: &Arc<Session>) -> Result<wire::StatusResponse, Error> {
-    let described = session.run_creating(false, |session, call, name| async move {
-        session.guard.describe_store(call, name).await
+    let local = session.run(false, |session, call, name| async move {
+        session.guard.local_store(call, name).await
     });
-    let described = described.await?;
-    let position = described.position.unwrap_or_default();
-    let cluster = session.store.state.service.status().cluster.unwrap_or_default();
-    let group = cluster.groups.into_iter().find(|group| group.gid == position.group.0);
-    let leader = group.and_then(|group| group.leader);
-    // A wiped node has two ids for a while, and the later one is in use.
-    let leader = cluster.nodes.iter().rfind(|node| Some(&node.name) == leader.as_ref());
-    let size = (described.stats.bytes + described.stats.history_bytes).cast_signed();
+    let mut store = local.await?;
+    let is_leaderless = store.position.is_some() && store.leader.is_none();
+    if !is_leaderless && let Some(current) = describe_briefly(session).await? {
+        store.position = current.position;
+        store.stats = Some(current.stats);
+        store.revision = current.revision.unwrap_or_default();
+    }
+    let position = store.position.unwrap_or_default();
+    let stats = store.stats.unwrap_or_default();
+    // etcd's file is never empty, and clients take 0 for an error.
+    let size = (stats.bytes + stats.history_bytes).max(1).cast_signed();
     Ok(wire::StatusResponse {
-        header: session.store.header(described.revision.unwrap_or_default()),
+        header: session.store.header(store.revision),
         version: VERSION.to_owned(),
         db_size: size,
         db_size_in_use: size,
-        leader: leader.map_or(0, |node| node.node_id),
+        leader: store.leader.map_or(0, |leader| leader.0),
         raft_index: position.index,
         raft_applied_index: position.index,
         raft_term: position.term,
-        errors: Vec::new(),
+        errors: Vec::from_iter(store.leader.is_none().then(|| NO_LEADER.to_owned())),
         is_learner: false,
     })
+}
+
+/// Reads the store's description linearizably. Returns `None` if the cluster is unavailable.
+async fn describe_briefly(session: &Arc<Session>) -> Result<Option<Description>, Error> {
+    let described = session.run_creating(false, |session, call, name| async move {
+        let timeout = STATUS_WAIT_MAX.min(call.timeout / 2);
+        session.guard.describe_store(Call { timeout, ..call }, name).await
+    });
+    match described.await {
+        Err(error) if error.status().0 == Code::Unavailable => Ok(None),
+        described => described.map(Some),
+    }
 }
 
 /// Lists `NOSPACE` while this node rejects writes for lack of space. That ends by itself, so

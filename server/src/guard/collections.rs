@@ -3,7 +3,9 @@
 use api::auth::Permission;
 use api::collection::{History, Layout, Settings};
 use api::load::Load;
-use api::service::{Ack, Call, Consistency, Created, Description, RequestError, Revised};
+use api::service::{
+    Ack, Call, Consistency, Created, Description, LocalStore, RequestError, Revised,
+};
 
 use super::Guard;
 use super::kv::{of_read, of_write};
@@ -90,6 +92,16 @@ impl Guard {
             Layout::Ordered => Ok(described),
             Layout::Hashed => Err(of_read(RequestError::NeedsOrdered { collection: name })),
         }
+    }
+
+    /// Like [`Self::describe_store`], without a majority.
+    pub(crate) async fn local_store(
+        &self,
+        call: Call,
+        name: String,
+    ) -> Result<LocalStore, HttpError> {
+        self.checked(call, |principal| principal.may_see(&name))?;
+        Ok(self.state.service.local_store(name).await)
     }
 
     async fn describe(

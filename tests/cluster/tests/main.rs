@@ -28,6 +28,7 @@ mod etcd;
 #[cfg(test)]
 mod etcd_import;
 #[cfg(test)]
+mod etcd_outage;
 mod etcd_ports;
 #[cfg(test)]
 mod etcd_proxy;

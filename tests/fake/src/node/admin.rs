@@ -7,7 +7,9 @@ use api::auth::audit::{Record, Start};
 use api::auth::{self, AuthStore, Changed, Enforcement, TokenId};
 use api::cluster::{AdminOp, Map, Moves, Overview, Plan};
 use api::metrics::Metrics;
-use api::service::{Admin, Auth, Call, Check, Monitor, PeerReport, Reporter, RequestError, Topic};
+use api::service::{
+    Admin, Auth, Call, Check, LocalStore, Monitor, PeerReport, Reporter, RequestError, Topic,
+};
 use api::snapshot::{Goal, SnapshotRequested};
 use api::status::{Diagnostics, GroupStatus, Status};
 use api::{GroupId, MetaOperation};
@@ -144,6 +146,10 @@ impl Monitor for Fake {
 
     fn metrics(&self) -> Metrics {
         self.metrics.lock().clone()
+    }
+
+    async fn local_store(&self, _: String) -> LocalStore {
+        LocalStore::default()
     }
 
     fn set_reporter(&self, reporter: Reporter) {
