@@ -3,7 +3,7 @@
 //! The server's catalogue of metrics gives these values their names and help texts. A value that
 //! the node cannot know yet is absent, never zero.
 
-use crate::id::GroupId;
+use crate::id::{GroupId, NodeId};
 use crate::meter::Distribution;
 
 /// All measurements of one node.
@@ -19,6 +19,23 @@ pub struct Metrics {
     pub scrub: Option<ScrubMetrics>,
     /// The name of each other node, and whether it has responded recently.
     pub peers: Vec<(String, bool)>,
+    /// The traffic with each other member.
+    pub traffic: Vec<PeerTraffic>,
+}
+
+/// The traffic between this node and another, over all groups.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PeerTraffic {
+    /// The other node.
+    pub node: NodeId,
+    /// The bytes sent to it, before encryption.
+    pub sent_bytes: u64,
+    /// The bytes received from it, after decryption.
+    pub received_bytes: u64,
+    /// The number of hellos that got no response.
+    pub failed_hellos: u64,
+    /// The seconds from each other hello to its response.
+    pub round_trips: Distribution,
 }
 
 /// The measurements of one group's replica.
@@ -75,6 +92,8 @@ pub struct RaftMetrics {
 pub struct StateMetrics {
     /// The seconds to apply each transaction of entries.
     pub apply: Distribution,
+    /// The seconds to commit each transaction to LMDB.
+    pub commit: Distribution,
     /// The seconds to build each snapshot.
     pub build: Distribution,
     /// The seconds to install each snapshot.

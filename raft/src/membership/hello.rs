@@ -255,11 +255,15 @@ impl Node {
         let response = tokio::time::timeout(hello_timeout(peer), client.hello(request)).await;
         let hello = response.ok().and_then(Result::ok).map(Response::into_inner);
         let hello = hello.filter(|hello| hello.name == peer.name);
+        let traffic = self.peers.traffic(&peer.name);
         if let Some(hello) = &hello {
+            traffic.round_trips.record(sent.elapsed());
             peer.contact.measured(Latency::of_hello(sent_ms, sent.elapsed(), hello.wall_ms));
             if let Some(other) = cluster.and_then(|own| other_cluster(own, &hello.cluster)) {
                 self.foreign.record(&peer.name, other);
             }
+        } else {
+            traffic.failed_hellos.add();
         }
         peer.contact.responded(hello.as_ref());
         hello

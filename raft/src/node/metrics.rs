@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api::NodeId;
 use api::metrics::{GroupMetrics, Metrics, RaftMetrics};
 
 use crate::group::Group;
@@ -14,13 +15,17 @@ impl Node {
         let cluster = self.groups.cluster();
         let others = self.nodes().into_iter().filter(|node| node.name != self.options.name);
         // If two node ids share a name, the newer one wins.
-        let peers: BTreeMap<_, _> = others.map(|node| (node.name, node.reachable)).collect();
+        let peers: BTreeMap<_, _> = others.map(|node| (node.name.clone(), node)).collect();
+        let members = peers.values().filter(|node| node.node_id != 0);
         Metrics {
             groups: cluster.as_deref().map(|cluster| of_groups(self, cluster)).unwrap_or_default(),
             log: cluster.as_ref().and(self.opened.get()).map(|opened| opened.wal.metrics()),
             space: Some(self.space.metrics()),
             scrub: cluster.map(|_| *self.scrubbed.lock()),
-            peers: peers.into_iter().collect(),
+            traffic: members
+                .map(|node| self.peers.traffic(&node.name).read(NodeId(node.node_id)))
+                .collect(),
+            peers: peers.into_iter().map(|(name, node)| (name, node.reachable)).collect(),
         }
     }
 }

@@ -120,8 +120,8 @@ async fn admit(
     let remote = incoming.remote();
     match incoming.handshake().await {
         Ok(accepted) => {
-            let stream =
-                PeerStream { stream: accepted.stream, name: PeerName(accepted.name), peers };
+            let stream = peers.traffic(&accepted.name).count(accepted.stream);
+            let stream = PeerStream { stream, name: PeerName(accepted.name), peers };
             let _closing = connections.send(Ok(stream)).await;
         }
         Err(error) => {

@@ -14,6 +14,7 @@ pub mod latency;
 pub mod listener;
 pub mod peers;
 pub mod tls;
+mod traffic;
 pub(crate) mod upgrade;
 
 use std::future::Future;

@@ -18,6 +18,7 @@ use tower::service_fn;
 use api::limits::{APPEND_BYTES_MAX, ENTRY_BYTES_MAX, RESULT_VALUES_BYTES_MAX};
 
 use crate::transport::contact::Contact;
+use crate::transport::traffic::Traffic;
 use crate::transport::upgrade::Upgrade;
 use crate::transport::{BoxStream, Transport, is_rejection, latency};
 
@@ -72,9 +73,13 @@ pub struct Peer {
 }
 
 impl Peer {
-    fn new(transport: &Arc<dyn Transport>, name: &str) -> Self {
-        let transport = Arc::clone(transport);
-        let dialer = Dialer { transport, name: name.to_owned(), addresses: Arc::default() };
+    fn new(peers: &Peers, name: &str) -> Self {
+        let dialer = Dialer {
+            transport: Arc::clone(&peers.transport),
+            traffic: peers.traffic(name),
+            name: name.to_owned(),
+            addresses: Arc::default(),
+        };
         Self {
             name: name.to_owned(),
             control: dialer.channel(),
@@ -140,6 +145,7 @@ impl Peer {
 #[derive(Clone)]
 struct Dialer {
     transport: Arc<dyn Transport>,
+    traffic: Arc<Traffic>,
     name: String,
     addresses: Arc<Mutex<Addresses>>,
 }
@@ -173,7 +179,7 @@ impl Dialer {
             return Err(io::ErrorKind::NotFound.into());
         }
         let dials = addresses.iter().map(|address| self.transport.dial(&self.name, address));
-        Ok(futures::future::select_ok(dials).await?.0)
+        Ok(self.traffic.count(futures::future::select_ok(dials).await?.0))
     }
 
     fn channel(&self) -> Channel {
@@ -201,6 +207,8 @@ pub struct Peers {
     me: String,
     known: Mutex<BTreeMap<String, Arc<Peer>>>,
     seeds: Mutex<BTreeMap<String, String>>,
+    /// A joining node connects before it is known. Held for a lookup only.
+    traffic: Mutex<BTreeMap<String, Arc<Traffic>>>,
     /// Written after each round of hellos, so that requests need not visit every peer.
     longest: Mutex<RoundTrips>,
     /// Tracks whether any peer runs release 0.1.0.
@@ -222,7 +230,15 @@ impl Peers {
     pub fn new(transport: Arc<dyn Transport>, me: &str, seeds: BTreeMap<String, String>) -> Self {
         let (me, upgrade) = (me.to_owned(), Arc::new(Upgrade::new()));
         let (known, longest) = (Mutex::default(), Mutex::default());
-        let peers = Self { transport, me, known, seeds: Mutex::default(), longest, upgrade };
+        let peers = Self {
+            transport,
+            me,
+            known,
+            seeds: Mutex::default(),
+            traffic: Mutex::default(),
+            longest,
+            upgrade,
+        };
         peers.set_seeds(seeds);
         peers
     }
@@ -268,13 +284,13 @@ impl Peers {
 
     /// Returns the peer with this name, and adds it if it is new.
     pub(crate) fn register(&self, name: &str) -> Arc<Peer> {
-        let new = || Arc::new(Peer::new(&self.transport, name));
+        let new = || Arc::new(Peer::new(self, name));
         Arc::clone(self.known.lock().entry(name.to_owned()).or_insert_with(new))
     }
 
     /// Returns a temporary peer with this name and address, without registering it.
     pub(crate) fn unregistered(&self, name: &str, address: &str) -> Peer {
-        let peer = Peer::new(&self.transport, name);
+        let peer = Peer::new(self, name);
         peer.set_address(address);
         peer
     }
@@ -283,6 +299,11 @@ impl Peers {
     /// node since.
     pub(crate) fn knows_member(&self) -> bool {
         self.known.lock().values().any(|peer| peer.contact.version().is_some())
+    }
+
+    /// Returns the meters of the traffic with the node of this name.
+    pub(crate) fn traffic(&self, name: &str) -> Arc<Traffic> {
+        Arc::clone(self.traffic.lock().entry(name.to_owned()).or_default())
     }
 
     /// Returns all known peers.

@@ -138,6 +138,7 @@ fn sample_metrics() -> Metrics {
         space: Some(DiskSpace { free_bytes: 300, reserve_bytes: 30 }),
         scrub: Some(ScrubMetrics { rows: 70, passes: 1, last_pass_ms: Some(1_700_000_000_900) }),
         peers: vec![("n2".to_owned(), true)],
+        traffic: Vec::new(),
     }
 }
 

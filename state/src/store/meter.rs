@@ -7,6 +7,8 @@ use api::meter::{Counter, DurationHistogram};
 pub(crate) struct Meter {
     /// The duration of transactions that apply entries.
     pub(crate) apply: DurationHistogram,
+    /// The duration of commits to LMDB.
+    pub(crate) commit: DurationHistogram,
     /// The duration of snapshot builds.
     pub(crate) build: DurationHistogram,
     /// The duration of snapshot installs, from first reading the file until the new state is

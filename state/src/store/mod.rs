@@ -253,6 +253,7 @@ impl Store {
         let meter = &self.shared.meter;
         StateMetrics {
             apply: meter.apply.read(),
+            commit: meter.commit.read(),
             build: meter.build.read(),
             install: meter.install.read(),
             builds_deferred: self.builds_deferred(),

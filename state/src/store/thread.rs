@@ -280,7 +280,9 @@ impl StateWorker {
     /// Commits a transaction to LMDB. New views see its rows from then on.
     fn end(&self, txn: RwTxn<'_>) -> Result<(), Fault> {
         self.shared.gate.announce(txn.id(), self.rows.frozen());
+        let started = Instant::now();
         let committed = self.shared.options.flush.commit(txn, self.shared.folder.path());
+        self.shared.meter.commit.record(started.elapsed());
         committed.inspect_err(|fault| recovery::write_failed(&self.shared.folder, fault))
     }
 
