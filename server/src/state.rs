@@ -24,6 +24,7 @@ use crate::metrics::counters::Counters;
 use crate::metrics::expiry::Expiries;
 use crate::metrics::plaintext::PlaintextListeners;
 use crate::metrics::requests::{ETCD_OPS, OPS, Requests};
+use crate::metrics::store::StoreMeters;
 use crate::options::{
     BODY_BYTES_IN_FLIGHT, GRPC_STREAMS_MAX, HEALTH_READS_MAX, Options, RESPONSE_BYTES_IN_FLIGHT,
     SCRAPES_MAX,
@@ -45,6 +46,8 @@ pub(crate) struct ServerState {
     pub(crate) etcd_requests: Arc<Requests>,
     /// The collection of each etcd listener, by port. Held for a copy only.
     pub(crate) etcd_ports: Mutex<BTreeMap<u16, String>>,
+    /// The meters of those collections, by name. Held for a lookup only.
+    pub(crate) etcd_meters: Mutex<BTreeMap<String, Arc<StoreMeters>>>,
     pub(crate) plaintext: PlaintextListeners,
     /// The ids of the cluster and the node in etcd's responses, once the node has joined.
     pub(crate) etcd_ids: OnceLock<(u64, u64)>,
@@ -100,6 +103,7 @@ impl ServerState {
             rest_requests: Arc::new(Requests::new(OPS)),
             etcd_requests: Arc::new(Requests::new(ETCD_OPS)),
             etcd_ports: Mutex::default(),
+            etcd_meters: Mutex::default(),
             plaintext: PlaintextListeners::default(),
             etcd_ids: OnceLock::new(),
             auth_errors: Default::default(),

@@ -5,6 +5,7 @@
 //! * [`catalogue`] defines every metric's name, type, labels and help text. The table in the
 //!   manual mirrors it.
 //! * [`page`] maps the node's measurements to those metrics.
+//! * [`etcd`] does both for the page of an etcd listener.
 //! * [`exposition`] writes the two text formats.
 //! * [`process`] reads this process's statistics from the operating system.
 //!
@@ -14,6 +15,7 @@
 //! 503. Labels have few values, all known to the node: never a key, a collection or a client.
 
 mod catalogue;
+mod etcd;
 mod exposition;
 mod page;
 mod process;
@@ -26,11 +28,28 @@ use tracing::error;
 
 use crate::http::error::HttpError;
 use crate::http::reply::Reply;
+use crate::metrics::store::StoreMeters;
 use crate::request::Request;
+use crate::state::ServerState;
 use exposition::Format;
 
 /// `GET /metrics`.
 pub(crate) async fn scrape(request: Request<'_>) -> Result<Reply, HttpError> {
+    respond(request, page::write).await
+}
+
+/// `GET /metrics` at an etcd listener.
+pub(crate) async fn scrape_store(request: Request<'_>) -> Result<Reply, HttpError> {
+    let meters = request.head.extensions.get().expect("the route adds them");
+    let meters = Arc::<StoreMeters>::clone(meters);
+    let store = request.state().service.local_store(meters.name.clone()).await;
+    respond(request, move |state, format| etcd::write(state, &meters, &store, format)).await
+}
+
+async fn respond(
+    request: Request<'_>,
+    write: impl FnOnce(&ServerState, Format) -> String + Send + 'static,
+) -> Result<Reply, HttpError> {
     let state = Arc::clone(request.state());
     let Ok(permit) = Arc::clone(&state.scrapes).try_acquire_owned() else {
         let text = "busy: too many concurrent scrapes";
@@ -39,7 +58,7 @@ pub(crate) async fn scrape(request: Request<'_>) -> Result<Reply, HttpError> {
     let format = Format::accepted(&request.head.headers);
     // Some metrics are read from the disk.
     let written = spawn_blocking(move || {
-        let page = page::write(&state, format);
+        let page = write(&state, format);
         drop(permit);
         page
     });

@@ -100,7 +100,7 @@ fn camel_case(name: &str) -> String {
     converted
 }
 
-fn describe(method: Method) -> MethodDescriptor {
+pub(super) fn describe(method: Method) -> MethodDescriptor {
     let (service, name) = method.names();
     let service = POOL.services().find(|it| it.name() == service);
     let method = service.and_then(|service| service.methods().find(|it| it.name() == name));

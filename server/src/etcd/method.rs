@@ -73,6 +73,10 @@ const REPLACEMENTS: [(&str, &str, &str); 12] = [
     ("/v3electionpb.", "/v3/election/", "rdbctl elect"),
 ];
 
+pub(super) fn all() -> impl Iterator<Item = Method> {
+    METHODS.iter().map(|(method, ..)| *method)
+}
+
 /// Every path of every method.
 pub(super) fn paths() -> impl Iterator<Item = (String, Protocol, Method)> {
     METHODS.into_iter().flat_map(|(method, _, paths)| {

@@ -10,7 +10,7 @@
 //! * [`session`] selects the store, and makes the calls to the service.
 //! * [`range`], [`txn`], [`watch`], [`lease`] and [`cluster`] implement the methods. They share
 //!   [`keys`] and [`selection`].
-//! * [`error`] gives each error etcd's code and text.
+//! * [`error`] gives each error etcd's code and text, and [`meter`] measures the calls.
 
 mod cluster;
 mod error;
@@ -19,6 +19,7 @@ mod inbox;
 mod json;
 mod keys;
 mod lease;
+pub(crate) mod meter;
 mod method;
 mod output;
 mod probe;
@@ -57,6 +58,7 @@ use crate::metrics::requests::OK;
 use crate::state::ServerState;
 use error::Error;
 use inbox::EtcdInbox;
+use meter::MeteredCall;
 use method::{Method, Protocol};
 use output::Output;
 use probe::Probe;
@@ -109,7 +111,7 @@ struct Exchange {
 }
 
 impl Exchange {
-    async fn handle(self, endpoint: EtcdEndpoint, body: Body) -> Response {
+    async fn handle(self, endpoint: EtcdEndpoint, mut body: Body) -> Response {
         let protocol = self.protocol;
         let method = match endpoint {
             EtcdEndpoint::Method(method) => Ok(method),
@@ -129,8 +131,14 @@ impl Exchange {
                 // If the proxy repeats a write, another node may have applied it already (H4).
                 let is_repeat = method.writes() && self.context.caller.repeats(&self.head.headers);
                 let deadline = self.deadline();
+                let metered = MeteredCall::start(&self, method, &mut body);
                 let result = self.call(method, body).await;
-                result.map_err(|error| error.unknown_if(is_repeat).at_deadline(deadline))
+                let mut result =
+                    result.map_err(|error| error.unknown_if(is_repeat).at_deadline(deadline));
+                if let Some(metered) = metered {
+                    metered.finish(&mut result);
+                }
+                result
             }
             Err(error) => Err(error),
         };

@@ -1,5 +1,6 @@
 //! Selects the store of a request, and calls the service on its behalf.
 
+use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
 use api::budget::Reservation;
@@ -39,15 +40,12 @@ pub(super) struct Session {
 }
 
 impl Store {
-    /// Reads a request's headers. `Rdb-Collection` takes precedence over the listener's store.
+    /// Reads a request's headers.
     pub(super) fn of(exchange: &Exchange) -> Result<Arc<Self>, HttpError> {
-        let Exchange { state, listener, context, head, protocol } = exchange;
+        let Exchange { state, context, head, protocol, .. } = exchange;
         let caller = &context.caller;
         let headers = &head.headers;
-        let name = match header::single(headers, &COLLECTION)? {
-            Some(name) => query::segment(name.to_str().unwrap_or_default(), "Rdb-Collection")?,
-            None => listener.etcd_store.as_deref().unwrap_or(DEFAULT_STORE).to_owned(),
-        };
+        let name = Self::name(exchange)?.into_owned();
         bounds::collection(&name, "Rdb-Collection")?;
         let mut call = state.call(caller, headers)?;
         if *protocol == Protocol::Grpc {
@@ -56,6 +54,16 @@ impl Store {
         let (state, credentials) = (Arc::clone(state), Credentials::of_etcd(caller, headers));
         let has_own_id = headers.contains_key(header::IDEMPOTENCY_KEY);
         Ok(Arc::new(Self { state, name, credentials, call, has_own_id }))
+    }
+
+    /// The name of a request's store. `Rdb-Collection` takes precedence over the listener.
+    pub(super) fn name(exchange: &Exchange) -> Result<Cow<'_, str>, HttpError> {
+        Ok(match header::single(&exchange.head.headers, &COLLECTION)? {
+            Some(name) => {
+                query::segment(name.to_str().unwrap_or_default(), "Rdb-Collection")?.into()
+            }
+            None => exchange.listener.etcd_store.as_deref().unwrap_or(DEFAULT_STORE).into(),
+        })
     }
 
     pub(super) fn credentials(&self) -> Credentials {

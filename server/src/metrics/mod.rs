@@ -1,6 +1,6 @@
 //! What the server measures. `admin/metrics` exposes it, together with the node's metrics.
 //!
-//! * [`requests`] counts and times the requests of each API.
+//! * [`requests`] counts and times the requests of each API, and [`store`] those of an etcd store.
 //! * [`counters`] counts events on connections, and [`expiry`] tracks certificates.
 //! * [`plaintext`] tracks the listeners without TLS.
 
@@ -8,3 +8,4 @@ pub mod counters;
 pub mod expiry;
 pub(crate) mod plaintext;
 pub(crate) mod requests;
+pub(crate) mod store;

@@ -58,7 +58,8 @@ impl Routes {
         };
         let common =
             etcd::routes(&listener).merge(routes::probes()).merge(public(standard::health(state)));
-        if listener.etcd_store.is_some() {
+        if let Some(store) = &listener.etcd_store {
+            let common = common.merge(routes::store_metrics(etcd::meter::register(state, store)));
             return bind(
                 common.fallback((StatusCode::NOT_FOUND, "this port serves only etcd's API")),
             );

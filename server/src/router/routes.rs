@@ -2,6 +2,10 @@
 //!
 //! `api/openapi.json` describes exactly these routes.
 
+use std::sync::Arc;
+
+use axum::Extension;
+
 use super::StateRouter;
 use super::builder::{ApiRouter, delete, get, post, put};
 use super::endpoint::Api;
@@ -12,6 +16,7 @@ use crate::compat::{dkv, ravel};
 use crate::console;
 use crate::http::error::HttpError;
 use crate::http::reply::Reply;
+use crate::metrics::store::StoreMeters;
 use crate::request::Request;
 use crate::rest::{collections, kv, leases, load, locks, txn, watch};
 
@@ -31,6 +36,12 @@ pub(super) fn probes() -> ApiRouter {
     ApiRouter::new(Api::Node)
         .route("/livez", get(Nothing, health::live))
         .route("/readyz", get(Nothing, health::ready))
+}
+
+/// The `/metrics` of an etcd listener.
+pub(super) fn store_metrics(meters: Arc<StoreMeters>) -> StateRouter {
+    let routes = ApiRouter::new(Api::Node).route("/metrics", get(Monitor, metrics::scrape_store));
+    StateRouter::from(routes).route_layer(Extension(meters))
 }
 
 fn command() -> ApiRouter {

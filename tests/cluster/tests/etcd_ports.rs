@@ -25,7 +25,8 @@ async fn get(client: &Client) -> Value {
 
 async fn serves_no_native_route(client: &Client) {
     assert_eq!(client.page("/readyz").await.unwrap().status, 200);
-    for (method, path) in [("GET", "/v1/status"), ("GET", "/metrics"), ("POST", "/command")] {
+    assert!(!client.page("/metrics").await.unwrap().text().contains("rdb_"));
+    for (method, path) in [("GET", "/v1/status"), ("POST", "/command")] {
         assert_eq!(client.request(method, path, "").await.unwrap().status, 404, "{path}");
     }
 }

@@ -15,9 +15,10 @@ const SCRAPED_MAX: Duration = Duration::from_secs(30);
 const PUTS: usize = 20;
 const DAY: f64 = 86_400.0;
 
-/// Returns the metric names in docs/reference/metrics.md, in order.
+/// Returns the client port's metric names in docs/reference/metrics.md, in order.
 fn documented() -> Vec<String> {
     let text = readme::page("docs/reference/metrics.md");
+    let (text, _) = text.split_once("## Metrics of an etcd port").unwrap();
     let cells = text.lines().filter_map(|line| line.strip_prefix("| `")?.split_once("` | "));
     cells.map(|(name, _)| name.to_owned()).collect()
 }

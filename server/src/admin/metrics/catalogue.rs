@@ -72,6 +72,8 @@ macro_rules! metrics {
     };
 }
 
+pub(super) use metrics;
+
 metrics! {
     BUILD: Info "rdb_build_info" ["version"],
         "The version of the running build.";
@@ -225,6 +227,7 @@ mod tests {
     use std::fs;
 
     use super::*;
+    use crate::admin::metrics::etcd;
 
     fn table() -> String {
         let row = |metric: &Metric| {
@@ -238,7 +241,7 @@ mod tests {
                 metric.help
             )
         };
-        ALL.iter().map(row).collect()
+        ALL.iter().chain(etcd::ALL).map(row).collect()
     }
 
     #[test]

@@ -222,7 +222,7 @@ fn of_disk(page: &mut Exposition, metrics: &Metrics) {
     page.optional(&metric::SCRUB_LAST, scrub.and_then(|it| it.last_pass_ms).map(|ms| ms / 1_000));
 }
 
-fn of_process(page: &mut Exposition, process: Option<Process>) {
+pub(super) fn of_process(page: &mut Exposition, process: Option<Process>) {
     page.optional(&metric::CPU, process.map(|it| it.cpu_seconds));
     page.optional(&metric::MEMORY, process.map(|it| it.resident_bytes));
     page.optional(&metric::DESCRIPTORS, process.map(|it| it.descriptors));

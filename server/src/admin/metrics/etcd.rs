@@ -1,0 +1,155 @@
+//! Writes the metrics of one store under etcd's names, for etcd's alerts and dashboards.
+//!
+//! Each series is a measurement of rdb. One that rdb has no equivalent of is left out.
+
+use api::metrics::{GroupMetrics, Metrics, PeerTraffic};
+use api::service::LocalStore;
+
+use super::catalogue::{Metric, MetricType, metrics};
+use super::exposition::{Exposition, Format};
+use super::page::of_process;
+use super::process::Process;
+use crate::metrics::store::{CODES, StoreMeters};
+use crate::state::ServerState;
+
+metrics! {
+    HAS_LEADER: Gauge "etcd_server_has_leader" [],
+        "1 if this node is in contact with a leader and a majority of the store's group, else 0.";
+    IS_LEADER: Gauge "etcd_server_is_leader" [],
+        "1 if this node leads the store's group, else 0.";
+    LEADER_CHANGES: Counter "etcd_server_leader_changes_seen_total" [],
+        "Changes of the group's leader that this node has seen.";
+    COMMITTED: Gauge "etcd_server_proposals_committed_total" [],
+        "The group's last log index that is known to be committed. An entry holds many writes.";
+    APPLIED: Gauge "etcd_server_proposals_applied_total" [],
+        "The group's last log index that this node has applied.";
+    PENDING: Gauge "etcd_server_proposals_pending" [],
+        "Writes to the group that wait at this node to be proposed.";
+    FAILED: Counter "etcd_server_proposals_failed_total" [],
+        "Writes to the group whose batch was rejected or got no response. Most are retried.";
+    QUOTA: Gauge "etcd_server_quota_backend_bytes" [],
+        "The store's quota, or storage.map_size if that is lower or there is no quota.";
+    SIZE: Gauge "etcd_mvcc_db_total_size_in_bytes" [],
+        "The size of the store, at least 1. It excludes history, which is trimmed to make space.";
+    SIZE_IN_USE: Gauge "etcd_mvcc_db_total_size_in_use_in_bytes" [],
+        "The same size, because a store needs no defragmentation.";
+    KEYS: Gauge "etcd_debugging_mvcc_keys_total" [],
+        "Keys in the store.";
+    REVISION: Gauge "etcd_debugging_mvcc_current_revision" [],
+        "The store's revision in this node's replica.";
+    WAL_FSYNC: Histogram "etcd_disk_wal_fsync_duration_seconds" [],
+        "Time to write and sync one batch of the log, which all groups share.";
+    BACKEND_COMMIT: Histogram "etcd_disk_backend_commit_duration_seconds" [],
+        "Time to commit one transaction of the group's state to LMDB.";
+    ROUND_TRIP: Histogram "etcd_network_peer_round_trip_time_seconds" ["To"],
+        "Time from a hello message to the other node's response.";
+    PEER_FAILURES: Counter "etcd_network_peer_sent_failures_total" ["To"],
+        "Hello messages to which the other node did not respond.";
+    PEER_SENT: Counter "etcd_network_peer_sent_bytes_total" ["To"],
+        "Bytes sent to the other node, for all groups.";
+    PEER_RECEIVED: Counter "etcd_network_peer_received_bytes_total" ["From"],
+        "Bytes received from the other node, for all groups.";
+    CLIENT_SENT: Counter "etcd_network_client_grpc_sent_bytes_total" [],
+        "Bytes in the responses to the store's calls.";
+    CLIENT_RECEIVED: Counter "etcd_network_client_grpc_received_bytes_total" [],
+        "Bytes in the requests of the store's calls.";
+    STARTED: Counter "grpc_server_started_total"
+        ["grpc_method", "grpc_service", "grpc_type"],
+        "Calls of etcd's API for the store, in gRPC or JSON, at any port of this node.";
+    HANDLED: Counter "grpc_server_handled_total"
+        ["grpc_code", "grpc_method", "grpc_service", "grpc_type"],
+        "Those calls that have ended, by status.";
+    HANDLING: Histogram "grpc_server_handling_seconds"
+        ["grpc_method", "grpc_service", "grpc_type"],
+        "Time from a call's headers to the end of its response.";
+}
+
+/// Writes the page. Blocks briefly on the disk.
+pub(super) fn write(
+    state: &ServerState,
+    meters: &StoreMeters,
+    store: &LocalStore,
+    format: Format,
+) -> String {
+    let metrics = state.service.metrics();
+    let gid = store.position.map(|position| position.group);
+    let group = metrics.groups.iter().find(|group| Some(group.group) == gid);
+    let mut page = Exposition::new(format);
+    of_consensus(&mut page, store, group);
+    of_size(&mut page, store);
+    of_disk(&mut page, &metrics, group);
+    of_peers(&mut page, &metrics.traffic);
+    of_calls(&mut page, meters);
+    of_process(&mut page, Process::read());
+    page.finish()
+}
+
+fn of_consensus(page: &mut Exposition, store: &LocalStore, group: Option<&GroupMetrics>) {
+    let raft = group.map(|group| &group.raft);
+    page.family(&HAS_LEADER).sample(&[], u8::from(store.leader.is_some()));
+    page.family(&IS_LEADER).sample(&[], u8::from(raft.is_some_and(|raft| raft.is_leader)));
+    page.optional(&LEADER_CHANGES, raft.map(|raft| raft.leader_changes));
+    page.optional(&COMMITTED, raft.map(|raft| raft.committed));
+    page.optional(&APPLIED, raft.map(|raft| raft.applied));
+    page.optional(&PENDING, raft.map(|raft| raft.pending));
+    page.optional(&FAILED, raft.map(|raft| raft.failed));
+}
+
+fn of_size(page: &mut Exposition, store: &LocalStore) {
+    // An alert divides by the size.
+    let size = store.stats.map(|stats| stats.bytes.max(1));
+    page.optional(&QUOTA, size.and(Some(store.bytes_max)));
+    page.optional(&SIZE, size);
+    page.optional(&SIZE_IN_USE, size);
+    page.optional(&KEYS, store.stats.map(|stats| stats.rows));
+    page.optional(&REVISION, size.and(Some(store.revision)));
+}
+
+fn of_disk(page: &mut Exposition, metrics: &Metrics, group: Option<&GroupMetrics>) {
+    let mut syncs = page.family(&WAL_FSYNC);
+    if let Some(log) = &metrics.log {
+        syncs.distribution(&[], &log.sync);
+    }
+    let mut commits = page.family(&BACKEND_COMMIT);
+    if let Some(group) = group {
+        commits.distribution(&[], &group.state.commit);
+    }
+}
+
+fn of_peers(page: &mut Exposition, peers: &[PeerTraffic]) {
+    let id = |peer: &PeerTraffic| format!("{:x}", peer.node.0);
+    let mut round_trips = page.family(&ROUND_TRIP);
+    for peer in peers {
+        round_trips.distribution(&[&id(peer)], &peer.round_trips);
+    }
+    let mut each_peer = |metric, read: fn(&PeerTraffic) -> u64| {
+        let mut family = page.family(metric);
+        for peer in peers {
+            family.sample(&[&id(peer)], read(peer));
+        }
+    };
+    each_peer(&PEER_FAILURES, |peer| peer.failed_hellos);
+    each_peer(&PEER_SENT, |peer| peer.sent_bytes);
+    each_peer(&PEER_RECEIVED, |peer| peer.received_bytes);
+}
+
+fn of_calls(page: &mut Exposition, store: &StoreMeters) {
+    let sent: u64 = store.methods.iter().map(|meters| meters.sent_bytes.get()).sum();
+    let received: u64 = store.methods.iter().map(|meters| meters.received_bytes.get()).sum();
+    page.family(&CLIENT_SENT).sample(&[], sent);
+    page.family(&CLIENT_RECEIVED).sample(&[], received);
+    let mut started = page.family(&STARTED);
+    for meters in &store.methods {
+        started.sample(&[&meters.method, &meters.service, meters.kind], meters.started.get());
+    }
+    let mut handled = page.family(&HANDLED);
+    for meters in &store.methods {
+        for (code, count) in CODES.iter().zip(&meters.handled) {
+            handled.sample(&[code, &meters.method, &meters.service, meters.kind], count.get());
+        }
+    }
+    let mut took = page.family(&HANDLING);
+    for meters in &store.methods {
+        took.distribution(&[&meters.method, &meters.service, meters.kind], &meters.took.read());
+    }
+}
