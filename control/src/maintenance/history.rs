@@ -36,7 +36,7 @@ const THROTTLE_PERCENT: u32 = 100;
 /// About how much history of small rows one entry trims.
 const ENTRY_TRIM_BYTES: u64 = 256 << 10;
 
-/// This many entries trim more rows than the largest delete has.
+/// The most entries that one step proposes. The next step trims the rest.
 const BACKLOG_ENTRIES_MAX: u64 = 64;
 
 /// The collections that keep history, as of one configuration.
