@@ -46,8 +46,10 @@ const USAGE: &str = "usage: cargo xtask <command>
          inject faults into five real nodes, and add and remove nodes
   crashes [--rounds N] [--seed S] [--only POINT,...]
          kill nodes at every crash point, N times each (default: 1)
+  overload [--seconds N] [--memory LIMIT] [--short]
+         overload three nodes in containers from one role, and check a second role
   soak [--rounds N]
-         run simulations, chaos and crashes N times with new seeds (default: 20)
+         run simulations, chaos, crashes and overload N times with new seeds (default: 20)
   bench compare [--quick] [--only PATH/OP,...] [--json FILE] [--chart FILE.svg]
          measure rdb, etcd (five members each) and the machine's limits in one run
   bench latency [--round-trips MS,...]
@@ -98,7 +100,9 @@ fn main() -> ExitCode {
             Some(plan) => plan.run(&root),
             None => return misused(),
         },
-        Some(name @ ("sim" | "chaos" | "crashes" | "soak")) => driver::run(&root, name, arguments),
+        Some(name @ ("sim" | "chaos" | "crashes" | "overload" | "soak")) => {
+            driver::run(&root, name, arguments)
+        }
         Some("course") => match arguments.next() {
             Some(name) => course::run(&root, &name),
             None => return misused(),

@@ -22,8 +22,8 @@
 //! * [`crash_case`] pairs each crash point with a [`scenario`] that reaches it, and [`crashes`]
 //!   runs all pairs against a build with failpoints.
 //!
-//! Besides `chaos`, the crate has two binaries: `crashes` runs the crash tests, and `soak` runs all
-//! randomized tests for hours.
+//! Besides `chaos`, the crate has three binaries: `crashes` runs the crash tests, `overload` lets
+//! one role overload the container deployment, and `soak` repeats all of them for hours.
 //!
 //! # Limits
 //!

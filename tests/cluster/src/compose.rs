@@ -35,6 +35,8 @@ const SERVES_MAX: Duration = Duration::from_secs(60);
 pub struct Compose {
     home: TempDir,
     port: u16,
+    /// Additional environment variables of the scripts.
+    variables: Vec<(String, String)>,
 }
 
 /// Whether there is an engine to run containers.
@@ -47,12 +49,23 @@ pub fn has_engine() -> bool {
 impl Compose {
     /// Starts the cluster, waits until it is ready, and also returns the output of the script.
     pub fn start() -> (Self, String) {
+        let compose = Self::prepare();
+        let printed = compose.start_again();
+        (compose, printed)
+    }
+
+    /// Chooses a directory and a port for a cluster, which [`Self::start_with`] then starts.
+    pub fn prepare() -> Self {
         let mut ports = PORTS.filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
         let port = ports.next().expect("a free port for the proxy");
         let home = tempfile::Builder::new().prefix("rdb compose-").tempdir();
-        let compose = Self { home: home.expect("make a directory"), port };
-        let printed = compose.start_again();
-        (compose, printed)
+        Self { home: home.expect("make a directory"), port, variables: Vec::new() }
+    }
+
+    /// Sets an environment variable for all scripts.
+    pub fn with_variable(mut self, name: &str, value: &str) -> Self {
+        self.variables.push((name.to_owned(), value.to_owned()));
+        self
     }
 
     /// Runs the start script again, on the existing containers and data.
@@ -104,7 +117,8 @@ impl Compose {
             .env("RDB_ETCD_STORES", format!("events={}", self.events_port()))
             .env("RDB_IMAGE", "rdb:test")
             .env("RDB_PROXY_IMAGE", "rdb-proxy:test")
-            .env("COMPOSE_PROJECT_NAME", "rdbtest");
+            .env("COMPOSE_PROJECT_NAME", "rdbtest")
+            .envs(self.variables.iter().cloned());
         command
     }
 

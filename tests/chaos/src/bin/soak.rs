@@ -20,9 +20,9 @@ const COUNTED: [&str; 7] =
     ["ops", "violations", "lost", "double", "undecided", "unexplained", "broken"];
 
 /// The programs that each round runs.
-const PROGRAMS: [&str; 3] = ["sim", "chaos", "crashes"];
+const PROGRAMS: [&str; 4] = ["sim", "chaos", "crashes", "overload"];
 
-/// Run the simulation, chaos and crash tests repeatedly with new seeds.
+/// Run the simulation, chaos, crash and overload tests repeatedly, with new seeds.
 #[derive(Debug, Parser)]
 struct Args {
     /// How many times to run each program.
@@ -31,7 +31,7 @@ struct Args {
     /// Simulated clusters per round.
     #[arg(long, default_value_t = 100)]
     seeds: u32,
-    /// Seconds of chaos testing per round.
+    /// Seconds of chaos and of overload per round.
     #[arg(long, default_value_t = 300)]
     seconds: u64,
     /// Directory for output and evidence.
@@ -56,6 +56,10 @@ fn main() -> ExitCode {
     }
     let start = Instant::now();
     let mut sums: Vec<_> = PROGRAMS.map(|name| (name, Totals::default())).into();
+    if !tests::compose::has_engine() {
+        println!("NOT TESTED: overload, which needs a container engine");
+        sums.retain(|(name, _)| *name != "overload");
+    }
     for round in 1..=args.rounds {
         for (name, totals) in &mut sums {
             totals.run_round(&args, name, round);
@@ -93,6 +97,7 @@ impl Args {
                 run.args(["--replicas", if round.is_multiple_of(2) { "3" } else { "5" }]);
                 run.args(["--seconds", &seconds, "--seed", &new_seed(), "--evidence"]).arg(kept)
             }
+            "overload" => run.env_remove(tests::binary::VARIABLE).args(["--seconds", &seconds]),
             _ => run.args(["--seed", &new_seed(), "--evidence"]).arg(kept),
         };
         run
