@@ -11,6 +11,7 @@ mod error;
 mod kv;
 mod leases;
 mod monitor;
+mod tenant;
 mod transaction;
 mod unavailable;
 mod watch;
@@ -32,6 +33,7 @@ pub use leases::{
     Grant, Granted, Holder, Holders, Leases, LockLease, LockName, LockRequest, LockState, Locks,
 };
 pub use monitor::{Check, LocalStore, Monitor, PeerReport, Reporter, Topic};
+pub use tenant::Tenant;
 pub use transaction::{Transacted, Transaction};
 pub use unavailable::{Applied, Unavailable};
 pub use watch::{ProgressTarget, Watch, WatchMessage, WatchRequest, WatchStream};
@@ -61,12 +63,20 @@ pub struct Call {
     pub timeout: Duration,
     /// The caller that the audit log records if the call changes the meta group's state.
     pub actor: Option<Arc<Actor>>,
+    /// Whose share of the node the call uses.
+    pub tenant: Tenant,
 }
 
 impl Call {
-    /// Creates a call with this timeout, and without an id or an actor.
+    /// Creates a call with this timeout, and without an id, an actor or a tenant.
     pub const fn within(timeout: Duration) -> Self {
-        Self { request_id: None, timeout, actor: None }
+        Self { request_id: None, timeout, actor: None, tenant: Tenant::Unnamed }
+    }
+
+    /// Creates the call for a read that is part of this call, and so has the same tenant.
+    #[must_use]
+    pub fn read_within(&self, timeout: Duration) -> Self {
+        Self { tenant: self.tenant, ..Self::within(timeout) }
     }
 }
 

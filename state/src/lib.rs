@@ -72,6 +72,7 @@ pub use format::system_rows::Metadata;
 pub use meta::{MetaState, MetaView};
 pub use read::scan;
 pub use read::view::{GroupClock, View};
+pub use rows::interrupt::Interrupt;
 pub use rows::summary;
 pub use snapshot::{BadSnapshot, SnapshotFile};
 pub use store::backlog::payload_bytes;

@@ -45,6 +45,6 @@ impl Steps {
 
     /// The call for a read.
     pub(crate) fn read(&self) -> Call {
-        Call::within(self.call.timeout.saturating_sub(self.started.elapsed()))
+        self.call.read_within(self.call.timeout.saturating_sub(self.started.elapsed()))
     }
 }

@@ -74,7 +74,7 @@ pub(crate) async fn read_moves(router: &Router, call: Call) -> Result<Moves, Req
     if transfers.is_empty() {
         return Ok(Moves::default());
     }
-    let permit = router.node.scans.try_acquire();
+    let permit = router.node.admin_scans.try_acquire();
     let _permit = permit.map_err(|_| Unavailable::Busy { group: GroupId::META })?;
     let sizes_timeout = (SIZES_TIMEOUT + 3 * cluster.round_trip()).min(call.timeout / 2);
     let fetch = |gid| async move {

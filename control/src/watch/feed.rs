@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use api::query::{Query, QueryError, Read, ReadOutput, Reply};
 use api::row::KeyRange;
+use api::service::Tenant;
 use api::watch::{Event, Positions};
 use api::{CollectionId, GroupId, ShardSet};
 use raft::Node;
@@ -133,34 +134,37 @@ async fn run(node: Arc<Node>, feeds: Arc<Feeds>, key: FeedKey, feed: Arc<Mutex<F
         };
         let read = Read::Changes { range: KeyRange::default(), after: Some(after), previous: true };
         let query = Query { collection, shards, read };
-        let pause = match lookup::send(&node, gid, query, freshness, read_deadline(&node)).await {
-            Ok(Ok(Reply {
-                served,
-                applied: index,
-                found: ReadOutput::Changes { events, position, more },
-                ..
-            })) => {
-                let mut feed = feed.lock();
-                if freshness == Freshness::Linearizable {
-                    feed.confirmed_at = Instant::now();
+        let pause =
+            match lookup::send(&node, gid, query, freshness, read_deadline(&node), Tenant::Feed)
+                .await
+            {
+                Ok(Ok(Reply {
+                    served,
+                    applied: index,
+                    found: ReadOutput::Changes { events, position, more },
+                    ..
+                })) => {
+                    let mut feed = feed.lock();
+                    if freshness == Freshness::Linearizable {
+                        feed.confirmed_at = Instant::now();
+                    }
+                    feed.release(shards - served);
+                    let work = feed.publish(events, served, position);
+                    applied = Some(if more { 0 } else { index });
+                    if more { None } else { pace.pause(work, started.elapsed()) }
                 }
-                feed.release(shards - served);
-                let work = feed.publish(events, served, position);
-                applied = Some(if more { 0 } else { index });
-                if more { None } else { pace.pause(work, started.elapsed()) }
-            }
-            // A replica that is behind proves nothing. The next read is linearizable.
-            Ok(Err(_)) if freshness != Freshness::Linearizable => None,
-            Ok(Err(QueryError::NotOwner)) => {
-                feed.lock().release(shards);
-                None
-            }
-            Ok(_) => {
-                feed.lock().release(ShardSet::ALL);
-                None
-            }
-            Err(_) => Some(RETRY_PAUSE),
-        };
+                // A replica that is behind proves nothing. The next read is linearizable.
+                Ok(Err(_)) if freshness != Freshness::Linearizable => None,
+                Ok(Err(QueryError::NotOwner)) => {
+                    feed.lock().release(shards);
+                    None
+                }
+                Ok(_) => {
+                    feed.lock().release(ShardSet::ALL);
+                    None
+                }
+                Err(_) => Some(RETRY_PAUSE),
+            };
         if let Some(pause) = pause {
             sleep(pause).await;
         }

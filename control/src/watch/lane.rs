@@ -95,12 +95,13 @@ impl Lane {
         let (node, gid, range) = (Arc::clone(&subject.node), self.gid, subject.range.clone());
         let read = Read::Changes { range, after: Some(after), previous: subject.previous };
         let query = Query { collection: subject.collection, shards: self.shards, read };
+        let tenant = subject.tenant;
         let task = tokio::spawn(async move {
             if !pause.is_zero() {
                 sleep(pause).await;
             }
             let deadline = feed::read_deadline(&node);
-            lookup::send(&node, gid, query, Freshness::Linearizable, deadline).await
+            lookup::send(&node, gid, query, Freshness::Linearizable, deadline, tenant).await
         });
         EventSource::Reading { task: AbortOnDropHandle::new(task), started: Instant::now() + pause }
     }

@@ -26,7 +26,7 @@ use tokio::time::sleep;
 use api::collection::{CatalogChange, History, Layout};
 use api::query::{QueryError, Read, ReadOutput, Reply};
 use api::row::KeyRange;
-use api::service::{Call, Consistency, RequestError, Watch, WatchRequest, WatchStream};
+use api::service::{Call, Consistency, RequestError, Tenant, Watch, WatchRequest, WatchStream};
 use api::watch::Positions;
 use api::{CollectionId, GroupId, ShardSet, Unavailable};
 use raft::{Node, Target};
@@ -51,6 +51,7 @@ struct Subject {
     collection: CollectionId,
     range: KeyRange,
     previous: bool,
+    tenant: Tenant,
 }
 
 impl Watch for Control {
@@ -71,7 +72,8 @@ impl Watch for Control {
         let (node, feeds, collection) =
             (Arc::clone(&self.node), Arc::clone(&self.feeds), target.id);
         let WatchRequest { range, previous, progress, .. } = request;
-        let subject = Subject { node, feeds, collection, range, previous };
+        let subject =
+            Subject { node, feeds, collection, range, previous, tenant: steps.read().tenant };
         Ok(watcher::messages(subject, format, positions, progress))
     }
 }
@@ -150,7 +152,7 @@ impl Control {
         let is_hashed = target.layout() == Layout::Hashed;
         let timeout =
             steps.read().timeout.min(if is_hashed { CHECK_TIMEOUT } else { Duration::MAX });
-        let (call, read) = (Call::within(timeout), probe(Some(positions.clone())));
+        let (call, read) = (steps.read().read_within(timeout), probe(Some(positions.clone())));
         match self
             .router
             .query(call, target, positions.shards(), read, Consistency::Linearizable)

@@ -6,6 +6,7 @@ pub mod claim;
 mod foreign;
 mod metrics;
 pub mod options;
+pub(crate) mod scheduler;
 pub(crate) mod scrubber;
 pub(crate) mod sizes;
 pub mod snapshot_requests;
@@ -14,6 +15,7 @@ mod status;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::thread::available_parallelism;
 use std::time::Duration;
 
 use failpoints::CrashPoint;
@@ -80,13 +82,11 @@ pub struct Node {
     /// What a new or wiped node waits for, until it can stand in for another node.
     joining: Mutex<Option<String>>,
     pub(crate) draining: AtomicBool,
-    /// Limits concurrent scans, each of which holds a thread and a page of rows.
-    pub scans: Arc<Semaphore>,
-    /// Limits concurrent scans on behalf of other nodes, which wait for a permit.
-    pub(crate) scans_for_peers: Arc<Semaphore>,
-    /// Limits concurrent queries of history, leases and ordered collections, which wait for a
-    /// permit.
-    pub(crate) queries: Arc<Semaphore>,
+    /// Limits the concurrent scans of hashed collections, which hold a page from each group.
+    pub(crate) scans: Semaphore,
+    /// Like `scans`, for the operator and for the reads of the admin API.
+    pub admin_scans: Arc<Semaphore>,
+    pub(crate) reads: Arc<scheduler::ReadScheduler>,
     pub(crate) stop: CancellationToken,
     pub(crate) tasks: TaskTracker,
     pub(crate) opened: OnceLock<Opened>,
@@ -120,9 +120,9 @@ impl Node {
             behind: Mutex::default(),
             joining: Mutex::default(),
             draining: AtomicBool::new(false),
-            scans: Arc::new(Semaphore::new(SCANS_MAX)),
-            queries: Arc::new(Semaphore::new(SCANS_MAX)),
-            scans_for_peers: Arc::new(Semaphore::new(SCANS_MAX)),
+            scans: Semaphore::new(SCANS_MAX),
+            admin_scans: Arc::new(Semaphore::new(SCANS_MAX)),
+            reads: scheduler::ReadScheduler::new(available_parallelism().map_or(1, usize::from)),
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),
             opened: OnceLock::new(),

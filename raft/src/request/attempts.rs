@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 use api::auth::audit::Actor;
 use api::limits::{PROXY_CLOCK_LEAD_MAX, PROXY_REQUEST_AGE_MAX};
-use api::service::{Call, OutsideId, RequestError};
+use api::service::{Call, OutsideId, RequestError, Tenant};
 use api::{
     Applied, ApplyError, CollectionId, CommandResult, Fingerprint, GroupId, Header, Outcome,
     RequestClass, RequestId, ShardId, Unavailable,
@@ -82,6 +82,7 @@ pub(super) struct Attempts {
     /// Whether other clients may have used the alias for requests of their own.
     is_alias_shared: bool,
     pub(super) actor: Option<Arc<Actor>>,
+    pub(super) tenant: Tenant,
     class: RequestClass,
     /// Whether the id came with the request, in which case other nodes may have tried it before.
     is_from_outside: bool,
@@ -126,6 +127,7 @@ impl Attempts {
             alias,
             is_alias_shared: matches!(call.request_id, Some(OutsideId::Renamed { .. })),
             actor: call.actor,
+            tenant: call.tenant,
             class,
             is_from_outside,
             sent_at_ms,

@@ -5,23 +5,26 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use api::encode::Encode;
 use api::limits::TXN_CHANGED_BYTES_MAX;
 use api::query::{Query, QueryError, Read, Reply};
+use api::service::Tenant;
 use api::txn::{RangeRead, Txn, TxnOp};
 use api::wire::peer;
 use api::wire::peer::lookup_client::LookupClient;
 use api::wire::peer::lookup_response::Result as Wire;
 use api::wire::peer::lookup_server::Lookup;
 use api::{GroupId, NodeId, Unavailable};
+use state::Interrupt;
 
 use crate::group::Group;
 use crate::group::access::Access;
 use crate::group::view::Cluster;
 use crate::node::Node;
+use crate::node::scheduler::{ReadClass, ReadJob};
 
 /// The largest reply. It holds the events of the largest revision, with old and new values.
 const REPLY_BYTES_MAX: usize = 256 << 20;
@@ -55,17 +58,36 @@ pub async fn send(
     query: Query,
     freshness: Freshness,
     deadline: Instant,
+    tenant: Tenant,
 ) -> Result<QueryResult, Unavailable> {
     let cluster = &*node.cluster()?;
+    let job = job_of(&query, gid, deadline, tenant);
+    let is_short = is_short(&query);
+    // A feed has only one read at a time, which mostly waits for the next entry.
+    let _admitted = match is_short || tenant == Tenant::Feed {
+        true => None,
+        false => Some(Box::pin(node.reads.admit(job)).await?),
+    };
     match cluster.access(gid)? {
-        Access::Local(group) => serve(node, group, query, freshness, deadline).await,
+        Access::Local(group) => serve(node, group, query, freshness, job).await,
         Access::Remote(remote) => {
             let query = query.to_bytes();
-            let call = |to, timeout| forward(cluster, (gid, to), query.clone(), freshness, timeout);
-            let is_stale = freshness != Freshness::Linearizable;
-            Box::pin(remote.call(cluster, is_stale, deadline, call)).await
+            let call = |to, timeout| forward(cluster, to, query.clone(), freshness, job, timeout);
+            // Trying one voter after another would give none of them time for large results.
+            let tries_voters = freshness != Freshness::Linearizable
+                && (is_short || job.class != ReadClass::Results);
+            Box::pin(remote.call(cluster, tries_voters, deadline, call)).await
         }
     }
+}
+
+fn job_of(query: &Query, group: GroupId, deadline: Instant, tenant: Tenant) -> ReadJob {
+    let class = match query.read {
+        Read::Changes { .. } => ReadClass::Changes,
+        Read::Txn { outcome: Some(_), .. } => ReadClass::Results,
+        _ => ReadClass::Rows,
+    };
+    ReadJob { class, tenant, collection: query.collection, group, deadline }
 }
 
 async fn serve(
@@ -73,9 +95,10 @@ async fn serve(
     group: Arc<Group>,
     query: Query,
     freshness: Freshness,
-    deadline: Instant,
+    job: ReadJob,
 ) -> Result<QueryResult, Unavailable> {
-    let (gid, waited) = (group.gid, deadline.saturating_duration_since(Instant::now()));
+    let gid = group.gid;
+    let waited = job.deadline.saturating_duration_since(Instant::now());
     let waiting = async {
         match freshness {
             Freshness::Linearizable => return group.catch_up(waited).await,
@@ -92,25 +115,30 @@ async fn serve(
     // A replica that closes leaves the request to another one.
     let gone = Unavailable::NoLeader { group: gid };
     waiting.await.map_err(|error| if group.is_closed() { gone.clone() } else { error })?;
-    let is_short = is_short(&query.read);
-    let run = move || group.state()?.map(|view| view.query(&query)).transpose();
+    let is_short = is_short(&query);
+    let run = move |interrupt: Option<&Interrupt>| {
+        group.state()?.map(|view| view.with_interrupt(interrupt).query(&query)).transpose()
+    };
     let read = if is_short {
-        run()
+        run(None)
     } else {
-        let permit = timeout_at(deadline, Arc::clone(&node.queries).acquire_owned()).await;
-        let permit = permit.map_err(|_| Unavailable::Busy { group: gid })?;
-        let read = disk::blocking::run(move || (run(), permit).0);
-        let read = Box::pin(timeout_at(deadline, read)).await;
-        let read = read.map_err(|_| Unavailable::Expired { group: gid, waited })?;
-        read.map_err(|_| Unavailable::Stopping)?
+        Box::pin(node.reads.run(job, move |interrupt| run(Some(interrupt)))).await?
     };
     read.map_err(|fault| node.fault(&fault))?.ok_or(gone)
 }
 
 /// Whether a read only looks up a few keys. It then runs on the worker thread, as a get does,
 /// because the trip to the blocking pool would cost more than the read.
-fn is_short(read: &Read) -> bool {
-    let Read::Txn { txn: Txn { compare, then, otherwise }, .. } = read else { return false };
+fn is_short(query: &Query) -> bool {
+    match &query.read {
+        Read::Txn { txn, .. } => is_short_txn(txn),
+        Read::Lease { keys, .. } => !keys,
+        Read::Stats => query.shards.iter().nth(1).is_none(),
+        _ => false,
+    }
+}
+
+fn is_short_txn(Txn { compare, then, otherwise }: &Txn) -> bool {
     let is_one_key = |op: &TxnOp| match op {
         TxnOp::Read(RangeRead { range, .. })
         | TxnOp::Select(RangeRead { range, .. })
@@ -125,15 +153,19 @@ fn is_short(read: &Read) -> bool {
 
 async fn forward(
     cluster: &Cluster,
-    (group, to): (GroupId, NodeId),
+    to: NodeId,
     query: bytes::Bytes,
     freshness: Freshness,
+    job: ReadJob,
     timeout: Duration,
 ) -> Result<QueryResult, Unavailable> {
+    let group = job.group;
     let no_leader = || Unavailable::NoLeader { group };
     let request = peer::LookupRequest {
         route: Some(cluster.route(group, to)),
-        timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
+        // The replica gives up first, so that its full queue is not taken for a lost leader.
+        timeout_ms: u32::try_from((timeout - timeout / 20).as_millis()).unwrap_or(u32::MAX),
+        tenant: job.tenant.into(),
         query,
         stale: freshness != Freshness::Linearizable,
         after_index: if let Freshness::After(index) = freshness { Some(index) } else { None },
@@ -145,7 +177,7 @@ async fn forward(
         Some(Wire::Reply(reply)) => Reply::from_bytes(reply).map(Ok).map_err(|_| no_leader()),
         Some(Wire::Error(error)) => QueryError::from_bytes(error).map(Err).map_err(|_| no_leader()),
         Some(Wire::Refused(refused)) => match refused.into() {
-            busy @ Unavailable::Busy { .. } => Err(busy),
+            error @ (Unavailable::Busy { .. } | Unavailable::Expired { .. }) => Err(error),
             // The other node's trouble is not this node's, and another replica may do better.
             _ => Err(no_leader()),
         },
@@ -166,7 +198,7 @@ impl Lookup for LookupService {
         if group.gid == GroupId::META || !group.has_caught_up() {
             return Err(Status::failed_precondition("this replica has no rows to read"));
         }
-        let peer::LookupRequest { timeout_ms, query, stale, after_index, .. } =
+        let peer::LookupRequest { timeout_ms, query, stale, after_index, tenant, .. } =
             request.into_inner();
         let query =
             Query::from_bytes(query).map_err(|it| Status::invalid_argument(it.to_string()))?;
@@ -176,7 +208,8 @@ impl Lookup for LookupService {
             (true, Some(index)) => Freshness::After(index.min(u64::MAX - 1)),
         };
         let deadline = Instant::now() + super::timeout(timeout_ms);
-        let result = match serve(&self.0, group, query, freshness, deadline).await {
+        let job = job_of(&query, group.gid, deadline, tenant.into());
+        let result = match serve(&self.0, group, query, freshness, job).await {
             Ok(Ok(reply)) => Wire::Reply(reply.to_bytes()),
             Ok(Err(error)) => Wire::Error(error.to_bytes()),
             Err(error) => Wire::Refused((&error).into()),
@@ -201,16 +234,18 @@ mod tests {
         let short = |compared: &KeyRange, otherwise| {
             let (range, relation) = (compared.clone(), Relation::Equal);
             let compare = vec![Compare { range, relation, operand: Operand::Version(1) }];
-            is_short(&Read::Txn {
-                txn: Txn { compare, then: Vec::new(), otherwise },
-                outcome: None,
-            })
+            is_short_txn(&Txn { compare, then: Vec::new(), otherwise })
         };
         assert!(short(&key, vec![read(&key); SHORT_KEYS_MAX - 1]));
         assert!(!short(&key, vec![read(&key); SHORT_KEYS_MAX]));
         assert!(!short(&key, vec![read(&prefix)]));
         assert!(!short(&prefix, Vec::new()));
         assert!(!short(&key, vec![TxnOp::Txn(Txn::default())]));
-        assert!(!is_short(&Read::Stats));
+        let stats = Query {
+            collection: api::CollectionId(1),
+            shards: api::ShardSet::ALL,
+            read: Read::Stats,
+        };
+        assert!(!is_short(&stats));
     }
 }

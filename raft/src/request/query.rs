@@ -7,21 +7,23 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use disk::Fault;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use api::limits::{RANGE_ROWS_MAX, SHARDS};
 use api::listing::{Delimiter, Projection};
 use api::row::{LeaseId, Lineage};
-use api::service::{Bounds, Range, Row};
+use api::service::{Bounds, Range, Row, Tenant};
 use api::wire::peer;
 use api::wire::peer::read_request::{self, scan};
 use api::wire::peer::read_response::{self, Result as Outcome};
-use api::{CollectionId, Epoch, ShardId, ShardSet, Unavailable};
+use api::{CollectionId, Epoch, GroupId, ShardId, ShardSet, Unavailable};
+use state::Interrupt;
 use state::read::ReadError;
 use state::scan::{Position, ScanPart, ScanRequest};
 
 use crate::group::Group;
 use crate::node::Node;
+use crate::node::scheduler::{ReadClass, ReadJob};
 
 /// A read of one group.
 #[derive(Clone, Debug, PartialEq)]
@@ -30,6 +32,7 @@ pub(crate) struct Query {
     /// Whether the read may be stale, in which case it needs no read round.
     pub(super) stale: bool,
     pub(super) rows: Rows,
+    pub(super) tenant: Tenant,
 }
 
 /// The rows that a query reads.
@@ -54,8 +57,13 @@ pub(crate) type Reply = Result<ScanPart, ReadError>;
 impl Query {
     /// Reads the replica's current state. Returns `None` if the replica is closed. Reading a page
     /// blocks on the disk.
-    pub(super) fn run(&self, group: &Group) -> Result<Option<Reply>, Fault> {
+    pub(super) fn run(
+        &self,
+        group: &Group,
+        interrupt: Option<&Interrupt>,
+    ) -> Result<Option<Reply>, Fault> {
         let Some(state) = group.state()? else { return Ok(None) };
+        let state = state.with_interrupt(interrupt);
         let collection = self.collection;
         Ok(Some(match &self.rows {
             Rows::One { shard, key } => state
@@ -75,6 +83,11 @@ impl Query {
         }))
     }
 
+    pub(super) fn job(&self, group: GroupId, deadline: Instant) -> ReadJob {
+        let Self { tenant, collection, .. } = *self;
+        ReadJob { class: ReadClass::Rows, tenant, collection, group, deadline }
+    }
+
     /// Serves another node's query from this node's replica.
     pub(super) async fn serve(
         self,
@@ -89,12 +102,10 @@ impl Query {
             group.wait_applied(group.reader.read_index(false, timeout).await?, deadline).await?;
         }
         let read = if matches!(self.rows, Rows::One { .. }) {
-            self.run(&group)
+            self.run(&group, None)
         } else {
-            let permit = timeout_at(deadline, Arc::clone(&node.scans_for_peers).acquire_owned());
-            let permit = permit.await.map_err(|_| Unavailable::Busy { group: gid })?;
-            let reading = disk::blocking::run(move || (self.run(&group), permit).0);
-            reading.await.map_err(|_| Unavailable::Stopping)?
+            let job = self.job(gid, deadline);
+            node.reads.run(job, move |interrupt| self.run(&group, Some(interrupt))).await?
         };
         read.map_err(|fault| node.fault(&fault))?.ok_or(Unavailable::NoLeader { group: gid })
     }
@@ -128,7 +139,14 @@ impl Query {
             }
         };
         let (collection, stale) = (self.collection.0, self.stale);
-        peer::ReadRequest { route: Some(route), timeout_ms, collection, stale, rows: Some(rows) }
+        peer::ReadRequest {
+            route: Some(route),
+            timeout_ms,
+            collection,
+            stale,
+            rows: Some(rows),
+            tenant: self.tenant.into(),
+        }
     }
 
     /// Decodes a query. Returns `None` if it is malformed or exceeds the limits.
@@ -153,7 +171,12 @@ impl Query {
                     .collect(),
             },
         };
-        Some(Self { collection: CollectionId(message.collection), stale: message.stale, rows })
+        Some(Self {
+            collection: CollectionId(message.collection),
+            stale: message.stale,
+            rows,
+            tenant: message.tenant.into(),
+        })
     }
 }
 

@@ -232,11 +232,11 @@ impl Router {
             let place = self.place(cluster, target.shard(&get.key), stale, attempts).await?;
             let Some(place) = place else { return Ok(Found { row: None, route: None }) };
             let rows = Rows::One { shard: place.shard, key: get.key.clone() };
-            let query = Query { collection: target.id, stale, rows };
+            let query = Query { collection: target.id, stale, rows, tenant: attempts.tenant };
             self.prepare(&place.group, stale, attempts.clone()).await?;
             let reply = match &place.group {
                 Access::Local(group) => {
-                    query.run(group).map_err(|fault| self.node.fault(&fault))?
+                    query.run(group, None).map_err(|fault| self.node.fault(&fault))?
                 }
                 Access::Remote(remote) => {
                     Box::pin(remote.try_read(cluster, &query, attempts)).await?

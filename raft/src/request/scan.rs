@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use api::limits::{KEY_BYTES_MAX, RANGE_BYTES_MAX};
 use api::row::KeyRange;
-use api::service::{Bounds, Consistency, Get, Page, Range, RequestError, Row, Scan};
+use api::service::{Bounds, Consistency, Get, Page, Range, RequestError, Row, Scan, Tenant};
 use api::{CollectionId, GroupId, ShardSet, Unavailable};
 use bytes::Bytes;
 use disk::Fault;
@@ -46,6 +46,7 @@ impl Router {
         let begin = self.begin(cluster, collection, scan, attempts).await?;
         let stale = scan.consistency == Consistency::Stale;
         let (range, after) = remaining(scan, begin.after.clone());
+        let tenant = attempts.tenant;
         let query = |shards: ShardSet| {
             let rows = Rows::Page {
                 range: range.clone(),
@@ -54,7 +55,7 @@ impl Router {
                 limit: scan.limit,
                 shards: shards.iter().collect(),
             };
-            Query { collection, stale, rows }
+            Query { collection, stale, rows, tenant }
         };
         let (mut parts, mut missing) = (Vec::new(), ShardSet::ALL);
         loop {
@@ -82,13 +83,14 @@ impl Router {
     }
 
     /// Runs a large read on this node's meta state. It counts against the limit on concurrent
-    /// scans.
+    /// scans of the admin API.
     pub async fn scan_meta<T: Send + 'static>(
         &self,
         cluster: &Cluster,
         read: impl FnOnce(&state::View) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Unavailable> {
-        let (group, permit) = (GroupId::META, Arc::clone(&self.node.scans).try_acquire_owned());
+        let (group, permit) =
+            (GroupId::META, Arc::clone(&self.node.admin_scans).try_acquire_owned());
         let (permit, meta) =
             (permit.map_err(|_| Unavailable::Busy { group })?, cluster.group(group)?);
         let read = disk::blocking::run(move || (read(&meta.store.view()?), permit).0);
@@ -174,20 +176,17 @@ impl Router {
             }
         }
         let group = GroupId::META;
-        let permit = Arc::clone(&self.node.scans).try_acquire_owned();
-        let permit = permit.map_err(|_| Unavailable::Busy { group })?;
+        let is_operator = attempts.tenant == Tenant::Operator;
+        let scans = if is_operator { &*self.node.admin_scans } else { &self.node.scans };
+        let _permit = scans.try_acquire().map_err(|_| Unavailable::Busy { group })?;
         let mut replies = try_join_all(there).await?;
-        let waited = attempts.left();
-        let reading = disk::blocking::run(move || {
-            let _permit = permit;
+        let Some((_, first)) = here.first() else { return Ok(replies) };
+        let reading = self.node.reads.run(first.job(group, attempts.deadline), move |interrupt| {
             here.iter()
-                .filter_map(|(it, query)| query.run(it).transpose())
+                .filter_map(|(group, query)| query.run(group, Some(interrupt)).transpose())
                 .collect::<Result<Vec<_>, _>>()
         });
-        let read = tokio::time::timeout(waited, reading).await;
-        let read = read.map_err(|_| Unavailable::Expired { group, waited })?;
-        replies
-            .extend(read.map_err(|_| Unavailable::Stopping)?.map_err(|it| self.node.fault(&it))?);
+        replies.extend(reading.await?.map_err(|fault| self.node.fault(&fault))?);
         Ok(replies)
     }
 }

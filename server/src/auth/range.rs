@@ -75,7 +75,7 @@ pub(crate) async fn page(
         let range = Range::Keys(Bounds { prefix: prefix.clone(), ..bounds.clone() });
         let part = Scan { range, limit, cursor: cursor.take(), revision, ..scan.clone() };
         let left = deadline.saturating_duration_since(Instant::now());
-        let part = service.scan(Call::within(left), part).await?;
+        let part = service.scan(call.read_within(left), part).await?;
         revision = part.revision;
         if !rows.is_empty() && bytes(&rows) + bytes(&part.rows) > RANGE_BYTES_MAX {
             return Ok(paused(rows, revision, ""));

@@ -111,7 +111,12 @@ impl<'a, 't> Mutation<'a, 't> {
     }
 
     pub(super) fn reader(&self) -> PartitionReader<'_> {
-        PartitionReader { rows: self.rows, txn: self.txn, partition: self.partition }
+        PartitionReader {
+            rows: self.rows,
+            txn: self.txn,
+            partition: self.partition,
+            interrupt: None,
+        }
     }
 
     /// Looks up a user row, and passes it to `inspect`.

@@ -339,7 +339,17 @@ impl<'v, 's> Merge<'v, 's> {
             let Some(Reverse((_, number))) = self.heap.pop() else { break };
             let cursor = self.cursors.get(number).expect("the heap holds valid cursor indexes");
             let entry = cursor.next.expect("a cursor in the heap has an entry");
-            found(self.candidate(cursor.shard, &entry)?);
+            let row = self.candidate(cursor.shard, &entry)?;
+            if self
+                .view
+                .interrupt
+                .as_ref()
+                .is_some_and(|interrupt| !interrupt.allows_row(row.bytes()))
+            {
+                self.heap.clear();
+                break;
+            }
+            found(row);
             self.advance(number)?;
         }
         Ok(())

@@ -15,6 +15,7 @@ use heed::{RoTxn, WithoutTls};
 
 use crate::format::key::{KeyBounds, Partition};
 use crate::format::tables::Tables;
+use crate::rows::interrupt::Interrupt;
 use crate::rows::partition::PartitionReader;
 use crate::rows::summary::Summary;
 use crate::rows::table::{RowTable, Rows};
@@ -28,6 +29,7 @@ pub struct View {
     pub(crate) tables: Arc<Tables>,
     /// The row table as of `txn`.
     pub(crate) rows: Arc<RowTable>,
+    pub(crate) interrupt: Option<Interrupt>,
     clock: Option<Arc<dyn GroupClock>>,
     /// A group time that had been reached before the view was opened.
     reached_ms: u64,
@@ -47,6 +49,7 @@ impl View {
             txn,
             tables: rows.tables.clone(),
             rows,
+            interrupt: None,
             clock: None,
             reached_ms: 0,
             now_ms: OnceLock::new(),
@@ -60,6 +63,13 @@ impl View {
     #[must_use]
     pub fn with_clock(self, clock: Arc<dyn GroupClock>, reached_ms: u64) -> Self {
         Self { clock: Some(clock), reached_ms, ..self }
+    }
+
+    /// Makes reads of this view stop at `interrupt`. The caller must discard the result of a read
+    /// if the interrupt [has fired](Interrupt::has_fired).
+    #[must_use]
+    pub fn with_interrupt(self, interrupt: Option<&Interrupt>) -> Self {
+        Self { interrupt: interrupt.cloned(), ..self }
     }
 
     /// The summary of the system rows.
@@ -81,7 +91,12 @@ impl View {
     }
 
     pub(crate) fn reader(&self, partition: Partition) -> PartitionReader<'_> {
-        PartitionReader { rows: &self.rows, txn: &self.txn, partition }
+        PartitionReader {
+            rows: &self.rows,
+            txn: &self.txn,
+            partition,
+            interrupt: self.interrupt.as_ref(),
+        }
     }
 
     /// Opens a view of an environment that no store has open. Returns `None` if it has no tables.

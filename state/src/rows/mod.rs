@@ -5,6 +5,7 @@
 //! * `partition` reads one collection's rows in one shard.
 //! * `summary` keeps the state of histories, expiries and leases in memory.
 
+pub(crate) mod interrupt;
 pub(crate) mod memtable;
 pub(crate) mod partition;
 pub mod summary;

@@ -15,6 +15,7 @@ use disk::Fault;
 use disk::fault::OrFault;
 use heed::RoTxn;
 
+use super::interrupt::Interrupt;
 use super::table::RowTable;
 use crate::format::key::{self, PREFIX_BYTES, Partition};
 use crate::format::row::Row;
@@ -25,6 +26,8 @@ pub(crate) struct PartitionReader<'t> {
     pub(crate) rows: &'t RowTable,
     pub(crate) txn: &'t RoTxn<'t>,
     pub(crate) partition: Partition,
+    /// Ends all ranges early. The state thread never has one.
+    pub(crate) interrupt: Option<&'t Interrupt>,
 }
 
 /// A key without the partition's prefix, and its row.
@@ -55,6 +58,10 @@ impl<'t> PartitionReader<'t> {
         };
         let bounds = (Bound::Included(&first[..]), Bound::Excluded(&past[..]));
         let rows = self.rows.range(self.txn, &bounds).or_fault("read rows", path)?;
+        let rows = rows.take_while(move |found| match (self.interrupt, found) {
+            (Some(interrupt), Ok((key, stored))) => interrupt.allows_row(key.len() + stored.len()),
+            _ => true,
+        });
         Ok(rows.map(move |found| {
             let (row_key, stored) = found.or_fault("read rows", path)?;
             let key = row_key.get(PREFIX_BYTES..).unwrap_or_default();

@@ -157,7 +157,8 @@ impl Summary {
             for counted in rows.tables.counts.range(txn, &bounds).or_fault("read counts", path)? {
                 let counted = key::split(counted.or_fault("read counts", path)?.0);
                 let Some((_, id, _)) = counted else { continue };
-                let reader = PartitionReader { rows, txn, partition: (shard, id.base()) };
+                let reader =
+                    PartitionReader { rows, txn, partition: (shard, id.base()), interrupt: None };
                 let Some(kind @ (RowKind::Metadata | RowKind::Lease)) = id.kind() else {
                     summary.changed.insert((shard, id));
                     continue;
@@ -225,7 +226,7 @@ impl Summary {
         for (shard, id) in std::mem::take(&mut self.changed) {
             let Some(kind @ (RowKind::Change | RowKind::Expiry)) = id.kind() else { continue };
             let partition = (shard, id.base());
-            let reader = PartitionReader { rows, txn, partition };
+            let reader = PartitionReader { rows, txn, partition, interrupt: None };
             let first = reader.first(kind, b"")?;
             let number = first.map(|(key, _)| reader.split_number(key)).transpose()?.map(|it| it.0);
             if kind == RowKind::Expiry {

@@ -107,10 +107,11 @@ impl Router {
             }
             let owners = map.owners_of(missing);
             missing = owners.values().fold(ShardSet::default(), |all, shards| all | *shards);
-            let deadline = attempts.deadline;
+            let Attempts { deadline, tenant, .. } = *attempts;
             let send = |(&gid, &shards): (&GroupId, &ShardSet)| {
                 let query = Query { collection: target.id, shards, read: read.clone() };
-                lookup::send(&self.node, gid, query, freshness, deadline).map(move |it| (gid, it))
+                lookup::send(&self.node, gid, query, freshness, deadline, tenant)
+                    .map(move |it| (gid, it))
             };
             let (mut failed, mut is_unopened) = (None, false);
             let results = match owners.first_key_value() {
