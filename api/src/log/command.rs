@@ -193,6 +193,12 @@ impl Command {
             _ => true,
         }
     }
+
+    /// Whether an encoded command renews a lease. It does not decode the command.
+    pub fn is_renewal(encoded: &[u8]) -> bool {
+        // The tags of `Action::Lease` and `LeaseOp::Renew`.
+        matches!(encoded.get(Header::ENCODED_BYTES..), Some([EXTENDED, _, 3, 2, ..]))
+    }
 }
 
 impl Operation {

@@ -11,14 +11,13 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use api::limits::LEASE_TTL_MS;
 use api::{ShardId, shard};
 
-/// The longest wait: a twentieth of the shortest TTL.
-const WINDOW: Duration = Duration::from_millis(*LEASE_TTL_MS.start() / 20);
+/// The longest wait. A client that renews its leases one after another may wait this long for each.
+const WINDOW: Duration = Duration::from_millis(5);
 
 /// Renewals wait only if the previous window had at least this many.
-const RENEWALS_MIN: u32 = 8;
+const RENEWALS_MIN: u32 = 4;
 
 /// A window ends early with this many. An etcd keepalive stream has twice as many in flight, so the
 /// wait does not limit its rate.
@@ -111,7 +110,25 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn frequent_renewals_are_proposed_together_after_the_first_window() {
-        assert_eq!(spread(1_000, MS, TIMEOUT_MIN).await, (100 + 9, WINDOW));
+        assert_eq!(spread(1_000, MS, TIMEOUT_MIN).await, (5 + 199, WINDOW));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_sequential_client_keeps_a_high_rate_beside_frequent_renewals() {
+        let renewals = &Renewals::default();
+        let other = |number| async move {
+            sleep(MS * number).await;
+            renewals.gather("jobs", TIMEOUT_MIN).await;
+        };
+        let sequential = async {
+            let start = Instant::now();
+            for _ in 0..150 {
+                renewals.gather("jobs", TIMEOUT_MIN).await;
+                sleep(MS).await;
+            }
+            assert!(start.elapsed() < 1_000 * MS, "{:?}", start.elapsed());
+        };
+        tokio::join!(sequential, join_all((0..1_000).map(other)));
     }
 
     #[tokio::test(start_paused = true)]

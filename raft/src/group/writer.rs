@@ -5,6 +5,9 @@
 //! start. On the leader, a batch becomes one log entry. On any other node, it is forwarded to the
 //! leader in one call.
 //!
+//! Lease renewals have a lane of their own, on a follower and on the leader. They wait only for the
+//! entries that are already in the log.
+//!
 //! # Invariants
 //!
 //! * Q1: a command that fails with anything but [`Unavailable::Unknown`] was not proposed and never
@@ -18,7 +21,8 @@
 //!
 //! The queue holds at most [`QUEUE_COMMANDS_MAX`] commands and [`QUEUE_BYTES_MAX`] bytes, and
 //! further commands are rejected as busy. A batch holds at most [`BATCH_COMMANDS_MAX`] commands and
-//! [`BATCH_BYTES_MAX`] bytes.
+//! [`BATCH_BYTES_MAX`] bytes. The operator and other nodes may fill the queue to twice its limits,
+//! so this node's clients cannot lock them out.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -33,7 +37,7 @@ use tokio::time::Instant;
 
 use api::limits::{BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, QUEUE_BYTES_MAX, QUEUE_COMMANDS_MAX};
 use api::meter::{Counter, DurationHistogram};
-use api::{CommandResult, GroupId, Unavailable};
+use api::{Command, CommandResult, GroupId, Unavailable};
 
 use super::batching::GroupCommit;
 use super::pipeline::{Pipeline, Size};
@@ -48,6 +52,8 @@ const LINGER_FROM: usize = 2;
 pub enum Origin {
     /// A client of this node.
     Here,
+    /// The operator, as a client of this node.
+    Operator,
     /// Another node, which believed that this one is the leader.
     Peer,
 }
@@ -77,8 +83,8 @@ pub trait Propose: Send + Sync + 'static {
 pub struct Writer {
     group: GroupId,
     proposer: Arc<dyn Propose>,
-    queue: Mutex<WriteQueue>,
-    pipeline: Pipeline,
+    writes: Arc<Lane>,
+    renewals: Arc<Lane>,
     /// Since when all writes that need space have been rejected. The lock is held only to read or
     /// replace it.
     out_of_space_since: Mutex<Option<Instant>>,
@@ -88,6 +94,13 @@ pub struct Writer {
     pub(crate) waits: DurationHistogram,
     /// How long batches took from leaving the queue to their results.
     pub(crate) batches: DurationHistogram,
+}
+
+/// A queue, and its batches in flight.
+struct Lane {
+    /// Held to add a unit or to take a batch.
+    queue: Mutex<WriteQueue>,
+    pipeline: Pipeline,
 }
 
 #[derive(Default)]
@@ -120,15 +133,14 @@ const GIVEN_UP: u8 = 2;
 impl Writer {
     /// Creates a writer with an empty queue.
     pub(crate) fn new(group: GroupId, proposer: Arc<dyn Propose>) -> Arc<Self> {
-        let (queue, failed) = (Mutex::default(), Counter::default());
+        let failed = Counter::default();
         let (waits, batches) = (DurationHistogram::default(), DurationHistogram::default());
-        let pipeline = Pipeline::new(GroupCommit::new(LINGER_FROM));
         let out_of_space_since = Mutex::default();
         Arc::new(Self {
             group,
             proposer,
-            queue,
-            pipeline,
+            writes: Lane::new(),
+            renewals: Lane::new(),
             out_of_space_since,
             failed,
             waits,
@@ -143,6 +155,7 @@ impl Writer {
         origin: Origin,
         timeout: Duration,
     ) -> Result<Vec<CommandResult>, Unavailable> {
+        let lane = if are_renewals(&commands) { &self.renewals } else { &self.writes };
         let (done, response) = oneshot::channel();
         let stage = Arc::new(AtomicU8::new(WAITING));
         let bytes = commands.iter().map(Bytes::len).sum();
@@ -150,9 +163,9 @@ impl Writer {
         let deadline = since + timeout;
         let unit =
             Unit { commands, bytes, origin, since, deadline, stage: Arc::clone(&stage), done };
-        let batch = self.enqueue(unit)?;
+        let batch = self.enqueue(lane, unit)?;
         if let Some(batch) = batch {
-            tokio::spawn(Arc::clone(self).run(batch));
+            tokio::spawn(Arc::clone(self).run(Arc::clone(lane), batch));
         }
         let group = self.group;
         match tokio::time::timeout_at(deadline, response).await {
@@ -165,7 +178,7 @@ impl Writer {
 
     /// Returns the number of commands that wait to be proposed.
     pub fn pending(&self) -> usize {
-        self.queue.lock().commands
+        [&self.writes, &self.renewals].iter().map(|lane| lane.queue.lock().commands).sum()
     }
 
     /// Returns for how long the group has rejected all of this node's writes that need space.
@@ -174,38 +187,32 @@ impl Writer {
     }
 
     /// Adds a unit, and takes the slot if it is free.
-    fn enqueue(&self, unit: Unit) -> Result<Option<Vec<Unit>>, Unavailable> {
-        let mut queue = self.queue.lock();
+    fn enqueue(&self, lane: &Lane, unit: Unit) -> Result<Option<Vec<Unit>>, Unavailable> {
+        let mut queue = lane.queue.lock();
         let commands = queue.commands + unit.commands.len();
         let bytes = queue.bytes + unit.bytes;
-        if !queue.waiting.is_empty() && (commands > QUEUE_COMMANDS_MAX || bytes > QUEUE_BYTES_MAX) {
+        let factor = if unit.origin == Origin::Here { 1 } else { 2 };
+        let is_full = commands > factor * QUEUE_COMMANDS_MAX || bytes > factor * QUEUE_BYTES_MAX;
+        if is_full && !queue.waiting.is_empty() {
             return Err(Unavailable::Busy { group: self.group });
         }
-        self.pipeline.group_commit.set_queued(commands);
+        lane.pipeline.group_commit.set_queued(commands);
         queue.commands = commands;
         queue.bytes = bytes;
         queue.waiting.push_back(unit);
-        Ok(if queue.slot_taken { None } else { self.next_batch(&mut queue) })
-    }
-
-    /// Takes the next batch and holds the slot for it. Frees the slot if the queue is empty.
-    fn next_batch(&self, queue: &mut WriteQueue) -> Option<Vec<Unit>> {
-        let batch = queue.take();
-        self.pipeline.group_commit.set_queued(queue.commands);
-        queue.slot_taken = !batch.is_empty();
-        queue.slot_taken.then_some(batch)
+        Ok(if queue.slot_taken { None } else { lane.next_batch(&mut queue) })
     }
 
     /// Submits batches until the queue is empty.
-    async fn run(self: Arc<Self>, mut batch: Vec<Unit>) {
+    async fn run(self: Arc<Self>, lane: Arc<Lane>, mut batch: Vec<Unit>) {
         loop {
             let started = Instant::now();
             let requests = batch.iter().map(|unit| unit.commands.len()).sum();
             let size = Size { requests, bytes: batch.iter().map(|unit| unit.bytes).sum() };
             batch.iter().for_each(|unit| self.waits.record(started - unit.since));
             let round = Arc::clone(&self).submit(batch);
-            self.pipeline.start(round, size, self.proposer.distance()).await;
-            let Some(next) = self.next_batch(&mut self.queue.lock()) else { return };
+            lane.pipeline.start(round, size, self.proposer.distance()).await;
+            let Some(next) = lane.next_batch(&mut lane.queue.lock()) else { return };
             batch = next;
         }
     }
@@ -250,7 +257,7 @@ impl Writer {
     }
 
     async fn propose(&self, units: &[Unit]) -> Result<Vec<CommandResult>, Unavailable> {
-        let may_forward = units.iter().all(|unit| unit.origin == Origin::Here);
+        let may_forward = units.iter().all(|unit| unit.origin != Origin::Peer);
         let deadline = units.iter().map(|unit| unit.deadline).max().unwrap_or_else(Instant::now);
         let commands = units.iter().flat_map(|unit| unit.commands.iter().cloned()).collect();
         self.proposer.propose(commands, may_forward, deadline).await
@@ -280,12 +287,32 @@ impl Writer {
 
     fn reject_forwarded(&self, units: Vec<Unit>) -> Vec<Unit> {
         let (here, forwarded): (_, Vec<_>) =
-            units.into_iter().partition(|unit| unit.origin == Origin::Here);
+            units.into_iter().partition(|unit| unit.origin != Origin::Peer);
         for unit in forwarded {
             let error = Unavailable::NotLeader { group: self.group, leader: None };
             let _gone = unit.done.send(Err(error));
         }
         here
+    }
+}
+
+/// Whether the commands belong in the lane of renewals.
+pub(crate) fn are_renewals(commands: &[Bytes]) -> bool {
+    commands.iter().all(|command| Command::is_renewal(command))
+}
+
+impl Lane {
+    fn new() -> Arc<Self> {
+        let pipeline = Pipeline::new(GroupCommit::new(LINGER_FROM));
+        Arc::new(Self { queue: Mutex::default(), pipeline })
+    }
+
+    /// Takes the next batch and holds the slot for it. Frees the slot if the queue is empty.
+    fn next_batch(&self, queue: &mut WriteQueue) -> Option<Vec<Unit>> {
+        let batch = queue.take();
+        self.pipeline.group_commit.set_queued(queue.commands);
+        queue.slot_taken = !batch.is_empty();
+        queue.slot_taken.then_some(batch)
     }
 }
 

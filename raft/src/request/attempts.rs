@@ -314,7 +314,8 @@ pub(super) async fn attempt(
     // A command without an issue time is too old for every replica. It only fetches the group's
     // time, and never runs.
     let may_run = issued_at_ms != UNKNOWN_MS && attempts.alias.is_none();
-    let result = group.writer().write(vec![command], Origin::Here, attempts.left()).await;
+    let origin = if attempts.tenant == Tenant::Operator { Origin::Operator } else { Origin::Here };
+    let result = group.writer().write(vec![command], origin, attempts.left()).await;
     let result = match result {
         Ok(results) => results.into_iter().next(),
         Err(Unavailable::Stopping) if group.is_closed() => return Ok(AttemptResult::Again),
@@ -350,6 +351,9 @@ pub(super) async fn attempt(
                 if attempts.alias.take().is_some() {
                     return Ok(AttemptResult::New);
                 }
+            }
+            if matches!(rejection, ApplyError::Overloaded) {
+                attempts.last = Some(Unavailable::Busy { group: group.gid() });
             }
             rejected(rejection, may_run, attempts)
         }

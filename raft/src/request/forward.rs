@@ -22,6 +22,7 @@ use crate::group::Leadership;
 use crate::group::read_index::ReadIndex;
 use crate::group::reader::ROUND_TRIPS;
 use crate::group::view::Cluster;
+use crate::group::writer::are_renewals;
 use crate::request::query::{self, Query, Reply};
 use crate::transport::peers::MESSAGE_BYTES_MAX;
 
@@ -38,7 +39,9 @@ pub async fn propose(
     deadline: Instant,
 ) -> Result<Vec<CommandResult>, Unavailable> {
     let Some(peer) = cluster.peer(leader) else { return Err(Unavailable::NoLeader { group }) };
-    let mut client = RequestClient::new(peer.request.clone())
+    // Renewals are small, and must not wait for the bytes of other batches.
+    let channel = if are_renewals(&commands) { &peer.control } else { &peer.request };
+    let mut client = RequestClient::new(channel.clone())
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
     let timeout = deadline.saturating_duration_since(Instant::now());

@@ -56,7 +56,7 @@ const GIVEN_UP_MAX: usize = 4096;
 pub struct Peer {
     /// The node's name.
     pub name: String,
-    /// Carries votes, heartbeats, read rounds and hellos.
+    /// Carries votes, heartbeats, read rounds, forwarded renewals and hellos.
     pub control: Channel,
     /// Carries log entries.
     pub bulk: Channel,

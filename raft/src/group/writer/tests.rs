@@ -2,7 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
-use api::{Outcome, Verdict};
+use api::action::{Action, LeaseOp};
+use api::row::LeaseId;
+use api::{CollectionId, Fingerprint, Header, Outcome, RequestClass, RequestId, ShardId, Verdict};
 use tokio::sync::Semaphore;
 
 use super::*;
@@ -119,7 +121,7 @@ async fn queued_writes_join_the_next_batch() {
             tokio::spawn(async move { writer.write(command(1), Origin::Here, SECOND).await })
         })
         .collect();
-    until(|| writer.queue.lock().waiting.len() == 49).await;
+    until(|| writer.writes.queue.lock().waiting.len() == 49).await;
     assert_eq!(writer.pending(), 49);
     log.gate.add_permits(2);
     for call in calls {
@@ -207,10 +209,10 @@ async fn a_full_queue_is_busy_and_proposes_nothing_of_it() {
         calls.push(tokio::spawn(
             async move { writer_.write(command(big), Origin::Here, SECOND).await },
         ));
-        until(|| writer.queue.lock().waiting.len() == waiting || waiting == 0).await;
+        until(|| writer.writes.queue.lock().waiting.len() == waiting || waiting == 0).await;
         until(|| log.submitted.load(Ordering::SeqCst) == 1).await;
     }
-    until(|| writer.queue.lock().waiting.len() == 2).await;
+    until(|| writer.writes.queue.lock().waiting.len() == 2).await;
     let rejected = writer.write(command(big), Origin::Here, SECOND).await;
     assert!(matches!(rejected, Err(Unavailable::Busy { .. })), "{rejected:?}");
     log.gate.add_permits(1000);
@@ -251,4 +253,39 @@ async fn deletes_are_not_rejected_together_with_growing_writes() {
     assert!(matches!(rejected, Err(Unavailable::DiskFull { .. })), "{rejected:?}");
     assert_eq!(version(&deletes.await.unwrap().unwrap()), 2);
     assert_eq!(*log.batches.lock(), [(1, true), (1, true)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_queue_admits_the_operator_and_does_not_delay_a_renewal() {
+    let log = Log::new(0);
+    let writer = writer(&log);
+    let start = |commands, origin| {
+        let writer = Arc::clone(&writer);
+        tokio::spawn(async move { writer.write(commands, origin, SECOND).await })
+    };
+    let header = Header {
+        id: RequestId([1; 16]),
+        class: RequestClass::Internal,
+        issued_at_ms: 1,
+        fingerprint: Fingerprint(2),
+        shard: ShardId(3),
+        collection: CollectionId(4),
+    };
+    let lease = |op: fn(LeaseId) -> LeaseOp| {
+        vec![Command { header, action: Action::Lease(op(LeaseId::new(7).unwrap())) }.encode()]
+    };
+    let admitted = [
+        start(command(1), Origin::Here),
+        start(command(QUEUE_BYTES_MAX), Origin::Here),
+        start(command(1), Origin::Operator),
+        start(lease(LeaseOp::Renew), Origin::Here),
+    ];
+    let rejected = start(lease(LeaseOp::Revoke), Origin::Here);
+    tokio::time::sleep(SECOND / 10).await;
+    assert!(matches!(rejected.await.unwrap(), Err(Unavailable::Busy { .. })));
+    assert_eq!(log.submitted.load(Ordering::SeqCst), 2);
+    log.gate.add_permits(admitted.len());
+    for call in admitted {
+        call.await.unwrap().unwrap();
+    }
 }
