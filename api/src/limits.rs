@@ -227,6 +227,10 @@ pub const TXN_CHANGED_BYTES_MAX: u64 = 64 << 20;
 /// The maximum size of the rows that a transaction returns. Larger results are omitted.
 pub const TXN_RESULT_BYTES_MAX: usize = 32 << 20;
 
+/// Like [`TXN_RESULT_BYTES_MAX`], for a write through etcd's API, which cannot omit results. It
+/// fits the previous state of all rows that a transaction may change.
+pub const ETCD_WRITE_RESULT_BYTES_MAX: usize = 80 << 20;
+
 /// The maximum number of leases in a collection. Every replica keeps a timer for each.
 pub const LEASES_MAX: u64 = 100_000;
 
@@ -268,6 +272,10 @@ pub use self::RESULT_VALUES_BYTES_MAX as ANSWER_VALUES_BYTES_MAX;
 pub use self::TOKEN_USE_INTERVAL as TOKEN_USE_EVERY;
 
 const _: () = assert!(ENTRY_BYTES_MAX > TXN_BYTES_MAX + 128 * TXN_OPS_HARD_MAX);
+const _: () = assert!(
+    ETCD_WRITE_RESULT_BYTES_MAX as u64
+        >= TXN_CHANGED_BYTES_MAX + TXN_ROWS_MAX * size_of::<crate::row::Row>() as u64
+);
 const _: () = assert!(VALUE_BYTES_DEFAULT <= VALUE_BYTES_HARD_MAX);
 const _: () = assert!(ENTRY_BYTES_MAX > 2 * VALUE_BYTES_HARD_MAX + KEY_BYTES_MAX);
 const _: () = assert!(RANGE_ROWS_DEFAULT <= RANGE_ROWS_MAX);

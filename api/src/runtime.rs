@@ -1,6 +1,7 @@
 //! Small utilities that every process uses. None of them is part of a stored or wire format.
 
 pub mod budget;
+pub mod detached;
 pub mod exit;
 pub mod meter;
 pub mod metrics;

@@ -5,6 +5,7 @@
 
 use api::action::Action;
 use api::collection::Layout;
+use api::detached;
 use api::query::{QueryError, Read, ReadOutput, Reply};
 use api::service::{Call, Consistency, RequestError, Transacted, Transaction};
 use api::txn::{TxnOutcome, TxnResults};
@@ -34,7 +35,11 @@ pub(crate) async fn run(
             let read = Read::Txn { txn: txn.clone(), outcome: Some(outcome) };
             let replies =
                 router.query(steps.read(), target, target.shards(), read, Consistency::Stale);
-            replies.await.ok().and_then(Result::ok).and_then(results_of).map(|(results, _)| results)
+            let replies = detached::while_awaited(Box::pin(replies)).await;
+            replies
+                .and_then(|replies| replies.ok()?.ok())
+                .and_then(results_of)
+                .map(|(results, _)| results)
         }
     };
     let (results, replay) = (results.map(|it| it.results), executed.replay);

@@ -8,8 +8,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use api::Applied;
 use api::budget::Reservation;
+use api::{Applied, detached};
 use axum::http::StatusCode;
 use futures::future::BoxFuture;
 use tokio::runtime::Handle;
@@ -114,7 +114,7 @@ impl<T> Drop for Started<T> {
             && let Ok(runtime) = Handle::try_current()
         {
             runtime.spawn(async move {
-                drop(running.call.as_mut().await);
+                drop(detached::finish(running.call.as_mut()).await);
                 drop(running);
             });
         }

@@ -71,9 +71,13 @@ impl Error {
 
     /// The error of a write that committed, but whose results cannot be sent. A response without
     /// them would be false: Go's mutex takes an empty range to mean that it holds the lock.
+    ///
+    /// No client retries after this code, or takes it to mean that nothing was written.
     pub(super) fn results_lost() -> Self {
-        let text = "the transaction committed, but its results could not be read";
-        HttpError::new(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", text).unknown().into()
+        let text = "the transaction committed, but its results are too large or could not be read; \
+                    do not repeat it, and read the keys instead";
+        let cause = HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, "results_omitted", text);
+        Self { cause: cause.unknown().into(), code: Some(Code::Unknown) }
     }
 
     /// Marks the outcome as unknown, if the request may have taken effect.
@@ -205,7 +209,6 @@ mod tests {
         let (group, timed_out) = (GroupId(1), (Code::Unavailable, TIMED_OUT.to_owned()));
         assert_eq!(of(Unavailable::Unknown { group, waited: Duration::ZERO }).status(), timed_out);
         assert_eq!(of(RequestError::IdExpired).status(), timed_out);
-        assert_eq!(Error::results_lost().status(), timed_out);
         for error in [of(Unavailable::NoLeader { group }), of(Unavailable::Busy { group })] {
             assert_ne!(error.status(), timed_out);
             assert_eq!(error.unknown_if(true).status(), timed_out);

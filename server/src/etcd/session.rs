@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
 use api::budget::Reservation;
+use api::limits::ETCD_WRITE_RESULT_BYTES_MAX;
 use api::service::{Call, Consistency, Transacted, Transaction};
 use api::txn::Txn;
 use api::wire::etcd::{DEFAULT_STORE, ResponseHeader};
@@ -108,7 +109,8 @@ impl Store {
 }
 
 impl Session {
-    pub(super) fn new(store: Arc<Store>, guard: Guard, request: Reservation) -> Arc<Self> {
+    pub(super) fn new(store: Arc<Store>, mut guard: Guard, request: Reservation) -> Arc<Self> {
+        guard.result_bytes_max = ETCD_WRITE_RESULT_BYTES_MAX;
         Arc::new(Self { store, guard, consistency: OnceLock::new(), _request: request })
     }
 

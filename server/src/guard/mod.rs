@@ -24,6 +24,7 @@ use std::sync::Arc;
 use api::auth::TokenHash;
 use api::auth::audit::Actor;
 use api::budget::MemoryBudget;
+use api::limits::TXN_RESULT_BYTES_MAX;
 use api::service::{Call, Consistency};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -50,6 +51,8 @@ pub(crate) struct Guard {
     pub(crate) sends_values: bool,
     /// Whether a read must have no side effects, because it is a HEAD or from a foreign page.
     pub(crate) is_read_only: bool,
+    /// Larger results of a transaction are omitted.
+    pub(crate) result_bytes_max: usize,
     allowance: Allowance,
 }
 
@@ -89,6 +92,7 @@ impl Guard {
             has_own_id,
             sends_values: true,
             is_read_only: false,
+            result_bytes_max: TXN_RESULT_BYTES_MAX,
             allowance,
         })
     }

@@ -34,6 +34,9 @@ impl Guard {
         self.allowance.spend(bytes);
         let failed = |failure: RequestError| HttpError::from_service(&failure, writes);
         let mut done = self.state.service.txn(call, transaction).await.map_err(failed)?;
+        done.results.take_if(|results| {
+            results.iter().map(OpResult::size).sum::<usize>() > self.result_bytes_max
+        });
         if let Some(results) = &mut done.results {
             if let Some((principal, transaction)) = partial {
                 let ops = transaction.txn().branch(done.succeeded);

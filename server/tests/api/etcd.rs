@@ -123,13 +123,14 @@ async fn only_a_stream_that_requires_a_leader_is_told_that_there_is_none() {
 }
 
 #[tokio::test]
-async fn a_transaction_whose_results_are_lost_has_an_unknown_outcome() {
+async fn a_transaction_whose_results_are_lost_says_that_it_committed() {
     let node = start().await;
     let body =
         br#"{"success": [{"request_put": {"key": "aw=="}}, {"request_range": {"key": "aw=="}}]}"#;
     let response = node.send("POST /v3/kv/txn", &[], body).await;
-    assert_eq!((response.status, response.header("rdb-applied")), (503, Some("unknown")));
-    assert_eq!(response.json()["message"], "etcdserver: request timed out");
+    assert_eq!((response.status, response.header("rdb-applied")), (500, Some("unknown")));
+    assert_eq!(response.json()["code"], Code::Unknown as i32);
+    assert!(response.text.contains("the transaction committed"), "{response:?}");
 }
 
 #[tokio::test]

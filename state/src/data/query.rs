@@ -1,6 +1,6 @@
 //! Serves a [`Query`] from one view.
 
-use api::limits::TXN_OPS_HARD_MAX;
+use api::limits::{ETCD_WRITE_RESULT_BYTES_MAX, TXN_OPS_HARD_MAX, TXN_RESULT_BYTES_MAX};
 use api::query::{Query, QueryError, Read, ReadOutput, Reply, Stats};
 use api::row::KeyRange;
 use api::txn::{OpResult, RangeRead, Txn, TxnOp, TxnResults};
@@ -77,9 +77,13 @@ impl View {
                 return Err(QueryError::TooLarge.into());
             }
             Read::Txn { txn, outcome } => ReadOutput::Txn(match (outcome, lone_get(txn)) {
-                (Some(outcome), _) => ResultReader { reader, now_ms }.read(txn, outcome)?,
+                (Some(outcome), _) => {
+                    ResultReader { reader, now_ms, bytes_max: ETCD_WRITE_RESULT_BYTES_MAX }
+                        .read(txn, outcome)?
+                }
                 (None, Some(key)) => get(reader, key, now_ms)?,
-                (None, None) => ResultReader { reader, now_ms }.evaluate(txn)?,
+                (None, None) => ResultReader { reader, now_ms, bytes_max: TXN_RESULT_BYTES_MAX }
+                    .evaluate(txn)?,
             }),
             Read::Leases { after } => {
                 let (leases, more) = reader.list_leases(*after, now_ms())?;

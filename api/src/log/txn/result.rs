@@ -104,6 +104,22 @@ encode_enum!(OpResult {
     5 => Selected { rows, count },
 });
 
+impl OpResult {
+    /// The memory that its rows take, which counts towards the limit on results.
+    pub fn size(&self) -> usize {
+        let of_row = |row: &Row| size_of::<Row>() + row.bytes();
+        match self {
+            Self::Read { rows, .. }
+            | Self::Selected { rows, .. }
+            | Self::Deleted { previous: rows, .. } => rows.iter().map(of_row).sum(),
+            Self::Written { value, previous } => {
+                value.as_ref().map_or(0, Bytes::len) + previous.as_ref().map_or(0, of_row)
+            }
+            Self::Txn(nested) => nested.results.iter().map(Self::size).sum(),
+        }
+    }
+}
+
 impl TxnResults {
     /// Builds the results of the branches that ran. `result` is called for each operation that is
     /// not a transaction, with its number in the order of execution.

@@ -3,7 +3,6 @@
 //! A first response and a replay take this same path, so they are equal. It ignores compactions,
 //! because the transaction was valid when it ran.
 
-use api::limits::TXN_RESULT_BYTES_MAX;
 use api::query::QueryError;
 use api::row::Row;
 use api::txn::{OpResult, RangeRead, Txn, TxnOp, TxnOutcome, TxnResults};
@@ -31,6 +30,8 @@ impl From<Fault> for Failed {
 pub(crate) struct ResultReader<'t> {
     pub(crate) reader: PartitionReader<'t>,
     pub(crate) now_ms: &'t dyn Fn() -> u64,
+    /// The limit on the size of all results.
+    pub(crate) bytes_max: usize,
 }
 
 impl ResultReader<'_> {
@@ -81,10 +82,8 @@ impl ResultReader<'_> {
                 return Err(Failed::Query(QueryError::Compacted { oldest: metadata.trimmed }));
             }
             let result = self.result(op, point, outcome.changed)?;
-            bytes += size(&result);
-            (bytes <= TXN_RESULT_BYTES_MAX)
-                .then_some(result)
-                .ok_or(Failed::Query(QueryError::TooLarge))
+            bytes += result.size();
+            (bytes <= self.bytes_max).then_some(result).ok_or(Failed::Query(QueryError::TooLarge))
         })
     }
 
@@ -130,27 +129,11 @@ impl ResultReader<'_> {
             if count <= u64::from(read.limit) {
                 row.value = if read.keys_only { &[] } else { row.value };
                 let row = row.to_api(key, self.now_ms);
-                bytes += of_row(&row);
+                bytes += size_of::<Row>() + row.bytes();
                 rows.push(row);
             }
-            bytes <= TXN_RESULT_BYTES_MAX
+            bytes <= self.bytes_max
         })?;
         Ok(OpResult::Selected { rows, count })
-    }
-}
-
-fn of_row(row: &Row) -> usize {
-    size_of::<Row>() + row.bytes()
-}
-
-fn size(result: &OpResult) -> usize {
-    match result {
-        OpResult::Read { rows, .. }
-        | OpResult::Selected { rows, .. }
-        | OpResult::Deleted { previous: rows, .. } => rows.iter().map(of_row).sum(),
-        OpResult::Written { value, previous } => {
-            value.as_ref().map_or(0, |value| value.len()) + previous.as_ref().map_or(0, of_row)
-        }
-        OpResult::Txn(_) => 0,
     }
 }
