@@ -96,7 +96,13 @@ impl<'r> Request<'r> {
         writes: bool,
         call: impl Future<Output = Result<T, HttpError>> + Send + 'static,
     ) -> impl Future<Output = Result<T, HttpError>> {
-        self.guard.state.execute(timeout, writes, std::mem::take(&mut self.reservation), call)
+        self.guard.state.execute(
+            self.guard.pool,
+            timeout,
+            writes,
+            std::mem::take(&mut self.reservation),
+            call,
+        )
     }
 
     /// Runs the request's call, and forbids caching its reply. It counts as a write unless the

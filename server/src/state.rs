@@ -15,7 +15,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::auth::code::AdminCode;
+use crate::auth::pool::PerPool;
 use crate::auth::quota::Quotas;
+use crate::auth::revocation::Revocations;
 use crate::auth::throttle::AuthThrottle;
 use crate::backend::Backend;
 use crate::clock;
@@ -26,8 +28,8 @@ use crate::metrics::plaintext::PlaintextListeners;
 use crate::metrics::requests::{ETCD_OPS, OPS, Requests};
 use crate::metrics::store::StoreMeters;
 use crate::options::{
-    BODY_BYTES_IN_FLIGHT, GRPC_STREAMS_MAX, HEALTH_READS_MAX, Options, RESPONSE_BYTES_IN_FLIGHT,
-    SCRAPES_MAX,
+    BODY_BYTES_IN_FLIGHT, GRPC_STREAMS_MAX, HEALTH_READS_MAX, Options, PUBLIC_BODY_BYTES,
+    RESPONSE_BYTES_IN_FLIGHT, SCRAPES_MAX, SLOW_PUBLIC_REQUESTS_MAX,
 };
 
 /// The service, options, limits and counters of one server.
@@ -54,6 +56,10 @@ pub(crate) struct ServerState {
     /// One counter for each code in [`AUTH_ERRORS`].
     pub(crate) auth_errors: [Counter; AUTH_ERRORS.len()],
     pub(crate) quotas: Quotas,
+    pub(crate) revocations: Revocations,
+    /// Permits for slow requests without credentials.
+    pub(crate) slow_public_requests: Semaphore,
+    pub(crate) public_body_bytes: MemoryBudget,
     pub(crate) auth_throttle: AuthThrottle,
     pub(crate) admin_code: Option<AdminCode>,
     /// Whether the server listens on an address other than loopback.
@@ -70,11 +76,13 @@ pub(crate) struct ServerState {
     pub(crate) failed_row_requests: Counter,
     pub(crate) failures_log: Throttle,
     /// Permits for calls to the service.
-    pub(crate) permits: Arc<Semaphore>,
+    pub(crate) permits: PerPool<Arc<Semaphore>>,
     /// Permits for gRPC streams.
     pub(crate) grpc_streams: Arc<Semaphore>,
+    /// Permits for etcd's streams of watches or renewals.
+    pub(crate) watch_streams: PerPool<Arc<Semaphore>>,
     /// Permits for watches.
-    pub(crate) watches: Arc<Semaphore>,
+    pub(crate) watches: PerPool<Arc<Semaphore>>,
     pub(crate) body_bytes: MemoryBudget,
     pub(crate) response_bytes: MemoryBudget,
     /// The tasks of writes and gRPC streams. They outlive their connections, but not the node.
@@ -108,6 +116,9 @@ impl ServerState {
             etcd_ids: OnceLock::new(),
             auth_errors: Default::default(),
             quotas: Quotas::new(&options, &body_bytes, &response_bytes),
+            revocations: Revocations::default(),
+            slow_public_requests: Semaphore::new(SLOW_PUBLIC_REQUESTS_MAX),
+            public_body_bytes: MemoryBudget::new(PUBLIC_BODY_BYTES),
             auth_throttle: AuthThrottle::default(),
             admin_code: options.admin_code_file.clone().map(AdminCode::new),
             is_exposed: AtomicBool::new(false),
@@ -118,9 +129,10 @@ impl ServerState {
             started: Instant::now(),
             failed_row_requests: Counter::default(),
             failures_log: Throttle::default(),
-            permits: Arc::new(Semaphore::new(options.requests_max.min(Semaphore::MAX_PERMITS))),
+            permits: permits_per_pool(options.requests_max),
             grpc_streams: Arc::new(Semaphore::new(GRPC_STREAMS_MAX)),
-            watches: Arc::new(Semaphore::new(options.watches_max.min(Semaphore::MAX_PERMITS))),
+            watch_streams: permits_per_pool(options.watches_max),
+            watches: permits_per_pool(options.watches_max),
             body_bytes,
             response_bytes,
             calls: TaskTracker::new(),
@@ -129,4 +141,8 @@ impl ServerState {
             options,
         }
     }
+}
+
+fn permits_per_pool(count: usize) -> PerPool<Arc<Semaphore>> {
+    PerPool::new(|_| Arc::new(Semaphore::new(count.min(Semaphore::MAX_PERMITS))))
 }

@@ -22,7 +22,7 @@ pub const ROLE_ADMIN: &str = "admin";
 pub const ROLE_CLIENT: &str = "client";
 
 /// The identity of a certificate's holder.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Subject {
     /// The common name (CN).
     pub name: String,

@@ -4,15 +4,19 @@
 //! * [`identity`] resolves them to a [`principal`], which checks its permissions, and [`range`]
 //!   restricts its scans.
 //! * [`quota`] limits each principal, and [`throttle`] slows down failed authentication.
+//! * [`pool`] keeps urgent requests apart from bulk work.
+//! * [`revocation`] reports when credentials that are in use stop working.
 //! * [`code`] identifies the operator where there are no client certificates.
 
 pub(crate) mod code;
 pub(crate) mod credentials;
 pub(crate) mod identity;
+pub(crate) mod pool;
 pub(crate) mod principal;
 pub(crate) mod quota;
 pub(crate) mod range;
 mod rate;
+pub(crate) mod revocation;
 pub(crate) mod throttle;
 
 pub(crate) use principal::Need;

@@ -23,6 +23,8 @@ pub(crate) enum Need {
     Nothing,
     /// Any permission. The call is authorized once it has been parsed.
     Any,
+    /// Like `Any`, for a route that only renews leases, which is admitted apart from bulk work.
+    Renewal,
     /// `monitor` on everything.
     Monitor,
     /// `admin` on everything.
@@ -123,10 +125,10 @@ impl Principal {
     pub(crate) fn meets(&self, need: Need) -> Result<(), HttpError> {
         match need {
             Need::Nothing => Ok(()),
-            Need::Any if self.role.rules.is_empty() => {
+            Need::Any | Need::Renewal if self.role.rules.is_empty() => {
                 Err(self.lacks(Permission::Read, "anything"))
             }
-            Need::Any => Ok(()),
+            Need::Any | Need::Renewal => Ok(()),
             Need::KnownAdmin if !self.is_known() => {
                 Err(self.lacks(Permission::Admin, "roles, tokens and backups"))
             }

@@ -1,7 +1,10 @@
 //! Limits how much of a node one principal may use.
 //!
 //! A role may limit requests and bytes per second. Each principal also gets only a share of each
-//! bounded queue, so that it is rejected before other principals get `busy`.
+//! bounded queue, so that it is rejected before other principals get `busy`. Likewise, all
+//! principals of a role together leave a part to other roles.
+//!
+//! A principal's renewals have a second quota, so that its own bulk work cannot cost it a lease.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -12,11 +15,13 @@ use api::budget::MemoryBudget;
 use api::limits::{
     CERTIFICATES_MAX, QUEUE_BYTES_MAX, QUEUE_PERCENT_DEFAULT, SCANS_MAX, TOKENS_MAX,
 };
+use api::service::Tenant;
 use axum::http::StatusCode;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
+use super::pool::Pool;
 use super::principal::{Names, Principal};
 use super::rate::RateLimiter;
 use crate::http::auth_codes::{OVER_SHARE, RATE_LIMITED};
@@ -26,6 +31,9 @@ use crate::options::{BODY_BYTES_IN_FLIGHT, GRPC_STREAMS_MAX, Options, RESPONSE_B
 /// The allowed burst, as time at the full rate.
 const BURST: Duration = Duration::from_secs(1);
 
+/// The share of all principals of one role together, unless each of them has a larger one.
+const ROLE_PERCENT: u64 = 80;
+
 /// Above this many quotas, the unused ones are evicted: their principals may no longer exist.
 const QUOTAS_MAX: usize = 2 * (TOKENS_MAX + CERTIFICATES_MAX);
 
@@ -33,10 +41,19 @@ const QUOTAS_MAX: usize = 2 * (TOKENS_MAX + CERTIFICATES_MAX);
 #[derive(Debug)]
 pub(crate) struct Quotas {
     /// Held for a lookup only.
-    by_names: Mutex<HashMap<Names, Arc<Quota>>>,
+    requests: Mutex<QuotaTable>,
+    /// Like `requests`, for lease renewals.
+    renewals: Mutex<QuotaTable>,
     options: Options,
     body_bytes: MemoryBudget,
     response_bytes: MemoryBudget,
+}
+
+#[derive(Debug, Default)]
+struct QuotaTable {
+    principals: HashMap<Names, Arc<Quota>>,
+    /// Only the shares of these are used.
+    roles: HashMap<String, Arc<Quota>>,
 }
 
 /// The rate limiters and queue shares of one principal.
@@ -46,10 +63,15 @@ pub(crate) struct Quota {
     limits: BTreeMap<Limit, u64>,
     /// Held for an addition only.
     limiters: Mutex<BTreeMap<Limit, RateLimiter>>,
+    /// The shares of its role, which its own are a part of.
+    role: Option<Arc<Quota>>,
+    pub(crate) tenant: Tenant,
     requests: Share,
     pub(crate) scans: Share,
     pub(crate) streams: Share,
     pub(crate) watches: Share,
+    /// The share of etcd's streams of watches or renewals.
+    pub(crate) watch_streams: Share,
     /// The share of the bytes that are queued for a group's log.
     pub(crate) writes: Share,
     pub(crate) bodies: MemoryBudget,
@@ -64,15 +86,22 @@ pub(crate) struct Share {
     free: Arc<Semaphore>,
 }
 
+/// A part of a principal's share and of its role's, which is returned on drop.
+#[derive(Debug)]
+pub(crate) struct SharePermit {
+    _own: OwnedSemaphorePermit,
+    _role: Option<OwnedSemaphorePermit>,
+}
+
 /// One request's use of its principal's quota, including a permit from the share of requests. The
 /// default is unlimited, for public routes and while auth is disabled.
 #[derive(Debug, Default)]
-pub(crate) struct Allowance(Option<(Arc<Quota>, OwnedSemaphorePermit)>);
+pub(crate) struct Allowance(Option<(Arc<Quota>, SharePermit)>);
 
 impl Allowance {
     /// Counts a request against the quota, or rejects it.
     pub(crate) fn begin(quota: Arc<Quota>) -> Result<Self, HttpError> {
-        let permit = quota.requests.take(1)?;
+        let permit = quota.take(|quota| &quota.requests, 1)?;
         quota.count_request()?;
         Ok(Self(Some((quota, permit))))
     }
@@ -86,8 +115,8 @@ impl Allowance {
         &self,
         share: fn(&Quota) -> &Share,
         units: usize,
-    ) -> Result<Option<OwnedSemaphorePermit>, HttpError> {
-        self.quota().map(|quota| share(quota).take(units)).transpose()
+    ) -> Result<Option<SharePermit>, HttpError> {
+        self.quota().map(|quota| quota.take(share, units)).transpose()
     }
 
     /// Charges bytes of keys and values. Later requests pay the debt, so no request is too large.
@@ -101,7 +130,8 @@ impl Allowance {
 impl Quotas {
     pub(crate) fn new(options: &Options, bodies: &MemoryBudget, responses: &MemoryBudget) -> Self {
         Self {
-            by_names: Mutex::default(),
+            requests: Mutex::default(),
+            renewals: Mutex::default(),
             options: options.clone(),
             body_bytes: bodies.clone(),
             response_bytes: responses.clone(),
@@ -109,24 +139,37 @@ impl Quotas {
     }
 
     /// Returns the principal's quota, which is reset when the role's limits change.
-    pub(crate) fn of(&self, principal: &Principal) -> Arc<Quota> {
-        let (Principal { names, role, .. }, mut quotas) = (principal, self.by_names.lock());
-        if let Some(quota) = quotas.get(names).filter(|quota| quota.limits == role.limits) {
+    pub(crate) fn of(&self, principal: &Principal, pool: Pool) -> Arc<Quota> {
+        let table = if pool == Pool::Renewals { &self.renewals } else { &self.requests };
+        let QuotaTable { principals, roles } = &mut *table.lock();
+        let limits = &principal.role.limits;
+        let is_current = |quota: &&Arc<Quota>| quota.limits == *limits;
+        if let Some(quota) = principals.get(&principal.names).filter(is_current) {
             return Arc::clone(quota);
         }
-        if quotas.len() >= QUOTAS_MAX {
-            quotas.retain(|_, quota| Arc::strong_count(quota) > 1);
+        if principals.len() >= QUOTAS_MAX {
+            principals.retain(|_, quota| Arc::strong_count(quota) > 1);
+            roles.retain(|_, quota| Arc::strong_count(quota) > 1);
         }
-        let quota = Arc::new(Quota::new(self, role.limits.clone()));
-        quotas.insert(names.clone(), Arc::clone(&quota));
+        let percent = *limits.get(&Limit::QueuePercent).unwrap_or(&QUEUE_PERCENT_DEFAULT);
+        let name = principal.role_name();
+        if roles.get(name).filter(is_current).is_none() {
+            let role = Quota::new(self, principal, percent.max(ROLE_PERCENT), None);
+            roles.insert(name.to_owned(), Arc::new(role));
+        }
+        let role = roles.get(name).filter(|_| pool != Pool::Operator).cloned();
+        let quota = Arc::new(Quota::new(self, principal, percent, role));
+        principals.insert(principal.names.clone(), Arc::clone(&quota));
         quota
     }
 }
 
 impl Quota {
-    fn new(node: &Quotas, limits: BTreeMap<Limit, u64>) -> Self {
-        let percent = limits.get(&Limit::QueuePercent).unwrap_or(&QUEUE_PERCENT_DEFAULT);
-        let part = |whole: usize| match usize::try_from(*percent) {
+    fn new(node: &Quotas, principal: &Principal, percent: u64, role: Option<Arc<Self>>) -> Self {
+        let limits = principal.role.limits.clone();
+        let bodies = role.as_ref().map_or(&node.body_bytes, |role| &role.bodies);
+        let responses = role.as_ref().map_or(&node.response_bytes, |role| &role.responses);
+        let part = |whole: usize| match usize::try_from(percent) {
             Ok(percent @ ..100) => whole.saturating_mul(percent).div_ceil(100),
             // At 100 percent, the queue's own limit applies.
             _ => usize::MAX,
@@ -144,11 +187,20 @@ impl Quota {
             scans: share("scans", SCANS_MAX),
             streams: share("streams", GRPC_STREAMS_MAX),
             watches: share("watches", node.options.watches_max),
+            watch_streams: share("streams", node.options.watches_max),
             writes: share("waiting writes", QUEUE_BYTES_MAX),
-            bodies: node.body_bytes.share(bytes(BODY_BYTES_IN_FLIGHT)),
-            responses: node.response_bytes.share(bytes(RESPONSE_BYTES_IN_FLIGHT)),
+            bodies: bodies.share(bytes(BODY_BYTES_IN_FLIGHT)),
+            responses: responses.share(bytes(RESPONSE_BYTES_IN_FLIGHT)),
+            tenant: Tenant::role(principal.role_name(), percent),
+            role,
             limits,
         }
+    }
+
+    fn take(&self, share: fn(&Self) -> &Share, units: usize) -> Result<SharePermit, HttpError> {
+        let own = share(self).take(units)?;
+        let role = self.role.as_ref().map(|role| share(role).take(units)).transpose()?;
+        Ok(SharePermit { _own: own, _role: role })
     }
 
     /// Charges bytes of keys and values to the byte rate.

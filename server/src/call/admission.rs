@@ -7,6 +7,7 @@ use api::service::Call;
 use axum::http::HeaderMap;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::auth::pool::{PerPool, Pool};
 use crate::http::error::HttpError;
 use crate::http::header;
 use crate::http::proxy::Caller;
@@ -29,8 +30,8 @@ impl ServerState {
     }
 
     /// Takes a permit for one call, or fails with `busy` at [`requests_max`](crate::Options).
-    pub(crate) fn permit(&self) -> Result<OwnedSemaphorePermit, HttpError> {
-        let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
+    pub(crate) fn permit(&self, pool: Pool) -> Result<OwnedSemaphorePermit, HttpError> {
+        let Ok(permit) = Arc::clone(&self.permits[pool]).try_acquire_owned() else {
             self.counters.requests_busy.add();
             return Err(HttpError::busy("busy: too many concurrent requests; try again"));
         };
@@ -39,11 +40,20 @@ impl ServerState {
     }
 
     /// Takes a permit for one watch, or fails with `busy` at [`watches_max`](crate::Options).
-    pub(crate) fn admit_watch(&self) -> Result<WatchPermit, HttpError> {
+    pub(crate) fn admit_watch(&self, pool: Pool) -> Result<WatchPermit, HttpError> {
+        self.watch_permit(&self.watches[pool])
+    }
+
+    /// Like [`Self::admit_watch`], for a stream that carries watches or renewals.
+    pub(crate) fn admit_watch_stream(&self, pool: Pool) -> Result<WatchPermit, HttpError> {
+        self.watch_permit(&self.watch_streams[pool])
+    }
+
+    fn watch_permit(&self, permits: &Arc<Semaphore>) -> Result<WatchPermit, HttpError> {
         if self.draining.is_cancelled() {
             return Err(HttpError::from_service(&Unavailable::Stopping.into(), false));
         }
-        match Arc::clone(&self.watches).try_acquire_owned() {
+        match Arc::clone(permits).try_acquire_owned() {
             Ok(permit) => Ok(WatchPermit { _permit: permit }),
             Err(_) => Err(HttpError::busy("busy: too many open watches; try another node")),
         }
@@ -51,6 +61,16 @@ impl ServerState {
 
     /// Returns the number of [`WatchPermit`]s that are held.
     pub(crate) fn open_watches(&self) -> usize {
-        self.options.watches_max.min(Semaphore::MAX_PERMITS) - self.watches.available_permits()
+        let size = self.options.watches_max;
+        held(&self.watches, size) + held(&self.watch_streams, size)
     }
+
+    /// Returns the number of calls that are running.
+    pub(crate) fn calls_in_flight(&self) -> usize {
+        held(&self.permits, self.options.requests_max)
+    }
+}
+
+fn held(pools: &PerPool<Arc<Semaphore>>, size: usize) -> usize {
+    pools.iter().map(|pool| size.min(Semaphore::MAX_PERMITS) - pool.available_permits()).sum()
 }

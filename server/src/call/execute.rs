@@ -18,6 +18,7 @@ use tokio::time::timeout;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::error;
 
+use crate::auth::pool::Pool;
 use crate::http::error::HttpError;
 use crate::options::RESPONSE_GRACE;
 use crate::state::ServerState;
@@ -43,6 +44,7 @@ impl ServerState {
     /// so it must not wait for a client to read.
     pub(crate) fn execute<T: 'static>(
         &self,
+        pool: Pool,
         time: Duration,
         writes: bool,
         body: Reservation,
@@ -50,18 +52,19 @@ impl ServerState {
     ) -> impl Future<Output = Result<T, HttpError>> {
         // A call's future takes kilobytes. This is no async fn, so that the caller's future does
         // not contain it.
-        self.wait(self.start(time, writes, body, call))
+        self.wait(self.start(pool, time, writes, body, call))
     }
 
     /// The first half of [`Self::execute`], which admits the call.
     pub(crate) fn start<T>(
         &self,
+        pool: Pool,
         time: Duration,
         writes: bool,
         body: Reservation,
         call: impl Future<Output = Result<T, HttpError>> + Send + 'static,
     ) -> Result<Started<T>, HttpError> {
-        let (permit, write) = (self.permit()?, writes.then(|| self.calls.token()));
+        let (permit, write) = (self.permit(pool)?, writes.then(|| self.calls.token()));
         let running = Running { call: Box::pin(call), write, _admission: (permit, body) };
         Ok(Started { running: Some(running), time })
     }

@@ -6,12 +6,14 @@ use api::limits::LEASE_TTL_MS;
 use api::service::Grant;
 use api::wire::etcd as wire;
 use futures::stream::BoxStream;
-use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
+use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
 use tonic::Code;
 
 use super::error::Error;
 use super::keys;
 use super::session::{Session, Store};
+use crate::auth::Need;
+use crate::guard::Guard;
 use crate::http::error::HttpError;
 use crate::metrics::requests::OK;
 
@@ -80,13 +82,25 @@ pub(super) async fn list(session: &Arc<Session>) -> Result<wire::LeaseLeasesResp
     })
 }
 
-/// Renews the leases that a stream names, and responds in order. The stream counts as a watch.
+/// Renews the leases that a stream names, and responds in order.
+///
+/// It ends with its credentials. Its leases then last for the rest of their TTL.
 pub(super) fn keep_alive(
     store: Arc<Store>,
+    guard: &Guard,
     requests: BoxStream<'static, Result<wire::LeaseKeepAliveRequest, Error>>,
 ) -> Result<BoxStream<'static, Result<wire::LeaseKeepAliveResponse, Error>>, Error> {
-    let (permit, draining) = (store.state.admit_watch()?, store.state.draining.clone());
-    let requests = requests.take_until(draining.clone().cancelled_owned());
+    let permit = guard.admit_stream()?;
+    let draining = store.state.draining.clone();
+    let revocation = permit.revocation.clone();
+    let ended = async move {
+        tokio::select! {
+            () = draining.cancelled() => Error::stopping(),
+            error = revocation.wait() => error.into(),
+        }
+    };
+    let ended = ended.shared();
+    let requests = requests.take_until(ended.clone());
     let renewals = requests.map_ok(move |request: wire::LeaseKeepAliveRequest| {
         let (calls, store, _held) = (&store.state.calls, Arc::clone(&store), &permit);
         // The stream is polled only while its client reads, so a renewal needs its own task.
@@ -99,15 +113,13 @@ pub(super) fn keep_alive(
         });
         renewal.unwrap_or_else(|_| Err(Error::stopping()))
     });
-    let stopped = stream::once(async move {
-        stream::iter(draining.is_cancelled().then(|| Err(Error::stopping())))
-    });
+    let stopped = stream::once(async move { stream::iter(ended.peek().cloned().map(Err)) });
     Ok(renewals.try_buffered(RENEWALS_MAX).chain(stopped.flatten()).boxed())
 }
 
 /// Renews one lease. A lease that does not exist has the TTL 0.
 async fn renew(store: &Arc<Store>, id: i64) -> Result<wire::LeaseKeepAliveResponse, Error> {
-    let session = store.admit()?;
+    let session = store.admit(Need::Renewal)?;
     let renewed = session.run(true, |session, call, name| async move {
         let Some(lease) = keys::lease(id) else { return Ok(None) };
         existing(session.guard.renew_lease(call, name, lease).await)

@@ -138,6 +138,7 @@ impl Method {
         match self {
             // Patroni lists the members before it authenticates.
             Self::MemberList | Self::Authenticate => Need::Nothing,
+            Self::LeaseKeepAlive => Need::Renewal,
             Self::Range
             | Self::Put
             | Self::DeleteRange
@@ -146,7 +147,6 @@ impl Method {
             | Self::Watch
             | Self::LeaseGrant
             | Self::LeaseRevoke
-            | Self::LeaseKeepAlive
             | Self::LeaseTimeToLive
             | Self::LeaseLeases
             | Self::Status

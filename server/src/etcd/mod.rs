@@ -30,6 +30,7 @@ mod session;
 mod txn;
 mod watch;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -175,23 +176,37 @@ impl Exchange {
     }
 
     async fn call(self, method: Method, body: Body) -> Result<Response, Error> {
-        let protocol = self.protocol;
-        let is_endless = wire::is_endless(self.head.uri.path());
-        if is_endless && self.context.is_relayed {
+        if wire::is_endless(self.head.uri.path()) && self.context.is_relayed {
             return Err(relayed::no_streams().into());
         }
         let state = &self.state;
         let store = Store::of(&self)?;
         let guard =
             Guard::admit(state, store.credentials(), store.has_own_id(), method.need()).await?;
+        let supervision = guard.supervision(method.need());
+        supervision.run(method.writes(), pin!(self.serve(method, store, guard, body))).await?
+    }
+
+    async fn serve(
+        self,
+        method: Method,
+        store: Arc<Store>,
+        guard: Guard,
+        body: Body,
+    ) -> Result<Response, Error> {
+        let state = &self.state;
+        let protocol = self.protocol;
+        let is_endless = wire::is_endless(self.head.uri.path());
         let mut inbox = EtcdInbox::new(body, method, protocol, guard.body_budget(), &state.options);
         inbox.accept_encoding(&self.head.headers, guard.body_budget());
         let budget = guard.response_budget().clone();
         let output = match method {
-            Method::Watch => Output::Stream(watch::serve(store, inbox, &self.head.headers)?),
+            Method::Watch => {
+                Output::Stream(watch::serve(store, &guard, inbox, &self.head.headers)?)
+            }
             // JSON sends each response as a chunk, and tonic would join them.
             Method::LeaseKeepAlive if protocol == Protocol::Json => {
-                let responses = lease::keep_alive(store, inbox.stream())?;
+                let responses = lease::keep_alive(store, &guard, inbox.stream())?;
                 Output::Stream(responses.map_ok(|message| message.encode_to_vec().into()).boxed())
             }
             Method::LeaseKeepAlive => {

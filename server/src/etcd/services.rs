@@ -127,7 +127,8 @@ impl Lease for EtcdCall {
         request: Request<Streaming<wire::LeaseKeepAliveRequest>>,
     ) -> GrpcResult<Self::LeaseKeepAliveStream> {
         let requests = request.into_inner().err_into().boxed();
-        let responses = lease::keep_alive(Arc::clone(&self.session.store), requests)?;
+        let responses =
+            lease::keep_alive(Arc::clone(&self.session.store), &self.session.guard, requests)?;
         Ok(Response::new(responses.err_into().boxed()))
     }
 

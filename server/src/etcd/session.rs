@@ -77,8 +77,8 @@ impl Store {
     }
 
     /// Admits one message of a stream.
-    pub(super) fn admit(self: &Arc<Self>) -> Result<Arc<Session>, Error> {
-        let guard = Guard::new(&self.state, self.credentials(), self.has_own_id, Need::Any)?;
+    pub(super) fn admit(self: &Arc<Self>, need: Need) -> Result<Arc<Session>, Error> {
+        let guard = Guard::new(&self.state, self.credentials(), self.has_own_id, need)?;
         Ok(Session::new(Arc::clone(self), guard, Reservation::default()))
     }
 
@@ -137,7 +137,10 @@ impl Session {
     {
         let store = &self.store;
         let call = call(Arc::clone(self), store.call.clone(), store.name.clone());
-        Ok(store.state.execute(store.call.timeout, writes, Reservation::default(), call).await?)
+        Ok(store
+            .state
+            .execute(self.guard.pool, store.call.timeout, writes, Reservation::default(), call)
+            .await?)
     }
 
     /// Like [`Self::run`], for a call that fails if the store does not exist. The store is then

@@ -27,8 +27,8 @@ use super::error::{COMPACTED, Error, NO_LEADER, TIMED_OUT};
 use super::inbox::EtcdInbox;
 use super::output::EncodedStream;
 use super::session::Store;
-use crate::call::WatchPermit;
-use crate::guard::Guarded;
+use crate::auth::Need;
+use crate::guard::{Guard, Guarded, StreamPermit};
 use crate::http::error::HttpError;
 use watcher::Watcher;
 
@@ -52,18 +52,19 @@ struct Watches {
     target: watch::Sender<u64>,
     /// The watches that have not reached the target, while a progress request is waiting for them.
     behind: Option<BTreeSet<i64>>,
-    _permit: WatchPermit,
+    permit: StreamPermit,
 }
 
-/// Serves a stream. It counts as one watch itself, and so does each of its watches.
+/// Serves a stream. It takes a permit itself, and so does each of its watches.
 pub(super) fn serve(
     store: Arc<Store>,
+    guard: &Guard,
     inbox: EtcdInbox,
     headers: &HeaderMap,
 ) -> Result<EncodedStream, Error> {
     let requires_leader = headers.get("hasleader").is_some_and(|value| value == "true");
     let watches = Watches {
-        _permit: store.state.admit_watch()?,
+        permit: guard.admit_stream()?,
         store,
         requests: inbox.stream().fuse(),
         watchers: BTreeMap::new(),
@@ -97,6 +98,10 @@ impl Watches {
             tokio::select! {
                 () = self.store.state.draining.cancelled() => {
                     return Err(Error::stopping());
+                }
+                // Each watch is first canceled with its own response.
+                error = self.permit.revocation.clone().wait(), if self.watchers.is_empty() => {
+                    return Err(error.into());
                 }
                 request = self.requests.next(), if !self.requests.is_terminated() => {
                     if let Some(request) = request.transpose()?.and_then(|it| it.request_union) {
@@ -139,7 +144,7 @@ impl Watches {
 
     /// Opens a watch. The inner error is the reason for rejecting an invalid one.
     async fn create(&mut self, request: WatchCreateRequest) -> Result<Result<(), String>, Error> {
-        let session = self.store.admit()?;
+        let session = self.store.admit(Need::Any)?;
         let current = session.revision().await?;
         self.revision = self.revision.max(current);
         let range = match watcher::range(&request) {
@@ -150,7 +155,8 @@ impl Watches {
             Some(range) => range,
             None => return Ok(Err("mvcc: watcher range is empty".to_owned())),
         };
-        let watcher = Watcher::new(&request, current, self.store.state.admit_watch()?);
+        let watcher =
+            Watcher::new(&request, current, self.store.state.admit_watch(session.guard.pool)?);
         let (position, previous) = (watcher.position(), request.prev_kv);
         let progress = Some(ProgressTarget(self.target.subscribe()));
         let opened = session.run(false, |session, call, collection| async move {
@@ -244,7 +250,7 @@ impl Watches {
 }
 
 async fn current_revision(store: &Arc<Store>) -> Result<u64, Error> {
-    store.admit()?.revision().await
+    store.admit(Need::Any)?.revision().await
 }
 
 fn canceled(cancel_reason: String) -> WatchResponse {

@@ -73,14 +73,18 @@ impl GrpcEndpoint {
             let error = error.unknown_if(is_repeat && !request.method().is_safe());
             return error.reply(Format::of(request.uri().path(), headers)).into_response();
         }
-        let responding = match self.admit(&state, &context, headers).await {
-            Ok(guard) => self.start(guard, &context, request),
+        let guard = match self.admit(&state, &context, headers).await {
+            Ok(guard) => guard,
             Err(error) => {
                 state.record(state.grpc_requests.begin(), Err(&error));
                 return status::of(&error.unknown_if(is_repeat)).into_http();
             }
         };
-        let mut response = responding.await.unwrap_or_else(Status::into_http);
+        let supervision = guard.supervision(self.need);
+        let mut responding = self.start(guard, &context, request);
+        let result = supervision.run(true, responding.as_mut()).await;
+        let result = result.unwrap_or_else(|error| Err(status::of(&error)));
+        let mut response = result.unwrap_or_else(Status::into_http);
         status::complete(response.headers_mut(), is_repeat);
         response
     }

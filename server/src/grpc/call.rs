@@ -93,7 +93,7 @@ impl GrpcCall {
         timer.set_op(op);
         let started = self.metadata.clone().and_then(|call| {
             let guard = Arc::clone(&self.guard);
-            state.start(call.timeout, writes, self.inbox.take(), execute(guard, call))
+            state.start(guard.pool, call.timeout, writes, self.inbox.take(), execute(guard, call))
         });
         async move {
             let result = state.wait(started).await;

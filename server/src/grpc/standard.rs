@@ -23,6 +23,9 @@ use crate::state::ServerState;
 /// How often `Watch` checks for a change.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The longest request. These services need no credentials, and their requests hold only a name.
+const MESSAGE_BYTES_MAX: usize = 4 << 10;
+
 /// Every service that clients can call.
 const SERVICES: [&str; 10] = [
     kv::kv_server::SERVICE_NAME,
@@ -39,7 +42,8 @@ const SERVICES: [&str; 10] = [
 
 /// The route of the health service.
 pub(crate) fn health(state: &Arc<ServerState>) -> Router<Arc<ServerState>> {
-    let server = HealthServer::new(Readiness(Arc::clone(state)));
+    let server = HealthServer::new(Readiness(Arc::clone(state)))
+        .max_decoding_message_size(MESSAGE_BYTES_MAX);
     Router::new().route_service("/grpc.health.v1.Health/{call}", server)
 }
 
@@ -54,11 +58,14 @@ pub(crate) fn reflection() -> Router<Arc<ServerState>> {
     Router::new()
         .route_service(
             "/grpc.reflection.v1.ServerReflection/{call}",
-            described().build_v1().expect(readable),
+            described().build_v1().expect(readable).max_decoding_message_size(MESSAGE_BYTES_MAX),
         )
         .route_service(
             "/grpc.reflection.v1alpha.ServerReflection/{call}",
-            described().build_v1alpha().expect(readable),
+            described()
+                .build_v1alpha()
+                .expect(readable)
+                .max_decoding_message_size(MESSAGE_BYTES_MAX),
         )
 }
 

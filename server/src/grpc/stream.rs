@@ -57,6 +57,10 @@ pub(super) const QUIET_MAX: Duration = Duration::from_secs(5);
 /// The most response messages that may wait for a client. More would only hide that it is slow.
 const RESPONSES_WAITING: usize = 1;
 
+/// How long a stream outlives its credentials, so that the requests that are on their way are
+/// rejected one by one, with a definite outcome.
+const REVOKED_GRACE: Duration = Duration::from_secs(1);
+
 /// Names a stream's client: 1 to 255 visible ASCII characters.
 const CLIENT: HeaderName = HeaderName::from_static("rdb-client");
 
@@ -111,6 +115,8 @@ impl RequestStream {
         let greeting = kv::StreamAnswers { answers: Vec::new(), now_ms: self.opened_ms };
         let mut end = None;
         let mut reads = self.outbox.send(Ok(greeting)).await.is_ok();
+        let revocation = self.state.revocations.of(&self.credentials);
+        let mut revoked = Box::pin(revocation.after(REVOKED_GRACE));
         let mut open = FuturesUnordered::new();
         loop {
             tokio::select! {
@@ -118,6 +124,10 @@ impl RequestStream {
                 () = self.state.draining.cancelled(), if reads => {
                     reads = false;
                     end = Some(Status::unavailable("this node is stopping; use another one"));
+                }
+                error = &mut revoked, if reads => {
+                    reads = false;
+                    end = Some(status::of(&error));
                 }
                 Some(first) = open.next(), if !open.is_empty() => {
                     let batch = gather(first, &mut open);
@@ -182,7 +192,7 @@ impl RequestStream {
         timer.set_op(op);
         let result = async {
             let guard = Guard::new(&self.state, self.credentials.clone(), true, Need::Any)?;
-            let _permit = state.permit()?;
+            let _permit = state.permit(guard.pool)?;
             checked?.execute(&guard, call).await.map(|(response, _)| response)
         };
         let result = result.await;

@@ -52,7 +52,7 @@ impl GrpcCall {
         F: Executing<R>,
     {
         self.read(op, request, |guard, call, message| {
-            let permit = guard.state.admit_watch();
+            let permit = guard.state.admit_watch(guard.pool);
             let opening = open(guard, call, message);
             async move {
                 let permit = permit?;

@@ -23,6 +23,7 @@ impl Guard {
         mut call: Call,
         write: Write,
     ) -> Result<(Written, Shown), HttpError> {
+        call = self.charged(call);
         let mut shown = Shown::Yes;
         if let Some(principal) = self.principal(Consistency::Linearizable)? {
             shown = if principal.may_write(&write)? { Shown::Yes } else { Shown::Withheld };
@@ -74,6 +75,7 @@ impl Guard {
         by_key: bool,
         is_sent: impl FnOnce(u64) -> bool,
     ) -> Result<Found, HttpError> {
+        let call = self.charged(call);
         if let Some(principal) = self.principal(get.consistency)? {
             principal.may(Permission::Read, &get.collection, by_key.then_some(&get.key))?;
         }
@@ -86,6 +88,7 @@ impl Guard {
 
     /// Scans the rows that the principal may read (Z3).
     pub(crate) async fn scan(&self, call: Call, scan: Scan) -> Result<Page, HttpError> {
+        let call = self.charged(call);
         let (service, collection) = (&*self.state.service, &scan.collection);
         let principal = self.principal(scan.consistency)?;
         let partial = principal.filter(|it| !it.role.allows(Permission::Read, collection, b""));
@@ -110,6 +113,7 @@ impl Guard {
 
     /// Counts the rows in a range, which requires `read` on all of it.
     pub(crate) async fn count(&self, call: Call, count: Count) -> Result<Counted, HttpError> {
+        let call = self.charged(call);
         if let Some(principal) = self.principal(count.consistency)? {
             principal.may_range(Permission::Read, &count.collection, &count.range)?;
         }

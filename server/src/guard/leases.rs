@@ -81,6 +81,7 @@ impl Guard {
         id: LeaseId,
         keys: bool,
     ) -> Result<Lease, HttpError> {
+        let call = self.charged(call);
         let principal = self.principal(Consistency::Linearizable)?;
         principal.iter().try_for_each(|principal| principal.may_write_some(&collection))?;
         let found = self.state.service.lease(call, collection.clone(), id, keys).await;
@@ -99,6 +100,7 @@ impl Guard {
         call: Call,
         collection: String,
     ) -> Result<Vec<Lease>, HttpError> {
+        let call = self.charged(call);
         let principal = self.principal(Consistency::Linearizable)?;
         principal.iter().try_for_each(|principal| principal.may_write_some(&collection))?;
         let _permit = self.allowance.take(|quota| &quota.scans, 1)?;
@@ -164,6 +166,7 @@ impl Guard {
         names: KeyRange,
         limit: usize,
     ) -> Result<LockPage, HttpError> {
+        let call = self.charged(call);
         let mut readable = vec![Bytes::new()];
         if let Some(principal) = self.principal(Consistency::Linearizable)? {
             readable = range::cut(principal.role.prefixes(Read, &collection), b"");
@@ -191,7 +194,9 @@ impl Guard {
         leases: BTreeSet<LeaseId>,
         check: impl Fn(&Principal) -> Result<(), HttpError>,
     ) -> Result<Call, HttpError> {
-        let Some(principal) = self.principal(Consistency::Linearizable)? else { return Ok(call) };
+        let Some(principal) = self.principal(Consistency::Linearizable)? else {
+            return Ok(self.charged(call));
+        };
         if leases.is_empty() || principal.role.allows(Write, collection, b"") {
             return check(&principal).map(|()| self.sign(call, &principal));
         }

@@ -13,6 +13,7 @@
 mod collections;
 mod kv;
 mod leases;
+mod supervision;
 mod txn;
 mod warnings;
 mod watch;
@@ -25,24 +26,26 @@ use api::auth::TokenHash;
 use api::auth::audit::Actor;
 use api::budget::MemoryBudget;
 use api::limits::TXN_RESULT_BYTES_MAX;
-use api::service::{Call, Consistency};
-use tokio::sync::OwnedSemaphorePermit;
+use api::service::{Call, Consistency, Tenant};
 
 use crate::auth::credentials::Credentials;
 use crate::auth::identity::Identity;
+use crate::auth::pool::Pool;
 use crate::auth::principal::{Need, Principal};
-use crate::auth::quota::Allowance;
+use crate::auth::quota::{Allowance, SharePermit};
+use crate::auth::revocation::Revocation;
 use crate::http::auth_codes::UNKNOWN_TOKEN;
 use crate::http::error::HttpError;
 use crate::state::ServerState;
 
-pub(crate) use watch::Guarded;
+pub(crate) use watch::{Guarded, StreamPermit};
 
 /// One request's access to the service. It counts against its principal's share of the requests.
 #[derive(Debug)]
 pub(crate) struct Guard {
     pub(crate) state: Arc<ServerState>,
     pub(crate) identity: Identity,
+    pub(crate) pool: Pool,
     /// Whether the client chose the request id, which then must be scoped to the principal. The
     /// proxy's ids are already unique, and stay the same for every principal.
     has_own_id: bool,
@@ -78,17 +81,19 @@ impl Guard {
         has_own_id: bool,
         need: Need,
     ) -> Result<Self, HttpError> {
+        let pool = Pool::of(need, &credentials);
         let (mut identity, mut allowance) = (Identity::new(credentials), Allowance::default());
         let principal =
             if need == Need::Nothing { None } else { identity.admit(&*state.service)? };
         if let Some(principal) = principal {
             principal.use_to_record.into_iter().for_each(|token| state.service.record_use(token));
             principal.meets(need)?;
-            allowance = Allowance::begin(state.quotas.of(principal))?;
+            allowance = Allowance::begin(state.quotas.of(principal, pool))?;
         }
         Ok(Self {
             state: Arc::clone(state),
             identity,
+            pool,
             has_own_id,
             sends_values: true,
             is_read_only: false,
@@ -109,7 +114,25 @@ impl Guard {
     fn sign(&self, call: Call, principal: &Principal) -> Call {
         let own = |id| if self.has_own_id { principal.own(id) } else { id };
         let request_id = call.request_id.map(own);
-        Call { request_id, actor: Some(self.actor(&principal.names.principal)), ..call }
+        Call {
+            request_id,
+            actor: Some(self.actor(&principal.names.principal)),
+            ..self.charged(call)
+        }
+    }
+
+    /// Charges the call's reads to the principal's role.
+    fn charged(&self, call: Call) -> Call {
+        let tenant = match self.pool {
+            Pool::Operator => Tenant::Operator,
+            _ => self.allowance.quota().map_or(Tenant::Unnamed, |quota| quota.tenant),
+        };
+        Call { tenant, ..call }
+    }
+
+    /// Returns the end of the request's credentials, for a stream that outlives this guard.
+    pub(crate) fn revocation(&self) -> Revocation {
+        self.state.revocations.of(&self.identity.credentials)
     }
 
     pub(crate) fn actor(&self, principal: &str) -> Arc<Actor> {
@@ -129,13 +152,18 @@ impl Guard {
         call: Call,
         check: impl FnOnce(&Principal) -> Result<(), HttpError>,
     ) -> Result<Call, HttpError> {
-        let Some(principal) = self.principal(Consistency::Linearizable)? else { return Ok(call) };
+        let Some(principal) = self.principal(Consistency::Linearizable)? else {
+            return Ok(self.charged(call));
+        };
         check(&principal)?;
         Ok(self.sign(call, &principal))
     }
 
     /// Returns the memory budget for the request body.
     pub(crate) fn body_budget(&self) -> &MemoryBudget {
+        if self.pool == Pool::Public {
+            return &self.state.public_body_bytes;
+        }
         self.allowance.quota().map_or(&self.state.body_bytes, |quota| &quota.bodies)
     }
 
@@ -145,7 +173,7 @@ impl Guard {
     }
 
     /// Takes a permit from the principal's share of the gRPC streams.
-    pub(crate) fn stream(&self) -> Result<Option<OwnedSemaphorePermit>, HttpError> {
+    pub(crate) fn stream(&self) -> Result<Option<SharePermit>, HttpError> {
         self.allowance.take(|quota| &quota.streams, 1)
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A stream outlives its guard, so that it holds no share of the requests. It keeps the
 //! credentials, and authorizes every message again (Z2). It ends with an error as soon as the node
-//! drains.
+//! drains, or the credentials stop working.
 
 use std::sync::Arc;
 use std::task::{Poll, ready};
@@ -15,12 +15,13 @@ use api::service::{
 };
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::Guard;
 use super::kv::of_read;
 use crate::auth::identity::Identity;
-use crate::auth::quota::Quota;
+use crate::auth::quota::{Quota, SharePermit};
+use crate::auth::revocation::Revocation;
+use crate::call::WatchPermit;
 use crate::http::bounds;
 use crate::http::error::HttpError;
 use crate::state::ServerState;
@@ -36,7 +37,15 @@ struct Subscription {
     collection: String,
     range: KeyRange,
     /// From the principal's share of the watches.
-    _permit: Option<OwnedSemaphorePermit>,
+    _permit: Option<SharePermit>,
+}
+
+/// Counts a stream that carries watches or renewals against the node and against its principal.
+pub(crate) struct StreamPermit {
+    /// The stream must end with this.
+    pub(crate) revocation: Revocation,
+    _share: Option<SharePermit>,
+    _node: WatchPermit,
 }
 
 /// What one message counts for.
@@ -48,6 +57,15 @@ struct Cost {
 }
 
 impl Guard {
+    /// Admits a stream whose messages are admitted one by one.
+    pub(crate) fn admit_stream(&self) -> Result<StreamPermit, HttpError> {
+        Ok(StreamPermit {
+            _share: self.allowance.take(|quota| &quota.watch_streams, 1)?,
+            _node: self.state.admit_watch_stream(self.pool)?,
+            revocation: self.revocation(),
+        })
+    }
+
     /// Opens a watch, which requires `read` on its whole range. It sets
     /// [`WatchRequest::may_enable_history`], which requires `admin` on the collection.
     pub(crate) async fn watch(
@@ -81,7 +99,8 @@ impl Guard {
     ) -> Result<Guarded<Option<Holder>>, HttpError> {
         bounds::lock_name(&lock.name)?;
         let subscription = self.subscribe(&lock.collection, KeyRange::prefix(lock.prefix()))?;
-        let holders = self.state.service.observe_lock(call, lock).await.map_err(of_read)?;
+        let holders =
+            self.state.service.observe_lock(self.charged(call), lock).await.map_err(of_read)?;
         Ok(subscription.guard(holders, |holder: &Option<Holder>| Cost {
             bytes: holder.as_ref().map_or(0, |it| it.key.len() + it.value.len()),
             events: 0,
@@ -115,15 +134,19 @@ impl Subscription {
     ) -> Guarded<T> {
         // All streams share the token's list of waiters, so each joins it once and not per message.
         let mut draining = Box::pin(self.state.draining.clone().cancelled_owned());
+        let mut revoked = Box::pin(self.state.revocations.of(&self.identity.credentials).wait());
         let mut open = Some((self, messages));
         let guarded = stream::poll_fn(move |cx| {
             let Some((this, messages)) = &mut open else { return Poll::Ready(None) };
             let next = match draining.poll_unpin(cx) {
                 Poll::Ready(()) => None,
-                Poll::Pending => ready!(messages.poll_next_unpin(cx)),
+                Poll::Pending => match messages.poll_next_unpin(cx) {
+                    Poll::Ready(next) => next.map(|next| next.map_err(of_read)),
+                    Poll::Pending => Some(Err(ready!(revoked.poll_unpin(cx)))),
+                },
             };
-            let next = next.unwrap_or_else(|| Err(Unavailable::Stopping.into()));
-            let next = this.authorize().and_then(|()| next.map_err(of_read));
+            let next = next.unwrap_or_else(|| Err(of_read(Unavailable::Stopping.into())));
+            let next = this.authorize().and(next);
             match &next {
                 Ok(message) => this.charge(&cost(message)),
                 Err(error) => this.state.count(error),

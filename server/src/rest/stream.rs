@@ -110,7 +110,7 @@ impl Opening {
             return Err(relayed::no_streams());
         }
         let budget = request.guard.response_budget().clone();
-        Ok(Self { framing, budget, permit: request.guard.state.admit_watch()? })
+        Ok(Self { framing, budget, permit: request.guard.state.admit_watch(request.guard.pool)? })
     }
 
     /// Waits for the first message, and returns the response that streams all of them.

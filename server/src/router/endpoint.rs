@@ -92,13 +92,16 @@ impl Endpoint {
         };
         let result = match admitted {
             Ok((guard, protected)) => {
+                let supervision = guard.supervision(protected.need);
                 let mut request = Request::new(guard, &context, &head, body, timer.as_mut());
                 if let Api::Rest(op) = self.api {
                     request.set_op(op);
                 }
                 // Only the handler of `/command` knows whether its request writes.
                 let may_have_run = is_repeat && self.api != Api::Command;
-                let result = protected.handler.call(request).await;
+                let mut handler = protected.handler.call(request);
+                let result =
+                    supervision.run(!head.method.is_safe(), handler.as_mut()).await.flatten();
                 result.map_err(|error| error.unknown_if(may_have_run))
             }
             Err(error) => Err(error.unknown_if(is_repeat)),

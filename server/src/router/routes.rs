@@ -10,7 +10,7 @@ use super::StateRouter;
 use super::builder::{ApiRouter, delete, get, post, put};
 use super::endpoint::Api;
 use crate::admin::{auth, backups, cluster, health, metrics, reports, snapshots, status};
-use crate::auth::Need::{Admin, Any, KnownAdmin, Monitor, Nothing};
+use crate::auth::Need::{Admin, Any, KnownAdmin, Monitor, Nothing, Renewal};
 use crate::command;
 use crate::compat::{dkv, ravel};
 use crate::console;
@@ -95,7 +95,7 @@ fn leases() -> ApiRouter {
     ApiRouter::new(Api::Rest("lease"))
         .route("/v1/leases/{collection}", get(Any, leases::list).post(Any, leases::grant))
         .route("/v1/leases/{collection}/{id}", get(Any, leases::get).delete(Any, leases::revoke))
-        .route("/v1/leases/{collection}/{id}/renew", post(Any, leases::renew))
+        .route("/v1/leases/{collection}/{id}/renew", post(Renewal, leases::renew))
 }
 
 fn locks() -> ApiRouter {

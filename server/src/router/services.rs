@@ -14,7 +14,7 @@ use tower::Service;
 
 use super::StateRouter;
 use super::builder::route_with_empty;
-use crate::auth::Need::{Any, Monitor};
+use crate::auth::Need::{Any, Monitor, Renewal};
 use crate::framing::txn::MESSAGE_BYTES_MAX;
 use crate::grpc::admission::GrpcEndpoint;
 use crate::grpc::framed;
@@ -43,6 +43,7 @@ pub(super) fn all() -> StateRouter {
         ("/rdb.v1.Collections/{*method}", generated!(Any, CollectionsServer)),
         ("/rdb.v1.Watch/Watch", GrpcEndpoint::new(Any, framed::watch).endless()),
         ("/rdb.v1.Lease/{*method}", generated!(Any, LeaseServer)),
+        ("/rdb.v1.Lease/Renew", generated!(Renewal, LeaseServer)),
         ("/rdb.v1.Lock/{*method}", generated!(Any, LockServer)),
         ("/rdb.v1.Lock/Observe", GrpcEndpoint::new(Any, framed::observe).endless()),
         ("/rdb.v1.{*other}", unknown),

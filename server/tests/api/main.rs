@@ -24,6 +24,7 @@ mod grpc_frames;
 mod harness;
 mod health;
 mod http2;
+mod isolation;
 mod lists;
 mod malformed;
 mod metrics;

@@ -64,7 +64,7 @@ fn of_requests(page: &mut Exposition, state: &ServerState, metrics: &Metrics) {
             took.distribution(&[api, op], &distribution);
         });
     }
-    let in_flight = state.options.requests_max.saturating_sub(state.permits.available_permits());
+    let in_flight = state.calls_in_flight();
     page.family(&metric::REQUESTS_IN_FLIGHT).sample(&[], in_flight);
     page.family(&metric::REQUEST_PANICS).sample(&[], state.counters.panics.get());
     each_group(page, &metric::REQUESTS_FORWARDED, metrics, |group| group.raft.forwarded);
