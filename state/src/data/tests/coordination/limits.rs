@@ -172,3 +172,29 @@ fn a_query_with_too_many_operations_is_rejected() {
     let txn = Txn { then: vec![delete_all(); 70_000], ..Txn::default() };
     assert_eq!(group.query(Read::Txn { txn, outcome: None }), Err(QueryError::TooLarge));
 }
+
+#[test]
+fn an_interrupt_stops_a_count_of_present_or_past_rows() {
+    let mut group = Harness::serving(&[0]);
+    let puts = || (0..100).map(|key| write_op(put(vec![key], ""), Lifetime::Forever));
+    let past = group.act(txn(puts())).number;
+    group.act(txn(puts()));
+    for revision in [None, Some(past)] {
+        let interrupt = crate::Interrupt::after(2_000);
+        let view = group.view().with_interrupt(Some(&interrupt));
+        let read = Read::Count { range: KeyRange::default().after(&[0]), revision };
+        let found = query(&view, &[0], 1, read).unwrap().found;
+        assert!(interrupt.has_fired() && matches!(found, ReadOutput::Count(..10)), "{found:?}");
+    }
+}
+
+#[test]
+fn the_previous_rows_of_the_largest_delete_can_be_read() {
+    let mut group = Harness::serving(&[0]);
+    fill(&mut group, 9, Lifetime::Forever);
+    let delete = TxnOp::Delete { range: KeyRange::default(), previous: true };
+    let txn = Txn { then: vec![delete], ..Txn::default() };
+    let outcome = api::txn::TxnOutcome::decode(&group.act(Action::Txn(txn.clone()))).unwrap();
+    let found = group.query(Read::Txn { txn, outcome: Some(outcome) }).unwrap().found;
+    assert!(matches!(found, ReadOutput::Txn(done) if done.results[0].size() > 63 * MIB));
+}
