@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use crate::id::{ClusterId, GroupId, Incarnation, NodeId};
 use crate::meta::Member;
+use crate::row::Row;
 use crate::service::Unavailable;
 pub use generated::{dkv, etcd, gateway, kv, peer};
 
@@ -67,7 +68,8 @@ mod generated {
         /// request.
         pub fn is_endless(path: &str) -> bool {
             ["/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive"].contains(&path)
-                || matches!(json_route(path), Some("watch"))
+                || path == "/etcdserverpb.Maintenance/Snapshot"
+                || matches!(json_route(path), Some("watch" | "maintenance/snapshot"))
         }
 
         /// The collection that is served unless the port or a header selects another.
@@ -108,6 +110,20 @@ mod generated {
 pub struct BadMessage {
     /// The field's name.
     pub field: &'static str,
+}
+
+impl From<Row> for etcd::KeyValue {
+    fn from(row: Row) -> Self {
+        let lineage = row.lineage.unwrap_or_default();
+        Self {
+            key: row.key,
+            create_revision: lineage.created.cast_signed(),
+            mod_revision: row.version.cast_signed(),
+            version: lineage.writes.cast_signed(),
+            value: row.value,
+            lease: lineage.lease.map_or(0, |id| id.get().cast_signed()),
+        }
+    }
 }
 
 impl peer::Route {

@@ -1,4 +1,4 @@
-//! Writes, reads and verifies backup files.
+//! Writes, reads and verifies backup files. [`etcd`] does the same for etcd's snapshots.
 //!
 //! A backup is one gzip stream of `rdb-backup | format:1 | manifest frame | part frames | last
 //! frame | SHA-256 of all preceding bytes`. [`api::backup`] defines the manifest and the frames.
@@ -12,6 +12,7 @@
 //!
 //! * Y1: writing or reading a file only succeeds if it contains every shard once and completely.
 
+pub mod etcd;
 mod reader;
 mod tally;
 #[cfg(test)]

@@ -41,15 +41,7 @@ pub(super) fn lease_number(id: LeaseId) -> i64 {
 }
 
 pub(super) fn key_value(row: Row) -> KeyValue {
-    let lineage = row.lineage.unwrap_or_default();
-    KeyValue {
-        key: row.key,
-        create_revision: lineage.created.cast_signed(),
-        mod_revision: row.version.cast_signed(),
-        version: lineage.writes.cast_signed(),
-        value: row.value,
-        lease: lineage.lease.map_or(0, lease_number),
-    }
+    row.into()
 }
 
 #[cfg(test)]

@@ -18,12 +18,13 @@ struct Crate {
 }
 
 /// Every crate of the workspace, bottom up.
-const CRATES: [Crate; 27] = [
+const CRATES: [Crate; 28] = [
     Crate { name: "fuzz", uses: &[], tests_use: &[] },
     Crate { name: "pki", uses: &[], tests_use: &[] },
     Crate { name: "failpoints", uses: &[], tests_use: &[] },
     Crate { name: "api", uses: &[], tests_use: &["fuzz"] },
-    Crate { name: "backup", uses: &["api"], tests_use: &["fuzz"] },
+    Crate { name: "bbolt", uses: &[], tests_use: &["fuzz"] },
+    Crate { name: "backup", uses: &["api", "bbolt"], tests_use: &["fuzz"] },
     Crate { name: "certificates", uses: &[], tests_use: &["fuzz", "pki"] },
     Crate { name: "cli", uses: &["api"], tests_use: &[] },
     Crate { name: "linger", uses: &[], tests_use: &[] },
