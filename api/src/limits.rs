@@ -30,6 +30,12 @@ pub const BACKUP_IDLE_MAX: Duration = Duration::from_secs(60);
 /// The maximum number of concurrent backups.
 pub const BACKUPS_MAX: usize = 2;
 
+/// The maximum number of etcd snapshots that a node takes from its replicas at a time.
+pub const ETCD_SNAPSHOTS_MAX: usize = 4;
+
+/// How many of those may be of one store.
+pub const ETCD_SNAPSHOTS_PER_STORE_MAX: usize = 2;
+
 /// The maximum number of nodes in a cluster, not counting controllers.
 pub const NODES_MAX: usize = 9;
 

@@ -26,7 +26,7 @@ use crate::id::RequestId;
 pub use crate::row::Row;
 pub use admin::Admin;
 pub use auth::Auth;
-pub use collections::{Collections, Created, Description, LogPosition, Revised};
+pub use collections::{Collections, Created, Description, EtcdSnapshot, LogPosition, Revised};
 pub use error::RequestError;
 pub use kv::{Ack, Bounds, Consistency, Count, Counted, Found, Get, Kv, Page, Range, Route, Scan};
 pub use leases::{

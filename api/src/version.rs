@@ -34,6 +34,9 @@ pub const LONG_KEYS: u32 = 4;
 /// Transactions above [`TXN_OPS_MAX`](crate::limits::TXN_OPS_MAX) operations or compares.
 pub const WIDE_TXNS: u32 = 5;
 
+/// Taking an etcd snapshot at a node that has no replica of the store.
+pub const ETCD_SNAPSHOTS: u32 = 5;
+
 /// Trimming the newest revision of an ordered collection.
 pub const TRIM_NEWEST: u32 = 5;
 

@@ -17,9 +17,9 @@ use api::metrics::Metrics;
 use api::query::{Lease, LockFilter, LockPage};
 use api::row::LeaseId;
 use api::service::{
-    Ack, Call, Check, Count, Counted, Created, Description, Found, Get, Grant, Granted, Holder,
-    Holders, LocalStore, LockName, LockRequest, LockState, Page, PeerReport, Reporter,
-    RequestError, Revised, Scan, Service, Topic, Transacted, Transaction, WatchRequest,
+    Ack, Call, Check, Count, Counted, Created, Description, EtcdSnapshot, Found, Get, Grant,
+    Granted, Holder, Holders, LocalStore, LockName, LockRequest, LockState, Page, PeerReport,
+    Reporter, RequestError, Revised, Scan, Service, Topic, Transacted, Transaction, WatchRequest,
     WatchStream, Write, Written,
 };
 use api::snapshot::SnapshotRequested;
@@ -68,6 +68,7 @@ backend! {
         fn set_history(call: Call, name: String, history: History) -> Served<Ack>;
         fn compact(call: Call, name: String, revision: u64) -> Served<Revised>;
         fn load(call: Call, name: String, step: Load) -> Served<Ack>;
+        fn etcd_snapshot(call: Call, name: String) -> Served<EtcdSnapshot>;
         fn watch(call: Call, request: WatchRequest) -> Served<WatchStream>;
         fn grant_lease(call: Call, collection: String, grant: Grant) -> Served<Granted>;
         fn renew_lease(call: Call, collection: String, id: LeaseId) -> Served<Granted>;

@@ -1,6 +1,9 @@
 //! The role of a node that manages collections and their settings.
 
-use super::{Ack, Call, Response};
+use bytes::Bytes;
+use futures::stream::BoxStream;
+
+use super::{Ack, Call, RequestError, Response};
 use crate::GroupId;
 use crate::collection::{History, Layout, Settings};
 use crate::load::Load;
@@ -38,6 +41,20 @@ pub trait Collections {
 
     /// Does one step of a bulk load, which must have passed [`Load::check`].
     fn load(&self, call: Call, name: String, step: Load) -> impl Response<Ack>;
+
+    /// Starts to encode an ordered collection in etcd's file format, as of one instant during the
+    /// call. The timeout does not apply to reading the result, and dropping that stops the work.
+    fn etcd_snapshot(&self, call: Call, name: String) -> impl Response<EtcdSnapshot>;
+}
+
+/// The rows and leases of an ordered collection, as a file that etcd can restore.
+pub struct EtcdSnapshot<E = RequestError> {
+    /// The collection's revision.
+    pub revision: u64,
+    /// The length of the file.
+    pub file_bytes: u64,
+    /// The file in small pieces, and then its SHA-256 as one more.
+    pub blobs: BoxStream<'static, Result<Bytes, E>>,
 }
 
 /// The response to a change of an ordered collection that has no result of its own.

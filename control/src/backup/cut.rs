@@ -207,7 +207,7 @@ impl Attempt<'_> {
     }
 }
 
-async fn bounded<T>(
+pub(super) async fn bounded<T>(
     node: &Node,
     call: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {

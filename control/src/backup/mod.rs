@@ -2,10 +2,12 @@
 //!
 //! * `cut`: any node coordinates the groups to capture their states at one instant.
 //! * `spool`: each group's leader copies its state to a local file, which the client then fetches.
+//! * `etcd`: streams one ordered collection from a spool, in etcd's file format.
 //! * `restore`: an initial member of a new cluster loads each group's shards, as a move would.
 //! * `first_version`, `shard_times`: where the versions and the TTLs of the new cluster continue.
 
 mod cut;
+mod etcd;
 mod first_version;
 mod restore;
 mod shard_times;
@@ -51,6 +53,14 @@ impl Backup for BackupService {
         Ok(Response::new(peer::Blank {}))
     }
 
+    async fn export(
+        &self,
+        request: Request<peer::ExportRequest>,
+    ) -> Result<Response<peer::Exported>, Status> {
+        let group = self.0.node.groups.group(&request, |message| message.route.as_ref())?;
+        spool::etcd::start(&self.0, &group, request.get_ref()).await.map(Response::new)
+    }
+
     async fn fetch(
         &self,
         request: Request<peer::FetchRequest>,
@@ -81,14 +91,22 @@ impl Backup for BackupService {
 pub(crate) async fn release(spools: &Spools, id: BackupId) {
     spool::release(spools, id);
     let Ok(cluster) = &spools.node.cluster() else { return };
-    let release = |node| async move {
-        let route = Some(cluster.route(GroupId::META, node));
-        let request = peer::ReleaseRequest { route, id: id.0.to_vec().into() };
-        client(cluster, node, |peer| &peer.read)?.release(request).await
-    };
-    let releases = Vec::from_iter(cluster.view().peers.keys().copied().map(release));
+    let release = |node: &NodeId| release_on(spools, id, *node);
+    let releases = Vec::from_iter(cluster.view().peers.keys().map(release));
+    join_all(releases).await;
+}
+
+/// Frees the spools of a backup on one node, if it responds.
+async fn release_on(spools: &Spools, id: BackupId, node: NodeId) {
+    let Ok(cluster) = &spools.node.cluster() else { return };
+    if node == cluster.me {
+        return spool::release(spools, id);
+    }
+    let Ok(mut client) = client(cluster, node, |peer| &peer.read) else { return };
+    let route = Some(cluster.route(GroupId::META, node));
+    let request = peer::ReleaseRequest { route, id: id.0.to_vec().into() };
     // Nodes of release 0.2.0 lack this call.
-    let _best_effort = timeout(RELEASE_TIMEOUT, join_all(releases)).await;
+    let _best_effort = timeout(RELEASE_TIMEOUT, client.release(request)).await;
 }
 
 /// Returns a client for another node, on the connection that `channel` selects.

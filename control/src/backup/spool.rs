@@ -3,9 +3,10 @@
 //! An open view keeps LMDB from reusing pages, so it is normally copied to a [`mod@file`] at once.
 //! If the disk has no space for that, the client reads from the view itself ([`direct`]). A spool
 //! is dropped when the client releases it or stops reading it, or when it is about to fill the
-//! disk. In that case the backup fails.
+//! disk. In that case the backup fails. A snapshot for [`etcd`] is a spool too.
 
 mod direct;
+pub(super) mod etcd;
 mod file;
 mod frames;
 
@@ -30,7 +31,7 @@ use state::data::backup::Selection;
 
 use self::direct::DirectSpool;
 use self::file::FileSpool;
-use self::frames::Encoder;
+use self::frames::{BackupEncoder, Encoder};
 use super::cut::Timeouts;
 use super::unavailable;
 use raft::group::Group;
@@ -50,11 +51,17 @@ pub(crate) struct Spools {
     pub(super) node: Arc<Node>,
     views: Mutex<BTreeMap<Key, Held>>,
     open: Mutex<BTreeMap<Key, Arc<Spool>>>,
+    etcd_slots: etcd::Slots,
 }
 
 impl Spools {
     pub(crate) fn new(node: Arc<Node>) -> Self {
-        Self { node, views: Mutex::default(), open: Mutex::default() }
+        Self {
+            node,
+            views: Mutex::default(),
+            open: Mutex::default(),
+            etcd_slots: etcd::Slots::default(),
+        }
     }
 }
 
@@ -74,6 +81,8 @@ struct Spool {
     source: SpoolSource,
     read_at: Mutex<Instant>,
     is_read: AtomicBool,
+    /// Only an etcd snapshot has this.
+    etcd_slot: Option<Arc<etcd::Slot>>,
 }
 
 /// Runs one step of a cut on the group's leader.
@@ -119,8 +128,8 @@ pub(super) async fn take_step(
                 next_collection: CollectionId(request.next_collection),
                 dropped: request.dropped.into_iter().map(CollectionId).collect(),
             };
-            let encoder = Encoder::new(held.view, selection, request.extended);
-            start(spools, &group, key, encoder).await
+            let encoder = BackupEncoder::new(held.view, selection, request.extended);
+            start(spools, &group, key, Box::new(encoder), None).await
         }
     }
 }
@@ -129,8 +138,9 @@ pub(super) async fn take_step(
 /// its slot.
 fn admit(spools: &Spools, group: &Group) -> Result<(), Status> {
     let mut open = spools.open.lock();
-    open.retain(|key, it| key.1 != group.gid || !it.is_read.load(Ordering::Relaxed));
-    let others = open.iter().filter(|(key, _)| key.1 == group.gid);
+    let competes = |key: &Key, spool: &Spool| key.1 == group.gid && spool.etcd_slot.is_none();
+    open.retain(|key, spool| !competes(key, spool) || !spool.is_read.load(Ordering::Relaxed));
+    let others = open.iter().filter(|(key, spool)| competes(key, spool));
     let others = Vec::from_iter(others.map(|(key, it)| (it.read_at.lock().elapsed(), key.0)));
     drop(open);
     if others.len() >= BACKUPS_MAX {
@@ -175,28 +185,32 @@ async fn start(
     spools: &Arc<Spools>,
     group: &Group,
     key: Key,
-    encoder: Encoder,
+    encoder: Box<dyn Encoder>,
+    etcd_slot: Option<Arc<etcd::Slot>>,
 ) -> Result<(), Status> {
     let node = &spools.node;
     let store = group.store.clone();
-    let source = if has_space_for_files(node) {
+    let file_bytes = match etcd_slot {
+        Some(_) => spools.etcd_slots.file_bytes(),
+        None => node.space.usage().states.values().map(|state| state.used_bytes).sum(),
+    };
+    let source = if has_space_for_files(node, file_bytes) {
         let path = node.options.data.join(format!("spool-{}-{}", key.0, key.1));
         SpoolSource::File(FileSpool::start(path, store, encoder).await.map_err(unavailable)?)
     } else {
         SpoolSource::Direct(DirectSpool::new(node, store, encoder))
     };
     let read_at = Mutex::new(Instant::now());
-    let spool = Arc::new(Spool { source, read_at, is_read: AtomicBool::new(false) });
+    let spool = Arc::new(Spool { source, read_at, is_read: AtomicBool::new(false), etcd_slot });
     let weak = Arc::downgrade(&spool);
     spools.open.lock().insert(key, spool);
     tokio::spawn(expire(Arc::clone(spools), key, weak));
     Ok(())
 }
 
-/// Whether copies of all states fit twice above the reserve. With less, the spool files would take
-/// the space that history and snapshots need.
-fn has_space_for_files(node: &Node) -> bool {
-    let bytes: u64 = node.space.usage().states.values().map(|state| state.used_bytes).sum();
+/// Whether spool files of this size fit twice above the reserve. With less, they would take the
+/// space that history and snapshots need.
+fn has_space_for_files(node: &Node, bytes: u64) -> bool {
     let disk = disks::with_margin(node.space.metrics());
     disk.free_bytes.saturating_sub(2 * bytes) >= disk.reserve_bytes
 }
@@ -212,7 +226,7 @@ async fn expire(spools: Arc<Spools>, key: Key, spool: Weak<Spool>) {
             break None;
         } else if idle > BACKUP_IDLE_MAX {
             break Some("the client stopped reading it");
-        } else if let Some(why) = spool.source.reason_to_cancel(&spools.node) {
+        } else if let Some(why) = spool.reason_to_cancel(&spools.node) {
             break Some(why);
         }
     };
@@ -250,14 +264,20 @@ pub(super) async fn read(spools: &Spools, request: &peer::FetchRequest) -> Resul
     Ok(chunk.frames)
 }
 
-impl SpoolSource {
+impl Spool {
     fn reason_to_cancel(&self, node: &Node) -> Option<&'static str> {
-        match self {
-            Self::File(_) => {
+        match &self.source {
+            SpoolSource::File(_) => {
                 let is_low = disks::with_margin(node.space.metrics()).is_short();
                 is_low.then_some("the disk is nearly full")
             }
-            Self::Direct(direct) => direct.reason_to_cancel(node),
+            // Only the operator's backup may use up the reserve, which all writes need.
+            SpoolSource::Direct(direct) if self.etcd_slot.is_some() => {
+                direct.reason_to_cancel(node, node.space.metrics().reserve_bytes)
+            }
+            SpoolSource::Direct(direct) => {
+                direct.reason_to_cancel(node, node.options.storage.disk_floor_bytes)
+            }
         }
     }
 }

@@ -6,8 +6,8 @@ use api::load::Load;
 use api::meta::CreateCollection;
 use api::query::{Read, ReadOutput, Stats};
 use api::service::{
-    Ack, Call, Collections, Consistency, Created, Description, LogPosition, RequestError, Response,
-    Revised,
+    Ack, Call, Collections, Consistency, Created, Description, EtcdSnapshot, LogPosition,
+    RequestError, Response, Revised,
 };
 use api::{Verdict, version};
 
@@ -136,6 +136,10 @@ impl Collections for Control {
             }
             _ => Err(RequestError::from_outcome(&executed.outcome)),
         }
+    }
+
+    fn etcd_snapshot(&self, call: Call, name: String) -> impl Response<EtcdSnapshot> {
+        self.export_to_etcd(call, name)
     }
 
     async fn load(&self, call: Call, name: String, step: Load) -> Result<Ack, RequestError> {

@@ -13,7 +13,8 @@ use std::time::Duration;
 use api::auth::Limit;
 use api::budget::MemoryBudget;
 use api::limits::{
-    CERTIFICATES_MAX, QUEUE_BYTES_MAX, QUEUE_PERCENT_DEFAULT, SCANS_MAX, TOKENS_MAX,
+    CERTIFICATES_MAX, ETCD_SNAPSHOTS_MAX, QUEUE_BYTES_MAX, QUEUE_PERCENT_DEFAULT, SCANS_MAX,
+    TOKENS_MAX,
 };
 use api::service::Tenant;
 use axum::http::StatusCode;
@@ -72,6 +73,7 @@ pub(crate) struct Quota {
     pub(crate) watches: Share,
     /// The share of etcd's streams of watches or renewals.
     pub(crate) watch_streams: Share,
+    pub(crate) snapshots: Share,
     /// The share of the bytes that are queued for a group's log.
     pub(crate) writes: Share,
     pub(crate) bodies: MemoryBudget,
@@ -188,6 +190,7 @@ impl Quota {
             streams: share("streams", GRPC_STREAMS_MAX),
             watches: share("watches", node.options.watches_max),
             watch_streams: share("streams", node.options.watches_max),
+            snapshots: share("etcd snapshots", ETCD_SNAPSHOTS_MAX),
             writes: share("waiting writes", QUEUE_BYTES_MAX),
             bodies: bodies.share(bytes(BODY_BYTES_IN_FLIGHT)),
             responses: responses.share(bytes(RESPONSE_BYTES_IN_FLIGHT)),

@@ -30,11 +30,13 @@ pub(super) enum Method {
     Status,
     Alarm,
     Defragment,
+    HashKv,
+    Snapshot,
     Authenticate,
 }
 
 /// Each method with its gRPC name, and its paths below `/v3/`.
-const METHODS: [(Method, &str, &[&str]); 16] = [
+const METHODS: [(Method, &str, &[&str]); 18] = [
     (Method::Range, "KV/Range", &["kv/range"]),
     (Method::Put, "KV/Put", &["kv/put"]),
     (Method::DeleteRange, "KV/DeleteRange", &["kv/deleterange"]),
@@ -54,12 +56,13 @@ const METHODS: [(Method, &str, &[&str]); 16] = [
     (Method::Status, "Maintenance/Status", &["maintenance/status"]),
     (Method::Alarm, "Maintenance/Alarm", &["maintenance/alarm"]),
     (Method::Defragment, "Maintenance/Defragment", &["maintenance/defragment"]),
+    (Method::HashKv, "Maintenance/HashKV", &["maintenance/hashkv"]),
+    (Method::Snapshot, "Maintenance/Snapshot", &["maintenance/snapshot"]),
     (Method::Authenticate, "Auth/Authenticate", &["auth/authenticate"]),
 ];
 
 /// What replaces the other methods: the starts of their gRPC and JSON paths, and the command.
-const REPLACEMENTS: [(&str, &str, &str); 12] = [
-    ("/etcdserverpb.Maintenance/Snapshot", "/v3/maintenance/snapshot", "rdbctl backup"),
+const REPLACEMENTS: [(&str, &str, &str); 11] = [
     ("/etcdserverpb.Maintenance/MoveLeader", "/v3/maintenance/transfer", "rdbctl leaders balance"),
     ("/etcdserverpb.Cluster/MemberRemove", "/v3/cluster/member/remove", "rdbctl node remove"),
     ("/etcdserverpb.Cluster/", "/v3/cluster/", "rdbctl node"),
@@ -68,7 +71,7 @@ const REPLACEMENTS: [(&str, &str, &str); 12] = [
     ("/etcdserverpb.Auth/User", "/v3/auth/user/", "rdbctl auth token"),
     ("/etcdserverpb.Auth/Role", "/v3/auth/role/", "rdbctl auth role"),
     ("/etcdserverpb.Auth/", "/v3/auth/", "rdbctl auth"),
-    ("/etcdserverpb.Maintenance/Hash", "/v3/maintenance/hash", "rdbctl status"),
+    ("/etcdserverpb.Maintenance/Hash", "/v3/maintenance/hash", "etcdctl endpoint hashkv"),
     ("/v3lockpb.", "/v3/lock/", "rdbctl lock"),
     ("/v3electionpb.", "/v3/election/", "rdbctl elect"),
 ];
@@ -122,6 +125,7 @@ impl Method {
             | Self::LeaseKeepAlive
             | Self::LeaseTimeToLive
             | Self::LeaseLeases => "lease",
+            Self::HashKv | Self::Snapshot => "cluster",
             Self::MemberList | Self::Status | Self::Alarm | Self::Defragment => "cluster",
             Self::Authenticate => "auth",
         }
@@ -149,6 +153,8 @@ impl Method {
             | Self::LeaseRevoke
             | Self::LeaseTimeToLive
             | Self::LeaseLeases
+            | Self::HashKv
+            | Self::Snapshot
             | Self::Status
             | Self::Alarm
             | Self::Defragment => Need::Any,
@@ -183,7 +189,7 @@ mod tests {
     #[test]
     fn another_method_is_unimplemented_and_names_its_replacement() {
         for (path, end) in [
-            ("/etcdserverpb.Maintenance/Snapshot", "; use `rdbctl backup`"),
+            ("/etcdserverpb.Maintenance/Hash", "; use `etcdctl endpoint hashkv`"),
             ("/v3/auth/user/add", "; use `rdbctl auth token`"),
             ("/etcdserverpb.KV/RangeStream", "/etcdserverpb.KV/RangeStream"),
         ] {

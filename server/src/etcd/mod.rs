@@ -10,11 +10,13 @@
 //! * [`session`] selects the store, and makes the calls to the service.
 //! * [`range`], [`txn`], [`watch`], [`lease`] and [`cluster`] implement the methods. They share
 //!   [`keys`] and [`selection`].
+//! * [`snapshot`] and [`hash`] read a whole store.
 //! * [`error`] gives each error etcd's code and text, and [`meter`] measures the calls.
 
 mod cluster;
 mod error;
 mod gzip;
+mod hash;
 mod inbox;
 mod json;
 mod keys;
@@ -27,6 +29,7 @@ mod range;
 mod selection;
 mod services;
 mod session;
+mod snapshot;
 mod txn;
 mod watch;
 
@@ -234,6 +237,7 @@ impl Exchange {
         Ok(match method {
             Method::Range => range::range(&session, decode(request)?).await?,
             Method::Put => txn::put(&session, decode(request)?).await?.into(),
+            Method::Snapshot => Box::pin(snapshot::snapshot(&session)).await?,
             Method::Txn => {
                 check_txn(&request, NESTED_TXN, self.state.options.etcd_total_ops_max())?;
                 txn::txn(&session, decode(request)?).await?.into()

@@ -1,7 +1,7 @@
 //! Implements tonic's traits for etcd's services, and passes requests to their generated servers.
 //!
 //! As with etcd's own gateway, a request in JSON becomes a gRPC call. The traits leave out `Range`,
-//! `Put`, `Txn` and `Watch` (ADR 0043).
+//! `Put`, `Txn`, `Watch` and `Snapshot` (ADR 0043).
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ use super::error::Error;
 use super::method::Method;
 use super::output::{self, EncodedStream, Output};
 use super::session::Session;
-use super::{Exchange, cluster, lease, txn};
+use super::{Exchange, cluster, hash, lease, txn};
 use crate::grpc::call::GrpcResult;
 
 /// The longest keepalive without unknown fields. tonic keeps the memory of a stream's largest
@@ -71,11 +71,11 @@ impl EtcdCall {
                 LeaseServer::new(self).max_decoding_message_size(KEEPALIVE_BYTES_MAX).call(request)
             }
             Method::MemberList => ClusterServer::new(self).call(request),
-            Method::Status | Method::Alarm | Method::Defragment => {
+            Method::Status | Method::Alarm | Method::Defragment | Method::HashKv => {
                 MaintenanceServer::new(self).call(request)
             }
             Method::Authenticate => AuthServer::new(self).call(request),
-            Method::Range | Method::Put | Method::Txn | Method::Watch => {
+            Method::Range | Method::Put | Method::Txn | Method::Watch | Method::Snapshot => {
                 unreachable!("the exchange serves these")
             }
         };
@@ -165,6 +165,13 @@ impl Maintenance for EtcdCall {
 
     async fn status(&self, _: Request<wire::StatusRequest>) -> GrpcResult<wire::StatusResponse> {
         Ok(Response::new(cluster::status(&self.session).await?))
+    }
+
+    async fn hash_kv(
+        &self,
+        request: Request<wire::HashKvRequest>,
+    ) -> GrpcResult<wire::HashKvResponse> {
+        Ok(Response::new(hash::hash_kv(&self.session, request.into_inner()).await?))
     }
 
     async fn defragment(

@@ -11,7 +11,8 @@ use api::Unavailable;
 use api::auth::Permission;
 use api::row::KeyRange;
 use api::service::{
-    Call, Consistency, Holder, LockName, RequestError, Row, WatchMessage, WatchRequest,
+    Call, Consistency, EtcdSnapshot, Holder, LockName, RequestError, Row, WatchMessage,
+    WatchRequest,
 };
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
@@ -105,6 +106,23 @@ impl Guard {
             bytes: holder.as_ref().map_or(0, |it| it.key.len() + it.value.len()),
             events: 0,
         }))
+    }
+
+    /// Streams a store in etcd's file format, which requires `read` on all of it.
+    pub(crate) async fn etcd_snapshot(
+        &self,
+        call: Call,
+        name: String,
+    ) -> Result<EtcdSnapshot<HttpError>, HttpError> {
+        let subscription = self.subscribe(&name, KeyRange::default())?;
+        let permit = self.allowance.take(|quota| &quota.snapshots, 1)?;
+        let EtcdSnapshot { revision, file_bytes, blobs } =
+            self.state.service.etcd_snapshot(self.charged(call), name).await.map_err(of_read)?;
+        let blobs = subscription.guard(blobs, move |blob| {
+            let _held = &permit;
+            Cost { bytes: blob.len(), events: 0 }
+        });
+        Ok(EtcdSnapshot { revision, file_bytes, blobs })
     }
 
     fn subscribe(&self, collection: &str, range: KeyRange) -> Result<Subscription, HttpError> {

@@ -63,6 +63,34 @@ async fn a_list_of_several_prefixes_stays_at_one_revision() {
 }
 
 #[tokio::test]
+async fn a_snapshot_or_a_hash_needs_read_on_the_whole_store() {
+    for rules in [rules("read", &["a"]), rules("write", &[""])] {
+        let node = closed(rules).await;
+        by("admin", &node, "PUT /v1/collections/c", r#"{"layout":"ordered"}"#).await;
+        for path in ["/v3/maintenance/snapshot", "/v3/maintenance/hashkv"] {
+            let request = node.http.post(node.url(path)).header("rdb-collection", "c").body("{}");
+            assert_eq!(request.bearer_auth("app").send().await.unwrap().status(), 403, "{path}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn snapshots_count_against_a_share_and_end_with_their_token() {
+    let node = closed(rules("read", &[""])).await;
+    let request = || {
+        let request = node.http.post(node.url("/v3/maintenance/snapshot"));
+        request.header("rdb-collection", "c").bearer_auth("app").body("{}")
+    };
+    let mut first = request().send().await.unwrap();
+    let second = request().send().await.unwrap();
+    assert_eq!([first.status(), second.status()], [200, 200]);
+    assert_eq!(request().send().await.unwrap().status(), 429);
+    revoke(&node);
+    // The fake's snapshot has no end of its own.
+    while let Ok(Some(_)) = first.chunk().await {}
+}
+
+#[tokio::test]
 async fn a_revoked_token_ends_a_watch() {
     let node = closed(rules("read", &[""])).await;
     let watch = node.fake.next_watch();

@@ -21,6 +21,7 @@
 //! * [`moves`], [`export`], `import`: move shards to another group.
 //! * `shard_time`: keeps a shard's TTLs correct in groups with different times.
 //! * [`backup`]: exports whole shards, in the same parts as a move.
+//! * [`by_revision`]: sorts an ordered collection for etcd's snapshots.
 //! * `lifecycle`: the first entry of an added group, and the last entry of a closed one.
 //! * `query`: serves reads of history, leases, locks and listings from a view.
 //! * [`verify`]: checks that the tables are consistent with each other.
@@ -32,6 +33,7 @@
 
 pub mod backup;
 pub(crate) mod batch;
+pub mod by_revision;
 pub(crate) mod decision;
 mod expiry;
 pub mod export;

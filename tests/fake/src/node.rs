@@ -18,13 +18,14 @@ use api::outcome::Value;
 use api::query::Stats;
 use api::row::Lifetime;
 use api::service::{
-    Ack, Bounds, Call, Collections, Consistency, Count, Counted, Created, Description, Found, Get,
-    Kv, Monitor, OutsideId, Page, Range, Reporter, RequestError, Revised, Route, Row, Scan,
-    Transacted, Transaction, Write, WriteResult, Written,
+    Ack, Bounds, Call, Collections, Consistency, Count, Counted, Created, Description,
+    EtcdSnapshot, Found, Get, Kv, Monitor, OutsideId, Page, Range, Reporter, RequestError, Revised,
+    Route, Row, Scan, Transacted, Transaction, Write, WriteResult, Written,
 };
 use api::status::{Diagnostics, Status};
 use api::{GroupId, RequestId, Verdict};
 use bytes::Bytes;
+use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 
 use crate::world::{Rows, World};
@@ -379,6 +380,13 @@ impl Collections for Fake {
     ) -> Result<Revised, RequestError> {
         let after = self.receive(call, Received::Compact(name, revision)).await?;
         after.map_or(Ok(Revised { revision, replay: false }), Err)
+    }
+
+    /// The file never ends, so that a test can interrupt it.
+    async fn etcd_snapshot(&self, call: Call, _name: String) -> Result<EtcdSnapshot, RequestError> {
+        self.fault(call).await?;
+        let blobs = stream::repeat(Ok(Bytes::from(vec![0; 32 << 10]))).boxed();
+        Ok(EtcdSnapshot { revision: 1, file_bytes: u64::MAX, blobs })
     }
 
     async fn load(&self, call: Call, name: String, step: Load) -> Result<Ack, RequestError> {

@@ -20,14 +20,14 @@ pub(super) struct DirectSpool {
 
 struct Cursor {
     /// `None` after the last frame or an error, which closes the view.
-    encoder: Option<Encoder>,
+    encoder: Option<Box<dyn Encoder>>,
     /// The last result and its offset. The client repeats its read if the response was lost.
     last: Result<Chunk, String>,
     offset: u64,
 }
 
 impl DirectSpool {
-    pub(super) fn new(node: &Node, store: Store, encoder: Encoder) -> Self {
+    pub(super) fn new(node: &Node, store: Store, encoder: Box<dyn Encoder>) -> Self {
         let cursor = Cursor { encoder: Some(encoder), last: Ok(Chunk::default()), offset: 0 };
         let initial_file_bytes = file_bytes(node, &store);
         Self { store, initial_file_bytes, cursor: Arc::new(Mutex::new(cursor)) }
@@ -41,13 +41,12 @@ impl DirectSpool {
     }
 
     /// Returns why the view must be closed, if it must. Its pages cannot be reused, so the state's
-    /// file grows with every change. That may take half of the space above the floor.
-    pub(super) fn reason_to_cancel(&self, node: &Node) -> Option<&'static str> {
+    /// file grows with every change. That may take half of the space above `floor_bytes`.
+    pub(super) fn reason_to_cancel(&self, node: &Node, floor_bytes: u64) -> Option<&'static str> {
         if self.store.waits_for_views() {
             return Some("the replica was closed or replaced");
         }
         let grown_bytes = file_bytes(node, &self.store).saturating_sub(self.initial_file_bytes);
-        let floor_bytes = node.options.storage.disk_floor_bytes;
         let left_bytes = node.space.metrics().free_bytes.saturating_sub(floor_bytes);
         (grown_bytes > left_bytes).then_some("the changes since its start fill the disk")
     }

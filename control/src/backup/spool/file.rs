@@ -30,7 +30,11 @@ pub(super) struct FileSpool {
 
 impl FileSpool {
     /// Creates the file, and starts to copy a view of `store` into it.
-    pub(super) async fn start(path: PathBuf, store: Store, encoder: Encoder) -> io::Result<Self> {
+    pub(super) async fn start(
+        path: PathBuf,
+        store: Store,
+        encoder: Box<dyn Encoder>,
+    ) -> io::Result<Self> {
         let create = move || {
             let file =
                 File::options().read(true).write(true).create_new(true).mode(0o600).open(&path);
@@ -60,7 +64,7 @@ impl FileSpool {
 }
 
 fn copy(
-    mut encoder: Encoder,
+    mut encoder: Box<dyn Encoder>,
     store: &Store,
     file: &Weak<File>,
     progress: &watch::Sender<Written>,

@@ -20,20 +20,27 @@ pub(super) struct Chunk {
 }
 
 /// Produces the frames of a spool in order. It keeps its view open.
-pub(super) struct Encoder {
+pub(super) trait Encoder: Send {
+    /// Encodes the next frames, of which there may be none yet. Blocks on the disk.
+    fn next_chunk(&mut self) -> Result<Chunk, String>;
+}
+
+/// Produces the frames of a backup.
+pub(super) struct BackupEncoder {
     view: View,
     export: BackupExport,
     /// Whether the backup has format 2. If not, a part that needs that format is an error.
     extended: bool,
 }
 
-impl Encoder {
+impl BackupEncoder {
     pub(super) fn new(view: View, selection: Selection, extended: bool) -> Self {
         Self { export: BackupExport::new(&view, selection), view, extended }
     }
+}
 
-    /// Encodes the next frames. Blocks on the disk.
-    pub(super) fn next_chunk(&mut self) -> Result<Chunk, String> {
+impl Encoder for BackupEncoder {
+    fn next_chunk(&mut self) -> Result<Chunk, String> {
         let mut frames = Vec::new();
         loop {
             let next = self.export.next_part(&self.view).map_err(|fault| fault.to_string())?;

@@ -120,7 +120,6 @@ async fn etcdctl_works_and_is_told_which_rdbctl_command_replaces_the_rest() {
     etcdctl.prints("defrag", "Finished defragmenting");
 
     for (words, replacement) in [
-        ("snapshot save file", "rdbctl backup"),
         ("member remove 1", "rdbctl node remove"),
         ("user list", "rdbctl auth token"),
         ("role add app", "rdbctl auth role"),
