@@ -23,6 +23,7 @@ use clap::ValueEnum;
 use client::Entry;
 
 pub use options::{CsvOptions, InputFormat, Options};
+pub(crate) use text::GZIP;
 use text::Sample;
 
 /// The longest row in a file, without JSON escapes: the largest value in base64, plus a margin.

@@ -25,41 +25,50 @@ use tonic::Status;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 
 /// An etcd, or rdb's collection `etcd`.
-struct Store(Channel);
+pub(crate) struct Store(pub(crate) Channel);
 
 impl Store {
-    fn of_etcd(etcd: &Etcd) -> Self {
+    pub(crate) fn of_etcd(etcd: &Etcd) -> Self {
         Self(Endpoint::from_shared(etcd.url().to_owned()).unwrap().connect_lazy())
     }
 
-    fn of_rdb(cluster: &Cluster) -> Self {
+    pub(crate) fn of_rdb(cluster: &Cluster) -> Self {
+        Self::of_node(cluster, 0)
+    }
+
+    pub(crate) fn of_node(cluster: &Cluster, index: usize) -> Self {
         let ca = Certificate::from_pem(fs::read(&cluster.ca).unwrap());
-        let endpoint = Endpoint::from_shared(cluster.node(0).client.base().to_owned()).unwrap();
+        let endpoint = Endpoint::from_shared(cluster.node(index).client.base().to_owned()).unwrap();
         Self(endpoint.tls_config(ClientTlsConfig::new().ca_certificate(ca)).unwrap().connect_lazy())
     }
 
-    fn kv(&self) -> KvClient<Channel> {
+    pub(crate) fn kv(&self) -> KvClient<Channel> {
         KvClient::new(self.0.clone()).max_decoding_message_size(usize::MAX)
     }
 
     /// Returns the revision of the write.
-    async fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>, lease: i64) -> i64 {
+    pub(crate) async fn put(
+        &self,
+        key: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+        lease: i64,
+    ) -> i64 {
         let put = PutRequest { key: key.into(), value: value.into(), lease, ..<_>::default() };
         self.kv().put(put).await.unwrap().into_inner().header.unwrap().revision
     }
 
-    async fn grant(&self, id: i64, ttl: i64) {
+    pub(crate) async fn grant(&self, id: i64, ttl: i64) {
         LeaseClient::new(self.0.clone()).lease_grant(LeaseGrantRequest { ttl, id }).await.unwrap();
     }
 
-    async fn keys_at(&self, revision: i64) -> Result<Vec<KeyValue>, Status> {
+    pub(crate) async fn keys_at(&self, revision: i64) -> Result<Vec<KeyValue>, Status> {
         let all =
             RangeRequest { key: "\0".into(), range_end: "\0".into(), revision, ..<_>::default() };
         Ok(self.kv().range(all).await?.into_inner().kvs)
     }
 
     /// Returns the id, the granted TTL and the keys of each lease.
-    async fn leases(&self) -> Vec<(i64, i64, Vec<Bytes>)> {
+    pub(crate) async fn leases(&self) -> Vec<(i64, i64, Vec<Bytes>)> {
         let (mut client, mut all) = (LeaseClient::new(self.0.clone()), Vec::new());
         for it in client.lease_leases(LeaseLeasesRequest {}).await.unwrap().into_inner().leases {
             let request = LeaseTimeToLiveRequest { id: it.id, keys: true };
@@ -72,7 +81,7 @@ impl Store {
     }
 }
 
-fn etcdctl(url: &str) -> String {
+pub(crate) fn etcdctl(url: &str) -> String {
     format!("{} --endpoints {url} --command-timeout 60s", etcd::program("etcdctl").display())
 }
 
@@ -141,7 +150,10 @@ async fn a_dump_keeps_revisions_and_its_leases_expire(cluster: &Cluster, etcd: &
     cluster.shell(&format!("{ctl} get '' --from-key --limit 1 -w json >part.json")).ok();
     import(cluster, "part.json other").fails(2, "incomplete");
     cluster.shell(&format!("{ctl} snapshot save snapshot.db")).ok();
-    import(cluster, "snapshot.db other").fails(2, "etcdutl snapshot restore");
+    import(cluster, "snapshot.db other --lease-ttl 1h").fails(2, "only applies to a dump");
+    assert!(
+        import(cluster, "snapshot.db other").ok().starts_with("imported 101 rows and 3 leases")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,7 +2,7 @@
 //!
 //! A file is validated completely before the first write. A pipe is stored up to its first invalid
 //! row. A failure says how many leading rows are stored, which is where `--skip` continues.
-//! With `--from-etcd`, the command runs a bulk load instead, which is in [`etcd`].
+//! For `--from-etcd` or an etcd snapshot, the command runs the bulk load in [`etcd`] instead.
 
 mod etcd;
 mod source;
@@ -27,7 +27,8 @@ use crate::signals::interrupt;
 use source::{Source, Summary};
 use writer::RowWriter;
 
-/// Import rows from JSON, CSV, or an etcd or Consul dump. The input may be gzip-compressed.
+/// Import rows from JSON, CSV, an etcd snapshot, or an etcd or Consul dump. The input may be
+/// gzip-compressed.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl import all.jsonl.gz
@@ -40,6 +41,8 @@ use writer::RowWriter;
   rdbctl import titles.tsv --collection books --no-quotes
   etcdctl get --prefix '' -w json | rdbctl import -
   consul kv export | rdbctl import - --collection settings
+  rdbctl import snapshot.db
+  rdbctl import /var/lib/etcd/member/snap/db --into events
   rdbctl import --from-etcd http://127.0.0.1:2379
   rdbctl import --from-etcd https://etcd1:2379 events --etcd-cacert ca.crt --etcd-user root
   rdbctl import --from-etcd dump.json --lease-ttl 1h
@@ -52,7 +55,7 @@ If the input matches two formats, the import fails, and you must choose one with
 
 With --from-etcd, stop etcd's writers first: the import fails if the source changes. It validates
 all keys before it writes, renews the source's leases while it runs, and removes the collection
-again if it fails.")]
+again if it fails. An etcd snapshot or a member's db file is verified, and loaded likewise.")]
 pub(super) struct ImportArgs {
     /// Input file, or `-` for stdin. With --from-etcd, the collection instead, by default `etcd`.
     #[arg(default_value = "-")]
@@ -98,13 +101,12 @@ pub(super) async fn run(global: &GlobalFlags, args: &ImportArgs) -> Result<Outpu
     }
     let progress = output::progress(global.verbosity());
     let mut job = ImportRun { global, args, progress, stored: args.skip, has_sent_more: false };
-    let result = tokio::select! {
-        biased;
-        () = interrupt() => {
-            Err(CommandError { exit: Exit::Unknown, ..usage("interrupted".into(), "") })
-        }
-        result = job.run() => result,
-    };
+    let opened = until_interrupted(Exit::Unknown, Source::open(&args.file, args)).await;
+    let source = opened.map_err(|failure| job.explain(failure))?;
+    if source.is_etcd_snapshot() {
+        return Box::pin(etcd::run_snapshot(global, args, source)).await;
+    }
+    let result = until_interrupted(Exit::Unknown, job.run(source)).await;
     let Summary { name, rows, format, notes, .. } =
         result.map_err(|failure| job.explain(failure))?;
     if let Some(format) = format {
@@ -121,9 +123,22 @@ pub(super) async fn run(global: &GlobalFlags, args: &ImportArgs) -> Result<Outpu
     }))
 }
 
+/// Runs `work`, or fails with `exit` after a signal.
+async fn until_interrupted<T>(
+    exit: Exit,
+    work: impl Future<Output = Result<T, CommandError>>,
+) -> Result<T, CommandError> {
+    tokio::select! {
+        biased;
+        () = interrupt() => {
+            Err(CommandError { exit, ..usage("interrupted".into(), "") })
+        }
+        result = work => result,
+    }
+}
+
 impl ImportRun<'_> {
-    async fn run(&mut self) -> Result<Summary, CommandError> {
-        let source = Source::open(self.args).await?;
+    async fn run(&mut self, source: Source) -> Result<Summary, CommandError> {
         // An invalid file is reported, and a dry run works, even if there is no cluster.
         let client = connect(self.global).map(|client| client.wait_when_throttled());
         let known = match &client {

@@ -16,7 +16,8 @@ const SAMPLE_BYTES: usize = 64 << 10;
 /// The size up to which a sample grows when it does not show the format yet.
 const SAMPLE_BYTES_MAX: usize = 16 << 20;
 
-const GZIP: &[u8] = b"\x1f\x8b";
+/// The first bytes of a gzip stream.
+pub(crate) const GZIP: &[u8] = b"\x1f\x8b";
 
 /// Formats that cannot be imported, by their first bytes.
 const UNSUPPORTED: [(&[u8], &str); 7] = [

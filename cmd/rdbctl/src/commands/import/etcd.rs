@@ -1,14 +1,17 @@
 //! `rdbctl import --from-etcd`: copies an etcd store with its revisions and leases.
 //!
-//! The source, a running [`server`] or a [`dump`], is read twice. The first pass fills an
-//! [`inventory`], which validates it. The second pass sends it to the [`target`] as a bulk load.
+//! The source is a running [`server`], a [`snapshot`] or a [`dump`], and is read twice. The first
+//! pass fills an [`inventory`], which validates it. The second sends it to the [`target`] as a bulk
+//! load.
 
 mod dump;
 mod inventory;
 mod server;
+mod snapshot;
 mod target;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::limits::{ETCD_REQUEST_BYTES_MAX, VALUE_BYTES_HARD_MAX};
@@ -18,18 +21,20 @@ use cli::progress::Progress;
 use client::load::Row;
 use serde_json::json;
 
-use super::ImportArgs;
+use super::source::Source;
+use super::{ImportArgs, LayoutFlag, until_interrupted};
 use crate::connect::connect;
 use crate::error::{CommandError, read_error, usage};
 use crate::exit::Exit;
 use crate::flags::{GlobalFlags, OutputFormat};
 use crate::input::STDIN;
 use crate::output::{self, Output};
-use crate::signals::interrupt;
+use crate::records::{CsvOptions, InputFormat};
 use crate::value::duration;
 use dump::Dump;
 use inventory::Inventory;
 use server::Server;
+use snapshot::SnapshotFile;
 use target::Target;
 
 /// The flags of a migration from etcd.
@@ -37,7 +42,7 @@ use target::Target;
 #[command(next_help_heading = "Migration from etcd")]
 pub(super) struct EtcdFlags {
     /// Copy an etcd store with its revisions and leases into a new ordered collection. The source
-    /// is the URL of one member, a JSON dump, or `-` for a dump on stdin.
+    /// is the URL of one member, a snapshot, a JSON dump, or `-` for stdin.
     #[arg(long, value_name = "SOURCE", conflicts_with_all = [
         "skip", "layout", "format", "charset", "key_column", "value_column", "whole_row",
         "no_quotes",
@@ -66,12 +71,14 @@ pub(super) struct EtcdFlags {
 /// Where the keys come from.
 enum EtcdSource {
     Server(Box<Server>),
+    Snapshot(Arc<SnapshotFile>),
     Dump(Box<Dump>),
 }
 
 /// One pass over the source's keys.
 enum Pass<'s> {
     Server(server::ServerPages<'s>),
+    Snapshot(snapshot::SnapshotPages),
     Dump(dump::DumpPages<'s>),
 }
 
@@ -81,16 +88,61 @@ struct Migration {
     progress: Progress,
 }
 
+/// Imports the source of `--from-etcd`.
 pub(super) async fn run(
     global: &GlobalFlags,
     args: &ImportArgs,
     from: &str,
 ) -> Result<Output, CommandError> {
-    let collection = collection(args)?;
+    let argument = (args.file != Path::new(STDIN)).then_some(&*args.file);
+    let open = async |progress: &mut Progress| {
+        if from.contains("://") {
+            let server = Server::connect(from, &args.etcd, global.timeout).await?;
+            return Ok(EtcdSource::Server(Box::new(server)));
+        }
+        let source = Source::open(Path::new(from), args).await.map_err(|failure| {
+            let hint =
+                "give --from-etcd a URL with its scheme, such as https://etcd1:2379, or a file";
+            usage(failure.message, hint)
+        })?;
+        EtcdSource::of_file(source, &args.etcd, progress).await
+    };
+    migrate(global, args, collection(args, argument)?, open).await
+}
+
+/// Imports an input file that was recognized as a snapshot.
+pub(super) async fn run_snapshot(
+    global: &GlobalFlags,
+    args: &ImportArgs,
+    source: Source,
+) -> Result<Output, CommandError> {
+    if args.skip > 0
+        || matches!(args.layout, Some(LayoutFlag::Hashed))
+        || args.options.format.is_some_and(|format| format != InputFormat::Etcd)
+        || args.options.charset.is_some()
+        || args.options.csv != CsvOptions::default()
+    {
+        let name = source.name();
+        return Err(usage(
+            format!("{name} is an etcd snapshot, which is loaded whole into an ordered collection"),
+            "remove --skip, --layout and the flags for text formats",
+        ));
+    }
+    let open =
+        async |progress: &mut Progress| EtcdSource::of_file(source, &args.etcd, progress).await;
+    migrate(global, args, collection(args, None)?, open).await
+}
+
+async fn migrate(
+    global: &GlobalFlags,
+    args: &ImportArgs,
+    collection: String,
+    open: impl AsyncFnOnce(&mut Progress) -> Result<EtcdSource, CommandError>,
+) -> Result<Output, CommandError> {
     let mut progress = output::progress(global.verbosity());
     let client = connect(global).map(|client| client.wait_when_throttled());
-    let opened = until_interrupted(async {
-        let mut source = EtcdSource::open(from, &args.etcd, global.timeout).await?;
+    let opened = until_interrupted(Exit::Interrupted, async {
+        let mut source = open(&mut progress).await?;
         let limit = match &client {
             _ if args.dry_run => match &client {
                 Ok(client) => client.try_limits().await.map(|limits| limits.value_bytes_max),
@@ -109,7 +161,7 @@ pub(super) async fn run(
     });
     let (source, limit) = Box::pin(opened).await.map_err(nothing_written)?;
     let mut migration = Migration { source, progress };
-    let validated = Box::pin(until_interrupted(migration.validate(limit))).await;
+    let validated = Box::pin(until_interrupted(Exit::Interrupted, migration.validate(limit))).await;
     let inventory = validated.map_err(nothing_written)?;
     if !args.dry_run {
         Box::pin(migration.load(&Target::new(&client?, &collection), &inventory)).await?;
@@ -131,29 +183,16 @@ pub(super) async fn run(
     }))
 }
 
-/// Returns the target's name, which takes the place of the input file.
-fn collection(args: &ImportArgs) -> Result<String, CommandError> {
+/// Returns the target's name. With `--from-etcd`, it may be the command's `argument`.
+fn collection(args: &ImportArgs, argument: Option<&Path>) -> Result<String, CommandError> {
     let flag = args.options.into.as_ref().or(args.options.collection.as_ref());
-    let argument = (args.file != Path::new(STDIN)).then(|| args.file.to_string_lossy());
     match (argument, flag) {
         (Some(_), Some(_)) => Err(usage(
             "the collection is given twice".to_owned(),
             "with --from-etcd, the argument is the collection; remove it or the flag",
         )),
-        (Some(name), None) => Ok(name.into_owned()),
+        (Some(name), None) => Ok(name.to_string_lossy().into_owned()),
         (None, flag) => Ok(flag.map_or(DEFAULT_STORE, String::as_str).to_owned()),
-    }
-}
-
-async fn until_interrupted<T>(
-    work: impl Future<Output = Result<T, CommandError>>,
-) -> Result<T, CommandError> {
-    tokio::select! {
-        biased;
-        () = interrupt() => {
-            Err(CommandError { exit: Exit::Interrupted, ..usage("interrupted".into(), "") })
-        }
-        result = work => result,
     }
 }
 
@@ -174,6 +213,7 @@ impl Migration {
     async fn validate(&mut self, value_bytes_max: usize) -> Result<Inventory, CommandError> {
         let mut inventory = match &self.source {
             EtcdSource::Server(server) => Inventory::of_leases(server.leases()),
+            EtcdSource::Snapshot(file) => Inventory::of_leases(file.leases()),
             EtcdSource::Dump(dump) => Inventory::of_unknown_leases(dump.lease_ttl),
         };
         let mut pass = self.source.pass();
@@ -188,7 +228,7 @@ impl Migration {
     /// decide whether the collection is this command's to remove.
     async fn load(&mut self, target: &Target<'_>, all: &Inventory) -> Result<(), CommandError> {
         target.begin(all.revision).await?;
-        match until_interrupted(self.copy(target, all)).await {
+        match until_interrupted(Exit::Interrupted, self.copy(target, all)).await {
             Ok(()) => target.finish(all).await,
             Err(failure) => Err(target.abandon(failure).await),
         }
@@ -210,16 +250,25 @@ impl Migration {
 }
 
 impl EtcdSource {
-    async fn open(from: &str, flags: &EtcdFlags, timeout: Duration) -> Result<Self, CommandError> {
-        if from.contains("://") {
-            return Ok(Self::Server(Box::new(Server::connect(from, flags, timeout).await?)));
+    async fn of_file(
+        source: Source,
+        flags: &EtcdFlags,
+        progress: &mut Progress,
+    ) -> Result<Self, CommandError> {
+        if !source.is_etcd_snapshot() {
+            return Ok(Self::Dump(Box::new(Dump::open(source, flags.lease_ttl).await?)));
         }
-        Ok(Self::Dump(Box::new(Dump::open(from, flags.lease_ttl).await?)))
+        if flags.lease_ttl.is_some() {
+            let hint = "remove it, because a snapshot has the TTL of each lease";
+            return Err(usage("--lease-ttl only applies to a dump".to_owned(), hint));
+        }
+        Ok(Self::Snapshot(Arc::new(SnapshotFile::open(source, progress).await?)))
     }
 
     fn pass(&self) -> Pass<'_> {
         match self {
             Self::Server(server) => Pass::Server(server.pages()),
+            Self::Snapshot(file) => Pass::Snapshot(file.pages()),
             Self::Dump(dump) => Pass::Dump(dump.pages()),
         }
     }
@@ -229,6 +278,7 @@ impl Pass<'_> {
     async fn next(&mut self) -> Result<Option<Vec<Row>>, CommandError> {
         match self {
             Self::Server(pages) => pages.next().await,
+            Self::Snapshot(pages) => pages.next().await,
             Self::Dump(pages) => pages.next().await,
         }
     }
@@ -237,6 +287,7 @@ impl Pass<'_> {
     async fn finish(self) -> Result<u64, CommandError> {
         match self {
             Self::Server(pages) => pages.finish().await,
+            Self::Snapshot(pages) => Ok(pages.revision()),
             Self::Dump(pages) => pages.finish(),
         }
     }

@@ -3,12 +3,14 @@
 //! The thread may block on a stalled pipe while the command still reacts to signals.
 
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io::{self, IsTerminal, Read, Seek, SeekFrom, Write};
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
+use backup::etcd::{SIGNATURE_BYTES, has_signature};
+use flate2::read::MultiGzDecoder;
 use tempfile::SpooledTempFile;
 use tokio::sync::mpsc;
 
@@ -16,7 +18,7 @@ use super::ImportArgs;
 use crate::error::{CommandError, usage};
 use crate::exit::Exit;
 use crate::input::STDIN;
-use crate::records::{EtcdHeader, InputFormat, Options, Record, Sink};
+use crate::records::{EtcdHeader, GZIP, InputFormat, Options, Record, Sink};
 use crate::runtime::blocking;
 use crate::table::escape_field;
 
@@ -27,6 +29,9 @@ const BATCH_BYTES: usize = 2 << 20;
 /// How much of a pipe is buffered in memory. The rest goes to an anonymous temporary file.
 const HELD_IN_MEMORY_BYTES: usize = 16 << 20;
 
+/// How much of a compressed input is read to find its first bytes.
+const HEAD_BYTES_MAX: u64 = 1 << 20;
+
 /// An open input, and how to read it.
 #[derive(Clone)]
 pub(super) struct Source {
@@ -34,9 +39,17 @@ pub(super) struct Source {
     file: Arc<File>,
     /// Where a regular file starts. `None` for a pipe, which can be read only once.
     start: Option<u64>,
+    head: Head,
     options: Options,
     skip: u64,
     is_dry_run: bool,
+}
+
+/// The start of an input, which was read to recognize an etcd snapshot.
+#[derive(Clone, Default)]
+struct Head {
+    bytes: Vec<u8>,
+    is_etcd_snapshot: bool,
 }
 
 /// One pass over an input.
@@ -67,12 +80,13 @@ struct CollectionCheck {
 /// Copies what is read.
 struct Tee<'t, R> {
     from: R,
-    copy: &'t mut SpooledTempFile,
+    copy: &'t mut dyn Write,
 }
 
 impl Source {
-    pub(super) async fn open(args: &ImportArgs) -> Result<Self, CommandError> {
-        let (path, is_stdin) = (args.file.clone(), args.file == Path::new(STDIN));
+    pub(super) async fn open(path: &Path, args: &ImportArgs) -> Result<Self, CommandError> {
+        let is_stdin = path == Path::new(STDIN);
+        let path = path.to_owned();
         let name = if is_stdin { "stdin".to_owned() } else { path.display().to_string() };
         // Opening a named pipe waits for its writer.
         let opened = blocking(move || -> io::Result<_> {
@@ -81,22 +95,49 @@ impl Source {
                 false => File::open(path)?,
             };
             let start = file.metadata()?.is_file().then(|| file.stream_position()).transpose()?;
-            Ok((Arc::new(file), start))
+            let head = Head::read(&file);
+            Ok((Arc::new(file), start, head))
         });
-        let (file, start) = opened.await.map_err(|error| {
+        let (file, start, head) = opened.await.map_err(|error| {
             usage(
                 format!("cannot open {name}: {error}"),
                 "give the path of a file, or `-` for stdin",
             )
         })?;
         let (options, skip, is_dry_run) = (args.options.clone(), args.skip, args.dry_run);
-        Ok(Self { name, file, start, options, skip, is_dry_run })
+        Ok(Self { name, file, start, head, options, skip, is_dry_run })
     }
 
-    /// Reads a regular file from its start as an etcd dump.
-    pub(super) fn of_etcd_dump(name: String, file: File) -> Self {
-        let options = Options { format: Some(InputFormat::Etcd), ..Options::default() };
-        Self { name, file: Arc::new(file), start: Some(0), options, skip: 0, is_dry_run: false }
+    /// The name of the input in messages.
+    pub(super) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Whether the input is an etcd snapshot or a member's `db` file, which cannot be scanned.
+    pub(super) fn is_etcd_snapshot(&self) -> bool {
+        self.head.is_etcd_snapshot
+    }
+
+    /// Returns a regular file with exactly the uncompressed input. It may block to make a copy.
+    pub(super) fn into_plain_file(self) -> io::Result<Arc<File>> {
+        match self.start {
+            _ if self.head.bytes.starts_with(GZIP) => {
+                temporary_copy(MultiGzDecoder::new(self.bytes()?))
+            }
+            Some(0) => Ok(self.file),
+            _ => temporary_copy(self.bytes()?),
+        }
+    }
+
+    /// Prepares the input for several passes as an etcd dump. It blocks to copy a pipe.
+    pub(super) fn into_etcd_dump(mut self) -> io::Result<Self> {
+        if !self.is_file() {
+            let copy = temporary_copy(self.bytes()?)?;
+            self.file = copy;
+            self.start = Some(0);
+        }
+        self.options = Options { format: Some(InputFormat::Etcd), ..Options::default() };
+        Ok(self)
     }
 
     /// Whether the input is a regular file, which can be scanned more than once.
@@ -165,16 +206,22 @@ impl Source {
         Ok(Summary { name: self.name.clone(), rows, format, notes, etcd })
     }
 
-    /// Returns a reader for the input from its start.
+    /// Returns the input's bytes from its start. For a pipe, that works only once.
+    fn bytes(&self) -> io::Result<impl Read> {
+        let mut file = &*self.file;
+        if let Some(start) = self.start {
+            file.seek(SeekFrom::Start(start + self.head.bytes.len() as u64))?;
+        }
+        Ok(self.head.bytes.chain(file))
+    }
+
+    /// Returns the reader for a pass.
     ///
     /// With `--collection`, a pipe is buffered until the flag applies to a row. Otherwise its rows
     /// would overwrite the collections that they name before the command could fail.
     fn reader(&self) -> Result<Box<dyn Read + '_>, CommandError> {
-        let (mut file, unreadable) =
-            (&*self.file, |error: io::Error| self.invalid(None, &error.to_string()));
-        if let Some(start) = self.start {
-            file.seek(SeekFrom::Start(start)).map_err(unreadable)?;
-        }
+        let unreadable = |error: io::Error| self.invalid(None, &error.to_string());
+        let mut file = self.bytes().map_err(unreadable)?;
         if self.is_file() || self.is_dry_run || self.options.collection.is_none() {
             return Ok(Box::new(file));
         }
@@ -185,7 +232,7 @@ impl Source {
             if check.applies { Err(String::new()) } else { Ok(()) }
         };
         let mut sink = Sink::new(&self.options, take);
-        let (result, format) = (sink.read(Tee { from: file, copy: &mut held }), sink.format);
+        let (result, format) = (sink.read(Tee { from: &mut file, copy: &mut held }), sink.format);
         if !check.applies {
             result.map_err(|cause| self.invalid(format, &cause))?;
             check.finish(self)?;
@@ -200,6 +247,28 @@ impl Source {
             format!("{}{format}: {cause}", self.name),
             "`rdbctl import --help` describes the formats",
         )
+    }
+}
+
+impl Head {
+    /// An error is left to the scan, which meets it again.
+    fn read(file: &File) -> Self {
+        // A terminal reports its end only once.
+        if file.is_terminal() {
+            return Self::default();
+        }
+        let first_bytes = |from: &mut dyn Read| {
+            let mut first = Vec::new();
+            let _unreadable = from.take(SIGNATURE_BYTES as u64).read_to_end(&mut first);
+            first
+        };
+        let mut bytes = Vec::new();
+        let mut from = Tee { from: file.take(HEAD_BYTES_MAX), copy: &mut bytes };
+        let mut first = first_bytes(&mut from);
+        if first.starts_with(GZIP) {
+            first = first_bytes(&mut MultiGzDecoder::new(io::Cursor::new(first).chain(from)));
+        }
+        Self { bytes, is_etcd_snapshot: has_signature(&first) }
     }
 }
 
@@ -246,4 +315,11 @@ impl<R: Read> Read for Tee<'_, R> {
         })?;
         Ok(read)
     }
+}
+
+/// Copies an input to a file without a name, which therefore does not outlive the process.
+fn temporary_copy(mut from: impl Read) -> io::Result<Arc<File>> {
+    let mut copy = tempfile::tempfile()?;
+    io::copy(&mut from, &mut copy)?;
+    Ok(Arc::new(copy))
 }

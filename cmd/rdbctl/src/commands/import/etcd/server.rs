@@ -208,7 +208,7 @@ impl ServerPages<'_> {
     }
 }
 
-fn row(from: KeyValue) -> Row {
+pub(super) fn row(from: KeyValue) -> Row {
     let mut row = Row::new(from.key, from.value, from.mod_revision.cast_unsigned());
     row.created = from.create_revision.cast_unsigned();
     row.writes = from.version.cast_unsigned();
