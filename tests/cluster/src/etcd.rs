@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use tempfile::TempDir;
 
 use crate::deadline::until_blocking;
@@ -77,28 +79,73 @@ impl Background {
     }
 }
 
-/// An empty etcd of one member, without TLS. Dropping it kills it and removes its data.
+/// An etcd of one member, without TLS. Dropping it kills it and removes its data.
 #[derive(Debug)]
 pub struct Etcd {
     url: String,
-    _process: Background,
-    _folder: TempDir,
+    peer: String,
+    process: Option<Background>,
+    folder: TempDir,
 }
 
 impl Etcd {
-    /// Starts it on free loopback ports, and blocks until it takes requests.
+    /// Starts an empty one on free loopback ports, and blocks until it takes requests.
     pub fn start() -> Self {
+        let mut etcd = Self::stopped();
+        etcd.resume();
+        etcd
+    }
+
+    /// Like [`Self::start`], with the data of a snapshot.
+    pub fn restore(snapshot: &Path) -> Self {
+        let mut etcd = Self::stopped();
+        let mut restore = command(etcd.folder.path(), "etcdutl");
+        restore.args(["snapshot", "restore"]).arg(snapshot).args(etcd.member_flags());
+        shell::ShellOutput::of(&mut restore).ok();
+        etcd.resume();
+        etcd
+    }
+
+    fn stopped() -> Self {
         let folder = tempfile::Builder::new().prefix("rdb-tests-etcd-").tempdir();
         let folder = folder.expect("make a temporary directory");
         let [url, peer] = [free_port(), free_port()].map(|port| format!("http://127.0.0.1:{port}"));
-        let mut etcd = command(folder.path(), "etcd");
-        etcd.args(["--data-dir=data", "--unsafe-no-fsync"]);
-        etcd.args(["--listen-client-urls", &url, "--advertise-client-urls", &url]);
-        etcd.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
-        etcd.arg(format!("--initial-cluster=default={peer}"));
-        let mut process = Background::start(&mut etcd, &folder.path().join("log"));
-        process.wait_output("serving client traffic");
-        Self { url, _process: process, _folder: folder }
+        Self { url, peer, process: None, folder }
+    }
+
+    fn member_flags(&self) -> [String; 3] {
+        [
+            "--data-dir=data".to_owned(),
+            format!("--initial-advertise-peer-urls={}", self.peer),
+            format!("--initial-cluster=default={}", self.peer),
+        ]
+    }
+
+    /// Starts it on the data that it has.
+    pub fn resume(&mut self) {
+        let mut etcd = command(self.folder.path(), "etcd");
+        etcd.args(self.member_flags()).args([
+            "--listen-peer-urls",
+            &self.peer,
+            "--unsafe-no-fsync",
+        ]);
+        etcd.args(["--listen-client-urls", &self.url, "--advertise-client-urls", &self.url]);
+        let process = Background::start(&mut etcd, &self.folder.path().join("log"));
+        self.process.insert(process).wait_output("serving client traffic");
+    }
+
+    /// Stops it cleanly, and keeps its data.
+    pub fn stop(&mut self) {
+        let mut process = self.process.take().expect("etcd is running");
+        kill(Pid::from_raw(process.pid().cast_signed()), Signal::SIGTERM).expect("signal etcd");
+        until_blocking("etcd stops", START_MAX, || {
+            if process.is_running() { Err(process.output()) } else { Ok(()) }
+        });
+    }
+
+    /// The path of its bbolt file.
+    pub fn db_file(&self) -> PathBuf {
+        self.folder.path().join("data/member/snap/db")
     }
 
     /// Where clients reach it, as `http://127.0.0.1:PORT`.

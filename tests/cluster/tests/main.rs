@@ -33,6 +33,8 @@ mod etcd_ports;
 #[cfg(test)]
 mod etcd_proxy;
 #[cfg(test)]
+mod etcd_snapshots;
+#[cfg(test)]
 mod flips;
 #[cfg(test)]
 mod groups;

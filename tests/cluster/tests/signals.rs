@@ -86,7 +86,7 @@ async fn filled(options: Options) -> Cluster {
 }
 
 /// The spool files that the nodes have open.
-fn spools(cluster: &Cluster) -> usize {
+pub(crate) fn spools(cluster: &Cluster) -> usize {
     let pids = cluster.nodes.iter().filter_map(tests::Node::pid);
     let open = pids.flat_map(|pid| fs::read_dir(format!("/proc/{pid}/fd")).unwrap().flatten());
     let targets = open.filter_map(|entry| fs::read_link(entry.path()).ok());

@@ -17,12 +17,12 @@ const KUBERNETES: &str = "1.34";
 const SUITES: [&str; 2] = ["testing", "sid"];
 const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 
-/// Installs etcd and `etcdctl` unless they are new enough, and returns whether they are there.
+/// Installs etcd and its tools unless they are new enough, and returns whether they are there.
 pub(super) fn install(root: &Path) -> bool {
     let prefix = root.join(TOOLS).join("etcd");
     let is_installed = || {
         let has = |name, flag| has_version(&prefix.join("usr/bin"), name, flag, ETCD_OLDEST);
-        has("etcd", "--version") && has("etcdctl", "version")
+        has("etcd", "--version") && has("etcdctl", "version") && has("etcdutl", "version")
     };
     let done = is_installed()
         || SUITES.into_iter().any(|suite| {
@@ -32,7 +32,7 @@ pub(super) fn install(root: &Path) -> bool {
     if !done {
         // Tests would prefer an unusable copy here to one in `PATH`.
         let _absent = fs::remove_dir_all(&prefix);
-        eprintln!("tests need etcd and etcdctl {ETCD_OLDEST} or newer; put them in PATH");
+        eprintln!("tests need etcd, etcdctl and etcdutl {ETCD_OLDEST} or newer; put them in PATH");
     }
     done
 }

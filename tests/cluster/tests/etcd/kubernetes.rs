@@ -1,4 +1,4 @@
-//! Runs a real kube-apiserver on rdb. Only the nextest profile `kubernetes` has this test.
+//! Runs a real kube-apiserver on rdb. Only the nextest profile `kubernetes` has these tests.
 
 use std::fs;
 use std::time::Duration;
@@ -8,12 +8,15 @@ use serde_json::{Value, json};
 use tests::Cluster;
 use tests::ca::{Leaf, TestCa};
 use tests::deadline::until;
-use tests::etcd::{self, Background};
+use tests::etcd::{self, Background, Etcd};
 
 use super::{WAIT_MAX, number};
+use crate::etcd_import::Store;
+use crate::etcd_snapshots::save;
 
 const START_MAX: Duration = Duration::from_secs(180);
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+const EVENTS: &str = "/api/v1/namespaces/default/events";
 const TOKEN: &str = "smoke-test";
 
 struct Apiserver {
@@ -23,21 +26,23 @@ struct Apiserver {
 }
 
 impl Apiserver {
-    /// Starts it on the cluster's client port. It serves with a certificate of the cluster's CA.
-    async fn start(cluster: &Cluster) -> Self {
+    /// Starts it on the store at `url`. It serves with a certificate of the cluster's CA.
+    async fn start(cluster: &Cluster, url: &str) -> Self {
         let serving = TestCa::of(cluster).issue("apiserver", &Leaf::node("localhost"));
         let (root, port) = (cluster.root(), etcd::free_port());
         fs::write(root.join("tokens"), format!("{TOKEN},admin,1,system:masters\n")).unwrap();
         let mut command = etcd::command(root, "kube-apiserver");
-        command.args(["--etcd-servers", cluster.node(0).client.base()]);
+        command.args(["--etcd-servers", url]);
+        if url.starts_with("https") {
+            command.arg("--etcd-cafile").arg(&cluster.ca);
+            command.arg("--etcd-certfile").arg(&cluster.client_cert);
+            command.arg("--etcd-keyfile").arg(&cluster.client_key);
+        }
         command.args(["--bind-address=127.0.0.1", &format!("--secure-port={port}")]);
         command.args(["--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none"]);
         command.args(["--token-auth-file=tokens", "--service-account-issuer=https://localhost"]);
         command.args(["--service-cluster-ip-range=10.0.0.0/24", "--cert-dir=."]);
         for (flag, file) in [
-            ("--etcd-cafile", &cluster.ca),
-            ("--etcd-certfile", &cluster.client_cert),
-            ("--etcd-keyfile", &cluster.client_key),
             ("--tls-cert-file", &serving.cert),
             ("--tls-private-key-file", &serving.key),
             ("--service-account-key-file", &serving.cert),
@@ -107,7 +112,7 @@ fn names(list: &Value) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn kube_apiserver_creates_lists_watches_updates_and_deletes() {
     let cluster = Cluster::start_with(tests::Options::default().nodes(1).groups(1)).await;
-    let api = Apiserver::start(&cluster).await;
+    let api = Apiserver::start(&cluster, cluster.node(0).client.base()).await;
     let all = Vec::from_iter((0..25).map(|n| format!("map-{n:02}")));
     for name in &all {
         api.call(Method::POST, "", Some(&json!({"metadata": {"name": name}})), 201).await;
@@ -152,4 +157,51 @@ async fn kube_apiserver_creates_lists_watches_updates_and_deletes() {
         (api.lists_from_cache().await > before).then_some(()).ok_or("it fell back".to_owned())
     })
     .await;
+}
+
+/// Runs kube-apiserver on a store that must have the config maps `before`, with their resource
+/// versions. It creates, updates and deletes some, and returns those that it leaves.
+async fn run_stage(cluster: &Cluster, url: &str, stage: &str, before: &Value) -> Value {
+    let api = Apiserver::start(cluster, url).await;
+    assert_eq!(api.call(Method::GET, "", None, 200).await["items"], *before, "{stage}");
+    for old in before.as_array().unwrap() {
+        let path = format!("/{}", old["metadata"]["name"].as_str().unwrap());
+        let mut map = old.clone();
+        map["data"][stage] = json!("updated");
+        let new = api.call(Method::PUT, &path, Some(&map), 200).await;
+        let version = |map: &Value| number(&map["metadata"]["resourceVersion"]);
+        assert!(version(&new) > version(old));
+        api.call(Method::PUT, &path, Some(old), 409).await;
+    }
+    for name in [stage, "deleted"] {
+        api.call(Method::POST, "", Some(&json!({"metadata": {"name": name}})), 201).await;
+    }
+    // Events are stored with a lease.
+    let event = json!({"metadata": {"name": stage}, "involvedObject": {"namespace": "default"}});
+    assert_eq!(api.send(Method::POST, EVENTS, Some(&event)).await.unwrap().status(), 201);
+    api.call(Method::DELETE, "/deleted", None, 200).await;
+    api.call(Method::GET, "", None, 200).await["items"].take()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshots_take_kube_apiservers_data_from_etcd_to_rdb_and_back() {
+    let cluster = Cluster::start_with(tests::Options::default().nodes(1).groups(1)).await;
+    let rdb = Store::of_rdb(&cluster);
+    let rdb_url = cluster.node(0).client.base();
+
+    let first = Etcd::start();
+    let maps = run_stage(&cluster, first.url(), "first", &json!([])).await;
+    save(&cluster, first.url(), "there.db");
+    cluster.shell("rdbctl import there.db --timeout 60s").ok();
+    assert!(rdb.contents().await == Store::of_etcd(&first).contents().await);
+
+    let maps = run_stage(&cluster, rdb_url, "second", &maps).await;
+    save(&cluster, rdb_url, "back.db");
+    let last = Etcd::restore(&cluster.root().join("back.db"));
+    assert!(Store::of_etcd(&last).contents().await == rdb.contents().await);
+    assert!(rdb.leases().await.len() >= 2);
+
+    let maps = run_stage(&cluster, last.url(), "third", &maps).await;
+    assert_eq!(names(&json!({"items": maps})), ["first", "second", "third"]);
+    assert_eq!(maps[0]["data"], json!({"second": "updated", "third": "updated"}));
 }
