@@ -123,4 +123,11 @@ pub enum CatalogChange {
         /// Leaves the setting alone unless it is [`History::Unset`].
         if_unset: bool,
     },
+    /// Sets or removes the quota. Requires cluster version 5.
+    SetQuota {
+        /// The collection's name.
+        name: String,
+        /// The new quota, or `None` for no limit.
+        bytes: Option<u64>,
+    },
 }

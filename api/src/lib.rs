@@ -24,6 +24,7 @@ pub mod listing;
 mod log;
 pub mod majority;
 pub mod query;
+pub mod quota;
 pub mod row;
 mod runtime;
 pub mod service;

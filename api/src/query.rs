@@ -216,6 +216,22 @@ pub struct Stats {
 
 encode_struct!(Stats { rows, bytes, history_bytes, leases, oldest_revision });
 
+impl Stats {
+    /// Adds up the replies of a collection's groups to [`Read::Stats`].
+    pub fn sum(replies: &[Reply]) -> Self {
+        let mut sum = Self::default();
+        for reply in replies {
+            let ReadOutput::Stats(part) = reply.found else { continue };
+            sum.rows += part.rows;
+            sum.bytes += part.bytes;
+            sum.history_bytes += part.history_bytes;
+            sum.leases += part.leases;
+            sum.oldest_revision = part.oldest_revision;
+        }
+        sum
+    }
+}
+
 /// A lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lease {

@@ -40,6 +40,9 @@ pub const ETCD_SNAPSHOTS: u32 = 5;
 /// Trimming the newest revision of an ordered collection.
 pub const TRIM_NEWEST: u32 = 5;
 
+/// Quotas of collections.
+pub const QUOTAS: u32 = 5;
+
 /// Revoking a lease only if all its rows are within a role's prefixes.
 pub const SCOPED_REVOKE: u32 = 5;
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+pub use api::quota::QuotaUsage;
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -67,6 +68,9 @@ pub struct Collection {
     pub bytes: u64,
     /// The size of the history, in bytes.
     pub history_bytes: u64,
+    /// The quota and its usage, if the collection has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quota: Option<QuotaUsage>,
     /// The current revision of an ordered collection.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
@@ -146,6 +150,15 @@ impl Client {
         let (path, body) = (["collections", collection], json!({"history": history.limits}));
         let request = RestRequest::new("set history", Method::PATCH, &path);
         self.send(RestRequest { body, ..request }).await.map(drop)
+    }
+
+    /// Sets a collection's quota in bytes, or removes it. This requires `admin` on `*`.
+    ///
+    /// Once the quota is used up, writes that add data fail with the code `quota_exceeded`.
+    pub async fn set_quota(&self, collection: &str, bytes: Option<u64>) -> Result<(), Error> {
+        let path = ["collections", collection];
+        let request = RestRequest::new("set quota", Method::PATCH, &path);
+        self.send(RestRequest { body: json!({"quota_bytes": bytes}), ..request }).await.map(drop)
     }
 
     /// Returns the names and layouts of the collections.

@@ -26,6 +26,7 @@ mod control_loop;
 mod coordination;
 mod maintenance;
 mod placement;
+mod quotas;
 mod reconciler;
 pub mod recovery;
 mod reports;

@@ -18,7 +18,7 @@ use api::service::{
 use api::snapshot::SnapshotRequested;
 use api::status::{Diagnostics, Status};
 
-use crate::{Control, backup, coordination, placement, reports, sharding};
+use crate::{Control, backup, coordination, placement, quotas, reports, sharding};
 
 impl Kv for Control {
     fn write(&self, call: Call, write: Write) -> impl Response<Written> {
@@ -114,6 +114,7 @@ impl Monitor for Control {
         let mut diagnostics = self.node.diagnostics();
         diagnostics.short_histories = self.history_warnings.short.names();
         diagnostics.low_space_histories = self.history_warnings.low_space.names();
+        diagnostics.quotas = quotas::usages(&self.router);
         diagnostics
     }
 

@@ -25,7 +25,7 @@ use crate::reconciler::Reconciler;
 use crate::reports::MonitoringService;
 use crate::sharding::Mover;
 use crate::sharding::source::ShardingService;
-use crate::{Control, auth};
+use crate::{Control, auth, quotas};
 
 /// How long one attempt to catch up may take, and how long a new cluster may take to settle.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -78,6 +78,7 @@ impl Control {
             Box::pin(auth::run(&self, &cluster)),
             Box::pin(controller::run(router, &cluster)),
             Box::pin(joining::run(router, &cluster)),
+            Box::pin(quotas::run(router, &cluster)),
         );
     }
 
@@ -97,9 +98,8 @@ impl Control {
             }
             // During a restore, the restore itself gives the data groups their shards.
             drop(cluster.subscribe().wait_for(|view| view.topology.restoring.is_none()).await);
-            let node = &*self.node;
             let warnings = &self.history_warnings;
-            let maintainer = Box::pin(Maintainer { node, cluster, group, warnings }.run());
+            let maintainer = Box::pin(Maintainer { router, cluster, group, warnings }.run());
             tokio::join!(biased; Reconciler { router, cluster, group }.run(), mover, maintainer);
         };
         let driver = Box::pin(Driver { router, cluster, group }.run());

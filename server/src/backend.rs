@@ -66,6 +66,8 @@ backend! {
         fn collection_settings(call: Call, name: String) -> Served<Settings>;
         fn describe_collection(call: Call, name: String) -> Served<Description>;
         fn set_history(call: Call, name: String, history: History) -> Served<Ack>;
+        fn quota(call: Call, name: String) -> Served<Option<u64>>;
+        fn set_quota(call: Call, name: String, bytes: Option<u64>) -> Served<Ack>;
         fn compact(call: Call, name: String, revision: u64) -> Served<Revised>;
         fn load(call: Call, name: String, step: Load) -> Served<Ack>;
         fn etcd_snapshot(call: Call, name: String) -> Served<EtcdSnapshot>;

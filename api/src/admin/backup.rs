@@ -118,6 +118,9 @@ pub struct Extension {
         schemars(with = "BTreeMap<String, serde_json::Map<String, serde_json::Value>>")
     )]
     pub settings: BTreeMap<String, Settings>,
+    /// The quota of each collection that has one, in bytes, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub quotas: BTreeMap<String, u64>,
 }
 
 /// The frames of one group, on the disk of one node.
@@ -145,6 +148,8 @@ pub enum Restore {
     },
     /// Gives collections their settings. Requires cluster version 4.
     Settings(Vec<(String, Settings)>),
+    /// Gives collections their quotas. Requires cluster version 5.
+    Quotas(Vec<(String, u64)>),
     /// Records the version that all shards jump to at least, unless an earlier run of this restore
     /// has recorded one. Requires cluster version 4.
     Jump(u64),

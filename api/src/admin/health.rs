@@ -24,7 +24,7 @@ use crate::cluster::{GroupState, WarningCode};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Notice {
-    /// The code of a cluster's warning, or `auth` or `history`.
+    /// The code of a cluster's warning, or `auth`, `history` or `quota`.
     pub code: String,
     /// What the operator should know.
     pub message: String,
@@ -36,9 +36,11 @@ pub fn notices(report: &Report) -> Vec<Notice> {
     let warnings = report.warnings.iter();
     let uncovered = warnings
         .filter(|it| it.code != WarningCode::NoMajority && problem::of_warning(it).is_none());
+    let nearly_full = report.quotas.iter().filter(|(_, usage)| usage.is_nearly_full());
     (uncovered.map(|it| notice(&it.code.to_string(), &it.message)))
         .chain(report.auth_warnings.iter().map(|message| notice("auth", message)))
         .chain(report.history_warnings.iter().map(|message| notice("history", message)))
+        .chain(nearly_full.map(|(name, usage)| notice("quota", &usage.describe(name))))
         .collect()
 }
 

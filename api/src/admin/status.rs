@@ -10,6 +10,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::Overview;
+use crate::quota::QuotaUsage;
 
 /// One node's view of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,6 +67,9 @@ pub struct Diagnostics {
     /// is low on space, as far as the groups that this node leads show.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub low_space_histories: BTreeSet<String>,
+    /// The usage of each collection that has a quota, by name, as the node last measured it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub quotas: BTreeMap<String, QuotaUsage>,
     /// The collection that each of the node's etcd listeners serves, by port.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, String>"))]

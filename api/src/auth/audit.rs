@@ -77,6 +77,9 @@ impl Record {
                 history,
                 ..
             }) => ("set_history", json!({"name": name, "history": history})),
+            MetaOperation::Collection(collection::CatalogChange::SetQuota { name, bytes }) => {
+                ("set_quota", json!({"name": name, "quota_bytes": bytes}))
+            }
             _ => INTERNAL,
         };
         Self { number, time: time_text(time_ms), actor, action: action.to_owned(), detail }

@@ -8,6 +8,7 @@ use crate::GroupId;
 use crate::collection::{History, Layout, Settings};
 use crate::load::Load;
 use crate::query::Stats;
+use crate::quota::QuotaUsage;
 
 /// Creates, inspects and drops collections.
 pub trait Collections {
@@ -34,6 +35,12 @@ pub trait Collections {
 
     /// Changes how much history a collection keeps.
     fn set_history(&self, call: Call, name: String, history: History) -> impl Response<Ack>;
+
+    /// Returns a collection's quota in bytes, or `None` if it has none or does not exist.
+    fn quota(&self, call: Call, name: String) -> impl Response<Option<u64>>;
+
+    /// Sets a collection's quota, or removes it.
+    fn set_quota(&self, call: Call, name: String, bytes: Option<u64>) -> impl Response<Ack>;
 
     /// Rejects reads and watches below `revision` from now on. The history before it is trimmed in
     /// the background. A revision at or below the last compaction is an error.
@@ -92,6 +99,15 @@ pub struct Description {
     pub revision: Option<u64>,
     /// Where an ordered collection was read.
     pub position: Option<LogPosition>,
+    /// The quota, if there is one.
+    pub quota_bytes: Option<u64>,
+}
+
+impl Description {
+    /// The quota and its usage, if there is one.
+    pub fn quota(&self) -> Option<QuotaUsage> {
+        self.quota_bytes.map(|max_bytes| QuotaUsage::new(max_bytes, self.stats))
+    }
 }
 
 /// The last log entry that a replica had applied.

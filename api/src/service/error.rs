@@ -8,6 +8,7 @@ use crate::limits::{
 };
 use crate::outcome::{Outcome, Verdict};
 use crate::query::QueryError;
+use crate::quota::QuotaUsage;
 use crate::row::LeaseId;
 use crate::service::{Applied, Unavailable};
 
@@ -179,6 +180,14 @@ pub enum RequestError {
         /// The collection's name.
         collection: String,
     },
+    /// The write would add data to a collection that has used up its quota.
+    #[error("{}", usage.describe(collection))]
+    QuotaExceeded {
+        /// The collection's name.
+        collection: Box<str>,
+        /// Its quota and size.
+        usage: Box<QuotaUsage>,
+    },
     /// The history of an ordered collection cannot be disabled.
     #[error("{collection:?} is ordered, so it always keeps history; lower its limits instead")]
     HistoryRequired {
@@ -325,6 +334,7 @@ impl RequestError {
             | Self::LayoutMismatch { .. }
             | Self::HistoryDisabled { .. }
             | Self::HistoryRequired { .. }
+            | Self::QuotaExceeded { .. }
             | Self::Compacted { .. }
             | Self::Dropped
             | Self::FutureRevision { .. }
@@ -371,6 +381,7 @@ impl RequestError {
             Self::NeedsOrdered { .. } => "needs_ordered",
             Self::LayoutMismatch { .. } | Self::HistoryRequired { .. } => "layout_mismatch",
             Self::HistoryDisabled { .. } => "history_disabled",
+            Self::QuotaExceeded { .. } => "quota_exceeded",
             Self::Compacted { .. } => "compacted",
             Self::Dropped => "dropped",
             Self::FutureRevision { .. } => "future_revision",

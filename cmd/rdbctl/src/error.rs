@@ -190,6 +190,7 @@ fn rejected(status: u16, code: &str) -> (Exit, String) {
             (Exit::Limit, "drop an unused collection with `rdbctl collections drop`")
         }
         "map_full" => (Exit::Limit, "delete data, or raise storage.map_size on every node"),
+        "quota_exceeded" => (Exit::Limit, "`rdbctl collections show` has the quota and its usage"),
         "disk_full" => (Exit::Limit, "delete data, or free disk space on the nodes"),
         "value_key_conflict" => {
             (Exit::Conflict, "this value's key holds other data; delete that row by key first")

@@ -136,7 +136,7 @@ impl Control {
         }
         let extension = meta.backup_extension();
         let extended = format_max >= 2 && meta.topology.cluster_version >= version::COORDINATION;
-        if !extended && !extension.settings.is_empty() {
+        if !extended && !(extension.settings.is_empty() && extension.quotas.is_empty()) {
             let why = NEEDS_FORMAT_2.to_owned();
             return Err(RequestError::BackupFailed { why, retryable: false });
         }

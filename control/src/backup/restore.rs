@@ -226,11 +226,13 @@ fn meta_steps(manifest: &Manifest, extension: Option<&Extension>) -> Vec<Restore
     let next = manifest.next_collection;
     let collections = |some: &[_]| Restore::Collections { next, collections: some.to_vec() };
     let settings = Vec::from_iter(extension.into_iter().flat_map(|it| it.settings.clone()));
+    let quotas = Vec::from_iter(extension.into_iter().flat_map(|added| added.quotas.clone()));
     let roles = Vec::from_iter(manifest.roles.clone());
     let certificates = Vec::from_iter(manifest.certificates.clone());
     let mut steps = vec![collections(&[])];
     steps.extend(manifest.collections.chunks(ITEMS_PER_ENTRY).map(collections));
     steps.extend(settings.chunks(ITEMS_PER_ENTRY).map(|it| Restore::Settings(it.to_vec())));
+    steps.extend(quotas.chunks(ITEMS_PER_ENTRY).map(|some| Restore::Quotas(some.to_vec())));
     steps.extend(roles.chunks(ROLES_PER_ENTRY).map(|it| Restore::Roles(it.to_vec())));
     steps.extend(manifest.tokens.chunks(ITEMS_PER_ENTRY).map(|it| Restore::Tokens(it.to_vec())));
     steps.extend(certificates.chunks(ITEMS_PER_ENTRY).map(|it| Restore::Certificates(it.to_vec())));

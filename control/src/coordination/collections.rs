@@ -4,7 +4,7 @@ use api::action::Action;
 use api::collection::{CatalogChange, History, Layout, Settings};
 use api::load::Load;
 use api::meta::CreateCollection;
-use api::query::{Read, ReadOutput, Stats};
+use api::query::{Read, Stats};
 use api::service::{
     Ack, Call, Collections, Consistency, Created, Description, EtcdSnapshot, LogPosition,
     RequestError, Response, Revised,
@@ -89,13 +89,10 @@ impl Collections for Control {
         let Some((target, replies)) = read.await? else {
             return Err(RequestError::NoSuchCollection { name });
         };
-        let (mut stats, mut revision, mut position) = (Stats::default(), None, None);
+        let stats = Stats::sum(&replies);
+        let mut revision = None;
+        let mut position = None;
         for reply in replies {
-            let ReadOutput::Stats(part) = reply.found else { continue };
-            stats.rows += part.rows;
-            stats.bytes += part.bytes;
-            stats.history_bytes += part.history_bytes;
-            (stats.leases, stats.oldest_revision) = (part.leases, part.oldest_revision);
             if target.layout() == Layout::Ordered {
                 let owner = self.node.cluster()?.meta()?.owner(target.shard(b""));
                 let (term, index) = (reply.term, reply.applied);
@@ -103,7 +100,8 @@ impl Collections for Control {
                 revision = Some(reply.revision);
             }
         }
-        Ok(Description { settings: target.settings, stats, revision, position })
+        let quota_bytes = target.quota_bytes;
+        Ok(Description { settings: target.settings, stats, revision, position, quota_bytes })
     }
 
     async fn set_history(
@@ -121,6 +119,31 @@ impl Collections for Control {
             Verdict::Mismatch => Err(RequestError::HistoryRequired { collection: name }),
             _ => Ok(Ack { replay }),
         }
+    }
+
+    async fn quota(&self, call: Call, name: String) -> Result<Option<u64>, RequestError> {
+        let cluster = self.node.cluster()?;
+        self.router.catch_up_with_meta(&cluster, call).await?;
+        Ok(cluster.meta()?.collection(&name).and_then(|collection| collection.quota_bytes))
+    }
+
+    async fn set_quota(
+        &self,
+        call: Call,
+        name: String,
+        bytes: Option<u64>,
+    ) -> Result<Ack, RequestError> {
+        let cluster = &self.node.cluster()?;
+        let steps = Steps::new(call);
+        self.router.require_version(cluster, version::QUOTAS, steps.read().timeout).await?;
+        let change = CatalogChange::SetQuota { name: name.clone(), bytes };
+        let (result, replay) = self.router.meta_write(cluster, steps.write(), change).await?;
+        if result.verdict == Verdict::NotFound {
+            return Err(RequestError::NoSuchCollection { name });
+        }
+        // The caller's next write through this node should meet the new quota.
+        let _set_anyway = self.router.catch_up_with_meta(cluster, steps.read()).await;
+        Ok(Ack { replay })
     }
 
     async fn compact(

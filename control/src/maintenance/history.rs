@@ -1,7 +1,7 @@
 //! Keeps each shard's history in line with its collection's setting.
 //!
 //! The leader starts and stops the history of hashed collections, and trims the oldest changes of
-//! any collection that exceeds its retention, or the limit that a low disk or map sets.
+//! any collection that exceeds its retention, or the limit from its quota or a low disk or map.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -53,6 +53,8 @@ struct Stored {
     /// The part of the size limit that falls to this group.
     bytes_max: u64,
     bytes: u64,
+    /// The part of the collection that falls to this group, out of [`SHARDS`].
+    parts: u64,
     oldest: Vec<(ShardId, OldestChange)>,
 }
 
@@ -104,7 +106,15 @@ impl Maintainer<'_> {
     /// The most history that a collection may keep in this group, if space is low.
     fn space_limit(&self) -> Option<u64> {
         let gid = self.group.gid;
-        self.node.space.history_bytes_max(gid, self.cluster.view().voters(gid))
+        self.router.node.space.history_bytes_max(gid, self.cluster.view().voters(gid))
+    }
+
+    /// The most history that a collection's quota leaves it in this group, if it has more.
+    fn quota_limit(&self, name: &str, stored: &Stored) -> Option<u64> {
+        let usage = self.router.quota_usage(&*self.cluster.meta().ok()?, name)?;
+        let limit = usage.history_bytes_max() / u64::from(SHARDS) * stored.parts;
+        // Both sizes must be from one measurement, or a delete would lose its own history.
+        (usage.history_bytes > usage.history_bytes_max() && stored.bytes > limit).then_some(limit)
     }
 
     /// The trims that are due, oldest change first.
@@ -117,13 +127,17 @@ impl Maintainer<'_> {
         let mut trims = Vec::new();
         let space_limit = self.space_limit();
         let can_trim_newest = self.cluster.topology().cluster_version >= version::TRIM_NEWEST;
-        for (collection, stored) in catalog.stored(view)? {
+        for (collection, mut stored) in catalog.stored(view)? {
             let space_limit = space_limit.filter(|limit| stored.bytes > *limit);
-            let before_ms = stored.cutoff_ms(now_ms, space_limit);
-            if let Some((name, ..)) = catalog.kept.get(&collection) {
+            let name = catalog.kept.get(&collection).map(|(name, ..)| name);
+            let quota_limit = name.and_then(|name| self.quota_limit(name, &stored));
+            stored.bytes_max = stored.bytes_max.min(quota_limit.unwrap_or(u64::MAX));
+            let hard_limit = space_limit.into_iter().chain(quota_limit).min();
+            let before_ms = stored.cutoff_ms(now_ms, hard_limit);
+            if let Some(name) = name {
                 self.warn(name, &stored, now_ms.saturating_sub(before_ms), space_limit);
             }
-            let includes_newest = can_trim_newest && space_limit.is_some();
+            let includes_newest = can_trim_newest && hard_limit.is_some();
             for (shard, oldest) in stored.oldest {
                 let metadata = view.summary().metadata((shard, collection));
                 let step = trim(oldest, metadata, Cutoff { before_ms, includes_newest }, now_ms);
@@ -266,8 +280,15 @@ impl Catalog {
                 Layout::Ordered => retention.max_bytes,
                 Layout::Hashed => retention.max_bytes / u64::from(SHARDS) * owned,
             });
-            let new =
-                Stored { retention: kept.map(|it| it.2), bytes_max, bytes: 0, oldest: Vec::new() };
+            let is_ordered = kept.is_some_and(|(_, layout, _)| *layout == Layout::Ordered);
+            let parts = if is_ordered { SHARDS.into() } else { owned };
+            let new = Stored {
+                retention: kept.map(|it| it.2),
+                bytes_max,
+                bytes: 0,
+                parts,
+                oldest: Vec::new(),
+            };
             let stored = all.entry(collection).or_insert(new);
             stored.bytes += view.history_bytes(shard, collection)?;
             stored.oldest.push((shard, oldest));
@@ -290,6 +311,7 @@ mod tests {
             retention: Some(Retention { max_bytes: 100, max_age_ms }),
             bytes_max: 100,
             bytes,
+            parts: SHARDS.into(),
             oldest,
         }
     }

@@ -19,7 +19,7 @@ use api::{
 };
 use bytes::Bytes;
 use disk::Fault;
-use raft::Node;
+use raft::Router;
 use raft::group::Group;
 use raft::group::view::Cluster;
 use raft::group::writer::Origin;
@@ -37,7 +37,7 @@ type Partition = (ShardId, CollectionId);
 /// The maintenance of one data group on one node.
 #[derive(Clone, Copy)]
 pub(crate) struct Maintainer<'a> {
-    pub(crate) node: &'a Node,
+    pub(crate) router: &'a Router,
     pub(crate) cluster: &'a Cluster,
     pub(crate) group: &'a Group,
     pub(crate) warnings: &'a HistoryWarnings,

@@ -84,6 +84,7 @@ impl Salvage {
         let is_dropped =
             |name: &str| meta.collections.get(name).is_none_or(|it| dropped.contains(&it.id));
         extension.settings.retain(|name, _| !is_dropped(name));
+        extension.quotas.retain(|name, _| !is_dropped(name));
         // A lost shard's versions are unknown. The highest surviving version is the best estimate.
         let lost = ShardSet::ALL - newest.keys().copied().collect();
         let highest = newest.values().map(|it| it.0).max().filter(|_| !lost.is_empty());

@@ -310,7 +310,8 @@ fn the_shards_of_ordered_collections_move_last_and_alone() {
     let names = ["a", "b", "c"];
     for (id, name) in (1..).zip(names) {
         let (id, settings) = (api::CollectionId(id), Settings::ORDERED);
-        let collection = Collection { id, dropping: false, indexed: false, settings };
+        let collection =
+            Collection { id, dropping: false, indexed: false, settings, quota_bytes: None };
         Arc::make_mut(&mut model.meta.collections).insert(name.into(), collection);
     }
     let ordered = ShardSet::from_iter(names.map(|name| Layout::Ordered.shard(name, b"")));

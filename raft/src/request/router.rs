@@ -22,6 +22,7 @@ mod calls;
 mod execute;
 mod ordered;
 mod queries;
+mod quota;
 mod target;
 mod topology;
 mod write;
@@ -48,6 +49,7 @@ pub struct Router {
     /// The node.
     pub node: Arc<Node>,
     ids: RequestIds,
+    quotas: quota::Meters,
 }
 
 /// The shard of a row, and the group that currently owns it.
@@ -71,7 +73,8 @@ impl Owner {
 impl Router {
     /// Creates the router of `node`. `nonce` must be random for each process start.
     pub fn new(node: Arc<Node>, nonce: u64) -> Self {
-        Self { ids: RequestIds::new(nonce, Arc::clone(&node.peers.upgrade)), node }
+        let ids = RequestIds::new(nonce, Arc::clone(&node.peers.upgrade));
+        Self { node, ids, quotas: quota::Meters::default() }
     }
 
     fn attempts(&self, call: Call) -> Attempts {

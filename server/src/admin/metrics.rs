@@ -12,7 +12,8 @@
 //! # Limits
 //!
 //! Up to [`SCRAPES_MAX`](crate::options::SCRAPES_MAX) scrapes run at once, and further ones get
-//! 503. Labels have few values, all known to the node: never a key, a collection or a client.
+//! 503. Labels have few values, all known to the node: never a key or a client, and a collection
+//! only if it has a quota.
 
 mod catalogue;
 mod etcd;

@@ -138,17 +138,21 @@ async fn describe_briefly(session: &Arc<Session>) -> Result<Option<Description>,
     }
 }
 
-/// Lists `NOSPACE` while this node rejects writes for lack of space. That ends by itself, so
-/// disarming it does nothing.
+/// Lists `NOSPACE` while this node rejects writes for lack of space, or the store has used up its
+/// quota. That ends by itself, so disarming it does nothing.
 pub(super) async fn alarms(
     session: &Arc<Session>,
     request: wire::AlarmRequest,
 ) -> Result<wire::AlarmResponse, Error> {
-    let header = session.store.header(session.revision().await?);
+    let described = session.run_creating(false, |session, call, name| async move {
+        session.guard.describe_store(call, name).await
+    });
+    let described = described.await?;
+    let header = session.store.header(described.revision.unwrap_or_default());
     let status = session.store.state.service.status();
     let checks = session.store.state.service.readiness();
-    let is_full =
-        checks.iter().any(|check| check.name == Check::STORAGE && check.failure.is_some());
+    let is_full = described.quota().is_some_and(|usage| usage.exceeded)
+        || checks.iter().any(|check| check.name == Check::STORAGE && check.failure.is_some());
     let is_listed = match AlarmAction::try_from(request.action) {
         Ok(AlarmAction::Get) => is_full && request.alarm() != AlarmType::Corrupt,
         Ok(AlarmAction::Deactivate) => false,

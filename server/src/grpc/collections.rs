@@ -76,6 +76,14 @@ impl Collections for GrpcCall {
         .await
     }
 
+    async fn set_quota(&self, request: Request<kv::SetQuotaRequest>) -> GrpcResult<kv::Ack> {
+        self.change("collection", request, |guard, call, message| async move {
+            let name = collection(message.collection)?;
+            guard.set_quota(call, name, message.quota_bytes).await.map(ack)
+        })
+        .await
+    }
+
     async fn compact(&self, request: Request<kv::CompactRequest>) -> GrpcResult<kv::Ack> {
         self.change("collection", request, |guard, call, message| async move {
             guard.compact(call, collection(message.collection)?, message.revision).await.map(ack)
@@ -137,6 +145,11 @@ fn described(name: String, description: &Description) -> kv::DescribeCollectionR
         rows: stats.rows,
         bytes: stats.bytes,
         history_bytes: stats.history_bytes,
+        quota: description.quota().map(|usage| kv::QuotaUsage {
+            max_bytes: usage.max_bytes,
+            used_bytes: usage.used_bytes,
+            exceeded: usage.exceeded,
+        }),
         revision,
         oldest_revision: revision.map(|_| stats.oldest_revision),
         leases: revision.map(|_| stats.leases),

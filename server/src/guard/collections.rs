@@ -9,7 +9,7 @@ use api::service::{
 
 use super::Guard;
 use super::kv::{of_read, of_write};
-use crate::auth::principal::Principal;
+use crate::auth::principal::{Need, Principal};
 use crate::http::error::HttpError;
 
 impl Guard {
@@ -33,9 +33,19 @@ impl Guard {
         created.await.map(drop).map_err(of_read)
     }
 
-    /// Drops a collection, which requires `admin` on it.
+    /// Drops a collection, which requires `admin` on it. Its quota goes with it, so one that has a
+    /// quota requires `admin` on everything.
     pub(crate) async fn drop_collection(&self, call: Call, name: String) -> Result<Ack, HttpError> {
         let call = self.administer(call, &name)?;
+        if let Err(mut denied) = self.authorize(call.clone(), Need::Admin) {
+            let quota = self.state.service.quota(call.clone(), name.clone());
+            if quota.await.map_err(of_read)?.is_some() {
+                let advice = "delete its rows with `rdbctl del --prefix` instead";
+                let reason = "dropping this collection would remove its quota";
+                denied.text = format!("{}: {reason}; {advice}", denied.text).into();
+                return Err(denied);
+            }
+        }
         self.state.service.drop_collection(call, name).await.map_err(of_write)
     }
 
@@ -123,6 +133,21 @@ impl Guard {
     ) -> Result<Ack, HttpError> {
         let call = self.administer(call, &name)?;
         self.state.service.set_history(call, name, history).await.map_err(of_write)
+    }
+
+    /// Sets or removes a collection's quota. That requires `admin` on everything, so that a tenant
+    /// cannot raise its own.
+    pub(crate) async fn set_quota(
+        &self,
+        call: Call,
+        name: String,
+        bytes: Option<u64>,
+    ) -> Result<Ack, HttpError> {
+        let call = self.authorize(call, Need::Admin)?;
+        if bytes == Some(0) {
+            return Err(HttpError::bad_request("quota_bytes must be positive"));
+        }
+        self.state.service.set_quota(call, name, bytes).await.map_err(of_write)
     }
 
     /// Compacts a collection's history, which requires `admin` on it.

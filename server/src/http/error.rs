@@ -212,6 +212,7 @@ fn status_of(failure: &RequestError) -> (StatusCode, bool) {
         RequestError::Indexing | RequestError::ShardMoving { .. } => {
             (StatusCode::SERVICE_UNAVAILABLE, true)
         }
+        RequestError::QuotaExceeded { .. } => (StatusCode::INSUFFICIENT_STORAGE, false),
         RequestError::NoGroups => (StatusCode::SERVICE_UNAVAILABLE, false),
         RequestError::NotANumber | RequestError::Overflow | RequestError::ValueKeyConflict => {
             (StatusCode::CONFLICT, false)

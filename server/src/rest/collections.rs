@@ -1,6 +1,7 @@
 //! Serves `/v1/collections`: the list of collections, their settings and sizes, and compaction.
 
 use api::collection::{History, Layout, Retention, Settings};
+use api::quota::QuotaUsage;
 use api::service::{Ack, Description, RequestError};
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -25,15 +26,20 @@ pub(crate) struct NewCollection {
     history: Nullable<HistoryLimits>,
 }
 
-/// A change of a collection's settings.
+/// A change of one of a collection's settings.
 #[derive(Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(extend("required" = ["history"])))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(extend("minProperties" = 1, "maxProperties" = 1)))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct CollectionChange {
     /// How much history to keep. `null` disables it, which only a hashed collection allows.
     #[serde(default)]
     #[cfg_attr(test, schemars(with = "Option<HistoryLimits>"))]
     history: Nullable<HistoryLimits>,
+    /// The quota. `null` removes it. Requires `admin` on everything.
+    #[serde(default)]
+    #[cfg_attr(test, schemars(with = "Option<u64>", range(min = 1)))]
+    quota_bytes: Nullable<u64>,
 }
 
 /// The limits on a collection's history. A missing field takes the default of the layout.
@@ -91,6 +97,9 @@ pub(crate) struct CollectionInfo {
     bytes: u64,
     /// The size of the history.
     history_bytes: u64,
+    /// The quota and its usage, if the collection has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    quota: Option<QuotaUsage>,
     /// The current revision of an ordered collection.
     #[serde(skip_serializing_if = "Option::is_none")]
     revision: Option<u64>,
@@ -118,14 +127,15 @@ pub(crate) async fn describe(request: Request<'_>) -> Result<Reply, HttpError> {
     request.query(&[])?;
     let name = request.collection()?;
     let described = request.run(|guard, call| async move {
-        let Description { settings, stats, revision, .. } =
-            guard.describe_collection(call, name.clone()).await?;
+        let description = guard.describe_collection(call, name.clone()).await?;
+        let Description { settings, stats, revision, .. } = description;
         Ok(Reply::json(&CollectionInfo {
             name: CollectionName { name, layout: settings.layout },
             history: settings.retention(),
             rows: stats.rows,
             bytes: stats.bytes,
             history_bytes: stats.history_bytes,
+            quota: description.quota(),
             revision,
             oldest_revision: revision.and(Some(stats.oldest_revision)),
             leases: revision.and(Some(stats.leases)),
@@ -162,13 +172,18 @@ pub(crate) async fn change(mut request: Request<'_>) -> Result<Reply, HttpError>
     request.query(&[])?;
     let name = request.collection()?;
     let change: CollectionChange = json::object(&request.body(Kind::Json).await?, EXAMPLE)?;
-    let Nullable::Given(limits) = change.history else {
-        return Err(json::wrong("history is missing", EXAMPLE));
-    };
     let changed = request.run(|guard, call| async move {
-        let layout = guard.layout_to_administer(call.clone(), name.clone()).await?;
-        let history = history(limits, layout, &name)?;
-        guard.set_history(call, name, history).await.map(done)
+        match (change.history, change.quota_bytes) {
+            (Nullable::Given(limits), Nullable::Absent) => {
+                let layout = guard.layout_to_administer(call.clone(), name.clone()).await?;
+                let history = history(limits, layout, &name)?;
+                guard.set_history(call, name, history).await.map(done)
+            }
+            (Nullable::Absent, Nullable::Given(bytes)) => {
+                guard.set_quota(call, name, bytes).await.map(done)
+            }
+            _ => Err(json::wrong("give either history or quota_bytes", EXAMPLE)),
+        }
     });
     changed.await
 }

@@ -198,6 +198,9 @@ fn change_collection(state: &mut MetaState, change: &collection::CatalogChange) 
         collection::CatalogChange::Create { name, settings } => {
             return create_collection(state, name, *settings);
         }
+        collection::CatalogChange::SetQuota { name, bytes } => {
+            return set_quota(state, name, *bytes);
+        }
         collection::CatalogChange::SetHistory { name, history, if_unset } => {
             (name, *history, *if_unset)
         }
@@ -213,7 +216,19 @@ fn change_collection(state: &mut MetaState, change: &collection::CatalogChange) 
         return unchanged(Verdict::Already, collection.id);
     }
     collection.settings.history = history;
-    let name: Arc<str> = name.as_str().into();
+    update_collection(state, name, collection)
+}
+
+fn set_quota(state: &mut MetaState, name: &str, quota_bytes: Option<u64>) -> Step {
+    match state.collection(name).filter(|collection| !collection.dropping) {
+        None => bare(Verdict::NotFound),
+        Some(found) if found.quota_bytes == quota_bytes => unchanged(Verdict::Already, found.id),
+        Some(found) => update_collection(state, name, Collection { quota_bytes, ..found }),
+    }
+}
+
+fn update_collection(state: &mut MetaState, name: &str, collection: Collection) -> Step {
+    let name: Arc<str> = name.into();
     Arc::make_mut(&mut state.collections).insert(name.clone(), collection);
     advance(state);
     done(collection.id, vec![MetaChange::Counters, MetaChange::Collection(name)])
@@ -231,7 +246,8 @@ fn create_collection(state: &mut MetaState, name: &str, settings: Settings) -> S
     };
     let id = std::mem::replace(&mut state.next_collection, CollectionId(next));
     let name: Arc<str> = name.into();
-    let collection = Collection { id, dropping: false, indexed: false, settings };
+    let collection =
+        Collection { id, dropping: false, indexed: false, settings, quota_bytes: None };
     let before = Arc::make_mut(&mut state.collections).insert(name.clone(), collection);
     assert_eq!(before, None, "collection names are unique");
     advance(state);
@@ -247,7 +263,7 @@ fn begin_drop(state: &mut MetaState, name: &str) -> Step {
         return done(id, vec![]);
     }
     advance(state);
-    let dropping = Collection { id, dropping: true, indexed: false, settings };
+    let dropping = Collection { id, dropping: true, indexed: false, settings, quota_bytes: None };
     Arc::make_mut(&mut state.collections).insert(name.clone(), dropping);
     let drop = Drop { config: state.config, ..Drop::default() };
     Arc::make_mut(&mut state.drops).insert(id, drop);

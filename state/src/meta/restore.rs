@@ -41,6 +41,7 @@ impl MetaState {
         let changed = live.filter(|(_, it)| it.settings != Settings::default());
         let mut extension = Extension::default();
         extension.settings.extend(changed.map(|(name, it)| (name.to_string(), it.settings)));
+        extension.quotas.extend(self.quotas().map(|(name, bytes)| (name.to_owned(), bytes)));
         extension
     }
 }
@@ -69,20 +70,22 @@ pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
             changes.push(MetaChange::Counters);
             for backup::Collection { name, id, indexed } in collections {
                 let (id, settings) = (CollectionId(*id), Settings::default());
-                let it = Collection { id, dropping: false, indexed: *indexed, settings };
+                let it = Collection {
+                    id,
+                    dropping: false,
+                    indexed: *indexed,
+                    settings,
+                    quota_bytes: None,
+                };
                 Arc::make_mut(&mut state.collections).insert(name.as_str().into(), it);
                 changes.push(MetaChange::Collection(name.as_str().into()));
             }
         }
         Restore::Settings(all) => {
-            state.config.0 += 1;
-            changes.push(MetaChange::Counters);
-            for (name, settings) in all {
-                if let Some(it) = Arc::make_mut(&mut state.collections).get_mut(name.as_str()) {
-                    it.settings = *settings;
-                    changes.push(MetaChange::Collection(name.as_str().into()));
-                }
-            }
+            changes = configure(state, all, |collection, settings| collection.settings = settings);
+        }
+        Restore::Quotas(all) => {
+            changes = configure(state, all, |collection, max| collection.quota_bytes = Some(max));
         }
         // A new cluster's watermark is 0 until the first run of the restore raises it.
         Restore::Jump(sequence) if state.sharding.watermark.sequence == 0 => {
@@ -111,4 +114,21 @@ pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
         }
     }
     Step { outcome: Outcome::bare(Verdict::Done, state.config.0), changes }
+}
+
+/// Gives each of the named collections its value.
+fn configure<T: Copy>(
+    state: &mut MetaState,
+    values: &[(String, T)],
+    set: impl Fn(&mut Collection, T),
+) -> Vec<MetaChange> {
+    state.config.0 += 1;
+    let mut changes = vec![MetaChange::Counters];
+    for (name, value) in values {
+        if let Some(collection) = Arc::make_mut(&mut state.collections).get_mut(name.as_str()) {
+            set(collection, *value);
+            changes.push(MetaChange::Collection(name.as_str().into()));
+        }
+    }
+    changes
 }

@@ -8,7 +8,7 @@
 //! * `4 | group:4` -> `state:1`, 1 for active
 //! * `5 | shard:2` -> `owner:4 | epoch:8 | 0:1`; owner 0 means no owner
 //! * `6 | collection name` -> `cid:4 | state:1`, 1 for active, 2 for dropping, 3 for active and
-//!   indexed by value
+//!   indexed by value; optionally followed by the settings as JSON, and then by `quota:8`
 //! * `7 | cid:4` -> `config:8 | fenced | swept`, each `count:4 | group:4...`
 //! * `8` -> the topology as JSON, from cluster version 1 on; without this row, all initial members
 //!   vote in every group
@@ -318,9 +318,10 @@ fn collection_body(collection: &Collection) -> Vec<u8> {
         Collection { .. } => COLLECTION_ACTIVE,
     };
     // Without settings, the row is as releases before cluster version 4 wrote it.
-    let has_settings = collection.settings != Settings::default();
+    let quota = Vec::from_iter(collection.quota_bytes.into_iter().flat_map(u64::to_be_bytes));
+    let has_settings = collection.settings != Settings::default() || !quota.is_empty();
     let settings = if has_settings { json_body(&collection.settings) } else { Vec::new() };
-    [collection.id.0.to_be_bytes().as_slice(), &[state], &settings].concat()
+    [collection.id.0.to_be_bytes().as_slice(), &[state], &settings, &quota].concat()
 }
 
 fn read_collection(body: &mut Reader) -> Result<Collection, Malformed> {
@@ -334,7 +335,9 @@ fn read_collection(body: &mut Reader) -> Result<Collection, Malformed> {
         }
     };
     let settings = (!body.is_empty()).then(|| topology::decode(&body.bytes("settings")?));
-    Ok(Collection { id, dropping, indexed, settings: settings.transpose()?.unwrap_or_default() })
+    let settings = settings.transpose()?.unwrap_or_default();
+    let quota_bytes = (!body.is_empty()).then(|| body.u64("quota")).transpose()?;
+    Ok(Collection { id, dropping, indexed, settings, quota_bytes })
 }
 
 fn drop_body(drop: &Drop) -> Vec<u8> {
@@ -385,11 +388,12 @@ mod tests {
         let (cluster, groups) = (ClusterId([1; 16]), BTreeSet::from([GroupId(1), GroupId(2)]));
         let member = Member { name: "n0".into(), peer: "n0:7402".into(), ..Member::default() };
         let owner = ShardOwner { group: Some(GroupId(2)), epoch: Epoch(7) };
-        let collection = |dropping, indexed| Collection {
+        let collection = |dropping, indexed: bool| Collection {
             id: CollectionId(3),
             dropping,
             indexed,
             settings: Settings::default(),
+            quota_bytes: indexed.then_some(1 << 30),
         };
         let drop = Drop { config: ConfigVersion(9), fenced: groups.clone(), swept: groups };
         let sharding: Sharding = topology::decode(crate::meta::tests::SHARDING.as_bytes()).unwrap();

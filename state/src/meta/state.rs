@@ -71,6 +71,8 @@ pub struct Collection {
     pub indexed: bool,
     /// The collection's layout and history setting.
     pub settings: Settings,
+    /// The collection's quota, if it has one.
+    pub quota_bytes: Option<u64>,
 }
 
 /// The progress of dropping a collection.
@@ -111,6 +113,12 @@ impl MetaState {
     /// The collection that has this name now, whether it is being dropped or not.
     pub fn collection(&self, name: &str) -> Option<Collection> {
         self.collections.get(name).copied()
+    }
+
+    /// The names and quotas of the collections that have one.
+    pub fn quotas(&self) -> impl Iterator<Item = (&str, u64)> {
+        let all = self.collections.iter();
+        all.filter_map(|(name, collection)| Some((&**name, collection.quota_bytes?)))
     }
 
     /// Whether the collection of this name is being dropped.

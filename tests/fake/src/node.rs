@@ -353,7 +353,25 @@ impl Collections for Fake {
             stats.rows += 1;
             stats.bytes += (key.len() + value.len()) as u64;
         }
-        Ok(Description { settings, stats, revision, position: None })
+        let quota_bytes = world.quotas.get(&name).copied().flatten();
+        Ok(Description { settings, stats, revision, position: None, quota_bytes })
+    }
+
+    async fn quota(&self, _: Call, name: String) -> Result<Option<u64>, RequestError> {
+        Ok(self.world.lock().quotas.get(&name).copied().flatten())
+    }
+
+    async fn set_quota(
+        &self,
+        call: Call,
+        name: String,
+        bytes: Option<u64>,
+    ) -> Result<Ack, RequestError> {
+        let after = self.fault(call).await?;
+        let mut world = self.world.lock();
+        world.settings(&name)?;
+        world.quotas.insert(name, bytes);
+        after.map_or(Ok(Ack { replay: false }), Err)
     }
 
     async fn set_history(

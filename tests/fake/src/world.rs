@@ -17,6 +17,8 @@ pub(crate) struct World {
     pub(crate) collections: BTreeMap<String, Rows>,
     /// The settings of the collections that were created explicitly.
     pub(crate) settings: BTreeMap<String, Settings>,
+    /// The quotas, which are reported but not enforced.
+    pub(crate) quotas: BTreeMap<String, Option<u64>>,
     /// The lifetime of each version that was written with one. Nothing ever expires.
     pub(crate) lifetimes: HashMap<u64, Lifetime>,
     pub(crate) version: u64,

@@ -13,6 +13,7 @@ use super::plaintext::Plaintext;
 use crate::cluster::{
     self, GroupState, NodeState, Overview, Role, Settings, Step, Transfer, Warning,
 };
+use crate::quota::QuotaUsage;
 use crate::status::{
     Diagnostics, GroupStatus, PeerLatency, ReplicaState, ReplicaStatus, SnapshotStatus, Status,
     StorageStatus,
@@ -56,6 +57,9 @@ pub struct Report {
     /// Warnings about collections whose size limit leaves them little history.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub history_warnings: Vec<String>,
+    /// The usage of each collection that has a quota, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub quotas: BTreeMap<String, QuotaUsage>,
     /// The cluster id of each node of another cluster that a node is in contact with, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub foreign_nodes: BTreeMap<String, String>,
@@ -197,6 +201,7 @@ impl Report {
             warnings: overview.warnings.clone(),
             auth_warnings: auth_warnings(&statuses),
             history_warnings: Vec::new(),
+            quotas: BTreeMap::new(),
             foreign_nodes: BTreeMap::new(),
         }
     }
@@ -225,6 +230,12 @@ impl Report {
                 group.recent_elections = group.recent_elections.max(seen);
             }
             self.foreign_nodes.append(&mut diagnostics.foreign_nodes);
+            for (name, usage) in diagnostics.quotas {
+                // A node whose replica lags must not hide a warning.
+                if self.quotas.get(&name).is_none_or(|known| known.used_bytes < usage.used_bytes) {
+                    self.quotas.insert(name, usage);
+                }
+            }
             short_histories.append(&mut diagnostics.short_histories);
             low_space_histories.append(&mut diagnostics.low_space_histories);
         }
@@ -232,7 +243,8 @@ impl Report {
         self.history_warnings = Vec::from_iter(short_histories.iter().map(|name| {
             format!(
                 "the collection {name:?} keeps less than ten minutes of history, so slow watches \
-                 fail; raise its limit with `rdbctl collections set NAME --max-bytes SIZE`"
+                 fail; raise its limit with `rdbctl collections set NAME --max-bytes SIZE`, \
+                 and its quota if it has one"
             )
         }));
         self.history_warnings.extend(low_space_histories.iter().map(|name| {

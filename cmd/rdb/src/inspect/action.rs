@@ -70,6 +70,12 @@ pub(super) fn collection_change(change: &CatalogChange) -> String {
             let (layout, history) = (settings.layout.name(), history(settings.history));
             format!("create {layout} collection {name:?}, history {history}")
         }
+        CatalogChange::SetQuota { name, bytes: Some(bytes) } => {
+            format!("set the quota of collection {name:?} to {bytes} bytes")
+        }
+        CatalogChange::SetQuota { name, bytes: None } => {
+            format!("remove the quota of collection {name:?}")
+        }
         CatalogChange::SetHistory { name, history: setting, if_unset } => {
             let condition = if *if_unset { ", if it is unset" } else { "" };
             format!("set the history of collection {name:?} to {}{condition}", history(*setting))

@@ -24,6 +24,7 @@ use crate::table::Table;
   rdbctl collections create jobs --ordered
   rdbctl collections show jobs
   rdbctl collections set users --history on --max-age 6h
+  rdbctl collections set users --quota 8GiB
   rdbctl collections compact jobs 7
   rdbctl collections drop users --yes"
 )]
@@ -40,17 +41,17 @@ pub(super) enum CollectionsCommand {
         #[command(flatten)]
         idempotency: IdempotencyFlags,
     },
-    /// Show a collection's layout, size and history.
+    /// Show a collection's layout, size, quota and history.
     Show {
         /// Collection name.
         name: String,
     },
-    /// Change how much history a collection keeps. Limits that are not given stay as they are.
+    /// Change a collection's quota or history. Limits that are not given stay as they are.
     Set {
         /// Collection name.
         name: String,
         #[command(flatten)]
-        flags: settings::HistoryFlags,
+        flags: settings::SettingFlags,
     },
     /// Discard the history of an ordered collection before a revision.
     Compact {
@@ -94,8 +95,18 @@ pub(super) async fn run(
             settings::show(&client.collection(name).await.map_err(read_error)?, format).into()
         }
         CollectionsCommand::Set { name, flags } => {
-            let current = client.collection(name).await.map_err(read_error)?.history;
-            client.set_history(name, flags.apply(current)?).await.map_err(repeatable)?;
+            let mut history = None;
+            if flags.changes_history() {
+                let current = client.collection(name).await.map_err(read_error)?.history;
+                history = Some(flags.history(current)?);
+            }
+            // The quota needs the wider permission, so a denial leaves both unchanged.
+            if let Some(settings::Quota(bytes)) = flags.quota {
+                client.set_quota(name, bytes).await.map_err(repeatable)?;
+            }
+            if let Some(history) = history {
+                client.set_history(name, history).await.map_err(repeatable)?;
+            }
             collection(name, "changed", format).into()
         }
         CollectionsCommand::Compact { name, revision } => {

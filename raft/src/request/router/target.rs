@@ -14,18 +14,26 @@ pub struct Target<'n> {
     pub id: CollectionId,
     /// The settings. The layout belongs to the id, but the history setting can change.
     pub settings: Settings,
+    /// The quota, if there is one.
+    pub quota_bytes: Option<u64>,
 }
 
 impl<'n> Target<'n> {
     /// The collection that serves requests for `name` in this view.
     pub(super) fn of(meta: &MetaState, name: &'n str) -> Option<Self> {
         let collection = meta.collection(name).filter(|collection| !collection.dropping)?;
-        Some(Self { name, id: collection.id, settings: collection.settings })
+        Some(Self {
+            name,
+            id: collection.id,
+            settings: collection.settings,
+            quota_bytes: collection.quota_bytes,
+        })
     }
 
     /// Stands in for a collection that does not exist. It is empty, and has no revision.
     pub fn missing(name: &'n str, layout: Layout) -> Self {
-        Self { name, id: CollectionId::NONE, settings: Settings { layout, ..Settings::default() } }
+        let settings = Settings { layout, ..Settings::default() };
+        Self { name, id: CollectionId::NONE, settings, quota_bytes: None }
     }
 
     /// The layout.

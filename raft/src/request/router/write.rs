@@ -9,6 +9,8 @@
 //! * A command that would create the collection is sent as a probe, without an issue time. The
 //!   group replays or rejects a known id, and never runs the probe. The collection is created only
 //!   for a new id (U7).
+//!
+//! A write beyond its collection's quota is sent as a probe too, if it may be a retry.
 
 use bytes::Bytes;
 
@@ -35,11 +37,25 @@ enum Creation {
     Done,
 }
 
+/// Where a command stands with its collection's quota.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Admission {
+    /// The request's id came from outside, so it may have run before.
+    MayBeRetry,
+    /// The quota is used up, so the attempt only looks for the outcome of an earlier run.
+    Probing,
+    /// The request has not run before.
+    New,
+    /// The command may run. That is never revoked, because an attempt may have run since.
+    Granted,
+}
+
 /// A command on its way to the group of its shard.
 struct Submission<'a> {
     name: &'a str,
     action: Action,
     creation: Creation,
+    admission: Admission,
     /// The collection of the last attempt.
     target: Option<Target<'a>>,
     /// Whether further attempts must go to that same incarnation of the collection.
@@ -55,6 +71,8 @@ impl Router {
         name: &'n str,
         action: Action,
     ) -> Result<(Executed, Target<'n>), RequestError> {
+        let admission =
+            if call.request_id.is_some() { Admission::MayBeRetry } else { Admission::New };
         let (cluster, attempts) = (&self.node.cluster()?, &mut self.attempts(call));
         let version = action.cluster_version();
         if version > 0 {
@@ -64,6 +82,7 @@ impl Router {
             name,
             action,
             creation: Creation::Unprobed,
+            admission,
             target: None,
             is_pinned: false,
         };
@@ -89,8 +108,14 @@ impl Router {
         read: &Attempts,
     ) -> Result<(), RequestError> {
         let (name, action, creation) = (target.name, Action::Maintain(step), Creation::Unprobed);
-        let mut submission =
-            Submission { name, action, creation, target: Some(target), is_pinned: true };
+        let mut submission = Submission {
+            name,
+            action,
+            creation,
+            admission: Admission::Granted,
+            target: Some(target),
+            is_pinned: true,
+        };
         let attempts = &mut self.attempts(Call::within(read.left()));
         match self.execute(cluster, &mut submission, attempts).await {
             Ok(_) | Err(RequestError::Dropped) => Ok(()),
@@ -126,18 +151,29 @@ impl Proposal for Submission<'_> {
         if let Action::Write { ordered, .. } = &mut self.action {
             *ordered = target.layout() == Layout::Ordered;
         }
-        let is_probe = self.is_probe(target);
+        if target.quota_bytes.is_none() || !self.action.grows_state() {
+            self.admission = Admission::Granted;
+        } else if self.admission != Admission::Granted {
+            Box::pin(self.admit(router, target, attempts)).await?;
+        }
+        let is_probe = self.is_probe(target) || self.admission == Admission::Probing;
         let owner = router.place(cluster, target.shard(self.action.key()), false, attempts).await?;
         let owner = owner.ok_or_else(|| attempts.give_up(GroupId::META, RequestError::NoGroups))?;
         Ok(Destination { owner, collection: target.id, is_probe })
     }
 
     fn encode(&self, _: &Cluster, header: Header, _: &Attempts) -> Bytes {
-        Command { header, action: self.action.clone() }.encode()
+        // The group reads only the header of a probe, and rejected data must not fill the log.
+        let is_probing = self.admission == Admission::Probing;
+        let action = if is_probing { Action::Compact(0) } else { self.action.clone() };
+        Command { header, action }.encode()
     }
 
     fn probe_passed(&mut self) {
-        self.creation = Creation::Allowed;
+        match self.admission {
+            Admission::Probing => self.admission = Admission::New,
+            _ => self.creation = Creation::Allowed,
+        }
     }
 
     fn is_pinned(&self) -> bool {
@@ -149,6 +185,21 @@ impl<'a> Submission<'a> {
     /// Whether an attempt on `target` only checks if the request has run before.
     fn is_probe(&self, target: Target<'_>) -> bool {
         target.id == CollectionId::NONE && self.action.creates().is_some()
+    }
+
+    /// Checks the quota. Fails only for a request that is known not to have run.
+    async fn admit(
+        &mut self,
+        router: &Router,
+        target: Target<'_>,
+        attempts: &Attempts,
+    ) -> Result<(), RequestError> {
+        self.admission = match router.admit(target, &self.action, attempts.left()).await {
+            Ok(()) => Admission::Granted,
+            Err(exceeded) if self.admission == Admission::New => return Err(exceeded),
+            Err(_) => Admission::Probing,
+        };
+        Ok(())
     }
 
     /// Looks up the collection for the next attempt, and creates it if that is allowed.
@@ -214,7 +265,7 @@ impl<'a> Submission<'a> {
             Verdict::TooLarge => Err(RequestError::TOO_MANY_COLLECTIONS),
             Verdict::Done => {
                 self.creation = Creation::Done;
-                Ok(Target { name, id: created.collection, settings })
+                Ok(Target { name, id: created.collection, settings, quota_bytes: None })
             }
             // Another request was first, and may have chosen the other layout.
             _ => {

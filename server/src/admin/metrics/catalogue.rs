@@ -100,6 +100,12 @@ metrics! {
         "Collections led here whose history is trimmed early for lack of disk or map space.";
     SHORT_HISTORIES: Gauge "rdb_history_short_collections" [],
         "Collections led here whose size limit leaves less than ten minutes of history.";
+    QUOTA: Gauge "rdb_collection_quota_bytes" ["collection"],
+        "The quota of each collection that has one.";
+    QUOTA_USED: Gauge "rdb_collection_quota_used_bytes" ["collection"],
+        "The size of the rows and leases that count against the quota.";
+    QUOTA_EXCEEDED: Gauge "rdb_collection_quota_exceeded" ["collection"],
+        "1 while the collection rejects writes because of its quota.";
 
     AUTH_ENABLED: Gauge "rdb_auth_enabled" [],
         "1 if auth is enabled, else 0.";

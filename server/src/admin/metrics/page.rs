@@ -3,6 +3,7 @@
 use api::cluster::{GroupState, NodeState, Overview, WarningCode};
 use api::meter::Distribution;
 use api::metrics::{GroupMetrics, Metrics};
+use api::quota::QuotaUsage;
 use api::status::{AuthStatus, Diagnostics, Status};
 use api::{GroupId, ShardSet};
 
@@ -23,6 +24,7 @@ pub(super) fn write(state: &ServerState, format: Format) -> String {
     let diagnostics = state.service.diagnostics();
     page.family(&metric::LOW_SPACE_HISTORIES).sample(&[], diagnostics.low_space_histories.len());
     page.family(&metric::SHORT_HISTORIES).sample(&[], diagnostics.short_histories.len());
+    of_quotas(&mut page, &diagnostics);
     of_auth(&mut page, state);
     of_connections(&mut page, &state.counters);
     of_certificates(&mut page, state);
@@ -41,6 +43,18 @@ fn of_node(page: &mut Exposition, state: &ServerState) {
     for check in health::checks(state) {
         checks.sample(&["readyz", check.name], u8::from(check.failure.is_none()));
     }
+}
+
+fn of_quotas(page: &mut Exposition, diagnostics: &Diagnostics) {
+    let mut write = |metric: &'static Metric, value: fn(&QuotaUsage) -> u64| {
+        let mut family = page.family(metric);
+        for (name, usage) in &diagnostics.quotas {
+            family.sample(&[name], value(usage));
+        }
+    };
+    write(&metric::QUOTA, |usage| usage.max_bytes);
+    write(&metric::QUOTA_USED, |usage| usage.used_bytes);
+    write(&metric::QUOTA_EXCEEDED, |usage| usage.exceeded.into());
 }
 
 fn of_requests(page: &mut Exposition, state: &ServerState, metrics: &Metrics) {

@@ -115,6 +115,7 @@ fn a_full_catalogue_takes_no_more_and_forgets_what_is_swept() {
                 dropping: false,
                 indexed: false,
                 settings: Default::default(),
+                quota_bytes: None,
             },
         )
     });

@@ -14,7 +14,10 @@ use crate::{size, value};
 /// The flags of `collections set`. At least one must be given.
 #[derive(Debug, Args)]
 #[group(required = true)]
-pub(crate) struct HistoryFlags {
+pub(crate) struct SettingFlags {
+    /// Size at which writes that add data are rejected, such as 8GiB, or `none`.
+    #[arg(long, value_name = "SIZE", value_parser = quota)]
+    pub(super) quota: Option<Quota>,
     /// Whether to record changes, which watches need. An ordered collection always does.
     #[arg(long, value_enum)]
     history: Option<Switch>,
@@ -36,9 +39,17 @@ enum Switch {
 #[derive(Clone, Copy, Debug)]
 struct Age(Option<Duration>);
 
-impl HistoryFlags {
-    /// Returns the new setting. A limit without a flag keeps its `current` value.
-    pub(super) fn apply(&self, current: Option<Retention>) -> Result<History, CommandError> {
+/// A quota in bytes, or `None` for no limit.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Quota(pub(super) Option<u64>);
+
+impl SettingFlags {
+    pub(super) fn changes_history(&self) -> bool {
+        self.history.is_some() || self.max_bytes.is_some() || self.max_age.is_some()
+    }
+
+    /// Returns the new history setting. A limit without a flag keeps its `current` value.
+    pub(super) fn history(&self, current: Option<Retention>) -> Result<History, CommandError> {
         if self.history == Some(Switch::Off) {
             if self.max_bytes.is_some() || self.max_age.is_some() {
                 let message = "--history off cannot be combined with limits".to_owned();
@@ -68,6 +79,9 @@ pub(super) fn show(it: &Collection, format: OutputFormat) -> String {
         ("layout", Some(it.layout.name().to_owned())),
         ("rows", Some(it.rows.to_string())),
         ("size", Some(bytes(it.bytes))),
+        ("quota", it.quota.map(|usage| bytes(usage.max_bytes))),
+        ("quota used", it.quota.map(|usage| bytes(usage.used_bytes))),
+        ("quota exceeded", it.quota.filter(|usage| usage.exceeded).map(|_| "yes".to_owned())),
         ("revision", number(it.revision)),
         ("oldest revision", number(it.oldest_revision)),
         ("leases", number(it.leases)),
@@ -90,6 +104,14 @@ pub(super) fn show(it: &Collection, format: OutputFormat) -> String {
 fn bytes(text: &str) -> Result<u64, String> {
     let bytes = text.parse().ok().or_else(|| cli::size::parse(text));
     bytes.ok_or_else(|| "expected a size such as 512MiB or 2GiB".to_owned())
+}
+
+fn quota(text: &str) -> Result<Quota, String> {
+    match bytes(text) {
+        Ok(bytes @ 1..) => Ok(Quota(Some(bytes))),
+        _ if text == "none" => Ok(Quota(None)),
+        _ => Err("expected a positive size such as 8GiB, or `none` to remove the quota".to_owned()),
+    }
 }
 
 fn age(text: &str) -> Result<Age, String> {
