@@ -126,7 +126,8 @@ fn fuzz_payloads() {
         let payload = Payload(Bytes::copy_from_slice(input.bytes));
         match input.decode(|_| payload.decode()) {
             Ok((time_ms, content)) => {
-                assert_eq!(Payload::encode(time_ms, &content), payload);
+                let version = if payload.is_metered() { crate::version::LATEST } else { 0 };
+                assert_eq!(Payload::encode_for(version, time_ms, &content), payload);
                 Taken::Read
             }
             Err(malformed) => Taken::refused(malformed),

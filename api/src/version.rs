@@ -40,6 +40,9 @@ pub const ETCD_SNAPSHOTS: u32 = 5;
 /// Trimming the newest revision of an ordered collection.
 pub const TRIM_NEWEST: u32 = 5;
 
+/// Log entries whose cost is bounded in all collections: see [`crate::Payload::is_metered`].
+pub const METERED_ENTRIES: u32 = 5;
+
 /// Quotas of collections.
 pub const QUOTAS: u32 = 5;
 

@@ -90,6 +90,7 @@ impl Machine {
         let (stamp_ms, content) = payload.decode().map_err(malformed)?;
         let now_ms = self.time.advance(&tables, txn, stamp_ms.max(content.earliest_ms()))?;
         self.dedup.begin(&tables, txn, now_ms, index)?;
+        rows.is_metered = payload.is_metered();
         let mut results = Vec::new();
         match content {
             Content::Commands(commands) => {

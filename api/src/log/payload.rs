@@ -12,6 +12,7 @@ use crate::id::{CollectionId, ConfigVersion, Epoch, MoveId, ShardId};
 use crate::limits::{BATCH_COMMANDS_MAX, COLLECTIONS_MAX, SHARDS};
 use crate::moves::MoveOp;
 use crate::reshard::Watermark;
+use crate::version::METERED_ENTRIES;
 
 /// The encoded content of one log entry. It is cheap to clone.
 #[derive(Clone, PartialEq, Eq, Default)]
@@ -81,6 +82,7 @@ pub struct Prepare {
 }
 
 const VERSION: u8 = 1;
+const VERSION_METERED: u8 = 2;
 const KIND_COMMANDS: u8 = 1;
 const KIND_ASSIGN: u8 = 2;
 const KIND_FENCE: u8 = 3;
@@ -94,19 +96,30 @@ const KIND_SKIP_TIME: u8 = 9;
 impl Payload {
     /// Encodes `content` with the leader's timestamp.
     pub fn encode(time_ms: u64, content: &Content) -> Self {
+        Self::encode_for(0, time_ms, content)
+    }
+
+    /// Like [`Self::encode`], in the newest format that a cluster of this version can apply.
+    pub fn encode_for(cluster_version: u32, time_ms: u64, content: &Content) -> Self {
         let mut buf = BytesMut::with_capacity(content.size_hint());
-        buf.put_u8(VERSION);
+        buf.put_u8(if cluster_version >= METERED_ENTRIES { VERSION_METERED } else { VERSION });
         buf.put_u8(content.kind());
         buf.put_u64(time_ms);
         content.encode_body(&mut buf);
         Self(buf.freeze())
     }
 
+    /// Whether all stored rows that the entry touches count towards its bounds, by their size. The
+    /// entry must say so itself, because a data group's state does not know the cluster version.
+    pub fn is_metered(&self) -> bool {
+        self.0.first() == Some(&VERSION_METERED)
+    }
+
     /// Decodes the timestamp and the content. Commands stay encoded.
     pub fn decode(&self) -> Result<(u64, Content), Malformed> {
         let mut reader = Reader::new(self.0.clone());
         let version = reader.u8("payload version")?;
-        if version != VERSION {
+        if !matches!(version, VERSION | VERSION_METERED) {
             return Err(Malformed::UnknownTag { field: "payload version", tag: version.into() });
         }
         let kind = reader.u8("payload kind")?;
@@ -261,10 +274,10 @@ mod tests {
 
     #[test]
     fn unknown_versions_and_kinds_are_rejected() {
-        let version = Payload(Bytes::from_static(b"\x02\x01\0\0\0\0\0\0\0\0"));
+        let version = Payload(Bytes::from_static(b"\x03\x01\0\0\0\0\0\0\0\0"));
         let kind = Payload(Bytes::from_static(b"\x01\x63\0\0\0\0\0\0\0\0"));
         let unknown = |field, tag| Err(Malformed::UnknownTag { field, tag });
-        assert_eq!(version.decode(), unknown("payload version", 2));
+        assert_eq!(version.decode(), unknown("payload version", 3));
         assert_eq!(kind.decode(), unknown("payload kind", 99));
     }
 

@@ -30,7 +30,7 @@ use tokio::sync::{RwLock, Semaphore, watch};
 use tokio::time::Instant;
 
 use api::meter::{Counter, DurationHistogram};
-use api::{GroupId, NodeId, Unavailable};
+use api::{Content, GroupId, NodeId, Payload, Unavailable};
 use state::{Applied, Store};
 
 use self::changes::LeaderChanges;
@@ -337,6 +337,12 @@ impl Shared {
     pub(crate) fn stamp_ms(&self, earliest_ms: u64) -> u64 {
         let term = self.leadership.borrow().term;
         self.time.stamp(term, self.clock_ms().max(earliest_ms))
+    }
+
+    /// Stamps and encodes an entry that this node proposes.
+    pub(crate) fn payload(&self, content: &Content) -> Payload {
+        let cluster_version = self.cluster.view().topology.cluster_version;
+        Payload::encode_for(cluster_version, self.stamp_ms(content.earliest_ms()), content)
     }
 
     /// The wall time that this node's clock and those of a majority support.

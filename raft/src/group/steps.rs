@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use api::{CommandResults, Content, Payload, Unavailable};
+use api::{CommandResults, Content, Unavailable};
 use disk::Fault;
 
 use crate::group::Group;
@@ -23,7 +23,7 @@ impl Group {
     /// Proposes an entry and waits until it is applied.
     pub async fn propose(&self, content: Content) -> Result<CommandResults, Unavailable> {
         let _under_way = self.proposals.read().await;
-        let payload = Payload::encode(self.shared.stamp_ms(content.earliest_ms()), &content);
+        let payload = self.shared.payload(&content);
         drop(content);
         self.handle.propose(self.gid, payload, Arc::clone(&self.commits)).await
     }

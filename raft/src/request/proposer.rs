@@ -9,7 +9,7 @@ use bytes::Bytes;
 use failpoints::InjectedBug;
 use tokio::time::{Instant, timeout};
 
-use api::{Command, CommandResult, Content, GroupId, MetaCommand, NodeId, Payload, Unavailable};
+use api::{Command, CommandResult, Content, GroupId, MetaCommand, NodeId, Unavailable};
 
 use super::confirmations::Confirmations;
 use super::forward;
@@ -80,7 +80,7 @@ impl Propose for Proposer {
                 let Shared { cluster, pacing, .. } = &*self.group;
                 pacing.proposed(commands.len(), cluster.me, cluster.view().voters(group));
                 let content = Content::Commands(commands);
-                let payload = Payload::encode(self.group.stamp_ms(0), &content);
+                let payload = self.group.payload(&content);
                 let (handle, commits) =
                     (self.group.handle.clone(), Arc::clone(&self.group.commits));
                 let proposals = Arc::clone(&self.group.proposals);

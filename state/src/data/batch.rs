@@ -12,28 +12,21 @@ use failpoints::InjectedBug;
 use heed::RwTxn;
 
 use super::mutation::Mutation;
+use super::work::WorkBudget;
 use super::write::ValueBudget;
 use crate::dedup::Dedup;
 use crate::format::move_changes::ChangeRecorder;
 use crate::format::shards::Ownership;
 use crate::format::time::TimeOffset;
+use crate::rows::partition::PartitionReader;
 use crate::rows::table::RowTable;
-
-/// Once an entry has caused this much [`work`], its further commands that write history are
-/// rejected. Otherwise 1,024 small appends to a large value would add a gigabyte of undo rows.
-const ENTRY_WORK_MAX: u64 = 64 << 20;
 
 /// The rows that all maintenance commands of one entry may delete together, and their size.
 const STEP_ROWS_MAX: usize = 2_000;
 const STEP_BYTES_MAX: u64 = 4 << 20;
 
-/// The cost of handling rows of this total size, in bytes.
-pub(super) fn work(rows: u64, bytes: u64) -> u64 {
-    256 * rows + bytes
-}
-
 /// Whether the action is for an ordered collection, and so starts its history if there is none.
-fn is_ordered(action: &Action) -> bool {
+pub(super) fn is_ordered(action: &Action) -> bool {
     action.needs_ordered() || matches!(action, Action::Write { ordered: true, .. })
 }
 
@@ -61,8 +54,7 @@ pub(crate) struct Batch {
     now_ms: u64,
     values: ValueBudget,
     steps: StepBudget,
-    /// The row table's work before the entry.
-    work_before: u64,
+    work: WorkBudget,
     /// The index of the entry, and the number of the current command within it.
     place: (u64, u16),
 }
@@ -73,7 +65,7 @@ impl Batch {
             now_ms,
             values: ValueBudget(RESULT_VALUES_BYTES_MAX),
             steps: StepBudget { rows: STEP_ROWS_MAX, bytes: STEP_BYTES_MAX },
-            work_before: rows.work,
+            work: WorkBudget::new(rows),
             place: (index, 0),
         }
     }
@@ -106,12 +98,8 @@ impl Batch {
             return rejected(ApplyError::Stale { group_time_ms: self.now_ms });
         }
         let partition = (header.shard, header.collection);
-        // A renewal is cheap, and must not wait.
-        let is_renewal = is_lease && !action.is_deduplicated();
-        if rows.work - self.work_before >= ENTRY_WORK_MAX
-            && !is_renewal
-            && (is_ordered(action) || rows.summary.metadata(partition).is_some())
-        {
+        let reader = PartitionReader { rows, txn, partition, interrupt: None };
+        if !self.work.admit(reader, action)? {
             return rejected(ApplyError::Overloaded);
         }
         rows.recorder = (shard.state == Ownership::Sending)

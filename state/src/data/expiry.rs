@@ -17,8 +17,9 @@ use api::watch::Cause;
 use disk::Fault;
 use failpoints::InjectedBug;
 
-use super::batch::{StepBudget, work};
+use super::batch::StepBudget;
 use super::mutation::{Edit, Mutation};
+use super::work::work;
 use crate::rows::partition::numbered;
 
 impl Mutation<'_, '_> {

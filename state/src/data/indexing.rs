@@ -36,10 +36,12 @@ pub(crate) fn step(
         if row_keys.len() < slice {
             shard += 1;
         }
-        left -= row_keys.len();
         for row_key in row_keys {
-            rows.index(txn, &row_key)?;
+            left = left.saturating_sub(rows.index(txn, &row_key)?);
             last = row_key;
+            if left == 0 {
+                break;
+            }
         }
     }
     // If a step ends exactly on the last row, the next step detects that the index is complete.

@@ -26,8 +26,8 @@ use disk::Fault;
 use failpoints::InjectedBug;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::batch::work;
 use super::mutation::{Edit, Mutation, NewRow};
+use super::work::work;
 use crate::format::system_rows::LeaseRecord;
 use crate::rows::partition::{PartitionReader, numbered};
 

@@ -67,7 +67,7 @@ impl Mutation<'_, '_> {
         for (id, ttl_ms) in leases {
             self.restart_lease(*id, LeaseRecord::new(*ttl_ms, String::new()))?;
         }
-        self.add_work(super::batch::work(leases.len() as u64, 0));
+        self.add_work(super::work::work(leases.len() as u64, 0));
         Ok(done())
     }
 
@@ -86,7 +86,7 @@ impl Mutation<'_, '_> {
         }
         for row in rows {
             self.insert(row)?;
-            self.add_work(super::batch::work(1, row.bytes() as u64));
+            self.add_work(super::work::work(1, row.bytes() as u64));
         }
         Ok(done())
     }

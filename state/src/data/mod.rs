@@ -53,6 +53,7 @@ pub(crate) mod sweep;
 pub(crate) mod txn;
 pub mod verify;
 mod verify_system;
+mod work;
 mod write;
 
 #[cfg(test)]

@@ -302,7 +302,7 @@ impl<'a, 't> Mutation<'a, 't> {
         self.insert_system(RowKind::Change, &change_key, &change)?;
         self.insert_system(RowKind::Undo, &history::undo_key(slot.key(), version), &undo)?;
         let bytes = change_key.len() + change.len() + undo.len();
-        self.rows.work += super::batch::work(1, bytes as u64);
+        self.rows.work += super::work::work(1, bytes as u64);
         self.rows.history_bytes += bytes as u64;
         Ok(())
     }

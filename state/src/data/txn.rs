@@ -65,7 +65,7 @@ impl Mutation<'_, '_> {
         let mut planner = Planner::new(self.reader(), self.now_ms);
         let planned = planner.plan(txn);
         let Planner { branches, edits, rows, bytes, .. } = planner;
-        self.add_work(super::batch::work(rows, bytes));
+        self.add_work(super::work::work(rows, bytes));
         match planned {
             Ok(()) => {}
             Err(Stop::Rejected(verdict, number)) => return Ok(Outcome::bare(verdict, number)),

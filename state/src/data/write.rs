@@ -48,6 +48,9 @@ impl Mutation<'_, '_> {
             };
             Some((edit, verdict, value))
         })?;
+        if self.reader().rows.is_metered {
+            self.add_work(slot.bytes());
+        }
         let Some((edit, verdict, value)) = decided else {
             self.edit(&slot, &Edit::Delete(Cause::Ttl), 0)?;
             self.finish()?;

@@ -57,7 +57,9 @@ pub(crate) struct RowTable {
     pub(crate) summary: Summary,
     /// Records the rows that the current command changes, if its shard is being copied.
     pub(crate) recorder: Option<ChangeRecorder>,
-    /// The work that history and transactions have caused since the last commit, in bytes.
+    /// Whether the current entry is [metered](api::Payload::is_metered).
+    pub(crate) is_metered: bool,
+    /// The work that commands have caused since the last commit, in bytes.
     pub(crate) work: u64,
     /// The size of the history that was written since the store last reset this.
     pub(crate) history_bytes: u64,
@@ -92,6 +94,12 @@ pub(crate) struct Old {
     place: Place,
     /// The key of the row's index entry.
     entry_key: Option<Vec<u8>>,
+}
+
+/// How many rows this one counts as in a step of sweeping or indexing, which reads all of it.
+fn step_weight(row: &Row<'_>, is_metered: bool) -> usize {
+    const ROW_BYTES: usize = 64 << 10;
+    if is_metered { 1 + row.value.len() / ROW_BYTES } else { 1 }
 }
 
 impl Target<'_> {
@@ -137,6 +145,7 @@ impl RowTable {
             counts: Cache::new(tables),
             summary,
             recorder: None,
+            is_metered: false,
             work: 0,
             history_bytes: 0,
             limits: Limits::default(),
@@ -296,13 +305,14 @@ impl RowTable {
         Ok(())
     }
 
-    /// Adds an existing row to the value index.
-    pub(crate) fn index(&mut self, txn: &mut RwTxn<'_>, row_key: &[u8]) -> Result<(), Fault> {
+    /// Adds an existing row to the value index, and returns its [`step_weight`].
+    pub(crate) fn index(&mut self, txn: &mut RwTxn<'_>, row_key: &[u8]) -> Result<usize, Fault> {
         let (shard, collection, user_key) = self.split(row_key)?;
         let row = self.get(txn, row_key)?.expect("the row was found in this transaction");
         let entry = index::entry(shard, collection, user_key, row.value);
         self.index_changes += 1;
-        index::insert(&self.tables, txn, &entry)
+        let weight = step_weight(&row, self.is_metered);
+        index::insert(&self.tables, txn, &entry).map(|()| weight)
     }
 
     /// Whether the open transaction has reached its memory limit, and must be committed. It has

@@ -95,6 +95,11 @@ impl Harness {
         self.try_apply(&Payload::encode(self.time_ms, content)).unwrap()
     }
 
+    /// Applies one entry as a cluster of the newest version encodes it.
+    pub(super) fn apply_metered(&mut self, content: &Content) -> Vec<CommandResult> {
+        self.try_apply(&Payload::encode_for(api::version::LATEST, self.time_ms, content)).unwrap()
+    }
+
     /// Applies any payload; a fault leaves the tables as they were.
     pub(super) fn try_apply(&mut self, payload: &Payload) -> Result<Vec<CommandResult>, Fault> {
         let (environment, rows, machine) = self.open.as_mut().unwrap();

@@ -9,7 +9,7 @@ use disk::Fault;
 use disk::fault::OrFault;
 use heed::RwTxn;
 
-use super::{RowKey, RowTable, Target};
+use super::{RowKey, RowTable, Target, step_weight};
 use crate::format::index;
 use crate::format::key;
 use crate::format::row::{self, Row};
@@ -46,6 +46,7 @@ impl RowTable {
     }
 
     /// Removes up to `rows_max` rows with this prefix, in key order. Returns the number removed.
+    /// Both numbers count each row by its [`step_weight`].
     pub(crate) fn sweep(
         &mut self,
         txn: &mut RwTxn<'_>,
@@ -57,6 +58,7 @@ impl RowTable {
         let bounds =
             (Bound::Included(prefix), past.as_deref().map_or(Bound::Unbounded, Bound::Excluded));
         let (mut keys, mut entries) = (Vec::new(), Vec::new());
+        let mut left = rows_max;
         for found in
             memtable.range(tables, txn, &bounds).or_fault("sweep rows", path)?.take(rows_max)
         {
@@ -75,11 +77,15 @@ impl RowTable {
             record.take_if(|counts| counts.rows == 0);
             summary.record((shard, collection), user_key, None);
             keys.push(row_key.into());
+            left = left.saturating_sub(step_weight(&row, self.is_metered));
+            if left == 0 {
+                break;
+            }
         }
         entries.iter().try_for_each(|entry| index::remove(tables, txn, entry))?;
         memtable.remove_run(tables, txn, &keys)?;
         self.index_changes += entries.len();
-        Ok(keys.len())
+        Ok(rows_max - left)
     }
 
     /// Removes these system rows of one partition and kind, if they exist and are adjacent in this

@@ -2,7 +2,7 @@
 
 use api::limits::{KEY_BYTES_MAX, TXN_OPS_MAX};
 use api::service::{Bounds, Range};
-use api::{ApplyError, RowKind, Verdict};
+use api::{ApplyError, ConfigVersion, Content, RowKind, Verdict};
 
 use super::*;
 use crate::data::tests::cluster::Cluster;
@@ -37,6 +37,67 @@ fn small_appends_to_a_large_value_are_cut_off_within_an_entry() {
     assert_eq!(group.revision(), 2 + 64);
     let retried = first(group.command(entry[64].header, action));
     assert_eq!(retried.number, 2 + 65, "a rejected command is not remembered");
+}
+
+#[test]
+fn a_metered_entry_bounds_a_collection_without_history_and_serves_the_others() {
+    let mut group = Harness::serving(&[0]);
+    group.put(0, 2, b"a", &vec![0; MIB]);
+    group.act(grant(1, 2_000));
+    let mut entry =
+        Vec::from_iter((0..100).map(|_| Command {
+            header: group.header(0, 2, &append("a")),
+            action: append("a").into(),
+        }));
+    let small = [set("b", "x"), txn([delete_all()]), Action::Lease(LeaseOp::Revoke(lease(1)))];
+    entry.extend(small.map(|action| group.request(action)));
+    let results = group.apply_metered(&commands(&entry));
+    let rejected = (0..results.len()).filter(|number| results[*number] == OVERLOADED);
+    assert_eq!(Vec::from_iter(rejected), Vec::from_iter(17..100));
+    group.assert_reproducible();
+}
+
+#[test]
+fn a_metered_entry_runs_no_large_command_after_its_budget() {
+    let mut group = Harness::serving(&[0]);
+    group.put(0, 2, b"a", &vec![0; 4 * MIB]);
+    group.act_all([grant(1, 2_000), write(put("a", vec![0; 2 * MIB]), leased(1))]);
+    let renewal = group.renewal(1).unwrap();
+    for large in [
+        Action::Maintain(Maintenance::Elapse { lease: lease(1), renewal, ms: 2_000 }),
+        Action::Lease(LeaseOp::Revoke(lease(1))),
+        txn([delete_all()]),
+        set("a", ""),
+    ] {
+        let mut entry = Vec::from_iter((0..4).map(|_| Command {
+            header: group.header(0, 2, &append("a")),
+            action: append("a").into(),
+        }));
+        entry.push(group.request(large));
+        entry.push(group.request(Action::Lease(LeaseOp::Renew(lease(1)))));
+        let results = group.apply_metered(&commands(&entry));
+        assert_eq!(results[4], OVERLOADED);
+        assert_eq!(first(results[5].clone()).verdict, Verdict::Done);
+    }
+}
+
+#[test]
+fn metered_steps_index_and_sweep_fewer_rows_if_they_are_large() {
+    let mut group = Harness::serving(&[0]);
+    for key in 0..5 {
+        group.put(0, 1, &[key], &vec![key; MIB / 4]);
+    }
+    let collection = CollectionId(1);
+    for is_last in [false, false, true] {
+        group.apply_metered(&Content::Index { collection, rows_max: 10 });
+        assert_eq!(group.view().is_indexed(collection).unwrap(), is_last);
+    }
+    group.apply(&Content::Fence { collection, config: ConfigVersion(1) });
+    for is_last in [false, false, true] {
+        group.apply_metered(&Content::Sweep { collection, rows_max: 10 });
+        assert_eq!(group.view().fence(collection).unwrap().unwrap().swept, is_last);
+        group.assert_sound();
+    }
 }
 
 #[test]
