@@ -13,7 +13,7 @@
 
 use std::collections::BTreeMap;
 
-use api::action::LeaseOp;
+use api::action::{LeaseOp, Scope};
 use api::encode::Encode;
 use api::limits::{LEASES_MAX, TXN_CHANGED_BYTES_MAX, TXN_ROWS_MAX};
 use api::outcome::Value;
@@ -26,7 +26,8 @@ use disk::Fault;
 use failpoints::InjectedBug;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::mutation::{Edit, Mutation, NewRow};
+use super::SLICE_ROWS;
+use super::mutation::{Mutation, NewRow};
 use super::work::work;
 use crate::format::system_rows::LeaseRecord;
 use crate::rows::partition::{PartitionReader, numbered};
@@ -92,9 +93,7 @@ impl Mutation<'_, '_> {
         let ttl_ms = lease.ttl_ms;
         let remaining_ms = match op {
             LeaseOp::Grant { .. } | LeaseOp::Renew(_) => ttl_ms,
-            LeaseOp::RevokeWithin { scope, .. }
-                if !scope.covers(&self.reader().lease_keys(id)?) =>
-            {
+            LeaseOp::RevokeWithin { scope, .. } if !self.reader().is_within(id, scope)? => {
                 self.add_work(work(lease.rows, lease.bytes));
                 return Ok(Outcome::bare(Verdict::Conflict, id.get()));
             }
@@ -161,9 +160,9 @@ impl Mutation<'_, '_> {
         let value = (remaining_ms > 0).then_some(&value[..]);
         self.set_system(RowKind::Lease, &numbered(id.get(), b""), value)?;
         if value.is_none() {
-            for key in self.reader().lease_keys(id)? {
-                self.edit_key(&key, &Edit::Delete(Cause::Lease), 0)?;
-            }
+            self.delete_all(Cause::Lease, 0, |reader| {
+                reader.bound_keys(id)?.take(SLICE_ROWS).map(|key| Ok(key?.to_vec())).collect()
+            })?;
         }
         self.finish().map(drop)
     }
@@ -180,7 +179,7 @@ impl Mutation<'_, '_> {
     }
 }
 
-impl PartitionReader<'_> {
+impl<'t> PartitionReader<'t> {
     pub(super) fn lease(self, id: LeaseId) -> Result<Option<LeaseRecord>, Fault> {
         let row = self.get(RowKind::Lease, &numbered(id.get(), b""))?;
         row.map(|row| self.decode(&row)).transpose()
@@ -188,9 +187,26 @@ impl PartitionReader<'_> {
 
     /// The keys that are bound to a lease, in order.
     pub(super) fn lease_keys(self, id: LeaseId) -> Result<Vec<Bytes>, Fault> {
+        self.bound_keys(id)?.map(|key| key.map(Bytes::copy_from_slice)).collect()
+    }
+
+    /// Whether the scope covers every key that is bound to a lease.
+    fn is_within(self, id: LeaseId, scope: &Scope) -> Result<bool, Fault> {
+        for key in self.bound_keys(id)? {
+            if !scope.covers(&[Bytes::copy_from_slice(key?)]) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn bound_keys(
+        self,
+        id: LeaseId,
+    ) -> Result<impl Iterator<Item = Result<&'t [u8], Fault>>, Fault> {
         let past = id.get().checked_add(1).map(|next| numbered(next, b""));
         let bound = self.range(RowKind::LeaseKey, &numbered(id.get(), b""), past.as_deref())?;
-        bound.map(|found| Ok(Bytes::copy_from_slice(self.split_number(found?.0)?.1))).collect()
+        Ok(bound.map(move |found| Ok(self.split_number(found?.0)?.1)))
     }
 
     /// Describes one lease at shard time `now_ms`.

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use disk::Fault;
 use heed::RwTxn;
 
-use super::history;
+use super::{SLICE_ROWS, history};
 use crate::format::key::{self, PREFIX_BYTES, Partition};
 use crate::format::row::Row;
 use crate::format::system_rows::{ChangeRecord, Metadata};
@@ -142,6 +142,29 @@ impl<'a, 't> Mutation<'a, 't> {
             self.edit(&slot, edit, operation)?;
         }
         Ok(())
+    }
+
+    /// Deletes many rows without holding all their keys. `next_slice` returns the first
+    /// [`SLICE_ROWS`] keys that remain.
+    pub(super) fn delete_all(
+        &mut self,
+        cause: Cause,
+        operation: u16,
+        next_slice: impl Fn(PartitionReader<'_>) -> Result<Vec<Vec<u8>>, Fault>,
+    ) -> Result<(), Fault> {
+        loop {
+            let keys = next_slice(self.reader())?;
+            for key in &keys {
+                let (slot, ()) = self.find(key, |_| ())?;
+                if slot.old.is_none() {
+                    return Err(self.reader().corrupt("a listed row is missing"));
+                }
+                self.edit(&slot, &Edit::Delete(cause), operation)?;
+            }
+            if keys.len() < SLICE_ROWS {
+                return Ok(());
+            }
+        }
     }
 
     /// Changes a row, at most once per step. `operation` orders the changes within a transaction.

@@ -10,8 +10,6 @@
 
 pub(crate) mod results;
 
-use std::collections::BTreeSet;
-
 use api::limits::{TXN_CHANGED_BYTES_MAX, TXN_ROWS_MAX};
 use api::row::{KeyRange, LeaseId, Lifetime, Lineage};
 use api::txn::{Compare, Keep, Operand, RangeRead, Txn, TxnOp, TxnOutcome};
@@ -22,7 +20,7 @@ use disk::Fault;
 
 use super::lease::Bindings;
 use super::mutation::{Edit, Mutation};
-use super::write;
+use super::{SLICE_ROWS, write};
 use crate::format::row::Row;
 use crate::format::system_rows::Metadata;
 use crate::rows::partition::PartitionReader;
@@ -40,6 +38,13 @@ impl From<Fault> for Stop {
     }
 }
 
+/// A change that a transaction will make.
+enum Change {
+    Write(Bytes, Edit),
+    /// No write of the transaction is in this range, so its keys can be listed as they are deleted.
+    Delete(KeyRange),
+}
+
 /// Works out what a transaction does, without changing anything.
 pub(crate) struct Planner<'t> {
     reader: PartitionReader<'t>,
@@ -47,10 +52,9 @@ pub(crate) struct Planner<'t> {
     now_ms: u64,
     /// Whether the compares held, for each transaction that runs.
     pub(crate) branches: Vec<bool>,
-    /// The changes, each with its key and the number of its operation.
-    edits: Vec<(Vec<u8>, Edit, u16)>,
+    /// The changes, each with the number of its operation.
+    edits: Vec<(Change, u16)>,
     next_operation: u16,
-    deleted: BTreeSet<&'t [u8]>,
     bindings: Bindings,
     /// The rows that were compared or will change, and their size.
     rows: u64,
@@ -71,8 +75,14 @@ impl Mutation<'_, '_> {
             Err(Stop::Rejected(verdict, number)) => return Ok(Outcome::bare(verdict, number)),
             Err(Stop::Fault(fault)) => return Err(fault),
         }
-        for (key, edit, operation) in &edits {
-            self.edit_key(key, edit, *operation)?;
+        for (change, operation) in edits {
+            match change {
+                Change::Write(key, edit) => self.edit_key(&key, &edit, operation)?,
+                Change::Delete(range) => self.delete_all(Cause::Client, operation, |reader| {
+                    let slice = reader.user_rows(&range)?.take(SLICE_ROWS);
+                    slice.map(|found| Ok(found?.0.to_vec())).collect()
+                })?,
+            }
         }
         let changed = self.finish()?;
         Ok(TxnOutcome { revision: self.revision(), changed, branches }.into())
@@ -88,7 +98,6 @@ impl<'t> Planner<'t> {
             branches: Vec::new(),
             edits: Vec::new(),
             next_operation: 0,
-            deleted: BTreeSet::new(),
             bindings: Bindings::default(),
             rows: 0,
             bytes: 0,
@@ -174,7 +183,7 @@ impl<'t> Planner<'t> {
             present.and_then(|row| Some((row.attributes.lease()?, row.counted_bytes(key))));
         let bound = self.bindings.add(self.reader, key, before, &new)?;
         bound.map_err(|verdict| Stop::Rejected(verdict, new.lease.map_or(0, LeaseId::get)))?;
-        self.edits.push((key.to_vec(), Edit::Put(new), self.next_operation));
+        self.edits.push((Change::Write(key.clone(), Edit::Put(new)), self.next_operation));
         Ok(())
     }
 
@@ -182,10 +191,8 @@ impl<'t> Planner<'t> {
         for found in self.reader.user_rows(range)? {
             let (key, row) = found?;
             self.charge(row.counted_bytes(key))?;
-            if self.deleted.insert(key) {
-                self.edits.push((key.to_vec(), Edit::Delete(Cause::Client), self.next_operation));
-            }
         }
+        self.edits.push((Change::Delete(range.clone()), self.next_operation));
         Ok(())
     }
 

@@ -260,7 +260,7 @@ impl StateWorker {
             return Err(self.shared.health.gone());
         }
         let last = position.last.expect("entries were applied");
-        self.rows.write_back(&mut txn)?;
+        self.rows.write_back(&mut txn).inspect_err(|fault| self.write_failed(fault))?;
         system::write_applied(&self.rows.tables, &mut txn, &last)?;
         if position.membership != self.position.membership {
             system::write_membership(&self.rows.tables, &mut txn, &position.membership)?;
@@ -283,7 +283,11 @@ impl StateWorker {
         let started = Instant::now();
         let committed = self.shared.options.flush.commit(txn, self.shared.folder.path());
         self.shared.meter.commit.record(started.elapsed());
-        committed.inspect_err(|fault| recovery::write_failed(&self.shared.folder, fault))
+        committed.inspect_err(|fault| self.write_failed(fault))
+    }
+
+    fn write_failed(&self, fault: &Fault) {
+        recovery::write_failed(&self.shared.folder, fault);
     }
 
     fn apply_entry(
@@ -292,7 +296,9 @@ impl StateWorker {
         entry: &Entry,
         position: &mut AppliedPosition,
     ) -> Result<CommandResults, Fault> {
-        let results = self.machine.apply_entry(&mut self.rows, txn, entry, position)?;
+        // A large entry makes LMDB write pages before the commit.
+        let results = self.machine.apply_entry(&mut self.rows, txn, entry, position);
+        let results = results.inspect_err(|fault| self.write_failed(fault))?;
         let history_bytes = std::mem::take(&mut self.rows.history_bytes);
         self.shared.history_bytes.fetch_add(history_bytes, Ordering::Relaxed);
         self.shared.replay.push(entry);

@@ -40,6 +40,17 @@ const PAGES_PER_CHANGE: usize = 2;
 /// A transaction with this many changes has several for most shards that it writes.
 const BUSY_CHANGES: usize = 1024;
 
+/// A transaction stops buffering once it has written records of this size. Otherwise one large
+/// entry could grow the map far beyond its limit.
+const RECORDED_BYTES_MAX: usize = 8 << 20;
+
+/// How many rows may wait in memory for their records to be cancelled.
+const PLACED_MAX: usize = 4096;
+
+/// A key counts as one further changed page for each multiple of this length. Long keys make the
+/// tree deep, so each change touches many branch pages of its own.
+const KEY_BYTES_PER_PAGE: usize = 256;
+
 /// How many rows are merged at once.
 const SLICE_ROWS: usize = 256;
 
@@ -53,6 +64,8 @@ pub(super) struct Writer {
     /// The number of changes in the open transaction, and the size of the rows that it wrote.
     changed: usize,
     written_bytes: usize,
+    /// The further pages that the open transaction changed because of long keys.
+    branch_pages: usize,
     /// Rows that the open transaction changed directly in `rows`, and whose older records must be
     /// cancelled.
     placed: BTreeSet<RowKey>,
@@ -116,9 +129,10 @@ impl Memtable {
         directly: bool,
     ) -> Result<(), Fault> {
         assert!(row.version > 0, "versions start at 1");
-        self.writer.changed += 1;
+        self.count_change(tables, txn, row_key)?;
         self.writer.written_bytes += row_key.len() + row.stored_bytes();
-        if self.writer.buffering && !is_long(row) && !directly {
+        let has_space = self.writer.recorded_bytes < RECORDED_BYTES_MAX;
+        if self.writer.buffering && has_space && !is_long(row) && !directly {
             return self.buffer(tables, txn, (row_key, row), old);
         }
         // A new row has no records to cancel: its last removal has cancelled them.
@@ -141,8 +155,22 @@ impl Memtable {
     ) -> Result<(), Fault> {
         let was_placed = tables.rows.delete(txn, row_key).or_fault("delete row", tables.path())?;
         assert!(was_placed || old != Place::Placed, "a row that is removed must exist");
-        self.writer.changed += 1;
+        self.count_change(tables, txn, row_key)?;
         self.mark_placed(row_key, old);
+        Ok(())
+    }
+
+    fn count_change(
+        &mut self,
+        tables: &Tables,
+        txn: &mut RwTxn<'_>,
+        row_key: &[u8],
+    ) -> Result<(), Fault> {
+        self.writer.changed += 1;
+        self.writer.branch_pages += row_key.len() / KEY_BYTES_PER_PAGE;
+        if self.writer.placed.len() >= PLACED_MAX {
+            self.cancel_placed(tables, txn)?;
+        }
         Ok(())
     }
 
@@ -153,7 +181,8 @@ impl Memtable {
 
     /// Estimates the pages that the open transaction has changed or will merge into, in bytes.
     pub(crate) fn dirty_bytes(&self, tables: &Tables, txn: &RoTxn<'_>) -> heed::Result<usize> {
-        Ok(dirty_bytes(tables.rows, txn, self.writer.changed)? + self.writer.written_bytes)
+        let pages = self.writer.changed + self.writer.branch_pages;
+        Ok(dirty_bytes(tables.rows, txn, pages)? + self.writer.written_bytes)
     }
 
     /// Removes a run of adjacent, existing rows.
@@ -225,6 +254,14 @@ impl Memtable {
         tables.recent.put(txn, &key, &value).or_fault("write recent row", tables.path())
     }
 
+    /// Cancels the older records of the rows that were changed directly.
+    fn cancel_placed(&mut self, tables: &Tables, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
+        for row_key in mem::take(&mut self.writer.placed) {
+            self.record(tables, txn, self.writer.next, (&row_key, None))?;
+        }
+        Ok(())
+    }
+
     /// Finishes the transaction: cancels outdated records, and merges rows if a merge is due.
     pub(crate) fn write_back(
         &mut self,
@@ -232,9 +269,7 @@ impl Memtable {
         txn: &mut RwTxn<'_>,
         limits: Limits,
     ) -> Result<(), Fault> {
-        for row_key in mem::take(&mut self.writer.placed) {
-            self.record(tables, txn, self.writer.next, (&row_key, None))?;
-        }
+        self.cancel_placed(tables, txn)?;
         let pages = tables.rows.stat(txn).or_fault("measure rows", tables.path())?.leaf_pages;
         let recent =
             tables.recent.stat(txn).or_fault("measure recent rows", tables.path())?.leaf_pages;
@@ -244,15 +279,19 @@ impl Memtable {
         }
         let (bytes, changed) =
             (mem::take(&mut self.writer.recorded_bytes), mem::take(&mut self.writer.changed));
-        let rows_max = changed + SLICE_ROWS;
-        let merged = self.merge(tables, txn, bytes, rows_max)?;
-        self.delete_merged(tables, txn, 2 * changed + SLICE_ROWS)?;
-        self.shrink(tables, txn, limits.memtable_bytes, rows_max.saturating_sub(merged))?;
+        // Merging could delete this transaction's own records: see `limits::DIRTY_BYTES_MAX`.
+        if bytes < RECORDED_BYTES_MAX * 3 / 2 {
+            let rows_max = changed + SLICE_ROWS;
+            let merged = self.merge(tables, txn, bytes, rows_max)?;
+            self.delete_merged(tables, txn, 2 * changed + SLICE_ROWS)?;
+            self.shrink(tables, txn, limits.memtable_bytes, rows_max.saturating_sub(merged))?;
+        }
         // No transaction changes more pages than its limit, however many changes this one had.
         let shared_pages = (PAGES_PER_CHANGE * changed).min(limits.dirty_bytes / PAGE_BYTES);
         self.writer.buffering = pages > shared_pages;
         self.writer.busy = changed >= BUSY_CHANGES;
         self.writer.written_bytes = 0;
+        self.writer.branch_pages = 0;
         self.writer.begun_at = self.writer.next;
         Ok(())
     }

@@ -13,6 +13,13 @@ pub(crate) const PAGE_BYTES: usize = 4096;
 /// The share of a state that was not given one.
 pub(crate) const MEMORY_BYTES_DEFAULT: usize = 112 << 20;
 
+/// The highest limit on changed pages, whatever the budget.
+///
+/// LMDB holds at most 16,383 changed pages, and spills further ones to the file. That bounds the
+/// memory of a large entry. But it cannot spill pages that a transaction has changed and then
+/// emptied, and fails if they fill its list. So transactions must normally end before they spill.
+const DIRTY_BYTES_MAX: usize = 48 << 20;
+
 /// The memory of one record in each of the four caches, together, in maps that are half empty.
 const CACHED_BYTES: usize = 1 << 10;
 
@@ -33,7 +40,7 @@ impl Limits {
     pub(crate) fn of(memory_bytes: usize) -> Self {
         let part = memory_bytes / 14;
         Self {
-            dirty_bytes: 6 * part,
+            dirty_bytes: DIRTY_BYTES_MAX.min(6 * part),
             memtable_bytes: 4 * part,
             cached_records: part / CACHED_BYTES,
         }
