@@ -44,6 +44,8 @@ impl Maintainer<'_> {
         if summary.expiries().next().is_some() {
             self.store_time(now_ms).await?;
         }
+        // A lease must not end because its renewals were stuck behind another client's entry.
+        let now = now.checked_sub(group.store.stalled_for()).unwrap_or(now);
         let due = || group.read(|view| due(view, &mut timers.lock(), now, now_ms));
         // What becomes due meanwhile waits for the next poll, so that steps stay large.
         Ok(Step::after(self.propose(due()?).await? && !due()?.is_empty()))

@@ -116,6 +116,12 @@ impl Store {
         self.backlog.wanted.load(Ordering::Acquire)
     }
 
+    /// Returns for how long slow entries or commits have held up commands. It is zero again shortly
+    /// after the last of them.
+    pub fn stalled_for(&self) -> Duration {
+        self.shared.stalls.lock().delay(std::time::Instant::now())
+    }
+
     /// Applies and commits all received entries, and waits until they are visible.
     pub async fn settle(&self) -> Result<(), Fault> {
         self.submit(None, |_| true).await

@@ -35,6 +35,7 @@ pub mod recovery;
 pub mod scrub;
 mod shrink;
 mod snapshot;
+mod stall;
 pub(crate) mod thread;
 mod write_behind;
 
@@ -122,6 +123,8 @@ pub(crate) struct Shared {
     replay: shrink::ReplayQueue,
     /// The size of the history that was written since [`Store::take_history_bytes`].
     history_bytes: AtomicU64,
+    /// Written by the state thread around each message. The lock is never held during work.
+    stalls: Mutex<stall::Stalls>,
     /// The state's share of the node's memory budget.
     memory_bytes: AtomicUsize,
     meta: Option<watch::Receiver<MetaView>>,
@@ -169,6 +172,7 @@ impl Store {
             prepared: Mutex::new(None),
             replay: shrink::ReplayQueue::default(),
             history_bytes: AtomicU64::new(0),
+            stalls: Mutex::default(),
             memory_bytes: MEMORY_BYTES_DEFAULT.into(),
             meta: machine.meta.as_ref().map(|meta| meta.views.subscribe()),
             _write_behind: write_behind,

@@ -100,8 +100,11 @@ impl Inbox {
     }
 
     /// Waits for the next message. Returns `None` once every handle of the store is dropped.
-    fn take(&mut self) -> Option<Message> {
-        self.put_back.take().or_else(|| self.receiver.blocking_recv())
+    fn take(&mut self, shared: &Shared) -> Option<Message> {
+        shared.stalls.lock().end_work(Instant::now());
+        let message = self.put_back.take().or_else(|| self.receiver.blocking_recv());
+        shared.stalls.lock().begin_work(Instant::now());
+        message
     }
 }
 
@@ -125,7 +128,7 @@ impl StateWorker {
         thread::Builder::new()
             .name(format!("state-{}", self.shared.options.group))
             .spawn(move || {
-                while let Some(message) = inbox.take() {
+                while let Some(message) = inbox.take(&self.shared) {
                     let is_last = matches!(message, Message::Close { .. });
                     self.execute(message, Some(&mut inbox));
                     if is_last {
@@ -222,7 +225,7 @@ impl StateWorker {
             };
             message.done.send(Ok(()));
             let waiting = Instant::now();
-            let next = inbox.take();
+            let next = inbox.take(&self.shared);
             idle += waiting.elapsed();
             match next {
                 Some(Message::Apply(more)) => *message = more,
