@@ -215,7 +215,8 @@ pub enum RequestError {
     /// The transaction would read or change too much.
     #[error(
         "a transaction compares, changes or returns at most {TXN_ROWS_MAX} rows or \
-         {TXN_CHANGED_BYTES_MAX} bytes; split it"
+         {TXN_CHANGED_BYTES_MAX} bytes; split it, or delete a large prefix in steps with \
+         `rdbctl del --prefix COLLECTION PREFIX`"
     )]
     TxnTooLarge,
     /// The lease never existed, has expired, or was revoked.

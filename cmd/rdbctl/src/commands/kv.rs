@@ -4,6 +4,7 @@
 //! through [`Writer`], so that the user can repeat it safely. [`scan`] has the commands that list
 //! rows.
 
+mod delete_prefix;
 mod output;
 mod scan;
 
@@ -40,10 +41,11 @@ pub(super) enum KvCommand {
   rdbctl get jobs j1 --revision 7         read a past revision
   rdbctl get words --value hello          look up a value that was put without a key")]
     Get(GetArgs),
-    /// Delete a row and print its last value.
+    /// Delete a row and print its last value, or delete all rows with a prefix.
     #[command(after_help = "Examples:
   rdbctl del users alice
   rdbctl del users alice --if-version 7
+  rdbctl del logs 2025/ --prefix  delete any number of rows, in steps
   rdbctl del words --value hello")]
     Del(DelArgs),
     /// Append to a row's value. A missing row counts as empty.
@@ -128,6 +130,12 @@ pub(super) struct DelArgs {
     /// Delete only if the row has this version, otherwise exit with code 6.
     #[arg(long, value_name = "VERSION", conflicts_with = "member")]
     if_version: Option<u64>,
+    /// Delete all rows whose keys start with KEY, and print their number. This is not atomic.
+    #[arg(long, conflicts_with_all = ["member", "if_version", "idempotency_key"])]
+    prefix: bool,
+    /// Do not prompt for confirmation if the prefix is empty.
+    #[arg(long, requires = "prefix")]
+    yes: bool,
     #[command(flatten)]
     idempotency: IdempotencyFlags,
 }
@@ -264,6 +272,10 @@ impl ConsistencyFlags {
 }
 
 pub(super) fn run(context: Context, mut command: KvCommand) -> Result<Output, CommandError> {
+    if let KvCommand::Del(DelArgs { prefix: true, collection, key: Some(key), yes, .. }) = &command
+    {
+        return block_on(delete_prefix::run(&context.discover().global, collection, key, *yes));
+    }
     input::resolve(command.values_mut(), &mut io::stdin().lock())?;
     let connection = context.connect()?;
     let (client, table) = (&connection.client, connection.format());

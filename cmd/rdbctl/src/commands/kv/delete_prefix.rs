@@ -1,0 +1,196 @@
+//! `rdbctl del --prefix`: deletes any number of rows, in steps.
+//!
+//! The command passes over the keys once, in order. Rows that are written behind it stay, so a
+//! concurrent writer does not keep it from ending. It has no state, and can simply be run again.
+
+use std::time::{Duration, Instant};
+
+use api::row::KeyRange;
+use cli::progress::Progress;
+use client::collections::Layout;
+use client::stream::Stream;
+use client::txn::{Op, OpResult, Txn};
+use client::{Client, Error, Keys, ListOptions, Range};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use serde_json::json;
+use tokio::time::timeout;
+
+use crate::confirm::confirm;
+use crate::connect::{connect, stream};
+use crate::error::{CommandError, RequestKind, failed};
+use crate::exit::Exit;
+use crate::flags::{GlobalFlags, OutputFormat};
+use crate::output::{self, Output};
+use crate::signals::interrupt;
+
+/// The size of the rows is not known, so the first step is small.
+const STEP_ROWS_FIRST: usize = 8;
+const STEP_ROWS_MAX: usize = 2_048;
+
+/// How long a step should take on top of its round trips. The group's other writes wait for it.
+const STEP_TIME: Duration = Duration::from_millis(200);
+
+/// A prefix that takes longer to count is deleted without a total.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// One run of the command.
+struct Deletion<'a> {
+    client: Client,
+    collection: &'a str,
+    prefix: &'a str,
+    progress: Progress,
+    deleted: u64,
+    /// The number of rows at the start, if it is known.
+    total: Option<u64>,
+    /// The number of rows in the next step.
+    step_rows: usize,
+    fastest_step: Duration,
+}
+
+pub(super) async fn run(
+    global: &GlobalFlags,
+    collection: &str,
+    prefix: &str,
+    yes: bool,
+) -> Result<Output, CommandError> {
+    if prefix.is_empty() {
+        confirm(yes, &format!("deleting all rows of collection `{collection}`"), collection)?;
+    }
+    let stream = stream(global)?;
+    let mut deletion = Deletion {
+        client: connect(global)?,
+        collection,
+        prefix,
+        progress: output::progress(global.verbosity()),
+        deleted: 0,
+        total: None,
+        step_rows: STEP_ROWS_FIRST,
+        fastest_step: Duration::MAX,
+    };
+    let result = tokio::select! {
+        biased;
+        () = interrupt() => {
+            let error = failed("interrupted", "run the command again to delete the rest");
+            Err(CommandError { exit: Exit::Unknown, ..error })
+        }
+        result = deletion.run(&stream) => {
+            result.map_err(|error| CommandError::from_client(&error, RequestKind::Admin))
+        }
+    };
+    let deleted = deletion.deleted;
+    if let Err(mut error) = result {
+        if deleted > 0 {
+            error.message =
+                format!("stopped after at least {deleted} deleted rows: {}", error.message);
+        }
+        return Err(error);
+    }
+    Ok(Output::from(match global.output {
+        Some(OutputFormat::Json | OutputFormat::Ndjson) => {
+            format!("{}\n", json!({"deleted": deleted}))
+        }
+        _ => format!("{deleted}\n"),
+    }))
+}
+
+impl Deletion<'_> {
+    async fn run(&mut self, stream: &Stream) -> Result<(), Error> {
+        // A role that is limited to a prefix may list collections, but not describe one.
+        let all = self.client.collections().await?;
+        // A list leaves out the keys that the role may not read, whereas a count is denied.
+        let counting = self.client.count(self.collection, self.range(), None);
+        self.total = match timeout(COUNT_TIMEOUT, counting).await {
+            Ok(Ok(counted)) => Some(counted.count),
+            Ok(Err(denied @ Error::Rejected { status: 401 | 403, .. })) => return Err(denied),
+            Ok(Err(_)) | Err(_) => None,
+        };
+        match all.iter().find(|listed| listed.name == self.collection) {
+            Some(listed) if listed.layout == Layout::Ordered => self.delete_ranges().await,
+            _ => self.delete_keys(stream).await,
+        }
+    }
+
+    fn range(&self) -> Range<'_> {
+        Range { prefix: Some(self.prefix).filter(|prefix| !prefix.is_empty()), ..Range::default() }
+    }
+
+    /// Deletes one range in each step. It uses no cursor, because a cursor reads a past revision,
+    /// which the history of the deletes may push out.
+    async fn delete_ranges(&mut self) -> Result<(), Error> {
+        let mut rest = KeyRange::prefix(self.prefix.to_owned().into());
+        loop {
+            let started = Instant::now();
+            let list = Op::range(keys(&rest)).keys_only().limit(self.step_rows);
+            let Some(OpResult::Range { rows, more, .. }) = self.transact(list).await? else {
+                return Err(Error::Garbled { message: "the list of keys is missing".to_owned() });
+            };
+            let Some(last) = rows.last() else { return Ok(()) };
+            let next = rest.clone().after(&last.key);
+            let step = KeyRange { start: rest.start.clone(), end: Some(next.start.clone()) };
+            self.deleted += match self.transact(Op::delete(keys(&step))).await {
+                Ok(Some(OpResult::Deleted { rows, .. })) => rows,
+                Ok(_) => rows.len() as u64,
+                Err(Error::Rejected { code, .. }) if code == "too_large" && rows.len() > 1 => {
+                    self.step_rows = rows.len().div_ceil(8);
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
+            if !more {
+                return Ok(());
+            }
+            rest = next;
+            self.end_step(started.elapsed());
+        }
+    }
+
+    async fn transact(&self, op: Op) -> Result<Option<OpResult>, Error> {
+        let outcome = self.client.txn(self.collection, &Txn::new().then(op)).await?;
+        Ok(outcome.results.and_then(|mut results| results.pop()))
+    }
+
+    /// Deletes one page of keys in each step, because a hashed collection has no transactions.
+    async fn delete_keys(&mut self, stream: &Stream) -> Result<(), Error> {
+        let mut options = ListOptions::default();
+        options.keys_only = true;
+        let mut cursor = None;
+        loop {
+            let range =
+                Range { limit: Some(self.step_rows), cursor: cursor.as_deref(), ..self.range() };
+            let page = self.client.list(self.collection, range, options).await?;
+            let started = Instant::now();
+            let deletes = page.rows.into_iter().map(|row| stream.delete(self.collection, row.key));
+            let mut deletes = FuturesUnordered::from_iter(deletes);
+            while let Some(found) = deletes.next().await {
+                self.deleted += u64::from(found?.is_some());
+            }
+            cursor = page.cursor;
+            if cursor.is_none() {
+                return Ok(());
+            }
+            self.end_step(started.elapsed());
+        }
+    }
+
+    /// Shows the progress, and adapts the next step to large rows or a rate limit.
+    fn end_step(&mut self, elapsed: Duration) {
+        self.progress.count(|| match self.total {
+            Some(total) => format!("deleted {} of {} rows", self.deleted, total.max(self.deleted)),
+            None => format!("deleted {} rows", self.deleted),
+        });
+        self.fastest_step = self.fastest_step.min(elapsed);
+        self.step_rows = if elapsed < 2 * self.fastest_step + STEP_TIME {
+            STEP_ROWS_MAX.min(2 * self.step_rows)
+        } else {
+            self.step_rows.div_ceil(2)
+        };
+    }
+}
+
+fn keys(range: &KeyRange) -> Keys {
+    match &range.end {
+        Some(end) => Keys::range(&range.start, end),
+        None => Keys::starting_at(&range.start),
+    }
+}
