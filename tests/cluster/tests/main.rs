@@ -12,6 +12,7 @@ mod coordination;
 #[cfg(test)]
 mod crash;
 #[cfg(test)]
+mod delete_prefix;
 mod desync;
 #[cfg(test)]
 mod dev;
@@ -77,6 +78,7 @@ mod principals;
 #[cfg(test)]
 mod proxy;
 #[cfg(test)]
+mod quotas;
 mod ravel;
 #[cfg(test)]
 mod ravel_commands;
