@@ -23,6 +23,12 @@ LOSE_RESPONSE = """
 
 
 class Browsing(ConsoleTest):
+    def test_a_collection_shows_that_it_is_near_its_quota(self):
+        self.cluster.put("limited", "key", "v" * 833)
+        self.cluster.json("PATCH", "/v1/collections/limited", {"quota_bytes": 1000})
+        self.visit("data", "limited")
+        self.page.wait("a warning", lambda: "90%" in "".join(self.page.texts("#summary .warning")))
+
     def test_collections_show_their_layout_and_size(self):
         self.cluster.create("sized-a", "ordered")
         self.cluster.put("sized-a", "key", "value")

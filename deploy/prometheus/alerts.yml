@@ -250,6 +250,27 @@ groups:
             reserve.
           runbook: docs/operations/troubleshooting.md#the-disk-fills-up
 
+      - alert: RdbQuotaNearlyFull
+        expr: max by (collection) (rdb_collection_quota_used_bytes / rdb_collection_quota_bytes) >= 0.8
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The collection {{ $labels.collection }} is near its quota"
+          description: >-
+            It uses {{ $value | humanizePercentage }} of its quota. Delete rows, or raise the quota.
+          runbook: docs/operations/quotas.md#when-a-quota-is-used-up
+
+      - alert: RdbQuotaExceeded
+        expr: max by (collection) (rdb_collection_quota_exceeded) == 1
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "The collection {{ $labels.collection }} rejects writes"
+          description: It has used up its quota. Delete rows, or raise the quota.
+          runbook: docs/operations/quotas.md#when-a-quota-is-used-up
+
       - alert: RdbFsyncSlow
         expr: |
           histogram_quantile(0.99, sum by (instance, le) (rate(rdb_wal_fsync_duration_seconds_bucket[5m]))) > 0.1

@@ -458,6 +458,37 @@ tests:
                 The last data group was removed, so all writes are rejected. Run rdbctl group add.
               runbook: docs/operations/sharding.md#remove-the-last-group
 
+  - name: a collection fills its quota, and is emptied
+    interval: 1m
+    input_series:
+      - series: 'rdb_collection_quota_bytes{collection="jobs", instance="n0"}'
+        values: '100x39'
+      - series: 'rdb_collection_quota_used_bytes{collection="jobs", instance="n0"}'
+        values: '79x9 85x9 100x9 10x9'
+      - series: 'rdb_collection_quota_exceeded{collection="jobs", instance="n0"}'
+        values: '0x19 1x9 0x9'
+    alert_rule_test:
+      - { eval_time: 9m, alertname: RdbQuotaNearlyFull }
+      - { eval_time: 19m, alertname: RdbQuotaExceeded }
+      - { eval_time: 31m, alertname: RdbQuotaNearlyFull }
+      - { eval_time: 31m, alertname: RdbQuotaExceeded }
+      - eval_time: 19m
+        alertname: RdbQuotaNearlyFull
+        exp_alerts:
+          - exp_labels: { severity: ticket, collection: jobs }
+            exp_annotations:
+              summary: "The collection jobs is near its quota"
+              description: It uses 85% of its quota. Delete rows, or raise the quota.
+              runbook: docs/operations/quotas.md#when-a-quota-is-used-up
+      - eval_time: 25m
+        alertname: RdbQuotaExceeded
+        exp_alerts:
+          - exp_labels: { severity: page, collection: jobs }
+            exp_annotations:
+              summary: "The collection jobs rejects writes"
+              description: It has used up its quota. Delete rows, or raise the quota.
+              runbook: docs/operations/quotas.md#when-a-quota-is-used-up
+
   - name: moves keep failing
     interval: 1m
     input_series:

@@ -13,6 +13,7 @@ import { failedWith, json, once, pathOf } from "./http.js";
  * @property {number} rows
  * @property {number} bytes
  * @property {number} history_bytes
+ * @property {{max_bytes: number, used_bytes: number, exceeded: boolean}} [quota]
  * @property {Integer} [revision]
  */
 

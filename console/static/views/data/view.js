@@ -14,6 +14,7 @@ import { openCollections } from "./collections.js";
 import { createRow } from "./editor.js";
 import { keyPane } from "./keys.js";
 import { liveSwitch } from "./live.js";
+import { quotaUsage } from "./quota.js";
 import { rowPane } from "./row.js";
 import { onWrite } from "./writes.js";
 
@@ -79,6 +80,7 @@ function summaryOf(description) {
     Layout: layout,
     Rows: number(rows),
     Size: size(bytes),
+    Quota: description.quota && quotaUsage(description.quota),
     History: history ? size(historyBytes) : "off",
     Revision: revision,
   });

@@ -1,0 +1,18 @@
+// Shows how much of its quota a collection uses.
+
+import { badge } from "../../components/messages.js";
+import { size } from "../../lib/format.js";
+
+/** @import { Description } from "../../api/collections.js" */
+
+/** The share of a quota from which the cluster's health has a notice too. */
+const WARNING_SHARE = 0.8;
+
+/** @param {NonNullable<Description["quota"]>} quota */
+export function quotaUsage(quota) {
+  const max = Number(quota.max_bytes);
+  const share = quota.used_bytes / max;
+  const text = `${Math.floor(100 * share)}% of ${size(max)}`;
+  if (quota.exceeded) return badge(`${text}, rejects writes`, "warning");
+  return share >= WARNING_SHARE ? badge(text, "warning") : text;
+}
