@@ -37,7 +37,9 @@ pub use admin::{backup, cluster, health, snapshot, status};
 pub use log::{
     action, codec, command, encode, load, meta, moves, outcome, payload, reshard, topology, txn,
 };
-pub use runtime::{budget, detached, exit, meter, metrics, size, terminal, throttle};
+pub use runtime::{
+    account, budget, detached, exit, memory, meter, metrics, size, terminal, throttle,
+};
 
 pub use command::{Command, Condition, Header, Operation, RequestClass};
 pub use id::{

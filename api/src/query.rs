@@ -9,7 +9,7 @@ use crate::codec::{Malformed, Reader};
 use crate::encode::Encode;
 use crate::listing::Delimiter;
 use crate::row::{KeyRange, LeaseId, Row};
-use crate::txn::{RangeRead, Txn, TxnOutcome, TxnResults};
+use crate::txn::{OpResult, RangeRead, Txn, TxnOutcome, TxnResults};
 use crate::watch::{Event, Positions};
 use crate::{CollectionId, ShardSet, encode_enum, encode_struct};
 
@@ -117,6 +117,14 @@ pub struct LockPage {
 
 encode_struct!(LockPage { locks, more });
 
+impl LockPage {
+    /// Roughly the memory that the page takes.
+    pub fn memory_bytes(&self) -> usize {
+        let rows = self.locks.iter().flat_map(|lock| lock.queue.iter().chain([&lock.holder]));
+        rows.map(Row::memory_bytes).sum()
+    }
+}
+
 /// A lock that is held.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lock {
@@ -199,6 +207,21 @@ encode_enum!(ReadOutput {
     8 => Locks(page),
 });
 
+impl ReadOutput {
+    /// Roughly the memory that the result takes.
+    pub fn memory_bytes(&self) -> usize {
+        match self {
+            Self::Stats(_) | Self::Count(_) => 0,
+            Self::Rows { rows, .. } => rows.iter().map(Row::memory_bytes).sum(),
+            Self::Txn(done) => done.results.iter().map(OpResult::size).sum(),
+            Self::Leases { leases, .. } => leases.iter().map(Lease::memory_bytes).sum(),
+            Self::Lease(lease) => lease.as_ref().map_or(0, Lease::memory_bytes),
+            Self::Changes { events, .. } => events.iter().map(Event::bytes).sum(),
+            Self::Locks(page) => page.memory_bytes(),
+        }
+    }
+}
+
 /// The size of a collection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
@@ -271,6 +294,14 @@ impl Encode for Lease {
             keys: Encode::take(reader)?,
             renewal: 0,
         })
+    }
+}
+
+impl Lease {
+    /// Roughly the memory that the lease and its keys take.
+    pub fn memory_bytes(&self) -> usize {
+        let keys: usize = self.keys.iter().map(|key| size_of::<Bytes>() + key.len()).sum();
+        size_of::<Self>() + self.owner.len() + keys
     }
 }
 

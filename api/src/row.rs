@@ -28,6 +28,11 @@ pub struct Row {
 encode_struct!(Row { key, value, version, ttl_ms, lineage });
 
 impl Row {
+    /// Roughly the memory that the row takes.
+    pub fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + self.bytes()
+    }
+
     /// The lease that the row is bound to.
     pub fn lease(&self) -> Option<LeaseId> {
         self.lineage?.lease

@@ -1,6 +1,6 @@
 //! A body in memory, charged to the memory budget until its last clone is dropped.
 
-use api::budget::{MemoryBudget, Reservation};
+use api::budget::{MemoryBudget, Reservation, UNRESERVED_BYTES_MAX};
 use bytes::BytesMut;
 
 /// Bytes together with their reservation in the memory budget.
@@ -14,7 +14,9 @@ impl Buffer {
     /// Appends a chunk if the budget allows it, and returns whether it did. The chunk is copied, so
     /// that the larger network buffer that contains it can be freed.
     pub(crate) fn add(&mut self, chunk: &[u8], budget: &MemoryBudget) -> bool {
-        let fits = budget.grow(&mut self.reservation, chunk.len());
+        let length = self.bytes.len() + chunk.len();
+        let missing = length - self.reservation.bytes();
+        let fits = length <= UNRESERVED_BYTES_MAX || budget.grow(&mut self.reservation, missing);
         if fits {
             self.bytes.extend_from_slice(chunk);
         }

@@ -125,7 +125,9 @@ impl InFlight {
 async fn read(mut responses: Streaming<Chunk>, open: Arc<InFlight>, budget: MemoryBudget) {
     let mut begun: HashMap<u64, PartialResponse> = HashMap::new();
     while let Ok(Some(chunk)) = responses.message().await {
-        let partial = begun.remove(&chunk.number).or_else(|| PartialResponse::begin(&chunk));
+        // A response that fails halfway starts over, as an error.
+        let continued = begun.remove(&chunk.number).filter(|_| chunk.status == 0);
+        let partial = continued.or_else(|| PartialResponse::begin(&chunk));
         let Some(mut partial) = partial else { break };
         if partial.add(&chunk, &budget).is_none() {
             break;

@@ -10,6 +10,7 @@ use api::limits::{
     BODY_BYTES_FRAME, BODY_BYTES_PER_VALUE_BYTE, ETCD_REQUEST_BYTES_MAX, REQUEST_TIMEOUT_DEFAULT,
     REQUEST_TIMEOUT_MAX, TXN_OPS_MAX, VALUE_BYTES_DEFAULT, VALUE_BYTES_HARD_MAX,
 };
+use api::memory::NodeMemory;
 use api::service::Consistency;
 
 /// The default limit on open connections. Each costs a task, two buffers and a file descriptor.
@@ -30,13 +31,6 @@ pub const ETCD_TXN_OPS_DEFAULT: usize = 128;
 
 /// The default time for which a stopping node lets requests finish.
 pub const DRAIN_TIME_DEFAULT: Duration = Duration::from_secs(10);
-
-/// The memory for request bodies, over all connections. Further requests get `busy`.
-pub const BODY_BYTES_IN_FLIGHT: usize = 256 << 20;
-
-/// The memory for responses that clients have not read yet, over all connections. Further requests
-/// get `busy`.
-pub const RESPONSE_BYTES_IN_FLIGHT: usize = 256 << 20;
 
 /// The longest request head (HTTP/1.1) or header list (HTTP/2). Real ones need 2 KiB.
 pub const HEADER_BYTES_MAX: usize = 32 << 10;
@@ -81,10 +75,6 @@ pub const RESPONSE_GRACE: Duration = Duration::from_millis(500);
 pub const CLOSE_GRACE: Duration = Duration::from_secs(15);
 
 const _: () = assert!(
-    BODY_BYTES_IN_FLIGHT >= 4 * body_bytes_max(VALUE_BYTES_HARD_MAX),
-    "a few of the largest bodies fit at once"
-);
-const _: () = assert!(
     CLOSE_GRACE.as_millis() > REQUEST_TIMEOUT_MAX.as_millis() + RESPONSE_GRACE.as_millis(),
     "a connection that reaches its maximum age can finish its last request"
 );
@@ -94,6 +84,8 @@ const _: () = assert!(
 pub struct Options {
     /// The node's name, for `Rdb-Served-By`.
     pub node: String,
+    /// The node's memory budgets.
+    pub memory: NodeMemory,
     /// The longest value a client may write.
     pub value_bytes_max: usize,
     /// The longest list of compares or operations in one of etcd's transactions.
@@ -179,6 +171,7 @@ impl Options {
     pub fn new(node: impl Into<String>) -> Self {
         Self {
             node: node.into(),
+            memory: NodeMemory::default(),
             value_bytes_max: VALUE_BYTES_DEFAULT,
             etcd_txn_ops_max: ETCD_TXN_OPS_DEFAULT,
             etcd_serializable: Consistency::Linearizable,

@@ -131,6 +131,6 @@ impl<'r> Request<'r> {
         let timeout = metadata.timeout;
         let guard = Arc::clone(&self.guard);
         let reply = self.execute(timeout, writes, call(guard, metadata)).await?;
-        reply.private().reserve(self.guard.response_budget(), writes)
+        reply.private().reserve(self.guard.account(), writes)
     }
 }

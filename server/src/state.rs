@@ -28,8 +28,8 @@ use crate::metrics::plaintext::PlaintextListeners;
 use crate::metrics::requests::{ETCD_OPS, OPS, Requests};
 use crate::metrics::store::StoreMeters;
 use crate::options::{
-    BODY_BYTES_IN_FLIGHT, GRPC_STREAMS_MAX, HEALTH_READS_MAX, Options, PUBLIC_BODY_BYTES,
-    RESPONSE_BYTES_IN_FLIGHT, SCRAPES_MAX, SLOW_PUBLIC_REQUESTS_MAX,
+    GRPC_STREAMS_MAX, HEALTH_READS_MAX, Options, PUBLIC_BODY_BYTES, SCRAPES_MAX,
+    SLOW_PUBLIC_REQUESTS_MAX,
 };
 
 /// The service, options, limits and counters of one server.
@@ -83,8 +83,6 @@ pub(crate) struct ServerState {
     pub(crate) watch_streams: PerPool<Arc<Semaphore>>,
     /// Permits for watches.
     pub(crate) watches: PerPool<Arc<Semaphore>>,
-    pub(crate) body_bytes: MemoryBudget,
-    pub(crate) response_bytes: MemoryBudget,
     /// The tasks of writes and gRPC streams. They outlive their connections, but not the node.
     pub(crate) calls: TaskTracker,
     /// Cancelled as soon as shutdown begins.
@@ -101,8 +99,6 @@ impl ServerState {
     ) -> Self {
         let served_by =
             HeaderValue::from_str(&options.node).expect("a validated node name is visible ASCII");
-        let body_bytes = MemoryBudget::new(BODY_BYTES_IN_FLIGHT);
-        let response_bytes = MemoryBudget::new(RESPONSE_BYTES_IN_FLIGHT);
         Self {
             service,
             counters: Arc::default(),
@@ -115,7 +111,7 @@ impl ServerState {
             plaintext: PlaintextListeners::default(),
             etcd_ids: OnceLock::new(),
             auth_errors: Default::default(),
-            quotas: Quotas::new(&options, &body_bytes, &response_bytes),
+            quotas: Quotas::new(&options),
             revocations: Revocations::default(),
             slow_public_requests: Semaphore::new(SLOW_PUBLIC_REQUESTS_MAX),
             public_body_bytes: MemoryBudget::new(PUBLIC_BODY_BYTES),
@@ -133,8 +129,6 @@ impl ServerState {
             grpc_streams: Arc::new(Semaphore::new(GRPC_STREAMS_MAX)),
             watch_streams: permits_per_pool(options.watches_max),
             watches: permits_per_pool(options.watches_max),
-            body_bytes,
-            response_bytes,
             calls: TaskTracker::new(),
             draining: CancellationToken::new(),
             served_by,

@@ -11,6 +11,7 @@ pub struct Transaction {
     collection: String,
     txn: Txn,
     consistency: Consistency,
+    continued_revision: Option<u64>,
 }
 
 impl Transaction {
@@ -28,7 +29,12 @@ impl Transaction {
         ops_max: usize,
     ) -> Result<Self, InvalidTxn> {
         let txn = txn.validated(value_bytes_max, ops_max)?;
-        Ok(Self { collection, txn, consistency: Consistency::Linearizable })
+        Ok(Self {
+            collection,
+            txn,
+            consistency: Consistency::Linearizable,
+            continued_revision: None,
+        })
     }
 
     /// Sets how current the replica must be that evaluates it, if it is read-only.
@@ -40,6 +46,18 @@ impl Transaction {
     /// How current the replica must be that evaluates it, if it is read-only.
     pub fn consistency(&self) -> Consistency {
         self.consistency
+    }
+
+    /// Marks a transaction that has only reads as a later page of a response at `revision`. It then
+    /// ignores compactions, because its first page was valid.
+    #[must_use]
+    pub fn continuing(self, revision: Option<u64>) -> Self {
+        Self { continued_revision: revision, ..self }
+    }
+
+    /// The revision that was given to [`Self::continuing`].
+    pub fn continued_revision(&self) -> Option<u64> {
+        self.continued_revision
     }
 
     /// The collection's name.

@@ -3,12 +3,14 @@
 //! A transaction that may write goes through the log, which yields only its revision and branches.
 //! Its results are then read from history. A read-only one is evaluated on a single view instead.
 
+use api::account::Account;
 use api::action::Action;
 use api::collection::Layout;
 use api::detached;
 use api::query::{QueryError, Read, ReadOutput, Reply};
 use api::service::{Call, Consistency, RequestError, Transacted, Transaction};
 use api::txn::{TxnOutcome, TxnResults};
+use api::{GroupId, Unavailable};
 use raft::{Router, Target};
 
 use super::Steps;
@@ -31,10 +33,7 @@ pub(crate) async fn run(
     let results = match TxnResults::without_reading(txn, &outcome.branches) {
         Some(results) => Some(results),
         None => {
-            // Every replica that has the revision has the same results.
-            let read = Read::Txn { txn: txn.clone(), outcome: Some(outcome) };
-            let replies =
-                router.query(steps.read(), target, target.shards(), read, Consistency::Stale);
+            let replies = query(router, steps.read(), target, transaction, Some(outcome));
             let replies = detached::while_awaited(Box::pin(replies)).await;
             replies
                 .and_then(|replies| replies.ok()?.ok())
@@ -57,9 +56,12 @@ async fn evaluate(
     loop {
         let found = router.resolve(steps.read(), name).await?;
         let target = found.map_or(Ok(Target::missing(name, Layout::Ordered)), Target::ordered)?;
-        let read = Read::Txn { txn: transaction.txn().clone(), outcome: None };
-        let replies =
-            router.query(steps.read(), target, target.shards(), read, transaction.consistency());
+        let outcome = transaction.continued_revision().map(|revision| TxnOutcome {
+            revision,
+            changed: false,
+            branches: vec![true],
+        });
+        let replies = query(router, steps.read(), target, transaction, outcome);
         match replies.await? {
             Ok(replies) => {
                 let (results, revision) = results_of(replies).ok_or(RequestError::NoGroups)?;
@@ -79,6 +81,33 @@ async fn evaluate(
             Err(error) => return Err(error.into()),
         }
     }
+}
+
+/// Reads the results of a transaction into the memory of its request.
+async fn query(
+    router: &Router,
+    call: Call,
+    target: Target<'_>,
+    transaction: &Transaction,
+    outcome: Option<TxnOutcome>,
+) -> Result<Result<Vec<Reply>, QueryError>, RequestError> {
+    // Every replica that has the outcome's revision has the same results.
+    let consistency =
+        if outcome.is_some() { Consistency::Stale } else { transaction.consistency() };
+    let attempt = |timeout| {
+        let read = Read::Txn { txn: transaction.txn().clone(), outcome: outcome.clone() };
+        router.query(Call { timeout, ..call.clone() }, target, target.shards(), read, consistency)
+    };
+    let size = |result: &Result<Result<Vec<Reply>, _>, _>| {
+        result.iter().flatten().flatten().map(|reply| reply.found.memory_bytes()).sum()
+    };
+    let account = Account::current()
+        .unwrap_or_else(|| Account::new(&router.node.options.memory.responses, 1));
+    let Ok(result) = account.read(call.timeout, attempt, size).await else {
+        let owner = router.node.cluster()?.meta()?.owner(target.shard(b""));
+        return Err(Unavailable::Busy { group: owner.unwrap_or(GroupId::META) }.into());
+    };
+    result
 }
 
 fn results_of(mut replies: Vec<Reply>) -> Option<(TxnResults, u64)> {

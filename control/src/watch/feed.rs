@@ -3,6 +3,9 @@
 //! A feed exists while it has subscribers, and follows the shards that they have brought. It reads
 //! after each log entry, as far as its [`Pace`] allows. It lets go of a subscriber that is slow or
 //! whose shard has left, and of all of them after an error. They then read for themselves.
+//!
+//! A feed never waits for memory. If its page does not fit, it lets go of all subscribers too, and
+//! each waits for its own principal's memory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,6 +15,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
+use api::budget::{MemoryBudget, Reservation};
 use api::query::{Query, QueryError, Read, ReadOutput, Reply};
 use api::row::KeyRange;
 use api::service::Tenant;
@@ -22,6 +26,7 @@ use raft::request::lookup::{self, Freshness};
 
 use super::Subject;
 use super::pace::Pace;
+use super::page;
 use super::subscribers::Subscribers;
 
 /// How often a feed confirms that the group has a leader, and that its replica is current.
@@ -44,6 +49,8 @@ struct Feed {
     positions: Positions,
     confirmed_at: Instant,
     subscribers: Subscribers,
+    /// Its share of the memory for events, so that unread watches leave some to other feeds.
+    budget: MemoryBudget,
 }
 
 /// A lane's place in a feed.
@@ -73,8 +80,14 @@ pub(super) fn subscribe(
         ((gid, subject.collection), positions.shards(), subject.feeds.0.lock());
     let feed = Arc::clone(feeds.entry(key).or_insert_with(|| {
         let (positions, subscribers) = Default::default();
-        let feed =
-            Arc::new(Mutex::new(Feed { positions, confirmed_at: Instant::now(), subscribers }));
+        let events = &subject.node.options.memory.events;
+        let budget = events.share(events.capacity() / 2);
+        let feed = Arc::new(Mutex::new(Feed {
+            positions,
+            confirmed_at: Instant::now(),
+            subscribers,
+            budget,
+        }));
         let (node, feeds) = (Arc::clone(&subject.node), Arc::clone(&subject.feeds));
         subject.node.spawn(run(node, feeds, key, Arc::clone(&feed)));
         feed
@@ -94,7 +107,7 @@ impl Subscription {
     /// Takes all events that are queued. Unless it `must_report`, it first waits until there are
     /// some, or the feed has let the subscriber go.
     pub(super) fn poll_take(&self, cx: &Context<'_>, must_report: bool) -> Poll<Delivery> {
-        let Feed { positions, confirmed_at, subscribers } = &mut *self.feed.lock();
+        let Feed { positions, confirmed_at, subscribers, .. } = &mut *self.feed.lock();
         if !must_report && subscribers.poll_queued(self.id, cx).is_pending() {
             return Poll::Pending;
         }
@@ -117,6 +130,7 @@ pub(super) fn read_deadline(node: &Node) -> Instant {
 
 async fn run(node: Arc<Node>, feeds: Arc<Feeds>, key: FeedKey, feed: Arc<Mutex<Feed>>) {
     let (gid, collection) = key;
+    let budget = feed.lock().budget.clone();
     let (mut applied, mut pace) = (None, Pace::default());
     loop {
         let (after, confirmed_at) = {
@@ -134,37 +148,41 @@ async fn run(node: Arc<Node>, feeds: Arc<Feeds>, key: FeedKey, feed: Arc<Mutex<F
         };
         let read = Read::Changes { range: KeyRange::default(), after: Some(after), previous: true };
         let query = Query { collection, shards, read };
-        let pause =
-            match lookup::send(&node, gid, query, freshness, read_deadline(&node), Tenant::Feed)
-                .await
-            {
-                Ok(Ok(Reply {
-                    served,
-                    applied: index,
-                    found: ReadOutput::Changes { events, position, more },
-                    ..
-                })) => {
-                    let mut feed = feed.lock();
-                    if freshness == Freshness::Linearizable {
-                        feed.confirmed_at = Instant::now();
-                    }
-                    feed.release(shards - served);
-                    let work = feed.publish(events, served, position);
-                    applied = Some(if more { 0 } else { index });
-                    if more { None } else { pace.pause(work, started.elapsed()) }
+        let attempt = || {
+            lookup::send(&node, gid, query.clone(), freshness, read_deadline(&node), Tenant::Feed)
+        };
+        let Ok(page) = page::read(&budget, Duration::ZERO, attempt).await else {
+            feed.lock().release(ShardSet::ALL);
+            continue;
+        };
+        let pause = match page.result {
+            Ok(Ok(Reply {
+                served,
+                applied: index,
+                found: ReadOutput::Changes { events, position, more },
+                ..
+            })) => {
+                let mut feed = feed.lock();
+                if freshness == Freshness::Linearizable {
+                    feed.confirmed_at = Instant::now();
                 }
-                // A replica that is behind proves nothing. The next read is linearizable.
-                Ok(Err(_)) if freshness != Freshness::Linearizable => None,
-                Ok(Err(QueryError::NotOwner)) => {
-                    feed.lock().release(shards);
-                    None
-                }
-                Ok(_) => {
-                    feed.lock().release(ShardSet::ALL);
-                    None
-                }
-                Err(_) => Some(RETRY_PAUSE),
-            };
+                feed.release(shards - served);
+                let work = feed.publish(events, page.reservation, served, position);
+                applied = Some(if more { 0 } else { index });
+                if more { None } else { pace.pause(work, started.elapsed()) }
+            }
+            // A replica that is behind proves nothing. The next read is linearizable.
+            Ok(Err(_)) if freshness != Freshness::Linearizable => None,
+            Ok(Err(QueryError::NotOwner)) => {
+                feed.lock().release(shards);
+                None
+            }
+            Ok(_) => {
+                feed.lock().release(ShardSet::ALL);
+                None
+            }
+            Err(_) => Some(RETRY_PAUSE),
+        };
         if let Some(pause) = pause {
             sleep(pause).await;
         }
@@ -173,10 +191,26 @@ async fn run(node: Arc<Node>, feeds: Arc<Feeds>, key: FeedKey, feed: Arc<Mutex<F
 
 impl Feed {
     /// Queues the events of a page. Returns the number of events plus that of their deliveries.
-    fn publish(&mut self, events: Vec<Event>, served: ShardSet, position: u64) -> usize {
+    fn publish(
+        &mut self,
+        events: Vec<Event>,
+        mut reservation: Reservation,
+        served: ShardSet,
+        position: u64,
+    ) -> usize {
         let mut work = events.len();
-        for event in events {
-            work += self.subscribers.deliver(&Arc::new(event), &self.positions, served);
+        let queue_bytes = self.subscribers.queue_bytes(&events);
+        if queue_bytes > 0 {
+            // A small page has no reservation yet, but a queue can hold many of them.
+            let event_bytes: usize = events.iter().map(Event::bytes).sum();
+            let missing = event_bytes.saturating_sub(reservation.bytes()) + queue_bytes;
+            if !self.budget.grow(&mut reservation, missing) {
+                self.release(ShardSet::ALL);
+                return work;
+            }
+            for event in page::share(events, reservation) {
+                work += self.subscribers.deliver(&event, &self.positions, served);
+            }
         }
         self.positions.advance(served, position);
         work

@@ -14,13 +14,17 @@ use tokio_util::task::AbortOnDropHandle;
 use api::query::{Query, QueryError, Read, ReadOutput, Reply};
 use api::watch::{Event, Positions};
 use api::{GroupId, ShardSet, Unavailable};
-use raft::request::lookup::{self, Freshness, QueryResult};
+use raft::request::lookup::{self, Freshness};
 
 use super::Subject;
 use super::feed::{self, Subscription};
+use super::page::{self, Page};
 
 /// The pause after a direct read that failed, or that found nothing to subscribe to.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// A direct read that has waited about this long for memory lets the reads behind it go first.
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Lane {
     pub(super) gid: GroupId,
@@ -40,11 +44,14 @@ enum EventSource {
     },
     /// A direct read. It has its own task, because a slow client does not poll its lanes, and a
     /// read that is not polled would hold up the node's queue of queries.
-    Reading {
-        task: AbortOnDropHandle<Result<QueryResult, Unavailable>>,
-        started: Instant,
-    },
+    Reading(AbortOnDropHandle<DirectRead>),
     Feed(Subscription),
+}
+
+struct DirectRead {
+    page: Page,
+    /// When its last attempt started. A wait for memory says nothing about the leader.
+    started: Instant,
 }
 
 /// The events that a lane has read. An error ends the watch.
@@ -82,10 +89,15 @@ impl Lane {
                 self.source = self.start_read(subject, positions.of(self.shards), pause);
                 self.poll_advance(cx, subject, positions)
             }
-            EventSource::Reading { task, started } => {
-                let (read, started) = (ready!(task.poll_unpin(cx)), *started);
-                let read = read.unwrap_or(Err(Unavailable::Stopping));
-                Poll::Ready(self.finish_read(subject, positions, read, started))
+            EventSource::Reading(task) => {
+                let read = ready!(task.poll_unpin(cx)).unwrap_or_else(|_| DirectRead {
+                    page: Page {
+                        result: Err(Unavailable::Stopping),
+                        reservation: Default::default(),
+                    },
+                    started: Instant::now(),
+                });
+                Poll::Ready(self.finish_read(subject, positions, read))
             }
         }
     }
@@ -96,14 +108,31 @@ impl Lane {
         let read = Read::Changes { range, after: Some(after), previous: subject.previous };
         let query = Query { collection: subject.collection, shards: self.shards, read };
         let tenant = subject.tenant;
+        let budget = subject.budget.clone();
         let task = tokio::spawn(async move {
             if !pause.is_zero() {
                 sleep(pause).await;
             }
-            let deadline = feed::read_deadline(&node);
-            lookup::send(&node, gid, query, Freshness::Linearizable, deadline, tenant).await
+            loop {
+                let mut started = Instant::now();
+                let attempt = || {
+                    started = Instant::now();
+                    let deadline = feed::read_deadline(&node);
+                    lookup::send(
+                        &node,
+                        gid,
+                        query.clone(),
+                        Freshness::Linearizable,
+                        deadline,
+                        tenant,
+                    )
+                };
+                if let Ok(page) = page::read(&budget, MEMORY_TIMEOUT, attempt).await {
+                    return DirectRead { page, started };
+                }
+            }
         });
-        EventSource::Reading { task: AbortOnDropHandle::new(task), started: Instant::now() + pause }
+        EventSource::Reading(AbortOnDropHandle::new(task))
     }
 
     /// Takes a page, and subscribes to the feed if it was the last.
@@ -111,11 +140,10 @@ impl Lane {
         &mut self,
         subject: &Subject,
         positions: &mut Positions,
-        read: Result<QueryResult, Unavailable>,
-        started: Instant,
+        DirectRead { page, started }: DirectRead,
     ) -> Advance {
         self.source = EventSource::Unread { pause: RETRY_PAUSE };
-        let (served, events, position, more) = match read {
+        let (served, events, position, more) = match page.result {
             Ok(Ok(Reply {
                 served, found: ReadOutput::Changes { events, position, more }, ..
             })) => (served, events, position, more),
@@ -138,6 +166,6 @@ impl Lane {
         } else if more || !events.is_empty() {
             self.source = EventSource::Unread { pause: Duration::ZERO };
         }
-        Ok(events.into_iter().map(Arc::new).collect())
+        Ok(page::share(events, page.reservation))
     }
 }

@@ -14,6 +14,7 @@ mod cursor;
 mod feed;
 mod lane;
 mod pace;
+mod page;
 mod range_index;
 mod subscribers;
 mod watcher;
@@ -23,6 +24,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use api::account::Account;
+use api::budget::MemoryBudget;
 use api::collection::{CatalogChange, History, Layout};
 use api::query::{QueryError, Read, ReadOutput, Reply};
 use api::row::KeyRange;
@@ -48,6 +51,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 struct Subject {
     node: Arc<Node>,
     feeds: Arc<Feeds>,
+    /// The memory for the pages that it reads by itself.
+    budget: MemoryBudget,
     collection: CollectionId,
     range: KeyRange,
     previous: bool,
@@ -72,8 +77,18 @@ impl Watch for Control {
         let (node, feeds, collection) =
             (Arc::clone(&self.node), Arc::clone(&self.feeds), target.id);
         let WatchRequest { range, previous, progress, .. } = request;
-        let subject =
-            Subject { node, feeds, collection, range, previous, tenant: steps.read().tenant };
+        let account = Account::current();
+        let budget =
+            account.as_ref().map_or(&node.options.memory.responses, Account::budget).clone();
+        let subject = Subject {
+            node,
+            feeds,
+            budget,
+            collection,
+            range,
+            previous,
+            tenant: steps.read().tenant,
+        };
         Ok(watcher::messages(subject, format, positions, progress))
     }
 }

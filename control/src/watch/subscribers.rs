@@ -76,6 +76,12 @@ impl Subscribers {
         }
     }
 
+    /// The most memory that the queues need to refer to these events.
+    pub(super) fn queue_bytes(&self, events: &[Event]) -> usize {
+        let deliveries = events.iter().map(|event| self.index.matching(&event.row.key).count());
+        deliveries.sum::<usize>() * size_of::<Arc<Event>>()
+    }
+
     /// Queues the next event of a page. `feed` is how far the feed had read before that page, which
     /// covers the shards `served`. Returns the number of subscribers that got it.
     pub(super) fn deliver(

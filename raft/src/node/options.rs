@@ -8,6 +8,7 @@ use std::time::Duration;
 use api::GroupId;
 use api::backup::BackupId;
 use api::cluster::Settings;
+use api::memory::NodeMemory;
 use disk::Fault;
 
 use crate::consensus::Timers;
@@ -40,8 +41,8 @@ pub struct Options {
     pub timers: Timers,
     /// Sizes and thresholds of log, state and snapshots.
     pub storage: StorageOptions,
-    /// The memory that the logs and states of all groups may use for caches and transactions.
-    pub memory_bytes: usize,
+    /// The node's memory budgets.
+    pub memory: NodeMemory,
 }
 
 /// The meta group gets this fraction of the memory budget. Its state is small, and rarely changes.

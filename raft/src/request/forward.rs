@@ -24,6 +24,7 @@ use crate::group::reader::ROUND_TRIPS;
 use crate::group::view::Cluster;
 use crate::group::writer::are_renewals;
 use crate::request::query::{self, Query, Reply};
+use crate::request::reply_limit;
 use crate::transport::peers::MESSAGE_BYTES_MAX;
 
 /// How long a read round may take on the leader before the reader retries, plus its round trips.
@@ -112,9 +113,9 @@ pub(super) async fn read(
     let peer = cluster.peer(replica).ok_or_else(no_leader)?;
     let mut client =
         RequestClient::new(peer.read.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let call = client.read(query.encode(cluster.route(group, replica), millis(timeout)));
-    let response = tokio::time::timeout(timeout, call).await.ok().and_then(Result::ok);
-    let reply = response.and_then(|response| query::decode_reply(response.into_inner()));
+    let request = query.encode(cluster.route(group, replica), millis(timeout));
+    let response = tokio::time::timeout(timeout, client.read(reply_limit::request(request))).await;
+    let reply = response.ok().and_then(reply_limit::reply).and_then(query::decode_reply);
     reply.ok_or_else(no_leader)?.map_err(|error| translate_error(group, error))
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
+use api::account::{self, Account};
 use api::encode::Encode;
 use api::limits::TXN_CHANGED_BYTES_MAX;
 use api::query::{Query, QueryError, Read, Reply};
@@ -25,11 +26,15 @@ use crate::group::access::Access;
 use crate::group::view::Cluster;
 use crate::node::Node;
 use crate::node::scheduler::{ReadClass, ReadJob};
+use crate::request::reply_limit::{self, ReplyLimit};
 
 /// The largest reply. It holds the events of the largest revision, with old and new values.
 const REPLY_BYTES_MAX: usize = 256 << 20;
 
 const _: () = assert!(REPLY_BYTES_MAX as u64 >= 3 * TXN_CHANGED_BYTES_MAX);
+
+/// A reply exists twice while it is encoded.
+const REPLY_COPIES: usize = 2;
 
 /// How long a replica waits for the next log entry before it responds anyway.
 const LONG_POLL: Duration = Duration::from_millis(500);
@@ -50,6 +55,11 @@ pub enum Freshness {
 
 /// What a replica made of a query.
 pub type QueryResult = Result<Reply, QueryError>;
+
+/// Roughly the memory that the result of [`send`] takes.
+pub fn memory_bytes(result: &Result<QueryResult, Unavailable>) -> usize {
+    result.iter().flatten().map(|reply| reply.found.memory_bytes()).sum()
+}
 
 /// Sends one attempt of a query to a group.
 pub async fn send(
@@ -122,7 +132,8 @@ async fn serve(
     let read = if is_short {
         run(None)
     } else {
-        Box::pin(node.reads.run(job, move |interrupt| run(Some(interrupt)))).await?
+        let run = account::bind(move |interrupt: &Interrupt| run(Some(interrupt)));
+        Box::pin(node.reads.run(job, run)).await?
     };
     read.map_err(|fault| node.fault(&fault))?.ok_or(gone)
 }
@@ -172,8 +183,8 @@ async fn forward(
     };
     let mut client = LookupClient::new(cluster.peer(to).ok_or_else(no_leader)?.read.clone())
         .max_decoding_message_size(REPLY_BYTES_MAX);
-    let response = tokio::time::timeout(timeout, client.query(request)).await;
-    match response.ok().and_then(Result::ok).and_then(|it| it.into_inner().result) {
+    let response = tokio::time::timeout(timeout, client.query(reply_limit::request(request))).await;
+    match response.ok().and_then(reply_limit::reply).and_then(|response| response.result) {
         Some(Wire::Reply(reply)) => Reply::from_bytes(reply).map(Ok).map_err(|_| no_leader()),
         Some(Wire::Error(error)) => QueryError::from_bytes(error).map(Err).map_err(|_| no_leader()),
         Some(Wire::Refused(refused)) => match refused.into() {
@@ -198,6 +209,7 @@ impl Lookup for LookupService {
         if group.gid == GroupId::META || !group.has_caught_up() {
             return Err(Status::failed_precondition("this replica has no rows to read"));
         }
+        let limit = ReplyLimit::of(&request);
         let peer::LookupRequest { timeout_ms, query, stale, after_index, tenant, .. } =
             request.into_inner();
         let query =
@@ -209,12 +221,15 @@ impl Lookup for LookupService {
         };
         let deadline = Instant::now() + super::timeout(timeout_ms);
         let job = job_of(&query, group.gid, deadline, tenant.into());
-        let result = match serve(&self.0, group, query, freshness, job).await {
+        let account = Account::new(&self.0.options.memory.responses, REPLY_COPIES);
+        let attempt = |_| serve(&self.0, Arc::clone(&group), query.clone(), freshness, job);
+        let served = account.read(super::timeout(timeout_ms), attempt, memory_bytes).await;
+        let result = match served.unwrap_or(Err(Unavailable::Busy { group: group.gid })) {
             Ok(Ok(reply)) => Wire::Reply(reply.to_bytes()),
             Ok(Err(error)) => Wire::Error(error.to_bytes()),
             Err(error) => Wire::Refused((&error).into()),
         };
-        Ok(Response::new(peer::LookupResponse { result: Some(result) }))
+        limit.respond(peer::LookupResponse { result: Some(result) })
     }
 }
 

@@ -16,6 +16,7 @@ pub(crate) mod proposer;
 pub(crate) mod query;
 pub mod quorum;
 pub(crate) mod remote;
+mod reply_limit;
 pub mod router;
 pub mod scan;
 
@@ -98,10 +99,11 @@ impl request_server::Request for RequestService {
             return Err(Status::failed_precondition("this replica does not serve row reads"));
         }
         let timeout = timeout(request.get_ref().timeout_ms);
+        let limit = reply_limit::ReplyLimit::of(&request);
         let query = Query::decode(request.into_inner());
         let query =
             query.ok_or(Status::invalid_argument("read is malformed or over its limits"))?;
-        Ok(Response::new(query::encode_reply(query.serve(&self.0, group, timeout).await)))
+        limit.respond(query::encode_reply(query.serve(&self.0, group, timeout).await))
     }
 
     type WatchStream = BoxStream<'static, Result<peer::GroupNews, Status>>;

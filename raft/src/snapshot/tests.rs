@@ -106,7 +106,7 @@ impl Fixture {
             groups: 1,
             settings: api::cluster::Settings::default(),
             founding_delay: Duration::ZERO,
-            memory_bytes: 256 << 20,
+            memory: api::memory::NodeMemory::default(),
             restoring: None,
             controller: false,
             timers: TIMERS,

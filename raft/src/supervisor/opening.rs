@@ -119,7 +119,9 @@ impl Node {
         let incarnation = self.registry.identity().incarnation;
         let identity = wal::Identity { cluster: adopted.cluster_id, incarnation };
         let (data, must_exist) = (&self.options.data, adopted.has_log());
-        let options = wal::Options { map_bytes, must_exist, ..wal::Options::default() };
+        let queue_bytes = self.options.memory.log_queue_bytes;
+        let options =
+            wal::Options { map_bytes, queue_bytes, must_exist, ..wal::Options::default() };
         let (replication, states) = (data.join(LOG_FOLDER), data.join(STATE_FOLDER));
         let (disk, on_fault) = (Arc::clone(&self.world.disk), self.world.on_fault());
         let wal = blocking(move || {
@@ -213,7 +215,7 @@ impl Node {
         let is_data = |gid: &GroupId| *gid != GroupId::META;
         let placed = cluster.topology().replicas_of(cluster.me).filter(|it| is_data(&it.0)).count();
         let open = cluster.view().groups.keys().copied().filter(is_data).count();
-        MemoryShare::of(self.options.memory_bytes, gid, placed.max(open))
+        MemoryShare::of(self.options.memory.storage_bytes, gid, placed.max(open))
     }
 
     /// Waits until no request holds the closed replica any more.

@@ -156,7 +156,7 @@ fn of_read(failure: RequestError) -> HttpError {
 }
 
 fn finish(reply: Reply, request: &Request<'_>) -> Result<Reply, HttpError> {
-    reply.private().reserve(request.guard.response_budget(), false)
+    reply.private().reserve(request.guard.account(), false)
 }
 
 /// Makes the change that `parse` finds in the request.

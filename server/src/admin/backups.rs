@@ -72,5 +72,5 @@ async fn run(mut request: Request<'_>, action: BackupAction) -> Result<Reply, Ht
         read.map_err(|failure| HttpError::from_service(&failure, false))
     };
     let reply = request.execute(timeout, false, read).await?;
-    reply.private().reserve(request.guard.response_budget(), false)
+    reply.private().reserve(request.guard.account(), false)
 }

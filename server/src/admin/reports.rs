@@ -77,7 +77,7 @@ async fn combine(mut request: Request<'_>, topic: Topic) -> Result<Reply, HttpEr
     // The service bounds its own wait, which may exceed a short request timeout.
     let timeout = timeout.max(api::limits::REQUEST_TIMEOUT_DEFAULT);
     let reply = request.execute(timeout, false, combined).await?;
-    reply.private().reserve(request.guard.response_budget(), false)
+    reply.private().reserve(request.guard.account(), false)
 }
 
 impl Health {

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::http::error::HttpError;
 use crate::http::reply::Reply;
-use crate::options::{BODY_BYTES_IN_FLIGHT, HEADER_BYTES_MAX, Options, STREAMS_MAX};
+use crate::options::{HEADER_BYTES_MAX, Options, STREAMS_MAX};
 use crate::request::Request;
 use crate::state::ServerState;
 
@@ -94,7 +94,7 @@ impl Limits {
             idempotency_key_ttl_ms: limits::CLIENT_ID_TTL.as_millis(),
             json_depth_max: limits::JSON_DEPTH_MAX,
             body_bytes_max: options.body_bytes_max(),
-            body_bytes_in_flight_max: BODY_BYTES_IN_FLIGHT,
+            body_bytes_in_flight_max: options.memory.requests.capacity(),
             header_bytes_max: HEADER_BYTES_MAX,
             range_rows_default: limits::RANGE_ROWS_DEFAULT,
             range_rows_max: limits::RANGE_ROWS_MAX,

@@ -27,7 +27,7 @@ use super::principal::{Names, Principal};
 use super::rate::RateLimiter;
 use crate::http::auth_codes::{OVER_SHARE, RATE_LIMITED};
 use crate::http::error::HttpError;
-use crate::options::{BODY_BYTES_IN_FLIGHT, GRPC_STREAMS_MAX, Options, RESPONSE_BYTES_IN_FLIGHT};
+use crate::options::{GRPC_STREAMS_MAX, Options};
 
 /// The allowed burst, as time at the full rate.
 const BURST: Duration = Duration::from_secs(1);
@@ -46,8 +46,6 @@ pub(crate) struct Quotas {
     /// Like `requests`, for lease renewals.
     renewals: Mutex<QuotaTable>,
     options: Options,
-    body_bytes: MemoryBudget,
-    response_bytes: MemoryBudget,
 }
 
 #[derive(Debug, Default)]
@@ -130,14 +128,8 @@ impl Allowance {
 }
 
 impl Quotas {
-    pub(crate) fn new(options: &Options, bodies: &MemoryBudget, responses: &MemoryBudget) -> Self {
-        Self {
-            requests: Mutex::default(),
-            renewals: Mutex::default(),
-            options: options.clone(),
-            body_bytes: bodies.clone(),
-            response_bytes: responses.clone(),
-        }
+    pub(crate) fn new(options: &Options) -> Self {
+        Self { requests: Mutex::default(), renewals: Mutex::default(), options: options.clone() }
     }
 
     /// Returns the principal's quota, which is reset when the role's limits change.
@@ -169,8 +161,9 @@ impl Quotas {
 impl Quota {
     fn new(node: &Quotas, principal: &Principal, percent: u64, role: Option<Arc<Self>>) -> Self {
         let limits = principal.role.limits.clone();
-        let bodies = role.as_ref().map_or(&node.body_bytes, |role| &role.bodies);
-        let responses = role.as_ref().map_or(&node.response_bytes, |role| &role.responses);
+        let bodies = role.as_ref().map_or(&node.options.memory.requests, |role| &role.bodies);
+        let responses =
+            role.as_ref().map_or(&node.options.memory.responses, |role| &role.responses);
         let part = |whole: usize| match usize::try_from(percent) {
             Ok(percent @ ..100) => whole.saturating_mul(percent).div_ceil(100),
             // At 100 percent, the queue's own limit applies.
@@ -180,7 +173,9 @@ impl Quota {
         let share =
             |of, whole| Share { of, size: part(whole), free: Semaphore::new(part(whole)).into() };
         // Every share must fit the largest body or page.
-        let bytes = |whole| part(whole).max(2 * node.options.body_bytes_max());
+        let memory = |parent: &MemoryBudget, whole: &MemoryBudget| {
+            parent.share(part(whole.capacity()).max(2 * node.options.body_bytes_max()))
+        };
         let rates = limits.iter().filter(|(limit, _)| **limit != Limit::QueuePercent);
         let limiters = rates.map(|(limit, rate)| (*limit, RateLimiter::new(*rate, Instant::now())));
         Self {
@@ -192,8 +187,8 @@ impl Quota {
             watch_streams: share("streams", node.options.watches_max),
             snapshots: share("etcd snapshots", ETCD_SNAPSHOTS_MAX),
             writes: share("waiting writes", QUEUE_BYTES_MAX),
-            bodies: bodies.share(bytes(BODY_BYTES_IN_FLIGHT)),
-            responses: responses.share(bytes(RESPONSE_BYTES_IN_FLIGHT)),
+            bodies: memory(bodies, &node.options.memory.requests),
+            responses: memory(responses, &node.options.memory.responses),
             tenant: Tenant::role(principal.role_name(), percent),
             role,
             limits,

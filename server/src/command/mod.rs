@@ -10,7 +10,7 @@
 //! # Limits
 //!
 //! The node responds with `busy` above [`Options::requests_max`](crate::Options) concurrent calls,
-//! or [`RESPONSE_BYTES_IN_FLIGHT`](crate::options::RESPONSE_BYTES_IN_FLIGHT) of unsent responses.
+//! or if a request gets no memory in time.
 
 mod execute;
 #[cfg(test)]
@@ -43,15 +43,19 @@ pub(crate) async fn handle(mut request: Request<'_>) -> Result<Reply, HttpError>
     let verb = Verb::of(fields.action.as_deref()).map_err(ambiguous)?;
     request.set_op(verb.op);
     let result = async {
-        let call = request.call()?;
+        let mut call = request.call()?;
         let consistency = requested_consistency(request.head.uri.query())?;
         let value_bytes_max = request.state().options.value_bytes_max;
         let command = request::check(verb, fields, &bytes, value_bytes_max, consistency)?;
         let timeout = call.timeout;
         let guard = Arc::clone(&request.guard);
-        let executed = async move { execute::execute(&guard, call, command).await };
+        let echoed = if verb.writes { bytes.len() } else { 0 };
+        let executed = async move {
+            guard.reserve_echo(&mut call, echoed).await?;
+            execute::execute(&guard, call, command).await
+        };
         let reply = request.execute(timeout, verb.writes, executed).await?;
-        reply.reserve(request.guard.response_budget(), verb.writes)
+        reply.reserve(request.guard.account(), verb.writes)
     };
     result.await.map_err(|error| error.unknown_if(is_repeat && verb.writes))
 }

@@ -54,7 +54,7 @@ pub(crate) async fn read(mut request: Request<'_>) -> Result<Reply, HttpError> {
     };
     let [key, value] = [row.key, row.value].map(|bytes| Some(Base64(STANDARD.encode(bytes))));
     let reply = Reply::json(&DkvRow { key, value }).of_row(found.route.as_ref(), row.version);
-    reply.private().reserve(request.guard.response_budget(), false)
+    reply.private().reserve(request.guard.account(), false)
 }
 
 /// Handles `POST /v0/kv`.

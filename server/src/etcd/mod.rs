@@ -7,6 +7,7 @@
 //! * [`services`] implements tonic's traits.
 //! * [`inbox`] and [`output`] read and write messages in either protocol, which [`json`] converts.
 //!   [`gzip`] decompresses requests.
+//!   [`rows`] renders the large ones in segments.
 //! * [`session`] selects the store, and makes the calls to the service.
 //! * [`range`], [`txn`], [`watch`], [`lease`] and [`cluster`] implement the methods. They share
 //!   [`keys`] and [`selection`].
@@ -26,6 +27,7 @@ mod method;
 mod output;
 mod probe;
 mod range;
+mod rows;
 mod selection;
 mod services;
 mod session;
@@ -202,11 +204,9 @@ impl Exchange {
         let is_endless = wire::is_endless(self.head.uri.path());
         let mut inbox = EtcdInbox::new(body, method, protocol, guard.body_budget(), &state.options);
         inbox.accept_encoding(&self.head.headers, guard.body_budget());
-        let budget = guard.response_budget().clone();
+        let outlet = guard.outlet();
         let output = match method {
-            Method::Watch => {
-                Output::Stream(watch::serve(store, &guard, inbox, &self.head.headers)?)
-            }
+            Method::Watch => Output::Watch(watch::serve(store, &guard, inbox, &self.head.headers)?),
             // JSON sends each response as a chunk, and tonic would join them.
             Method::LeaseKeepAlive if protocol == Protocol::Json => {
                 let responses = lease::keep_alive(store, &guard, inbox.stream())?;
@@ -224,7 +224,7 @@ impl Exchange {
                 self.unary(method, Session::new(store, guard, reservation), request).await?
             }
         };
-        let response = output.respond(method, protocol, &budget).await?;
+        let response = output.respond(method, protocol, &outlet).await?;
         Ok(if is_endless { Endless::mark(response) } else { response })
     }
 

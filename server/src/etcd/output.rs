@@ -1,8 +1,7 @@
 //! Sends responses and errors, as gRPC or in the form of etcd's JSON gateway.
 
-use std::convert::Infallible;
-
-use api::budget::{MemoryBudget, Reservation};
+use api::budget::Reserved;
+use api::wire::etcd::{KeyValue, RangeResponse};
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, StatusCode};
@@ -17,11 +16,13 @@ use tonic::{Code, Status};
 use super::error::Error;
 use super::json;
 use super::method::{Method, Protocol};
+use super::rows::{self, Notification};
 use crate::framing::intake::PREFIX_BYTES;
 use crate::framing::response;
 use crate::grpc;
 use crate::http::error::HttpError;
 use crate::http::header;
+use crate::http::outlet::{self, Chunking, Outlet, SEGMENT_BYTES, Segments, whole};
 use crate::http::reply::Reply;
 
 const JSON: &str = "application/json";
@@ -29,30 +30,22 @@ const JSON: &str = "application/json";
 /// Encoded messages, or parts of one. An error ends them.
 pub(super) type EncodedStream = BoxStream<'static, Result<Bytes, Error>>;
 
+/// The keys of a range. A page stays reserved until the next is requested. An error ends them.
+pub(super) type PageStream = BoxStream<'static, Result<Vec<KeyValue>, Error>>;
+
 /// What a method returns, in protobuf.
 pub(super) enum Output {
     /// A message after its gRPC prefix.
     Message(Vec<u8>),
-    /// A `RangeResponse` that is too large to hold in memory. `head` has all fields but `kvs`, and
-    /// each of the `pages` has only some of those. Protobuf merges messages that are concatenated.
+    /// A `RangeResponse` of several pages. `head` has all fields but `kvs`, which take
+    /// `pages_bytes` in protobuf.
     Range {
-        head: Bytes,
-        pages: EncodedStream,
+        head: RangeResponse,
+        pages: PageStream,
         pages_bytes: usize,
     },
+    Watch(BoxStream<'static, Result<Notification, Error>>),
     Stream(EncodedStream),
-}
-
-/// A response that counts against the budget until the client has read it.
-struct Reserved {
-    bytes: Vec<u8>,
-    _reservation: Reservation,
-}
-
-impl AsRef<[u8]> for Reserved {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
 }
 
 impl<M: Message> From<M> for Output {
@@ -66,15 +59,11 @@ impl Output {
         self,
         method: Method,
         protocol: Protocol,
-        budget: &MemoryBudget,
+        outlet: &Outlet,
     ) -> Result<Response, Error> {
         let reserve = |bytes: Vec<u8>| {
-            let mut reservation = Reservation::default();
-            if !budget.grow(&mut reservation, bytes.len()) {
-                let busy = HttpError::busy("busy: too many large responses; try again");
-                return Err(Error::from(busy).unknown_if(method.writes()));
-            }
-            Ok(Bytes::from_owner(Reserved { bytes, _reservation: reservation }))
+            let reservation = outlet.account.settle(bytes.len(), method.writes())?;
+            Ok::<_, HttpError>(Bytes::from_owner(Reserved { bytes, reservation }))
         };
         Ok(match (self, protocol) {
             (Self::Message(framed), Protocol::Grpc) => response::whole(reserve(framed)?),
@@ -83,14 +72,29 @@ impl Output {
                 Reply::of(JSON, reserve(json::from_protobuf(method, message))?).into_response()
             }
             (Self::Range { head, pages, pages_bytes }, Protocol::Grpc) => {
-                grpc_response(stream::iter([Ok(framed(&head, pages_bytes)?.into())]).chain(pages))
+                let start = whole(framed(&head.encode_to_vec(), pages_bytes)?);
+                grpc_response(
+                    stream::iter([Ok(start)]).chain(grpc_pages(pages, pages_bytes)),
+                    outlet,
+                )
             }
-            (Self::Range { head, pages, .. }, Protocol::Json) => json_range(head, pages),
+            (Self::Range { head, pages, .. }, Protocol::Json) => {
+                json_response(json_range(&head, pages), Chunking::Joined, outlet)
+            }
+            (Self::Watch(responses), Protocol::Grpc) => {
+                grpc_response(responses.map_ok(Notification::into_grpc), outlet)
+            }
+            (Self::Watch(responses), Protocol::Json) => {
+                json_lines(responses.map_ok(Notification::into_json), outlet)
+            }
             (Self::Stream(messages), Protocol::Grpc) => {
-                grpc_response(messages.map(|message| Ok(framed(&message?, 0)?.into())))
+                let memory = outlet.clone();
+                let render =
+                    move |message: Bytes| Ok::<_, Error>(memory.reserve(framed(&message, 0)?)?);
+                grpc_response(messages.map(move |message| render(message?)), outlet)
             }
             (Self::Stream(messages), Protocol::Json) => {
-                Box::pin(json_stream(method, messages)).await?
+                Box::pin(json_stream(method, messages, outlet)).await?
             }
         })
     }
@@ -125,34 +129,69 @@ pub(super) fn framed(start: &[u8], more: usize) -> Result<Vec<u8>, Error> {
     Ok([&[0][..], &length.to_be_bytes(), start].concat())
 }
 
-fn grpc_response(data: impl Stream<Item = Result<Bytes, Error>> + Send + 'static) -> Response {
-    response::parts(data.map_err(Status::from).boxed())
+/// Rendered messages, or parts of one. An error ends them.
+trait Rendered: Stream<Item = Result<Segments, Error>> + Send + 'static {}
+
+impl<S: Stream<Item = Result<Segments, Error>> + Send + 'static> Rendered for S {}
+
+fn grpc_response(data: impl Rendered, outlet: &Outlet) -> Response {
+    response::parts(outlet.chunks(data.boxed(), Chunking::Joined).map_err(Status::from).boxed())
 }
 
-/// Sends a large range. After an error the body just ends, so that it is not valid JSON.
-fn json_range(head: Bytes, pages: EncodedStream) -> Response {
-    const OPEN: &[u8] = br#"{"kvs":["#;
-    const CLOSE: &[u8] = b"]}";
-    let mut start = json::from_protobuf(Method::Range, head);
-    start.pop();
-    start.extend(br#","kvs":["#);
-    let mut separator: &[u8] = b"";
+/// Encodes the pages of a message that has `left` bytes to go. A client ignores the status after
+/// half a message, so padding completes the message before an error.
+fn grpc_pages(pages: PageStream, mut left: usize) -> impl Rendered {
+    pages.flat_map(move |page| {
+        stream::iter(match page {
+            Ok(page) => {
+                left -= rows::encoded_len(&page);
+                vec![Ok(rows::grpc_page(page))]
+            }
+            Err(error) => vec![Ok(padding(left)), Err(error)],
+        })
+    })
+}
+
+/// Fills the space of some keys by repeating the field `more`, which takes two bytes or three.
+fn padding(bytes: usize) -> Segments {
+    let odd: &[u8] = if bytes % 2 == 1 { &[0x18, 0x81, 0] } else { &[] };
+    let even = bytes.saturating_sub(odd.len());
+    let filler = Bytes::from([0x18, 1].repeat(SEGMENT_BYTES / 2));
+    let starts = (0..even).step_by(SEGMENT_BYTES);
+    Box::new(
+        whole(odd).chain(starts.map(move |start| filler.slice(..SEGMENT_BYTES.min(even - start)))),
+    )
+}
+
+fn json_range(head: &RangeResponse, pages: PageStream) -> impl Rendered + use<> {
+    let start = rows::open_array(Method::Range, head, "kvs");
+    let mut separator = "";
     let items = pages.try_filter(|page| std::future::ready(!page.is_empty())).map_ok(move |page| {
-        let page = json::from_protobuf(Method::Range, page);
-        let items = page.get(OPEN.len()..page.len() - CLOSE.len()).unwrap_or_default();
-        [std::mem::replace(&mut separator, b","), items].concat()
+        let separator = whole(std::mem::replace(&mut separator, ","));
+        Box::new(separator.chain(outlet::each(page, ",", rows::json_pair))) as Segments
     });
-    let all = stream::iter([Ok(start)]).chain(items).chain(stream::iter([Ok(CLOSE.to_vec())]));
-    json_response(all.scan((), |(), part| std::future::ready(part.ok())))
+    stream::iter([Ok(start)]).chain(items).chain(stream::iter([Ok(whole("]}"))]))
+}
+
+async fn json_stream(
+    method: Method,
+    mut messages: EncodedStream,
+    outlet: &Outlet,
+) -> Result<Response, Error> {
+    // If the first renewal fails, the status says so, and the gateway can try another node.
+    let first = if method == Method::LeaseKeepAlive { messages.try_next().await? } else { None };
+    let memory = outlet.clone();
+    let messages = stream::iter(first.map(Ok))
+        .chain(messages)
+        .map(move |message| Ok::<_, Error>(memory.reserve(json::from_protobuf(method, message?))?));
+    Ok(json_lines(messages, outlet))
 }
 
 /// Sends each message as a line, in a chunk of its own. etcd3gw relies on those chunks.
-async fn json_stream(method: Method, mut messages: EncodedStream) -> Result<Response, Error> {
-    // If the first renewal fails, the status says so, and the gateway can try another node.
-    let first = if method == Method::LeaseKeepAlive { messages.try_next().await? } else { None };
-    let lines = stream::iter(first.map(Ok)).chain(messages).map(move |message| match message {
+fn json_lines(messages: impl Rendered, outlet: &Outlet) -> Response {
+    let lines = outlet::until_error(messages.boxed()).map(|message| match message {
         Ok(message) => {
-            [br#"{"result":"#, &json::from_protobuf(method, message)[..], b"}\n"].concat()
+            Box::new(whole(r#"{"result":"#).chain(message).chain(whole("}\n"))) as Segments
         }
         Err(error) => {
             let (code, text) = error.status();
@@ -163,14 +202,15 @@ async fn json_stream(method: Method, mut messages: EncodedStream) -> Result<Resp
                 "message": text,
                 "http_status": status.canonical_reason(),
             });
-            format!("{}\n", json!({"error": error})).into_bytes()
+            whole(format!("{}\n", json!({"error": error})))
         }
     });
-    Ok(json_response(lines))
+    json_response(lines.map(Ok), Chunking::PerMessage, outlet)
 }
 
-fn json_response(parts: impl Stream<Item = Vec<u8>> + Send + 'static) -> Response {
-    let mut response = Response::new(Body::from_stream(parts.map(Ok::<_, Infallible>)));
+/// An error aborts the body, so that no client takes a part of a document for all of it.
+fn json_response(parts: impl Rendered, chunking: Chunking, outlet: &Outlet) -> Response {
+    let mut response = Response::new(Body::from_stream(outlet.chunks(parts.boxed(), chunking)));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(JSON));
     response
 }
@@ -187,5 +227,23 @@ fn http_status(code: Code) -> StatusCode {
         Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
         Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn failed_range_completes_its_message_before_the_error() {
+        for length in [10, 11, 10_000, 10_001] {
+            let page = vec![KeyValue { key: "k".into(), ..KeyValue::default() }];
+            let pages = stream::iter([Ok(page), Err(Error::stopping())]).boxed();
+            let mut parts: Vec<_> = grpc_pages(pages, length).collect().await;
+            assert!(parts.pop().unwrap().is_err());
+            let message = Vec::from_iter(parts.into_iter().flatten().flatten()).concat();
+            assert_eq!(message.len(), length);
+            assert!(RangeResponse::decode(&*message).unwrap().more);
+        }
     }
 }

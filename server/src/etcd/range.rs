@@ -1,28 +1,43 @@
 //! Implements `KV.Range`, whose response has an exact count and no size limit.
 //!
 //! The range is read in pages, all at the revision of the first. A gRPC message starts with its
-//! length, so a large response is read twice: once to measure it, and once while it is sent.
+//! length, so a large response is read twice: once to measure it, and once while it is sent. Later
+//! pages ignore compactions, and reuse the memory of the earlier ones.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use api::budget::Reservation;
+use api::budget::{Priority, Reservation};
 use api::limits::RANGE_ROWS_MAX;
 use api::row::KeyRange;
 use api::service::Count;
 use api::txn::{OpResult, Txn, TxnOp};
 use api::wire::etcd::{KeyValue, RangeRequest, RangeResponse};
 use futures::{StreamExt, stream};
-use prost::Message;
+use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 use super::error::{COMPACTED, Error};
-use super::keys;
-use super::output::Output;
+use super::output::{Output, PageStream};
 use super::selection::Selection;
 use super::session::Session;
+use super::{keys, rows};
 
-/// A response up to this size is kept from the first pass.
+/// A response up to this size is kept from the first pass, if there is spare memory.
 const BUFFERED_BYTES_MAX: usize = 4 << 20;
+
+/// The pause before a page of the second pass is read again.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// What the first pass leaves.
+enum Keys {
+    /// All keys, which were in one page. The request's account has their memory.
+    Page(Vec<KeyValue>),
+    /// All keys, and their memory.
+    Kept(Vec<KeyValue>, Reservation),
+    /// Only their size in protobuf.
+    Measured(usize),
+}
 
 /// Reads the keys that pass a selection's filters, in key order. It applies the limit unless the
 /// keys are yet to be sorted.
@@ -48,8 +63,8 @@ pub(super) async fn range(session: &Arc<Session>, request: RangeRequest) -> Resu
     }
     let mut selection = Selection::new(request)?;
     let mut pages = Pages::new(session, selection.clone());
-    let (kvs, pages_bytes) = match selection.is_sorted() {
-        true => (Box::pin(pages.sorted()).await?, 0),
+    let keys = match selection.is_sorted() {
+        true => Box::pin(pages.sorted()).await?,
         false => pages.measure().await?,
     };
     selection.revision = pages.selection.revision;
@@ -57,19 +72,27 @@ pub(super) async fn range(session: &Arc<Session>, request: RangeRequest) -> Resu
         true => pages.seen,
         false => count(session, selection.range.clone(), selection.revision).await?,
     };
-    let response = RangeResponse {
+    let head = RangeResponse {
         header: session.store.header(pages.current.unwrap_or_default()),
-        kvs,
+        kvs: Vec::new(),
         more: pages.more && !selection.count_only,
         count: count.cast_signed(),
     };
-    if pages_bytes <= BUFFERED_BYTES_MAX {
-        return Ok(response.into());
-    }
-    let pages = stream::try_unfold(Pages::new(session, selection), |mut pages| async move {
-        Ok(pages.next().await?.map(|page| (only(page).encode_to_vec().into(), pages)))
-    });
-    Ok(Output::Range { head: response.encode_to_vec().into(), pages: pages.boxed(), pages_bytes })
+    Ok(match keys {
+        Keys::Page(kvs) => RangeResponse { kvs, ..head }.into(),
+        Keys::Kept(kvs, _) if kvs.is_empty() => head.into(),
+        Keys::Kept(kvs, reservation) => {
+            let pages_bytes = rows::encoded_len(&kvs);
+            let pages = stream::iter([Ok(kvs)]).inspect(move |_| {
+                let _held = &reservation;
+            });
+            Output::Range { head, pages: pages.boxed(), pages_bytes }
+        }
+        Keys::Measured(pages_bytes) => {
+            let again = Pages { current: pages.current, ..Pages::new(session, selection) };
+            Output::Range { head, pages: again.into_stream(pages_bytes), pages_bytes }
+        }
+    })
 }
 
 async fn count(
@@ -86,8 +109,8 @@ async fn count(
     counted.revision.map(|_| counted.rows).ok_or_else(|| Error::new(Code::OutOfRange, COMPACTED))
 }
 
-fn only(kvs: Vec<KeyValue>) -> RangeResponse {
-    RangeResponse { kvs, ..RangeResponse::default() }
+fn memory_bytes(pairs: &[KeyValue]) -> usize {
+    pairs.iter().map(|pair| size_of::<KeyValue>() + pair.key.len() + pair.value.len()).sum()
 }
 
 impl Pages {
@@ -97,14 +120,18 @@ impl Pages {
         Self { session: Arc::clone(session), selection, wanted, current, seen, is_exhausted, more }
     }
 
+    fn has_ended(&self) -> bool {
+        self.is_exhausted || self.more
+    }
+
     async fn next(&mut self) -> Result<Option<Vec<KeyValue>>, Error> {
-        if self.is_exhausted || self.more {
+        if self.has_ended() {
             return Ok(None);
         }
         // One key beyond the limit shows that there are more.
         let read = self.selection.read(self.wanted.saturating_add(1), RANGE_ROWS_MAX);
-        let done =
-            self.session.txn(Txn { then: vec![TxnOp::Read(read)], ..Txn::default() }).await?;
+        let txn = Txn { then: vec![TxnOp::Read(read)], ..Txn::default() };
+        let done = self.session.continue_txn(txn, self.current).await?;
         let Some(OpResult::Read { rows, more }) = done.results.and_then(|mut it| it.pop()) else {
             return Err(Error::results_lost());
         };
@@ -122,42 +149,90 @@ impl Pages {
         Ok(Some(page))
     }
 
-    /// Reads all pages, and returns their encoded size. It also returns their keys if they are few.
-    async fn measure(&mut self) -> Result<(Vec<KeyValue>, usize), Error> {
-        let (mut kept, mut bytes) = (Vec::new(), 0);
-        while let Some(page) = self.next().await? {
-            let page = only(page);
-            bytes += page.encoded_len();
-            if bytes <= BUFFERED_BYTES_MAX {
-                kept.extend(page.kvs);
-            } else {
-                kept = Vec::new();
+    /// Like [`Self::next`], for a response that has begun. It outlasts a full queue or an election.
+    async fn next_with_retries(&mut self) -> Result<Option<Vec<KeyValue>>, Error> {
+        let deadline = Instant::now() + self.session.store.state.options.request_timeout;
+        loop {
+            match self.next().await {
+                Err(error) if error.cause().retryable && Instant::now() < deadline => {
+                    sleep(RETRY_PAUSE).await;
+                }
+                page => return page,
             }
         }
-        Ok((kept, bytes))
+    }
+
+    /// The second pass, whose pages have exactly `bytes` unless they fail.
+    fn into_stream(self, bytes: usize) -> PageStream {
+        let pages = stream::try_unfold((self, bytes), |(mut pages, left)| async move {
+            if left == 0 {
+                return Ok(None);
+            }
+            // The size differs only if the store was dropped meanwhile.
+            let dropped = || Error::new(Code::OutOfRange, COMPACTED);
+            let page = pages.next_with_retries().await?.ok_or_else(dropped)?;
+            let left = left.checked_sub(rows::encoded_len(&page)).ok_or_else(dropped)?;
+            Ok(Some((page, (pages, left))))
+        });
+        pages.boxed()
+    }
+
+    /// Reads all pages, and keeps their keys if they are few.
+    async fn measure(&mut self) -> Result<Keys, Error> {
+        let mut kept = Some((Vec::new(), Reservation::default()));
+        let mut bytes = 0;
+        while let Some(page) = self.next().await? {
+            if bytes == 0 && self.has_ended() {
+                return Ok(Keys::Page(page));
+            }
+            bytes += rows::encoded_len(&page);
+            let budget = self.session.guard.response_budget();
+            if let Some((pairs, reservation)) = &mut kept
+                && bytes <= BUFFERED_BYTES_MAX
+                && budget.grow_as(reservation, memory_bytes(&page), Priority::Spare)
+            {
+                pairs.extend(page);
+            } else {
+                kept = None;
+            }
+        }
+        Ok(kept
+            .map_or(Keys::Measured(bytes), |(pairs, reservation)| Keys::Kept(pairs, reservation)))
     }
 
     /// Reads all pages, and returns the first keys in the selection's order.
-    async fn sorted(&mut self) -> Result<Vec<KeyValue>, Error> {
-        let size = |pairs: &[KeyValue]| -> usize {
-            pairs.iter().map(|it| size_of::<KeyValue>() + it.key.len() + it.value.len()).sum()
-        };
-        let (mut kept, mut reservation, mut is_cut) = (Vec::new(), Reservation::default(), false);
+    async fn sorted(&mut self) -> Result<Keys, Error> {
+        let mut kept = Vec::new();
+        let mut reservation = Reservation::default();
+        let mut is_cut = false;
+        let mut bytes = 0;
+        let mut pages = 0;
         while let Some(page) = self.next().await? {
-            let mut added = size(&page);
+            pages += 1;
+            bytes += memory_bytes(&page);
             kept.extend(page);
             if kept.len() / 2 > self.selection.limit {
                 is_cut |= self.selection.keep_first(&mut kept);
-                (reservation, added) = (Reservation::default(), size(&kept));
+                bytes = memory_bytes(&kept);
             }
-            if !self.session.guard.response_budget().grow(&mut reservation, added) {
-                let text = "the node has too little memory to sort this range; set a limit, or \
-                            read it in the order of its keys";
-                return Err(Error::new(Code::ResourceExhausted, text));
+            if pages > 1 || !self.has_ended() {
+                self.reserve_sorted(&mut reservation, bytes)?;
             }
         }
         self.more = self.selection.keep_first(&mut kept) || is_cut;
         self.selection.strip(&mut kept);
-        Ok(kept)
+        Ok(if pages > 1 { Keys::Kept(kept, reservation) } else { Keys::Page(kept) })
+    }
+
+    /// Resizes the memory of the keys that are being sorted. It cannot wait while it holds some.
+    fn reserve_sorted(&self, reservation: &mut Reservation, bytes: usize) -> Result<(), Error> {
+        reservation.shrink_to(bytes);
+        let missing = bytes - reservation.bytes();
+        if self.session.guard.response_budget().grow(reservation, missing) {
+            return Ok(());
+        }
+        let text = "the node has too little memory to sort this range; set a limit, or read it in \
+                    the order of its keys";
+        Err(Error::new(Code::ResourceExhausted, text))
     }
 }

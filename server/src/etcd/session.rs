@@ -168,6 +168,15 @@ impl Session {
     /// Runs a transaction. A store that does not exist is created, because every response must have
     /// a revision that the client can go on to use.
     pub(super) async fn txn(self: &Arc<Self>, txn: Txn) -> Result<Transacted, Error> {
+        self.continue_txn(txn, None).await
+    }
+
+    /// Like [`Self::txn`], for a transaction that may be [`Transaction::continuing`] a `revision`.
+    pub(super) async fn continue_txn(
+        self: &Arc<Self>,
+        txn: Txn,
+        revision: Option<u64>,
+    ) -> Result<Transacted, Error> {
         let options = &self.store.state.options;
         let writes = !txn.is_read_only();
         let transaction = Transaction::with_ops_max(
@@ -176,7 +185,7 @@ impl Session {
             options.etcd_bytes_max(),
             options.etcd_total_ops_max(),
         )?;
-        let transaction = transaction.with_consistency(self.consistency());
+        let transaction = transaction.with_consistency(self.consistency()).continuing(revision);
         self.run(writes, |session, call, name| async move {
             if writes {
                 return session.guard.txn(call, transaction).await;

@@ -19,13 +19,12 @@ use api::wire::etcd::{self as wire, WatchCreateRequest, WatchResponse};
 use axum::http::HeaderMap;
 use futures::StreamExt;
 use futures::stream::{self, AbortHandle, Abortable, BoxStream, Fuse, FusedStream, SelectAll};
-use prost::Message;
 use tokio::sync::watch;
 use tonic::Code;
 
 use super::error::{COMPACTED, Error, NO_LEADER, TIMED_OUT};
 use super::inbox::EtcdInbox;
-use super::output::EncodedStream;
+use super::rows::Notification;
 use super::session::Store;
 use crate::auth::Need;
 use crate::guard::{Guard, Guarded, StreamPermit};
@@ -45,7 +44,7 @@ struct Watches {
     watchers: BTreeMap<i64, (Watcher, AbortHandle)>,
     feeds: SelectAll<Feed>,
     next_id: i64,
-    outbox: VecDeque<WatchResponse>,
+    outbox: VecDeque<Notification>,
     /// The highest revision in any response so far.
     revision: u64,
     /// The revision that the last progress request is to report.
@@ -61,7 +60,7 @@ pub(super) fn serve(
     guard: &Guard,
     inbox: EtcdInbox,
     headers: &HeaderMap,
-) -> Result<EncodedStream, Error> {
+) -> Result<BoxStream<'static, Result<Notification, Error>>, Error> {
     let requires_leader = headers.get("hasleader").is_some_and(|value| value == "true");
     let watches = Watches {
         permit: guard.admit_stream()?,
@@ -77,7 +76,7 @@ pub(super) fn serve(
     };
     let responses = stream::try_unfold(watches, move |mut watches| async move {
         match watches.next().await {
-            Ok(response) => Ok(Some((response.encode_to_vec().into(), watches))),
+            Ok(response) => Ok(Some((response, watches))),
             // Go's client closes its watches after this text, and resumes them after any other.
             Err(error) if !requires_leader && error.status().1 == NO_LEADER => {
                 Err(error.reworded(Code::Unavailable, TIMED_OUT))
@@ -90,7 +89,7 @@ pub(super) fn serve(
 
 impl Watches {
     /// The next response. The stream goes on after the client has closed its side.
-    async fn next(&mut self) -> Result<WatchResponse, Error> {
+    async fn next(&mut self) -> Result<Notification, Error> {
         loop {
             if let Some(response) = self.outbox.pop_front() {
                 return Ok(response);
@@ -242,10 +241,12 @@ impl Watches {
         }
     }
 
-    fn send(&mut self, watch_id: i64, revision: u64, response: WatchResponse) {
+    fn send(&mut self, watch_id: i64, revision: u64, response: impl Into<Notification>) {
         self.revision = self.revision.max(revision);
-        let header = self.store.header(revision);
-        self.outbox.push_back(WatchResponse { header, watch_id, ..response });
+        let mut response = response.into();
+        response.head.header = self.store.header(revision);
+        response.head.watch_id = watch_id;
+        self.outbox.push_back(response);
     }
 }
 

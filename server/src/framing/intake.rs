@@ -9,10 +9,12 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use api::budget::{MemoryBudget, Reservation};
+use api::budget::{MemoryBudget, Priority, Reservation};
 use axum::body::{Body, HttpBody};
 use bytes::{Bytes, BytesMut};
 use tokio::time::{Sleep, sleep};
+
+use crate::http::body::BODY_COPIES;
 
 /// A gRPC message follows a byte that says whether it is compressed, and its length.
 pub(crate) const PREFIX_BYTES: usize = 5;
@@ -109,7 +111,8 @@ impl Intake {
                 return due.as_mut().poll(cx).map(|()| Err(Unread::Slow(self.timeout)));
             }
         };
-        if !self.budget.grow(&mut self.reservation, data.len()) {
+        let bytes = BODY_COPIES * (self.buffer.len() + data.len());
+        if !self.budget.cover(&mut self.reservation, bytes, Priority::Urgent) {
             return Poll::Ready(Err(Unread::Busy));
         }
         self.buffer.extend_from_slice(&data);

@@ -9,16 +9,13 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::Response;
 use bytes::{BufMut, Bytes};
+use futures::StreamExt;
 use futures::stream::BoxStream;
-use futures::{Stream, StreamExt, TryStreamExt};
 use hyper::body::{Body, Frame};
 use prost::Message;
 use tonic::Status;
 
 use super::intake::PREFIX_BYTES;
-
-/// Messages that are ready together share a frame, until it has this size.
-const BATCH_BYTES: usize = 32 << 10;
 
 /// The body of a response.
 struct Frames {
@@ -33,10 +30,15 @@ struct Frames {
 
 /// Encodes a message after its prefix.
 pub(crate) fn framed(message: &impl Message) -> Vec<u8> {
+    framed_start(message, 0)
+}
+
+/// Like [`framed`], for a message whose other fields follow in `more` bytes.
+pub(crate) fn framed_start(message: &impl Message, more: usize) -> Vec<u8> {
     let length = message.encoded_len();
     let mut bytes = Vec::with_capacity(PREFIX_BYTES + length);
     bytes.put_u8(0);
-    bytes.put_u32(u32::try_from(length).expect("the limits on results are far below 4 GiB"));
+    bytes.put_u32(u32::try_from(length + more).expect("the limits on results are far below 4 GiB"));
     message.encode_raw(&mut bytes);
     bytes
 }
@@ -46,19 +48,12 @@ pub(crate) fn message(message: impl Message) -> Response {
     whole(framed(&message).into())
 }
 
-/// A response with a stream of messages, which an error ends.
-pub(crate) fn messages(
-    messages: impl Stream<Item = Result<impl Message, Status>> + Send + 'static,
-) -> Response {
-    parts(messages.map_ok(|message| framed(&message).into()).boxed())
-}
-
 /// Like [`message`], for one that is [`framed`] already.
 pub(crate) fn whole(framed: Bytes) -> Response {
     respond(Some(framed), None)
 }
 
-/// Like [`messages`], for [`framed`] ones or their parts.
+/// A response with a stream of [`framed`] messages or their parts, which an error ends.
 pub(crate) fn parts(parts: BoxStream<'static, Result<Bytes, Status>>) -> Response {
     respond(None, Some(parts))
 }
@@ -76,21 +71,17 @@ fn respond(
 }
 
 impl Frames {
-    /// Joins the parts that are ready.
-    fn batch(&mut self, cx: &mut Context<'_>) -> Option<Bytes> {
-        let (mut ready, mut bytes) = (Vec::new(), 0);
-        while bytes < BATCH_BYTES
-            && let Some(Poll::Ready(next)) = self.parts.as_mut().map(|it| it.poll_next_unpin(cx))
-        {
-            match next {
-                Some(Ok(part)) => {
-                    bytes += part.len();
-                    ready.push(part);
-                }
-                end => (self.parts, self.failure) = (None, end.and_then(Result::err)),
+    /// Returns the next part, if it is ready.
+    fn next_part(&mut self, cx: &mut Context<'_>) -> Option<Bytes> {
+        match self.parts.as_mut()?.poll_next_unpin(cx) {
+            Poll::Ready(Some(Ok(part))) => Some(part),
+            Poll::Ready(end) => {
+                self.parts = None;
+                self.failure = end.and_then(Result::err);
+                None
             }
+            Poll::Pending => None,
         }
-        if ready.len() > 1 { Some(ready.concat().into()) } else { ready.pop() }
     }
 
     fn trailers(&self) -> HeaderMap {
@@ -113,7 +104,7 @@ impl Body for Frames {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let frame = match self.data.take().or_else(|| self.batch(cx)) {
+        let frame = match self.data.take().or_else(|| self.next_part(cx)) {
             Some(data) => Frame::data(data),
             None if self.parts.is_some() => return Poll::Pending,
             None if self.has_ended => return Poll::Ready(None),

@@ -71,7 +71,7 @@ impl Counts {
 }
 
 /// Returns the contents of the embedded messages with these field numbers. An error ends them.
-fn fields<'m>(
+pub(crate) fn fields<'m>(
     mut message: &'m [u8],
     numbers: &'static [u32],
 ) -> impl Iterator<Item = Result<&'m [u8], Undecodable>> {

@@ -2,13 +2,17 @@
 
 use std::sync::Arc;
 
+use api::budget::{Reservation, Reserved};
 use api::limits::BODY_BYTES_FRAME;
 use api::service::Call;
 use api::wire::error::Format;
+use axum::body::Body;
 use axum::extract::Request;
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
 use futures::future::BoxFuture;
+use http_body_util::BodyExt;
 use tonic::Status;
 
 use super::call::GrpcCall;
@@ -80,13 +84,14 @@ impl GrpcEndpoint {
                 return status::of(&error.unknown_if(is_repeat)).into_http();
             }
         };
+        let account = guard.account().clone();
         let supervision = guard.supervision(self.need);
         let mut responding = self.start(guard, &context, request);
         let result = supervision.run(true, responding.as_mut()).await;
         let result = result.unwrap_or_else(|error| Err(status::of(&error)));
         let mut response = result.unwrap_or_else(Status::into_http);
         status::complete(response.headers_mut(), is_repeat);
-        response
+        hold(response, account.take())
     }
 
     async fn admit(
@@ -124,4 +129,16 @@ impl GrpcEndpoint {
         };
         (self.serve)(call, Request::from_parts(head, inbox))
     }
+}
+
+/// Keeps the memory of a call's results reserved until their encoding is sent.
+fn hold(response: Response, mut reservation: Reservation) -> Response {
+    if reservation.is_empty() {
+        return response;
+    }
+    let mut attach = move |bytes: Bytes| {
+        reservation.shrink_to(bytes.len());
+        Bytes::from_owner(Reserved { bytes, reservation: std::mem::take(&mut reservation) })
+    };
+    response.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(&mut attach))))
 }

@@ -2,14 +2,17 @@
 
 use api::wire::kv::kv_server::Kv;
 use api::wire::kv::lock_server::Lock;
-use api::wire::kv::watch_server::Watch;
 use axum::extract::Request;
+use axum::response::Response;
+use futures::StreamExt;
 
 use super::admission::Responding;
 use super::call::GrpcCall;
 use super::inbox::{self, Inbox};
-use super::txn;
+use super::watch::Messages;
+use super::{stream, txn};
 use crate::framing::response;
+use crate::http::outlet::{Chunking, Segments};
 use crate::http::reply::Endless;
 
 /// Serves `Kv.Txn`, whose parts are counted before they are decoded.
@@ -27,7 +30,7 @@ pub(crate) fn txn(call: GrpcCall, request: Request<Inbox>) -> Responding {
 pub(crate) fn watch(call: GrpcCall, request: Request<Inbox>) -> Responding {
     Box::pin(async move {
         let request = request.into_body().only(inbox::decode).await?;
-        Ok(Endless::mark(response::messages(call.watch(request).await?.into_inner())))
+        Ok(Endless::mark(respond(&call, call.watch(request).await?.into_inner())))
     })
 }
 
@@ -35,6 +38,18 @@ pub(crate) fn watch(call: GrpcCall, request: Request<Inbox>) -> Responding {
 pub(crate) fn observe(call: GrpcCall, request: Request<Inbox>) -> Responding {
     Box::pin(async move {
         let request = request.into_body().only(inbox::decode).await?;
-        Ok(Endless::mark(response::messages(call.observe(request).await?.into_inner())))
+        let outlet = call.guard.outlet();
+        let holders = call.observe(request).await?.into_inner();
+        let messages = holders.map(move |holder| Ok(outlet.reserve(response::framed(&holder?))?));
+        Ok(Endless::mark(respond(&call, messages.boxed())))
     })
+}
+
+/// Serves `Kv.Stream`. tonic would keep buffers for the largest messages until the stream ends.
+pub(crate) fn stream(call: GrpcCall, request: Request<Inbox>) -> Responding {
+    Box::pin(async move { Ok(respond(&call, stream::open(&call, request)?)) })
+}
+
+fn respond(call: &GrpcCall, messages: Messages<Segments>) -> Response {
+    response::parts(call.guard.outlet().chunks(messages, Chunking::Joined))
 }

@@ -2,14 +2,14 @@
 
 use api::wire::kv;
 use api::wire::kv::kv_server::Kv;
-use tonic::{Request, Response, Streaming};
+use tonic::{Request, Streaming};
 
 use super::call::{GrpcCall, GrpcResult};
-use super::{methods, status, stream, txn};
+use super::{methods, txn, watch};
 
 #[tonic::async_trait]
 impl Kv for GrpcCall {
-    type StreamStream = stream::Responses;
+    type StreamStream = watch::Messages<kv::StreamAnswers>;
 
     async fn put(&self, request: Request<kv::PutRequest>) -> GrpcResult<kv::WriteResponse> {
         self.kv("put", methods::put(request.into_inner(), self.options())).await
@@ -48,8 +48,8 @@ impl Kv for GrpcCall {
 
     async fn stream(
         &self,
-        request: Request<Streaming<kv::StreamRequests>>,
+        _request: Request<Streaming<kv::StreamRequests>>,
     ) -> GrpcResult<Self::StreamStream> {
-        stream::open(self, request).map(Response::new).map_err(|error| status::of(&error))
+        unreachable!("the router passes this method to `framed::stream`")
     }
 }

@@ -58,6 +58,12 @@ pub(super) fn message(error: HttpError) -> kv::Refused {
     }
 }
 
+impl From<HttpError> for Status {
+    fn from(error: HttpError) -> Self {
+        of(&error)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use api::service::RequestError;

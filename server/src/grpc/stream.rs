@@ -13,32 +13,40 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::RequestId;
-use api::budget::Reservation;
+use api::budget::{MemoryBudget, Priority, Reservation, Reserved};
 use api::limits::IDEMPOTENCY_KEY_BYTES_MAX;
 use api::service::{Call, OutsideId};
 use api::wire::kv;
 use api::wire::kv::stream_answer::Result as StreamResult;
+use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName};
+use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::Either;
 use futures::stream::{FuturesUnordered, StreamExt};
+use http_body_util::BodyExt;
 use prost::Message;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Status, Streaming};
+use tonic::Status;
 
 use crate::auth::Need;
 use crate::auth::credentials::Credentials;
 use crate::clock::now_ms;
+use crate::framing::intake::PREFIX_BYTES;
+use crate::framing::response::framed;
+use crate::framing::txn::fields;
 use crate::grpc::call::GrpcCall;
-use crate::grpc::inbox::Inbox;
+use crate::grpc::inbox::{self, Inbox};
 use crate::grpc::methods::{Checked, KvRequest, streamed};
 use crate::grpc::status;
+use crate::grpc::watch::Messages;
 use crate::guard::Guard;
 use crate::http::auth_codes::AUTH_ERRORS;
 use crate::http::error::HttpError;
 use crate::http::header;
+use crate::http::outlet::{Segments, whole};
 use crate::options::GRPC_STREAMS_MAX;
 use crate::state::ServerState;
 
@@ -49,7 +57,7 @@ const REQUESTS_OPEN_MAX: usize = 1024;
 const REQUESTS_PER_MESSAGE_MAX: usize = 1024;
 
 /// The size at which a message of responses is full. A single response may be larger.
-const RESPONSE_BYTES_MAX: usize = 256 << 10;
+const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
 /// After this much silence an empty message is sent, so that proxies keep the stream open.
 pub(super) const QUIET_MAX: Duration = Duration::from_secs(5);
@@ -64,8 +72,18 @@ const REVOKED_GRACE: Duration = Duration::from_secs(1);
 /// Names a stream's client: 1 to 255 visible ASCII characters.
 const CLIENT: HeaderName = HeaderName::from_static("rdb-client");
 
-/// The messages that a stream sends.
-pub(super) type Responses = ReceiverStream<Result<kv::StreamAnswers, Status>>;
+/// Roughly the memory of an open request: its future, and then its response if that is small.
+const REQUEST_BYTES: usize = 4 << 10;
+
+/// The number of the field `StreamRequests.requests`.
+const REQUESTS: &[u32] = &[1];
+
+/// The memory that a request holds until its response is sent.
+struct Held {
+    /// That of its message, or `None` if there was too little to run it.
+    message: Option<Arc<Reservation>>,
+    _results: Reservation,
+}
 
 /// One stream, from its first request to its last response.
 struct RequestStream {
@@ -78,16 +96,17 @@ struct RequestStream {
     opened_ms: u64,
     /// How long each request may take.
     timeout: Duration,
-    outbox: mpsc::Sender<Result<kv::StreamAnswers, Status>>,
+    body_budget: MemoryBudget,
+    outbox: mpsc::Sender<Result<Segments, Status>>,
 }
 
 /// Starts the task that serves a stream of requests.
 pub(super) fn open(
     call: &GrpcCall,
-    request: Request<Streaming<kv::StreamRequests>>,
-) -> Result<Responses, HttpError> {
+    request: Request<Inbox>,
+) -> Result<Messages<Segments>, HttpError> {
     let guard = &call.guard;
-    let headers = request.metadata().as_ref();
+    let headers = request.headers();
     let state = Arc::clone(&guard.state);
     let Ok(permit) = Arc::clone(&state.grpc_streams).try_acquire_owned() else {
         let text = format!("busy: {GRPC_STREAMS_MAX} streams are open; try another node");
@@ -98,23 +117,24 @@ pub(super) fn open(
     let timeout = header::grpc_timeout(headers, state.options.request_timeout)?;
     let (outbox, responses) = mpsc::channel(RESPONSES_WAITING);
     let (credentials, opened_ms) = (guard.identity.credentials.clone(), now_ms());
-    let stream = RequestStream { state, credentials, client, timeout, opened_ms, outbox };
-    let messages = request.into_inner();
-    let inbox = call.inbox.clone();
+    let body_budget = guard.body_budget().clone();
+    let stream =
+        RequestStream { state, credentials, client, timeout, opened_ms, body_budget, outbox };
+    let inbox = request.into_body();
     guard.state.calls.spawn(async move {
-        stream.run(messages, inbox).await;
+        stream.run(inbox).await;
         drop((permit, share));
     });
-    Ok(ReceiverStream::new(responses))
+    Ok(ReceiverStream::new(responses).boxed())
 }
 
 impl RequestStream {
     /// Serves requests until the client ends the stream, or the node shuts down.
-    async fn run(self, mut messages: Streaming<kv::StreamRequests>, inbox: Inbox) {
+    async fn run(self, mut inbox: Inbox) {
         let mut sent_at = Instant::now();
         let greeting = kv::StreamAnswers { answers: Vec::new(), now_ms: self.opened_ms };
         let mut end = None;
-        let mut reads = self.outbox.send(Ok(greeting)).await.is_ok();
+        let mut reads = self.outbox.send(Ok(whole(framed(&greeting)))).await.is_ok();
         let revocation = self.state.revocations.of(&self.credentials);
         let mut revoked = Box::pin(revocation.after(REVOKED_GRACE));
         let mut open = FuturesUnordered::new();
@@ -135,11 +155,12 @@ impl RequestStream {
                     reads &= self.outbox.send(Ok(batch)).await.is_ok();
                     sent_at = Instant::now();
                 }
-                message = messages.message(), if reads && open.len() < REQUESTS_OPEN_MAX => {
-                    match message.and_then(|message| message.map(bounded).transpose()) {
+                frame = inbox.frame(), if reads && open.len() < REQUESTS_OPEN_MAX => {
+                    let message = frame.map(|frame| decode(frame?.into_data().unwrap_or_default()));
+                    match message.transpose() {
                         Ok(Some(requests)) => {
-                            let reservation = Arc::new(inbox.take());
-                            let handle = |request| self.handle(request, Arc::clone(&reservation));
+                            let reservation = self.reserve(inbox.take(), requests.len());
+                            let handle = |request| self.handle(request, reservation.clone());
                             open.extend(requests.into_iter().map(handle));
                         }
                         Ok(None) => reads = false,
@@ -147,7 +168,8 @@ impl RequestStream {
                     }
                 }
                 () = sleep_until(sent_at + QUIET_MAX), if reads => {
-                    reads = self.outbox.send(Ok(kv::StreamAnswers::default())).await.is_ok();
+                    let empty = whole(framed(&kv::StreamAnswers::default()));
+                    reads = self.outbox.send(Ok(empty)).await.is_ok();
                     sent_at = Instant::now();
                 }
                 else => break,
@@ -158,11 +180,18 @@ impl RequestStream {
         }
     }
 
+    /// Adds the memory of a message's `requests` to that of its bytes, or returns `None`.
+    fn reserve(&self, mut message: Reservation, requests: usize) -> Option<Arc<Reservation>> {
+        let bytes = message.bytes() + requests * REQUEST_BYTES;
+        self.body_budget.cover(&mut message, bytes, Priority::Urgent).then(|| Arc::new(message))
+    }
+
     async fn handle(
         &self,
         request: kv::StreamRequest,
-        _reservation: Arc<Reservation>,
-    ) -> kv::StreamAnswer {
+        message: Option<Arc<Reservation>>,
+    ) -> (kv::StreamAnswer, Held) {
+        let mut held = Held { message, _results: Reservation::default() };
         let request_id = stream_id(self.client.as_deref(), &request);
         let call = Call { request_id, ..Call::within(self.timeout) };
         // A request that is older than this stream was first sent on another one, where it may have
@@ -172,20 +201,25 @@ impl RequestStream {
             if is_repeat && AUTH_ERRORS.contains(&it.code) { it.unknown() } else { it }
         };
         let result = match request.action.map(|action| streamed(action, &self.state.options)) {
-            Some(Either::Left(write)) => {
-                self.execute(call, write).await.map(StreamResult::Written).map_err(ambiguous)
+            Some(Either::Left(write)) => self
+                .execute(call, write, &mut held)
+                .await
+                .map(StreamResult::Written)
+                .map_err(ambiguous),
+            Some(Either::Right(get)) => {
+                self.execute(call, get, &mut held).await.map(StreamResult::Found)
             }
-            Some(Either::Right(get)) => self.execute(call, get).await.map(StreamResult::Found),
             None => Err(HttpError::bad_request("the request has no action: give one")),
         };
         let result = result.unwrap_or_else(|error| StreamResult::Refused(status::message(error)));
-        kv::StreamAnswer { sequence: request.sequence, result: Some(result) }
+        (kv::StreamAnswer { sequence: request.sequence, result: Some(result) }, held)
     }
 
     async fn execute<A: KvRequest>(
         &self,
         call: Call,
         (op, checked): Checked<A>,
+        held: &mut Held,
     ) -> Result<A::Response, HttpError> {
         let state = &*self.state;
         let mut timer = state.grpc_requests.begin();
@@ -193,7 +227,12 @@ impl RequestStream {
         let result = async {
             let guard = Guard::new(&self.state, self.credentials.clone(), true, Need::Any)?;
             let _permit = state.permit(guard.pool)?;
-            checked?.execute(&guard, call).await.map(|(response, _)| response)
+            if held.message.is_none() {
+                return Err(HttpError::too_many_large_requests());
+            }
+            let (response, _) = checked?.execute(&guard, call).await?;
+            held._results = guard.account().take();
+            Ok(response)
         };
         let result = result.await;
         state.record(timer, result.as_ref().map(A::code));
@@ -214,26 +253,33 @@ fn stream_id(client: Option<&[u8]>, request: &kv::StreamRequest) -> Option<Outsi
     (sent_at_ms != 0).then_some(OutsideId::Dated { id, sent_at_ms })
 }
 
-/// Returns the requests of a message, or an error if there are too many.
-fn bounded(message: kv::StreamRequests) -> Result<Vec<kv::StreamRequest>, Status> {
-    if message.requests.len() > REQUESTS_PER_MESSAGE_MAX {
+/// Decodes the requests of a framed message. They are counted first, because an empty one takes two
+/// bytes, and a hundred times that once it is decoded.
+fn decode(mut framed: Bytes) -> Result<Vec<kv::StreamRequest>, Status> {
+    let message = framed.split_off(PREFIX_BYTES);
+    if fields(&message, REQUESTS).count() > REQUESTS_PER_MESSAGE_MAX {
         let text = format!("a message may hold at most {REQUESTS_PER_MESSAGE_MAX} requests");
         return Err(status::of(&HttpError::bad_request(text)));
     }
-    Ok(message.requests)
+    inbox::decode(message).map(|message: kv::StreamRequests| message.requests)
 }
 
 /// Batches `first` with the other responses that are ready, until the message is full.
-fn gather<F: Future<Output = kv::StreamAnswer>>(
-    first: kv::StreamAnswer,
+fn gather<F: Future<Output = (kv::StreamAnswer, Held)>>(
+    first: F::Output,
     open: &mut FuturesUnordered<F>,
-) -> kv::StreamAnswers {
-    let mut bytes = first.encoded_len();
-    let mut responses = vec![first];
-    while bytes < RESPONSE_BYTES_MAX {
-        let Some(Some(next)) = open.next().now_or_never() else { break };
-        bytes += next.encoded_len();
-        responses.push(next);
+) -> Segments {
+    let mut batch = kv::StreamAnswers::default();
+    let mut memory = Vec::new();
+    let mut bytes = 0;
+    let ready = std::iter::from_fn(|| open.next().now_or_never().flatten());
+    for (response, held) in [first].into_iter().chain(ready) {
+        bytes += response.encoded_len();
+        batch.answers.push(response);
+        memory.push(held);
+        if bytes >= RESPONSE_BYTES_MAX {
+            break;
+        }
     }
-    kv::StreamAnswers { answers: responses, now_ms: 0 }
+    whole(Bytes::from_owner(Reserved { bytes: framed(&batch), reservation: memory }))
 }

@@ -8,24 +8,29 @@ use api::service::{Call, WatchMessage, WatchRequest};
 use api::watch::{Cause, Event, EventKind};
 use api::wire::kv;
 use api::wire::kv::event;
-use api::wire::kv::watch_server::Watch;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, TryStreamExt};
 use tonic::{Request, Status};
 
+use crate::framing::segments;
 use crate::grpc::call::{Executing, GrpcCall, GrpcResult};
 use crate::grpc::{fields, status};
 use crate::guard::Guard;
 use crate::http::error::HttpError;
+use crate::http::outlet::Segments;
 
 /// The responses of a streaming method. The last item is an error.
 pub(super) type Messages<T> = BoxStream<'static, Result<T, Status>>;
 
-#[tonic::async_trait]
-impl Watch for GrpcCall {
-    type WatchStream = Messages<kv::WatchResponse>;
+/// The number of the field `WatchResponse.events`.
+const EVENTS: u32 = 2;
 
-    async fn watch(&self, request: Request<kv::WatchRequest>) -> GrpcResult<Self::WatchStream> {
+impl GrpcCall {
+    /// Opens a watch, and frames its responses.
+    pub(super) async fn watch(
+        &self,
+        request: Request<kv::WatchRequest>,
+    ) -> GrpcResult<Messages<Segments>> {
         self.follow("watch", request, |guard, call, message| async move {
             let kv::WatchRequest { collection, keys, cursor, previous } = message;
             let collection = fields::collection(collection)?;
@@ -36,9 +41,7 @@ impl Watch for GrpcCall {
         })
         .await
     }
-}
 
-impl GrpcCall {
     /// Opens a stream of responses. Opening counts as a request, and the stream as a watch.
     pub(super) async fn follow<M, T, R, F>(
         &self,
@@ -67,12 +70,13 @@ impl GrpcCall {
     }
 }
 
-fn response(message: WatchMessage, with_previous: bool) -> kv::WatchResponse {
-    kv::WatchResponse {
+fn response(message: WatchMessage, with_previous: bool) -> Segments {
+    let head = kv::WatchResponse {
         cursor: message.cursor,
-        events: message.events.iter().map(|it| event(it, with_previous)).collect(),
+        events: Vec::new(),
         stalled: message.stalled.iter().map(|shard| shard.0.into()).collect(),
-    }
+    };
+    segments::framed(&head, EVENTS, message.events, move |change| event(change, with_previous))
 }
 
 fn event(change: &Event, with_previous: bool) -> kv::Event {

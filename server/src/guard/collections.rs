@@ -55,7 +55,11 @@ impl Guard {
         call: Call,
     ) -> Result<Vec<(String, Layout)>, HttpError> {
         let principal = self.principal(Consistency::Linearizable)?;
-        let mut all = self.state.service.list_collections(call).await.map_err(of_read)?;
+        let size = |all: &Vec<(String, Layout)>| {
+            all.iter().map(|entry| size_of_val(entry) + entry.0.len()).sum()
+        };
+        let mut all =
+            self.metered(call, |call| self.state.service.list_collections(call), size).await?;
         all.retain(|(name, _)| principal.as_ref().is_none_or(|it| it.role.sees(name)));
         self.allowance.spend(all.iter().map(|(name, _)| name.len()).sum());
         Ok(all)

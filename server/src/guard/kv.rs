@@ -7,10 +7,12 @@ use api::auth::Permission;
 use api::outcome::Value;
 use api::row::Lifetime;
 use api::service::{
-    Call, Consistency, Count, Counted, Found, Get, Page, Range, RequestError, Scan, Write, Written,
+    Call, Consistency, Count, Counted, Found, Get, Page, Range, RequestError, Row, Scan, Write,
+    Written,
 };
 
 use super::Guard;
+use super::memory::RESULT_COPIES;
 use crate::auth::principal::Principal;
 use crate::auth::range;
 use crate::http::error::HttpError;
@@ -40,6 +42,11 @@ impl Guard {
         self.allowance.spend(bytes);
         let mut written = self.state.service.write(call, write).await.map_err(of_write)?;
         match (written.result.value(), shown) {
+            (Value::Bytes(value), Shown::Yes)
+                if !self.account().cover(RESULT_COPIES * value.len()) =>
+            {
+                written.result.omit_value();
+            }
             (Value::Bytes(value), Shown::Yes) => self.spend_on_response(value.len()),
             (_, Shown::Yes) => {}
             (_, Shown::Withheld) => written.result.omit_value(),
@@ -79,7 +86,9 @@ impl Guard {
         if let Some(principal) = self.principal(get.consistency)? {
             principal.may(Permission::Read, &get.collection, by_key.then_some(&get.key))?;
         }
-        let found = self.state.service.get(call, get).await.map_err(of_read)?;
+        let size = |found: &Found| found.row.as_ref().map_or(0, Row::memory_bytes);
+        let found =
+            self.metered(call, |call| self.state.service.get(call, get.clone()), size).await?;
         if found.row.as_ref().is_some_and(|row| is_sent(row.version)) {
             self.spend_on_response(range::bytes(found.row.as_slice()));
         }
@@ -93,14 +102,16 @@ impl Guard {
         let principal = self.principal(scan.consistency)?;
         let partial = principal.filter(|it| !it.role.allows(Permission::Read, collection, b""));
         let _permit = self.allowance.take(|quota| &quota.scans, 1)?;
+        let size = |page: &Page| page.rows.iter().map(Row::memory_bytes).sum();
         let page = match (partial, &scan.range) {
-            (None, _) => service.scan(call, scan).await,
+            (None, _) => self.metered(call, |call| service.scan(call, scan.clone()), size).await,
             (Some(it), Range::Keys(bounds))
                 if it.role.prefixes(Permission::Read, collection).count() > 0 =>
             {
                 let prefixes =
                     range::cut(it.role.prefixes(Permission::Read, collection), &bounds.prefix);
-                Box::pin(range::page(service, call, (&scan, bounds), &prefixes)).await
+                let read = |call| range::page(service, call, (&scan, bounds), &prefixes);
+                Box::pin(self.metered(call, read, size)).await
             }
             (Some(it), _) => {
                 return Err(
@@ -108,7 +119,7 @@ impl Guard {
                 );
             }
         };
-        page.map_err(of_read).inspect(|page| self.spend_on_response(range::bytes(&page.rows)))
+        page.inspect(|page| self.spend_on_response(range::bytes(&page.rows)))
     }
 
     /// Counts the rows in a range, which requires `read` on all of it.

@@ -84,8 +84,8 @@ impl Guard {
         let call = self.charged(call);
         let principal = self.principal(Consistency::Linearizable)?;
         principal.iter().try_for_each(|principal| principal.may_write_some(&collection))?;
-        let found = self.state.service.lease(call, collection.clone(), id, keys).await;
-        let mut lease = found.map_err(of_read)?;
+        let read = |call| self.state.service.lease(call, collection.clone(), id, keys);
+        let mut lease = self.metered(call, read, Lease::memory_bytes).await?;
         if let Some(principal) = principal {
             principal.may_use(&collection, &lease)?;
             lease.keys.retain(|key| principal.role.allows(Read, &collection, key));
@@ -104,8 +104,9 @@ impl Guard {
         let principal = self.principal(Consistency::Linearizable)?;
         principal.iter().try_for_each(|principal| principal.may_write_some(&collection))?;
         let _permit = self.allowance.take(|quota| &quota.scans, 1)?;
-        let listed = self.state.service.list_leases(call, collection.clone()).await;
-        let mut leases = listed.map_err(of_read)?;
+        let read = |call| self.state.service.list_leases(call, collection.clone());
+        let size = |leases: &Vec<Lease>| leases.iter().map(Lease::memory_bytes).sum();
+        let mut leases = self.metered(call, read, size).await?;
         if let Some(principal) = principal.filter(|it| !it.role.allows(Write, &collection, b"")) {
             leases.retain(|lease| lease.owner == principal.role_name());
         }
@@ -153,8 +154,12 @@ impl Guard {
         bounds::lock_name(&lock.name)?;
         let queue = KeyRange::prefix(lock.prefix());
         let call = self.checked(call, |it| it.may_range(Read, &lock.collection, &queue))?;
-        let holder = self.state.service.lock_holder(call, lock).await.map_err(of_read)?;
-        self.spend_on_response(holder.as_ref().map_or(0, |it| it.key.len() + it.value.len()));
+        let read = |call| self.state.service.lock_holder(call, lock.clone());
+        let size = |holder: &Option<Holder>| {
+            holder.as_ref().map_or(0, |holder| holder.key.len() + holder.value.len())
+        };
+        let holder = self.metered(call, read, size).await?;
+        self.spend_on_response(size(&holder));
         Ok(holder)
     }
 
@@ -176,8 +181,8 @@ impl Guard {
         }
         let _permit = self.allowance.take(|quota| &quota.scans, 1)?;
         let filter = LockFilter { names, readable, limit: limit.try_into().unwrap_or(u32::MAX) };
-        let page =
-            self.state.service.list_locks(call, collection, filter).await.map_err(of_read)?;
+        let read = |call| self.state.service.list_locks(call, collection.clone(), filter.clone());
+        let page = self.metered(call, read, LockPage::memory_bytes).await?;
         let keys = page.locks.iter().map(|it| it.holder.key.len() + range::bytes(&it.queue));
         self.spend_on_response(keys.sum());
         Ok(page)

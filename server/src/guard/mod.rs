@@ -13,6 +13,7 @@
 mod collections;
 mod kv;
 mod leases;
+mod memory;
 mod supervision;
 mod txn;
 mod warnings;
@@ -20,8 +21,9 @@ mod watch;
 
 use std::borrow::Cow;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use api::account::Account;
 use api::auth::TokenHash;
 use api::auth::audit::Actor;
 use api::budget::MemoryBudget;
@@ -57,6 +59,7 @@ pub(crate) struct Guard {
     /// Larger results of a transaction are omitted.
     pub(crate) result_bytes_max: usize,
     allowance: Allowance,
+    account: OnceLock<Account>,
 }
 
 impl Guard {
@@ -99,6 +102,7 @@ impl Guard {
             is_read_only: false,
             result_bytes_max: TXN_RESULT_BYTES_MAX,
             allowance,
+            account: OnceLock::new(),
         })
     }
 
@@ -164,12 +168,14 @@ impl Guard {
         if self.pool == Pool::Public {
             return &self.state.public_body_bytes;
         }
-        self.allowance.quota().map_or(&self.state.body_bytes, |quota| &quota.bodies)
+        self.allowance.quota().map_or(&self.state.options.memory.requests, |quota| &quota.bodies)
     }
 
     /// Returns the memory budget for the response body.
     pub(crate) fn response_budget(&self) -> &MemoryBudget {
-        self.allowance.quota().map_or(&self.state.response_bytes, |quota| &quota.responses)
+        self.allowance
+            .quota()
+            .map_or(&self.state.options.memory.responses, |quota| &quota.responses)
     }
 
     /// Takes a permit from the principal's share of the gRPC streams.

@@ -22,6 +22,7 @@ impl Guard {
         transaction: Transaction,
     ) -> Result<Transacted, HttpError> {
         let (collection, txn) = (transaction.collection(), transaction.txn());
+        let _decoded = self.reserve_decoded(txn)?;
         let check = |principal: &Principal| may_run(principal, collection, txn);
         let leases = transaction.leases().collect();
         let call = self.checked_with_leases(call, collection, leases, check).await?;
@@ -33,7 +34,8 @@ impl Guard {
         let _permit = self.allowance.take(|quota| &quota.writes, bytes)?;
         self.allowance.spend(bytes);
         let failed = |failure: RequestError| HttpError::from_service(&failure, writes);
-        let mut done = self.state.service.txn(call, transaction).await.map_err(failed)?;
+        let running = self.account().scope(self.state.service.txn(call, transaction));
+        let mut done = running.await.map_err(failed)?;
         done.results.take_if(|results| {
             results.iter().map(OpResult::size).sum::<usize>() > self.result_bytes_max
         });

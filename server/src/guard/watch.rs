@@ -82,7 +82,8 @@ impl Guard {
             });
         let call = self.checked(call, |_| Ok(()))?;
         let previous = request.previous;
-        let messages = self.state.service.watch(call, request).await.map_err(of_read)?;
+        let opening = self.account().scope(self.state.service.watch(call, request));
+        let messages = opening.await.map_err(of_read)?;
         Ok(subscription.guard(messages, move |message: &WatchMessage| {
             let rows = message.events.iter().map(|event| {
                 let before = event.previous.as_ref().filter(|_| previous);

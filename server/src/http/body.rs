@@ -3,7 +3,7 @@
 //! A declared length over the limit is rejected before anything is read. A body without a declared
 //! length is cut off at the limit. Memory is reserved as bytes arrive, not as they are declared.
 
-use api::budget::{MemoryBudget, Reservation};
+use api::budget::{MemoryBudget, Priority, Reservation};
 use axum::body::{Body, HttpBody};
 use axum::http::StatusCode;
 use bytes::{Bytes, BytesMut};
@@ -12,6 +12,9 @@ use tokio::time::timeout;
 
 use crate::http::error::HttpError;
 use crate::options::{Options, body_bytes_max};
+
+/// A request is held as its body, and as its command in a write queue.
+pub(crate) const BODY_COPIES: usize = 2;
 
 /// The kind of a body, which determines its size limit.
 #[derive(Clone, Copy)]
@@ -37,6 +40,8 @@ pub(crate) async fn receive(
         Kind::Value => (options.value_bytes_max, options.value_bytes_max),
         Kind::Load => (options.etcd_bytes_max(), body_bytes_max(options.etcd_bytes_max())),
     };
+    // Parsing JSON makes another copy.
+    let copies = BODY_COPIES + usize::from(!matches!(kind, Kind::Value));
     let too_long = || {
         let text = format!("at most {bytes_max} bytes, enough for a value of {value} bytes");
         HttpError::too_large(&format!("request body too large: {text}"), bytes_max)
@@ -55,11 +60,12 @@ pub(crate) async fn receive(
             let Some(data) = frame.into_data().ok().filter(|data| !data.is_empty()) else {
                 continue;
             };
-            if first.len() + all.len() + data.len() > bytes_max {
+            let length = first.len() + all.len() + data.len();
+            if length > bytes_max {
                 return Err(too_long());
             }
-            if !budget.grow(&mut reservation, data.len()) {
-                return Err(HttpError::busy("busy: too many large requests at once; try again"));
+            if !budget.cover(&mut reservation, copies * length, Priority::Urgent) {
+                return Err(HttpError::too_many_large_requests());
             }
             if first.is_empty() && all.is_empty() {
                 first = data;

@@ -6,6 +6,7 @@
 
 use std::borrow::Cow;
 
+use api::account::OutOfMemory;
 use api::service::RequestError;
 use api::wire::error::{Format, Problem};
 use api::{Applied, Unavailable};
@@ -99,6 +100,11 @@ impl HttpError {
     pub(crate) fn busy(text: impl Into<Cow<'static, str>>) -> Self {
         let error = Self::new(StatusCode::TOO_MANY_REQUESTS, "busy", text);
         Self { retryable: true, ..error }
+    }
+
+    /// The memory for requests is used up.
+    pub(crate) fn too_many_large_requests() -> Self {
+        Self::busy("busy: too many large requests at once; try again")
     }
 
     /// Converts an error of the service. `writes` says whether the request may change anything.
@@ -271,5 +277,11 @@ pub(crate) fn grpc_code(error: &HttpError) -> Code {
         StatusCode::SERVICE_UNAVAILABLE if error.applied == Applied::No => Code::Unavailable,
         StatusCode::SERVICE_UNAVAILABLE => Code::DeadlineExceeded,
         _ => Code::InvalidArgument,
+    }
+}
+
+impl From<OutOfMemory> for HttpError {
+    fn from(OutOfMemory: OutOfMemory) -> Self {
+        Self::busy("busy: too many unsent responses; try again")
     }
 }

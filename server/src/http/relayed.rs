@@ -112,6 +112,12 @@ fn not_http(number: u64) -> Answer {
     Answer { number, status, headers, body, ..<_>::default() }
 }
 
+/// Replaces a response whose body failed halfway. Only the body of a read can fail.
+fn interrupted(number: u64) -> Answer {
+    let status = StatusCode::SERVICE_UNAVAILABLE.as_u16().into();
+    Answer { status, body: "the response was interrupted; try again".into(), ..not_http(number) }
+}
+
 /// Sends a response in pieces.
 async fn send<B>(number: u64, response: HttpResponse<B>, outbox: &Outbox)
 where
@@ -124,7 +130,10 @@ where
     let (mut data, mut has_ended) = (Bytes::new(), false);
     loop {
         if data.is_empty() {
-            let frame = body.frame().await.map(|frame| frame.expect("responses are in memory"));
+            let Ok(frame) = body.frame().await.transpose() else {
+                let _gone = outbox.send(Ok(interrupted(number))).await;
+                return;
+            };
             has_ended = frame.is_none() || body.is_end_stream();
             match frame.map(Frame::into_data) {
                 Some(Ok(all)) => data = all,

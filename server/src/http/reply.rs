@@ -2,7 +2,10 @@
 
 mod pieces;
 
-use api::budget::{MemoryBudget, Reservation};
+use std::io;
+
+use api::account::{Account, OutOfMemory};
+use api::budget::Reservation;
 use api::outcome::Value;
 use api::row::{LeaseId, Lifetime};
 use api::service::{Found, Route, WriteResult, Written};
@@ -19,7 +22,7 @@ use crate::http::error::HttpError;
 use crate::http::header;
 use crate::metrics::requests::OK;
 
-pub(crate) use pieces::Pieces;
+use pieces::Pieces;
 
 /// One JSON value per line.
 pub(crate) const JSON_LINES: &str = "application/x-ndjson";
@@ -85,6 +88,22 @@ impl Reply {
 
     pub(crate) fn json(body: &impl Serialize) -> Self {
         Self::of("application/json", serde_json::to_vec(body).expect("a reply is plain data"))
+    }
+
+    /// Like [`Self::json`], for results that may be far larger than a page. Escapes can make them
+    /// six times as long, so the body is measured and reserved first.
+    pub(crate) fn large_json(
+        body: &impl Serialize,
+        account: &Account,
+    ) -> Result<Self, OutOfMemory> {
+        let mut length = ByteCount(0);
+        serde_json::to_writer(&mut length, body).expect("a reply is plain data");
+        if !account.cover(account.prepaid_bytes() + length.0) {
+            return Err(OutOfMemory);
+        }
+        let mut json = Vec::with_capacity(length.0);
+        serde_json::to_writer(&mut json, body).expect("a reply is plain data");
+        Ok(Self::of("application/json", json))
     }
 
     pub(crate) fn lines(lines: impl IntoIterator<Item: Serialize>) -> Self {
@@ -169,22 +188,9 @@ impl Reply {
         if replay { self.with(header::REPLAY, "true") } else { self }
     }
 
-    /// Reserves memory for the body until it is sent. Over budget the response is dropped, and a
-    /// request that `writes` gets an unknown outcome.
-    pub(crate) fn reserve(
-        mut self,
-        budget: &MemoryBudget,
-        writes: bool,
-    ) -> Result<Self, HttpError> {
-        if budget.grow(&mut self.reservation, self.body.len()) {
-            return Ok(self);
-        }
-        if !writes {
-            return Err(HttpError::busy("busy: too many unsent responses; try again"));
-        }
-        let text = "outcome unknown: too many unsent responses";
-        let error = HttpError::new(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", text);
-        Err(HttpError { retryable: true, ..error.unknown() })
+    /// Reserves memory for the body until it is sent, with [`Account::settle`].
+    pub(crate) fn reserve(self, account: &Account, writes: bool) -> Result<Self, HttpError> {
+        Ok(Self { reservation: account.settle(self.body.len(), writes)?, ..self })
     }
 }
 
@@ -197,6 +203,20 @@ impl IntoResponse for Reply {
         *response.status_mut() = self.status;
         *response.headers_mut() = self.headers;
         response
+    }
+}
+
+/// Counts what is written to it.
+struct ByteCount(usize);
+
+impl io::Write for ByteCount {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0 += bytes.len();
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

@@ -10,6 +10,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::http::bounds;
 use crate::http::error::HttpError;
+use crate::http::json_segments;
+use crate::http::outlet::Segments;
 
 /// How the keys and values in one object are written. The default in a request is `text`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,10 +78,27 @@ pub(super) struct JsonRow<'r> {
 
 impl<'r> From<&'r Row> for JsonRow<'r> {
     fn from(row: &'r Row) -> Self {
+        let json = Self::without_value(row);
+        Self { value: json.encoding.encode(&row.value), ..json }
+    }
+}
+
+impl<'r> JsonRow<'r> {
+    /// Returns the row with an empty value, and the segments of that value.
+    pub(super) fn split(row: &'r Row) -> (Self, Segments) {
+        let json = Self::without_value(row);
+        let value = match json.encoding {
+            Encoding::Text => json_segments::escaped(row.value.clone()),
+            Encoding::Base64 => json_segments::base64(row.value.clone()),
+        };
+        (json, value)
+    }
+
+    fn without_value(row: &'r Row) -> Self {
         let encoding = Encoding::of([&row.key, &row.value]);
         Self {
             key: encoding.encode(&row.key),
-            value: encoding.encode(&row.value),
+            value: Cow::default(),
             encoding,
             version: row.version,
             ttl_ms: row.ttl_ms,

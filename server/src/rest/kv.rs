@@ -81,7 +81,7 @@ fn finish(reply: Reply, request: &Request<'_>) -> Result<Reply, HttpError> {
     reply
         .with(CACHE_CONTROL, "private, no-cache")
         .with(X_CONTENT_TYPE_OPTIONS, "nosniff")
-        .reserve(request.guard.response_budget(), !request.head.method.is_safe())
+        .reserve(request.guard.account(), !request.head.method.is_safe())
 }
 
 /// Reads the key from the path after the collection's slash, or from the query.

@@ -190,8 +190,10 @@ pub(crate) async fn holder(request: Request<'_>) -> Result<Reply, HttpError> {
     if query.flag("watch")? {
         let opening = Opening::new(&request, &query)?;
         let observed = request.run(|guard, call| async move {
-            let render = |holder: &Option<Holder>, framing: Framing| {
-                framing.message(None, &HolderMessage { holder: holder.as_ref().map(Into::into) })
+            let outlet = guard.outlet();
+            let render = move |holder: Option<Holder>, framing: Framing| {
+                let message = HolderMessage { holder: holder.as_ref().map(Into::into) };
+                outlet.reserve(framing.message(None, &message))
             };
             opening.reply(guard.observe_lock(call, lock).await?, render).await
         });

@@ -5,30 +5,24 @@
 //!
 //! # Limits
 //!
-//! The next message is fetched only when the peer has taken the previous one, which counts against
-//! the memory for responses until then. If that is used up, the stream ends with `busy`.
+//! The next message is fetched only when the peer has taken the previous one ([`Outlet`]).
 
-use api::budget::{MemoryBudget, Reservation};
 use api::wire::error::Format;
 use axum::body::Body;
 use axum::http::Method;
 use axum::http::header::ACCEPT;
 use axum::http::request::Parts;
-use futures::{StreamExt, stream};
-use http_body_util::BodyExt;
+use futures::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 
 use crate::call::WatchPermit;
 use crate::guard::Guarded;
 use crate::http::error::{HttpError, grpc_code};
+use crate::http::outlet::{Chunking, Outlet, Segments, until_error, whole};
 use crate::http::query::Query;
-use crate::http::reply::{JSON_LINES, Pieces, Reply};
+use crate::http::reply::{JSON_LINES, Reply};
 use crate::http::{header, relayed};
 use crate::request::Request;
-
-/// The most that one message is charged. A revision is never split, so a larger message must still
-/// fit the budget.
-const CHARGE_BYTES_MAX: usize = 64 << 20;
 
 const EVENT_STREAM: &str = "text/event-stream";
 
@@ -98,7 +92,7 @@ pub(crate) fn retry_reply(error: &HttpError, head: &Parts) -> Reply {
 /// A stream that has been admitted, but has no messages yet.
 pub(super) struct Opening {
     framing: Framing,
-    budget: MemoryBudget,
+    outlet: Outlet,
     permit: WatchPermit,
 }
 
@@ -109,35 +103,27 @@ impl Opening {
         if request.context.is_relayed && request.head.method != Method::HEAD {
             return Err(relayed::no_streams());
         }
-        let budget = request.guard.response_budget().clone();
-        Ok(Self { framing, budget, permit: request.guard.state.admit_watch(request.guard.pool)? })
+        let outlet = request.guard.outlet();
+        Ok(Self { framing, outlet, permit: request.guard.state.admit_watch(request.guard.pool)? })
     }
 
     /// Waits for the first message, and returns the response that streams all of them.
     pub(super) async fn reply<T: Send + 'static>(
         self,
         mut messages: Guarded<T>,
-        render: impl Fn(&T, Framing) -> Vec<u8> + Send + 'static,
+        render: impl Fn(T, Framing) -> Result<Segments, HttpError> + Send + 'static,
     ) -> Result<Reply, HttpError> {
-        let Self { framing, budget, permit } = self;
+        let Self { framing, outlet, permit } = self;
         let first = messages.next().await.transpose()?;
         let rendered = stream::iter(first.map(Ok)).chain(messages).map(move |message| {
             let _open = &permit;
-            let (bytes, mut reservation) = (render(&message?, framing), Reservation::default());
-            if !budget.grow(&mut reservation, bytes.len().min(CHARGE_BYTES_MAX)) {
-                return Err(HttpError::busy("busy: too many unsent responses; watch again"));
-            }
-            Ok(Pieces::new(bytes.into(), reservation))
+            render(message?, framing)
         });
-        // The error must end the body at once, without waiting for a further message.
-        let until_error = stream::unfold(Some(rendered), move |rendered| async move {
-            let mut rendered = rendered?;
-            Some(match rendered.next().await? {
-                Ok(pieces) => (pieces, Some(rendered)),
-                Err(error) => (Pieces::new(framing.error(&error).into(), <_>::default()), None),
-            })
+        let messages = until_error(rendered.boxed()).map(move |message| {
+            Ok::<_, HttpError>(message.unwrap_or_else(|error| whole(framing.error(&error))))
         });
-        let body = Body::from_stream(until_error.flat_map(BodyExt::into_data_stream));
+        let chunks = outlet.chunks(messages.boxed(), Chunking::Joined);
+        let body = Body::from_stream(chunks.map_err(|error| error.text));
         Ok(Reply::endless(framing.media_type(), body))
     }
 }

@@ -85,12 +85,19 @@ pub(crate) async fn run(mut request: Request<'_>) -> Result<Reply, HttpError> {
     let (txn, shapes) = parse::parse(&request.body(Kind::Json).await?)?;
     let value_bytes_max = request.guard.state.options.value_bytes_max;
     let transaction = bounds::transaction(collection, txn, value_bytes_max)?;
-    let ran = request.run_as(!transaction.txn().is_read_only(), |guard, call| async move {
+    let writes = !transaction.txn().is_read_only();
+    let ran = request.run_as(writes, |guard, call| async move {
         let done = guard.txn(call, transaction).await?;
         let (succeeded, revision) = (done.succeeded, done.revision);
         let results = done.results.as_ref().map(|it| shapes.render(succeeded, it, revision));
         let results_omitted = results.is_none();
-        let mut reply = Reply::json(&TxnResponse { succeeded, revision, results, results_omitted });
+        let response = TxnResponse { succeeded, revision, results, results_omitted };
+        let mut reply = match Reply::large_json(&response, guard.account()) {
+            Err(_) if writes => {
+                Reply::json(&TxnResponse { results: None, results_omitted: true, ..response })
+            }
+            rendered => rendered?,
+        };
         done.route.iter().for_each(|route| header::insert_route(&mut reply.headers, route));
         Ok(reply.replay(done.replay))
     });

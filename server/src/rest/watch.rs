@@ -11,6 +11,8 @@ use super::fields::{Encoding, JsonRow, key_range};
 use super::stream::{self, Framing, Opening};
 use crate::http::error::HttpError;
 use crate::http::header;
+use crate::http::json_segments::splice;
+use crate::http::outlet::{self, SEGMENT_BYTES, Segments};
 use crate::http::query::Query;
 use crate::http::reply::Reply;
 use crate::request::Request;
@@ -75,7 +77,9 @@ pub(crate) async fn watch(request: Request<'_>) -> Result<Reply, HttpError> {
     let opening = Opening::new(&request, &query)?;
     let opened = request.run(|guard, call| async move {
         let messages = guard.watch(call, watch).await?;
-        opening.reply(messages, move |message, framing| render(message, previous, framing)).await
+        opening
+            .reply(messages, move |message, framing| Ok(render(message, previous, framing)))
+            .await
     });
     opened.await
 }
@@ -86,22 +90,35 @@ pub(crate) fn is_event_source(head: &Parts) -> bool {
         .is_ok_and(|query| stream::is_event_source(head, &query))
 }
 
-fn render(message: &WatchMessage, previous: bool, framing: Framing) -> Vec<u8> {
+fn render(message: WatchMessage, previous: bool, framing: Framing) -> Segments {
     let WatchMessage { cursor, events, stalled } = message;
-    let events = events.iter().map(|it| event(it, previous)).collect();
     let stalled = (!stalled.is_empty()).then(|| stalled.to_string());
-    framing.message(Some(cursor), &Message { cursor, events, stalled })
+    let empty = Message { cursor: &cursor, events: Vec::new(), stalled };
+    let events: Segments =
+        Box::new(outlet::each(events, ",", move |change| event(change, previous)));
+    splice(framing.message(Some(&cursor), &empty), r#""events":["#, [events])
 }
 
 /// Watches share their events, so an event may have a previous row that this one did not request.
-fn event(Event { kind, row, previous, .. }: &Event, with_previous: bool) -> WatchEvent<'_> {
-    let previous = previous.as_ref().filter(|_| with_previous).map(JsonRow::from);
-    match kind {
-        EventKind::Put => WatchEvent::Put { row: row.into(), previous },
+fn event(change: &Event, with_previous: bool) -> Segments {
+    let Event { kind, row, previous, .. } = change;
+    let previous = previous.as_ref().filter(|_| with_previous);
+    let mut values = Vec::new();
+    let mut json_row = |row| {
+        if change.bytes() <= SEGMENT_BYTES {
+            return JsonRow::from(row);
+        }
+        let (json, value) = JsonRow::split(row);
+        values.push(value);
+        json
+    };
+    let event = match kind {
+        EventKind::Put => WatchEvent::Put { row: json_row(row), previous: previous.map(json_row) },
         EventKind::Delete(cause) => {
             let (encoding, version) = (Encoding::of([&row.key]), row.version);
             let (key, cause) = (encoding.encode(&row.key), cause.name());
-            WatchEvent::Delete { key, encoding, version, cause, previous }
+            WatchEvent::Delete { key, encoding, version, cause, previous: previous.map(json_row) }
         }
-    }
+    };
+    splice(serde_json::to_vec(&event).expect("an event is plain data"), r#""value":""#, values)
 }

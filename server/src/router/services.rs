@@ -38,7 +38,7 @@ pub(super) fn all() -> StateRouter {
     let unknown = GrpcEndpoint::new(Any, |_, _| Box::pin(async { Err(Status::unimplemented("")) }));
     let endpoints = [
         ("/rdb.v1.Kv/{*method}", generated!(Any, KvServer)),
-        ("/rdb.v1.Kv/Stream", generated!(Any, KvServer).streaming()),
+        ("/rdb.v1.Kv/Stream", GrpcEndpoint::new(Any, framed::stream).streaming()),
         ("/rdb.v1.Kv/Txn", GrpcEndpoint::new(Any, framed::txn).up_to(MESSAGE_BYTES_MAX)),
         ("/rdb.v1.Collections/{*method}", generated!(Any, CollectionsServer)),
         ("/rdb.v1.Watch/Watch", GrpcEndpoint::new(Any, framed::watch).endless()),

@@ -27,6 +27,7 @@ mod http2;
 mod isolation;
 mod lists;
 mod malformed;
+mod memory;
 mod metrics;
 mod proxy;
 mod reports;

@@ -209,6 +209,13 @@ impl<'t> PartitionReader<'t> {
         Ok(bound.map(move |found| Ok(self.split_number(found?.0)?.1)))
     }
 
+    /// The most memory that [`Self::lease_keys`] takes.
+    pub(crate) fn lease_keys_bytes(self, id: LeaseId) -> Result<usize, Fault> {
+        let Some(LeaseRecord { rows, bytes, .. }) = self.lease(id)? else { return Ok(0) };
+        let keys = bytes.min(rows * api::limits::KEY_BYTES_MAX as u64);
+        Ok(usize::try_from(keys + rows * size_of::<Bytes>() as u64).unwrap_or(usize::MAX))
+    }
+
     /// Describes one lease at shard time `now_ms`.
     pub(crate) fn describe_lease(
         self,

@@ -1,5 +1,6 @@
 //! Serves a [`Query`] from one view.
 
+use api::account;
 use api::limits::{ETCD_WRITE_RESULT_BYTES_MAX, TXN_OPS_HARD_MAX, TXN_RESULT_BYTES_MAX};
 use api::query::{Query, QueryError, Read, ReadOutput, Reply, Stats};
 use api::row::KeyRange;
@@ -90,6 +91,9 @@ impl View {
                 ReadOutput::Leases { leases, more }
             }
             Read::Lease { id, keys } => {
+                if *keys {
+                    account::charge(reader.lease_keys_bytes(*id)?)?;
+                }
                 ReadOutput::Lease(reader.describe_lease(*id, *keys, now_ms())?)
             }
             Read::Changes { range, after, previous } => {

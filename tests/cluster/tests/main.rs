@@ -63,6 +63,7 @@ mod manual;
 mod members;
 #[cfg(test)]
 mod memory;
+mod memory_limit;
 #[cfg(test)]
 mod metrics;
 #[cfg(test)]

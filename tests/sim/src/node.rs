@@ -285,7 +285,7 @@ impl SimNode {
             controller: false,
             groups: settings.groups,
             timers: settings.timers,
-            memory_bytes: 256 << 20,
+            memory: api::memory::NodeMemory::default(),
             storage: StorageOptions {
                 map_bytes: MAP_BYTES,
                 log_keep_entries: settings.log_keep_entries,

@@ -3,6 +3,8 @@
 //! There is no other way to build one. Validation reports all errors, not only the first.
 //! [`files`] reads the disk, and everything else is pure.
 
+mod memory;
+
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -35,8 +37,6 @@ const LOGS_PER_MAP: u64 = 4;
 const MAP_BYTES_MIN: u64 = 16 << 20;
 // The maps of 65 groups and of the log must fit in a 47-bit address space.
 const MAP_BYTES_MAX: u64 = 1 << 40;
-// With less, the groups of a node commit so often that the budget costs more than it saves.
-const MEMORY_BUDGETS: RangeInclusive<u64> = 16 << 20..=1 << 40;
 const PAGE_BYTES: u64 = 4096;
 /// The valid scrub windows. With more than a month, corruption could reach a majority unnoticed.
 const SCRUB_WINDOWS: RangeInclusive<Duration> =
@@ -60,7 +60,9 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
     let etcd = etcd(check, &https, &peer);
     let (timers, storage) = (timers(check), storage(check, groups));
     let advertised = advertised(check);
+    let memory = memory::budgets(check);
     let server = server::Options {
+        memory: memory.clone(),
         drain_notice,
         allowed_origins,
         advertised,
@@ -74,7 +76,6 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
     let (workers, log) = (workers(check), log(check));
     let settings = cluster_settings(check);
     let founding_delay = check.duration(&setting::CLUSTER_FOUNDING_DELAY);
-    let memory_bytes = check.within(&setting::STORAGE_MEMORY_BUDGET, MEMORY_BUDGETS);
     if !check.problems.is_empty() {
         return Err(Problems(std::mem::take(&mut check.problems)));
     }
@@ -90,7 +91,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         controller,
         timers,
         storage,
-        memory_bytes: usize::try_from(memory_bytes).unwrap_or(usize::MAX),
+        memory,
     };
     let stay_down = check.is_on(&setting::NODE_STAY_DOWN);
     let config = Config { node, server, stay_down, https, etcd, peer, workers, log };

@@ -150,10 +150,9 @@ settings! {
     STORAGE_MAP_SIZE: "storage" "map_size", Kind::Size, Some("64GiB"), "",
         "Size limit of the log, and of each group's state, for client writes. This reserves \
          address space, not disk space.";
-    STORAGE_MEMORY_BUDGET: "storage" "memory_budget", Kind::Size, Some("256MiB"), "",
+    STORAGE_MEMORY_BUDGET: "storage" "memory_budget", Kind::Size, None, "256MiB",
         "Memory that all groups of the node share for recent log entries, open transactions and \
-         caches, at least 16MiB. It does not cover mapped files, connections, requests in flight \
-         or remembered request ids.";
+         caches, at least 16MiB. The default is a quarter of limits.memory, up to 1GiB.";
     STORAGE_SNAPSHOT_LOG_BYTES: "storage" "snapshot_log_bytes", Kind::Size, Some("64MiB"), "",
         "A group takes a snapshot once its log has grown by this much, by the size of its last \
          snapshot, or by about half the size of its state, whichever is largest.";
@@ -172,6 +171,9 @@ settings! {
     STORAGE_SCRUB_WINDOW: "storage" "scrub_window", Kind::Duration, Some("24h"), "",
         "Period within which a running node rereads and verifies all of its data, from 1s to 720h.";
 
+    LIMITS_MEMORY: "limits" "memory", Kind::Size, None, "1GiB",
+        "Memory of the node, without mapped files. All memory budgets derive from it. The default \
+         is the limit of the node's cgroup, or 1GiB if there is none.";
     LIMITS_VALUE_BYTES_MAX: "limits" "value_bytes_max", Kind::Size, Some("1MiB"), "",
         "Maximum size of a value, at most 8MiB. Above 3MiB, configure gRPC clients to accept \
          responses larger than 4MiB.";

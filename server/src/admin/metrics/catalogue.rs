@@ -213,6 +213,12 @@ metrics! {
     SCRUB_LAST: Gauge "rdb_scrub_last_pass_timestamp_seconds" [],
         "When the scrubber finished its last pass, in Unix time; absent before the first.";
 
+    MEMORY_LIMIT: Gauge "rdb_memory_limit_bytes" [],
+        "The memory limit that the node's budgets derive from.";
+    MEMORY_BUDGET: Gauge "rdb_memory_budget_bytes" ["budget"],
+        "Size of each memory budget: requests, responses, events, storage and log_queue.";
+    MEMORY_RESERVED: Gauge "rdb_memory_reserved_bytes" ["budget"],
+        "Memory in use of the budgets for requests, responses and events.";
     CPU: Counter "process_cpu_seconds_total" [],
         "User and system CPU time that the process has used.";
     MEMORY: Gauge "process_resident_memory_bytes" [],

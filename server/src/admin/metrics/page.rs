@@ -1,6 +1,7 @@
 //! Maps the node's measurements to the metrics of the catalogue.
 
 use api::cluster::{GroupState, NodeState, Overview, WarningCode};
+use api::memory::NodeMemory;
 use api::meter::Distribution;
 use api::metrics::{GroupMetrics, Metrics};
 use api::quota::QuotaUsage;
@@ -32,6 +33,7 @@ pub(super) fn write(state: &ServerState, format: Format) -> String {
     of_peers(&mut page, &metrics, &diagnostics);
     of_consensus(&mut page, &metrics);
     of_storage(&mut page, &metrics);
+    of_memory(&mut page, &state.options.memory);
     of_process(&mut page, Process::read());
     page.finish()
 }
@@ -84,6 +86,25 @@ fn of_requests(page: &mut Exposition, state: &ServerState, metrics: &Metrics) {
     each_group(page, &metric::REQUESTS_FORWARDED, metrics, |group| group.raft.forwarded);
     page.family(&metric::WATCHES).sample(&[], state.open_watches());
     page.family(&metric::WATCH_EVENTS).sample(&[], state.counters.watch_events.get());
+}
+
+fn of_memory(page: &mut Exposition, memory: &NodeMemory) {
+    page.family(&metric::MEMORY_LIMIT).sample(&[], memory.limit_bytes);
+    let budgets = [
+        ("requests", &memory.requests),
+        ("responses", &memory.responses),
+        ("events", &memory.events),
+    ];
+    let mut sizes = page.family(&metric::MEMORY_BUDGET);
+    sizes.sample(&["storage"], memory.storage_bytes);
+    sizes.sample(&["log_queue"], memory.log_queue_bytes);
+    for (name, budget) in budgets {
+        sizes.sample(&[name], budget.capacity());
+    }
+    let mut reserved = page.family(&metric::MEMORY_RESERVED);
+    for (name, budget) in budgets {
+        reserved.sample(&[name], budget.used());
+    }
 }
 
 fn of_auth(page: &mut Exposition, state: &ServerState) {

@@ -6,15 +6,15 @@ use api::limits::WATCH_PROGRESS_INTERVAL;
 use api::row::KeyRange;
 use api::service::WatchMessage;
 use api::watch::{Event, EventKind};
-use api::wire::etcd::event::EventType;
+use api::wire::etcd::WatchCreateRequest;
 use api::wire::etcd::watch_create_request::FilterType;
-use api::wire::etcd::{self as wire, WatchCreateRequest, WatchResponse};
 use bytes::Bytes;
 use prost::Message;
 use tokio::time::Instant;
 
 use crate::call::WatchPermit;
 use crate::etcd::keys;
+use crate::etcd::rows::{self, Notification};
 
 /// How long a watch must have been quiet to get progress. It is less than the service's interval,
 /// so that none of the service's periodic messages is just too early.
@@ -75,10 +75,11 @@ impl Watcher {
         &mut self,
         message: &WatchMessage,
         bytes_max: usize,
-    ) -> Vec<WatchResponse> {
+    ) -> Vec<Notification> {
         // The cursor of an ordered collection is a revision.
         self.position = message.cursor.parse().unwrap_or(self.position);
-        let events = Vec::from_iter(message.events.iter().filter_map(|event| self.event(event)));
+        let events =
+            Vec::from_iter(message.events.iter().filter(|event| self.wants(event)).cloned());
         let is_progress_due = self.wants_progress
             && self.last_sent.elapsed() >= QUIET_MIN
             && self.position > 0
@@ -87,38 +88,36 @@ impl Watcher {
             return Vec::new();
         }
         self.last_sent = Instant::now();
-        fragments(events, if self.may_fragment { bytes_max } else { usize::MAX })
+        let whole =
+            Notification { events, with_previous: self.wants_previous, ..Default::default() };
+        if self.may_fragment { fragments(whole, bytes_max) } else { vec![whole] }
     }
 
-    fn event(&self, event: &Event) -> Option<wire::Event> {
-        let (kind, is_wanted) = match event.kind {
-            EventKind::Put => (EventType::Put, self.wants_puts),
-            EventKind::Delete(_) => (EventType::Delete, self.wants_deletes),
+    fn wants(&self, event: &Event) -> bool {
+        let is_wanted = match event.kind {
+            EventKind::Put => self.wants_puts,
+            EventKind::Delete(_) => self.wants_deletes,
         };
-        (is_wanted && event.row.version >= self.start).then(|| wire::Event {
-            r#type: kind.into(),
-            kv: Some(keys::key_value(event.row.clone())),
-            prev_kv: event
-                .previous
-                .as_ref()
-                .filter(|_| self.wants_previous)
-                .cloned()
-                .map(keys::key_value),
-        })
+        is_wanted && event.row.version >= self.start
     }
 }
 
 /// Splits events into responses of at most `bytes_max`, unless one event alone is larger.
-fn fragments(events: Vec<wire::Event>, bytes_max: usize) -> Vec<WatchResponse> {
+fn fragments(whole: Notification, bytes_max: usize) -> Vec<Notification> {
     /// An upper bound on the tag and the length of an event.
     const FRAME_BYTES: usize = 8;
     /// An upper bound on the other fields of a response.
     const HEADER_BYTES: usize = 64;
-    let (mut responses, mut last, mut bytes) = (Vec::new(), WatchResponse::default(), HEADER_BYTES);
+    let Notification { events, with_previous, .. } = whole;
+    let empty = || Notification { with_previous, ..Notification::default() };
+    let mut responses = Vec::new();
+    let mut last = empty();
+    let mut bytes = HEADER_BYTES;
     for event in events {
-        let size = FRAME_BYTES + event.encoded_len();
+        let size = FRAME_BYTES + rows::event(&event, with_previous).encoded_len();
         if bytes + size > bytes_max && !last.events.is_empty() {
-            responses.push(WatchResponse { fragment: true, ..std::mem::take(&mut last) });
+            last.head.fragment = true;
+            responses.push(std::mem::replace(&mut last, empty()));
             bytes = HEADER_BYTES;
         }
         bytes += size;

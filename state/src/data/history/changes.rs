@@ -8,6 +8,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
+use api::account;
 use api::limits::RANGE_BYTES_MAX;
 use api::query::{QueryError, ReadOutput};
 use api::row::{self, KeyRange};
@@ -77,6 +78,9 @@ impl View {
                 scanned += 1;
                 if request.range.contains(change.key) {
                     let event = self.event(*reader, change, &row, request.previous)?;
+                    if account::charge(event.bytes()).is_err() {
+                        return Ok(Err(QueryError::TooLarge));
+                    }
                     bytes += event.bytes();
                     events.push(event);
                 }

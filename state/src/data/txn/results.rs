@@ -3,6 +3,7 @@
 //! A first response and a replay take this same path, so they are equal. It ignores compactions,
 //! because the transaction was valid when it ran.
 
+use api::account::{self, OutOfMemory};
 use api::query::QueryError;
 use api::row::Row;
 use api::txn::{OpResult, RangeRead, Txn, TxnOp, TxnOutcome, TxnResults};
@@ -23,6 +24,12 @@ pub(crate) enum Failed {
 impl From<Fault> for Failed {
     fn from(fault: Fault) -> Self {
         Self::Fault(fault)
+    }
+}
+
+impl From<OutOfMemory> for Failed {
+    fn from(OutOfMemory: OutOfMemory) -> Self {
+        Self::Query(QueryError::TooLarge)
     }
 }
 
@@ -88,14 +95,17 @@ impl ResultReader<'_> {
     }
 
     /// The result of one operation, which ran at `point`.
-    fn result(&self, op: &TxnOp, point: Point, changed: bool) -> Result<OpResult, Fault> {
-        let row_at = |key: &[u8], point| -> Result<_, Fault> {
-            Ok(self.reader.row_at(key, point)?.map(|row| row.to_api(key, self.now_ms)))
+    fn result(&self, op: &TxnOp, point: Point, changed: bool) -> Result<OpResult, Failed> {
+        let row_at = |key: &[u8], point| -> Result<_, Failed> {
+            let row = self.reader.row_at(key, point)?.map(|row| row.to_api(key, self.now_ms));
+            account::charge(row.as_ref().map_or(0, Row::memory_bytes))?;
+            Ok(row)
         };
         let (revision, number) = point.unwrap_or_default();
         Ok(match op {
             TxnOp::Read(read) => {
                 let (rows, more) = self.reader.page_at(read, point, self.now_ms)?;
+                account::charge(rows.iter().map(Row::memory_bytes).sum())?;
                 OpResult::Read { rows, more }
             }
             TxnOp::Select(read) => self.select(read, point)?,
@@ -122,18 +132,21 @@ impl ResultReader<'_> {
     }
 
     /// Counts a range and reads its first rows. It stops once they exceed the limit on results.
-    fn select(&self, read: &RangeRead, point: Point) -> Result<OpResult, Fault> {
+    fn select(&self, read: &RangeRead, point: Point) -> Result<OpResult, Failed> {
         let (mut rows, mut count, mut bytes) = (Vec::new(), 0, 0);
+        let mut charged = Ok(());
         self.reader.visit_at(&read.range, point, |key, mut row| {
             count += 1;
             if count <= u64::from(read.limit) {
                 row.value = if read.keys_only { &[] } else { row.value };
                 let row = row.to_api(key, self.now_ms);
-                bytes += size_of::<Row>() + row.bytes();
+                bytes += row.memory_bytes();
+                charged = account::charge(row.memory_bytes());
                 rows.push(row);
             }
-            bytes <= self.bytes_max
+            charged.is_ok() && bytes <= self.bytes_max
         })?;
+        charged?;
         Ok(OpResult::Selected { rows, count })
     }
 }

@@ -1,0 +1,29 @@
+//! Picks the node's memory limit, and applies the settings that override its budgets.
+
+use std::ops::RangeInclusive;
+use std::path::Path;
+
+use api::memory::NodeMemory;
+
+use super::Checker;
+use crate::config::cgroup;
+use crate::config::setting::{LIMITS_MEMORY, STORAGE_MEMORY_BUDGET};
+
+/// With less, the groups of a node commit so often that the budget costs more than it saves.
+const STORAGE_BUDGETS: RangeInclusive<u64> = 16 << 20..=1 << 40;
+
+/// The lowest limit leaves the lowest storage budget.
+const LIMITS: RangeInclusive<u64> = 64 << 20..=1 << 44;
+
+pub(super) fn budgets(check: &mut Checker<'_>) -> NodeMemory {
+    let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
+    let limit = match check.merged.value(&LIMITS_MEMORY) {
+        Some(_) => Some(check.within(&LIMITS_MEMORY, LIMITS)),
+        None => cgroup::memory_limit(Path::new("/")).map(|bytes| bytes.max(*LIMITS.start())),
+    };
+    let mut memory = limit.map(size).map(NodeMemory::new).unwrap_or_default();
+    if check.merged.value(&STORAGE_MEMORY_BUDGET).is_some() {
+        memory.storage_bytes = size(check.within(&STORAGE_MEMORY_BUDGET, STORAGE_BUDGETS));
+    }
+    memory
+}

@@ -1,0 +1,117 @@
+//! Tests ranges and watches that need more memory than their budgets have.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use serde_json::{Value, json};
+use tests::deadline::until;
+use tests::{Client, Cluster, Options};
+
+const ROWS: usize = 24;
+const VALUE_BYTES: usize = 256 << 10;
+const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// All keys, in etcd's JSON.
+const ALL: &str = r#"{"key":"AA==","range_end":"AA=="}"#;
+
+/// Starts nodes with 16 MiB for responses and 4 MiB for events, of which only one has the rows.
+async fn start() -> Cluster {
+    let options = Options::default().nodes(3).replicas(1).groups(1).set("limits.memory", "64MiB");
+    let cluster = Cluster::start_with(options).await;
+    let client = &cluster.node(0).client;
+    etcd(client, "range", ALL).await;
+    for row in 0..ROWS {
+        let path = format!("/v1/kv/etcd/{row}");
+        assert_eq!(
+            client.request("PUT", &path, "v".repeat(VALUE_BYTES)).await.unwrap().status,
+            204
+        );
+    }
+    cluster
+}
+
+/// Calls a method of etcd's `KV`, and returns the store's revision.
+async fn etcd(client: &Client, method: &str, body: &str) -> Value {
+    let path = format!("/v3/kv/{method}");
+    let response = client.request("POST", &path, body.to_owned()).await.unwrap();
+    assert_eq!(response.status, 200, "{response:?}");
+    response.json()["header"]["revision"].clone()
+}
+
+/// A client that receives little ahead of what it reads.
+fn http(cluster: &Cluster) -> reqwest::Client {
+    let ca = reqwest::Certificate::from_pem(&std::fs::read(&cluster.ca).unwrap()).unwrap();
+    let builder = reqwest::Client::builder().tls_certs_only([ca]).no_proxy().timeout(WAIT_MAX);
+    builder.http2_initial_stream_window_size(64 << 10).build().unwrap()
+}
+
+async fn all_memory_is_released(cluster: &Cluster) {
+    for client in cluster.clients() {
+        until("the release of all memory", WAIT_MAX, async || {
+            let page = client.page("/metrics").await.unwrap().body;
+            let lines = str::from_utf8(&page).unwrap().lines();
+            let used = Vec::from_iter(lines.filter(|line| line.starts_with("rdb_memory_reserved")));
+            let free = used.iter().filter(|line| line.ends_with(" 0")).count();
+            if free == 3 { Ok(()) } else { Err(used.join(", ")) }
+        })
+        .await;
+    }
+}
+
+/// Reads a watch up to its first events, and returns them.
+async fn first_events(watch: &mut reqwest::Response) -> Vec<Value> {
+    let mut line = Vec::new();
+    loop {
+        let chunk = watch.chunk().await.unwrap().unwrap();
+        for part in str::from_utf8(&chunk).unwrap().split_inclusive('\n') {
+            line.extend_from_slice(part.as_bytes());
+            if part.ends_with('\n') {
+                let message: Value = serde_json::from_slice(&std::mem::take(&mut line)).unwrap();
+                let events = message["events"].as_array().unwrap_or_else(|| panic!("{message}"));
+                if !events.is_empty() {
+                    return events.clone();
+                }
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watchers_get_a_revision_that_exceeds_their_budgets() {
+    let cluster = start().await;
+    let http = http(&cluster);
+    let clients = cluster.clients();
+    let before = etcd(&clients[0], "txn", "{}").await;
+    let open = async |client: &Client| {
+        let query = format!("previous=true&format=ndjson&cursor={}", before.as_str().unwrap());
+        http.get(format!("{}/v1/watch/etcd?{query}", client.base())).send().await.unwrap()
+    };
+    // These get the revision from their node's feed, and the later ones read it in turns.
+    let mut watches = join_all(clients.iter().map(&open)).await;
+    etcd(&clients[0], "deleterange", ALL).await;
+    watches.extend(join_all(clients.iter().cycle().take(9).map(&open)).await);
+    for events in join_all(watches.iter_mut().map(first_events)).await {
+        let sizes = events.iter().map(|event| event["previous"]["value"].as_str().unwrap().len());
+        assert_eq!(Vec::from_iter(sizes), [VALUE_BYTES; ROWS]);
+    }
+    all_memory_is_released(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn compaction_does_not_interrupt_a_large_range() {
+    let cluster = start().await;
+    let http = http(&cluster);
+    for client in cluster.clients() {
+        assert_eq!(client.page("/v1/kv/etcd/0").await.unwrap().body.len(), VALUE_BYTES);
+        let request = http.post(format!("{}/v3/kv/range", client.base())).body(ALL);
+        let unread = request.send().await.unwrap();
+        // This empties the row `9`, which is in the last page.
+        let revision = etcd(&client, "put", r#"{"key":"OQ=="}"#).await;
+        etcd(&client, "compaction", &json!({"revision": revision}).to_string()).await;
+        let range: Value = serde_json::from_slice(&unread.bytes().await.unwrap()).unwrap();
+        assert_eq!(range["kvs"].as_array().unwrap().len(), ROWS);
+        assert_eq!(range["kvs"][ROWS - 1]["key"], "OQ==");
+        assert_ne!(range["kvs"][ROWS - 1]["mod_revision"], revision);
+    }
+    all_memory_is_released(&cluster).await;
+}
