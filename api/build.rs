@@ -14,7 +14,7 @@ const PUBLIC: [&str; 2] = ["proto/dkv.proto", "proto/kv.proto"];
 const INTERNAL: [&str; 2] = ["proto/gateway.proto", "proto/peer.proto"];
 
 /// The server converts etcd's messages to JSON with their descriptors.
-const ETCD: &str = "proto/etcd.proto";
+const ETCD: [&str; 3] = ["proto/etcd.proto", "proto/etcd_election.proto", "proto/etcd_lock.proto"];
 
 /// The methods of etcd that the server frames itself (ADR 0043), and that its traits leave out.
 const ETCD_FRAMED: [&str; 5] = ["Range", "Put", "Txn", "Watch", "Snapshot"];
@@ -22,7 +22,7 @@ const ETCD_FRAMED: [&str; 5] = ["Range", "Put", "Txn", "Watch", "Snapshot"];
 const CODEC: &str = "crate::wire::codec::SmallBuffers";
 
 fn main() -> Result<(), Box<dyn Error>> {
-    for file in PUBLIC.into_iter().chain(INTERNAL).chain([ETCD]) {
+    for file in PUBLIC.into_iter().chain(INTERNAL).chain(ETCD) {
         println!("cargo:rerun-if-changed={file}");
     }
     let out = PathBuf::from(env::var("OUT_DIR")?);
@@ -36,7 +36,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 /// Generates etcd's messages and clients, and then its servers, which have fewer methods.
 fn generate_etcd(out: &Path) -> Result<(), Box<dyn Error>> {
-    let mut etcd = protox::compile([ETCD], ["proto"])?;
+    let mut etcd = protox::compile(ETCD, ["proto"])?;
     fs::write(out.join("etcd.bin"), etcd.encode_to_vec())?;
     tonic_prost_build::configure().bytes(".").build_server(false).compile_fds(etcd.clone())?;
     for file in &mut etcd.file {
@@ -53,6 +53,8 @@ fn generate_etcd(out: &Path) -> Result<(), Box<dyn Error>> {
         .build_client(false)
         .codec_path(CODEC)
         .extern_path(".etcdserverpb", "crate::wire::etcd")
+        .extern_path(".v3electionpb", "crate::wire::etcd_election")
+        .extern_path(".v3lockpb", "crate::wire::etcd_lock")
         .out_dir(servers)
         .compile_fds(etcd)?;
     Ok(())

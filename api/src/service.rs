@@ -7,6 +7,7 @@
 mod admin;
 mod auth;
 mod collections;
+mod elections;
 mod error;
 mod kv;
 mod leases;
@@ -27,6 +28,7 @@ pub use crate::row::Row;
 pub use admin::Admin;
 pub use auth::Auth;
 pub use collections::{Collections, Created, Description, EtcdSnapshot, LogPosition, Revised};
+pub use elections::{Candidate, Elections, Leader, Leaders, Ticket};
 pub use error::RequestError;
 pub use kv::{Ack, Bounds, Consistency, Count, Counted, Found, Get, Kv, Page, Range, Route, Scan};
 pub use leases::{
@@ -45,9 +47,9 @@ pub trait Service: Data + Admin + Auth + Monitor + Send + Sync + 'static {}
 impl<S: Data + Admin + Auth + Monitor + Send + Sync + 'static> Service for S {}
 
 /// The roles that read and change users' data.
-pub trait Data: Kv + Collections + Watch + Leases + Locks {}
+pub trait Data: Kv + Collections + Watch + Leases + Locks + Elections {}
 
-impl<S: Kv + Collections + Watch + Leases + Locks> Data for S {}
+impl<S: Kv + Collections + Watch + Leases + Locks + Elections> Data for S {}
 
 /// The future that a call to the node returns.
 pub trait Response<T>: Future<Output = Result<T, RequestError>> + Send {}

@@ -15,7 +15,7 @@ use crate::id::{ClusterId, GroupId, Incarnation, NodeId};
 use crate::meta::Member;
 use crate::row::Row;
 use crate::service::Unavailable;
-pub use generated::{dkv, etcd, gateway, kv, peer};
+pub use generated::{dkv, etcd, etcd_election, etcd_lock, gateway, kv, peer};
 
 #[allow(
     missing_docs,
@@ -27,6 +27,9 @@ pub use generated::{dkv, etcd, gateway, kv, peer};
     reason = "generated code; its documentation is the files of api/proto"
 )]
 mod generated {
+    // Generated code refers to other packages by their names.
+    use etcd as etcdserverpb;
+
     /// Messages and services of `proto/dkv.proto`.
     pub mod dkv {
         tonic::include_proto!("dkv.v0");
@@ -67,9 +70,22 @@ mod generated {
         /// Whether the response may be quiet, and never end. A keepalive in JSON ends with its
         /// request.
         pub fn is_endless(path: &str) -> bool {
-            ["/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive"].contains(&path)
-                || path == "/etcdserverpb.Maintenance/Snapshot"
-                || matches!(json_route(path), Some("watch" | "maintenance/snapshot"))
+            const GRPC: [&str; 6] = [
+                "/etcdserverpb.Watch/Watch",
+                "/etcdserverpb.Lease/LeaseKeepAlive",
+                "/etcdserverpb.Maintenance/Snapshot",
+                "/v3electionpb.Election/Campaign",
+                "/v3electionpb.Election/Observe",
+                "/v3lockpb.Lock/Lock",
+            ];
+            const JSON: [&str; 5] = [
+                "watch",
+                "maintenance/snapshot",
+                "election/campaign",
+                "election/observe",
+                "lock/lock",
+            ];
+            GRPC.contains(&path) || json_route(path).is_some_and(|route| JSON.contains(&route))
         }
 
         /// The collection that is served unless the port or a header selects another.
@@ -77,6 +93,18 @@ mod generated {
 
         /// The encoded descriptors of `etcd.proto`.
         pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/etcd.bin"));
+    }
+
+    /// Messages and services of `proto/etcd_election.proto`.
+    pub mod etcd_election {
+        tonic::include_proto!("v3electionpb");
+        tonic::include_proto!("servers/v3electionpb");
+    }
+
+    /// Messages and services of `proto/etcd_lock.proto`.
+    pub mod etcd_lock {
+        tonic::include_proto!("v3lockpb");
+        tonic::include_proto!("servers/v3lockpb");
     }
 
     /// Messages and services of `proto/gateway.proto`.

@@ -17,10 +17,10 @@ use api::metrics::Metrics;
 use api::query::{Lease, LockFilter, LockPage};
 use api::row::LeaseId;
 use api::service::{
-    Ack, Call, Check, Count, Counted, Created, Description, EtcdSnapshot, Found, Get, Grant,
-    Granted, Holder, Holders, LocalStore, LockName, LockRequest, LockState, Page, PeerReport,
-    Reporter, RequestError, Revised, Scan, Service, Topic, Transacted, Transaction, WatchRequest,
-    WatchStream, Write, Written,
+    Ack, Call, Candidate, Check, Count, Counted, Created, Description, EtcdSnapshot, Found, Get,
+    Grant, Granted, Holder, Holders, Leader, Leaders, LocalStore, LockName, LockRequest, LockState,
+    Page, PeerReport, Reporter, RequestError, Revised, Scan, Service, Ticket, Topic, Transacted,
+    Transaction, WatchRequest, WatchStream, Write, Written,
 };
 use api::snapshot::SnapshotRequested;
 use api::status::{Diagnostics, Status};
@@ -84,6 +84,11 @@ backend! {
         fn lock_holder(call: Call, lock: LockName) -> Served<Option<Holder>>;
         fn list_locks(call: Call, collection: String, filter: LockFilter) -> Served<LockPage>;
         fn observe_lock(call: Call, lock: LockName) -> Served<Holders>;
+        fn enqueue(call: Call, candidate: Candidate) -> Served<Ticket>;
+        fn await_turn(call: Call, ticket: Ticket) -> Served<Option<u64>>;
+        fn withdraw(ticket: Ticket) -> Served<()>;
+        fn election_leader(call: Call, lock: LockName) -> Served<Leader>;
+        fn observe_election(call: Call, lock: LockName) -> Served<Leaders>;
         fn administer(call: Call, op: AdminOp, dry_run: bool) -> Served<Plan>;
         fn map(call: Call, number: Option<u64>) -> Served<Map>;
         fn moves(call: Call) -> Served<Moves>;

@@ -16,17 +16,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use failpoints::InjectedBug;
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt};
 use tokio::time::{sleep, timeout_at};
 
 use api::action::{LeaseOp, Scope};
 use api::query::{LockFilter, LockPage, Read, ReadOutput};
 use api::row::{KeyRange, LeaseId, Lifetime, Row};
 use api::service::{
-    Ack, Applied, Call, Granted, Holder, Holders, Leases, LockLease, LockName, LockRequest,
-    LockState, Locks, RequestError, Response, Transacted, Transaction, Watch, WatchRequest,
+    Ack, Applied, Call, Granted, Holder, Holders, Leader, Leases, LockLease, LockName, LockRequest,
+    LockState, Locks, RequestError, Transacted, Transaction, Watch, WatchRequest,
 };
-use api::txn::{Compare, Keep, Operand, RangeRead, Relation, Txn, TxnOp};
+use api::txn::{Compare, Keep, OpResult, Operand, RangeRead, Relation, Txn, TxnOp, TxnOutcome};
 use api::watch::EventKind;
 use api::{Condition, GroupId, Operation, Unavailable, limits};
 
@@ -34,12 +34,21 @@ use super::{Steps, observe, transaction};
 use crate::Control;
 
 /// The pause before the queue is read again after a watch has failed.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The contenders for a lock at one revision, in order: each one's token and key.
 pub(super) struct Queue {
     pub(super) contenders: BTreeSet<(u64, Bytes)>,
     pub(super) revision: u64,
+}
+
+/// Which rows under a lock's prefix are its contenders.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Depth {
+    /// A key with a further `/` belongs to another lock, so lock `a/b` does not block lock `a`.
+    Children,
+    /// All rows, as in etcd.
+    Descendants,
 }
 
 impl Locks for Control {
@@ -89,8 +98,10 @@ impl Locks for Control {
         lock: LockName,
     ) -> Result<Option<Holder>, RequestError> {
         let steps = Steps::new(call);
-        let Some(queue) = self.read_queue(&steps, &lock, None).await? else { return Ok(None) };
-        self.read_holder(steps.read(), &lock, &queue).await
+        let Some(queue) = self.read_queue(&steps, &lock, Depth::Children, None).await? else {
+            return Ok(None);
+        };
+        self.read_leader(steps.read(), &lock, &queue).await.map(holder)
     }
 
     async fn list_locks(
@@ -105,8 +116,9 @@ impl Locks for Control {
         }
     }
 
-    fn observe_lock(&self, call: Call, lock: LockName) -> impl Response<Holders> {
-        observe::open(self.shared(), call, lock)
+    async fn observe_lock(&self, call: Call, lock: LockName) -> Result<Holders, RequestError> {
+        let leaders = observe::open(self.shared(), call, lock, Depth::Children).await?;
+        Ok(leaders.map_ok(holder).boxed())
     }
 }
 
@@ -152,7 +164,7 @@ impl Control {
         let (mut token, mut revision) = (None, (!request.wait).then_some(joined.revision));
         loop {
             let queue = self
-                .read_queue(steps, lock, revision)
+                .read_queue(steps, lock, Depth::Children, revision)
                 .await?
                 .ok_or(RequestError::NoSuchLease { id: lease.id })?;
             let own = queue.contenders.iter().find(|(_, its)| *its == key).map(|(token, _)| *token);
@@ -206,7 +218,13 @@ impl Control {
     }
 
     /// Returns once `key` was deleted after `revision`, or the watch has failed.
-    async fn wait_for_delete(&self, steps: &Steps, lock: &LockName, key: &Bytes, revision: u64) {
+    pub(super) async fn wait_for_delete(
+        &self,
+        steps: &Steps,
+        lock: &LockName,
+        key: &Bytes,
+        revision: u64,
+    ) {
         let request = WatchRequest::after(&lock.collection, KeyRange::key(key.clone()), revision);
         if let Ok(mut messages) = self.watch(steps.read(), request).await {
             while let Some(Ok(message)) = messages.next().await {
@@ -223,6 +241,7 @@ impl Control {
         &self,
         steps: &Steps,
         lock: &LockName,
+        depth: Depth,
         mut revision: Option<u64>,
     ) -> Result<Option<Queue>, RequestError> {
         let mut range = KeyRange::prefix(lock.prefix());
@@ -234,7 +253,7 @@ impl Control {
             let page = self.read_ordered(steps.read(), &lock.collection, read).await?;
             let Some((ReadOutput::Rows { rows, more }, current)) = page else { return Ok(None) };
             let revision = *revision.get_or_insert(current);
-            contenders.extend(rows.iter().filter_map(|row| contender(lock, row)));
+            contenders.extend(rows.iter().filter_map(|row| contender(lock, depth, row)));
             match rows.last().filter(|_| more) {
                 Some(last) => range = range.after(&last.key),
                 None => return Ok(Some(Queue { contenders, revision })),
@@ -243,36 +262,53 @@ impl Control {
     }
 
     /// Reads the row of the first contender, at the queue's revision.
-    pub(super) async fn read_holder(
+    pub(super) async fn read_leader(
         &self,
         call: Call,
         lock: &LockName,
         queue: &Queue,
-    ) -> Result<Option<Holder>, RequestError> {
-        let Some((token, key)) = queue.contenders.first().cloned() else { return Ok(None) };
-        let read = Read::Rows(RangeRead { revision: Some(queue.revision), ..RangeRead::key(key) });
-        let Some((ReadOutput::Rows { mut rows, .. }, _)) =
-            self.read_ordered(call, &lock.collection, read).await?
-        else {
-            return Ok(None);
+    ) -> Result<Leader, RequestError> {
+        let revision = queue.revision;
+        let Some((_, key)) = queue.contenders.first().cloned() else {
+            return Ok(Leader { row: None, revision });
         };
-        Ok(rows.pop().map(|row| Holder {
-            lease: row.lease(),
-            key: row.key,
-            value: row.value,
-            token,
-        }))
+        Ok(Leader { row: self.read_contender(call, lock, key, revision).await?, revision })
+    }
+
+    /// Reads one contender's row at `revision`.
+    pub(super) async fn read_contender(
+        &self,
+        call: Call,
+        lock: &LockName,
+        key: Bytes,
+        revision: u64,
+    ) -> Result<Option<Row>, RequestError> {
+        let txn = Txn { then: vec![TxnOp::Read(RangeRead::key(key))], ..Txn::default() };
+        // Unlike a plain read, the results of a transaction ignore a compaction since `revision`.
+        let outcome = Some(TxnOutcome { revision, changed: false, branches: vec![true] });
+        let found = self.read_ordered(call, &lock.collection, Read::Txn { txn, outcome }).await?;
+        let Some((ReadOutput::Txn(mut read), _)) = found else { return Ok(None) };
+        match read.results.pop() {
+            Some(OpResult::Read { mut rows, .. }) => Ok(rows.pop()),
+            _ => Ok(None),
+        }
     }
 }
 
-/// The token and key of a row below the lock's prefix. A key with a further `/` belongs to another
-/// lock, or lock `a/b` would block lock `a`.
-pub(super) fn contender(lock: &LockName, row: &Row) -> Option<(u64, Bytes)> {
-    let is_direct = !row.key.get(lock.name.len() + 1..)?.contains(&b'/');
-    is_direct.then_some((row.lineage?.created, row.key.clone()))
+fn holder(leader: Leader) -> Option<Holder> {
+    let row = leader.row?;
+    Some(Holder { lease: row.lease(), token: row.lineage?.created, key: row.key, value: row.value })
 }
 
-fn valid(lock: &LockName, txn: Txn) -> Transaction {
+/// The token and key of a row below the lock's prefix, if it is a contender.
+pub(super) fn contender(lock: &LockName, depth: Depth, row: &Row) -> Option<(u64, Bytes)> {
+    let is_child = !row.key.get(lock.name.len() + 1..)?.contains(&b'/');
+    let token = row.lineage?.created;
+    // The row's own key would keep its whole page in memory.
+    (is_child || depth == Depth::Descendants).then(|| (token, Bytes::copy_from_slice(&row.key)))
+}
+
+pub(super) fn valid(lock: &LockName, txn: Txn) -> Transaction {
     Transaction::new(lock.collection.clone(), txn, limits::VALUE_BYTES_HARD_MAX)
         .expect("the server has checked the lock's name and value")
 }

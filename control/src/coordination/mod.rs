@@ -5,6 +5,7 @@
 
 mod collections;
 pub(crate) mod count;
+mod elections;
 mod leases;
 pub(crate) mod local_store;
 mod locks;

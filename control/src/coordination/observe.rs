@@ -7,20 +7,21 @@ use futures::StreamExt;
 
 use api::row::KeyRange;
 use api::service::{
-    Call, Holder, Holders, LockName, RequestError, Watch, WatchRequest, WatchStream,
+    Call, Leader, Leaders, LockName, RequestError, Watch, WatchRequest, WatchStream,
 };
 use api::watch::{Event, EventKind};
 use raft::request::INTERNAL_CALL;
 
 use super::Steps;
-use super::locks::{Queue, contender};
+use super::locks::{Depth, Queue, contender};
 use crate::Control;
 
 struct Observer {
     control: Arc<Control>,
     lock: LockName,
+    depth: Depth,
     queue: Queue,
-    holder: Option<Holder>,
+    holder: Leader,
     messages: WatchStream,
     /// Events that were received, but not applied yet.
     events: VecDeque<Arc<Event>>,
@@ -30,15 +31,17 @@ pub(super) async fn open(
     control: Arc<Control>,
     call: Call,
     lock: LockName,
-) -> Result<Holders, RequestError> {
+    depth: Depth,
+) -> Result<Leaders, RequestError> {
     let steps = Steps::new(call);
     let missing = || RequestError::NoSuchCollection { name: lock.collection.clone() };
-    let queue = control.read_queue(&steps, &lock, None).await?.ok_or_else(missing)?;
-    let holder = control.read_holder(steps.read(), &lock, &queue).await?;
+    let queue = control.read_queue(&steps, &lock, depth, None).await?.ok_or_else(missing)?;
+    let holder = control.read_leader(steps.read(), &lock, &queue).await?;
     let range = KeyRange::prefix(lock.prefix());
     let request = WatchRequest::after(&lock.collection, range, queue.revision);
     let messages = control.watch(steps.read(), request).await?;
-    let observer = Observer { control, lock, queue, holder, messages, events: VecDeque::new() };
+    let observer =
+        Observer { control, lock, depth, queue, holder, messages, events: VecDeque::new() };
     let holders = futures::stream::try_unfold(observer, |mut observer| async move {
         observer.next().await.map(|holder| Some((holder, observer)))
     });
@@ -48,7 +51,7 @@ pub(super) async fn open(
 impl Observer {
     /// Returns the holder after the next revision that changes it, or at the watch's next progress
     /// message. The watch starts with one of those.
-    async fn next(&mut self) -> Result<Option<Holder>, RequestError> {
+    async fn next(&mut self) -> Result<Leader, RequestError> {
         loop {
             let Some(revision) = self.events.front().map(|event| event.row.version) else {
                 let message = self.messages.next().await.ok_or(api::Unavailable::Stopping)??;
@@ -63,9 +66,9 @@ impl Observer {
             {
                 if event.kind == EventKind::Put {
                     is_rewritten |= first.as_ref().is_some_and(|(_, key)| *key == event.row.key);
-                    self.queue.contenders.extend(contender(&self.lock, &event.row));
+                    self.queue.contenders.extend(contender(&self.lock, self.depth, &event.row));
                 } else if let Some(gone) =
-                    event.previous.as_ref().and_then(|row| contender(&self.lock, row))
+                    event.previous.as_ref().and_then(|row| contender(&self.lock, self.depth, row))
                 {
                     self.queue.contenders.remove(&gone);
                 }
@@ -73,7 +76,7 @@ impl Observer {
             self.queue.revision = revision;
             if is_rewritten || first.as_ref() != self.queue.contenders.first() {
                 self.holder =
-                    self.control.read_holder(INTERNAL_CALL, &self.lock, &self.queue).await?;
+                    self.control.read_leader(INTERNAL_CALL, &self.lock, &self.queue).await?;
                 return Ok(self.holder.clone());
             }
         }

@@ -26,7 +26,7 @@ pub(super) const NO_LEADER: &str = "etcdserver: no leader";
 pub(super) const TIMED_OUT: &str = "etcdserver: request timed out";
 
 const TOO_LARGE: &str = "etcdserver: request is too large";
-const LEASE_NOT_FOUND: &str = "etcdserver: requested lease not found";
+pub(super) const LEASE_NOT_FOUND: &str = "etcdserver: requested lease not found";
 
 const NOT_ORDERED: &str = "this store is a hashed collection, but etcd's API needs an ordered one; \
     drop it with `rdbctl collections drop NAME`, and import it again with \

@@ -33,10 +33,17 @@ pub(super) enum Method {
     HashKv,
     Snapshot,
     Authenticate,
+    Lock,
+    Unlock,
+    Campaign,
+    Proclaim,
+    Leader,
+    Observe,
+    Resign,
 }
 
 /// Each method with its gRPC name, and its paths below `/v3/`.
-const METHODS: [(Method, &str, &[&str]); 18] = [
+const METHODS: [(Method, &str, &[&str]); 25] = [
     (Method::Range, "KV/Range", &["kv/range"]),
     (Method::Put, "KV/Put", &["kv/put"]),
     (Method::DeleteRange, "KV/DeleteRange", &["kv/deleterange"]),
@@ -59,10 +66,17 @@ const METHODS: [(Method, &str, &[&str]); 18] = [
     (Method::HashKv, "Maintenance/HashKV", &["maintenance/hashkv"]),
     (Method::Snapshot, "Maintenance/Snapshot", &["maintenance/snapshot"]),
     (Method::Authenticate, "Auth/Authenticate", &["auth/authenticate"]),
+    (Method::Lock, "Lock/Lock", &["lock/lock"]),
+    (Method::Unlock, "Lock/Unlock", &["lock/unlock"]),
+    (Method::Campaign, "Election/Campaign", &["election/campaign"]),
+    (Method::Proclaim, "Election/Proclaim", &["election/proclaim"]),
+    (Method::Leader, "Election/Leader", &["election/leader"]),
+    (Method::Observe, "Election/Observe", &["election/observe"]),
+    (Method::Resign, "Election/Resign", &["election/resign"]),
 ];
 
 /// What replaces the other methods: the starts of their gRPC and JSON paths, and the command.
-const REPLACEMENTS: [(&str, &str, &str); 11] = [
+const REPLACEMENTS: [(&str, &str, &str); 9] = [
     ("/etcdserverpb.Maintenance/MoveLeader", "/v3/maintenance/transfer", "rdbctl leaders balance"),
     ("/etcdserverpb.Cluster/MemberRemove", "/v3/cluster/member/remove", "rdbctl node remove"),
     ("/etcdserverpb.Cluster/", "/v3/cluster/", "rdbctl node"),
@@ -72,8 +86,6 @@ const REPLACEMENTS: [(&str, &str, &str); 11] = [
     ("/etcdserverpb.Auth/Role", "/v3/auth/role/", "rdbctl auth role"),
     ("/etcdserverpb.Auth/", "/v3/auth/", "rdbctl auth"),
     ("/etcdserverpb.Maintenance/Hash", "/v3/maintenance/hash", "etcdctl endpoint hashkv"),
-    ("/v3lockpb.", "/v3/lock/", "rdbctl lock"),
-    ("/v3electionpb.", "/v3/election/", "rdbctl elect"),
 ];
 
 pub(super) fn all() -> impl Iterator<Item = Method> {
@@ -102,7 +114,12 @@ pub(super) fn unimplemented(path: &str) -> Error {
 impl Method {
     pub(super) fn grpc_path(self) -> String {
         let (service, name) = self.names();
-        format!("/etcdserverpb.{service}/{name}")
+        let package = match service {
+            "Election" => "v3electionpb",
+            "Lock" => "v3lockpb",
+            _ => "etcdserverpb",
+        };
+        format!("/{package}.{service}/{name}")
     }
 
     /// The names of its service and of itself in `etcd.proto`.
@@ -128,6 +145,13 @@ impl Method {
             Self::HashKv | Self::Snapshot => "cluster",
             Self::MemberList | Self::Status | Self::Alarm | Self::Defragment => "cluster",
             Self::Authenticate => "auth",
+            Self::Lock
+            | Self::Unlock
+            | Self::Campaign
+            | Self::Proclaim
+            | Self::Leader
+            | Self::Observe
+            | Self::Resign => "lock",
         }
     }
 
@@ -135,6 +159,10 @@ impl Method {
     pub(super) fn writes(self) -> bool {
         use Method::{Compact, DeleteRange, LeaseGrant, LeaseRevoke, Put, Txn};
         matches!(self, Put | DeleteRange | Txn | Compact | LeaseGrant | LeaseRevoke)
+            || matches!(
+                self,
+                Self::Lock | Self::Unlock | Self::Campaign | Self::Proclaim | Self::Resign
+            )
     }
 
     /// What it requires before its request is read.
@@ -149,6 +177,13 @@ impl Method {
             | Self::Txn
             | Self::Compact
             | Self::Watch
+            | Self::Lock
+            | Self::Unlock
+            | Self::Campaign
+            | Self::Proclaim
+            | Self::Leader
+            | Self::Observe
+            | Self::Resign
             | Self::LeaseGrant
             | Self::LeaseRevoke
             | Self::LeaseTimeToLive
@@ -175,8 +210,8 @@ mod tests {
 
     #[test]
     fn every_method_has_its_paths_its_messages_and_a_label() {
-        for (method, name, paths) in METHODS {
-            assert_eq!(method_at(&format!("/etcdserverpb.{name}")).ok(), Some(method));
+        for (method, _, paths) in METHODS {
+            assert_eq!(method_at(&method.grpc_path()).ok(), Some(method));
             for path in paths {
                 assert_eq!(method_at(&format!("/v3/{path}")).ok(), Some(method));
                 assert_eq!(method_at(&format!("/v3beta/{path}")).ok(), Some(method));

@@ -11,10 +11,12 @@
 //! * [`session`] selects the store, and makes the calls to the service.
 //! * [`range`], [`txn`], [`watch`], [`lease`] and [`cluster`] implement the methods. They share
 //!   [`keys`] and [`selection`].
+//! * [`election`] implements the services for elections and locks.
 //! * [`snapshot`] and [`hash`] read a whole store.
 //! * [`error`] gives each error etcd's code and text, and [`meter`] measures the calls.
 
 mod cluster;
+mod election;
 mod error;
 mod gzip;
 mod hash;
@@ -212,6 +214,14 @@ impl Exchange {
                 let responses = lease::keep_alive(store, &guard, inbox.stream())?;
                 Output::Stream(responses.map_ok(|message| message.encode_to_vec().into()).boxed())
             }
+            Method::Observe if protocol == Protocol::Grpc => {
+                let (request, reservation) = inbox.only().await?;
+                let call =
+                    EtcdCall { exchange: self, session: Session::new(store, guard, reservation) };
+                let requests = futures::stream::iter([Ok(request)]).boxed();
+                let response = Box::pin(call.serve(method, requests)).await?;
+                return Ok(Endless::mark(response.into_response()));
+            }
             Method::LeaseKeepAlive => {
                 let session = Session::new(store, guard, Reservation::default());
                 let call = EtcdCall { exchange: self, session };
@@ -221,6 +231,8 @@ impl Exchange {
             }
             _ => {
                 let (request, reservation) = inbox.only().await?;
+                // Its buffer would keep the request in memory while a lock waits.
+                drop(inbox);
                 self.unary(method, Session::new(store, guard, reservation), request).await?
             }
         };
@@ -241,6 +253,10 @@ impl Exchange {
             Method::Txn => {
                 check_txn(&request, NESTED_TXN, self.state.options.etcd_total_ops_max())?;
                 txn::txn(&session, decode(request)?).await?.into()
+            }
+            Method::Observe => {
+                let responses = Box::pin(election::observe(&session, decode(request)?)).await?;
+                Output::Stream(responses.map_ok(|message| message.encode_to_vec().into()).boxed())
             }
             _ => Box::pin(EtcdCall { exchange: self, session }.unary(method, request)).await?,
         })

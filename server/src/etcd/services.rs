@@ -11,12 +11,15 @@ use api::wire::etcd::cluster_server::{Cluster, ClusterServer};
 use api::wire::etcd::kv_server::{Kv, KvServer};
 use api::wire::etcd::lease_server::{Lease, LeaseServer};
 use api::wire::etcd::maintenance_server::{Maintenance, MaintenanceServer};
+use api::wire::etcd_election::election_server::ElectionServer;
+use api::wire::etcd_lock::lock_server::LockServer;
 use axum::http;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
+use parking_lot::Mutex;
 use tonic::body::Body;
 use tonic::{Request, Response, Status, Streaming};
 use tower::Service;
@@ -24,8 +27,8 @@ use tower::Service;
 use super::error::Error;
 use super::method::Method;
 use super::output::{self, EncodedStream, Output};
-use super::session::Session;
-use super::{Exchange, cluster, hash, lease, txn};
+use super::session::{Session, Store};
+use super::{Exchange, cluster, election, hash, lease, txn};
 use crate::grpc::call::GrpcResult;
 
 /// The longest keepalive without unknown fields. tonic keeps the memory of a stream's largest
@@ -36,6 +39,24 @@ const KEEPALIVE_BYTES_MAX: usize = 11;
 pub(super) struct EtcdCall {
     pub(super) exchange: Exchange,
     pub(super) session: Arc<Session>,
+}
+
+/// An admitted call that may wait for long. tonic keeps it until the response, so its method takes
+/// the session out, and ends it before waiting. It then no longer counts as a request.
+pub(super) struct WaitingCall {
+    pub(super) store: Arc<Store>,
+    /// Locked only to take the session.
+    session: Mutex<Option<Arc<Session>>>,
+}
+
+impl WaitingCall {
+    fn new(call: EtcdCall) -> Self {
+        Self { store: Arc::clone(&call.session.store), session: Mutex::new(Some(call.session)) }
+    }
+
+    pub(super) fn take_session(&self) -> Arc<Session> {
+        self.session.lock().take().expect("a call runs one method")
+    }
 }
 
 impl EtcdCall {
@@ -75,12 +96,21 @@ impl EtcdCall {
                 MaintenanceServer::new(self).call(request)
             }
             Method::Authenticate => AuthServer::new(self).call(request),
+            Method::Lock | Method::Unlock => LockServer::new(WaitingCall::new(self)).call(request),
+            Method::Campaign
+            | Method::Proclaim
+            | Method::Leader
+            | Method::Observe
+            | Method::Resign => ElectionServer::new(WaitingCall::new(self))
+                .max_decoding_message_size(usize::MAX)
+                .call(request),
             Method::Range | Method::Put | Method::Txn | Method::Watch | Method::Snapshot => {
                 unreachable!("the exchange serves these")
             }
         };
         let Ok(mut response) = responding.await;
         match response.extensions_mut().remove::<Status>() {
+            Some(failure) if method.op() == "lock" => Err(election::recode(failure.into())),
             Some(failure) => Err(failure.into()),
             None => Ok(response),
         }

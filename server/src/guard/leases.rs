@@ -225,7 +225,7 @@ impl Guard {
     }
 
     /// Authorizes a change of a lock's queue.
-    async fn contend(
+    pub(super) async fn contend(
         &self,
         call: Call,
         lock: &LockName,

@@ -2,7 +2,7 @@
 //!
 //! No front end calls the service directly for rows or collections. Each request gets a [`Guard`],
 //! which authorizes the call and then makes it. Its calls are in [`kv`], [`txn`], [`collections`],
-//! [`leases`] and [`watch`].
+//! [`leases`], [`elections`] and [`watch`].
 //!
 //! # Invariants
 //!
@@ -11,6 +11,7 @@
 //! * Z3: no response contains a value or a key that its principal may not read.
 
 mod collections;
+mod elections;
 mod kv;
 mod leases;
 mod memory;

@@ -31,7 +31,7 @@ use crate::state::ServerState;
 pub(crate) type Guarded<T> = BoxStream<'static, Result<T, HttpError>>;
 
 /// One stream's access to a range of keys.
-struct Subscription {
+pub(super) struct Subscription {
     state: Arc<ServerState>,
     identity: Identity,
     quota: Option<Arc<Quota>>,
@@ -50,11 +50,11 @@ pub(crate) struct StreamPermit {
 }
 
 /// What one message counts for.
-struct Cost {
+pub(super) struct Cost {
     /// The size of its keys and values.
-    bytes: usize,
+    pub(super) bytes: usize,
     /// The number of changes that it delivers.
-    events: usize,
+    pub(super) events: usize,
 }
 
 impl Guard {
@@ -126,7 +126,11 @@ impl Guard {
         Ok(EtcdSnapshot { revision, file_bytes, blobs })
     }
 
-    fn subscribe(&self, collection: &str, range: KeyRange) -> Result<Subscription, HttpError> {
+    pub(super) fn subscribe(
+        &self,
+        collection: &str,
+        range: KeyRange,
+    ) -> Result<Subscription, HttpError> {
         let subscription = Subscription {
             state: Arc::clone(&self.state),
             identity: self.identity.clone(),
@@ -146,7 +150,7 @@ impl Subscription {
     }
 
     /// Wraps the service's stream, which is dropped with the first error.
-    fn guard<T: Send + 'static>(
+    pub(super) fn guard<T: Send + 'static>(
         self,
         messages: BoxStream<'static, Result<T, RequestError>>,
         cost: impl Fn(&T) -> Cost + Send + 'static,

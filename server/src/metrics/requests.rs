@@ -24,8 +24,8 @@ pub(crate) const OPS: [&str; 12] = [
 ];
 
 /// The `op` labels of etcd's API.
-pub(crate) const ETCD_OPS: [&str; 9] =
-    ["put", "delete", "range", "txn", "compact", "watch", "lease", "cluster", "auth"];
+pub(crate) const ETCD_OPS: [&str; 10] =
+    ["put", "delete", "range", "txn", "compact", "watch", "lease", "lock", "cluster", "auth"];
 
 /// The `op` label of a request that failed before its operation was known.
 const NO_OP: &str = "none";

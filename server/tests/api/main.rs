@@ -15,6 +15,7 @@ mod coordination_auth;
 mod cors;
 mod draining;
 mod early;
+mod elections;
 mod errors;
 mod etcd;
 mod etcd_protocol;

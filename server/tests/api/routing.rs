@@ -26,7 +26,7 @@ async fn a_path_that_only_begins_like_a_method_is_unimplemented() {
         "/dkv.v0.KV/Get",
         "/etcdserverpb.KV/RangeStream",
         "/etcdserverpb.Lease/Lease",
-        "/v3lockpb.Lock/Lock",
+        "/v3lockpb.Lock/TryLock",
     ] {
         let response =
             node.send(&format!("POST {path}"), &[("content-type", "application/grpc")], b"").await;

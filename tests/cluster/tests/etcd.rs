@@ -2,6 +2,7 @@
 
 mod differential;
 mod edges;
+mod elections;
 mod etcdctl;
 mod faults;
 mod kubernetes;

@@ -8,9 +8,9 @@ use api::load::Load;
 use api::query::{Lease, LockFilter, LockPage};
 use api::row::LeaseId;
 use api::service::{
-    Ack, Call, Grant, Granted, Holder, Holders, Leases, LockLease, LockName, LockRequest,
-    LockState, Locks, RequestError, Revised, Transacted, Transaction, Watch, WatchMessage,
-    WatchRequest, WatchStream,
+    Ack, Call, Candidate, Elections, Grant, Granted, Holder, Holders, Leader, Leaders, Leases,
+    LockLease, LockName, LockRequest, LockState, Locks, RequestError, Revised, Ticket, Transacted,
+    Transaction, Watch, WatchMessage, WatchRequest, WatchStream,
 };
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
@@ -21,6 +21,10 @@ use crate::Fake;
 /// A request that the node received. A `String` is the collection's name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Received {
+    /// A candidate that joins an election.
+    Enqueue(Candidate),
+    /// A candidate that gives up.
+    Withdraw(Ticket),
     /// A transaction.
     Txn(Transaction),
     /// A compaction up to this revision.
@@ -235,5 +239,31 @@ impl Locks for Fake {
     async fn observe_lock(&self, call: Call, lock: LockName) -> Result<Holders, RequestError> {
         self.receive(call, Received::Observe(lock)).await?;
         Ok(only(self.script.lock().holder.clone()))
+    }
+}
+
+/// Every candidate waits forever.
+impl Elections for Fake {
+    async fn enqueue(&self, call: Call, candidate: Candidate) -> Result<Ticket, RequestError> {
+        self.receive(call, Received::Enqueue(candidate.clone())).await?;
+        let Candidate { lock, key, .. } = candidate;
+        Ok(Ticket { lock, key, created: 1, revision: 1, is_first: false })
+    }
+
+    async fn await_turn(&self, _: Call, _: Ticket) -> Result<Option<u64>, RequestError> {
+        std::future::pending().await
+    }
+
+    async fn withdraw(&self, ticket: Ticket) -> Result<(), RequestError> {
+        self.received.lock().push(Received::Withdraw(ticket));
+        Ok(())
+    }
+
+    async fn election_leader(&self, _: Call, _: LockName) -> Result<Leader, RequestError> {
+        Ok(Leader::default())
+    }
+
+    async fn observe_election(&self, _: Call, _: LockName) -> Result<Leaders, RequestError> {
+        Ok(only(Leader::default()))
     }
 }
