@@ -1,4 +1,4 @@
-//! Role-based access control: roles, tokens and certificates.
+//! Role-based access control: roles, tokens, users and certificates.
 //!
 //! A *principal* is the sender of a request: the holder of a token or of a certificate, or else
 //! `anonymous`. Each has one [`Role`], whose [`Rule`]s grant permissions; there are no deny rules.
@@ -16,6 +16,7 @@ pub use self::Permission as Right;
 #[cfg(test)]
 mod tests;
 mod token;
+mod user;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -25,6 +26,7 @@ use serde::{Deserialize, Serialize};
 
 pub use change::{AuthPart, Change, RoleChange};
 pub use token::{Listed, Token, TokenHash, TokenId};
+pub use user::{ListedUser, PasswordHash, Salt, User, UserChange, Users};
 
 #[doc(hidden)]
 pub use crate::version::AUTH as LEVEL;
@@ -49,6 +51,8 @@ pub struct AuthStore {
     pub tokens: BTreeMap<TokenId, Arc<Token>>,
     /// The roles of client certificates, by common name.
     pub certificates: BTreeMap<String, Binding>,
+    /// The users, who log in with a password.
+    pub users: Users,
 }
 
 /// The state of auth in a cluster that has enabled it.

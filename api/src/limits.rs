@@ -189,6 +189,12 @@ pub const TOKENS_MAX: usize = 10_000;
 /// The maximum number of certificates that are bound to a role.
 pub const CERTIFICATES_MAX: usize = 10_000;
 
+/// The maximum number of users.
+pub const USERS_MAX: usize = 10_000;
+
+/// The maximum length of a password.
+pub const PASSWORD_BYTES_MAX: usize = 1_024;
+
 /// The maximum length of the name of a role, a token or a certificate.
 pub const PRINCIPAL_NAME_BYTES_MAX: usize = 128;
 

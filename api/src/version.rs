@@ -46,6 +46,9 @@ pub const METERED_ENTRIES: u32 = 5;
 /// Quotas of collections.
 pub const QUOTAS: u32 = 5;
 
+/// Users with a password.
+pub const USERS: u32 = 5;
+
 /// Revoking a lease only if all its rows are within a role's prefixes.
 pub const SCOPED_REVOKE: u32 = 5;
 

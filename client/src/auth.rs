@@ -1,4 +1,4 @@
-//! Enables access control, and manages roles, tokens and certificates.
+//! Enables access control, and manages roles, tokens, users and certificates.
 //!
 //! A request is authenticated by a token ([`Builder::token`](crate::Builder::token)) or a client
 //! certificate ([`Builder::identity_pem`](crate::Builder::identity_pem)). Each token and
@@ -34,9 +34,10 @@ use std::time::Duration;
 pub use api::auth::Right;
 pub use api::auth::audit::{Actor, Record};
 pub use api::auth::{
-    Binding, Changed, Limit, Listed, Named, Permission, Role, RoleChange, Rule, TokenId,
+    Binding, Changed, Limit, Listed, ListedUser, Named, Permission, Role, RoleChange, Rule, TokenId,
 };
-use api::auth::{Token, TokenHash};
+use api::auth::{PasswordHash, Salt, Token, TokenHash, UserChange};
+use api::limits::PASSWORD_BYTES_MAX;
 use reqwest::Method;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -61,6 +62,25 @@ pub struct NewToken {
 impl fmt::Debug for NewToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "NewToken({})", self.id)
+    }
+}
+
+/// The salted hash of a password, for [`Client::put_user`].
+#[derive(Clone, PartialEq, Eq)]
+pub struct Password(PasswordHash);
+
+impl Password {
+    /// Hashes a password with a new salt, which blocks the thread for tens of milliseconds. Returns
+    /// `None` if the password is empty, or longer than 1,024 bytes.
+    pub fn hash(password: &str) -> Option<Self> {
+        let fits = (1..=PASSWORD_BYTES_MAX).contains(&password.len());
+        fits.then(|| Self(PasswordHash::new(password, Salt(rand::random()))))
+    }
+}
+
+impl fmt::Debug for Password {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Password")
     }
 }
 
@@ -122,6 +142,39 @@ impl Client {
     /// Returns [`Error::Rejected`] with the code `not_found` if there is no such token.
     pub async fn revoke_token(&self, id: TokenId) -> Result<Changed, Error> {
         self.auth(Method::DELETE, "tokens", &id.to_string(), Value::Null).await
+    }
+
+    /// Creates a user of etcd's API, or changes its role or password. A new user needs both.
+    ///
+    /// Setting a password ends the user's logins. Each user needs its own [`Password::hash`].
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] with the code `not_found` if the role does not exist, or if the
+    /// user does not and an argument is `None`.
+    pub async fn put_user(
+        &self,
+        name: &str,
+        role: Option<&str>,
+        password: Option<Password>,
+    ) -> Result<Changed, Error> {
+        let password = password.map(|password| password.0);
+        let change = UserChange { role: role.map(str::to_owned), password };
+        self.auth(Method::PATCH, "users", name, json!(change)).await
+    }
+
+    /// Lists the users.
+    pub async fn users(&self) -> Result<Vec<ListedUser>, Error> {
+        self.list_auth("users").await
+    }
+
+    /// Deletes a user, which ends its logins.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] with the code `not_found` if there is no such user.
+    pub async fn delete_user(&self, name: &str) -> Result<Changed, Error> {
+        self.auth(Method::DELETE, "users", name, Value::Null).await
     }
 
     /// Creates a role, or merges `change` into an existing one.

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::auth::code::AdminCode;
+use crate::auth::password::Passwords;
 use crate::auth::pool::PerPool;
 use crate::auth::quota::Quotas;
 use crate::auth::revocation::Revocations;
@@ -61,6 +62,7 @@ pub(crate) struct ServerState {
     pub(crate) slow_public_requests: Semaphore,
     pub(crate) public_body_bytes: MemoryBudget,
     pub(crate) auth_throttle: AuthThrottle,
+    pub(crate) passwords: Arc<Passwords>,
     pub(crate) admin_code: Option<AdminCode>,
     /// Whether the server listens on an address other than loopback.
     pub(crate) is_exposed: AtomicBool,
@@ -116,6 +118,7 @@ impl ServerState {
             slow_public_requests: Semaphore::new(SLOW_PUBLIC_REQUESTS_MAX),
             public_body_bytes: MemoryBudget::new(PUBLIC_BODY_BYTES),
             auth_throttle: AuthThrottle::default(),
+            passwords: Arc::default(),
             admin_code: options.admin_code_file.clone().map(AdminCode::new),
             is_exposed: AtomicBool::new(false),
             expiries: Arc::default(),

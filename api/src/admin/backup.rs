@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use crate::auth::{Binding, Role, Switch, Token};
+use crate::auth::{Binding, Role, Switch, Token, User};
 use crate::collection::Settings;
 use crate::id::byte_id;
 use crate::limits::KEY_BYTES_MAX_V3;
@@ -121,6 +121,9 @@ pub struct Extension {
     /// The quota of each collection that has one, in bytes, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub quotas: BTreeMap<String, u64>,
+    /// The users, with the hashes of their passwords.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub users: Vec<User>,
 }
 
 /// The frames of one group, on the disk of one node.
@@ -157,6 +160,8 @@ pub enum Restore {
     Roles(Vec<(String, Role)>),
     /// Adds tokens.
     Tokens(Vec<Token>),
+    /// Adds users. Requires cluster version 5.
+    Users(Vec<User>),
     /// Adds the roles of certificates.
     Certificates(Vec<(String, Binding)>),
     /// Starts serving, with auth enabled if there is a [`Switch`].

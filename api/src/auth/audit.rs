@@ -30,7 +30,7 @@ const TIME_MAX_MS: u64 = 253_402_300_799_999;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Actor {
-    /// `token:NAME`, `cert:NAME`, `operator:NAME`, `node:NAME` or `anonymous`.
+    /// `token:NAME`, `user:NAME`, `cert:NAME`, `operator:NAME`, `node:NAME` or `anonymous`.
     pub principal: String,
     /// The client's address, even if it connected through the proxy.
     pub address: String,
@@ -117,6 +117,11 @@ pub fn of_auth(change: &Change) -> (&'static str, Value) {
         Change::RevokeToken(id) => ("revoke_token", json!({"id": id})),
         Change::PutCertificate { name, role } => ("put_cert", json!({"name": name, "role": role})),
         Change::DeleteCertificate(name) => ("delete_cert", named(name)),
+        Change::PutUser { name, change } => {
+            let sets_password = change.password.is_some();
+            ("put_user", json!({"name": name, "role": change.role, "sets_password": sets_password}))
+        }
+        Change::DeleteUser(name) => ("delete_user", named(name)),
         Change::Used(ids) => ("note_use", json!({"tokens": ids.len()})),
     }
 }

@@ -10,12 +10,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     ADMIN, ANONYMOUS, AuthStore, Binding, EVERYTHING, Limit, Permission, Role, Rule, Switch, Token,
-    TokenHash, TokenId,
+    TokenHash, TokenId, User, UserChange,
 };
 use crate::Verdict;
 use crate::limits::{
     CERTIFICATES_MAX, COLLECTION_NAME_BYTES_MAX, KEY_BYTES_MAX_V3, PRINCIPAL_NAME_BYTES_MAX,
-    ROLES_MAX, RULES_MAX, TOKEN_TTL_MAX_MS, TOKENS_MAX,
+    ROLES_MAX, RULES_MAX, TOKEN_TTL_MAX_MS, TOKENS_MAX, USERS_MAX,
 };
 use crate::service::RequestError;
 
@@ -39,7 +39,7 @@ pub enum Change {
         /// Whether to remove the existing rules and limits first.
         replace: bool,
     },
-    /// Deletes a role that no token or certificate has.
+    /// Deletes a role that no token, user or certificate has.
     DeleteRole(String),
     /// Adds a token.
     CreateToken {
@@ -65,6 +65,15 @@ pub enum Change {
     DeleteCertificate(String),
     /// Records that these tokens were used.
     Used(BTreeSet<TokenId>),
+    /// Creates or changes a user.
+    PutUser {
+        /// The user's name.
+        name: String,
+        /// The role and the password to set.
+        change: UserChange,
+    },
+    /// Deletes a user.
+    DeleteUser(String),
 }
 
 /// Rules and limits to set on a role. Those that are not named stay, unless the role is replaced.
@@ -91,6 +100,8 @@ pub enum AuthPart {
     Token(TokenId),
     /// The binding of this common name.
     Certificate(String),
+    /// The user with this name.
+    User(String),
 }
 
 /// The parts that changed.
@@ -127,6 +138,11 @@ impl AuthStore {
             Change::DeleteCertificate(name) => {
                 self.certificates.remove(name).ok_or(Verdict::NotFound)?;
                 vec![AuthPart::Certificate(name.clone())]
+            }
+            Change::PutUser { name, change } => self.put_user(name, change, now_ms)?,
+            Change::DeleteUser(name) => {
+                self.users.remove(name).ok_or(Verdict::NotFound)?;
+                vec![AuthPart::User(name.clone())]
             }
             Change::Used(ids) => return Ok(self.record_use(ids, now_ms)),
         };
@@ -190,6 +206,7 @@ impl AuthStore {
     fn delete_role(&mut self, name: &str) -> ChangeEffect {
         let is_used = [ADMIN, ANONYMOUS].contains(&name)
             || self.tokens.values().any(|token| token.role == name)
+            || self.users.iter().any(|user| user.role == name)
             || self.certificates.values().any(|binding| binding.role == name);
         require(!is_used, Verdict::Conflict)?;
         self.roles.remove(name).ok_or(Verdict::NotFound)?;
@@ -231,6 +248,23 @@ impl AuthStore {
         Ok(vec![AuthPart::Certificate(name.to_owned())])
     }
 
+    fn put_user(&mut self, name: &str, change: &UserChange, now_ms: u64) -> ChangeEffect {
+        let old = self.users.get(name);
+        let role = change.role.as_ref().or(old.map(|old| &old.role)).ok_or(Verdict::NotFound)?;
+        let password = change.password.or(old.map(|old| old.password)).ok_or(Verdict::NotFound)?;
+        self.can_have(role)?;
+        require(old.is_some() || self.users.iter().len() < USERS_MAX, Verdict::TooLarge)?;
+        let owner = self.users.with_token(&password.hash);
+        require(owner.is_none_or(|owner| owner.name == name), Verdict::Conflict)?;
+        let password_set_ms = owner.map_or(now_ms, |owner| owner.password_set_ms);
+        let user = User { name: name.to_owned(), role: role.clone(), password, password_set_ms };
+        if old == Some(&user) {
+            return Ok(Vec::new());
+        }
+        self.users.insert(user);
+        Ok(vec![AuthPart::User(name.to_owned())])
+    }
+
     fn record_use(&mut self, ids: &BTreeSet<TokenId>, now_ms: u64) -> Vec<AuthPart> {
         let record = |id: &TokenId| {
             let token = Arc::make_mut(self.tokens.get_mut(id)?);
@@ -247,6 +281,14 @@ fn token(hash: TokenHash, role: &str, name: Option<&str>, created_ms: u64) -> To
 }
 
 impl Change {
+    /// Returns the cluster version that the change requires.
+    pub fn cluster_version(&self) -> u32 {
+        match self {
+            Self::PutUser { .. } | Self::DeleteUser(_) => crate::version::USERS,
+            _ => crate::version::AUTH,
+        }
+    }
+
     /// Validates the change by itself, without the auth store. The error is a message for users.
     pub fn check(&self) -> Result<(), String> {
         match self {
@@ -259,12 +301,8 @@ impl Change {
                 let lasts = ttl_ms.is_none_or(|ms| (1..=TOKEN_TTL_MAX_MS).contains(&ms));
                 ensure(lasts, || "a token's lifetime must be from 1 ms to 100 years".to_owned())
             }
-            Self::PutCertificate { name, .. } => {
-                let fits = (1..=PRINCIPAL_NAME_BYTES_MAX).contains(&name.len());
-                ensure(fits && !name.contains(char::is_control), || {
-                    format!("a common name must be 1 to {PRINCIPAL_NAME_BYTES_MAX} bytes of text")
-                })
-            }
+            Self::PutCertificate { name, .. } => check_text(name, "a common name"),
+            Self::PutUser { name, .. } => check_text(name, "a user's name"),
             _ => Ok(()),
         }
     }
@@ -285,6 +323,17 @@ impl Change {
                 | Self::CreateToken { role, .. }
                 | Self::PutCertificate { role, .. },
             ) => return missing("role", role),
+            (Verdict::NotFound, Self::DeleteUser(name)) => return missing("user", name),
+            (Verdict::NotFound, Self::PutUser { name, change }) => {
+                return match (&change.role, change.password) {
+                    (Some(role), Some(_)) => missing("role", role),
+                    (Some(role), None) => missing("such user, or no role", role),
+                    (None, _) => missing("user", name),
+                };
+            }
+            (Verdict::TooLarge, Self::PutUser { .. }) => {
+                format!("the limit is {USERS_MAX} users; delete some")
+            }
             (Verdict::TooLarge, _) => format!(
                 "the limit is {ROLES_MAX} roles with {RULES_MAX} rules each, {TOKENS_MAX} tokens \
                  and {CERTIFICATES_MAX} certificates; delete some"
@@ -294,13 +343,17 @@ impl Change {
                 format!("the role {name} cannot be deleted")
             }
             (_, Self::DeleteRole(name)) => {
-                format!("tokens or certificates have the role {name}; revoke or delete them first")
+                format!("users, tokens or certificates have the role {name}; remove them first")
             }
-            (_, Self::CreateToken { role, .. } | Self::PutCertificate { role, .. })
-                if role == ANONYMOUS =>
-            {
+            (
+                _,
+                Self::CreateToken { role, .. }
+                | Self::PutCertificate { role, .. }
+                | Self::PutUser { change: UserChange { role: Some(role), .. }, .. },
+            ) if role == ANONYMOUS => {
                 format!("the role {ANONYMOUS} is for requests without credentials; name another")
             }
+            (_, Self::PutUser { .. }) => "another user has this hash; use a random salt".to_owned(),
             _ => "this token exists with another role or name; create a new one".to_owned(),
         })
     }
@@ -337,6 +390,14 @@ fn check_name(name: &str, what: &str) -> Result<(), String> {
             "{what} must be 1 to {PRINCIPAL_NAME_BYTES_MAX} ASCII letters, digits or . _ - @, and \
              start with a letter or digit"
         )
+    })
+}
+
+/// Checks a name that another system has chosen.
+fn check_text(name: &str, what: &str) -> Result<(), String> {
+    let fits = (1..=PRINCIPAL_NAME_BYTES_MAX).contains(&name.len());
+    ensure(fits && !name.contains(char::is_control), || {
+        format!("{what} must be 1 to {PRINCIPAL_NAME_BYTES_MAX} bytes of text")
     })
 }
 

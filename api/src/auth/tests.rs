@@ -77,8 +77,8 @@ fn a_rejected_change_changes_nothing() {
         (role(ADMIN, json!({})), "cannot be changed"),
         (role("more", json!({})), "delete some"),
         (Change::DeleteRole(ANONYMOUS.into()), "cannot be deleted"),
-        (Change::DeleteRole("r2".into()), "revoke or delete them first"),
-        (Change::DeleteRole("r3".into()), "revoke or delete them first"),
+        (Change::DeleteRole("r2".into()), "remove them first"),
+        (Change::DeleteRole("r3".into()), "remove them first"),
         (token("u", "nobody", None), "nobody"),
         (token("u", ANONYMOUS, None), "name another"),
         (token("t", ADMIN, None), "another role"),
@@ -108,4 +108,39 @@ fn a_hash_that_only_begins_like_a_tokens_is_unknown() {
     let mut hash = TokenHash::of("first");
     hash.0[31] ^= 1;
     assert_eq!(enabled().token(&hash), None);
+}
+
+#[test]
+fn a_user_needs_a_role_and_its_own_password_and_has_one_token() {
+    let mut auth = enabled();
+    auth.apply(&role("app", rule("c", "", &["read"])), 0).unwrap();
+    let put = |name: &str, role: Option<&str>, secret: Option<&str>| {
+        let hashed = |secret| PasswordHash { salt: Salt::default(), hash: TokenHash::of(secret) };
+        let change = UserChange { role: role.map(str::to_owned), password: secret.map(hashed) };
+        Change::PutUser { name: name.into(), change }
+    };
+    auth.apply(&put("a", Some("app"), Some("old")), 1).unwrap();
+    for (change, verdict) in [
+        (put("b", Some("app"), None), Verdict::NotFound),
+        (put("b", None, Some("new")), Verdict::NotFound),
+        (put("b", Some("app"), Some("old")), Verdict::Conflict),
+        (put("a", Some(ANONYMOUS), None), Verdict::Conflict),
+        (Change::DeleteRole("app".into()), Verdict::Conflict),
+    ] {
+        assert_eq!(auth.apply(&change, 2), Err(verdict), "{change:?}");
+    }
+    auth.apply(&put("a", None, Some("new")), 3).unwrap();
+    auth.apply(&put("a", Some(ADMIN), None), 4).unwrap();
+    assert_eq!(auth.users.with_token(&TokenHash::of("old")), None);
+    let user = auth.users.with_token(&TokenHash::of("new")).unwrap();
+    assert_eq!((&*user.role, user.password_set_ms), (ADMIN, 3));
+    auth.apply(&Change::DeleteUser("a".into()), 5).unwrap();
+    assert_eq!(auth.users, Users::default());
+}
+
+/// The expected value is from Argon2's reference implementation.
+#[test]
+fn the_token_of_a_password_never_changes() {
+    let token = "rdb_b95b1097ae2e8cb169c28302867b5192f0372672e9b9fee4099ea37b6746a97c";
+    assert_eq!(Salt([7; 16]).derive_token("password"), token);
 }

@@ -214,7 +214,7 @@ fn rejected(status: u16, code: &str) -> (Exit, String) {
         "rights_off" => (Exit::Conflict, "`rdbctl auth enable --help` has examples"),
         "not_found" => (
             Exit::NotFound,
-            "`rdbctl auth role list`, `token list` and `cert list` show what exists",
+            "`rdbctl auth role list`, `token list`, `user list` and `cert list` show what exists",
         ),
         "not_a_number" | "overflow" => {
             (Exit::Conflict, "nothing changed; `rdbctl get` shows the row")

@@ -28,7 +28,7 @@ pub(crate) async fn change(
     change: Change,
 ) -> Result<Changed, RequestError> {
     let (cluster, end) = (router.node.cluster()?, Instant::now() + call.timeout);
-    router.require_version(&cluster, api::version::AUTH, call.timeout).await?;
+    router.require_version(&cluster, change.cluster_version(), call.timeout).await?;
     let call = Call { timeout: end.saturating_duration_since(Instant::now()), ..call };
     let (outcome, _) = router.meta_write(&cluster, call, change.clone()).await?;
     if !matches!(outcome.verdict, Verdict::Done | Verdict::Already) {

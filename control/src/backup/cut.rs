@@ -21,7 +21,7 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
-use api::backup::{Backup, BackupId, Spool};
+use api::backup::{Backup, BackupId, Extension, Spool};
 use api::limits::{BACKUP_HOLD_MAX, SHARDS};
 use api::service::{Call, RequestError};
 use api::wire::peer;
@@ -136,7 +136,7 @@ impl Control {
         }
         let extension = meta.backup_extension();
         let extended = format_max >= 2 && meta.topology.cluster_version >= version::COORDINATION;
-        if !extended && !(extension.settings.is_empty() && extension.quotas.is_empty()) {
+        if !extended && extension != Extension::default() {
             let why = NEEDS_FORMAT_2.to_owned();
             return Err(RequestError::BackupFailed { why, retryable: false });
         }

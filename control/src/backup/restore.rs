@@ -236,6 +236,8 @@ fn meta_steps(manifest: &Manifest, extension: Option<&Extension>) -> Vec<Restore
     steps.extend(roles.chunks(ROLES_PER_ENTRY).map(|it| Restore::Roles(it.to_vec())));
     steps.extend(manifest.tokens.chunks(ITEMS_PER_ENTRY).map(|it| Restore::Tokens(it.to_vec())));
     steps.extend(certificates.chunks(ITEMS_PER_ENTRY).map(|it| Restore::Certificates(it.to_vec())));
+    let users = extension.into_iter().flat_map(|extension| extension.users.chunks(ITEMS_PER_ENTRY));
+    steps.extend(users.map(|users| Restore::Users(users.to_vec())));
     steps
 }
 

@@ -1,11 +1,11 @@
-//! Serves `/v1/auth`, which lists and changes roles, tokens and certificates.
+//! Serves `/v1/auth`, which lists and changes roles, tokens, users and certificates.
 
 pub(crate) mod bodies;
 
 use std::sync::Arc;
 
 use api::auth::audit::Start;
-use api::auth::{AuthStore, Change, Named, Token, TokenHash};
+use api::auth::{AuthStore, Change, Named, Token, TokenHash, User};
 use api::service::{Call, Consistency, RequestError};
 use api::wire::headers::ADMIN_CODE;
 use axum::http::request::Parts;
@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 
 use self::bodies::{
     CertificateList, ChangeResponse, EnableAuth, NamedRole, NewBinding, NewToken, RoleList,
-    TokenList,
+    TokenList, UserList,
 };
 use crate::auth::principal::{self, Need};
 use crate::guard::Guard;
@@ -108,6 +108,30 @@ pub(crate) async fn revoke_token(request: Request<'_>) -> Result<Reply, HttpErro
         input.name.parse().map(Change::RevokeToken).map_err(|_| HttpError::bad_request(text))
     })
     .await
+}
+
+/// Handles `GET /v1/auth/users`.
+pub(crate) async fn users(mut request: Request<'_>) -> Result<Reply, HttpError> {
+    let store = read_store(&mut request).await?;
+    let users = store.users.iter().map(User::listed).collect();
+    finish(Reply::json(&UserList { users }), &request)
+}
+
+/// Handles `PATCH /v1/auth/users/NAME`.
+pub(crate) async fn put_user(request: Request<'_>) -> Result<Reply, HttpError> {
+    change(request, |input| {
+        let example = r#"{"role":"app","password":{"salt":"HEX","hash":"HEX"}}"#;
+        // The parser's message could quote a password that was sent in place of its hash.
+        let invalid = |_| HttpError::bad_request(format!("invalid body: send one like {example}"));
+        let change = json::object(&input.body, example).map_err(invalid)?;
+        Ok(Change::PutUser { name: decoded(input.name)?, change })
+    })
+    .await
+}
+
+/// Handles `DELETE /v1/auth/users/NAME`.
+pub(crate) async fn delete_user(request: Request<'_>) -> Result<Reply, HttpError> {
+    change(request, |input| decoded(input.name).map(Change::DeleteUser)).await
 }
 
 /// Handles `GET /v1/auth/certs`.

@@ -54,6 +54,14 @@ impl Identity {
         auth.map(|auth| self.principal_at(&auth, now_ms())).transpose()
     }
 
+    /// Returns the auth store that the node enforces now, or `None` if auth is disabled.
+    pub(crate) fn current_store(
+        &self,
+        service: &dyn Backend,
+    ) -> Result<Option<Arc<AuthStore>>, HttpError> {
+        self.auth_store(service, service.enforcement(), Consistency::Linearizable)
+    }
+
     fn principal_at(
         &self,
         auth: &Arc<AuthStore>,

@@ -6,11 +6,13 @@
 //! * [`quota`] limits each principal, and [`throttle`] slows down failed authentication.
 //! * [`pool`] keeps urgent requests apart from bulk work.
 //! * [`revocation`] reports when credentials that are in use stop working.
+//! * [`password`] checks the passwords of users.
 //! * [`code`] identifies the operator where there are no client certificates.
 
 pub(crate) mod code;
 pub(crate) mod credentials;
 pub(crate) mod identity;
+pub(crate) mod password;
 pub(crate) mod pool;
 pub(crate) mod principal;
 pub(crate) mod quota;

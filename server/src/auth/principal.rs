@@ -98,6 +98,9 @@ impl Principal {
             return Ok(Self { role: Arc::new(Role::admin()), ..it });
         }
         if let Some(hash) = &credentials.token {
+            if let Some(user) = auth.users.with_token(hash) {
+                return Ok(with(PrincipalKind::Token, ["user:", &user.name].concat(), &user.role));
+            }
             let unknown = || unauthorized(UNKNOWN_TOKEN, "this token is unknown, or was revoked");
             let token = auth.token(hash).ok_or_else(unknown)?;
             if token.has_expired(now_ms) {

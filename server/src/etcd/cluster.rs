@@ -1,4 +1,4 @@
-//! Implements the methods that are not about data: members, status, alarms, login and version.
+//! Implements the methods that are not about data: members, status, alarms and version.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -10,7 +10,6 @@ use api::service::{Call, Check, Description};
 use api::wire::etcd::alarm_request::AlarmAction;
 use api::wire::etcd::{self as wire, AlarmType};
 use api::wire::headers::PROXY_HOST;
-use axum::http::StatusCode;
 use axum::http::header::HOST;
 use axum::http::uri::Authority;
 use serde_json::json;
@@ -160,27 +159,6 @@ pub(super) async fn alarms(
     };
     let alarm = wire::AlarmMember { member_id: status.node_id, alarm: AlarmType::Nospace.into() };
     Ok(wire::AlarmResponse { header, alarms: Vec::from_iter(is_listed.then_some(alarm)) })
-}
-
-/// Checks the name and the secret of an rdb token. The secret itself then serves as etcd's token.
-pub(super) async fn authenticate(
-    store: &Store,
-    wire::AuthenticateRequest { name, password }: wire::AuthenticateRequest,
-) -> Result<wire::AuthenticateResponse, Error> {
-    let failed = "etcdserver: authentication failed, invalid user ID or password";
-    match store.state.token_name(&store.credentials(), &password).await {
-        Ok(Some(found)) if found == name => {
-            Ok(wire::AuthenticateResponse { header: store.header(0), token: password })
-        }
-        Ok(Some(_)) => Err(Error::invalid(failed)),
-        Ok(None) => {
-            Err(Error::new(Code::FailedPrecondition, "etcdserver: authentication is not enabled"))
-        }
-        Err(error) if error.status == StatusCode::UNAUTHORIZED => {
-            Err(Error::from(error).reworded(Code::InvalidArgument, failed))
-        }
-        Err(error) => Err(error.into()),
-    }
 }
 
 #[cfg(test)]

@@ -33,6 +33,7 @@ pub(super) enum Method {
     HashKv,
     Snapshot,
     Authenticate,
+    AuthStatus,
     Lock,
     Unlock,
     Campaign,
@@ -43,7 +44,7 @@ pub(super) enum Method {
 }
 
 /// Each method with its gRPC name, and its paths below `/v3/`.
-const METHODS: [(Method, &str, &[&str]); 25] = [
+const METHODS: [(Method, &str, &[&str]); 26] = [
     (Method::Range, "KV/Range", &["kv/range"]),
     (Method::Put, "KV/Put", &["kv/put"]),
     (Method::DeleteRange, "KV/DeleteRange", &["kv/deleterange"]),
@@ -66,6 +67,7 @@ const METHODS: [(Method, &str, &[&str]); 25] = [
     (Method::HashKv, "Maintenance/HashKV", &["maintenance/hashkv"]),
     (Method::Snapshot, "Maintenance/Snapshot", &["maintenance/snapshot"]),
     (Method::Authenticate, "Auth/Authenticate", &["auth/authenticate"]),
+    (Method::AuthStatus, "Auth/AuthStatus", &["auth/status"]),
     (Method::Lock, "Lock/Lock", &["lock/lock"]),
     (Method::Unlock, "Lock/Unlock", &["lock/unlock"]),
     (Method::Campaign, "Election/Campaign", &["election/campaign"]),
@@ -76,13 +78,12 @@ const METHODS: [(Method, &str, &[&str]); 25] = [
 ];
 
 /// What replaces the other methods: the starts of their gRPC and JSON paths, and the command.
-const REPLACEMENTS: [(&str, &str, &str); 9] = [
+const REPLACEMENTS: [(&str, &str, &str); 8] = [
     ("/etcdserverpb.Maintenance/MoveLeader", "/v3/maintenance/transfer", "rdbctl leaders balance"),
     ("/etcdserverpb.Cluster/MemberRemove", "/v3/cluster/member/remove", "rdbctl node remove"),
     ("/etcdserverpb.Cluster/", "/v3/cluster/", "rdbctl node"),
     ("/etcdserverpb.Auth/AuthEnable", "/v3/auth/enable", "rdbctl auth enable"),
-    ("/etcdserverpb.Auth/AuthStatus", "/v3/auth/status", "rdbctl status"),
-    ("/etcdserverpb.Auth/User", "/v3/auth/user/", "rdbctl auth token"),
+    ("/etcdserverpb.Auth/User", "/v3/auth/user/", "rdbctl auth user"),
     ("/etcdserverpb.Auth/Role", "/v3/auth/role/", "rdbctl auth role"),
     ("/etcdserverpb.Auth/", "/v3/auth/", "rdbctl auth"),
     ("/etcdserverpb.Maintenance/Hash", "/v3/maintenance/hash", "etcdctl endpoint hashkv"),
@@ -144,7 +145,7 @@ impl Method {
             | Self::LeaseLeases => "lease",
             Self::HashKv | Self::Snapshot => "cluster",
             Self::MemberList | Self::Status | Self::Alarm | Self::Defragment => "cluster",
-            Self::Authenticate => "auth",
+            Self::Authenticate | Self::AuthStatus => "auth",
             Self::Lock
             | Self::Unlock
             | Self::Campaign
@@ -169,7 +170,7 @@ impl Method {
     pub(super) fn need(self) -> Need {
         match self {
             // Patroni lists the members before it authenticates.
-            Self::MemberList | Self::Authenticate => Need::Nothing,
+            Self::MemberList | Self::Authenticate | Self::AuthStatus => Need::Nothing,
             Self::LeaseKeepAlive => Need::Renewal,
             Self::Range
             | Self::Put
@@ -225,7 +226,7 @@ mod tests {
     fn another_method_is_unimplemented_and_names_its_replacement() {
         for (path, end) in [
             ("/etcdserverpb.Maintenance/Hash", "; use `etcdctl endpoint hashkv`"),
-            ("/v3/auth/user/add", "; use `rdbctl auth token`"),
+            ("/v3/auth/user/add", "; use `rdbctl auth user`"),
             ("/etcdserverpb.KV/RangeStream", "/etcdserverpb.KV/RangeStream"),
         ] {
             let (code, text) = method_at(path).unwrap_err().status();

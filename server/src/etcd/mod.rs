@@ -11,10 +11,11 @@
 //! * [`session`] selects the store, and makes the calls to the service.
 //! * [`range`], [`txn`], [`watch`], [`lease`] and [`cluster`] implement the methods. They share
 //!   [`keys`] and [`selection`].
-//! * [`election`] implements the services for elections and locks.
+//! * [`election`] implements the services for elections and locks, and [`auth`] logins.
 //! * [`snapshot`] and [`hash`] read a whole store.
 //! * [`error`] gives each error etcd's code and text, and [`meter`] measures the calls.
 
+mod auth;
 mod cluster;
 mod election;
 mod error;
@@ -191,7 +192,11 @@ impl Exchange {
         let guard =
             Guard::admit(state, store.credentials(), store.has_own_id(), method.need()).await?;
         let supervision = guard.supervision(method.need());
-        supervision.run(method.writes(), pin!(self.serve(method, store, guard, body))).await?
+        let serving = pin!(self.serve(method, store, guard, body));
+        if method == Method::Authenticate {
+            return serving.await;
+        }
+        supervision.run(method.writes(), serving).await?
     }
 
     async fn serve(
@@ -230,7 +235,12 @@ impl Exchange {
                 return Ok(Endless::mark(response.into_response()));
             }
             _ => {
-                let (request, reservation) = inbox.only().await?;
+                let (request, reservation) = if method == Method::Authenticate {
+                    // Only the body is supervised, because logins wait in a queue of their own.
+                    guard.supervision(method.need()).run(false, pin!(inbox.only())).await??
+                } else {
+                    inbox.only().await?
+                };
                 // Its buffer would keep the request in memory while a lock waits.
                 drop(inbox);
                 self.unary(method, Session::new(store, guard, reservation), request).await?

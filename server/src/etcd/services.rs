@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use api::wire::etcd as wire;
-use api::wire::etcd::auth_server::{Auth, AuthServer};
+use api::wire::etcd::auth_server::AuthServer;
 use api::wire::etcd::cluster_server::{Cluster, ClusterServer};
 use api::wire::etcd::kv_server::{Kv, KvServer};
 use api::wire::etcd::lease_server::{Lease, LeaseServer};
@@ -95,7 +95,9 @@ impl EtcdCall {
             Method::Status | Method::Alarm | Method::Defragment | Method::HashKv => {
                 MaintenanceServer::new(self).call(request)
             }
-            Method::Authenticate => AuthServer::new(self).call(request),
+            Method::Authenticate | Method::AuthStatus => {
+                AuthServer::new(WaitingCall::new(self)).call(request)
+            }
             Method::Lock | Method::Unlock => LockServer::new(WaitingCall::new(self)).call(request),
             Method::Campaign
             | Method::Proclaim
@@ -210,15 +212,5 @@ impl Maintenance for EtcdCall {
     ) -> GrpcResult<wire::DefragmentResponse> {
         let header = self.session.store.header(self.session.revision().await?);
         Ok(Response::new(wire::DefragmentResponse { header }))
-    }
-}
-
-#[tonic::async_trait]
-impl Auth for EtcdCall {
-    async fn authenticate(
-        &self,
-        request: Request<wire::AuthenticateRequest>,
-    ) -> GrpcResult<wire::AuthenticateResponse> {
-        Ok(Response::new(cluster::authenticate(&self.session.store, request.into_inner()).await?))
     }
 }

@@ -25,7 +25,6 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use api::account::Account;
-use api::auth::TokenHash;
 use api::auth::audit::Actor;
 use api::budget::MemoryBudget;
 use api::limits::TXN_RESULT_BYTES_MAX;
@@ -192,19 +191,5 @@ impl ServerState {
             UNKNOWN_TOKEN => self.auth_throttle.slow_down(address, error).await,
             _ => error,
         }
-    }
-
-    /// Returns the name of the token with this secret, or `None` if auth is disabled. The error for
-    /// an unknown secret is throttled by the address in `sender`.
-    pub(crate) async fn token_name(
-        self: &Arc<Self>,
-        sender: &Credentials,
-        secret: &str,
-    ) -> Result<Option<String>, HttpError> {
-        let (token, address) = (Some(TokenHash::of(secret.as_bytes())), sender.address);
-        let credentials = Credentials { token, certificate: None, address };
-        let guard = Guard::admit(self, credentials, false, Need::Any).await?;
-        let principal = guard.principal(Consistency::Linearizable)?;
-        Ok(principal.and_then(|it| it.names.principal.strip_prefix("token:").map(str::to_owned)))
     }
 }

@@ -47,6 +47,7 @@ fn requests(schemas: &mut SchemaGenerator) {
     schemas.subschema_for::<auth::NewToken>();
     schemas.subschema_for::<auth::NewBinding>();
     schemas.subschema_for::<api::auth::RoleChange>();
+    schemas.subschema_for::<api::auth::UserChange>();
     schemas.subschema_for::<ravel::RavelRow>();
     schemas.subschema_for::<dkv::DkvRow>();
 }
@@ -80,6 +81,7 @@ fn responses(schemas: &mut SchemaGenerator) {
     schemas.subschema_for::<auth::ChangeResponse>();
     schemas.subschema_for::<auth::RoleList<'_>>();
     schemas.subschema_for::<auth::TokenList>();
+    schemas.subschema_for::<auth::UserList>();
     schemas.subschema_for::<auth::CertificateList<'_>>();
     schemas.subschema_for::<api::auth::audit::Record>();
     schemas.subschema_for::<ravel::RavelDone>();

@@ -167,6 +167,11 @@ fn auth() -> ApiRouter {
             get(KnownAdmin, auth::tokens).post(KnownAdmin, auth::create_token),
         )
         .route("/v1/auth/tokens/{id}", delete(KnownAdmin, auth::revoke_token))
+        .route("/v1/auth/users", get(KnownAdmin, auth::users))
+        .route(
+            "/v1/auth/users/{name}",
+            delete(KnownAdmin, auth::delete_user).patch(KnownAdmin, auth::put_user),
+        )
         .route("/v1/auth/certs", get(KnownAdmin, auth::certificates))
         .route(
             "/v1/auth/certs/{name}",

@@ -115,7 +115,7 @@ fn change_topology(state: &mut MetaState, change: &topology::TopologyChange) -> 
 }
 
 fn change_auth(state: &mut MetaState, change: &auth::Change, now_ms: u64) -> Step {
-    if state.bootstrap.is_none() || state.topology.cluster_version < api::version::AUTH {
+    if state.bootstrap.is_none() || state.topology.cluster_version < change.cluster_version() {
         return bare(Verdict::Mismatch);
     }
     let (verdict, parts) = match Arc::make_mut(&mut state.auth).apply(change, now_ms) {

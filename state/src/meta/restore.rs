@@ -42,6 +42,7 @@ impl MetaState {
         let mut extension = Extension::default();
         extension.settings.extend(changed.map(|(name, it)| (name.to_string(), it.settings)));
         extension.quotas.extend(self.quotas().map(|(name, bytes)| (name.to_owned(), bytes)));
+        extension.users.extend(self.auth.users.iter().cloned());
         extension
     }
 }
@@ -100,6 +101,12 @@ pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
         Restore::Tokens(tokens) => {
             auth.tokens.extend(tokens.iter().map(|it| (it.hash.id(), Arc::new(it.clone()))));
             changes.extend(tokens.iter().map(|it| MetaChange::Auth(AuthPart::Token(it.hash.id()))));
+        }
+        Restore::Users(users) => {
+            for user in users {
+                auth.users.insert(user.clone());
+                changes.push(MetaChange::Auth(AuthPart::User(user.name.clone())));
+            }
         }
         Restore::Certificates(all) => {
             auth.certificates.extend(all.iter().cloned());

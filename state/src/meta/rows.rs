@@ -17,6 +17,7 @@
 //! * `11 | number:8` -> a record of the audit log: see `audit`
 //! * `12` -> present if auth is enabled; `13 | name` -> a role; `14 | id:8` -> a token;
 //!   `15 | common name` -> a certificate's role; each as JSON, from cluster version 3 on
+//! * `16 | name` -> a user as JSON, from cluster version 5 on
 //!
 //! Strings and JSON have a 32-bit length prefix. A kind, state or move tag that is not listed here
 //! comes from a later release, and stops this one.
@@ -59,6 +60,7 @@ const KIND_SWITCH: u8 = 12;
 const KIND_ROLE: u8 = 13;
 const KIND_TOKEN: u8 = 14;
 const KIND_CERTIFICATE: u8 = 15;
+const KIND_USER: u8 = 16;
 
 const GROUP_ACTIVE: u8 = 1;
 const MOVE_NONE: u8 = 0;
@@ -201,6 +203,10 @@ impl Loading {
                 self.auth.roles.insert(name?.to_owned(), role);
                 return body.end();
             }
+            KIND_USER => {
+                self.auth.users.insert(topology::decode(&body.bytes("user")?)?);
+                return body.end();
+            }
             KIND_CERTIFICATE => {
                 let binding = topology::decode(&body.bytes("binding")?)?;
                 self.auth.certificates.insert(name?.to_owned(), binding);
@@ -250,13 +256,14 @@ fn collection_key(name: &str) -> Vec<u8> {
 
 /// Returns the key of a part of the auth state, and its body unless the part was deleted.
 fn auth_row(auth: &AuthStore, part: &AuthPart) -> (Vec<u8>, Option<Vec<u8>>) {
-    let AuthStore { switch, roles, tokens, certificates } = auth;
+    let AuthStore { switch, roles, tokens, certificates, users } = auth;
     match part {
         AuthPart::Switch => (key(KIND_SWITCH, &[]), switch.as_ref().map(json_body)),
         AuthPart::Role(name) => {
             (key(KIND_ROLE, name.as_bytes()), roles.get(name).map(|it| json_body(&**it)))
         }
         AuthPart::Token(id) => (key(KIND_TOKEN, &id.0), tokens.get(id).map(|it| json_body(&**it))),
+        AuthPart::User(name) => (key(KIND_USER, name.as_bytes()), users.get(name).map(json_body)),
         AuthPart::Certificate(name) => {
             (key(KIND_CERTIFICATE, name.as_bytes()), certificates.get(name).map(json_body))
         }

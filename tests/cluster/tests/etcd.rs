@@ -10,6 +10,7 @@ mod library;
 mod link;
 mod pair;
 mod random;
+mod users;
 
 use std::time::Duration;
 

@@ -1,10 +1,11 @@
-//! `rdbctl auth`: enables access control, and manages roles, tokens, certificates and the audit
-//! log.
+//! `rdbctl auth`: enables access control, and manages roles, tokens, users, certificates and the
+//! audit log.
 
 mod audit;
 mod cert;
 mod role;
 mod token;
+mod user;
 
 use std::path::PathBuf;
 
@@ -21,7 +22,7 @@ use crate::flags::OutputFormat;
 use crate::output::Output;
 use crate::table::escape_field;
 
-/// Manage access control: roles, tokens and certificates.
+/// Manage access control: roles, tokens, users and certificates.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "Examples:
   export RDBCTL_TOKEN=$(rdbctl auth enable --closed --cert admin.crt --key admin.key)
@@ -51,6 +52,8 @@ token, which is how to replace a lost one.")]
     #[command(subcommand)]
     Token(token::TokenCommand),
     #[command(subcommand)]
+    User(user::UserCommand),
+    #[command(subcommand)]
     Cert(cert::CertCommand),
     Audit(audit::AuditArgs),
 }
@@ -73,6 +76,7 @@ pub(super) async fn run(
         }
         AuthCommand::Role(command) => role::run(client, command, format).await.map(Output::from),
         AuthCommand::Token(command) => token::run(client, command, format).await,
+        AuthCommand::User(command) => user::run(client, command, format).await.map(Output::from),
         AuthCommand::Cert(command) => cert::run(client, command, format).await.map(Output::from),
         AuthCommand::Audit(args) => {
             audit::run(client, args, connection.format_or(OutputFormat::Ndjson)).await

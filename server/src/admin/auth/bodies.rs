@@ -1,6 +1,6 @@
 //! The JSON bodies of the requests and responses under `/v1/auth`.
 
-use api::auth::{Binding, Changed, Listed, Named, Role, TokenHash, TokenId};
+use api::auth::{Binding, Changed, Listed, ListedUser, Named, Role, TokenHash, TokenId};
 use serde::{Deserialize, Serialize};
 
 /// A request to enable auth, and to create an admin token.
@@ -74,6 +74,14 @@ pub(crate) struct RoleList<'a> {
 pub(crate) struct TokenList {
     /// The tokens, ordered by id.
     pub(super) tokens: Vec<Listed>,
+}
+
+/// All users, without the hashes of their passwords.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct UserList {
+    /// The users, ordered by name.
+    pub(super) users: Vec<ListedUser>,
 }
 
 /// All client certificates that have a role.

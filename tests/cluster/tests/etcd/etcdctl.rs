@@ -121,7 +121,7 @@ async fn etcdctl_works_and_is_told_which_rdbctl_command_replaces_the_rest() {
 
     for (words, replacement) in [
         ("member remove 1", "rdbctl node remove"),
-        ("user list", "rdbctl auth token"),
+        ("user list", "rdbctl auth user"),
         ("role add app", "rdbctl auth role"),
         ("auth enable", "rdbctl auth enable"),
     ] {

@@ -1,0 +1,85 @@
+//! Implements the service `Auth`: logins and the status. `rdbctl` manages users and roles.
+
+use std::sync::Arc;
+
+use api::auth::{AuthStore, TokenHash};
+use api::limits::PASSWORD_BYTES_MAX;
+use api::wire::etcd::auth_server::Auth;
+use api::wire::etcd::{
+    AuthStatusRequest, AuthStatusResponse, AuthenticateRequest, AuthenticateResponse,
+};
+use axum::http::StatusCode;
+use tonic::{Code, Request, Response};
+
+use super::error::Error;
+use super::services::WaitingCall;
+use super::session::Store;
+use crate::auth::credentials::Credentials;
+use crate::auth::identity::Identity;
+use crate::clock::now_ms;
+use crate::grpc::call::GrpcResult;
+use crate::http::auth_codes::UNKNOWN_TOKEN;
+use crate::http::error::HttpError;
+
+const FAILED: &str = "etcdserver: authentication failed, invalid user ID or password";
+const NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
+
+#[tonic::async_trait]
+impl Auth for WaitingCall {
+    async fn authenticate(
+        &self,
+        request: Request<AuthenticateRequest>,
+    ) -> GrpcResult<AuthenticateResponse> {
+        // Logins wait in a queue of their own.
+        drop(self.take_session());
+        let Some(token) = log_in(&self.store, request.into_inner()).await? else {
+            return Err(throttled_failure(&self.store).await.into());
+        };
+        Ok(Response::new(AuthenticateResponse { header: self.store.header(0), token }))
+    }
+
+    async fn auth_status(&self, _: Request<AuthStatusRequest>) -> GrpcResult<AuthStatusResponse> {
+        let auth = auth_store(&self.store)?;
+        Ok(Response::new(AuthStatusResponse {
+            header: self.store.header(0),
+            enabled: auth.is_some(),
+            // etcd's revision starts at 1.
+            auth_revision: 1 + auth.map_or(0, |auth| auth.version()),
+        }))
+    }
+}
+
+/// Returns the bearer token for a user's name and password, or for a token's name and secret.
+async fn log_in(store: &Store, request: AuthenticateRequest) -> Result<Option<String>, Error> {
+    let AuthenticateRequest { name, password } = request;
+    let stored = {
+        let auth = auth_store(store)?;
+        let auth = auth.ok_or_else(|| Error::new(Code::FailedPrecondition, NOT_ENABLED))?;
+        let token = auth.token(&TokenHash::of(&password));
+        if token.is_some_and(|token| token.name == name && !token.has_expired(now_ms())) {
+            return Ok(Some(password));
+        }
+        match auth.users.get(&name) {
+            Some(user) if password.len() <= PASSWORD_BYTES_MAX => user.password,
+            _ => return Ok(None),
+        }
+    };
+    let passwords = Arc::clone(&store.state.passwords);
+    Ok(passwords.check(store.credentials().address, stored, password).await?)
+}
+
+/// Returns the auth store, or `None` if auth is disabled.
+fn auth_store(store: &Store) -> Result<Option<Arc<AuthStore>>, Error> {
+    // An operator's certificate would get an empty store from a node that is still catching up.
+    let identity = Identity::new(Credentials { certificate: None, ..store.credentials() });
+    Ok(identity.current_store(&*store.state.service)?)
+}
+
+async fn throttled_failure(store: &Store) -> Error {
+    let failure = HttpError::new(StatusCode::UNAUTHORIZED, UNKNOWN_TOKEN, FAILED);
+    let error = store.state.auth_throttle.slow_down(store.credentials().address, failure).await;
+    match error.code {
+        UNKNOWN_TOKEN => Error::from(error).reworded(Code::InvalidArgument, FAILED),
+        _ => error.into(),
+    }
+}
