@@ -31,6 +31,10 @@ pub const FORWARDED_NAME: HeaderName = HeaderName::from_static("x-forwarded-clie
 /// The organizational unit in that certificate, percent-encoded.
 pub const FORWARDED_ROLE: HeaderName = HeaderName::from_static("x-forwarded-client-role");
 
+/// A client's certificate that the proxy does not trust, and then optionally `:` and its
+/// intermediates. Both are DER in base64. The client has proved that it has the certificate's key.
+pub const FORWARDED_CHAIN: HeaderName = HeaderName::from_static("x-forwarded-client-cert");
+
 /// The one-time code with which the operator enables auth.
 pub const ADMIN_CODE: HeaderName = HeaderName::from_static("rdb-admin-code");
 

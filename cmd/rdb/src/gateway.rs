@@ -61,7 +61,7 @@ pub fn run(args: GatewayArgs) -> Result<Exit, Failure> {
     let GatewayArgs { listen, nodes, nodes_file, cert, key, ca, threads } = args;
     let nodes = nodes_file.as_deref().map_or(Ok(nodes), read);
     let (listed, nodes) = watch::channel(nodes.map_err(Failure::usage)?);
-    let files = Files { chain: cert, key, ca_bundle: Some(ca) };
+    let files = Files { chain: cert, key, ca_bundle: Some(ca), client_only_ca: None };
     let tls = Reloading::new(files, |read| read.client(&PROTOCOLS))?;
     let _limit = descriptors::raise();
     let threads = threads.map_or_else(half_the_cpus, usize::from);

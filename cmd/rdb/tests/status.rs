@@ -23,7 +23,12 @@ fn self_signed(folder: &Path) -> Files {
     for name in ["admin.crt", "admin.key"] {
         fs::copy(path, path.with_file_name(name)).unwrap();
     }
-    Files { chain: path.into(), key: path.into(), ca_bundle: Some(path.into()) }
+    Files {
+        chain: path.into(),
+        key: path.into(),
+        ca_bundle: Some(path.into()),
+        client_only_ca: None,
+    }
 }
 
 #[tokio::test]

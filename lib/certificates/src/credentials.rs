@@ -23,9 +23,10 @@ use crate::subject::{ROLE_NODE, subject};
 pub enum Clients {
     /// Accepts any client, and does not request a certificate.
     Anyone,
-    /// Accepts clients without a certificate, but rejects invalid certificates.
+    /// Accepts clients without a certificate, but rejects invalid certificates. It also accepts
+    /// those of client-only CAs, so only [`ClientTrust`](crate::ClientTrust) may identify a client.
     AnyoneOrCertified,
-    /// Accepts only clients with a valid certificate.
+    /// Accepts only clients with a valid certificate of a fully trusted CA.
     Certified,
 }
 
@@ -38,6 +39,7 @@ pub struct Credentials {
     pub(crate) chain: Vec<CertificateDer<'static>>,
     pub(crate) key: PrivateKeyDer<'static>,
     pub(crate) roots: Arc<RootCertStore>,
+    pub(crate) client_only_roots: Arc<RootCertStore>,
     pub(crate) expiry: Expiry,
 }
 
@@ -88,8 +90,11 @@ impl Credentials {
     }
 
     fn verifier(&self, clients: Clients) -> Result<Arc<dyn ClientCertVerifier>, CertificateError> {
-        let builder =
-            WebPkiClientVerifier::builder_with_provider(Arc::clone(&self.roots), provider());
+        let mut roots = RootCertStore::clone(&self.roots);
+        if clients == Clients::AnyoneOrCertified {
+            roots.extend(self.client_only_roots.roots.iter().cloned());
+        }
+        let builder = WebPkiClientVerifier::builder_with_provider(roots.into(), provider());
         let builder = match clients {
             Clients::Anyone => return Ok(WebPkiClientVerifier::no_client_auth()),
             Clients::AnyoneOrCertified => builder.allow_unauthenticated(),
@@ -122,7 +127,7 @@ fn fits_node(certificate: &CertificateDer<'_>, name: &str) -> Result<(), String>
 /// Returns the crypto provider. It is always passed explicitly, because a process-wide default
 /// would depend on which caller sets it first.
 #[expect(deprecated, reason = "rdb uses ring; the root Cargo.toml says why")]
-fn provider() -> Arc<CryptoProvider> {
+pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 

@@ -9,6 +9,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::credentials::Credentials;
 use crate::expiry::Expiry;
+use crate::trust;
 
 /// Marks a key with a passphrase: in the first line, or in the second in OpenSSL's own format.
 const ENCRYPTED: &[u8] = b"ENCRYPTED";
@@ -22,6 +23,8 @@ pub struct Files {
     pub key: PathBuf,
     /// The certificates of the trusted CAs.
     pub ca_bundle: Option<PathBuf>,
+    /// The certificates of CAs that may identify only ordinary clients.
+    pub client_only_ca: Option<PathBuf>,
 }
 
 /// Why certificates cannot be used. The message names the file that the operator must fix.
@@ -45,6 +48,7 @@ impl Files {
     pub fn paths(&self) -> Vec<PathBuf> {
         let mut paths = vec![self.chain.clone(), self.key.clone()];
         paths.extend(self.ca_bundle.clone());
+        paths.extend(self.client_only_ca.clone());
         paths
     }
 
@@ -52,17 +56,39 @@ impl Files {
     pub fn read(&self) -> Result<Credentials, CertificateError> {
         let (chain, expiry) = read_chain(&self.chain)?;
         let key = read_key(&self.key)?;
-        let roots = self.read_roots()?.into();
-        Ok(Credentials { files: self.clone(), chain, key, roots, expiry })
-    }
-
-    fn read_roots(&self) -> Result<RootCertStore, CertificateError> {
-        let mut roots = RootCertStore::empty();
-        let Some(path) = &self.ca_bundle else { return Ok(roots) };
-        for certificate in read_certificates(path)? {
-            roots.add(certificate).map_err(|error| CertificateError::invalid_ca(path, error))?;
+        let full = Bundle::read(self.ca_bundle.as_deref())?;
+        let client_only = Bundle::read(self.client_only_ca.as_deref())?;
+        if let (Some(full_path), Some(path)) = (&self.ca_bundle, &self.client_only_ca)
+            && client_only.certificates.iter().any(|ca| trust::is_under(ca, &full.certificates))
+        {
+            let problem = format!(
+                "cannot be trusted for clients only: it has a CA that is in {}, or is signed by \
+                 one there; give the cluster a CA of its own",
+                full_path.display()
+            );
+            return Err(CertificateError::of(path, problem));
         }
-        Ok(roots)
+        let roots = full.roots.into();
+        let client_only_roots = client_only.roots.into();
+        Ok(Credentials { files: self.clone(), chain, key, roots, client_only_roots, expiry })
+    }
+}
+
+/// The CAs in one file.
+struct Bundle {
+    certificates: Vec<CertificateDer<'static>>,
+    roots: RootCertStore,
+}
+
+impl Bundle {
+    fn read(path: Option<&Path>) -> Result<Self, CertificateError> {
+        let mut roots = RootCertStore::empty();
+        let Some(path) = path else { return Ok(Self { certificates: Vec::new(), roots }) };
+        let certificates = read_certificates(path)?;
+        for ca in &certificates {
+            roots.add(ca.clone()).map_err(|error| CertificateError::invalid_ca(path, error))?;
+        }
+        Ok(Self { certificates, roots })
     }
 }
 
@@ -134,7 +160,7 @@ mod tests {
         let (chain, key) = (folder.path().join("node.crt"), folder.path().join("node.key"));
         fs::write(&chain, cert.pem()).unwrap();
         fs::write(&key, key_pem).unwrap();
-        Files { ca_bundle: Some(chain.clone()), chain, key }
+        Files { ca_bundle: Some(chain.clone()), chain, key, client_only_ca: None }
     }
 
     fn read_error(files: &Files) -> String {

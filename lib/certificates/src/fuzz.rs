@@ -42,7 +42,12 @@ fn fuzz_pem_files() {
     let path = folder.path().join("all.pem");
     let Issued { cert, key_pem } = made("rdb_replica_0", "node");
     let seed = [cert.pem(), key_pem].concat();
-    let files = Files { chain: path.clone(), key: path.clone(), ca_bundle: Some(path.clone()) };
+    let files = Files {
+        chain: path.clone(),
+        key: path.clone(),
+        ca_bundle: Some(path.clone()),
+        client_only_ca: None,
+    };
     Target::new("pem files", [seed])
         .words([
             "-----BEGIN ",

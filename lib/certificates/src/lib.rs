@@ -5,6 +5,7 @@
 //! * [`reloading`] rebuilds a configuration when its files change.
 //! * [`handshake`] explains why a handshake failed, and how to fix it.
 //! * [`mod@subject`] reads the name and role of a certificate's holder.
+//! * [`trust`] limits that role by the certificate's CA.
 //! * [`expiry`] reads when a certificate expires.
 //!
 //! This crate opens no sockets: the client listeners and the peer transport do.
@@ -15,6 +16,7 @@ pub mod files;
 pub mod handshake;
 pub mod reloading;
 pub mod subject;
+pub mod trust;
 
 mod x509;
 
@@ -26,4 +28,5 @@ pub use expiry::Expiry;
 pub use files::{CertificateError, Files};
 pub use reloading::Reloading;
 pub use subject::{Subject, is_dns_name, subject};
+pub use trust::ClientTrust;
 pub use x509::Unreadable;

@@ -118,7 +118,12 @@ mod tests {
     impl Folder {
         fn files(&self) -> Files {
             let path = |name| self.0.path().join(name);
-            Files { chain: path("node.crt"), key: path("node.key"), ca_bundle: None }
+            Files {
+                chain: path("node.crt"),
+                key: path("node.key"),
+                ca_bundle: None,
+                client_only_ca: None,
+            }
         }
 
         /// Replaces the certificate by one that is valid until that year, and returns its key.

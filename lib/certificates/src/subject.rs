@@ -57,6 +57,13 @@ pub fn subject(certificate: &CertificateDer<'_>) -> Result<Subject, SubjectError
     })
 }
 
+/// Reads the subject of a verified certificate as that of an ordinary client, whatever its OU is.
+pub(crate) fn client(certificate: &CertificateDer<'_>) -> Result<Subject, SubjectError> {
+    let certificate = x509::parse(certificate)?;
+    let name = single(certificate.subject().iter_common_name(), "common name (CN)")?;
+    Ok(Subject { name, role: ROLE_CLIENT.to_owned() })
+}
+
 fn single<'a>(
     mut fields: impl Iterator<Item = &'a AttributeTypeAndValue<'a>>,
     what: &'static str,

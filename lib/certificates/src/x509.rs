@@ -15,3 +15,13 @@ pub(crate) fn parse<'c>(
     let parsed = X509Certificate::from_der(certificate);
     parsed.map(|(_, certificate)| certificate).map_err(|error| Unreadable(error.to_string()))
 }
+
+/// Splits concatenated certificates, up to the first one that cannot be read.
+pub(crate) fn split(mut bytes: &[u8]) -> Vec<CertificateDer<'_>> {
+    let mut certificates = Vec::new();
+    while let Ok((rest, _)) = X509Certificate::from_der(bytes) {
+        certificates.push(bytes.split_at(bytes.len() - rest.len()).0.into());
+        bytes = rest;
+    }
+    certificates
+}

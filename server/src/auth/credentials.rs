@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use api::auth::TokenHash;
-use api::wire::headers::{FORWARDED_FOR, FORWARDED_NAME, FORWARDED_ROLE};
+use api::wire::headers::{FORWARDED_CHAIN, FORWARDED_FOR, FORWARDED_NAME, FORWARDED_ROLE};
 use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, HeaderName};
 use certificates::Subject;
@@ -37,9 +37,13 @@ impl Credentials {
         let single = |name: HeaderName| header::single(headers, &name).ok()??.to_str().ok();
         let text = |name| String::from_utf8(query::decode(single(name)?)?).ok();
         let subject = || Some(Subject { name: text(FORWARDED_NAME)?, role: text(FORWARDED_ROLE)? });
+        let unverified = || {
+            let chain = single(FORWARDED_CHAIN)?;
+            caller.tls.as_ref()?.get().identify_forwarded(chain.as_bytes())
+        };
         let address = single(FORWARDED_FOR).and_then(|address| address.parse().ok());
         let address = address.unwrap_or(caller.address).to_canonical();
-        Self { token, certificate: subject().map(Arc::new), address }
+        Self { token, certificate: subject().map(Arc::new).or_else(unverified), address }
     }
 
     /// Like [`Self::of`], but the token may also be bare, as etcd's clients send it.

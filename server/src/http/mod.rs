@@ -19,3 +19,4 @@ pub(crate) mod proxy;
 pub(crate) mod query;
 pub mod relayed;
 pub(crate) mod reply;
+pub(crate) mod trust;

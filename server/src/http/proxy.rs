@@ -12,11 +12,11 @@ use api::service::OutsideId;
 use api::wire::headers::{FORWARDED_PLAINTEXT, MANY, PROXY_REPEAT, PROXY_REQUEST};
 use axum::http::HeaderMap;
 use certificates::subject::ROLE_PROXY;
-use certificates::{Subject, subject};
-use rustls::ServerConnection;
+use certificates::{Reloading, Subject};
 
 use crate::http::error::HttpError;
 use crate::http::header;
+use crate::http::trust::TlsConfig;
 
 /// The longest proxy request id. HAProxy's consist of a timestamp and a UUID.
 const NAME_BYTES_MAX: usize = 128;
@@ -32,15 +32,16 @@ pub(crate) struct Caller {
     /// The subject of the peer's certificate.
     pub(crate) certificate: Option<Arc<Subject>>,
     pub(crate) address: IpAddr,
+    /// The listener's configuration, which verifies the certificates that the proxy forwards.
+    pub(crate) tls: Option<Arc<Reloading<TlsConfig>>>,
 }
 
 impl Caller {
-    /// Reads the certificate that the handshake verified, if the peer presented one.
-    pub(crate) fn of(address: IpAddr, session: Option<&ServerConnection>) -> Self {
-        let leaf = session.and_then(|session| session.peer_certificates()?.first());
-        let certificate = leaf.and_then(|leaf| subject(leaf).ok()).map(Arc::new);
+    /// Describes a peer, with the subject of its verified certificate.
+    pub(crate) fn of(address: IpAddr, subject: Option<Subject>) -> Self {
+        let certificate = subject.map(Arc::new);
         let is_proxy = certificate.as_ref().is_some_and(|subject| subject.role == ROLE_PROXY);
-        Self { is_proxy, certificate, address: address.to_canonical() }
+        Self { is_proxy, certificate, address: address.to_canonical(), tls: None }
     }
 
     /// Returns whether the request opens the gateway's stream, which relays many clients' requests.

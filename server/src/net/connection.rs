@@ -105,9 +105,12 @@ impl ListenerContext {
             let _gone = plain::reject(socket).await;
             return Err(io::Error::other(PLAIN_HTTP));
         }
-        let stream = TlsAcceptor::from(tls.get()).accept(watched(socket, activity)).await?;
+        let config = tls.get();
+        let acceptor = TlsAcceptor::from(Arc::clone(&config.server));
+        let stream = acceptor.accept(watched(socket, activity)).await?;
         let session = stream.get_ref().1;
-        let caller = Caller::of(remote.ip(), Some(session));
+        let mut caller = Caller::of(remote.ip(), config.identify(session));
+        caller.tls = caller.is_proxy.then(|| Arc::clone(tls));
         if caller.is_proxy
             && let Some(shown) = session.peer_certificates().and_then(<[_]>::first)
             && let Ok(expiry) = Expiry::of(shown)

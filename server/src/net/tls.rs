@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
-use certificates::{CertificateError, Clients, Files, Reloading};
-use rustls::ServerConfig;
+use certificates::{CertificateError, ClientTrust, Clients, Files, Reloading};
+
+pub use crate::http::trust::TlsConfig;
 
 /// The ALPN protocols, in order of preference.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
@@ -15,13 +16,15 @@ const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 pub(crate) const TRUSTED: &str = "https.client_ca";
 
 /// The TLS configuration for new connections, which is reloaded when its files change.
-pub type Tls = Reloading<ServerConfig>;
+pub type Tls = Reloading<TlsConfig>;
 
 /// Loads the server's certificate and, if configured, the CAs of client certificates.
 pub fn load(files: Files) -> Result<Arc<Tls>, CertificateError> {
-    let clients = match files.ca_bundle {
+    let clients = match files.ca_bundle.as_ref().or(files.client_only_ca.as_ref()) {
         Some(_) => Clients::AnyoneOrCertified,
         None => Clients::Anyone,
     };
-    Reloading::new(files, move |read| read.server(clients, &PROTOCOLS))
+    Reloading::new(files, move |read| {
+        Ok(TlsConfig::new(read.server(clients, &PROTOCOLS)?, ClientTrust::new(read)))
+    })
 }

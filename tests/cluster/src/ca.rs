@@ -55,6 +55,15 @@ impl TestCa {
         self.store(file, &self.issuer.issue(leaf))
     }
 
+    /// Like [`Self::issue`], but through a new intermediate, which follows in the certificate's file.
+    pub fn issue_chain(&self, file: &str, leaf: &Leaf<'_>) -> Pair {
+        let intermediate = self.issuer.intermediate();
+        let issued = intermediate.issue(leaf);
+        let pair = self.store(file, &issued);
+        fs::write(&pair.cert, issued.cert.pem() + &intermediate.pem).expect("store a chain");
+        pair
+    }
+
     /// Creates a self-signed certificate.
     pub fn unsigned(&self, file: &str, leaf: &Leaf<'_>) -> Pair {
         self.store(file, &leaf.self_signed())

@@ -1,5 +1,6 @@
 //! Tests the etcd API against a real etcd, and with etcd's real clients.
 
+mod client_ca;
 mod differential;
 mod edges;
 mod elections;

@@ -16,7 +16,7 @@ use tests::{Cluster, Command};
 const RESPONSE_MAX: Duration = Duration::from_secs(10);
 
 /// Headers that a client must not be able to set.
-const SPOOFED: [(&str, &str); 14] = [
+const SPOOFED: [(&str, &str); 15] = [
     ("Rdb-Proxy-Request", "1700000000000-spoofed"),
     ("rdb-proxy-request", "1700000000000-spoofed-again"),
     ("RDB-PROXY-REPEAT", "spoofed"),
@@ -26,6 +26,7 @@ const SPOOFED: [(&str, &str); 14] = [
     ("X-Forwarded-Proto", "spoofed"),
     ("X-Forwarded-Client-Name", "spoofed"),
     ("X-Forwarded-Client-Role", "admin"),
+    ("X-Forwarded-Client-Cert", "spoofed"),
     ("X-Forwarded-", "spoofed"),
     ("Forwarded", "for=192.0.2.1;by=spoofed"),
     ("X-Real-IP", "192.0.2.1"),

@@ -32,6 +32,14 @@ impl Ca {
         Self { pem, issuer: Issuer::new(ca_params(), key) }
     }
 
+    /// Creates a CA that this one signs.
+    #[must_use]
+    pub fn intermediate(&self) -> Self {
+        let key = new_key();
+        let pem = ca_params().signed_by(&key, &self.issuer).expect("a certificate").pem();
+        Self { pem, issuer: Issuer::new(ca_params(), key) }
+    }
+
     /// Issues a certificate with a new key.
     pub fn issue(&self, leaf: &Leaf<'_>) -> Issued {
         let key = new_key();

@@ -109,6 +109,7 @@ pub fn files(config: &Config) -> Result<(), Problems> {
         (setting::HTTPS_CERT, https.map(|tls| &tls.chain)),
         (setting::HTTPS_KEY, https.map(|tls| &tls.key)),
         (setting::HTTPS_CLIENT_CA, https.and_then(|tls| tls.ca_bundle.as_ref())),
+        (setting::HTTPS_CLIENT_ONLY_CA, peer.client_only_ca.as_ref()),
     ];
     let mut problems = Vec::new();
     for (setting, path) in named {
@@ -160,6 +161,7 @@ fn https(check: &mut Checker<'_>) -> Https {
         chain: check.required(&setting::HTTPS_CERT, path).unwrap_or_default(),
         key: check.required(&setting::HTTPS_KEY, path).unwrap_or_default(),
         ca_bundle: check.optional(&setting::HTTPS_CLIENT_CA, path),
+        client_only_ca: check.optional(&setting::HTTPS_CLIENT_ONLY_CA, path),
     });
     let also = &setting::HTTPS_ALSO_LISTEN;
     let also_listen = check.merged.value(also).map(|_| check.address(also));
@@ -199,6 +201,8 @@ fn is_origin(text: &str) -> bool {
 fn peer(check: &mut Checker<'_>, name: &str) -> Peer {
     let tls = Files {
         ca_bundle: check.required(&setting::PEER_CA, path),
+        // Peers do not trust it. Loading checks that it cannot issue their certificates.
+        client_only_ca: check.optional(&setting::HTTPS_CLIENT_ONLY_CA, path),
         chain: check.required(&setting::PEER_CERT, path).unwrap_or_default(),
         key: check.required(&setting::PEER_KEY, path).unwrap_or_default(),
     };

@@ -74,6 +74,9 @@ settings! {
         "PEM file with the CA that signs proxy, administrator and client certificates. A proxy \
          that presents such a certificate may retry requests on other nodes, and is trusted to \
          identify its clients.";
+    HTTPS_CLIENT_ONLY_CA: "https" "client_only_ca", Kind::Path, None, "certs/etcd-ca.crt",
+        "PEM file with CAs that identify only ordinary clients, by common name, such as the CA of \
+         a former etcd. Their certificates are never an operator, a node or the proxy.";
     HTTPS_PLAIN: "https" "plain", Kind::Switch, Some("false"), "",
         "Serve clients without TLS. Use this only behind a proxy on the same machine.";
 

@@ -44,7 +44,8 @@ impl StatusClient {
     /// certificate from the same directory, so that its requests succeed even with auth enabled.
     pub fn new(ca: &Path) -> Result<Self, Failure> {
         let (chain, key) = (ca.with_file_name("admin.crt"), ca.with_file_name("admin.key"));
-        let read = Files { chain, key, ca_bundle: Some(ca.to_owned()) }.read()?;
+        let read =
+            Files { chain, key, ca_bundle: Some(ca.to_owned()), client_only_ca: None }.read()?;
         Ok(Self(Arc::new(read.client(&[])?).into()))
     }
 

@@ -128,6 +128,7 @@ fn world_readable_keys_are_rejected() {
         ca_bundle: config.peer.tls.ca_bundle.as_deref().map(within),
         chain: within(&config.peer.tls.chain),
         key: within(&config.peer.tls.key),
+        client_only_ca: None,
     };
     config.https.tls = Some(tls.clone());
     config.peer.tls = tls;

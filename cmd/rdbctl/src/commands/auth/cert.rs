@@ -15,7 +15,8 @@ use crate::table::Table;
 #[command(after_help = "Example:
   rdbctl auth cert put billing --role app")]
 pub(crate) enum CertCommand {
-    /// Assign a role to the certificates with this common name (CN) and `OU=client`.
+    /// Assign a role to the certificates with this common name (CN). They need `OU=client`, unless
+    /// their CA is in the nodes' `https.client_only_ca`.
     #[command(after_help = "Example:
   rdbctl auth cert put billing --role app")]
     Put {
