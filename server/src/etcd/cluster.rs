@@ -43,10 +43,19 @@ pub(super) fn members(
         let not_ready = Unavailable::NotReady { reason: status.reason.unwrap_or_default() };
         return Err(HttpError::from_service(&not_ready.into(), false).into());
     };
+    // vineyard reconnects to all the URLs. With several, gRPC's C++ library sends an `:authority`
+    // that h2 rejects, and only its TLS options can override that.
+    let agent = exchange.head.headers.get("user-agent");
+    let is_cpp = agent.is_some_and(|agent| agent.as_bytes().starts_with(b"grpc-c++/"));
+    let client_urls = |node: &Node| {
+        let url = client_url(exchange, node);
+        let is_withheld = is_cpp && url.starts_with("http://") && node.node_id != status.node_id;
+        if is_withheld { Vec::new() } else { vec![url] }
+    };
     let member = |node: Node| wire::Member {
         id: node.node_id,
         peer_ur_ls: vec![format!("https://{}", node.address)],
-        client_ur_ls: vec![client_url(exchange, &node)],
+        client_ur_ls: client_urls(&node),
         name: node.name,
         is_learner: false,
     };

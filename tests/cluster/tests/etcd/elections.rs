@@ -1,10 +1,13 @@
 //! Tests the lock and election services with the crate `etcd-client`.
 
+use api::wire::etcd::MemberListRequest;
+use api::wire::etcd::cluster_client::ClusterClient;
 use etcd_client::{Client, Error, LeaseGrantOptions, LockOptions, ProclaimOptions, ResignOptions};
 use tests::deadline::until;
 use tests::{Cluster, Options};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
+use tonic::transport::Endpoint;
 
 use super::{WAIT_MAX, one_node};
 
@@ -95,6 +98,7 @@ async fn an_observer_sees_each_value_of_each_leader() {
 async fn a_waiter_survives_the_loss_of_the_majority() {
     let mut cluster = Cluster::start_with(Options::default().nodes(3).groups(1)).await;
     let [url] = cluster.listen_etcd(0, ["http://"]).await;
+    a_cpp_client_gets_one_url(&url).await;
     let mut etcd = connect(&url, &[10, 11]).await;
     finished(lock(&etcd, 10)).await.unwrap();
     let waiter = lock(&etcd, 11);
@@ -107,4 +111,11 @@ async fn a_waiter_survives_the_loss_of_the_majority() {
     assert!(!waiter.is_finished());
     etcd.unlock("l/a").await.unwrap();
     assert_eq!(finished(waiter).await.unwrap(), b"l/b");
+}
+
+async fn a_cpp_client_gets_one_url(url: &str) {
+    let endpoint = Endpoint::new(url.to_owned()).unwrap().user_agent("grpc-c++/1.30.2").unwrap();
+    let mut client = ClusterClient::new(endpoint.connect().await.unwrap());
+    let list = client.member_list(MemberListRequest::default()).await.unwrap().into_inner();
+    assert_eq!(Vec::from_iter(list.members.iter().flat_map(|member| &member.client_ur_ls)), [url]);
 }
