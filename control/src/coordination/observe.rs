@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 
-use api::row::KeyRange;
+use api::account::Account;
+use api::row::{KeyRange, Row};
 use api::service::{
     Call, Leader, Leaders, LockName, RequestError, Watch, WatchRequest, WatchStream,
 };
 use api::watch::{Event, EventKind};
+use api::{GroupId, Unavailable};
 use raft::request::INTERNAL_CALL;
 
 use super::Steps;
@@ -22,6 +24,10 @@ struct Observer {
     depth: Depth,
     queue: Queue,
     holder: Leader,
+    /// The call for each read of a holder.
+    read: Call,
+    /// Reserves the holder's memory. It is that of the request which opened the stream.
+    account: Option<Account>,
     messages: WatchStream,
     /// Events that were received, but not applied yet.
     events: VecDeque<Arc<Event>>,
@@ -33,6 +39,8 @@ pub(super) async fn open(
     lock: LockName,
     depth: Depth,
 ) -> Result<Leaders, RequestError> {
+    let read = call.read_within(INTERNAL_CALL.timeout);
+    let account = Account::current();
     let steps = Steps::new(call);
     let missing = || RequestError::NoSuchCollection { name: lock.collection.clone() };
     let queue = control.read_queue(&steps, &lock, depth, None).await?.ok_or_else(missing)?;
@@ -40,8 +48,17 @@ pub(super) async fn open(
     let range = KeyRange::prefix(lock.prefix());
     let request = WatchRequest::after(&lock.collection, range, queue.revision);
     let messages = control.watch(steps.read(), request).await?;
-    let observer =
-        Observer { control, lock, depth, queue, holder, messages, events: VecDeque::new() };
+    let observer = Observer {
+        control,
+        lock,
+        depth,
+        queue,
+        holder,
+        read,
+        account,
+        messages,
+        events: VecDeque::new(),
+    };
     let holders = futures::stream::try_unfold(observer, |mut observer| async move {
         observer.next().await.map(|holder| Some((holder, observer)))
     });
@@ -49,12 +66,28 @@ pub(super) async fn open(
 }
 
 impl Observer {
+    /// Replaces the holder by the first contender of the queue.
+    async fn read_holder(&mut self) -> Result<(), RequestError> {
+        let Self { control, lock, queue, holder, read, account, .. } = self;
+        holder.row = None;
+        let attempt = |timeout| control.read_leader(read.read_within(timeout), lock, queue);
+        let size = |result: &Result<Leader, RequestError>| {
+            result.iter().flat_map(|leader| &leader.row).map(Row::bytes).sum()
+        };
+        let result = match account {
+            Some(account) => account.read(read.timeout, attempt, size).await,
+            None => Ok(attempt(read.timeout).await),
+        };
+        *holder = result.map_err(|_| Unavailable::Busy { group: GroupId::META })??;
+        Ok(())
+    }
+
     /// Returns the holder after the next revision that changes it, or at the watch's next progress
     /// message. The watch starts with one of those.
     async fn next(&mut self) -> Result<Leader, RequestError> {
         loop {
             let Some(revision) = self.events.front().map(|event| event.row.version) else {
-                let message = self.messages.next().await.ok_or(api::Unavailable::Stopping)??;
+                let message = self.messages.next().await.ok_or(Unavailable::Stopping)??;
                 if message.events.is_empty() {
                     return Ok(self.holder.clone());
                 }
@@ -75,8 +108,7 @@ impl Observer {
             }
             self.queue.revision = revision;
             if is_rewritten || first.as_ref() != self.queue.contenders.first() {
-                self.holder =
-                    self.control.read_leader(INTERNAL_CALL, &self.lock, &self.queue).await?;
+                self.read_holder().await?;
                 return Ok(self.holder.clone());
             }
         }

@@ -101,8 +101,8 @@ impl Guard {
     ) -> Result<Guarded<Option<Holder>>, HttpError> {
         bounds::lock_name(&lock.name)?;
         let subscription = self.subscribe(&lock.collection, KeyRange::prefix(lock.prefix()))?;
-        let holders =
-            self.state.service.observe_lock(self.charged(call), lock).await.map_err(of_read)?;
+        let open = |call| self.state.service.observe_lock(call, lock.clone());
+        let holders = self.metered(self.charged(call), open, |_| 0).await?;
         Ok(subscription.guard(holders, |holder: &Option<Holder>| Cost {
             bytes: holder.as_ref().map_or(0, |it| it.key.len() + it.value.len()),
             events: 0,
