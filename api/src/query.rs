@@ -79,6 +79,15 @@ pub enum Read {
     },
     /// A page of the locks that are held, in the order of their names.
     Locks(LockFilter),
+    /// Like [`Self::Changes`], but it also reads compacted changes that are still stored.
+    RetainedChanges {
+        /// The keys whose changes are wanted.
+        range: KeyRange,
+        /// Where to start.
+        after: Option<Positions>,
+        /// Whether events include the previous row.
+        previous: bool,
+    },
 }
 
 encode_enum!(Read {
@@ -91,6 +100,7 @@ encode_enum!(Read {
     7 => Changes { range, after, previous },
     8 => Delimited { read, delimiter },
     9 => Locks(filter),
+    14 => RetainedChanges { range, after, previous },
 });
 
 /// Selects a page of locks.

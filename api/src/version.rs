@@ -49,6 +49,9 @@ pub const QUOTAS: u32 = 5;
 /// Users with a password.
 pub const USERS: u32 = 5;
 
+/// Watches that continue across a compaction.
+pub const RETAINED_CHANGES: u32 = 5;
+
 /// Revoking a lease only if all its rows are within a role's prefixes.
 pub const SCOPED_REVOKE: u32 = 5;
 

@@ -274,6 +274,7 @@ fn fuzz_queries() {
         Read::Leases { after: Some(lease()) },
         Read::Lease { id: lease(), keys: true },
         Read::Changes { range: KeyRange::default(), after: Some(positions()), previous: true },
+        Read::RetainedChanges { range: KeyRange::default(), after: None, previous: false },
         Read::Delimited { read: read(), delimiter: Delimiter { text: "/".into(), offset: 1 } },
         Read::Locks(LockFilter {
             names: KeyRange::default(),

@@ -1,12 +1,14 @@
 //! The role of a node that streams changes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::stream::BoxStream;
 use tokio::sync::watch;
 
 use super::{Call, RequestError, Response};
 use crate::ShardSet;
+use crate::limits::WATCH_PROGRESS_INTERVAL;
 use crate::row::KeyRange;
 use crate::watch::Event;
 
@@ -35,12 +37,17 @@ pub struct WatchRequest {
     /// Whether opening fails if the cursor is compacted or in the future, which costs a
     /// linearizable read. Otherwise the stream fails after its first message, or waits.
     pub check_cursor: bool,
+    /// Whether the caller has just read the cursor as the current revision. A compaction since then
+    /// does not fail the watch.
+    pub is_current: bool,
     /// Whether events must include the previous row. They may include it anyway.
     pub previous: bool,
     /// Whether the caller may turn on the history of a hashed collection whose setting is unset.
     pub may_enable_history: bool,
     /// Asks for progress sooner than every few seconds.
     pub progress: Option<ProgressTarget>,
+    /// The longest time between two messages.
+    pub progress_interval: Duration,
 }
 
 impl WatchRequest {
@@ -51,9 +58,11 @@ impl WatchRequest {
             range,
             cursor,
             check_cursor: true,
+            is_current: false,
             previous: true,
             may_enable_history: false,
             progress: None,
+            progress_interval: WATCH_PROGRESS_INTERVAL,
         }
     }
 

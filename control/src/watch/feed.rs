@@ -24,10 +24,10 @@ use api::{CollectionId, GroupId, ShardSet};
 use raft::Node;
 use raft::request::lookup::{self, Freshness};
 
-use super::Subject;
 use super::pace::Pace;
 use super::page;
 use super::subscribers::Subscribers;
+use super::{Subject, across_compactions};
 
 /// How often a feed confirms that the group has a leader, and that its replica is current.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
@@ -147,7 +147,7 @@ async fn run(node: Arc<Node>, feeds: Arc<Feeds>, key: FeedKey, feed: Arc<Mutex<F
             None => Freshness::Linearizable,
         };
         let read = Read::Changes { range: KeyRange::default(), after: Some(after), previous: true };
-        let query = Query { collection, shards, read };
+        let query = Query { collection, shards, read: across_compactions(&node, read) };
         let attempt = || {
             lookup::send(&node, gid, query.clone(), freshness, read_deadline(&node), Tenant::Feed)
         };

@@ -16,9 +16,9 @@ use api::watch::{Event, Positions};
 use api::{GroupId, ShardSet, Unavailable};
 use raft::request::lookup::{self, Freshness};
 
-use super::Subject;
 use super::feed::{self, Subscription};
 use super::page::{self, Page};
+use super::{Subject, across_compactions};
 
 /// The pause after a direct read that failed, or that found nothing to subscribe to.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -71,7 +71,7 @@ impl Lane {
     pub(super) fn poll_advance(
         &mut self,
         cx: &mut Context<'_>,
-        subject: &Subject,
+        subject: &mut Subject,
         positions: &mut Positions,
     ) -> Poll<Advance> {
         match &mut self.source {
@@ -106,6 +106,7 @@ impl Lane {
     fn start_read(&self, subject: &Subject, after: Positions, pause: Duration) -> EventSource {
         let (node, gid, range) = (Arc::clone(&subject.node), self.gid, subject.range.clone());
         let read = Read::Changes { range, after: Some(after), previous: subject.previous };
+        let read = if subject.has_started { across_compactions(&node, read) } else { read };
         let query = Query { collection: subject.collection, shards: self.shards, read };
         let tenant = subject.tenant;
         let budget = subject.budget.clone();
@@ -138,7 +139,7 @@ impl Lane {
     /// Takes a page, and subscribes to the feed if it was the last.
     fn finish_read(
         &mut self,
-        subject: &Subject,
+        subject: &mut Subject,
         positions: &mut Positions,
         DirectRead { page, started }: DirectRead,
     ) -> Advance {
@@ -154,6 +155,7 @@ impl Lane {
                 return Ok(Vec::new());
             }
         };
+        subject.has_started = true;
         positions.advance(served, position);
         let is_whole = served == self.shards;
         self.unconfirmed_since = self.unconfirmed_since.or(Some(started)).filter(|_| !is_whole);

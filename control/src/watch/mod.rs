@@ -6,6 +6,9 @@
 //! each change once for all subscribers. A lane that falls behind reads the state itself, a page at
 //! a time.
 //!
+//! A compaction keeps a watch from starting in the past. One that has started reads on until the
+//! changes are trimmed, because even a watch that keeps up reads them after they were applied.
+//!
 //! # Invariants
 //!
 //! * WATCH-2: a message's cursor covers exactly the events of that message and all earlier ones.
@@ -31,7 +34,7 @@ use api::query::{QueryError, Read, ReadOutput, Reply};
 use api::row::KeyRange;
 use api::service::{Call, Consistency, RequestError, Tenant, Watch, WatchRequest, WatchStream};
 use api::watch::Positions;
-use api::{CollectionId, GroupId, ShardSet, Unavailable};
+use api::{CollectionId, GroupId, ShardSet, Unavailable, version};
 use raft::{Node, Target};
 
 use self::cursor::CursorFormat;
@@ -57,6 +60,8 @@ struct Subject {
     range: KeyRange,
     previous: bool,
     tenant: Tenant,
+    /// Whether its start has been checked against compactions.
+    has_started: bool,
 }
 
 impl Watch for Control {
@@ -76,7 +81,7 @@ impl Watch for Control {
         };
         let (node, feeds, collection) =
             (Arc::clone(&self.node), Arc::clone(&self.feeds), target.id);
-        let WatchRequest { range, previous, progress, .. } = request;
+        let WatchRequest { range, previous, progress, progress_interval, .. } = request;
         let account = Account::current();
         let budget =
             account.as_ref().map_or(&node.options.memory.responses, Account::budget).clone();
@@ -88,8 +93,9 @@ impl Watch for Control {
             range,
             previous,
             tenant: steps.read().tenant,
+            has_started: request.check_cursor || request.is_current,
         };
-        Ok(watcher::messages(subject, format, positions, progress))
+        Ok(watcher::messages(subject, format, positions, progress, progress_interval))
     }
 }
 
@@ -192,6 +198,19 @@ fn check_reached(positions: &Positions, replies: &[Reply]) -> Result<(), Request
         }
     }
     Ok(())
+}
+
+/// Makes a read of changes ignore compactions, once all nodes support that.
+fn across_compactions(node: &Node, read: Read) -> Read {
+    let is_supported = node
+        .cluster()
+        .is_ok_and(|cluster| cluster.topology().cluster_version >= version::RETAINED_CHANGES);
+    match read {
+        Read::Changes { range, after, previous } if is_supported => {
+            Read::RetainedChanges { range, after, previous }
+        }
+        other => other,
+    }
 }
 
 /// Reads positions without any events.

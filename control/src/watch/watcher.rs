@@ -12,7 +12,7 @@ use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use tokio::time::{Instant, Sleep, sleep};
 
-use api::limits::{WATCH_PROGRESS_INTERVAL, WATCH_STALL_TIMEOUT};
+use api::limits::WATCH_STALL_TIMEOUT;
 use api::service::{ProgressTarget, RequestError, WatchMessage, WatchStream};
 use api::watch::{Event, Positions};
 use api::{ShardSet, Unavailable};
@@ -27,6 +27,9 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often they do so while the consumer waits for a position that the feed has not reached.
 const TARGET_POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// A watcher that has not been polled for this long was paused, with its consumer or its node.
+const PAUSE_MIN: Duration = REPORT_INTERVAL.saturating_mul(2);
 
 struct Watcher {
     subject: Subject,
@@ -44,6 +47,10 @@ struct Watcher {
     /// The lane that was polled last. They take turns, so that a busy one starves no other.
     turn: usize,
     stalled: ShardSet,
+    polled_at: Instant,
+    /// When the last pause ended. Only the time since then shows that a group has no leader.
+    resumed_at: Instant,
+    progress_interval: Duration,
     progress_due: Instant,
     report_due: Pin<Box<Sleep>>,
 }
@@ -54,6 +61,7 @@ pub(super) fn messages(
     format: CursorFormat,
     positions: Positions,
     progress: Option<ProgressTarget>,
+    progress_interval: Duration,
 ) -> WatchStream {
     let mut open = Some(Watcher {
         subject,
@@ -66,8 +74,11 @@ pub(super) fn messages(
         lanes: Vec::new(),
         turn: 0,
         stalled: ShardSet::default(),
+        polled_at: Instant::now(),
+        resumed_at: Instant::now(),
+        progress_interval,
         progress_due: Instant::now(),
-        report_due: Box::pin(sleep(REPORT_INTERVAL)),
+        report_due: Box::pin(sleep(REPORT_INTERVAL.min(progress_interval))),
     });
     let messages = stream::poll_fn(move |cx| {
         let Some(watcher) = &mut open else { return Poll::Ready(None) };
@@ -94,6 +105,10 @@ impl Watcher {
         loop {
             self.follow_map()?;
             let now = Instant::now();
+            if now >= self.polled_at + PAUSE_MIN {
+                self.resumed_at = now;
+            }
+            self.polled_at = now;
             if now >= self.progress_due {
                 return Poll::Ready(Ok(self.message(Vec::new(), now)));
             }
@@ -127,6 +142,8 @@ impl Watcher {
 
     fn schedule_report(&mut self, now: Instant) {
         let interval = if self.is_behind_target() { TARGET_POLL_INTERVAL } else { REPORT_INTERVAL };
+        // Periodic progress must have a recent position.
+        let interval = interval.min(self.progress_interval / 2);
         self.report_due.as_mut().reset(self.progress_due.min(now + interval));
     }
 
@@ -140,17 +157,19 @@ impl Watcher {
         for _ in 0..count {
             self.turn = (self.turn + 1) % count;
             let lane = self.lanes.get_mut(self.turn).expect("the turn is below the count");
-            let Poll::Ready(events) = lane.poll_advance(cx, &self.subject, &mut self.positions)?
+            let Poll::Ready(events) =
+                lane.poll_advance(cx, &mut self.subject, &mut self.positions)?
             else {
                 continue;
             };
-            if lane.unconfirmed_for(now) >= WATCH_STALL_TIMEOUT {
+            let is_unconfirmed = lane.unconfirmed_for(now) >= WATCH_STALL_TIMEOUT;
+            if is_unconfirmed && now >= self.resumed_at + WATCH_STALL_TIMEOUT {
                 if self.format.is_ordered() && events.is_empty() {
                     // The client can do better at another node.
                     return Poll::Ready(Err(Unavailable::NoLeader { group: lane.gid }.into()));
                 }
                 self.stalled = self.stalled | lane.shards;
-            } else if !self.stalled.is_empty() {
+            } else if !is_unconfirmed && !self.stalled.is_empty() {
                 self.stalled = self.stalled - lane.shards;
             }
             return Poll::Ready(Ok(events));
@@ -181,7 +200,7 @@ impl Watcher {
     }
 
     fn message(&mut self, events: Vec<Arc<Event>>, now: Instant) -> WatchMessage {
-        self.progress_due = now + WATCH_PROGRESS_INTERVAL;
+        self.progress_due = now + self.progress_interval;
         self.reported = self.positions.lowest().unwrap_or(0);
         // A single lane has just reported, so the timer need not wake a busy watcher.
         if self.lanes.len() == 1 && !events.is_empty() {

@@ -96,9 +96,12 @@ impl View {
                 }
                 ReadOutput::Lease(reader.describe_lease(*id, *keys, now_ms())?)
             }
-            Read::Changes { range, after, previous } => {
+            Read::Changes { range, after, previous }
+            | Read::RetainedChanges { range, after, previous } => {
                 let (collection, after, previous) = (*collection, after.as_ref(), *previous);
-                self.changes(&ChangeRequest { collection, range, after, previous }, &served)??
+                let retained = matches!(read, Read::RetainedChanges { .. });
+                let request = ChangeRequest { collection, range, after, previous, retained };
+                self.changes(&request, &served)??
             }
         };
         // Reading the position decodes the membership too, which costs more than a short read.

@@ -33,6 +33,8 @@ pub(crate) struct ChangeRequest<'r> {
     pub(crate) range: &'r KeyRange,
     pub(crate) after: Option<&'r Positions>,
     pub(crate) previous: bool,
+    /// Whether compacted changes are read too, until they are trimmed.
+    pub(crate) retained: bool,
 }
 
 impl View {
@@ -52,7 +54,9 @@ impl View {
                 newest = metadata.revision;
             }
             let Some(position) = request.after.and_then(|after| after.get(shard)) else { continue };
-            if position < metadata.oldest_position() {
+            let oldest =
+                if request.retained { metadata.trimmed } else { metadata.oldest_position() };
+            if position < oldest {
                 return Ok(Err(QueryError::Compacted { oldest: metadata.oldest_revision() }));
             }
             if position < sequence && !request.range.is_empty() {

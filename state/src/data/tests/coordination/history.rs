@@ -44,6 +44,26 @@ fn every_change_is_recorded_while_there_is_a_metadata_row() {
     group.assert_reproducible();
 }
 
+#[test]
+fn compacted_changes_are_retained_until_they_are_trimmed() {
+    let mut group = Harness::serving(&[0]);
+    let [first, _, last] = ["1", "2", "3"].map(|value| group.act(set("k", value)).number);
+    let retained = |group: &mut Harness| {
+        let after = Some(Positions::uniform(shard_set(&[0]), first - 1));
+        let read = Read::RetainedChanges { range: KeyRange::default(), after, previous: true };
+        query(&group.view(), &[0], 1, read).map(|reply| reply.found)
+    };
+    let events = group.events(first - 1).unwrap();
+    group.act(Action::Compact(last));
+    assert_eq!(group.events(first - 1), Err(QueryError::Compacted { oldest: last }));
+    assert_eq!(
+        retained(&mut group),
+        Ok(ReadOutput::Changes { events, position: last, more: false })
+    );
+    group.act(TRIM_ALL);
+    assert_eq!(retained(&mut group), Err(QueryError::Compacted { oldest: last }));
+}
+
 /// HISTORY-2.
 #[test]
 fn a_partly_trimmed_revision_cannot_be_watched_and_the_newest_stays() {
