@@ -4,6 +4,7 @@
 //! crate, which is the only one that knows openraft.
 
 mod codec;
+mod endless;
 pub mod error;
 pub mod headers;
 #[cfg(feature = "schema")]
@@ -15,6 +16,7 @@ use crate::id::{ClusterId, GroupId, Incarnation, NodeId};
 use crate::meta::Member;
 use crate::row::Row;
 use crate::service::Unavailable;
+pub use endless::is_endless;
 pub use generated::{dkv, etcd, etcd_election, etcd_lock, gateway, kv, peer};
 
 #[allow(

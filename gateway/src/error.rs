@@ -94,6 +94,14 @@ pub(crate) const TOO_LONG: GatewayError = GatewayError {
            Idempotency-Key",
 };
 
+/// Like [`TOO_LONG`], for a request that succeeded, and so must not look like a timeout.
+pub(crate) const RESULTS_TOO_LONG: GatewayError = GatewayError {
+    code: Code::Unknown,
+    text: "the request succeeded, but the proxy has no memory for its results; to get them, retry \
+           with the same Idempotency-Key",
+    ..TOO_LONG
+};
+
 impl GatewayError {
     /// Renders the error as the response to an HTTP request.
     pub(crate) fn http(self, format: Format) -> HttpResponse {

@@ -81,7 +81,7 @@ pub(crate) enum Attempt {
     /// The node responded.
     Response(HttpResponse),
     /// The node responded, but the response does not fit the memory budget.
-    TooLong,
+    TooLong { succeeded: bool },
     /// No part of the request was sent.
     Unsent,
     /// The connection broke before the response arrived.
@@ -130,7 +130,7 @@ impl NodeLink {
     }
 
     /// Sends the request on its own stream, from its own task. Otherwise every client that
-    /// hangs up would reset a stream, and the node treats many resets as an attack.
+    /// hangs up would reset a stream, and older nodes treat a few resets as an attack.
     async fn send_alone(
         &self,
         mut connection: SendRequest<Body>,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::budget::MemoryBudget;
 use api::wire::error::Format;
-use api::wire::etcd;
+use api::wire::{etcd, is_endless};
 use certificates::Reloading;
 use hyper::header::HeaderName;
 use hyper::{Request, StatusCode};
@@ -60,7 +60,7 @@ impl Relay {
         let is_grpc = request::is_grpc(request.uri());
         let is_etcd = etcd::is_route(request.uri().path());
         let format = Format::of(request.uri().path(), request.headers());
-        let is_watch = request::is_watch(request.method(), request.uri());
+        let is_watch = is_endless(request.method(), request.uri());
         let result = match PendingRequest::receive(request, &self.budget).await {
             Ok(_) if is_watch => Err(error::WATCH),
             Ok(mut pending) => self.forward(&mut pending).await,
@@ -107,7 +107,8 @@ impl Relay {
                     return Ok(response);
                 }
                 Attempt::Response(response) => last = Ok(response),
-                Attempt::TooLong => return Err(error::TOO_LONG),
+                Attempt::TooLong { succeeded: true } => return Err(error::RESULTS_TOO_LONG),
+                Attempt::TooLong { succeeded: false } => return Err(error::TOO_LONG),
                 Attempt::Unsent => {}
                 Attempt::Lost => {
                     pending.mark_repeat();

@@ -165,6 +165,7 @@ impl PendingRequest {
         let PendingBody::Buffered(body) = &self.body else { return None };
         (body.len() <= MULTIPLEXED_BYTES_MAX).then(|| gateway::Request {
             number: 0,
+            cancel: 0,
             method: self.method.to_string(),
             path: self.uri.path_and_query().map_or("/", PathAndQuery::as_str).to_owned(),
             headers: headers::written(&self.headers),
@@ -227,19 +228,6 @@ impl PendingBody {
 pub(crate) fn is_grpc(uri: &Uri) -> bool {
     [kv::PACKAGE_PATH, dkv::PATH].iter().any(|path| uri.path().starts_with(path))
         || etcd::is_grpc(uri.path())
-}
-
-/// Whether the response to a request may be endless, so that the gateway cannot buffer it.
-/// `deploy/haproxy.cfg` sends these requests directly to the nodes.
-pub(crate) fn is_watch(method: &Method, uri: &Uri) -> bool {
-    let path = uri.path();
-    let has_query = uri.query().is_some_and(|query| !query.is_empty());
-    let is_read = matches!(*method, Method::GET | Method::HEAD);
-    let is_lock = path.strip_prefix("/v1/locks/").is_some_and(|rest| rest.contains('/'));
-    path.starts_with("/v1/watch/")
-        || (is_lock && is_read && has_query)
-        || matches!(path, "/rdb.v1.Watch/Watch" | "/rdb.v1.Lock/Observe")
-        || etcd::is_endless(path)
 }
 
 /// Generates a request id from the current time and a random number.

@@ -1,6 +1,6 @@
 //! Reads a node's whole response into memory, however slowly the client reads it.
 //!
-//! All responses of a node share one connection, which the node would close if one of them stalled.
+//! All responses of a node share one connection, whose window a stalled one would use up.
 //! Also, a request can be retried only while its client has seen no part of a response.
 
 use std::convert::Infallible;
@@ -76,7 +76,10 @@ impl PartialResponse {
 
     /// Completes the response after its last chunk was added.
     pub(crate) fn finish(mut self) -> Attempt {
-        let Some(body) = self.body else { return Attempt::TooLong };
+        let Some(body) = self.body else {
+            let is_ok = self.trailers.get("grpc-status").is_none_or(|status| status == "0");
+            return Attempt::TooLong { succeeded: is_ok && self.head.status().is_success() };
+        };
         let body = Bytes::from_owner(body);
         if self.trailers.is_empty() {
             return Attempt::Response(self.head.map(|()| Body::new(Full::new(body))));

@@ -87,7 +87,25 @@ impl Stream {
         let Some((number, response)) = self.open.admit() else { return Attempt::Unsent };
         request.number = number;
         permit.send(request);
+        let _cancel = CancelOnDrop { stream: self, number };
         response.await.unwrap_or(Attempt::Lost)
+    }
+}
+
+/// Tells the node when nobody waits for a request any more.
+struct CancelOnDrop<'s> {
+    stream: &'s Stream,
+    number: u64,
+}
+
+impl Drop for CancelOnDrop<'_> {
+    fn drop(&mut self) {
+        let was_waiting = self.stream.open.0.lock().waiting.remove(&self.number).is_some();
+        if was_waiting {
+            // If the queue is full, the request ends at its deadline.
+            let cancel = Request { cancel: self.number, ..Request::default() };
+            let _full = self.stream.outbox.try_send(cancel);
+        }
     }
 }
 
@@ -146,6 +164,7 @@ mod tests {
     use std::convert::Infallible;
 
     use ::server::relayed;
+    use api::wire::gateway::node_server::{Node, NodeServer};
     use bytes::Bytes;
     use http_body_util::{BodyExt, StreamBody};
     use hyper::body::{Frame, Incoming};
@@ -160,12 +179,16 @@ mod tests {
 
     /// Opens a stream to a node that responds with as many chunks as the request's path says.
     async fn stream(budget: &MemoryBudget) -> Stream {
-        let (here, there) = tokio::io::duplex(1 << 20);
         let relayed = relayed::service(|request: HttpRequest<Bytes>| async move {
             let count: u8 = request.uri().path().trim_start_matches('/').parse().unwrap();
             let chunk = |n| Ok::<_, Infallible>(Frame::data(Bytes::from(vec![n; CHUNK_BYTES])));
             Response::new(StreamBody::new(tokio_stream::iter((0..count).map(chunk))))
         });
+        connect(relayed, budget).await
+    }
+
+    async fn connect(relayed: NodeServer<impl Node>, budget: &MemoryBudget) -> Stream {
+        let (here, there) = tokio::io::duplex(1 << 20);
         let relayed =
             service_fn(move |request: HttpRequest<Incoming>| relayed.clone().oneshot(request));
         let http = server::conn::http2::Builder::new(TokioExecutor::new());
@@ -181,7 +204,7 @@ mod tests {
         let attempt = stream.send(Request { method, path, ..Request::default() }).await;
         let response = match attempt {
             Attempt::Response(response) => response,
-            Attempt::TooLong => return (503, Bytes::new()),
+            Attempt::TooLong { succeeded: true } => return (503, Bytes::new()),
             _ => panic!("no response"),
         };
         (response.status().as_u16(), response.into_body().collect().await.unwrap().to_bytes())
@@ -202,6 +225,33 @@ mod tests {
             () = short => {}
         }
         assert_eq!(get(&stream, 255).await.1.len(), 255 * CHUNK_BYTES);
+    }
+
+    #[tokio::test]
+    async fn the_node_drops_a_request_whose_client_has_left() {
+        let (started, mut requests) = mpsc::channel(1);
+        let relayed = relayed::service(move |_| {
+            let (running, dropped) = oneshot::channel::<()>();
+            started.try_send(dropped).unwrap();
+            async move {
+                let _running = running;
+                std::future::pending::<Response<String>>().await
+            }
+        });
+        let stream = connect(relayed, &MemoryBudget::new(1)).await;
+        let dropped = tokio::select! {
+            _ = get(&stream, 0) => panic!("the request got a response"),
+            dropped = requests.recv() => dropped.unwrap(),
+        };
+        dropped.await.unwrap_err();
+        assert!(!stream.has_ended());
+    }
+
+    #[tokio::test]
+    async fn a_small_response_needs_no_budget() {
+        let relayed = relayed::service(|_| async { Response::new("renewed".to_owned()) });
+        let stream = connect(relayed, &MemoryBudget::new(1)).await;
+        assert_eq!(get(&stream, 0).await, (200, "renewed".into()));
     }
 
     #[tokio::test]

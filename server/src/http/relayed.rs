@@ -5,8 +5,9 @@
 //!
 //! # Limits
 //!
-//! A stream runs up to 4,096 requests at once, and is then not read until some finish.
+//! A stream runs up to 16,384 requests at once, and is then not read until some finish.
 
+use std::collections::HashMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -14,11 +15,13 @@ use api::wire::gateway::node_server::{Node, NodeServer};
 use api::wire::gateway::{Answer, Request};
 use api::wire::headers::{self, TAKES_CALLS};
 use bytes::Bytes;
+use futures::future::{AbortHandle, Abortable};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Frame};
 use hyper::http::HeaderValue;
 use hyper::http::uri::PathAndQuery;
 use hyper::{Method, Request as HttpRequest, Response as HttpResponse, StatusCode};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, Streaming};
@@ -28,8 +31,8 @@ use crate::http::error::HttpError;
 /// Where the gateway opens its stream.
 pub const PATH: &str = "/rdb.gateway.v1.Node/Relay";
 
-/// The proxy's limit on requests per node, plus headroom for retries.
-const REQUESTS_OPEN_MAX: usize = 4096;
+/// More than the node admits, so that one client's requests are rejected before they block others.
+const REQUESTS_OPEN_MAX: usize = 16_384;
 
 /// The largest piece of a response, so that a large response does not block the others.
 const PIECE_BYTES_MAX: usize = 32 << 10;
@@ -69,18 +72,31 @@ where
         let (outbox, responses) = mpsc::channel(PIECES_WAITING);
         let (mut requests, handler) = (requests.into_inner(), self.0.clone());
         let permits = Arc::new(Semaphore::new(REQUESTS_OPEN_MAX));
+        // The requests that have no response yet. The lock is held for a look-up only.
+        let running = Arc::new(Mutex::new(HashMap::<u64, AbortHandle>::new()));
         tokio::spawn(async move {
             while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
                 // If the stream was interrupted, the gateway no longer waits for responses either.
                 let Ok(Some(request)) = requests.message().await else { return };
+                if request.cancel != 0 {
+                    running.lock().get(&request.cancel).inspect(|handler| handler.abort());
+                    continue;
+                }
                 let (number, outbox) = (request.number, outbox.clone());
                 let Some(request) = unpacked(request) else {
                     let _gone = outbox.send(Ok(not_http(number))).await;
                     continue;
                 };
                 let handler = handler.clone();
+                let running = Arc::clone(&running);
+                let (abort, registration) = AbortHandle::new_pair();
+                running.lock().insert(number, abort);
                 tokio::spawn(async move {
-                    send(number, handler(request).await, &outbox).await;
+                    let response = Abortable::new(handler(request), registration).await;
+                    running.lock().remove(&number);
+                    if let Ok(response) = response {
+                        send(number, response, &outbox).await;
+                    }
                     drop(permit);
                 });
             }
