@@ -9,6 +9,7 @@ use std::time::Duration;
 use api::limits::{
     BODY_BYTES_FRAME, BODY_BYTES_PER_VALUE_BYTE, ETCD_REQUEST_BYTES_MAX, REQUEST_TIMEOUT_DEFAULT,
     REQUEST_TIMEOUT_MAX, TXN_OPS_MAX, VALUE_BYTES_DEFAULT, VALUE_BYTES_HARD_MAX,
+    WATCH_PROGRESS_INTERVAL,
 };
 use api::memory::NodeMemory;
 use api::service::Consistency;
@@ -19,6 +20,9 @@ pub const CONNECTIONS_DEFAULT: usize = 10_000;
 /// The default limit on connections from one peer. A proxy needs many, but no single peer may
 /// take them all.
 pub const CONNECTIONS_PER_PEER_DEFAULT: usize = 5_000;
+
+/// The default number of spare connections.
+pub const CONNECTIONS_SPARE_DEFAULT: usize = 512;
 
 /// The default limit on concurrent calls to the service. Further requests get `busy`.
 pub const REQUESTS_DEFAULT: usize = 8_192;
@@ -35,8 +39,8 @@ pub const DRAIN_TIME_DEFAULT: Duration = Duration::from_secs(10);
 /// The longest request head (HTTP/1.1) or header list (HTTP/2). Real ones need 2 KiB.
 pub const HEADER_BYTES_MAX: usize = 32 << 10;
 
-/// The most concurrent requests on one HTTP/2 connection.
-pub const STREAMS_MAX: u32 = 256;
+/// The most concurrent requests on one HTTP/2 connection. A client queues further ones.
+pub const STREAMS_MAX: u32 = 4096;
 
 /// The most open gRPC request streams, over all connections. Each costs a task and a few hundred
 /// KiB of queued responses. Further streams get `busy`.
@@ -55,9 +59,9 @@ pub(crate) const PUBLIC_BODY_BYTES: usize = 4 << 20;
 /// The most requests without credentials that may be slow. It fits the logins after a restart.
 pub(crate) const SLOW_PUBLIC_REQUESTS_MAX: usize = 1024;
 
-/// The most streams that a peer may reset before the node accepts them. More count as a rapid reset
-/// attack.
-pub const RESET_STREAMS_MAX: usize = 20;
+/// The most streams that a peer may reset before the node accepts them. All of a client's calls may
+/// time out while the node pauses. More count as a rapid reset attack.
+pub const RESET_STREAMS_MAX: usize = STREAMS_MAX as usize;
 
 /// The most streams that the node resets for a peer's protocol errors before it disconnects.
 pub const ERROR_RESET_STREAMS_MAX: usize = 256;
@@ -102,6 +106,10 @@ pub struct Options {
     pub connections_max: usize,
     /// The most open connections from one peer, which is an IPv4 address or an IPv6 /64.
     pub connections_per_peer_max: usize,
+    /// The connections beyond both limits that keep a full node reachable behind a proxy.
+    pub connections_spare: usize,
+    /// How long an etcd watch with `progress_notify` is quiet before it reports progress.
+    pub etcd_progress_interval: Duration,
     /// How long a stopping node reports "not ready" before it stops accepting connections, so that
     /// a proxy can reroute first. May be zero.
     pub drain_notice: Duration,
@@ -180,6 +188,8 @@ impl Options {
             watches_max: WATCHES_DEFAULT,
             connections_max: CONNECTIONS_DEFAULT,
             connections_per_peer_max: CONNECTIONS_PER_PEER_DEFAULT,
+            connections_spare: CONNECTIONS_SPARE_DEFAULT,
+            etcd_progress_interval: WATCH_PROGRESS_INTERVAL,
             drain_notice: Duration::ZERO,
             allowed_origins: Vec::new(),
             advertised: BTreeMap::new(),
@@ -218,12 +228,14 @@ impl Options {
             ("watches_max", self.watches_max),
             ("connections_max", self.connections_max),
             ("connections_per_peer_max", self.connections_per_peer_max),
+            ("connections_spare", self.connections_spare),
         ] {
             check(count > 0, name, "must be at least 1; it cannot be unlimited")?;
         }
         for (name, duration) in [
             ("request_timeout", self.request_timeout),
             ("drain_time", self.drain_time),
+            ("etcd_progress_interval", self.etcd_progress_interval),
             ("handshake timeout", self.timeouts.handshake),
             ("header timeout", self.timeouts.header),
             ("body timeout", self.timeouts.body),

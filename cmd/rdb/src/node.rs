@@ -95,6 +95,8 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
     let control = Control::new(Arc::clone(&node), SystemEntropy.number());
     let mut options = server::Options { console: CONSOLE, ..config.server };
     options.connections_max = descriptors::connections(options.connections_max)?;
+    options.connections_spare =
+        descriptors::spare_connections(options.connections_max, options.connections_spare);
     // Behind a proxy, all clients come from one address.
     options.connections_per_peer_max = options.connections_max;
     if config.https.tls.as_ref().is_none_or(|tls| tls.ca_bundle.is_none()) {

@@ -73,7 +73,10 @@ impl GrpcEndpoint {
         let headers = request.headers();
         // Another node may have applied it already (H4).
         let is_repeat = context.caller.repeats(headers);
-        if let Err(error) = context.check() {
+        // Only a limit is retryable. The other rejections are for browsers, and are not gRPC.
+        if let Err(error) = context.check()
+            && !error.retryable
+        {
             let error = error.unknown_if(is_repeat && !request.method().is_safe());
             return error.reply(Format::of(request.uri().path(), headers)).into_response();
         }
@@ -100,6 +103,7 @@ impl GrpcEndpoint {
         context: &RequestContext,
         headers: &HeaderMap,
     ) -> Result<Guard, HttpError> {
+        context.check()?;
         if self.is_endless && context.is_relayed {
             return Err(relayed::no_streams());
         }

@@ -20,6 +20,10 @@ pub(crate) struct RequestContext {
     pub(crate) rejection: Option<Box<HttpError>>,
 }
 
+/// The extension of a request that exceeds a limit of its connection.
+#[derive(Clone, Debug)]
+pub(crate) struct Rejected(pub(crate) HttpError);
+
 impl RequestContext {
     /// Fails with the request's rejection, if it has one.
     pub(crate) fn check(&self) -> Result<(), HttpError> {

@@ -5,41 +5,58 @@
 //!
 //! The socket reports to [`Activity::received`] and [`Activity::sent`]. A request holds a [`Busy`]
 //! until its response is written. Once the response exists, only its own progress counts, because
-//! an HTTP/2 peer can keep the connection active and never read one of its streams.
+//! an HTTP/2 peer can keep the connection active and never read one of its streams. Such a stream
+//! is reset, and the others continue.
 //!
 //! An endless response may be quiet, and keeps an old connection open. Its peer must still read
 //! what it is sent.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::options::{CLOSE_GRACE, Timeouts};
+use crate::options::{CLOSE_GRACE, PING_INTERVAL, Timeouts};
+
+/// Pings keep a working HTTP/2 connection from being silent for this long, in either direction.
+const SILENCE_MAX: Duration = PING_INTERVAL.saturating_add(Duration::from_secs(5));
 
 /// What one connection is doing.
 #[derive(Debug)]
 pub(crate) struct Activity {
     opened: Instant,
-    /// Held for an assignment only, never across an await.
+    /// Held briefly, and never across an await.
     state: Mutex<State>,
 }
 
 #[derive(Debug)]
 struct State {
     phase: Phase,
-    requests: usize,
+    requests: BTreeMap<u64, OpenRequest>,
     /// The number of requests so far, which is also the id of the latest.
     begun: u64,
-    /// For each request with a response: when the peer last read a part of it.
-    unread: BTreeMap<u64, Instant>,
-    /// The requests whose responses are endless.
-    endless: BTreeSet<u64>,
+    /// No response has been unread since before this time.
+    unread_since: Instant,
+    last_received: Instant,
+    last_sent: Instant,
+    /// The number of requests whose responses are endless.
+    endless: usize,
     /// When the last endless response ended, or else when the connection was opened.
     endless_ended: Instant,
     /// In HTTP/2, bytes between requests may be any frame, so they start no header timeout.
     http2: bool,
+}
+
+#[derive(Debug, Default)]
+struct OpenRequest {
+    /// When the peer last read a part of the response, if more is ready.
+    unread_since: Option<Instant>,
+    /// The task of an HTTP/2 stream. Aborting it drops the response, and resets the stream.
+    task: Option<JoinHandle<()>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -57,6 +74,9 @@ enum Phase {
 pub(crate) struct Busy {
     activity: Arc<Activity>,
     request: u64,
+    is_endless: bool,
+    /// From the connection's limit on long-lived streams.
+    pub(super) permit: Option<OwnedSemaphorePermit>,
 }
 
 /// Which kind of timeout has expired.
@@ -66,18 +86,21 @@ pub(crate) enum Overdue {
     Slow,
     /// The connection has been idle or open for too long, so it is closed gracefully.
     Old,
+    /// A response may have been unread for too long, which [`Activity::reset_unread`] checks.
+    Sweep,
 }
 
 impl Activity {
     /// Starts tracking a connection that was accepted at `now`.
     pub(crate) fn open(now: Instant) -> Arc<Self> {
-        let (phase, unread) = (Phase::Idle(now), BTreeMap::new());
         let state = State {
-            phase,
-            requests: 0,
+            phase: Phase::Idle(now),
+            requests: BTreeMap::new(),
             begun: 0,
-            unread,
-            endless: BTreeSet::new(),
+            unread_since: now,
+            last_received: now,
+            last_sent: now,
+            endless: 0,
             endless_ended: now,
             http2: false,
         };
@@ -92,6 +115,7 @@ impl Activity {
     /// Records that bytes were received.
     pub(crate) fn received(&self, now: Instant) {
         let mut state = self.state.lock();
+        state.last_received = now;
         match state.phase {
             Phase::Idle(_) if !state.http2 => state.phase = Phase::Head(now),
             Phase::Busy(_) => state.phase = Phase::Busy(now),
@@ -102,6 +126,7 @@ impl Activity {
     /// Records that bytes were sent.
     pub(crate) fn sent(&self, now: Instant) {
         let mut state = self.state.lock();
+        state.last_sent = now;
         if let Phase::Busy(_) = state.phase {
             state.phase = Phase::Busy(now);
         }
@@ -110,21 +135,20 @@ impl Activity {
     /// Records that a request's headers are complete.
     pub(crate) fn begin(self: &Arc<Self>, now: Instant, http2: bool) -> Busy {
         let mut state = self.state.lock();
-        state.requests += 1;
         state.begun += 1;
+        let request = state.begun;
+        state.requests.insert(request, OpenRequest::default());
         state.http2 = http2;
         state.phase = Phase::Busy(now);
-        Busy { activity: Arc::clone(self), request: state.begun }
+        Busy { activity: Arc::clone(self), request, is_endless: false, permit: None }
     }
 
-    fn end(&self, request: u64, now: Instant) {
-        let mut state = self.state.lock();
-        state.requests -= 1;
-        state.unread.remove(&request);
-        if state.endless.remove(&request) {
-            state.endless_ended = now;
+    /// Records the task that serves the latest request, unless that has ended already.
+    pub(crate) fn set_latest_task(&self, task: JoinHandle<()>) {
+        let state = &mut *self.state.lock();
+        if let Some(request) = state.requests.get_mut(&state.begun) {
+            request.task = Some(task);
         }
-        state.phase = if state.requests == 0 { Phase::Idle(now) } else { Phase::Busy(now) };
     }
 
     /// Returns when the connection times out if nothing changes, and the kind of that timeout.
@@ -133,60 +157,97 @@ impl Activity {
         let (due, overdue) = match state.phase {
             Phase::Head(since) => (since + timeouts.header, Overdue::Slow),
             Phase::Idle(since) => (since + timeouts.idle, Overdue::Old),
-            Phase::Busy(since) => (state.stalled_since(since) + timeouts.stall, Overdue::Slow),
+            Phase::Busy(active) => state.stall_deadline(active, timeouts),
         };
         let old = self.opened + timeouts.age;
         if old < due { (old, Overdue::Old) } else { (due, overdue) }
     }
 
-    /// Returns when to abort a connection that began to close gracefully at `since`.
-    pub(crate) fn closing_deadline(&self, since: Instant, timeouts: &Timeouts) -> Instant {
+    /// Like [`Self::deadline`], for a connection that began to close gracefully at `since`.
+    pub(crate) fn closing_deadline(
+        &self,
+        since: Instant,
+        timeouts: &Timeouts,
+    ) -> (Instant, Overdue) {
         let state = self.state.lock();
         match state.phase {
-            Phase::Busy(active) if !state.endless.is_empty() => {
-                state.stalled_since(active) + timeouts.stall
-            }
-            _ => since.max(state.endless_ended) + CLOSE_GRACE,
+            Phase::Busy(active) if state.endless > 0 => state.stall_deadline(active, timeouts),
+            _ => (since.max(state.endless_ended) + CLOSE_GRACE, Overdue::Slow),
         }
+    }
+
+    /// Resets the streams whose responses have been unread for too long. Returns false if the
+    /// connection must be aborted instead: in HTTP/1.1, or if the peer has stopped altogether.
+    pub(crate) fn reset_unread(&self, now: Instant, timeouts: &Timeouts) -> bool {
+        let mut state = self.state.lock();
+        let is_alive = now < state.last_received.min(state.last_sent) + SILENCE_MAX;
+        let mut oldest = now;
+        let mut stalled = Vec::new();
+        for request in state.requests.values_mut() {
+            if request.unread_since.take_if(|since| *since + timeouts.stall <= now).is_some() {
+                let Some(task) = request.task.take().filter(|_| is_alive) else { return false };
+                stalled.push(task);
+            }
+            oldest = oldest.min(request.unread_since.unwrap_or(now));
+        }
+        state.unread_since = oldest;
+        // A task that ends takes the lock.
+        drop(state);
+        stalled.iter().for_each(JoinHandle::abort);
+        true
     }
 }
 
 impl State {
-    /// Returns since when the peer has been slow, given the time of the last traffic.
-    fn stalled_since(&self, active: Instant) -> Instant {
-        let since = if self.endless.len() == self.requests { Instant::now() } else { active };
-        // The HTTP/2 stream limit bounds this scan.
-        self.unread.values().copied().fold(since, Instant::min)
+    /// Returns the deadline of a busy connection, given the time of its last traffic.
+    fn stall_deadline(&self, active: Instant, timeouts: &Timeouts) -> (Instant, Overdue) {
+        if self.endless < self.requests.len() && active < self.unread_since {
+            (active + timeouts.stall, Overdue::Slow)
+        } else {
+            (self.unread_since + timeouts.stall, Overdue::Sweep)
+        }
     }
 }
 
 impl Busy {
     /// Records that the response is endless.
-    pub(crate) fn set_endless(&self) {
-        self.activity.state.lock().endless.insert(self.request);
+    pub(crate) fn set_endless(&mut self) {
+        self.is_endless = true;
+        self.activity.state.lock().endless += 1;
     }
 
     /// Records that the response is ready, or that the peer has read a part of it.
     pub(crate) fn progressed(&self, now: Instant) {
-        self.activity.state.lock().unread.insert(self.request, now);
+        self.set_unread_since(Some(now));
     }
 
     /// Records that the peer has read all of the response so far. More may follow.
     pub(crate) fn caught_up(&self) {
-        self.activity.state.lock().unread.remove(&self.request);
+        self.set_unread_since(None);
+    }
+
+    fn set_unread_since(&self, since: Option<Instant>) {
+        if let Some(request) = self.activity.state.lock().requests.get_mut(&self.request) {
+            request.unread_since = since;
+        }
     }
 }
 
 impl Drop for Busy {
     fn drop(&mut self) {
-        self.activity.end(self.request, Instant::now());
+        let now = Instant::now();
+        let mut state = self.activity.state.lock();
+        state.requests.remove(&self.request);
+        if self.is_endless {
+            state.endless -= 1;
+            state.endless_ended = now;
+        }
+        state.phase = if state.requests.is_empty() { Phase::Idle(now) } else { Phase::Busy(now) };
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
@@ -242,6 +303,7 @@ mod tests {
         let _second = activity.begin(now, true);
         drop(first);
         activity.sent(now + SECOND);
+        assert!(activity.reset_unread(now + timeouts.stall, &timeouts));
         let due = now + SECOND + timeouts.stall;
         assert_eq!(activity.deadline(&timeouts), (due, Overdue::Slow));
     }
@@ -254,53 +316,51 @@ mod tests {
         assert_eq!(activity.deadline(&timeouts), (now + 5 * SECOND, Overdue::Old));
     }
 
-    #[test]
-    fn an_unread_response_stalls_even_on_an_active_connection() {
+    /// Begins a request on a task of its own, whose response is unread from now on.
+    fn unread_stream(activity: &Arc<Activity>) {
+        let busy = activity.begin(Instant::now(), true);
+        busy.progressed(Instant::now());
+        activity.set_latest_task(tokio::spawn(async move {
+            let _busy = busy;
+            std::future::pending().await
+        }));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unread_stream_ends_alone_unless_its_peer_is_silent() {
         let timeouts = Timeouts::default();
+        let activity = Activity::open(Instant::now());
+        unread_stream(&activity);
+        tokio::time::advance(timeouts.stall).await;
         let now = Instant::now();
-        let activity = Activity::open(now);
-        let stuck = activity.begin(now, true);
-        stuck.progressed(now + SECOND);
-        let other = activity.begin(now + 2 * SECOND, true);
-        other.progressed(now + 3 * SECOND);
-        activity.received(now + 4 * SECOND);
-        let due = now + SECOND + timeouts.stall;
-        assert_eq!(activity.deadline(&timeouts), (due, Overdue::Slow));
-        stuck.progressed(now + 5 * SECOND);
-        let due = now + 3 * SECOND + timeouts.stall;
-        assert_eq!(activity.deadline(&timeouts), (due, Overdue::Slow));
-        drop(other);
-        let due = now + 5 * SECOND + timeouts.stall;
-        assert!(activity.deadline(&timeouts).0 <= due);
+        unread_stream(&activity);
+        activity.sent(now);
+        activity.received(now);
+        assert_eq!(activity.deadline(&timeouts), (now, Overdue::Sweep));
+        assert!(activity.reset_unread(now, &timeouts));
+        tokio::time::sleep(timeouts.stall).await;
+        assert!(activity.state.lock().requests.keys().eq(&[2]));
+        assert!(!activity.reset_unread(Instant::now(), &timeouts));
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_endless_response_may_be_quiet_and_old_but_must_be_read() {
-        let (timeouts, opened) = (Timeouts::default(), Instant::now());
+        let timeouts = Timeouts::default();
+        let opened = Instant::now();
         let activity = Activity::open(opened);
-        let watch = activity.begin(opened, true);
+        let mut watch = activity.begin(opened, false);
         watch.set_endless();
+        watch.progressed(opened);
+        watch.caught_up();
         tokio::time::advance(100 * SECOND).await;
         let now = Instant::now();
-        assert_eq!(activity.deadline(&timeouts), (now + timeouts.stall, Overdue::Slow));
-        assert_eq!(activity.closing_deadline(opened, &timeouts), now + timeouts.stall);
-        watch.progressed(opened);
-        assert_eq!(activity.deadline(&timeouts).0, opened + timeouts.stall);
-        assert_eq!(activity.closing_deadline(opened, &timeouts), opened + timeouts.stall);
+        assert!(activity.reset_unread(now, &timeouts));
+        let sweep = (now + timeouts.stall, Overdue::Sweep);
+        assert_eq!(activity.deadline(&timeouts), sweep);
+        assert_eq!(activity.closing_deadline(opened, &timeouts), sweep);
+        watch.progressed(now);
+        assert!(!activity.reset_unread(sweep.0, &timeouts));
         drop(watch);
-        assert_eq!(activity.closing_deadline(opened, &timeouts), now + CLOSE_GRACE);
-    }
-
-    #[test]
-    fn a_response_without_pending_data_does_not_stall() {
-        let timeouts = Timeouts::default();
-        let now = Instant::now();
-        let activity = Activity::open(now);
-        let stream = activity.begin(now, true);
-        stream.progressed(now);
-        stream.caught_up();
-        activity.received(now + 20 * SECOND);
-        let due = now + 20 * SECOND + timeouts.stall;
-        assert_eq!(activity.deadline(&timeouts), (due, Overdue::Slow));
+        assert_eq!(activity.closing_deadline(opened, &timeouts).0, now + CLOSE_GRACE);
     }
 }

@@ -16,17 +16,17 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use api::throttle::Throttle;
+use api::wire::is_endless;
 use axum::body::Body as BoxedBody;
-use bytes::Bytes;
 use certificates::Expiry;
 use certificates::handshake::{self, PLAIN_HTTP};
 use futures::TryFutureExt;
-use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::body::Incoming;
+use hyper::rt::Executor;
 use hyper::service::service_fn;
 use hyper::{Request, Version};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
-use linger::Arrival;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep_until, timeout};
@@ -35,14 +35,16 @@ use tokio_util::either::Either;
 use tokio_util::io::{InspectReader, InspectWriter};
 use tokio_util::sync::CancellationToken;
 use tower::Service;
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
+use crate::http::context::Rejected;
 use crate::http::proxy::Caller;
-use crate::http::reply::Endless;
 use crate::metrics::expiry::Role;
-use crate::net::activity::{Activity, Busy, Overdue};
+use crate::net::activity::{Activity, Overdue};
+use crate::net::body::{PIECE_BYTES, TrackedBody};
 use crate::net::plain;
-use crate::net::slots::Slot;
+use crate::net::slots::{NoSlot, Slot};
+use crate::net::streams::StreamLimits;
 use crate::net::tls::{TRUSTED, Tls};
 use crate::options::{
     ERROR_RESET_STREAMS_MAX, HEADER_BYTES_MAX, PING_INTERVAL, PING_TIMEOUT, RESET_STREAMS_MAX,
@@ -50,12 +52,18 @@ use crate::options::{
 };
 use crate::router::Routes;
 
+/// The receive window of an HTTP/2 connection. A stream has 1 MiB, so one whose requests wait does
+/// not block the others. h2 also closes a connection that has more than one small frame buffered for
+/// each 512 bytes of this window, and a client may send one for each of its leases at once.
+const WINDOW_BYTES: u32 = 8 << 20;
+
 /// What all connections of one listener share.
 #[derive(Debug)]
 pub(crate) struct ListenerContext {
     pub(crate) routes: Routes,
     pub(crate) tls: Option<Arc<Tls>>,
     pub(crate) handshakes_log: Throttle,
+    pub(crate) slots_log: Throttle,
     /// When cancelled, connections finish their open requests and close.
     pub(crate) drain: CancellationToken,
     /// When cancelled, connections close immediately.
@@ -73,8 +81,14 @@ enum Stage {
 }
 
 impl ListenerContext {
-    /// Serves one connection to its end.
-    pub(crate) async fn serve(self: Arc<Self>, socket: TcpStream, remote: SocketAddr, _slot: Slot) {
+    /// Serves one connection until it ends, or `cut` is cancelled.
+    pub(crate) async fn serve(
+        self: Arc<Self>,
+        socket: TcpStream,
+        remote: SocketAddr,
+        mut slot: Slot,
+        cut: CancellationToken,
+    ) {
         // Each response is one write, whose last segment would otherwise wait for an ACK. This
         // fails only if the socket is already closed.
         let _gone = socket.set_nodelay(true);
@@ -82,11 +96,37 @@ impl ListenerContext {
         let time = self.routes.state.options.timeouts.handshake;
         let opened = tokio::select! {
             () = self.drain.cancelled(), if self.tls.is_some() => return,
-            opened = timeout(time, self.handshake(socket, remote, Arc::clone(&activity))) => opened,
+            () = cut.cancelled() => Err(io::ErrorKind::ConnectionAborted.into()),
+            opened = timeout(time, self.handshake(socket, remote, Arc::clone(&activity))) => {
+                opened.unwrap_or_else(|elapsed| Err(elapsed.into()))
+            }
         };
-        match opened.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-            Ok((stream, caller)) => Box::pin(self.serve_http(stream, activity, caller)).await,
+        if let Some(reason) = slot.exceeded() {
+            if !opened.as_ref().is_ok_and(|(_, caller)| caller.is_proxy) {
+                return self.refused(remote, reason);
+            }
+            self.routes.state.counters.accepted.add();
+            slot = slot.for_proxy();
+        }
+        match opened {
+            Ok((stream, caller)) => {
+                let serving = Box::pin(self.serve_http(stream, activity, caller, slot));
+                cut.run_until_cancelled(serving).await;
+            }
             Err(error) => self.handshake_failed(remote, &error),
+        }
+    }
+
+    /// Counts a connection that exceeds a limit, and logs that at most once a second.
+    pub(crate) fn refused(&self, peer: SocketAddr, reason: NoSlot) {
+        let counters = &self.routes.state.counters;
+        let (counter, limit) = match reason {
+            NoSlot::Full => (&counters.refused_full, "connections_max"),
+            NoSlot::PeerFull => (&counters.refused_peer, "connections_per_peer_max"),
+        };
+        let refused = counter.add();
+        if let Some(left_out) = self.slots_log.pass(Instant::now().into_std()) {
+            warn!(%peer, limit, refused, left_out, "connection limit reached; closing connection");
         }
     }
 
@@ -128,41 +168,43 @@ impl ListenerContext {
         }
     }
 
-    async fn serve_http<I>(&self, stream: I, activity: Arc<Activity>, caller: Caller)
+    async fn serve_http<I>(&self, stream: I, activity: Arc<Activity>, caller: Caller, slot: Slot)
     where
         I: AsyncRead + AsyncWrite + Unpin + 'static,
     {
+        let limits = StreamLimits::new(slot, caller.is_proxy);
         let router = self.routes.for_connection(caller);
-        let service = service_fn(|request: Request<Incoming>| {
+        let service = service_fn(|mut request: Request<Incoming>| {
             let http2 = request.version() == Version::HTTP_2;
-            let busy = activity.begin(Instant::now(), http2);
+            let is_endless = is_endless(request.method(), request.uri());
+            let mut busy = activity.begin(Instant::now(), http2);
+            if is_endless {
+                busy.set_endless();
+            }
+            match limits.admit(request.uri().path(), is_endless) {
+                Ok(permit) => busy.permit = permit,
+                Err(error) => drop(request.extensions_mut().insert(Rejected(error))),
+            }
             let (request, arrival) = linger::watch(request, busy);
-            router.clone().call(request.map(BoxedBody::new)).map_ok(|mut response| {
+            router.clone().call(request.map(BoxedBody::new)).map_ok(move |mut response| {
                 arrival.set_connection_header(&mut response);
-                arrival.kept.progressed(Instant::now());
-                if response.extensions().get::<Endless>().is_some() {
-                    arrival.kept.set_endless();
-                }
-                response.map(|body| TrackedBody { body, arrival })
+                response.map(|body| TrackedBody::new(body, http2 || !is_endless, arrival))
             })
         });
         activity.ready(Instant::now());
-        let http = http();
+        let http = http(StreamExecutor(Arc::clone(&activity)));
         let mut connection = pin!(http.serve_connection(TokioIo::new(stream), service));
         let timeouts = &self.routes.state.options.timeouts;
         let mut stage = Stage::Open;
         loop {
             let deadline = || match stage {
                 Stage::Open => activity.deadline(timeouts),
-                Stage::Closing(since) => {
-                    (activity.closing_deadline(since, timeouts), Overdue::Slow)
-                }
+                Stage::Closing(since) => activity.closing_deadline(since, timeouts),
                 Stage::Draining => (Instant::now() + timeouts.stall, Overdue::Slow),
             };
             let mut timer = pin!(sleep_until(deadline().0));
             stage = tokio::select! {
                 biased;
-                () = self.cut.cancelled() => return,
                 () = self.drain.cancelled(), if stage == Stage::Open => Stage::Draining,
                 // Polled before the timer, because its progress moves the deadline.
                 ended = connection.as_mut() => {
@@ -171,13 +213,14 @@ impl ListenerContext {
                     }
                     return;
                 }
-                overdue = poll_fn(|cx| poll_overdue(timer.as_mut(), deadline, cx)) => {
-                    if overdue == Overdue::Slow {
+                overdue = poll_fn(|cx| poll_overdue(timer.as_mut(), deadline, cx)) => match overdue {
+                    Overdue::Old => Stage::Closing(Instant::now()),
+                    Overdue::Sweep if activity.reset_unread(Instant::now(), timeouts) => continue,
+                    Overdue::Sweep | Overdue::Slow => {
                         self.routes.state.counters.cut_slow.add();
                         return;
                     }
-                    Stage::Closing(Instant::now())
-                }
+                },
             };
             connection.as_mut().graceful_shutdown();
         }
@@ -216,8 +259,8 @@ fn poll_overdue(
     }
 }
 
-fn http() -> auto::Builder<TokioExecutor> {
-    let mut http = auto::Builder::new(TokioExecutor::new());
+fn http(executor: StreamExecutor) -> auto::Builder<StreamExecutor> {
+    let mut http = auto::Builder::new(executor);
     http.http1()
         .timer(TokioTimer::new())
         // `Activity` enforces this timeout, and can tell an idle connection from a slow one.
@@ -227,6 +270,8 @@ fn http() -> auto::Builder<TokioExecutor> {
     http.http2()
         .timer(TokioTimer::new())
         .max_concurrent_streams(STREAMS_MAX)
+        .initial_connection_window_size(WINDOW_BYTES)
+        .max_send_buf_size(PIECE_BYTES)
         .max_header_list_size(u32::try_from(HEADER_BYTES_MAX).unwrap_or(u32::MAX))
         .max_pending_accept_reset_streams(RESET_STREAMS_MAX)
         .max_local_error_reset_streams(ERROR_RESET_STREAMS_MAX)
@@ -235,41 +280,13 @@ fn http() -> auto::Builder<TokioExecutor> {
     http
 }
 
-/// A response body, which keeps its connection busy until hyper has taken all of it.
-struct TrackedBody {
-    body: BoxedBody,
-    arrival: Arc<Arrival<Busy>>,
-}
+/// Spawns the task of each HTTP/2 stream, so that [`Activity`] can end it.
+#[derive(Clone)]
+struct StreamExecutor(Arc<Activity>);
 
-impl Body for TrackedBody {
-    type Data = Bytes;
-    type Error = axum::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let frame = Pin::new(&mut self.body).poll_frame(cx);
-        match frame {
-            Poll::Ready(_) => self.arrival.kept.progressed(Instant::now()),
-            // hyper polls only when the peer can receive, so the peer is not the slow side.
-            Poll::Pending => self.arrival.kept.caught_up(),
-        }
-        frame
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
-}
-
-impl Drop for TrackedBody {
-    /// The rest of the request may still be on its way.
-    fn drop(&mut self) {
-        self.arrival.kept.caught_up();
+impl<F: Future<Output = ()> + Send + 'static> Executor<F> for StreamExecutor {
+    /// hyper calls this right after it has passed the stream's request to the service.
+    fn execute(&self, stream: F) {
+        self.0.set_latest_task(tokio::spawn(stream));
     }
 }

@@ -1,11 +1,14 @@
 //! Accepts connections, and serves them until they time out or the node stops.
 //!
 //! [`serve`] accepts a connection if [`slots`] has one free. [`connection`] sets up [`tls`] and
-//! runs HTTP on it, with the timeout that [`activity`] picks.
+//! runs HTTP on it, with the timeout that [`activity`] picks and the limits of [`streams`].
+//! [`body`] reports how far the peer has read each response.
 
 pub(crate) mod activity;
+mod body;
 mod connection;
 mod plain;
 pub mod serve;
 pub(crate) mod slots;
+mod streams;
 pub mod tls;

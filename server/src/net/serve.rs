@@ -6,8 +6,8 @@
 //! # Limits
 //!
 //! Up to [`Options::connections_max`] connections are open, and up to
-//! [`Options::connections_per_peer_max`] from one peer. A further connection is closed at once and
-//! counted, and this is logged at most once a second.
+//! [`Options::connections_per_peer_max`] from one peer. A further connection is closed and
+//! counted, unless it gets a [spare slot](super::slots).
 
 use std::io;
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tracing::{error, info, warn};
+use tracing::{error, info};
 
 use crate::admin::reports;
 use crate::command::VERBS;
@@ -30,7 +30,7 @@ use crate::http::context::Listener;
 use crate::metrics::counters::Counters;
 use crate::metrics::expiry::Expiries;
 use crate::net::connection::ListenerContext;
-use crate::net::slots::{ConnectionSlots, NoSlot, Slot};
+use crate::net::slots::{ConnectionSlots, Slot};
 use crate::net::tls::Tls;
 use crate::options::{BadOption, Options};
 use crate::router::Routes;
@@ -50,7 +50,6 @@ const CUT_TIME: Duration = Duration::from_secs(1);
 pub struct Server {
     state: Arc<ServerState>,
     slots: Arc<ConnectionSlots>,
-    slots_log: Throttle,
     accept_log: Throttle,
 }
 
@@ -67,12 +66,11 @@ impl Server {
     /// Creates a server for `service`, or fails if an option is invalid.
     pub fn new(service: Arc<impl Service>, options: Options) -> Result<Self, BadOption> {
         options.validate()?;
-        let slots = ConnectionSlots::new(options.connections_max, options.connections_per_peer_max);
+        let slots = ConnectionSlots::new(&options);
         let command_ops = VERBS.iter().map(|verb| verb.op).collect();
         let state = Arc::new(ServerState::new(Arc::new(service), options, command_ops));
         state.service.set_reporter(reports::reporter(&state));
-        let (slots_log, accept_log) = (Throttle::default(), Throttle::default());
-        Ok(Self { state, slots, slots_log, accept_log })
+        Ok(Self { state, slots, accept_log: Throttle::default() })
     }
 
     /// Returns the counters of connections and calls.
@@ -143,6 +141,7 @@ impl Server {
             routes,
             tls,
             handshakes_log: Throttle::default(),
+            slots_log: Throttle::default(),
             drain: CancellationToken::new(),
             cut: CancellationToken::new(),
         });
@@ -176,8 +175,9 @@ impl Server {
             match listener.accept().await {
                 Ok((socket, peer)) => {
                     backoff = BACKOFF_MIN;
-                    if let Some(slot) = self.slot(peer) {
-                        connections.spawn(Arc::clone(context).serve(socket, peer, slot));
+                    let cut = context.cut.child_token();
+                    if let Some(slot) = self.slot(context, peer, &cut).await {
+                        connections.spawn(Arc::clone(context).serve(socket, peer, slot, cut));
                     }
                 }
                 Err(error) if concerns_one_peer(&error) => {
@@ -196,24 +196,26 @@ impl Server {
     }
 
     /// Takes a slot for a connection. Without one, the caller drops and thereby closes the socket.
-    fn slot(&self, peer: SocketAddr) -> Option<Slot> {
-        let counters = &self.state.counters;
-        let no_slot = match self.slots.take(peer.ip()) {
+    async fn slot(
+        &self,
+        context: &ListenerContext,
+        peer: SocketAddr,
+        cut: &CancellationToken,
+    ) -> Option<Slot> {
+        match self.slots.take(peer.ip()) {
             Ok(slot) => {
-                counters.accepted.add();
-                return Some(slot);
+                self.state.counters.accepted.add();
+                Some(slot)
             }
-            Err(no_slot) => no_slot,
-        };
-        let (counter, limit) = match no_slot {
-            NoSlot::Full => (&counters.refused_full, "connections_max"),
-            NoSlot::PeerFull => (&counters.refused_peer, "connections_per_peer_max"),
-        };
-        let refused = counter.add();
-        if let Some(left_out) = self.slots_log.pass(Instant::now()) {
-            warn!(%peer, limit, refused, left_out, "connection limit reached; closing connection");
+            // Only its handshake can tell whether it is the proxy's.
+            Err(reason) if context.tls.is_some() => {
+                Some(self.slots.take_provisional(peer.ip(), reason, cut.clone()).await)
+            }
+            Err(reason) => {
+                context.refused(peer, reason);
+                None
+            }
         }
-        None
     }
 
     async fn drain(&self, context: &ListenerContext, connections: &TaskTracker) -> Drained {

@@ -17,7 +17,7 @@ use futures::FutureExt;
 use futures::future::Either;
 use tower::{Layer, Service};
 
-use crate::http::context::{Listener, RequestContext};
+use crate::http::context::{Listener, Rejected, RequestContext};
 use crate::http::header;
 use crate::http::origin::Origin;
 use crate::http::proxy::Caller;
@@ -71,11 +71,12 @@ impl ContextLayer {
     fn context(&self, request: &Request, origin: &Origin) -> RequestContext {
         let checked =
             header::check_transfer_coding(request.headers()).and(origin.check(request.method()));
+        let over_limit = request.extensions().get().map(|Rejected(error)| error.clone());
         RequestContext {
             caller: self.caller.clone(),
             is_relayed: self.is_relayed,
             is_foreign: *origin == Origin::Foreign,
-            rejection: checked.err().map(Box::new),
+            rejection: checked.err().or(over_limit).map(Box::new),
         }
     }
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use allocation_counter::measure;
 use server::Options;
+use server::options::STREAMS_MAX;
 use tokio::time::sleep;
 
 use crate::frames::{
@@ -22,6 +23,12 @@ const ALL: &str = r#"{"action":"range","payload":{"collection":"c","key":""}}"#;
 
 /// The memory limit for two clients, a server, and the TLS between them.
 const MEMORY_MAX: u64 = 24 << 20;
+
+/// The same while all streams of a connection are in use.
+const STREAMS_MEMORY_MAX: u64 = MEMORY_MAX + STREAMS_MAX as u64 * (8 << 10);
+
+/// The error code of a stream that is no longer needed.
+const CANCEL: u32 = 8;
 
 /// `:status: 200` in the static table.
 const OK: u8 = 0x88;
@@ -55,30 +62,34 @@ async fn serves(node: &Node) {
     assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());
 }
 
+/// Opens streams, and resets each at once.
+fn cancelled(count: u32) -> Vec<u8> {
+    let streams = (0..count).map(|n| 2 * n + 1);
+    Vec::from_iter(streams.flat_map(|stream| {
+        let cancel = frame(RST_STREAM, 0, stream, &CANCEL.to_be_bytes());
+        [frame(HEADERS, END_HEADERS, stream, &head()), cancel].concat()
+    }))
+}
+
 #[test]
-fn streams_that_are_reset_at_once_end_the_connection() {
+fn more_resets_than_a_client_has_streams_end_the_connection() {
     let memory = attacked(async |node, folder| {
         let mut http2 = Http2::open(node, folder, &[]).await;
-        let mut sent = 0;
-        for batch in 0..200_u32 {
-            let streams = (0..100).map(|n| 2 * (100 * batch + n) + 1);
-            let resets = streams.flat_map(|stream| {
-                let cancel = frame(RST_STREAM, 0, stream, &8_u32.to_be_bytes());
-                [request(stream, GET), cancel].concat()
-            });
-            if !http2.send(&resets.collect::<Vec<_>>()).await {
-                break;
-            }
-            sent += 100;
-            if batch % 50 == 0 {
-                serves(node).await;
-            }
-        }
-        assert!(sent < 20_000, "the server never closed the connection");
-        assert!(http2.closes_within(Duration::from_secs(5)).await);
-        assert!(node.fake.calls() < 1_000, "{} calls", node.fake.calls());
+        http2.send(&cancelled(5 * STREAMS_MAX)).await;
+        assert!(http2.closes_within(Duration::from_secs(20)).await);
+        assert_eq!(node.fake.calls(), 0);
     });
-    assert!(memory < MEMORY_MAX, "{memory} bytes");
+    assert!(memory < STREAMS_MEMORY_MAX, "{memory} bytes");
+}
+
+#[tokio::test]
+async fn calls_that_time_out_together_leave_their_connection_open() {
+    let folder = tempfile::tempdir().unwrap();
+    let (node, _tls) = start_tls_with(folder.path(), |_| {}).await;
+    let mut http2 = Http2::open(&node, folder.path(), &[]).await;
+    assert!(http2.send(&[cancelled(1_000), request(2_001, PUT)].concat()).await);
+    http2.wait_for("a response", |received| received.statuses.contains(&OK)).await;
+    assert_eq!(http2.received.lock().goaway, None);
 }
 
 #[test]
@@ -164,7 +175,7 @@ fn streams_beyond_the_limit_are_rejected_and_those_within_it_time_out() {
     let memory = attacked(async |node, folder| {
         let mut http2 = Http2::open(node, folder, &[]).await;
         let open = |stream| frame(HEADERS, END_HEADERS, stream, &head());
-        let streams: Vec<_> = (0..300).flat_map(|n| open(2 * n + 1)).collect();
+        let streams: Vec<_> = (0..STREAMS_MAX + 44).flat_map(|n| open(2 * n + 1)).collect();
         assert!(http2.send(&streams).await);
         http2
             .wait_for("resets", |received| received.resets.len() >= 44 || received.goaway.is_some())
@@ -174,10 +185,12 @@ fn streams_beyond_the_limit_are_rejected_and_those_within_it_time_out() {
         };
         assert!(rejected(&http2.received.lock()), "{:?}", http2.received.lock());
         serves(node).await;
-        http2.wait_for("time-outs", |received| received.statuses.len() == 256).await;
+        http2
+            .wait_for("time-outs", |received| received.statuses.len() == STREAMS_MAX as usize)
+            .await;
         assert_eq!(node.fake.calls(), 1, "only the bystander's request reaches the service");
     });
-    assert!(memory < MEMORY_MAX, "{memory} bytes");
+    assert!(memory < STREAMS_MEMORY_MAX, "{memory} bytes");
 }
 
 #[test]
@@ -197,7 +210,7 @@ fn a_body_of_nothing_but_empty_frames_ends_with_its_time() {
 
 /// The client requests large responses, reads none of them, and keeps the connection active.
 #[test]
-fn unread_responses_end_the_connection() {
+fn unread_responses_are_reset() {
     for window in [0, 1] {
         let memory = attacked(async |node, folder| {
             node.fake.plant("c", b"large", &vec![b'v'; 1_000_000]);
@@ -206,12 +219,12 @@ fn unread_responses_end_the_connection() {
                 assert!(http2.send(&request(2 * stream + 1, ALL)).await);
             }
             let started = Instant::now();
-            while http2.send(&frame(PING, 0, 0, &[7; 8])).await {
+            while http2.received.lock().resets != [CANCEL; 4] {
+                assert!(http2.send(&frame(PING, 0, 0, &[7; 8])).await);
                 assert!(started.elapsed() < Duration::from_secs(8), "window {window}: it goes on");
                 sleep(Duration::from_millis(50)).await;
                 serves(node).await;
             }
-            assert!(http2.closes_within(Duration::from_secs(5)).await);
         });
         assert!(memory < MEMORY_MAX, "{memory} bytes");
     }
@@ -219,7 +232,7 @@ fn unread_responses_end_the_connection() {
 
 /// The client leaves one response unread, while it keeps making and reading other requests.
 #[test]
-fn one_unread_response_is_enough_to_end_the_connection() {
+fn an_unread_response_ends_alone() {
     let memory = attacked(async |node, folder| {
         let mut http2 = Http2::open(node, folder, &[(INITIAL_WINDOW_SIZE, 0)]).await;
         assert!(http2.send(&request(1, GET)).await);
@@ -227,13 +240,15 @@ fn one_unread_response_is_enough_to_end_the_connection() {
         for stream in 1.. {
             let stream = 2 * stream + 1;
             let taken = frame(WINDOW_UPDATE, 0, stream, &10_000_u32.to_be_bytes());
-            if !http2.send(&[request(stream, GET), taken].concat()).await {
+            assert!(http2.send(&[request(stream, GET), taken].concat()).await);
+            if http2.received.lock().resets == [CANCEL] {
                 break;
             }
             assert!(started.elapsed() < Duration::from_secs(8), "it goes on");
             sleep(Duration::from_millis(20)).await;
         }
         assert!(http2.received.lock().statuses.len() > 5);
+        assert_eq!(node.counters.cut_slow.get(), 0);
     });
     assert!(memory < MEMORY_MAX, "{memory} bytes");
 }

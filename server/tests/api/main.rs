@@ -37,5 +37,6 @@ mod routing;
 mod snapshots;
 mod sockets;
 mod standard;
+mod streams;
 mod tls;
 mod watch;

@@ -31,6 +31,9 @@ const DRAIN_NOTICE_MAX: Duration = Duration::from_secs(10);
 const WORKERS_DEFAULT_MAX: usize = 4;
 const WORKERS_MAX: u64 = 1024;
 const CONNECTIONS_MAX: u64 = 65_536;
+
+/// Far more watches than one node can serve.
+const WATCHES_MAX: u64 = 1_000_000;
 const HEARTBEATS_PER_ELECTION: u32 = 3;
 // The log keeps growing while a snapshot is built, and the old entries are only purged afterwards.
 const LOGS_PER_MAP: u64 = 4;
@@ -332,7 +335,14 @@ fn request_limits(check: &mut Checker<'_>, name: &str) -> server::Options {
         let reason = format!("{request_timeout:?} must be positive and at most {max:?}");
         check.reject(&setting::LIMITS_REQUEST_TIMEOUT, &reason);
     }
+    let watches = check.within(&setting::LIMITS_WATCHES_MAX, 1..=WATCHES_MAX);
+    let etcd_progress_interval = check.duration(&setting::ETCD_PROGRESS_INTERVAL);
+    if !(Duration::from_millis(100)..=Duration::from_hours(24)).contains(&etcd_progress_interval) {
+        check.reject(&setting::ETCD_PROGRESS_INTERVAL, "must be from 100ms to 24h");
+    }
     server::Options {
+        watches_max: usize::try_from(watches).unwrap_or(usize::MAX),
+        etcd_progress_interval,
         value_bytes_max: usize::try_from(value).unwrap_or(limits::VALUE_BYTES_DEFAULT),
         connections_max: usize::try_from(connections).unwrap_or(usize::MAX),
         request_timeout,

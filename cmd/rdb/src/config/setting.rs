@@ -105,6 +105,9 @@ settings! {
     ETCD_OPTIONAL: "etcd" "optional", Kind::Switch, Some("false"), "",
         "If an address in etcd.listen is unavailable, log a warning and start without it, instead \
          of exiting.";
+    ETCD_PROGRESS_INTERVAL: "etcd" "progress_interval", Kind::Duration, Some("5s"), "",
+        "How long a watch with progress_notify is quiet before it reports progress. From 100ms \
+         to 24h.";
 
     PEER_LISTEN: "peer" "listen", Kind::Address, Some("0.0.0.0:7402"), "",
         "Address to listen on for other nodes. These connections always use mutual TLS.";
@@ -181,7 +184,10 @@ settings! {
         "Maximum size of a value, at most 8MiB. Above 3MiB, configure gRPC clients to accept \
          responses larger than 4MiB.";
     LIMITS_CONNECTIONS_MAX: "limits" "connections_max", Kind::Count, Some("4096"), "",
-        "Maximum number of concurrent client connections. Further ones are closed immediately.";
+        "Maximum number of concurrent client connections. Further ones are closed. Each watch \
+         stream through the proxy takes one.";
+    LIMITS_WATCHES_MAX: "limits" "watches_max", Kind::Count, Some("50000"), "",
+        "Maximum number of open watches. Further ones are rejected as busy.";
     LIMITS_REQUEST_TIMEOUT: "limits" "request_timeout", Kind::Duration, Some("5s"), "",
         "How long the node works on a request before it responds with an error. At most 10s.";
 

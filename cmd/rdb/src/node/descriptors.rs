@@ -19,6 +19,9 @@ const RESERVED_FOR_GROUPS: u64 = 3 * api::limits::GROUPS_MAX as u64;
 /// The node does not start unless it can accept at least this many client connections.
 const CONNECTIONS_MIN: u64 = 16;
 
+/// This many spare connections fit into [`RESERVED`].
+const SPARE_CONNECTIONS_MIN: usize = 16;
+
 /// Returns how many of the `wanted` connections the process has descriptors for.
 pub(super) fn connections(wanted: usize) -> Result<usize, Failure> {
     let Some(limit) = raise() else { return Ok(wanted) };
@@ -32,6 +35,12 @@ pub(super) fn connections(wanted: usize) -> Result<usize, Failure> {
         );
     }
     Ok(available)
+}
+
+/// Returns how many of the `wanted` spare connections fit beside the `regular` ones.
+pub(super) fn spare_connections(regular: usize, wanted: usize) -> usize {
+    let all = raise().and_then(|limit| clients(limit, regular + wanted).ok());
+    all.map_or(wanted, |all| all.saturating_sub(regular).max(SPARE_CONNECTIONS_MIN))
 }
 
 /// Raises the open file limit as far as possible and returns it, or `None` if it cannot be read.
