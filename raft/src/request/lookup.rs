@@ -93,7 +93,7 @@ pub async fn send(
 
 fn job_of(query: &Query, group: GroupId, deadline: Instant, tenant: Tenant) -> ReadJob {
     let class = match query.read {
-        Read::Changes { .. } => ReadClass::Changes,
+        Read::Changes { .. } | Read::RetainedChanges { .. } => ReadClass::Changes,
         Read::Txn { outcome: Some(_), .. } => ReadClass::Results,
         _ => ReadClass::Rows,
     };

@@ -6,12 +6,12 @@ use api::limits::LEASE_TTL_MS;
 use api::service::Grant;
 use api::wire::etcd as wire;
 use futures::stream::BoxStream;
-use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use tonic::Code;
 
 use super::error::Error;
-use super::keys;
 use super::session::{Session, Store};
+use super::{backoff, keys};
 use crate::auth::Need;
 use crate::guard::Guard;
 use crate::http::error::HttpError;
@@ -102,19 +102,25 @@ pub(super) fn keep_alive(
     let ended = ended.shared();
     let requests = requests.take_until(ended.clone());
     let renewals = requests.map_ok(move |request: wire::LeaseKeepAliveRequest| {
-        let (calls, store, _held) = (&store.state.calls, Arc::clone(&store), &permit);
-        // The stream is polled only while its client reads, so a renewal needs its own task.
-        let renewal = calls.spawn(async move {
-            let mut timer = store.state.etcd_requests.begin();
-            timer.set_op("lease");
-            let response = renew(&store, request.id).await;
-            store.state.record(timer, response.as_ref().map(|_| OK).map_err(Error::cause));
-            response
-        });
-        renewal.unwrap_or_else(|_| Err(Error::stopping()))
+        let _held = &permit;
+        let store = Arc::clone(&store);
+        backoff::retry(backoff::is_limit, move || spawn_renewal(Arc::clone(&store), request.id))
     });
     let stopped = stream::once(async move { stream::iter(ended.peek().cloned().map(Err)) });
     Ok(renewals.try_buffered(RENEWALS_MAX).chain(stopped.flatten()).boxed())
+}
+
+/// The stream is polled only while its client reads, so a renewal needs its own task.
+async fn spawn_renewal(store: Arc<Store>, id: i64) -> Result<wire::LeaseKeepAliveResponse, Error> {
+    let calls = store.state.calls.clone();
+    let renewal = calls.spawn(async move {
+        let mut timer = store.state.etcd_requests.begin();
+        timer.set_op("lease");
+        let response = renew(&store, id).await;
+        store.state.record(timer, response.as_ref().map(|_| OK).map_err(Error::cause));
+        response
+    });
+    renewal.await.unwrap_or_else(|_| Err(Error::stopping()))
 }
 
 /// Renews one lease. A lease that does not exist has the TTL 0.

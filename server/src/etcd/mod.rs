@@ -16,6 +16,7 @@
 //! * [`error`] gives each error etcd's code and text, and [`meter`] measures the calls.
 
 mod auth;
+mod backoff;
 mod cluster;
 mod election;
 mod error;

@@ -8,27 +8,37 @@
 //! * WATCH-3: when the stream reports progress, all of its watches have been sent every event up to
 //!   that revision, and no response has had a higher one.
 
+mod progress;
+mod request;
 mod watcher;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
+use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
-use api::service::{ProgressTarget, WatchMessage, WatchRequest};
+use api::service::WatchMessage;
 use api::wire::etcd::watch_request::RequestUnion;
-use api::wire::etcd::{self as wire, WatchCreateRequest, WatchResponse};
+use api::wire::etcd::{self as wire, WatchResponse};
 use axum::http::HeaderMap;
 use futures::StreamExt;
-use futures::stream::{self, AbortHandle, Abortable, BoxStream, Fuse, FusedStream, SelectAll};
-use tokio::sync::watch;
+use futures::future::OptionFuture;
+use futures::stream::{
+    self, AbortHandle, Abortable, BoxStream, Fuse, FusedStream, FuturesUnordered, StreamFuture,
+};
+use tokio::time::{Sleep, sleep, sleep_until};
+use tokio_util::task::AbortOnDropHandle;
 use tonic::Code;
 
-use super::error::{COMPACTED, Error, NO_LEADER, TIMED_OUT};
+use super::error::{Error, NO_LEADER, TIMED_OUT};
 use super::inbox::EtcdInbox;
 use super::rows::Notification;
 use super::session::Store;
-use crate::auth::Need;
-use crate::guard::{Guard, Guarded, StreamPermit};
+use crate::guard::{Guard, StreamPermit};
 use crate::http::error::HttpError;
+use crate::http::header;
+use progress::Progress;
+use request::{Action, Handled, Handler};
 use watcher::Watcher;
 
 /// The id in a response that is not for one watch.
@@ -37,20 +47,31 @@ const NO_WATCH: i64 = -1;
 /// The messages of one watch, with its id.
 type Feed = Abortable<BoxStream<'static, (i64, Result<WatchMessage, HttpError>)>>;
 
+type Handling = AbortOnDropHandle<Result<Handled, Error>>;
+
+/// A message of one watch, and the feed of those that follow it.
+struct Delivery {
+    id: i64,
+    message: WatchMessage,
+    feed: Feed,
+}
+
 /// One stream.
 struct Watches {
     store: Arc<Store>,
     requests: Fuse<BoxStream<'static, Result<wire::WatchRequest, Error>>>,
     watchers: BTreeMap<i64, (Watcher, AbortHandle)>,
-    feeds: SelectAll<Feed>,
+    feeds: FuturesUnordered<StreamFuture<Feed>>,
     next_id: i64,
     outbox: VecDeque<Notification>,
     /// The highest revision in any response so far.
     revision: u64,
-    /// The revision that the last progress request is to report.
-    target: watch::Sender<u64>,
-    /// The watches that have not reached the target, while a progress request is waiting for them.
-    behind: Option<BTreeSet<i64>>,
+    progress: Progress,
+    /// The messages that wait for the answer to a progress request.
+    held: Vec<Delivery>,
+    /// The request that is being handled. The next one waits, so that responses are in order.
+    handling: Option<Handling>,
+    deadline: Option<Pin<Box<Sleep>>>,
     permit: StreamPermit,
 }
 
@@ -62,17 +83,20 @@ pub(super) fn serve(
     headers: &HeaderMap,
 ) -> Result<BoxStream<'static, Result<Notification, Error>>, Error> {
     let requires_leader = headers.get("hasleader").is_some_and(|value| value == "true");
+    let timeout = header::grpc_timeout(headers, Duration::MAX)?;
     let watches = Watches {
         permit: guard.admit_stream()?,
         store,
         requests: inbox.stream().fuse(),
         watchers: BTreeMap::new(),
-        feeds: SelectAll::new(),
+        feeds: FuturesUnordered::new(),
         next_id: 0,
         outbox: VecDeque::new(),
         revision: 0,
-        target: watch::Sender::new(0),
-        behind: None,
+        progress: Progress::default(),
+        held: Vec::new(),
+        handling: None,
+        deadline: (timeout < Duration::MAX).then(|| Box::pin(sleep(timeout))),
     };
     let responses = stream::try_unfold(watches, move |mut watches| async move {
         match watches.next().await {
@@ -94,6 +118,18 @@ impl Watches {
             if let Some(response) = self.outbox.pop_front() {
                 return Ok(response);
             }
+            if let Some(held) = self.held.pop_if(|_| self.progress.hold_until().is_none()) {
+                self.deliver(held);
+                continue;
+            }
+            if let Some(revision) = self.due_progress() {
+                self.send(NO_WATCH, revision, WatchResponse::default());
+                continue;
+            }
+            let hold_until = self.progress.hold_until();
+            // A response to a request has the current revision, which would spoil the round.
+            let takes_results = hold_until.is_none();
+            let takes_request = self.handling.is_none() && !self.requests.is_terminated();
             tokio::select! {
                 () = self.store.state.draining.cancelled() => {
                     return Err(Error::stopping());
@@ -102,83 +138,69 @@ impl Watches {
                 error = self.permit.revocation.clone().wait(), if self.watchers.is_empty() => {
                     return Err(error.into());
                 }
-                request = self.requests.next(), if !self.requests.is_terminated() => {
-                    if let Some(request) = request.transpose()?.and_then(|it| it.request_union) {
-                        Box::pin(self.handle(request)).await?;
-                    }
+                Some(()) = OptionFuture::from(self.deadline.as_mut()) => {
+                    return Err(Error::new(Code::DeadlineExceeded, "context deadline exceeded"));
                 }
-                Some((id, message)) = self.feeds.next() => match message {
-                    Ok(message) => self.deliver(id, &message),
-                    Err(error) => self.fail(id, error.into())?,
+                Some(()) = OptionFuture::from(hold_until.map(sleep_until)) => {
+                    self.progress.stop_holding();
+                }
+                request = self.requests.next(), if takes_request => {
+                    let request = request.transpose()?.and_then(|request| request.request_union);
+                    self.handling = request.map(|request| self.start(request));
+                }
+                Some(handled) = OptionFuture::from(self.handling.as_mut()), if takes_results => {
+                    self.handling = None;
+                    self.finish(handled.map_err(|_| Error::stopping())??);
+                }
+                Some((next, feed)) = self.feeds.next() => match next {
+                    Some((id, Ok(message))) => self.deliver(Delivery { id, message, feed }),
+                    Some((id, Err(error))) => self.fail(id, error.into())?,
+                    None => {}
                 },
             }
-            self.report_progress();
         }
     }
 
-    async fn handle(&mut self, request: RequestUnion) -> Result<(), Error> {
-        match request {
-            RequestUnion::CreateRequest(request) => {
-                if let Err(reason) = self.create(request).await.or_else(|it| reason(it).map(Err))? {
-                    let rejected = WatchResponse { created: true, ..canceled(reason) };
-                    self.send(NO_WATCH, self.revision, rejected);
-                }
-            }
-            RequestUnion::CancelRequest(request) => {
-                // The watch ends even if its header cannot have the current revision.
-                let current = current_revision(&self.store).await;
-                self.revision = self.revision.max(current.unwrap_or(0));
-                self.cancel(request.watch_id, canceled(String::new()));
-            }
-            RequestUnion::ProgressRequest(_) => {
-                let current = current_revision(&self.store).await?;
-                let mut watchers = self.watchers.values();
-                if !self.watchers.is_empty() && !watchers.any(|(it, _)| it.is_in_future(current)) {
-                    self.wait_for(current);
-                }
-            }
-        }
-        Ok(())
+    fn start(&self, request: RequestUnion) -> Handling {
+        let is_duplicate = matches!(&request, RequestUnion::CreateRequest(create)
+            if create.watch_id != 0 && self.watchers.contains_key(&create.watch_id));
+        let handler = Handler {
+            store: Arc::clone(&self.store),
+            progress: self.progress.subscribe(),
+            has_watches: !self.watchers.is_empty(),
+            is_duplicate,
+        };
+        AbortOnDropHandle::new(tokio::spawn(handler.handle(request)))
     }
 
-    /// Opens a watch. The inner error is the reason for rejecting an invalid one.
-    async fn create(&mut self, request: WatchCreateRequest) -> Result<Result<(), String>, Error> {
-        let session = self.store.admit(Need::Any)?;
-        let current = session.revision().await?;
+    fn finish(&mut self, Handled { current, action }: Handled) {
         self.revision = self.revision.max(current);
-        let range = match watcher::range(&request) {
-            _ if request.start_revision < 0 => return Ok(Err(COMPACTED.to_owned())),
-            _ if request.watch_id != 0 && self.watchers.contains_key(&request.watch_id) => {
-                return Ok(Err("mvcc: duplicate watch ID provided on the WatchStream".to_owned()));
+        match action {
+            Action::Create { id, watcher, messages } => {
+                let id = if id == 0 { self.unused_id() } else { id };
+                let (feed, abort) =
+                    stream::abortable(messages.map(move |message| (id, message)).boxed());
+                self.feeds.push(feed.into_future());
+                if watcher.is_in_future(current) {
+                    self.progress.abandon();
+                }
+                self.progress.record(id, watcher.position());
+                self.watchers.insert(id, (watcher, abort));
+                self.send(id, current, WatchResponse { created: true, ..WatchResponse::default() });
             }
-            Some(range) => range,
-            None => return Ok(Err("mvcc: watcher range is empty".to_owned())),
-        };
-        let watcher =
-            Watcher::new(&request, current, self.store.state.admit_watch(session.guard.pool)?);
-        let (position, previous) = (watcher.position(), request.prev_kv);
-        let progress = Some(ProgressTarget(self.target.subscribe()));
-        let opened = session.run(false, |session, call, collection| async move {
-            let request = WatchRequest::after(collection, range, position);
-            session.guard.watch(call, WatchRequest { previous, progress, ..request }).await
-        });
-        let messages: Guarded<_> = match opened.await {
-            // etcd creates such a watch, and then cancels it.
-            Err(error) if is_compacted(&error) => {
-                stream::iter([Err(error.cause().clone())]).boxed()
+            Action::Reject { reason } => {
+                let rejected = WatchResponse { created: true, ..canceled(reason) };
+                self.send(NO_WATCH, self.revision, rejected);
             }
-            opened => opened?,
-        };
-        let id = if request.watch_id == 0 { self.unused_id() } else { request.watch_id };
-        let (feed, abort) = stream::abortable(messages.map(move |message| (id, message)).boxed());
-        self.feeds.push(feed);
-        self.behind.take_if(|_| watcher.is_in_future(current));
-        if watcher.position() < *self.target.borrow() {
-            self.behind.iter_mut().for_each(|behind| behind.extend([id]));
+            Action::Cancel { id } => self.cancel(id, canceled(String::new())),
+            Action::ReportProgress => {
+                let mut watchers = self.watchers.values();
+                let is_early = watchers.any(|(watcher, _)| watcher.is_in_future(current));
+                if !self.watchers.is_empty() && !is_early {
+                    self.progress.request(current);
+                }
+            }
         }
-        self.watchers.insert(id, (watcher, abort));
-        self.send(id, current, WatchResponse { created: true, ..WatchResponse::default() });
-        Ok(Ok(()))
     }
 
     fn unused_id(&mut self) -> i64 {
@@ -187,14 +209,21 @@ impl Watches {
         id
     }
 
-    fn deliver(&mut self, id: i64, message: &WatchMessage) {
+    /// Sends as much of a message as may be sent now. Its watch pauses until the rest has followed.
+    fn deliver(&mut self, delivery: Delivery) {
+        let id = delivery.id;
         let Some((watcher, _)) = self.watchers.get_mut(&id) else { return };
-        let responses = watcher.advance(message, self.store.state.options.etcd_bytes_max());
+        let ceiling = self.progress.ceiling();
+        let bytes_max = self.store.state.options.etcd_bytes_max();
+        let responses = watcher.advance(&delivery.message, ceiling, bytes_max);
         let position = watcher.position();
-        if let Some(behind) = self.behind.as_mut().filter(|_| position >= *self.target.borrow()) {
-            behind.remove(&id);
-        }
+        self.progress.record(id, position);
         responses.into_iter().for_each(|response| self.send(id, position, response));
+        if position < ceiling {
+            self.feeds.push(delivery.feed.into_future());
+        } else {
+            self.held.push(delivery);
+        }
     }
 
     /// Cancels a watch that has failed, or ends the stream.
@@ -215,30 +244,14 @@ impl Watches {
     fn cancel(&mut self, id: i64, response: WatchResponse) {
         let Some((_, abort)) = self.watchers.remove(&id) else { return };
         abort.abort();
-        if let Some(behind) = &mut self.behind {
-            behind.remove(&id);
-        }
+        self.progress.remove(id);
         self.send(id, self.revision, response);
     }
 
-    /// Asks all watches to report when they have reached `revision`.
-    fn wait_for(&mut self, revision: u64) {
-        let target = revision.max(self.revision);
-        let behind = self.watchers.iter().filter(|(_, (it, _))| it.position() < target);
-        self.behind = Some(behind.map(|(id, _)| *id).collect());
-        self.target.send_replace(target);
-    }
-
-    /// Responds to the pending progress request once no watch is behind (WATCH-3).
-    fn report_progress(&mut self) {
-        while self.behind.take_if(|behind| behind.is_empty()).is_some() {
-            if *self.target.borrow() >= self.revision {
-                let target = *self.target.borrow();
-                return self.send(NO_WATCH, target, WatchResponse::default());
-            }
-            // Clients resume every watch after the progress, and would get some events twice.
-            self.wait_for(self.revision);
-        }
+    /// The revision that answers a pending progress request, once no watch is behind (WATCH-3).
+    fn due_progress(&mut self) -> Option<u64> {
+        let positions = self.watchers.iter().map(|(id, (watcher, _))| (*id, watcher.position()));
+        self.progress.answer(self.revision, &positions)
     }
 
     fn send(&mut self, watch_id: i64, revision: u64, response: impl Into<Notification>) {
@@ -250,10 +263,6 @@ impl Watches {
     }
 }
 
-async fn current_revision(store: &Arc<Store>) -> Result<u64, Error> {
-    store.admit(Need::Any)?.revision().await
-}
-
 fn canceled(cancel_reason: String) -> WatchResponse {
     WatchResponse { canceled: true, cancel_reason, ..WatchResponse::default() }
 }
@@ -262,14 +271,11 @@ fn is_compacted(error: &Error) -> bool {
     matches!(error.cause().code, "compacted" | "dropped")
 }
 
-/// The reason for canceling a watch, in the form that Go's client compares. An error that another
-/// node may not have is returned instead, because clients resume a stream but not a canceled watch.
+/// The reason for canceling a watch, in the form that Go's client compares. If the node is
+/// unavailable, the error is returned instead: clients resume a stream, but not a canceled watch.
 fn reason(error: Error) -> Result<String, Error> {
     match error.status() {
         (Code::Unavailable, _) => Err(error),
-        (Code::ResourceExhausted, _) => {
-            Err(error.reworded(Code::Unavailable, "etcdserver: too many requests"))
-        }
         (code, text) => Ok(format!("rpc error: code = {code:?} desc = {text}")),
     }
 }

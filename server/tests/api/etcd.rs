@@ -89,6 +89,24 @@ async fn progress_waits_for_every_watch_and_never_goes_back() {
 }
 
 #[tokio::test]
+async fn a_busy_watch_waits_for_the_answer_to_a_progress_request() {
+    let node = start().await;
+    let mut stream = Stream::open(&node, false).await;
+    let busy = stream.create(5, 0).await;
+    stream.send(6, PROGRESS).await;
+    let other = stream.create(6, 0).await;
+    advance(&busy, 8, &[8]);
+    advance(&busy, 9, &[9]);
+    assert_eq!(stream.next().await, (0, 8, 1));
+    advance(&other, 11, &[7, 10, 11]);
+    assert_eq!(stream.next().await, (1, 8, 1));
+    assert_eq!(stream.next().await, (-1, 8, 0));
+    let mut held = [stream.next().await, stream.next().await];
+    held.sort_unstable();
+    assert_eq!(held, [(0, 9, 1), (1, 11, 2)]);
+}
+
+#[tokio::test]
 async fn a_watch_in_the_future_gets_no_earlier_event_and_allows_no_progress() {
     let node = start().await;
     let mut stream = Stream::open(&node, false).await;

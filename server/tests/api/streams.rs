@@ -57,5 +57,5 @@ async fn request_streams_are_limited_over_all_connections() {
         streams.extend(fill(async || client.stream(pending()).await).await);
     }
     assert_eq!(streams.len(), GRPC_STREAMS_MAX);
-    assert_eq!(node.send("PUT /v1/kv/c/k", &[], b"v").await.status, 201);
+    assert_eq!(node.send("PUT /v1/kv/c/k", &[], b"v").await.status, 204);
 }

@@ -16,10 +16,6 @@ use crate::call::WatchPermit;
 use crate::etcd::keys;
 use crate::etcd::rows::{self, Notification};
 
-/// How long a watch must have been quiet to get progress. It is less than the service's interval,
-/// so that none of the service's periodic messages is just too early.
-const QUIET_MIN: Duration = WATCH_PROGRESS_INTERVAL.saturating_sub(Duration::from_secs(1));
-
 /// One watch of a stream.
 pub(super) struct Watcher {
     /// The first revision that the client asked for, or 0.
@@ -29,7 +25,8 @@ pub(super) struct Watcher {
     wants_puts: bool,
     wants_deletes: bool,
     wants_previous: bool,
-    wants_progress: bool,
+    /// How long the watch is quiet before it gets progress, if it wants that.
+    progress_interval: Option<Duration>,
     may_fragment: bool,
     last_sent: Instant,
     _permit: WatchPermit,
@@ -44,7 +41,12 @@ pub(super) fn range(request: &WatchCreateRequest) -> Option<KeyRange> {
 
 impl Watcher {
     /// A watch that is created at the revision `current`.
-    pub(super) fn new(request: &WatchCreateRequest, current: u64, permit: WatchPermit) -> Self {
+    pub(super) fn new(
+        request: &WatchCreateRequest,
+        current: u64,
+        progress_interval: Duration,
+        permit: WatchPermit,
+    ) -> Self {
         let start = u64::try_from(request.start_revision).unwrap_or(0);
         let wants = |filter: FilterType| !request.filters.contains(&filter.into());
         Self {
@@ -53,7 +55,7 @@ impl Watcher {
             wants_puts: wants(FilterType::Noput),
             wants_deletes: wants(FilterType::Nodelete),
             wants_previous: request.prev_kv,
-            wants_progress: request.progress_notify,
+            progress_interval: request.progress_notify.then_some(progress_interval),
             may_fragment: request.fragment,
             last_sent: Instant::now(),
             _permit: permit,
@@ -64,6 +66,20 @@ impl Watcher {
         self.position
     }
 
+    /// How often the service must send a message. This divides the progress interval.
+    pub(super) fn message_interval(&self) -> Duration {
+        let interval = self.progress_interval.unwrap_or(WATCH_PROGRESS_INTERVAL);
+        interval.div_f64(interval.div_duration_f64(WATCH_PROGRESS_INTERVAL).ceil())
+    }
+
+    /// Whether the watch has been quiet for its progress interval. The margin keeps the service's
+    /// periodic message from being just too early.
+    fn is_quiet(&self) -> bool {
+        self.progress_interval.is_some_and(|interval| {
+            self.last_sent.elapsed() + self.message_interval() / 5 >= interval
+        })
+    }
+
     /// Whether the watch starts after `revision`. Progress up to there could make the client resume
     /// before its start.
     pub(super) fn is_in_future(&self, revision: u64) -> bool {
@@ -71,19 +87,24 @@ impl Watcher {
     }
 
     /// Takes the next message, and returns the responses for it, without their headers and ids.
+    /// The events after `ceiling` are left for another call with the same message.
     pub(super) fn advance(
         &mut self,
         message: &WatchMessage,
+        ceiling: u64,
         bytes_max: usize,
     ) -> Vec<Notification> {
+        let sent = self.position;
+        if sent >= ceiling {
+            return Vec::new();
+        }
         // The cursor of an ordered collection is a revision.
-        self.position = message.cursor.parse().unwrap_or(self.position);
-        let events =
-            Vec::from_iter(message.events.iter().filter(|event| self.wants(event)).cloned());
-        let is_progress_due = self.wants_progress
-            && self.last_sent.elapsed() >= QUIET_MIN
-            && self.position > 0
-            && !self.is_in_future(self.position);
+        self.position = message.cursor.parse().unwrap_or(sent).min(ceiling);
+        let due =
+            message.events.iter().filter(|event| (sent + 1..=ceiling).contains(&event.row.version));
+        let events = Vec::from_iter(due.filter(|event| self.wants(event)).cloned());
+        let is_progress_due =
+            self.is_quiet() && self.position > 0 && !self.is_in_future(self.position);
         if events.is_empty() && !is_progress_due {
             return Vec::new();
         }

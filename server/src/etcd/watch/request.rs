@@ -1,0 +1,131 @@
+//! Makes the calls that one request of a watch stream needs.
+//!
+//! They run in a task of their own. The stream's watches continue while a request waits for a rate
+//! limit, and a client that stops reading leaves no call suspended.
+
+use std::sync::Arc;
+
+use api::service::{ProgressTarget, WatchMessage, WatchRequest};
+use api::wire::etcd::WatchCreateRequest;
+use api::wire::etcd::watch_request::RequestUnion;
+use futures::{StreamExt, stream};
+use tonic::Code;
+
+use super::watcher::{self, Watcher};
+use super::{is_compacted, reason};
+use crate::auth::Need;
+use crate::etcd::backoff;
+use crate::etcd::error::{COMPACTED, Error};
+use crate::etcd::session::{Session, Store};
+use crate::guard::Guarded;
+
+/// What a request needs to know of its stream.
+pub(super) struct Handler {
+    pub(super) store: Arc<Store>,
+    pub(super) progress: ProgressTarget,
+    pub(super) has_watches: bool,
+    /// Whether the request would create a watch with the id of an open one.
+    pub(super) is_duplicate: bool,
+}
+
+/// The result of a request.
+pub(super) struct Handled {
+    /// The store's revision, or 0 if it could not be read.
+    pub(super) current: u64,
+    pub(super) action: Action,
+}
+
+/// What the stream does for a request.
+pub(super) enum Action {
+    /// The id 0 lets the stream choose one.
+    Create {
+        id: i64,
+        watcher: Watcher,
+        messages: Guarded<WatchMessage>,
+    },
+    Reject {
+        reason: String,
+    },
+    Cancel {
+        id: i64,
+    },
+    ReportProgress,
+}
+
+impl Handler {
+    /// Handles a request. An error ends the stream.
+    pub(super) async fn handle(self, request: RequestUnion) -> Result<Handled, Error> {
+        match request {
+            RequestUnion::CreateRequest(request) => self.create(request).await.or_else(|error| {
+                Ok(Handled { current: 0, action: Action::Reject { reason: reason(error)? } })
+            }),
+            RequestUnion::CancelRequest(request) => {
+                // The watch ends even if its header cannot have the current revision.
+                let current = self.try_admit().await.map_or(0, |(_, current)| current);
+                Ok(Handled { current, action: Action::Cancel { id: request.watch_id } })
+            }
+            RequestUnion::ProgressRequest(_) => {
+                let (_, current) = self.admit().await?;
+                Ok(Handled { current, action: Action::ReportProgress })
+            }
+        }
+    }
+
+    /// Admits the request, and reads the current revision.
+    async fn try_admit(&self) -> Result<(Arc<Session>, u64), Error> {
+        let session = self.store.admit(Need::Any)?;
+        let current = session.revision().await?;
+        Ok((session, current))
+    }
+
+    /// Like [`Self::try_admit`], but waits for limits. A slow read does not end open watches either,
+    /// which notice by themselves if the node is cut off.
+    async fn admit(&self) -> Result<(Arc<Session>, u64), Error> {
+        let is_temporary = |error: &Error| {
+            backoff::is_limit(error) || (self.has_watches && error.status().0 == Code::Unavailable)
+        };
+        backoff::retry(is_temporary, || self.try_admit()).await
+    }
+
+    async fn create(&self, request: WatchCreateRequest) -> Result<Handled, Error> {
+        let (session, current) = self.admit().await?;
+        let reject = |reason: &str| {
+            Ok(Handled { current, action: Action::Reject { reason: reason.to_owned() } })
+        };
+        let range = match watcher::range(&request) {
+            _ if request.start_revision < 0 => return reject(COMPACTED),
+            _ if self.is_duplicate => {
+                return reject("mvcc: duplicate watch ID provided on the WatchStream");
+            }
+            Some(range) => range,
+            None => return reject("mvcc: watcher range is empty"),
+        };
+        let state = &self.store.state;
+        let interval = state.options.etcd_progress_interval;
+        let permit = state.admit_watch(session.guard.pool)?;
+        let watcher = Watcher::new(&request, current, interval, permit);
+        let watch = WatchRequest {
+            previous: request.prev_kv,
+            is_current: watcher.position() == current,
+            progress: Some(self.progress.clone()),
+            progress_interval: watcher.message_interval(),
+            ..WatchRequest::after(self.store.name.clone(), range, watcher.position())
+        };
+        let is_busy = |error: &Error| error.cause().code == "busy";
+        let opened = backoff::retry(is_busy, || {
+            let watch = watch.clone();
+            session.run(
+                false,
+                |session, call, _| async move { session.guard.watch(call, watch).await },
+            )
+        });
+        let messages = match opened.await {
+            // etcd creates such a watch, and then cancels it.
+            Err(error) if is_compacted(&error) => {
+                stream::iter([Err(error.cause().clone())]).boxed()
+            }
+            opened => opened?,
+        };
+        Ok(Handled { current, action: Action::Create { id: request.watch_id, watcher, messages } })
+    }
+}
