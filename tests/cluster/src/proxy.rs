@@ -29,13 +29,14 @@ const STARTS_MAX: Duration = Duration::from_secs(30);
 /// The timeout for idle clients, in seconds. The shipped configuration allows minutes.
 pub const CLIENT_TIMEOUT_SECONDS: u64 = 30;
 /// The backends through which requests get to nodes.
-const TO_NODES: [&str; 8] = [
+const TO_NODES: [&str; 9] = [
     "gateway",
     "calls",
     "nodes",
     "watches",
     "etcd_calls",
     "etcd_json",
+    "etcd_ranges",
     "etcd_streams",
     "etcd_json_watches",
 ];
@@ -97,8 +98,32 @@ impl Proxy {
             nodes: nodes.try_into().expect("a cluster has five nodes"),
             binary: cluster.binary(),
         };
-        let mut proxy = Self::spawn(&options, variables);
+        let mut proxy = Self::spawn(&options, variables, &[]);
         proxy.wait_up().await;
+        proxy
+    }
+
+    /// Starts it in front of a cluster's first node only. Each of the `changes` replaces a text of
+    /// the configuration, to lower a limit.
+    pub async fn for_first_node(cluster: &Cluster, changes: &[(&str, &str)]) -> Self {
+        let [unused, _] = cluster.spare_addresses();
+        let mut nodes = [(); NODES].map(|()| address(&unused));
+        nodes[0] = address(cluster.node(0).client.base());
+        let options = ProxyConfig {
+            folder: cluster.root(),
+            port: cluster.proxy_port(),
+            ca: &cluster.ca,
+            certificate: TestCa::of(cluster).issue("proxy", &proxy_leaf()),
+            nodes,
+            binary: cluster.binary(),
+        };
+        let proxy = Self::spawn(&options, &[], changes);
+        until("the proxy to use one node", STARTS_MAX, async || {
+            let up =
+                proxy.metrics().await?.value(r#"haproxy_backend_active_servers{proxy="nodes"}"#);
+            if up == 1.0 { Ok(()) } else { Err(proxy.log()) }
+        })
+        .await;
         proxy
     }
 
@@ -111,10 +136,14 @@ impl Proxy {
 
     /// Starts the proxy without waiting for the nodes.
     pub fn begin(options: &ProxyConfig<'_>) -> Self {
-        Self::spawn(options, &[])
+        Self::spawn(options, &[], &[])
     }
 
-    fn spawn(options: &ProxyConfig<'_>, variables: &[(&str, &str)]) -> Self {
+    fn spawn(
+        options: &ProxyConfig<'_>,
+        variables: &[(&str, &str)],
+        changes: &[(&str, &str)],
+    ) -> Self {
         let folder = options.folder.join("haproxy");
         fs::create_dir_all(&folder).expect("make a directory");
         fs::copy(options.ca, folder.join("ca.crt")).expect("copy the CA's certificate");
@@ -123,7 +152,11 @@ impl Proxy {
         fs::write(folder.join("haproxy.pem"), both.concat()).expect("store the certificate");
         let config = folder.join("haproxy.cfg");
         let etcd_port = etcd_port(options.port);
-        fs::write(&config, placed(options, &folder, etcd_port)).expect("store the configuration");
+        let text = changes.iter().fold(placed(options, &folder, etcd_port), |text, (old, new)| {
+            assert!(text.contains(old), "{old} is not in deploy/haproxy.cfg");
+            text.replace(old, new)
+        });
+        fs::write(&config, text).expect("store the configuration");
         let log = folder.join("haproxy.log");
         let output = File::create(&log).expect("make the log of haproxy");
         let start = |mut command: Command| {
@@ -283,13 +316,13 @@ fn placed(options: &ProxyConfig<'_>, folder: &Path, etcd_port: u16) -> String {
     replace(&bind, 1, &[store(etcd_port, "etcd"), store(etcd_port + 1, SECOND_STORE)].join("\n"));
     replace("bind :2379 ", 1, &format!("bind 127.0.0.1:{etcd_port} "));
     replace("bind :8404\n", 1, &format!("bind 127.0.0.1:{}\n", options.port + 1));
-    replace("/etc/haproxy/errors/", 22, &format!("{}/", errors.display()));
+    replace("/etc/haproxy/errors/", 26, &format!("{}/", errors.display()));
     replace("/etc/rdb/certs/", 8, &format!("{}/", folder.display()));
     replace(" 2m\n", 2, &format!(" {CLIENT_TIMEOUT_SECONDS}s\n"));
     replace(" 6m\n", 1, &format!(" {CLIENT_TIMEOUT_SECONDS}s\n"));
     replace("abns@", 7, &format!("abns@{}", socket(options, "")));
     for (node, address) in options.nodes.iter().enumerate() {
-        replace(&format!("rdb_replica_{node}:8080"), 4, address);
+        replace(&format!("rdb_replica_{node}:8080"), 5, address);
     }
     text
 }

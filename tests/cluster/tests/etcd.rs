@@ -8,10 +8,12 @@ mod etcdctl;
 mod faults;
 mod kubernetes;
 mod library;
+mod limits;
 mod link;
 mod pair;
 mod random;
 mod users;
+mod watches;
 
 use std::time::Duration;
 

@@ -342,7 +342,8 @@ fn the_proxys_error_pages_are_problem_documents() {
         }
         let problem: serde_json::Value = serde_json::from_str(body).unwrap();
         if header("Content-Type: ") == "application/json" {
-            assert_eq!(problem["code"], 14, "etcd's clients expect UNAVAILABLE");
+            let code = if header("Rdb-Error: ") == "busy" { 8 } else { 14 };
+            assert_eq!(problem["code"], code, "etcd's clients expect this code");
             continue;
         }
         assert_eq!(header("Content-Type: "), "application/problem+json");

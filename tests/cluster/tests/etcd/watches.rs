@@ -1,0 +1,59 @@
+//! Tests what ends one of etcd's watches, and what does not.
+
+use std::time::Duration;
+
+use api::limits::WATCH_STALL_TIMEOUT;
+use serde_json::json;
+use tests::{Cluster, Options};
+use tokio::time::{sleep, timeout};
+
+use super::link::{Link, Protocol};
+use super::{b64, number};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_continues_after_its_node_was_paused_during_a_compaction() {
+    let cluster = Cluster::start_with(Options::default().nodes(3).groups(1)).await;
+    let leader = cluster.leader(1).await;
+    let follower = cluster.beside(leader);
+    let writer = Link::connect(Protocol::Grpc, leader.client.base(), &cluster.ca).await;
+    let reader = Link::connect(Protocol::Grpc, follower.client.base(), &cluster.ca).await;
+    let put =
+        async || number(&writer.call("Put", &json!({"key": b64("k")})).await["header"]["revision"]);
+    put().await;
+    let create = json!({"create_request": {"key": b64("k")}});
+    let mut watch = reader.open("Watch", &create, &[("hasleader", "true")]).await;
+    assert_eq!(watch.next().await["created"], true);
+
+    follower.pause();
+    sleep(WATCH_STALL_TIMEOUT).await;
+    let written = [put().await, put().await, put().await];
+    let compacted = writer.call("Compact", &json!({"revision": written[2]})).await;
+    assert!(compacted["header"].is_object(), "{compacted}");
+    follower.resume();
+    let mut seen = Vec::new();
+    while seen.len() < written.len() {
+        let response = watch.next().await;
+        let events = response["events"].as_array().unwrap_or_else(|| panic!("{response}"));
+        seen.extend(events.iter().map(|event| number(&event["kv"]["mod_revision"])));
+    }
+    assert_eq!(seen, written);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_gets_progress_at_the_configured_interval_until_its_deadline() {
+    let options = Options::default().nodes(1).groups(1).set("etcd.progress_interval", "100ms");
+    let cluster = Cluster::start_with(options).await;
+    let link = Link::connect(Protocol::Grpc, cluster.node(0).client.base(), &cluster.ca).await;
+    let create = json!({"create_request": {"key": b64("k"), "progress_notify": true}});
+    let mut watch = link.open("Watch", &create, &[]).await;
+    assert_eq!(watch.next().await["created"], true);
+    let progress = async {
+        for _ in 0..5 {
+            assert!(watch.next().await["header"].is_object());
+        }
+    };
+    timeout(Duration::from_secs(20), progress).await.expect("the default interval takes 25 s");
+
+    let mut watch = link.open("Watch", &json!({}), &[("grpc-timeout", "2S")]).await;
+    assert_eq!(watch.next().await["code"], tonic::Code::DeadlineExceeded as i32);
+}
