@@ -62,7 +62,6 @@ use crate::framing::txn::check_txn;
 use crate::guard::Guard;
 use crate::http::context::{Listener, RequestContext};
 use crate::http::error::HttpError;
-use crate::http::reply::Endless;
 use crate::http::{header, relayed};
 use crate::metrics::requests::OK;
 use crate::state::ServerState;
@@ -209,7 +208,6 @@ impl Exchange {
     ) -> Result<Response, Error> {
         let state = &self.state;
         let protocol = self.protocol;
-        let is_endless = wire::is_endless(self.head.uri.path());
         let mut inbox = EtcdInbox::new(body, method, protocol, guard.body_budget(), &state.options);
         inbox.accept_encoding(&self.head.headers, guard.body_budget());
         let outlet = guard.outlet();
@@ -226,14 +224,14 @@ impl Exchange {
                     EtcdCall { exchange: self, session: Session::new(store, guard, reservation) };
                 let requests = futures::stream::iter([Ok(request)]).boxed();
                 let response = Box::pin(call.serve(method, requests)).await?;
-                return Ok(Endless::mark(response.into_response()));
+                return Ok(response.into_response());
             }
             Method::LeaseKeepAlive => {
                 let session = Session::new(store, guard, Reservation::default());
                 let call = EtcdCall { exchange: self, session };
                 let requests = inbox.known_fields::<wire::LeaseKeepAliveRequest>();
                 let response = Box::pin(call.serve(method, requests)).await?;
-                return Ok(Endless::mark(response.into_response()));
+                return Ok(response.into_response());
             }
             _ => {
                 let (request, reservation) = if method == Method::Authenticate {
@@ -247,8 +245,7 @@ impl Exchange {
                 self.unary(method, Session::new(store, guard, reservation), request).await?
             }
         };
-        let response = output.respond(method, protocol, &outlet).await?;
-        Ok(if is_endless { Endless::mark(response) } else { response })
+        output.respond(method, protocol, &outlet).await
     }
 
     async fn unary(

@@ -13,7 +13,6 @@ use super::watch::Messages;
 use super::{stream, txn};
 use crate::framing::response;
 use crate::http::outlet::{Chunking, Segments};
-use crate::http::reply::Endless;
 
 /// Serves `Kv.Txn`, whose parts are counted before they are decoded.
 pub(crate) fn txn(call: GrpcCall, request: Request<Inbox>) -> Responding {
@@ -30,7 +29,7 @@ pub(crate) fn txn(call: GrpcCall, request: Request<Inbox>) -> Responding {
 pub(crate) fn watch(call: GrpcCall, request: Request<Inbox>) -> Responding {
     Box::pin(async move {
         let request = request.into_body().only(inbox::decode).await?;
-        Ok(Endless::mark(respond(&call, call.watch(request).await?.into_inner())))
+        Ok(respond(&call, call.watch(request).await?.into_inner()))
     })
 }
 
@@ -41,7 +40,7 @@ pub(crate) fn observe(call: GrpcCall, request: Request<Inbox>) -> Responding {
         let outlet = call.guard.outlet();
         let holders = call.observe(request).await?.into_inner();
         let messages = holders.map(move |holder| Ok(outlet.reserve(response::framed(&holder?))?));
-        Ok(Endless::mark(respond(&call, messages.boxed())))
+        Ok(respond(&call, messages.boxed()))
     })
 }
 

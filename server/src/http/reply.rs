@@ -35,17 +35,6 @@ pub(crate) enum Shown {
     Withheld,
 }
 
-/// The extension that marks the response of a watch.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Endless;
-
-impl Endless {
-    pub(crate) fn mark<B>(mut response: Response<B>) -> Response<B> {
-        response.extensions_mut().insert(Self);
-        response
-    }
-}
-
 /// A response.
 #[derive(Debug)]
 pub(crate) struct Reply {
@@ -197,7 +186,7 @@ impl Reply {
 impl IntoResponse for Reply {
     fn into_response(self) -> Response {
         let mut response = match self.stream {
-            Some(stream) => Endless::mark(Response::new(stream)),
+            Some(stream) => Response::new(stream),
             None => Response::new(Body::new(Pieces::new(self.body, self.reservation))),
         };
         *response.status_mut() = self.status;
