@@ -28,10 +28,13 @@ pub(super) async fn hash_kv(
     let revision = if request.revision > 0 { request.revision.cast_unsigned() } else { current };
     let mut hasher = Box::new(Xxh3Default::new());
     let mut unread = Some(KeyRange::default());
+    let mut first_read_at = None;
     while let Some(range) = unread {
         let read =
             RangeRead { range, revision: Some(revision), limit: PAGE_KEYS, keys_only: false };
-        let done = session.txn(Txn { then: vec![TxnOp::Read(read)], ..Txn::default() }).await?;
+        let txn = Txn { then: vec![TxnOp::Read(read)], ..Txn::default() };
+        let done = session.continue_txn(txn, first_read_at).await?;
+        first_read_at.get_or_insert(done.revision);
         let Some(OpResult::Read { rows, more }) = done.results.and_then(|mut all| all.pop()) else {
             return Err(Error::results_lost());
         };
