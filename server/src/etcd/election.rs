@@ -169,7 +169,7 @@ fn lock_name(store: &Store, name: Bytes) -> Result<LockName, Error> {
 }
 
 fn leader_response(store: &Store, leader: Leader) -> Option<LeaderResponse> {
-    let kv = Some(keys::key_value(leader.row?));
+    let kv = Some(leader.row?.into());
     Some(LeaderResponse { header: store.header(leader.revision), kv })
 }
 

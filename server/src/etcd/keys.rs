@@ -1,8 +1,7 @@
-//! Converts etcd's key ranges, lease ids and key-value pairs.
+//! Converts etcd's key ranges and lease ids.
 
 use api::limits::KEY_BYTES_MAX;
-use api::row::{KeyRange, LeaseId, Row};
-use api::wire::etcd::KeyValue;
+use api::row::{KeyRange, LeaseId};
 use bytes::Bytes;
 
 use super::error::{EMPTY_KEY, Error};
@@ -38,10 +37,6 @@ pub(super) fn lease(id: i64) -> Option<LeaseId> {
 /// etcd's id of a lease.
 pub(super) fn lease_number(id: LeaseId) -> i64 {
     id.get().cast_signed()
-}
-
-pub(super) fn key_value(row: Row) -> KeyValue {
-    row.into()
 }
 
 #[cfg(test)]

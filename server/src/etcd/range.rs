@@ -19,9 +19,9 @@ use tonic::Code;
 
 use super::error::{COMPACTED, Error};
 use super::output::{Output, PageStream};
+use super::rows;
 use super::selection::Selection;
 use super::session::Session;
-use super::{keys, rows};
 
 /// A response up to this size is kept from the first pass, if there is spare memory.
 const BUFFERED_BYTES_MAX: usize = 4 << 20;
@@ -141,7 +141,7 @@ impl Pages {
             self.selection.range = self.selection.range.clone().after(&last.key);
         }
         (self.seen, self.is_exhausted) = (self.seen + rows.len() as u64, !more);
-        let pairs = rows.into_iter().map(keys::key_value);
+        let pairs = rows.into_iter().map(KeyValue::from);
         let mut page = Vec::from_iter(pairs.filter(|pair| self.selection.passes(pair)));
         self.more = page.len() > self.wanted;
         page.truncate(self.wanted);

@@ -9,8 +9,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message;
 
+use super::json;
 use super::method::Method;
-use super::{json, keys};
 use crate::framing::segments;
 use crate::http::json_segments;
 use crate::http::outlet::{self, Segments, whole};
@@ -60,8 +60,8 @@ pub(super) fn event(change: &Event, with_previous: bool) -> wire::Event {
     };
     wire::Event {
         r#type: kind.into(),
-        kv: Some(keys::key_value(change.row.clone())),
-        prev_kv: change.previous.as_ref().filter(|_| with_previous).cloned().map(keys::key_value),
+        kv: Some(change.row.clone().into()),
+        prev_kv: change.previous.as_ref().filter(|_| with_previous).cloned().map(KeyValue::from),
     }
 }
 

@@ -214,11 +214,11 @@ impl Revisions {
                 Response::ResponseRange(wire::RangeResponse { header, ..response })
             }
             (_, OpResult::Written { previous, .. }) => {
-                let prev_kv = previous.map(keys::key_value);
+                let prev_kv = previous.map(wire::KeyValue::from);
                 Response::ResponsePut(wire::PutResponse { header, prev_kv })
             }
             (_, OpResult::Deleted { count, previous }) => {
-                let prev_kvs = previous.into_iter().map(keys::key_value).collect();
+                let prev_kvs = previous.into_iter().map(wire::KeyValue::from).collect();
                 let deleted = count.cast_signed();
                 Response::ResponseDeleteRange(wire::DeleteRangeResponse {
                     header,
@@ -236,7 +236,7 @@ impl Revisions {
 
 fn selected(selection: &Selection, rows: Vec<Row>, count: u64) -> wire::RangeResponse {
     let has_unread = count > rows.len() as u64 && !selection.count_only;
-    let pairs = rows.into_iter().map(keys::key_value);
+    let pairs = rows.into_iter().map(wire::KeyValue::from);
     let mut kvs = Vec::from_iter(pairs.filter(|pair| selection.passes(pair)));
     let more = selection.keep_first(&mut kvs) || has_unread;
     selection.strip(&mut kvs);
