@@ -47,7 +47,8 @@ pub(super) async fn open(
     let holder = control.read_leader(steps.read(), &lock, &queue).await?;
     let range = KeyRange::prefix(lock.prefix());
     let request = WatchRequest::after(&lock.collection, range, queue.revision);
-    let messages = control.watch(steps.read(), request).await?;
+    let messages =
+        control.watch(steps.read(), WatchRequest { is_current: true, ..request }).await?;
     let observer = Observer {
         control,
         lock,
