@@ -149,9 +149,10 @@ async fn run(node: Arc<Node>, feeds: Arc<Feeds>, key: FeedKey, feed: Arc<Mutex<F
         let read = Read::Changes { range: KeyRange::default(), after: Some(after), previous: true };
         let query = Query { collection, shards, read: across_compactions(&node, read) };
         let attempt = || {
-            lookup::send(&node, gid, query.clone(), freshness, read_deadline(&node), Tenant::Feed)
+            let deadline = read_deadline(&node);
+            lookup::send(&node, gid, query.clone(), freshness, deadline, Tenant::Feed)
         };
-        let Ok(page) = page::read(&budget, Duration::ZERO, attempt).await else {
+        let Some(page) = page::read(&budget, Duration::ZERO, attempt).await else {
             feed.lock().release(ShardSet::ALL);
             continue;
         };

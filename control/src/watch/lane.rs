@@ -11,6 +11,7 @@ use futures::FutureExt;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
+use api::limits::REQUEST_TIMEOUT_MAX;
 use api::query::{Query, QueryError, Read, ReadOutput, Reply};
 use api::watch::{Event, Positions};
 use api::{GroupId, ShardSet, Unavailable};
@@ -114,23 +115,21 @@ impl Lane {
             if !pause.is_zero() {
                 sleep(pause).await;
             }
+            let mut extra = Duration::ZERO;
             loop {
                 let mut started = Instant::now();
                 let attempt = || {
                     started = Instant::now();
-                    let deadline = feed::read_deadline(&node);
-                    lookup::send(
-                        &node,
-                        gid,
-                        query.clone(),
-                        Freshness::Linearizable,
-                        deadline,
-                        tenant,
-                    )
+                    let deadline = feed::read_deadline(&node) + extra;
+                    let query = query.clone();
+                    lookup::send(&node, gid, query, Freshness::Linearizable, deadline, tenant)
                 };
-                if let Ok(page) = page::read(&budget, MEMORY_TIMEOUT, attempt).await {
+                if let Some(page) = page::read(&budget, MEMORY_TIMEOUT, attempt).await {
                     return DirectRead { page, started };
                 }
+                // A revision is never split, so a large one could time out again and again.
+                extra = REQUEST_TIMEOUT_MAX;
+                sleep(RETRY_PAUSE).await;
             }
         });
         EventSource::Reading(AbortOnDropHandle::new(task))
@@ -149,7 +148,6 @@ impl Lane {
                 served, found: ReadOutput::Changes { events, position, more }, ..
             })) => (served, events, position, more),
             Ok(Err(error)) if error != QueryError::NotOwner => return Err(error),
-            Err(Unavailable::Busy { .. }) => return Ok(Vec::new()),
             _ => {
                 self.unconfirmed_since.get_or_insert(started);
                 return Ok(Vec::new());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::Unavailable;
-use api::account::{Account, OutOfMemory};
+use api::account::Account;
 use api::budget::{MemoryBudget, Reservation, Reserved};
 use api::watch::Event;
 use bytes::Bytes;
@@ -16,15 +16,26 @@ pub(super) struct Page {
     pub(super) reservation: Reservation,
 }
 
-/// Repeats `attempt` until its events fit into `budget`, for at most `timeout`.
+/// Repeats `attempt` until its events fit into `budget`, for at most `timeout`. Returns `None` if
+/// the read lacked memory or time, which says nothing about the group's leader.
 pub(super) async fn read<F: Future<Output = Result<QueryResult, Unavailable>>>(
     budget: &MemoryBudget,
     timeout: Duration,
     mut attempt: impl FnMut() -> F,
-) -> Result<Page, OutOfMemory> {
+) -> Option<Page> {
     let account = Account::new(budget, 1);
-    let result = account.read(timeout, |_| attempt(), lookup::memory_bytes).await?;
-    Ok(Page { result, reservation: account.take() })
+    let mut attempts = 0;
+    let counted = |_| {
+        attempts += 1;
+        attempt()
+    };
+    let result = account.read(timeout, counted, lookup::memory_bytes).await.ok()?;
+    let has_found_events = attempts > 1 || account.prepaid_bytes() > 0;
+    match result {
+        Err(Unavailable::Busy { .. }) => None,
+        Err(_) if has_found_events => None,
+        result => Some(Page { result, reservation: account.take() }),
+    }
 }
 
 /// Ties the reservation to the events' keys, so that it lasts until all watchers have sent them.

@@ -222,8 +222,15 @@ impl Lookup for LookupService {
         let deadline = Instant::now() + super::timeout(timeout_ms);
         let job = job_of(&query, group.gid, deadline, tenant.into());
         let account = Account::new(&self.0.options.memory.responses, REPLY_COPIES);
-        let attempt = |_| serve(&self.0, Arc::clone(&group), query.clone(), freshness, job);
-        let served = account.read(super::timeout(timeout_ms), attempt, memory_bytes).await;
+        let mut attempts = 0;
+        let attempt = |_| {
+            attempts += 1;
+            serve(&self.0, Arc::clone(&group), query.clone(), freshness, job)
+        };
+        let served = account.read(super::timeout(timeout_ms), attempt, memory_bytes).await.ok();
+        // A read that has found rows lacked memory or time, and not a leader.
+        let has_found_rows = attempts > 1 || account.prepaid_bytes() > 0;
+        let served = served.filter(|served| served.is_ok() || !has_found_rows);
         let result = match served.unwrap_or(Err(Unavailable::Busy { group: group.gid })) {
             Ok(Ok(reply)) => Wire::Reply(reply.to_bytes()),
             Ok(Err(error)) => Wire::Error(error.to_bytes()),
