@@ -53,9 +53,6 @@ pub(crate) const SCRAPES_MAX: usize = 2;
 /// cannot fill the queues that clients' reads need.
 pub(crate) const HEALTH_READS_MAX: usize = 16;
 
-/// The memory for the bodies of all requests that need no credentials.
-pub(crate) const PUBLIC_BODY_BYTES: usize = 4 << 20;
-
 /// The most requests without credentials that may be slow. It fits the logins after a restart.
 pub(crate) const SLOW_PUBLIC_REQUESTS_MAX: usize = 1024;
 

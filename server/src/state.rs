@@ -5,7 +5,6 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use api::budget::MemoryBudget;
 use api::meter::Counter;
 use api::throttle::Throttle;
 use axum::http::HeaderValue;
@@ -18,6 +17,7 @@ use crate::auth::code::AdminCode;
 use crate::auth::password::Passwords;
 use crate::auth::pool::PerPool;
 use crate::auth::quota::Quotas;
+use crate::auth::reserve::Reserves;
 use crate::auth::revocation::Revocations;
 use crate::auth::throttle::AuthThrottle;
 use crate::backend::Backend;
@@ -29,8 +29,7 @@ use crate::metrics::plaintext::PlaintextListeners;
 use crate::metrics::requests::{ETCD_OPS, OPS, Requests};
 use crate::metrics::store::StoreMeters;
 use crate::options::{
-    GRPC_STREAMS_MAX, HEALTH_READS_MAX, Options, PUBLIC_BODY_BYTES, SCRAPES_MAX,
-    SLOW_PUBLIC_REQUESTS_MAX,
+    GRPC_STREAMS_MAX, HEALTH_READS_MAX, Options, SCRAPES_MAX, SLOW_PUBLIC_REQUESTS_MAX,
 };
 
 /// The service, options, limits and counters of one server.
@@ -60,7 +59,7 @@ pub(crate) struct ServerState {
     pub(crate) revocations: Revocations,
     /// Permits for slow requests without credentials.
     pub(crate) slow_public_requests: Semaphore,
-    pub(crate) public_body_bytes: MemoryBudget,
+    pub(crate) reserves: Reserves,
     pub(crate) auth_throttle: AuthThrottle,
     pub(crate) passwords: Arc<Passwords>,
     pub(crate) admin_code: Option<AdminCode>,
@@ -116,7 +115,7 @@ impl ServerState {
             quotas: Quotas::new(&options),
             revocations: Revocations::default(),
             slow_public_requests: Semaphore::new(SLOW_PUBLIC_REQUESTS_MAX),
-            public_body_bytes: MemoryBudget::new(PUBLIC_BODY_BYTES),
+            reserves: Reserves::new(),
             auth_throttle: AuthThrottle::default(),
             passwords: Arc::default(),
             admin_code: options.admin_code_file.clone().map(AdminCode::new),

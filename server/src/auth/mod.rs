@@ -4,7 +4,7 @@
 //! * [`identity`] resolves them to a [`principal`], which checks its permissions, and [`range`]
 //!   restricts its scans.
 //! * [`quota`] limits each principal, and [`throttle`] slows down failed authentication.
-//! * [`pool`] keeps urgent requests apart from bulk work.
+//! * [`pool`] keeps urgent requests apart from bulk work, and [`reserve`] has their memory.
 //! * [`revocation`] reports when credentials that are in use stop working.
 //! * [`password`] checks the passwords of users.
 //! * [`code`] identifies the operator where there are no client certificates.
@@ -18,6 +18,7 @@ pub(crate) mod principal;
 pub(crate) mod quota;
 pub(crate) mod range;
 mod rate;
+pub(crate) mod reserve;
 pub(crate) mod revocation;
 pub(crate) mod throttle;
 

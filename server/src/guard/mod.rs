@@ -35,6 +35,7 @@ use crate::auth::identity::Identity;
 use crate::auth::pool::Pool;
 use crate::auth::principal::{Need, Principal};
 use crate::auth::quota::{Allowance, SharePermit};
+use crate::auth::reserve::ReserveUse;
 use crate::auth::revocation::Revocation;
 use crate::http::auth_codes::UNKNOWN_TOKEN;
 use crate::http::error::HttpError;
@@ -59,6 +60,7 @@ pub(crate) struct Guard {
     /// Larger results of a transaction are omitted.
     pub(crate) result_bytes_max: usize,
     allowance: Allowance,
+    reserves: ReserveUse,
     account: OnceLock<Account>,
 }
 
@@ -102,6 +104,7 @@ impl Guard {
             is_read_only: false,
             result_bytes_max: TXN_RESULT_BYTES_MAX,
             allowance,
+            reserves: state.reserves.select(pool, &state.options.memory),
             account: OnceLock::new(),
         })
     }
@@ -165,14 +168,17 @@ impl Guard {
 
     /// Returns the memory budget for the request body.
     pub(crate) fn body_budget(&self) -> &MemoryBudget {
-        if self.pool == Pool::Public {
-            return &self.state.public_body_bytes;
+        if let Some(reserve) = &self.reserves.body {
+            return reserve;
         }
         self.allowance.quota().map_or(&self.state.options.memory.requests, |quota| &quota.bodies)
     }
 
     /// Returns the memory budget for the response body.
     pub(crate) fn response_budget(&self) -> &MemoryBudget {
+        if let Some(reserve) = &self.reserves.response {
+            return reserve;
+        }
         self.allowance
             .quota()
             .map_or(&self.state.options.memory.responses, |quota| &quota.responses)
