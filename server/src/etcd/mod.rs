@@ -196,7 +196,8 @@ impl Exchange {
         if method == Method::Authenticate {
             return serving.await;
         }
-        supervision.run(method.writes(), serving).await?
+        let response = supervision.run(method.writes(), serving).await??;
+        Ok(supervision.attach(response))
     }
 
     async fn serve(

@@ -94,7 +94,7 @@ impl GrpcEndpoint {
         let result = result.unwrap_or_else(|error| Err(status::of(&error)));
         let mut response = result.unwrap_or_else(Status::into_http);
         status::complete(response.headers_mut(), is_repeat);
-        hold(response, account.take())
+        supervision.attach(hold(response, account.take()))
     }
 
     async fn admit(

@@ -41,6 +41,7 @@ use crate::http::auth_codes::UNKNOWN_TOKEN;
 use crate::http::error::HttpError;
 use crate::state::ServerState;
 
+pub(crate) use supervision::Supervision;
 pub(crate) use watch::{Guarded, StreamPermit};
 
 /// One request's access to the service. It counts against its principal's share of the requests.

@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::response::Response;
 use tokio::time::timeout;
 
 use super::Guard;
@@ -20,6 +21,7 @@ use crate::state::ServerState;
 const SLOW_AFTER: Duration = Duration::from_secs(1);
 
 /// The condition under which a slow request may go on.
+#[derive(Clone)]
 pub(crate) enum Supervision {
     /// Auth is disabled, or this is an admin call, which may itself revoke its token.
     None,
@@ -64,7 +66,16 @@ impl Supervision {
         }
     }
 
-    async fn violation(&self) -> HttpError {
+    /// Passes the supervision of credentials on to the connection that sends `response`.
+    pub(crate) fn attach(self, mut response: Response) -> Response {
+        if matches!(self, Self::Credentials(..)) {
+            response.extensions_mut().insert(self);
+        }
+        response
+    }
+
+    /// Waits until the condition no longer holds.
+    pub(crate) async fn violation(&self) -> HttpError {
         match self {
             Self::None => std::future::pending().await,
             Self::Credentials(state, credentials) => state.revocations.of(credentials).wait().await,

@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::options::{CLOSE_GRACE, PING_INTERVAL, Timeouts};
 
@@ -224,6 +225,22 @@ impl Busy {
     /// Records that the peer has read all of the response so far. More may follow.
     pub(crate) fn caught_up(&self) {
         self.set_unread_since(None);
+    }
+
+    /// Returns a function that resets the request's stream, or cancels `connection` in HTTP/1.1.
+    pub(super) fn aborter(&self, connection: CancellationToken) -> impl FnOnce() + use<> {
+        let activity = Arc::clone(&self.activity);
+        let request = self.request;
+        move || {
+            let mut state = activity.state.lock();
+            let task = state.requests.get_mut(&request).and_then(|open| open.task.take());
+            if !state.http2 {
+                connection.cancel();
+            }
+            // A task that ends takes the lock.
+            drop(state);
+            task.iter().for_each(JoinHandle::abort);
+        }
     }
 
     fn set_unread_since(&self, since: Option<Instant>) {

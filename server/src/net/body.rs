@@ -14,6 +14,7 @@ use linger::Arrival;
 use tokio::time::Instant;
 
 use super::activity::Busy;
+use super::cutoff::Cutoff;
 
 /// The size of a piece, and of the send buffer of an HTTP/2 stream.
 pub(super) const PIECE_BYTES: usize = 64 << 10;
@@ -28,12 +29,18 @@ pub(super) struct TrackedBody {
     /// In HTTP/1.1 a frame is a chunk, and etcd3gw needs each message of a watch in one.
     may_split: bool,
     arrival: Arc<Arrival<Busy>>,
+    cutoff: Option<Cutoff>,
 }
 
 impl TrackedBody {
-    pub(super) fn new(body: BoxedBody, may_split: bool, arrival: Arc<Arrival<Busy>>) -> Self {
+    pub(super) fn new(
+        body: BoxedBody,
+        may_split: bool,
+        arrival: Arc<Arrival<Busy>>,
+        cutoff: Option<Cutoff>,
+    ) -> Self {
         arrival.kept.progressed(Instant::now());
-        Self { body, rest: Bytes::new(), may_split, arrival }
+        Self { body, rest: Bytes::new(), may_split, arrival, cutoff }
     }
 
     fn poll_piece(&mut self, cx: &mut Context<'_>) -> Poll<NextFrame> {
@@ -41,6 +48,9 @@ impl TrackedBody {
             let Some(frame) = ready!(Pin::new(&mut self.body).poll_frame(cx)?) else {
                 return Poll::Ready(None);
             };
+            if let (Some(cutoff), Some(data)) = (&mut self.cutoff, frame.data_ref()) {
+                cutoff.sent(data.len(), &self.arrival.kept);
+            }
             match frame.data_ref() {
                 Some(data) if self.may_split && data.len() > PIECE_BYTES => {
                     self.rest = data.clone()

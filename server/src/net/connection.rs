@@ -42,6 +42,7 @@ use crate::http::proxy::Caller;
 use crate::metrics::expiry::Role;
 use crate::net::activity::{Activity, Overdue};
 use crate::net::body::{PIECE_BYTES, TrackedBody};
+use crate::net::cutoff::Cutoff;
 use crate::net::plain;
 use crate::net::slots::{NoSlot, Slot};
 use crate::net::streams::StreamLimits;
@@ -110,7 +111,8 @@ impl ListenerContext {
         }
         match opened {
             Ok((stream, caller)) => {
-                let serving = Box::pin(self.serve_http(stream, activity, caller, slot));
+                let serving =
+                    Box::pin(self.serve_http(stream, activity, caller, slot, cut.clone()));
                 cut.run_until_cancelled(serving).await;
             }
             Err(error) => self.handshake_failed(remote, &error),
@@ -168,12 +170,20 @@ impl ListenerContext {
         }
     }
 
-    async fn serve_http<I>(&self, stream: I, activity: Arc<Activity>, caller: Caller, slot: Slot)
-    where
+    async fn serve_http<I>(
+        &self,
+        stream: I,
+        activity: Arc<Activity>,
+        caller: Caller,
+        slot: Slot,
+        cut: CancellationToken,
+    ) where
         I: AsyncRead + AsyncWrite + Unpin + 'static,
     {
         let limits = StreamLimits::new(slot, caller.is_proxy);
         let router = self.routes.for_connection(caller);
+        // Cloning the token itself would take a lock for each request.
+        let cut = Arc::new(cut);
         let service = service_fn(|mut request: Request<Incoming>| {
             let http2 = request.version() == Version::HTTP_2;
             let is_endless = is_endless(request.method(), request.uri());
@@ -186,9 +196,12 @@ impl ListenerContext {
                 Err(error) => drop(request.extensions_mut().insert(Rejected(error))),
             }
             let (request, arrival) = linger::watch(request, busy);
+            let cut = Arc::clone(&cut);
             router.clone().call(request.map(BoxedBody::new)).map_ok(move |mut response| {
                 arrival.set_connection_header(&mut response);
-                response.map(|body| TrackedBody::new(body, http2 || !is_endless, arrival))
+                let supervision = response.extensions_mut().remove();
+                let cutoff = supervision.map(|supervision| Cutoff::new(supervision, cut));
+                response.map(|body| TrackedBody::new(body, http2 || !is_endless, arrival, cutoff))
             })
         });
         activity.ready(Instant::now());

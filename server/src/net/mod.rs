@@ -2,11 +2,13 @@
 //!
 //! [`serve`] accepts a connection if [`slots`] has one free. [`connection`] sets up [`tls`] and
 //! runs HTTP on it, with the timeout that [`activity`] picks and the limits of [`streams`].
-//! [`body`] reports how far the peer has read each response.
+//! [`body`] reports how far the peer has read each response, and [`cutoff`] ends one whose
+//! credentials were revoked.
 
 pub(crate) mod activity;
 mod body;
 mod connection;
+mod cutoff;
 mod plain;
 pub mod serve;
 pub(crate) mod slots;

@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 
 use crate::auth::Need;
 use crate::auth::credentials::Credentials;
-use crate::guard::Guard;
+use crate::guard::{Guard, Supervision};
 use crate::http::context::RequestContext;
 use crate::http::error::HttpError;
 use crate::http::reply::Reply;
@@ -90,9 +90,10 @@ impl Endpoint {
             Api::Rows | Api::Rest(_) => Some(state.rest_requests.begin()),
             Api::Node => None,
         };
+        let mut supervision = Supervision::None;
         let result = match admitted {
             Ok((guard, protected)) => {
-                let supervision = guard.supervision(protected.need);
+                supervision = guard.supervision(protected.need);
                 let mut request = Request::new(guard, &context, &head, body, timer.as_mut());
                 if let Api::Rest(op) = self.api {
                     request.set_op(op);
@@ -112,7 +113,8 @@ impl Endpoint {
             (None, Err(error)) => state.count(error),
             (None, Ok(_)) => {}
         }
-        result.unwrap_or_else(|error| self.render(&error, &head)).into_response()
+        supervision
+            .attach(result.unwrap_or_else(|error| self.render(&error, &head)).into_response())
     }
 
     async fn admit(

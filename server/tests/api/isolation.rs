@@ -1,8 +1,12 @@
 //! Tests that bulk work blocks no urgent request, and that work ends with its credentials.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use api::ShardId;
 use api::auth::{Change, TokenHash};
+use api::service::{Row, WatchMessage};
+use api::watch::{Event, EventKind};
 use fake::Fault;
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
@@ -13,6 +17,7 @@ use tonic::Code;
 use crate::auth::{by, closed, revoke, rules};
 use crate::grpc::client;
 use crate::harness::{Node, read_until, start_with};
+use crate::watch::progress;
 
 const ENDLESS_BODY: &str = "Transfer-Encoding: chunked\r\nExpect: 100-continue\r\n";
 
@@ -136,4 +141,22 @@ async fn uploads_without_credentials_get_little_memory() {
     let (rejected, _, _unfinished) = futures::future::select_all(uploads).await;
     assert!(rejected.starts_with("HTTP/1.1 429"), "{rejected}");
     assert_eq!(by("app", &node, "PUT /v1/kv/c/k", &"v".repeat(1 << 20)).await.status, 204);
+}
+
+#[tokio::test]
+async fn an_unread_watch_ends_with_its_token() {
+    let node = closed(rules("read", &[""])).await;
+    let feed = node.fake.next_watch();
+    let row = Row { key: "k".into(), value: vec![b'v'; 1 << 20].into(), ..Row::default() };
+    let event = Arc::new(Event { shard: ShardId(0), kind: EventKind::Put, row, previous: None });
+    for _ in 0..64 {
+        feed.send(Ok(WatchMessage { events: vec![Arc::clone(&event)], ..progress("8") })).unwrap();
+    }
+    let mut socket = begin(&node, "app", "GET /v1/watch/c", "").await;
+    read_until(&mut socket, "vvv").await;
+    // The node fills the socket's buffers meanwhile.
+    sleep(Duration::from_secs(1)).await;
+    revoke(&node);
+    let before_the_stall_timeout = Duration::from_secs(25);
+    tokio::time::timeout(before_the_stall_timeout, feed.closed()).await.unwrap();
 }
