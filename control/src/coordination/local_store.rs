@@ -12,10 +12,11 @@ pub(crate) async fn describe(node: &Node, name: &str) -> Option<LocalStore> {
     let meta = cluster.meta().ok()?;
     let gid = meta.owner(Layout::Ordered.shard(name, b""))?;
     let collection = meta.collection(name).filter(|found| found.settings.layout == Layout::Ordered);
+    let quota_bytes = collection.and_then(|found| found.quota_bytes).unwrap_or(u64::MAX);
     let mut store = LocalStore {
         position: Some(LogPosition { group: gid, term: 0, index: 0 }),
         leader: node.live_leader(&cluster, gid),
-        bytes_max: node.options.storage.map_bytes as u64,
+        bytes_max: quota_bytes.min(node.options.storage.map_bytes as u64),
         ..LocalStore::default()
     };
     let Ok(group) = cluster.group(gid) else { return Some(store) };

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use api::Unavailable;
 use api::cluster::Node;
+use api::quota::QuotaUsage;
 use api::service::{Call, Check, Description};
 use api::wire::etcd::alarm_request::AlarmAction;
 use api::wire::etcd::{self as wire, AlarmType};
@@ -110,8 +111,10 @@ pub(super) async fn status(session: &Arc<Session>) -> Result<wire::StatusRespons
         session.guard.local_store(call, name).await
     });
     let mut store = local.await?;
+    let mut quota = store.stats.map(|stats| QuotaUsage::new(store.bytes_max, stats));
     let is_leaderless = store.position.is_some() && store.leader.is_none();
     if !is_leaderless && let Some(current) = describe_briefly(session).await? {
+        quota = current.quota();
         store.position = current.position;
         store.stats = Some(current.stats);
         store.revision = current.revision.unwrap_or_default();
@@ -120,8 +123,13 @@ pub(super) async fn status(session: &Arc<Session>) -> Result<wire::StatusRespons
     let stats = store.stats.unwrap_or_default();
     // etcd's file is never empty, and clients take 0 for an error.
     let size = (stats.bytes + stats.history_bytes).max(1).cast_signed();
+    let header = session.store.header(store.revision);
+    let mut errors = Vec::from_iter(store.leader.is_none().then(|| NO_LEADER.to_owned()));
+    if is_full(&session.store, quota) {
+        errors.push(format!("memberID:{} alarm:NOSPACE ", header.unwrap_or_default().member_id));
+    }
     Ok(wire::StatusResponse {
-        header: session.store.header(store.revision),
+        header,
         version: VERSION.to_owned(),
         db_size: size,
         db_size_in_use: size,
@@ -129,7 +137,7 @@ pub(super) async fn status(session: &Arc<Session>) -> Result<wire::StatusRespons
         raft_index: position.index,
         raft_applied_index: position.index,
         raft_term: position.term,
-        errors: Vec::from_iter(store.leader.is_none().then(|| NO_LEADER.to_owned())),
+        errors,
         is_learner: false,
     })
 }
@@ -146,8 +154,14 @@ async fn describe_briefly(session: &Arc<Session>) -> Result<Option<Description>,
     }
 }
 
-/// Lists `NOSPACE` while this node rejects writes for lack of space, or the store has used up its
-/// quota. That ends by itself, so disarming it does nothing.
+/// Whether this node rejects writes for lack of space, or the store has used up its quota.
+fn is_full(store: &Store, quota: Option<QuotaUsage>) -> bool {
+    let checks = store.state.service.readiness();
+    quota.is_some_and(|usage| usage.exceeded)
+        || checks.iter().any(|check| check.name == Check::STORAGE && check.failure.is_some())
+}
+
+/// Lists `NOSPACE` while the store [`is_full`]. That ends by itself, so disarming it does nothing.
 pub(super) async fn alarms(
     session: &Arc<Session>,
     request: wire::AlarmRequest,
@@ -158,9 +172,7 @@ pub(super) async fn alarms(
     let described = described.await?;
     let header = session.store.header(described.revision.unwrap_or_default());
     let status = session.store.state.service.status();
-    let checks = session.store.state.service.readiness();
-    let is_full = described.quota().is_some_and(|usage| usage.exceeded)
-        || checks.iter().any(|check| check.name == Check::STORAGE && check.failure.is_some());
+    let is_full = is_full(&session.store, described.quota());
     let is_listed = match AlarmAction::try_from(request.action) {
         Ok(AlarmAction::Get) => is_full && request.alarm() != AlarmType::Corrupt,
         Ok(AlarmAction::Deactivate) => false,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
+use tests::scrape::Page;
 use tests::{Client, Cluster, Options, Protocol};
 
 const READY_MAX: Duration = Duration::from_secs(20);
@@ -76,4 +77,29 @@ async fn each_etcd_port_serves_only_its_store_and_a_taken_one_is_skipped() {
     cluster.resume(&[]).await;
     let warning = format!("without an etcd port: port {port} is in use by");
     assert!(cluster.dev_output().contains(&warning), "{}", cluster.dev_output());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_etcd_ports_metrics_show_the_quota_and_need_the_monitor_permission() {
+    let mut cluster = Cluster::start_with(Options::default().nodes(1).groups(1)).await;
+    let [url] = cluster.listen_etcd(0, ["http://"]).await;
+    let etcd = Client::plain(&url, Protocol::Http1);
+    let rdbctl = async |arguments: &str| {
+        let operator = "--cert cluster/certs/admin.crt --key cluster/certs/admin.key";
+        let output = cluster.shell_beside(&format!("rdbctl {arguments} {operator}")).await;
+        assert_eq!(output.code, Some(0), "{}", output.err);
+    };
+    put(&etcd, &"AAAA".repeat(400_000)).await;
+    rdbctl("collections set etcd --quota 1MiB").await;
+    let status = etcd.request("POST", "/v3/maintenance/status", "").await.unwrap().text();
+    assert!(status.contains("alarm:NOSPACE"), "{status}");
+    let page = Page::parse(&etcd.page("/metrics").await.unwrap().text());
+    assert_eq!(page.value("etcd_server_quota_backend_bytes"), 1_048_576.0);
+    assert!(page.value("etcd_mvcc_db_total_size_in_bytes") > 1_200_000.0);
+
+    rdbctl("auth enable --closed").await;
+    for (permission, status) in [("read,write --on '*'", 401), ("monitor", 200)] {
+        rdbctl(&format!("auth role put anonymous --allow {permission}")).await;
+        assert_eq!(etcd.page("/metrics").await.unwrap().status, status, "{permission}");
+    }
 }

@@ -3,6 +3,7 @@
 //! Each series is a measurement of rdb. One that rdb has no equivalent of is left out.
 
 use api::metrics::{GroupMetrics, Metrics, PeerTraffic};
+use api::quota::QuotaUsage;
 use api::service::LocalStore;
 
 use super::catalogue::{Metric, MetricType, metrics};
@@ -30,7 +31,7 @@ metrics! {
     QUOTA: Gauge "etcd_server_quota_backend_bytes" [],
         "The store's quota, or storage.map_size if that is lower or there is no quota.";
     SIZE: Gauge "etcd_mvcc_db_total_size_in_bytes" [],
-        "The size of the store, at least 1. It excludes history, which is trimmed to make space.";
+        "The store's size as its quota counts it, at least 1. History is trimmed, so not counted.";
     SIZE_IN_USE: Gauge "etcd_mvcc_db_total_size_in_use_in_bytes" [],
         "The same size, because a store needs no defragmentation.";
     KEYS: Gauge "etcd_debugging_mvcc_keys_total" [],
@@ -97,7 +98,7 @@ fn of_consensus(page: &mut Exposition, store: &LocalStore, group: Option<&GroupM
 
 fn of_size(page: &mut Exposition, store: &LocalStore) {
     // An alert divides by the size.
-    let size = store.stats.map(|stats| stats.bytes.max(1));
+    let size = store.stats.map(|stats| QuotaUsage::new(store.bytes_max, stats).used_bytes.max(1));
     page.optional(&QUOTA, size.and(Some(store.bytes_max)));
     page.optional(&SIZE, size);
     page.optional(&SIZE_IN_USE, size);
