@@ -4,7 +4,7 @@
 
 use std::io::Read;
 
-use api::budget::{MemoryBudget, Reservation};
+use api::budget::{MemoryBudget, Reservation, Reserved, UNRESERVED_BYTES_MAX};
 use bytes::Bytes;
 use flate2::bufread::GzDecoder;
 use tonic::Code;
@@ -12,18 +12,7 @@ use tonic::Code;
 use super::error::Error;
 use crate::framing::intake::Unread;
 
-/// A message that counts against the budget while any part of it is in use.
-struct Decompressed {
-    bytes: Vec<u8>,
-    _reservation: Reservation,
-}
-
-impl AsRef<[u8]> for Decompressed {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
+/// The result counts against `budget` while any part of it is in use.
 pub(super) fn decompress(
     compressed: &[u8],
     bytes_max: usize,
@@ -35,7 +24,7 @@ pub(super) fn decompress(
         return Err(Error::too_large());
     }
     let mut reservation = Reservation::default();
-    if !budget.grow(&mut reservation, length) {
+    if length > UNRESERVED_BYTES_MAX && !budget.grow(&mut reservation, length) {
         return Err(Unread::Busy.into());
     }
     let mut bytes = vec![0; length];
@@ -45,7 +34,7 @@ pub(super) fn decompress(
     if !matches!(decoder.read(&mut [0]), Ok(0)) || !decoder.get_ref().is_empty() {
         return Err(invalid());
     }
-    Ok(Bytes::from_owner(Decompressed { bytes, _reservation: reservation }))
+    Ok(Bytes::from_owner(Reserved { bytes, reservation }))
 }
 
 #[cfg(test)]
