@@ -184,3 +184,33 @@ fn a_scan_of_uncached_rows_does_not_wait_for_each_page() {
     let (waits, pages) = (faults() - before, tables.rows.stat(&txn).unwrap().leaf_pages);
     assert!(usize::try_from(waits).unwrap() < pages / 4, "{waits} faults for {pages} pages");
 }
+
+#[test]
+fn a_huge_transaction_keeps_neither_all_its_keys_nor_all_its_pages_in_memory() {
+    let dir = tempfile::tempdir().unwrap();
+    let (environment, tables) = crate::tests::open(dir.path());
+    let txn = &mut environment.heed().write_txn().unwrap();
+    let mut memtable = Memtable::default();
+    let row = Row::new(COLLECTION, b"", 1, b"v");
+    let key = |number| [row_key(number), vec![0; 1_500]].concat();
+    // An idle transaction on a table with a row turns buffering on.
+    memtable.write(&tables, txn, (&key(0), &row), None, false).unwrap();
+    for _ in 0..2 {
+        memtable.write_back(&tables, txn, Limits::default()).unwrap();
+    }
+    for number in 1..15_000 {
+        memtable.write(&tables, txn, (&key(number), &row), None, false).unwrap();
+    }
+    assert!((4 << 20..16 << 20).contains(&memtable.buffered.bytes()));
+    let spilled_bytes = dir.path().join("data.mdb").metadata().unwrap().len();
+    assert!(spilled_bytes > 8 << 20, "{spilled_bytes}");
+
+    for number in 0..6_000 {
+        let place = place(&memtable, &tables, txn, &key(number)).unwrap();
+        memtable.remove(&tables, txn, &key(number), place).unwrap();
+    }
+    memtable.write_back(&tables, txn, Limits::default()).unwrap();
+    let reloaded = Memtable::load(&tables, txn).unwrap();
+    let all = (Bound::Unbounded, Bound::Unbounded);
+    assert_eq!(reloaded.range(&tables, txn, &all).unwrap().count(), 9_000);
+}
