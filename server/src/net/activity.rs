@@ -16,11 +16,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::streams::Permits;
 use crate::options::{CLOSE_GRACE, PING_INTERVAL, Timeouts};
 
 /// Pings keep a working HTTP/2 connection from being silent for this long, in either direction.
@@ -76,8 +76,8 @@ pub(crate) struct Busy {
     activity: Arc<Activity>,
     request: u64,
     is_endless: bool,
-    /// From the connection's limit on long-lived streams.
-    pub(super) permit: Option<OwnedSemaphorePermit>,
+    /// From the connection's limits on streams.
+    pub(super) permits: Permits,
 }
 
 /// Which kind of timeout has expired.
@@ -141,7 +141,7 @@ impl Activity {
         state.requests.insert(request, OpenRequest::default());
         state.http2 = http2;
         state.phase = Phase::Busy(now);
-        Busy { activity: Arc::clone(self), request, is_endless: false, permit: None }
+        Busy { activity: Arc::clone(self), request, is_endless: false, permits: Permits::default() }
     }
 
     /// Records the task that serves the latest request, unless that has ended already.

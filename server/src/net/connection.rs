@@ -20,7 +20,7 @@ use api::wire::is_endless;
 use axum::body::Body as BoxedBody;
 use certificates::Expiry;
 use certificates::handshake::{self, PLAIN_HTTP};
-use futures::TryFutureExt;
+use futures::{FutureExt, TryFutureExt, future};
 use hyper::body::Incoming;
 use hyper::rt::Executor;
 use hyper::service::service_fn;
@@ -37,7 +37,6 @@ use tokio_util::sync::CancellationToken;
 use tower::Service;
 use tracing::{debug, info, warn};
 
-use crate::http::context::Rejected;
 use crate::http::proxy::Caller;
 use crate::metrics::expiry::Role;
 use crate::net::activity::{Activity, Overdue};
@@ -45,7 +44,7 @@ use crate::net::body::{PIECE_BYTES, TrackedBody};
 use crate::net::cutoff::Cutoff;
 use crate::net::plain;
 use crate::net::slots::{NoSlot, Slot};
-use crate::net::streams::StreamLimits;
+use crate::net::streams::{SharedStreams, StreamLimits};
 use crate::net::tls::{TRUSTED, Tls};
 use crate::options::{
     ERROR_RESET_STREAMS_MAX, HEADER_BYTES_MAX, PING_INTERVAL, PING_TIMEOUT, RESET_STREAMS_MAX,
@@ -63,6 +62,7 @@ const WINDOW_BYTES: u32 = 8 << 20;
 pub(crate) struct ListenerContext {
     pub(crate) routes: Routes,
     pub(crate) tls: Option<Arc<Tls>>,
+    pub(crate) streams: SharedStreams,
     pub(crate) handshakes_log: Throttle,
     pub(crate) slots_log: Throttle,
     /// When cancelled, connections finish their open requests and close.
@@ -180,7 +180,7 @@ impl ListenerContext {
     ) where
         I: AsyncRead + AsyncWrite + Unpin + 'static,
     {
-        let limits = StreamLimits::new(slot, caller.is_proxy);
+        let limits = StreamLimits::new(slot, caller.is_proxy, self.streams.clone());
         let router = self.routes.for_connection(caller);
         // Cloning the token itself would take a lock for each request.
         let cut = Arc::new(cut);
@@ -191,18 +191,21 @@ impl ListenerContext {
             if is_endless {
                 busy.set_endless();
             }
-            match limits.admit(request.uri().path(), is_endless) {
-                Ok(permit) => busy.permit = permit,
-                Err(error) => drop(request.extensions_mut().insert(Rejected(error))),
-            }
+            let Some(permits) = limits.admit(&mut request, is_endless) else {
+                return future::err(io::Error::other("too many unread errors")).right_future();
+            };
+            busy.permits = permits;
             let (request, arrival) = linger::watch(request, busy);
             let cut = Arc::clone(&cut);
-            router.clone().call(request.map(BoxedBody::new)).map_ok(move |mut response| {
-                arrival.set_connection_header(&mut response);
-                let supervision = response.extensions_mut().remove();
-                let cutoff = supervision.map(|supervision| Cutoff::new(supervision, cut));
-                response.map(|body| TrackedBody::new(body, http2 || !is_endless, arrival, cutoff))
-            })
+            let responding =
+                router.clone().call(request.map(BoxedBody::new)).map_ok(move |mut response| {
+                    arrival.set_connection_header(&mut response);
+                    let supervision = response.extensions_mut().remove();
+                    let cutoff = supervision.map(|supervision| Cutoff::new(supervision, cut));
+                    response
+                        .map(|body| TrackedBody::new(body, http2 || !is_endless, arrival, cutoff))
+                });
+            responding.map_err(io::Error::other).left_future()
         });
         activity.ready(Instant::now());
         let http = http(StreamExecutor(Arc::clone(&activity)));

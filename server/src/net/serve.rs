@@ -31,6 +31,7 @@ use crate::metrics::counters::Counters;
 use crate::metrics::expiry::Expiries;
 use crate::net::connection::ListenerContext;
 use crate::net::slots::{ConnectionSlots, Slot};
+use crate::net::streams::SharedStreams;
 use crate::net::tls::Tls;
 use crate::options::{BadOption, Options};
 use crate::router::Routes;
@@ -50,6 +51,7 @@ const CUT_TIME: Duration = Duration::from_secs(1);
 pub struct Server {
     state: Arc<ServerState>,
     slots: Arc<ConnectionSlots>,
+    streams: SharedStreams,
     accept_log: Throttle,
 }
 
@@ -66,11 +68,12 @@ impl Server {
     /// Creates a server for `service`, or fails if an option is invalid.
     pub fn new(service: Arc<impl Service>, options: Options) -> Result<Self, BadOption> {
         options.validate()?;
+        let streams = SharedStreams::new(&options);
         let slots = ConnectionSlots::new(&options);
         let command_ops = VERBS.iter().map(|verb| verb.op).collect();
         let state = Arc::new(ServerState::new(Arc::new(service), options, command_ops));
         state.service.set_reporter(reports::reporter(&state));
-        Ok(Self { state, slots, accept_log: Throttle::default() })
+        Ok(Self { state, slots, streams, accept_log: Throttle::default() })
     }
 
     /// Returns the counters of connections and calls.
@@ -140,6 +143,7 @@ impl Server {
         let context = Arc::new(ListenerContext {
             routes,
             tls,
+            streams: self.streams.clone(),
             handshakes_log: Throttle::default(),
             slots_log: Throttle::default(),
             drain: CancellationToken::new(),

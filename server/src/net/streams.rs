@@ -1,18 +1,22 @@
-//! Limits the long-lived streams of one connection.
+//! Limits the streams of one connection.
 //!
 //! An HTTP/2 client queues its calls once [`STREAMS_MAX`] are open, and would wait forever behind
 //! streams that do not end. So those are rejected earlier, and watches before the others, because
 //! leases depend on a keepalive stream. `deploy/haproxy.cfg` has the same limits.
+//!
+//! A request takes memory before it is admitted and until its response is read. So each connection
+//! has a few calls of its own, and shares the further ones with all others.
 
 use std::sync::Arc;
 
-use axum::http::StatusCode;
+use axum::http::{Request, StatusCode};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::slots::Slot;
+use crate::http::context::Rejected;
 use crate::http::error::HttpError;
-use crate::options::STREAMS_MAX;
+use crate::options::{Options, STREAMS_MAX};
 
 /// The most watches on one connection, including calls that wait for a lock without a timeout.
 const WATCHES_MAX: usize = 3500;
@@ -21,6 +25,15 @@ const WATCHES_MAX: usize = 3500;
 const OTHERS_MAX: usize = 300;
 
 const _: () = assert!(WATCHES_MAX + OTHERS_MAX + 256 <= STREAMS_MAX as usize, "short calls fit");
+
+/// The short calls that a connection may have open, whatever other connections do.
+const OWN_CALLS: usize = 4;
+
+/// The most calls that one connection takes from the reserve.
+const RESERVE_CALLS_MAX: usize = 28;
+
+/// The node's memory for each shared call, which takes about a quarter of that.
+const BYTES_PER_CALL: usize = 64 << 10;
 
 /// The long-lived streams that are not watches.
 const OTHERS: [&str; 6] = [
@@ -32,6 +45,16 @@ const OTHERS: [&str; 6] = [
     "/rdb.v1.Kv/Stream",
 ];
 
+/// The permits that all connections of a node share.
+#[derive(Clone, Debug)]
+pub(crate) struct SharedStreams {
+    calls: Arc<Semaphore>,
+    /// For when a few connections have used up `calls`.
+    reserve: Arc<Semaphore>,
+    /// For errors that their clients have yet to read.
+    rejections: Arc<Semaphore>,
+}
+
 /// The limits of one connection.
 pub(super) struct StreamLimits {
     /// Only the connection's task takes this lock. hyper's service has no mutable access.
@@ -39,30 +62,64 @@ pub(super) struct StreamLimits {
     is_proxy: bool,
     watches: Arc<Semaphore>,
     others: Arc<Semaphore>,
+    own_calls: Arc<Semaphore>,
+    reserve_calls: Arc<Semaphore>,
+    shared: SharedStreams,
+}
+
+/// What a request holds until it ends.
+#[derive(Debug, Default)]
+pub(super) struct Permits {
+    _own: Option<OwnedSemaphorePermit>,
+    _shared: Option<OwnedSemaphorePermit>,
+}
+
+impl SharedStreams {
+    pub(crate) fn new(options: &Options) -> Self {
+        Self::with_calls((options.memory.limit_bytes / BYTES_PER_CALL).max(options.requests_max))
+    }
+
+    fn with_calls(calls: usize) -> Self {
+        Self {
+            calls: semaphore(calls),
+            reserve: semaphore(calls / 4),
+            rejections: semaphore(calls / 2),
+        }
+    }
 }
 
 impl StreamLimits {
-    pub(super) fn new(slot: Slot, is_proxy: bool) -> Self {
+    pub(super) fn new(slot: Slot, is_proxy: bool, shared: SharedStreams) -> Self {
         Self {
             slot: Mutex::new(slot),
             is_proxy,
-            watches: Arc::new(Semaphore::new(WATCHES_MAX)),
-            others: Arc::new(Semaphore::new(OTHERS_MAX)),
+            watches: semaphore(WATCHES_MAX),
+            others: semaphore(OTHERS_MAX),
+            // The gateway has one connection for all of its clients, and for its health checks.
+            own_calls: semaphore(if is_proxy { usize::MAX } else { OWN_CALLS }),
+            reserve_calls: semaphore(RESERVE_CALLS_MAX),
+            shared,
         }
     }
 
-    /// Admits a request. A long-lived one must hold its permit until it ends.
-    pub(super) fn admit(
-        &self,
-        path: &str,
-        is_endless: bool,
-    ) -> Result<Option<OwnedSemaphorePermit>, HttpError> {
+    /// Admits a request, or marks it as [`Rejected`]. Without permits, its stream must be reset.
+    pub(super) fn admit<B>(&self, request: &mut Request<B>, is_endless: bool) -> Option<Permits> {
+        match self.try_admit(request.uri().path(), is_endless) {
+            Ok(permits) => Some(permits),
+            Err(error) => {
+                request.extensions_mut().insert(Rejected(error));
+                self.admit_rejection()
+            }
+        }
+    }
+
+    fn try_admit(&self, path: &str, is_endless: bool) -> Result<Permits, HttpError> {
         let permits = if OTHERS.contains(&path) {
-            &self.others
+            take_own(&self.others)
         } else if !is_endless {
-            return Ok(None);
+            self.admit_call()
         } else if !self.is_proxy || self.slot.lock().admit_proxy_watch() {
-            &self.watches
+            take_own(&self.watches)
         } else {
             let busy = HttpError::busy(
                 "busy: the node has no connection left for a watch through the proxy; try again, \
@@ -71,8 +128,61 @@ impl StreamLimits {
             // etcd's clients retry only this status, and the proxy then picks another node.
             return Err(HttpError { status: StatusCode::SERVICE_UNAVAILABLE, ..busy });
         };
-        Arc::clone(permits).try_acquire_owned().map(Some).map_err(|_| {
+        permits.ok_or_else(|| {
             HttpError::busy("busy: too many open streams on this connection; open another one")
         })
+    }
+
+    fn admit_call(&self) -> Option<Permits> {
+        take_own(&self.own_calls).or_else(|| take_shared(&self.shared.calls)).or_else(|| {
+            Some(Permits {
+                _own: Some(take(&self.reserve_calls)?),
+                ..take_shared(&self.shared.reserve)?
+            })
+        })
+    }
+
+    fn admit_rejection(&self) -> Option<Permits> {
+        take_shared(&self.shared.rejections).or_else(|| take_own(&self.own_calls))
+    }
+}
+
+fn semaphore(permits: usize) -> Arc<Semaphore> {
+    Arc::new(Semaphore::new(permits.min(Semaphore::MAX_PERMITS)))
+}
+
+fn take(semaphore: &Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
+    Arc::clone(semaphore).try_acquire_owned().ok()
+}
+
+fn take_own(semaphore: &Arc<Semaphore>) -> Option<Permits> {
+    Some(Permits { _own: Some(take(semaphore)?), _shared: None })
+}
+
+fn take_shared(semaphore: &Arc<Semaphore>) -> Option<Permits> {
+    Some(Permits { _own: None, _shared: Some(take(semaphore)?) })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::iter::from_fn;
+
+    use super::*;
+    use crate::net::slots::ConnectionSlots;
+
+    #[test]
+    fn calls_and_rejections_are_bounded_but_every_connection_keeps_some() {
+        let slots = ConnectionSlots::new(&Options::new("n1"));
+        let shared = SharedStreams::with_calls(8 * RESERVE_CALLS_MAX);
+        let connections = [(); 3].map(|()| {
+            StreamLimits::new(slots.take([127, 0, 0, 1].into()).unwrap(), false, shared.clone())
+        });
+        let fill = |limits: &StreamLimits| Vec::from_iter(from_fn(|| limits.admit_call()));
+        let calls = connections.each_ref().map(fill);
+        assert_eq!(calls.each_ref().map(Vec::len), [256, 32, OWN_CALLS]);
+        let rejections = Vec::from_iter(from_fn(|| connections[0].admit_rejection()));
+        assert_eq!(rejections.len(), 4 * RESERVE_CALLS_MAX);
+        drop(calls);
+        assert_eq!(fill(&connections[2]).len(), 256);
     }
 }

@@ -137,10 +137,9 @@ async fn the_proxys_limits_on_request_streams_and_connections_leave_watches_open
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_beyond_the_nodes_limit_is_canceled_alone() {
-    let cluster = Cluster::start_with(one_node().set("limits.watches_max", "2")).await;
+    let cluster = Cluster::start_with(one_node().set("limits.watches_max", "1")).await;
     let proxy = Proxy::for_first_node(&cluster, &[]).await;
     let link = connect(&cluster, &proxy.etcd).await;
-    // The stream itself counts as one watch.
     let mut stream = link.open("Watch", &create(), &[]).await;
     assert_eq!(stream.next().await["canceled"], Value::Null);
     stream.send(create()).await;
