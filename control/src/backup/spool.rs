@@ -9,6 +9,7 @@ mod direct;
 pub(super) mod etcd;
 mod file;
 mod frames;
+mod sort;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

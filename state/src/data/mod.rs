@@ -21,7 +21,6 @@
 //! * [`moves`], [`export`], `import`: move shards to another group.
 //! * `shard_time`: keeps a shard's TTLs correct in groups with different times.
 //! * [`backup`]: exports whole shards, in the same parts as a move.
-//! * [`by_revision`]: sorts an ordered collection for etcd's snapshots.
 //! * `lifecycle`: the first entry of an added group, and the last entry of a closed one.
 //! * `query`: serves reads of history, leases, locks and listings from a view.
 //! * [`verify`]: checks that the tables are consistent with each other.
@@ -33,7 +32,6 @@
 
 pub mod backup;
 pub(crate) mod batch;
-pub mod by_revision;
 pub(crate) mod decision;
 mod expiry;
 pub mod export;

@@ -38,11 +38,6 @@ thread_local! {
     pub(crate) static OPENED: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
 }
 
-/// Returns the version of a stored row without reading its value, so it may be corrupt.
-pub(crate) fn unverified_version(stored: &[u8]) -> u64 {
-    stored.first_chunk().map_or(0, |version| u64::from_be_bytes(*version))
-}
-
 /// A row as it is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Row<'t> {

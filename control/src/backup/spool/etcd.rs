@@ -1,5 +1,8 @@
 //! Spools an ordered collection as an etcd snapshot. Each frame is one blob of it.
 
+use std::error::Error;
+use std::mem;
+use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
 use bytes::BufMut;
@@ -8,23 +11,30 @@ use tonic::Status;
 
 use ::backup::etcd::SnapshotWriter;
 use api::backup::LAST_FRAME;
-use api::limits::{ETCD_SNAPSHOTS_MAX, ETCD_SNAPSHOTS_PER_STORE_MAX, SHARDS};
+use api::limits::{ETCD_SNAPSHOTS_MAX, ETCD_SNAPSHOTS_PER_STORE_MAX, RANGE_ROWS_MAX, SHARDS};
 use api::query::{Query, Read, ReadOutput, Reply};
-use api::row::LeaseId;
+use api::row::{KeyRange, LeaseId, Row};
 use api::service::RequestError;
+use api::txn::RangeRead;
 use api::wire::peer;
 use api::{CollectionId, GroupId, ShardId, ShardSet};
+use raft::Node;
 use raft::group::Group;
 use state::View;
-use state::data::by_revision::{RevisionScan, ScanStep};
 
 use super::Spools;
 use super::frames::{Chunk, Encoder, READ_BYTES};
+use super::sort::{RevisedKey, SortedKeys, Sorter};
 use crate::backup::cut::Timeouts;
 use crate::backup::unavailable;
 
-/// The memory in which a snapshot sorts keys by revision. More keys take more passes.
+/// The memory in which a snapshot sorts keys by revision. More keys need a file.
 const SORT_BYTES: usize = 16 << 20;
+
+/// About how much of the store is read in one step of listing its keys.
+const LIST_BYTES: u64 = 16 << 20;
+
+type Fallible<T> = Result<T, Box<dyn Error>>;
 
 /// The snapshots that this node spools. They do not count as backups, so that the clients of a
 /// store cannot hold up the operator.
@@ -71,10 +81,13 @@ struct SnapshotEncoder {
     source: CollectionView,
     writer: SnapshotWriter,
     stage: Stage,
+    node: Arc<Node>,
+    sort_path: PathBuf,
 }
 
 enum Stage {
-    Rows(RevisionScan),
+    Keys { sorter: Sorter, page: RangeRead },
+    Rows(SortedKeys),
     Leases { after: Option<LeaseId> },
     End,
 }
@@ -101,60 +114,109 @@ pub(in crate::backup) async fn start(
     let file_bytes = writer.file_bytes();
     let slot = spools.etcd_slots.take(Slot { collection, file_bytes });
     let slot = slot.ok_or_else(|| Status::resource_exhausted("too many snapshots are running"))?;
-    let stage = Stage::Rows(RevisionScan::new(shard, collection, SORT_BYTES));
-    let encoder = Box::new(SnapshotEncoder { source, writer, stage });
+    let limit = (LIST_BYTES * stats.rows / stats.bytes.max(1)).clamp(1, RANGE_ROWS_MAX as u64);
+    let limit = u32::try_from(limit).expect("a page has few rows");
+    let page = RangeRead { range: KeyRange::default(), revision: None, limit, keys_only: true };
+    let encoder = Box::new(SnapshotEncoder {
+        source,
+        writer,
+        stage: Stage::Keys { sorter: Sorter::default(), page },
+        node: Arc::clone(&spools.node),
+        sort_path: spools.node.options.data.join(format!("spool-{}-keys", key.0)),
+    });
     super::start(spools, group, key, encoder, Some(slot)).await?;
     Ok(peer::Exported { revision, file_bytes })
 }
 
 impl CollectionView {
-    fn read(&self, read: Read) -> Result<Reply, String> {
+    fn read(&self, read: Read) -> Fallible<Reply> {
         let shards = ShardSet::from_iter([self.shard]);
         let query = Query { collection: self.collection, shards, read };
-        let result = self.view.query(&query).map_err(|fault| fault.to_string())?;
-        result.map_err(|error| RequestError::from(error).to_string())
+        Ok(self.view.query(&query)?.map_err(RequestError::from)?)
+    }
+
+    fn row(&self, sorted: &RevisedKey) -> Fallible<Row> {
+        let row = self.view.get(self.shard, self.collection, &sorted.key)??;
+        Ok(row.filter(|row| row.version == sorted.revision).ok_or("the sorted keys are damaged")?)
+    }
+}
+
+impl SnapshotEncoder {
+    /// Lists a page of keys, or encodes a row or a page of leases.
+    fn step(&mut self) -> Fallible<()> {
+        let Self { source, writer, stage, node, sort_path } = self;
+        match stage {
+            Stage::Keys { sorter, page } => {
+                let found = source.read(Read::Rows(page.clone()))?.found;
+                let ReadOutput::Rows { rows, more } = found else {
+                    unreachable!("a result matches its read")
+                };
+                for row in &rows {
+                    sorter.push(RevisedKey { revision: row.version, key: (*row.key).into() });
+                }
+                let Some(last) = rows.last().filter(|_| more) else {
+                    *stage = Stage::Rows(mem::take(sorter).finish()?);
+                    return Ok(());
+                };
+                page.range = KeyRange::default().after(&last.key);
+                if sorter.memory_bytes() >= SORT_BYTES {
+                    // The last measurement of the disk may not include the earlier runs.
+                    require_space(node, sorter.file_bytes() + SORT_BYTES as u64)?;
+                    sorter.spill(sort_path)?;
+                }
+            }
+            Stage::Rows(keys) => match keys.pop()? {
+                Some(key) => writer.add_row(source.row(&key)?),
+                None => {
+                    writer.end_rows();
+                    *stage = Stage::Leases { after: None };
+                }
+            },
+            Stage::Leases { after } => {
+                let found = source.read(Read::Leases { after: *after })?.found;
+                let ReadOutput::Leases { leases, more } = found else {
+                    unreachable!("a result matches its read")
+                };
+                leases.iter().for_each(|lease| writer.add_lease(lease));
+                *after = leases.last().map(|lease| lease.id);
+                if !more {
+                    writer.end_leases();
+                    *stage = Stage::End;
+                }
+            }
+            Stage::End => {}
+        }
+        Ok(())
     }
 }
 
 impl Encoder for SnapshotEncoder {
     fn next_chunk(&mut self) -> Result<Chunk, String> {
-        let Self { source, writer, stage } = self;
         let mut frames = Vec::new();
         while frames.len() < READ_BYTES {
-            if let Some(blob) = writer.next_blob() {
+            if let Some(blob) = self.writer.next_blob() {
                 frames.put_u32(u32::try_from(blob.len()).expect("a blob is small"));
                 frames.put(blob);
                 continue;
             }
-            match stage {
-                Stage::Rows(scan) => {
-                    match scan.step(&source.view).map_err(|fault| fault.to_string())? {
-                        ScanStep::Row(row) => writer.add_row(row),
-                        ScanStep::Sorting => break,
-                        ScanStep::End => {
-                            writer.end_rows();
-                            *stage = Stage::Leases { after: None };
-                        }
-                    }
-                }
-                Stage::Leases { after } => {
-                    let page = source.read(Read::Leases { after: *after })?.found;
-                    let ReadOutput::Leases { leases, more } = page else {
-                        unreachable!("a result matches its read")
-                    };
-                    leases.iter().for_each(|lease| writer.add_lease(lease));
-                    *after = leases.last().map(|lease| lease.id);
-                    if !more {
-                        writer.end_leases();
-                        *stage = Stage::End;
-                    }
-                }
-                Stage::End => {
-                    frames.extend(LAST_FRAME);
-                    return Ok(Chunk { frames: frames.into(), is_last: true });
-                }
+            if matches!(self.stage, Stage::End) {
+                frames.extend(LAST_FRAME);
+                return Ok(Chunk { frames: frames.into(), is_last: true });
+            }
+            self.step().map_err(|error| error.to_string())?;
+            // Listing adds no frames, but the spool must be able to stop it.
+            if matches!(self.stage, Stage::Keys { .. }) {
+                break;
             }
         }
         Ok(Chunk { frames: frames.into(), is_last: false })
     }
+}
+
+fn require_space(node: &Node, bytes: u64) -> Result<(), &'static str> {
+    let disk = node.space.metrics();
+    if disk.free_bytes.saturating_sub(bytes) < disk.reserve_bytes {
+        return Err("the disk has no space to sort the keys; free some, or use `rdbctl backup`");
+    }
+    Ok(())
 }

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -35,12 +35,7 @@ impl FileSpool {
         store: Store,
         encoder: Box<dyn Encoder>,
     ) -> io::Result<Self> {
-        let create = move || {
-            let file =
-                File::options().read(true).write(true).create_new(true).mode(0o600).open(&path);
-            file.and_then(|file| fs::remove_file(&path).map(|()| file))
-        };
-        let file = Arc::new(disk::blocking::run(create).await??);
+        let file = Arc::new(disk::blocking::run(move || create_unlinked(&path)).await??);
         let (progress, written) = watch::channel(Ok(0));
         let weak = Arc::downgrade(&file);
         tokio::spawn(disk::blocking::run(move || {
@@ -61,6 +56,12 @@ impl FileSpool {
         let read = disk::blocking::run(move || read_frames(&file, offset, end)).await;
         read.map_err(|panic| panic.to_string())?.map_err(|error| error.to_string())
     }
+}
+
+/// Creates a file and removes its name, so that its space is freed even after a crash.
+pub(super) fn create_unlinked(path: &Path) -> io::Result<File> {
+    let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(path)?;
+    fs::remove_file(path).map(|()| file)
 }
 
 fn copy(

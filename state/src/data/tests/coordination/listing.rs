@@ -1,4 +1,4 @@
-//! Lists with a delimiter in both layouts, lists of locks, and lists by revision.
+//! Lists with a delimiter in both layouts, and lists of locks.
 
 use api::limits::LOCK_WAITERS_LISTED;
 use api::listing::{Delimiter, Projection};
@@ -6,7 +6,6 @@ use api::query::{LockFilter, LockPage};
 use api::service::{Bounds, Range};
 
 use super::*;
-use crate::data::by_revision::{RevisionScan, ScanStep};
 use crate::read::scan::ScanRequest;
 
 /// Every key of one to four bytes from an alphabet that has both delimiters and their neighbours.
@@ -184,27 +183,4 @@ fn the_work_of_listing_locks_grows_only_with_their_number() {
     let (few, many) = (work(100, 0), work(1_000, 0));
     assert!(many < 11 * few, "{few} and {many} rows");
     assert_eq!(work(10, 100), work(10, 1_000));
-}
-
-#[test]
-fn a_scan_by_revision_returns_each_row_once_with_any_amount_of_memory() {
-    let mut group = Harness::serving(&[0]);
-    let key = |n: usize| format!("{}{}", n * 37 % 90, "-".repeat(n % 5 * 40));
-    group.act_all((0..120).map(|n| set(key(n), n.to_string())));
-    group.act(txn((40..70).map(|n| write_op(put(key(n), "together"), Lifetime::Forever))));
-    let mut expected = group.rows_at(None).unwrap();
-    expected.sort_by_key(|row| row.version);
-    let view = group.view();
-    for bytes_max in [0, 300, 2_000, 1 << 20] {
-        let mut scan = RevisionScan::new(PARTITION.0, PARTITION.1, bytes_max);
-        let mut rows = Vec::new();
-        loop {
-            match scan.step(&view).unwrap() {
-                ScanStep::Row(row) => rows.push(row),
-                ScanStep::Sorting => {}
-                ScanStep::End => break,
-            }
-        }
-        assert_eq!(rows, expected, "{bytes_max}");
-    }
 }
