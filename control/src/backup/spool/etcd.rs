@@ -177,7 +177,7 @@ impl SnapshotEncoder {
                 let ReadOutput::Leases { leases, more } = found else {
                     unreachable!("a result matches its read")
                 };
-                leases.iter().for_each(|lease| writer.add_lease(lease));
+                leases.iter().for_each(|lease| writer.add_lease(lease.id, lease.ttl_ms));
                 *after = leases.last().map(|lease| lease.id);
                 if !more {
                     writer.end_leases();
