@@ -55,7 +55,7 @@ impl TestCa {
         self.store(file, &self.issuer.issue(leaf))
     }
 
-    /// Like [`Self::issue`], but through a new intermediate, which follows in the certificate's file.
+    /// Like [`Self::issue`], but through a new intermediate, which follows in the same file.
     pub fn issue_chain(&self, file: &str, leaf: &Leaf<'_>) -> Pair {
         let intermediate = self.issuer.intermediate();
         let issued = intermediate.issue(leaf);

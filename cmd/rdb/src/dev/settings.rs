@@ -165,7 +165,8 @@ fn parse(given: &str) -> Result<(&'static Setting, Value), String> {
     let named = given.split_once('=').and_then(|(name, text)| Some((name.split_once('.')?, text)));
     let ((group, key), text) =
         named.ok_or_else(|| format!("--set {given}: expected GROUP.KEY=VALUE"))?;
-    if MANAGED.contains(&group) {
+    let is_exempt = Setting::find(group, key) == Some(&setting::HTTPS_CLIENT_ONLY_CA);
+    if MANAGED.contains(&group) && !is_exempt {
         return Err(format!("--set {given}: `rdb dev` manages the [{group}] settings itself"));
     }
     let setting = Setting::find(group, key).ok_or_else(|| {
