@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::account::OutOfMemory;
 use api::budget::{Priority, Reservation};
 use api::limits::RANGE_ROWS_MAX;
 use api::row::KeyRange;
@@ -22,6 +23,7 @@ use super::output::{Output, PageStream};
 use super::rows;
 use super::selection::Selection;
 use super::session::Session;
+use crate::http::error::HttpError;
 
 /// A response up to this size is kept from the first pass, if there is spare memory.
 const BUFFERED_BYTES_MAX: usize = 4 << 20;
@@ -228,8 +230,13 @@ impl Pages {
     fn reserve_sorted(&self, reservation: &mut Reservation, bytes: usize) -> Result<(), Error> {
         reservation.shrink_to(bytes);
         let missing = bytes - reservation.bytes();
-        if self.session.guard.response_budget().grow(reservation, missing) {
+        let budget = self.session.guard.response_budget();
+        if budget.grow(reservation, missing) {
             return Ok(());
+        }
+        if bytes <= budget.capacity() / 2 {
+            // Other requests hold most of it, so a retry can succeed.
+            return Err(HttpError::from(OutOfMemory).into());
         }
         let text = "the node has too little memory to sort this range; set a limit, or read it in \
                     the order of its keys";

@@ -212,17 +212,21 @@ impl io::Write for ByteCount {
 #[cfg(test)]
 mod tests {
     use api::Applied;
+    use api::budget::MemoryBudget;
 
     use super::*;
 
     #[test]
-    fn a_response_over_budget_is_dropped_and_a_write_reports_unknown() {
-        let reply = || Reply::json(&"some text");
-        let budget = MemoryBudget::new(2 * reply().body.len());
-        let held: Vec<_> = (0..2).map(|_| reply().reserve(&budget, false).unwrap()).collect();
-        let applied = |writes| reply().reserve(&budget, writes).unwrap_err().applied;
-        assert_eq!((applied(false), applied(true)), (Applied::No, Applied::Unknown));
+    fn response_over_budget_fails_a_read_but_never_a_write() {
+        let budget = MemoryBudget::new(200_000);
+        let respond = |writes| {
+            let reply = Reply::text(StatusCode::OK, "v".repeat(100_000));
+            reply.reserve(&Account::new(&budget, 1), writes).map(Reply::into_response)
+        };
+        let held = [respond(false).unwrap(), respond(false).unwrap()];
+        assert_eq!(respond(false).unwrap_err().applied, Applied::No);
+        assert!(respond(true).is_ok());
         drop(held);
-        assert!(reply().reserve(&budget, true).is_ok());
+        assert!(respond(false).is_ok());
     }
 }
