@@ -1,11 +1,9 @@
 //! Builds HTTP responses. The whole body is in memory, unless it is an endless stream.
 
-mod pieces;
-
 use std::io;
 
 use api::account::{Account, OutOfMemory};
-use api::budget::Reservation;
+use api::budget::{Reservation, Reserved};
 use api::outcome::Value;
 use api::row::{LeaseId, Lifetime};
 use api::service::{Found, Route, WriteResult, Written};
@@ -21,8 +19,6 @@ use serde::Serialize;
 use crate::http::error::HttpError;
 use crate::http::header;
 use crate::metrics::requests::OK;
-
-use pieces::Pieces;
 
 /// One JSON value per line.
 pub(crate) const JSON_LINES: &str = "application/x-ndjson";
@@ -187,7 +183,11 @@ impl IntoResponse for Reply {
     fn into_response(self) -> Response {
         let mut response = match self.stream {
             Some(stream) => Response::new(stream),
-            None => Response::new(Body::new(Pieces::new(self.body, self.reservation))),
+            None if self.reservation.is_empty() => Response::new(self.body.into()),
+            None => {
+                let body = Reserved { bytes: self.body, reservation: self.reservation };
+                Response::new(Bytes::from_owner(body).into())
+            }
         };
         *response.status_mut() = self.status;
         *response.headers_mut() = self.headers;
