@@ -66,6 +66,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
     let memory = memory::budgets(check);
     let server = server::Options {
         memory: memory.clone(),
+        watches_max: memory::watches_max(check, &memory),
         drain_notice,
         allowed_origins,
         advertised,
@@ -335,13 +336,11 @@ fn request_limits(check: &mut Checker<'_>, name: &str) -> server::Options {
         let reason = format!("{request_timeout:?} must be positive and at most {max:?}");
         check.reject(&setting::LIMITS_REQUEST_TIMEOUT, &reason);
     }
-    let watches = check.within(&setting::LIMITS_WATCHES_MAX, 1..=WATCHES_MAX);
     let etcd_progress_interval = check.duration(&setting::ETCD_PROGRESS_INTERVAL);
     if !(Duration::from_millis(100)..=Duration::from_hours(24)).contains(&etcd_progress_interval) {
         check.reject(&setting::ETCD_PROGRESS_INTERVAL, "must be from 100ms to 24h");
     }
     server::Options {
-        watches_max: usize::try_from(watches).unwrap_or(usize::MAX),
         etcd_progress_interval,
         value_bytes_max: usize::try_from(value).unwrap_or(limits::VALUE_BYTES_DEFAULT),
         connections_max: usize::try_from(connections).unwrap_or(usize::MAX),

@@ -186,8 +186,9 @@ settings! {
     LIMITS_CONNECTIONS_MAX: "limits" "connections_max", Kind::Count, Some("4096"), "",
         "Maximum number of concurrent client connections. Further ones are closed. Each watch \
          stream through the proxy takes one.";
-    LIMITS_WATCHES_MAX: "limits" "watches_max", Kind::Count, Some("50000"), "",
-        "Maximum number of open watches. Further ones are rejected as busy.";
+    LIMITS_WATCHES_MAX: "limits" "watches_max", Kind::Count, None, "50000",
+        "Maximum number of open watches. Further ones are rejected as busy. The default is 50000, \
+         or fewer in proportion if limits.memory is below 1GiB.";
     LIMITS_REQUEST_TIMEOUT: "limits" "request_timeout", Kind::Duration, Some("5s"), "",
         "How long the node works on a request before it responds with an error. At most 10s.";
 

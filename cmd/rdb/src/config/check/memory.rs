@@ -3,11 +3,12 @@
 use std::ops::RangeInclusive;
 use std::path::Path;
 
-use api::memory::NodeMemory;
+use api::memory::{LIMIT_BYTES_DEFAULT, NodeMemory};
+use server::options::WATCHES_DEFAULT;
 
-use super::Checker;
+use super::{Checker, WATCHES_MAX};
 use crate::config::cgroup;
-use crate::config::setting::{LIMITS_MEMORY, STORAGE_MEMORY_BUDGET};
+use crate::config::setting::{LIMITS_MEMORY, LIMITS_WATCHES_MAX, STORAGE_MEMORY_BUDGET};
 
 /// With less, the groups of a node commit so often that the budget costs more than it saves.
 const STORAGE_BUDGETS: RangeInclusive<u64> = 16 << 20..=1 << 40;
@@ -26,4 +27,12 @@ pub(super) fn budgets(check: &mut Checker<'_>) -> NodeMemory {
         memory.storage_bytes = size(check.within(&STORAGE_MEMORY_BUDGET, STORAGE_BUDGETS));
     }
     memory
+}
+
+/// An idle watch takes memory that no budget covers, so a small node allows fewer by default.
+pub(super) fn watches_max(check: &mut Checker<'_>, memory: &NodeMemory) -> usize {
+    if check.merged.value(&LIMITS_WATCHES_MAX).is_none() {
+        return (memory.limit_bytes / (LIMIT_BYTES_DEFAULT / WATCHES_DEFAULT)).min(WATCHES_DEFAULT);
+    }
+    usize::try_from(check.within(&LIMITS_WATCHES_MAX, 1..=WATCHES_MAX)).unwrap_or(usize::MAX)
 }
