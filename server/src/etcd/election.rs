@@ -19,6 +19,7 @@ use api::wire::etcd_lock::{LockRequest, LockResponse, UnlockRequest, UnlockRespo
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
+use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Request, Response, Status};
 
 use super::error::{EMPTY_KEY, Error, LEASE_NOT_FOUND};
@@ -38,7 +39,7 @@ impl Lock for WaitingCall {
         let LockRequest { name, lease } = request.into_inner();
         let session = self.take_session();
         let candidate = candidate(&session, name, lease).await?;
-        let ticket = acquire(session, candidate).await?;
+        let ticket = acquire(session, candidate, self.deadline).await?;
         let ticket = ticket.ok_or_else(|| failed("mutex: session is expired"))?;
         let header = self.store.header(ticket.revision);
         Ok(Response::new(LockResponse { header, key: ticket.key }))
@@ -62,7 +63,8 @@ impl Election for WaitingCall {
         let session = self.take_session();
         let candidate = Candidate { value: Some(value), ..candidate(&session, name, lease).await? };
         let lease = keys::lease_number(candidate.lease);
-        let ticket = acquire(session, candidate).await?.ok_or_else(|| failed(NOT_LEADER))?;
+        let ticket =
+            acquire(session, candidate, self.deadline).await?.ok_or_else(|| failed(NOT_LEADER))?;
         let rev = ticket.created.cast_signed();
         let leader = Some(LeaderKey { name: ticket.lock.name, key: ticket.key, rev, lease });
         Ok(Response::new(CampaignResponse { header: self.store.header(ticket.revision), leader }))
@@ -152,12 +154,18 @@ async fn candidate(
 }
 
 /// Joins the queue, ends the session, and waits. Returns `None` if the candidate's key was deleted.
-async fn acquire(session: Arc<Session>, candidate: Candidate) -> Result<Option<Ticket>, Error> {
+async fn acquire(
+    session: Arc<Session>,
+    candidate: Candidate,
+    deadline: Option<Instant>,
+) -> Result<Option<Ticket>, Error> {
     let waiter = session
         .run(true, |session, call, _| async move { session.guard.enqueue(call, candidate).await })
         .await?;
     drop(session);
-    Ok(waiter.turn().await?)
+    let Some(deadline) = deadline else { return Ok(waiter.turn().await?) };
+    let expired = |_| Error::new(Code::DeadlineExceeded, "context deadline exceeded");
+    Ok(timeout_at(deadline, waiter.turn()).await.map_err(expired)??)
 }
 
 /// Copies the name, which would otherwise keep its whole request in memory during a wait.

@@ -20,6 +20,7 @@ use futures::{StreamExt, TryStreamExt};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::{Request, Response, Status, Streaming};
 use tower::Service;
@@ -45,13 +46,19 @@ pub(super) struct EtcdCall {
 /// the session out, and ends it before waiting. It then no longer counts as a request.
 pub(super) struct WaitingCall {
     pub(super) store: Arc<Store>,
+    /// When a gRPC client stops waiting.
+    pub(super) deadline: Option<Instant>,
     /// Locked only to take the session.
     session: Mutex<Option<Arc<Session>>>,
 }
 
 impl WaitingCall {
     fn new(call: EtcdCall) -> Self {
-        Self { store: Arc::clone(&call.session.store), session: Mutex::new(Some(call.session)) }
+        Self {
+            store: Arc::clone(&call.session.store),
+            deadline: call.exchange.deadline(),
+            session: Mutex::new(Some(call.session)),
+        }
     }
 
     pub(super) fn take_session(&self) -> Arc<Session> {
