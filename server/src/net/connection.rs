@@ -53,7 +53,7 @@ use crate::options::{
 use crate::router::Routes;
 
 /// The receive window of an HTTP/2 connection. A stream has 1 MiB, so one whose requests wait does
-/// not block the others. h2 also closes a connection that has more than one small frame buffered for
+/// not block the others. h2 also closes a connection with more than one small frame buffered for
 /// each 512 bytes of this window, and a client may send one for each of its leases at once.
 const WINDOW_BYTES: u32 = 8 << 20;
 
@@ -229,7 +229,7 @@ impl ListenerContext {
                     }
                     return;
                 }
-                overdue = poll_fn(|cx| poll_overdue(timer.as_mut(), deadline, cx)) => match overdue {
+                due = poll_fn(|cx| poll_overdue(timer.as_mut(), deadline, cx)) => match due {
                     Overdue::Old => Stage::Closing(Instant::now()),
                     Overdue::Sweep if activity.reset_unread(Instant::now(), timeouts) => continue,
                     Overdue::Sweep | Overdue::Slow => {

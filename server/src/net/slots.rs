@@ -5,7 +5,7 @@
 //!
 //! * Half of them replace slots that the proxy's watches have taken, and are open to any peer.
 //! * A quarter are for the proxy only.
-//! * A quarter are provisional. They let a connection prove in its handshake that it is the proxy's.
+//! * A quarter are provisional. They let a connection's handshake prove that it is the proxy's.
 //!   A new one evicts the oldest of the peer that has the most, so they are never used up.
 
 use std::collections::{BTreeMap, HashMap};

@@ -78,7 +78,7 @@ impl Handler {
         Ok((session, current))
     }
 
-    /// Like [`Self::try_admit`], but waits for limits. A slow read does not end open watches either,
+    /// Like [`Self::try_admit`], but waits for limits. Nor does a slow read end open watches,
     /// which notice by themselves if the node is cut off.
     async fn admit(&self) -> Result<(Arc<Session>, u64), Error> {
         let is_temporary = |error: &Error| {
