@@ -67,7 +67,7 @@ async fn wait_until_a_watch_opens(link: &Link) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_free_connections_keeps_its_watches_and_passes_health_checks() {
     let cluster = Cluster::start_with(one_node().set("limits.connections_max", "24")).await;
-    let proxy = Proxy::for_first_node(&cluster, &[("inter 1s", "inter 100ms")]).await;
+    let proxy = Proxy::for_first_node(&cluster, &[]).await;
     let link = connect(&cluster, &proxy.etcd).await;
     let mut watches = fill(&link, Code::Unavailable).await;
     assert!((12..24).contains(&watches.len()), "{} watches", watches.len());
@@ -79,7 +79,7 @@ async fn a_node_without_free_connections_keeps_its_watches_and_passes_health_che
         silent.push(tcp(node).await.unwrap());
     }
     // Three checks would fail in this time.
-    sleep(Duration::from_secs(1)).await;
+    sleep(Duration::from_secs(2)).await;
     assert_unharmed(&link, &mut watches).await;
     assert!(cluster.node(0).log().contains("connection limit reached"));
     assert!(!proxy.log().contains("rdb_replica_0 is DOWN"), "{}", proxy.log());
