@@ -4,7 +4,7 @@ use api::account;
 use api::limits::{ETCD_WRITE_RESULT_BYTES_MAX, TXN_OPS_HARD_MAX, TXN_RESULT_BYTES_MAX};
 use api::query::{Query, QueryError, Read, ReadOutput, Reply, Stats};
 use api::row::KeyRange;
-use api::txn::{OpResult, RangeRead, Txn, TxnOp, TxnResults};
+use api::txn::{OpResult, RangeRead, Txn, TxnOp, TxnOutcome, TxnResults};
 use api::{CollectionId, RowKind, ShardId};
 use bytes::Bytes;
 use disk::Fault;
@@ -73,19 +73,9 @@ impl View {
                 ReadOutput::Rows { rows, more }
             }
             Read::Locks(filter) => ReadOutput::Locks(reader.list_locks(filter, now_ms)?),
-            // Operations are numbered in 16 bits, and the decoder of queries has no such limit.
-            Read::Txn { txn, .. } if txn.all_ops().count() > TXN_OPS_HARD_MAX => {
-                return Err(QueryError::TooLarge.into());
+            Read::Txn { txn, outcome } => {
+                ReadOutput::Txn(txn_results(reader, txn, outcome.as_ref(), now_ms)?)
             }
-            Read::Txn { txn, outcome } => ReadOutput::Txn(match (outcome, lone_get(txn)) {
-                (Some(outcome), _) => {
-                    ResultReader { reader, now_ms, bytes_max: ETCD_WRITE_RESULT_BYTES_MAX }
-                        .read(txn, outcome)?
-                }
-                (None, Some(key)) => get(reader, key, now_ms)?,
-                (None, None) => ResultReader { reader, now_ms, bytes_max: TXN_RESULT_BYTES_MAX }
-                    .evaluate(txn)?,
-            }),
             Read::Leases { after } => {
                 let (leases, more) = reader.list_leases(*after, now_ms())?;
                 ReadOutput::Leases { leases, more }
@@ -150,6 +140,25 @@ impl View {
             })?;
         }
         Ok(count)
+    }
+}
+
+/// Reads the results of a transaction that had this outcome, or evaluates a read-only one.
+fn txn_results(
+    reader: PartitionReader<'_>,
+    txn: &Txn,
+    outcome: Option<&TxnOutcome>,
+    now_ms: &dyn Fn() -> u64,
+) -> Result<TxnResults, Failed> {
+    // Operations are numbered in 16 bits, and the decoder of queries has no such limit.
+    if txn.all_ops().count() > TXN_OPS_HARD_MAX {
+        return Err(QueryError::TooLarge.into());
+    }
+    let results = |bytes_max| ResultReader { reader, now_ms, bytes_max };
+    match (outcome, lone_get(txn)) {
+        (Some(outcome), _) => results(ETCD_WRITE_RESULT_BYTES_MAX).read(txn, outcome),
+        (None, Some(key)) => get(reader, key, now_ms),
+        (None, None) => results(TXN_RESULT_BYTES_MAX).evaluate(txn),
     }
 }
 
