@@ -69,8 +69,8 @@ impl Account {
         &self.0.budget
     }
 
-    /// Runs `attempt` until its results, whose `size` is given, fit into reserved memory. An attempt
-    /// gets the rest of `timeout`, and may be dropped at any point.
+    /// Runs `attempt` until its results, whose `size` is given, fit into reserved memory. An
+    /// attempt gets the rest of `timeout`, and may be dropped at any point.
     pub async fn read<T, F: Future<Output = T>>(
         &self,
         timeout: Duration,

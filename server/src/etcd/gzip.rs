@@ -19,6 +19,7 @@ pub(super) fn decompress(
     budget: &MemoryBudget,
 ) -> Result<Bytes, Error> {
     let invalid = || Error::new(Code::Internal, "the message is not one valid gzip stream");
+    #[expect(clippy::little_endian_bytes, reason = "gzip defines the byte order")]
     let length = u32::from_le_bytes(*compressed.last_chunk().ok_or_else(invalid)?) as usize;
     if length > bytes_max {
         return Err(Error::too_large());

@@ -70,15 +70,14 @@ pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
             state.config.0 += 1;
             changes.push(MetaChange::Counters);
             for backup::Collection { name, id, indexed } in collections {
-                let (id, settings) = (CollectionId(*id), Settings::default());
-                let it = Collection {
-                    id,
+                let collection = Collection {
+                    id: CollectionId(*id),
                     dropping: false,
                     indexed: *indexed,
-                    settings,
+                    settings: Settings::default(),
                     quota_bytes: None,
                 };
-                Arc::make_mut(&mut state.collections).insert(name.as_str().into(), it);
+                Arc::make_mut(&mut state.collections).insert(name.as_str().into(), collection);
                 changes.push(MetaChange::Collection(name.as_str().into()));
             }
         }
@@ -110,8 +109,8 @@ pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
         }
         Restore::Certificates(all) => {
             auth.certificates.extend(all.iter().cloned());
-            changes
-                .extend(all.iter().map(|it| MetaChange::Auth(AuthPart::Certificate(it.0.clone()))));
+            let parts = all.iter().map(|(name, _)| AuthPart::Certificate(name.clone()));
+            changes.extend(parts.map(MetaChange::Auth));
         }
         Restore::Finish(switch) => {
             let topology = Arc::make_mut(&mut state.topology);

@@ -13,6 +13,7 @@ mod coordination;
 mod crash;
 #[cfg(test)]
 mod delete_prefix;
+#[cfg(test)]
 mod desync;
 #[cfg(test)]
 mod dev;
@@ -30,6 +31,7 @@ mod etcd;
 mod etcd_import;
 #[cfg(test)]
 mod etcd_outage;
+#[cfg(test)]
 mod etcd_ports;
 #[cfg(test)]
 mod etcd_proxy;
@@ -63,6 +65,7 @@ mod manual;
 mod members;
 #[cfg(test)]
 mod memory;
+#[cfg(test)]
 mod memory_limit;
 #[cfg(test)]
 mod metrics;
@@ -80,6 +83,7 @@ mod principals;
 mod proxy;
 #[cfg(test)]
 mod quotas;
+#[cfg(test)]
 mod ravel;
 #[cfg(test)]
 mod ravel_commands;

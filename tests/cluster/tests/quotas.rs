@@ -46,8 +46,8 @@ async fn a_full_collection_serves_replays_and_deletes_and_then_resumes_on_every_
         let name = layout.name();
         cluster.library().create_collection_with(name, layout, None).await.unwrap();
         cluster.shell(&format!("rdbctl collections set {name} --quota 1MiB")).ok();
-        let early = Command::append(name, "log", "x").id(&format!("early-{name}"));
-        let late = Command::append(name, "log", "y").id(&format!("late-{name}"));
+        let early = Command::append(name, "log", "x").id(format!("early-{name}"));
+        let late = Command::append(name, "log", "y").id(format!("late-{name}"));
         first.ok(&early).await;
         assert!((16..=20).contains(&fill(first, name).await));
         for client in cluster.clients() {

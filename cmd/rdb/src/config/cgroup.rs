@@ -39,7 +39,7 @@ fn limit_in(mount: &str, cgroups: &str, root: &Path) -> Option<u64> {
         .min()
 }
 
-/// `mountinfo` writes spaces and backslashes in octal. The names of systemd's units have the latter.
+/// `mountinfo` writes spaces and backslashes in octal. systemd's unit names have the latter.
 fn unescape(path: &str) -> String {
     path.replace(r"\040", " ").replace(r"\134", r"\")
 }
