@@ -24,6 +24,9 @@ pub const CONNECTIONS_PER_PEER_DEFAULT: usize = 5_000;
 /// The default number of spare connections.
 pub const CONNECTIONS_SPARE_DEFAULT: usize = 512;
 
+/// A role's shares of this many, on nine nodes, are less than the last eighth of a proxy's watches.
+const CONNECTIONS_RATIONED_MAX: usize = 512;
+
 /// The default limit on concurrent calls to the service. Further requests get `busy`.
 pub const REQUESTS_DEFAULT: usize = 8_192;
 
@@ -172,6 +175,11 @@ pub struct BadOption {
 }
 
 impl Options {
+    /// The number of connections, the last ones, that the proxy's streams get only within a share.
+    pub(crate) fn connections_rationed(&self) -> usize {
+        (self.connections_max / 8).min(CONNECTIONS_RATIONED_MAX)
+    }
+
     /// Returns the default options for the node with this name.
     pub fn new(node: impl Into<String>) -> Self {
         Self {

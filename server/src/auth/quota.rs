@@ -71,6 +71,8 @@ pub(crate) struct Quota {
     pub(crate) watches: Share,
     /// The share of etcd's streams of watches or renewals.
     pub(crate) watch_streams: Share,
+    /// The share of the [rationed](Options::connections_rationed) connections.
+    pub(crate) connections: Share,
     pub(crate) snapshots: Share,
     /// The share of the bytes that are queued for a group's log.
     pub(crate) writes: Share,
@@ -170,8 +172,12 @@ impl Quota {
             _ => usize::MAX,
         };
         let part = |whole| part(whole).min(Semaphore::MAX_PERMITS);
-        let share =
-            |of, whole| Share { of, size: part(whole), free: Semaphore::new(part(whole)).into() };
+        let share = |of, whole| Share::new(of, part(whole));
+        // With the quota of its renewals, a role gets half of them.
+        let connections = match percent {
+            ..100 => node.options.connections_rationed().div_ceil(4),
+            _ => Semaphore::MAX_PERMITS,
+        };
         // Every share must fit the largest body or page.
         let memory = |parent: &MemoryBudget, whole: &MemoryBudget| {
             parent.share(part(whole.capacity()).max(2 * node.options.body_bytes_max()))
@@ -185,6 +191,7 @@ impl Quota {
             streams: share("streams", GRPC_STREAMS_MAX),
             watches: share("watches", node.options.watches_max),
             watch_streams: share("streams", node.options.watches_max),
+            connections: Share::new("connections", connections),
             snapshots: share("etcd snapshots", ETCD_SNAPSHOTS_MAX),
             writes: share("waiting writes", QUEUE_BYTES_MAX),
             bodies: memory(bodies, &node.options.memory.requests),
@@ -230,6 +237,10 @@ fn charge(limiters: &mut BTreeMap<Limit, RateLimiter>, limit: Limit, units: u64)
 }
 
 impl Share {
+    fn new(of: &'static str, size: usize) -> Self {
+        Self { of, size, free: Semaphore::new(size).into() }
+    }
+
     /// Takes `units` of the share, or the whole share if that is smaller.
     fn take(&self, units: usize) -> Result<OwnedSemaphorePermit, HttpError> {
         let units = u32::try_from(units.min(self.size)).unwrap_or(u32::MAX);

@@ -189,9 +189,11 @@ impl Exchange {
         }
         let state = &self.state;
         let store = Store::of(&self)?;
+        let need = method.need();
+        let context = &self.context;
         let guard =
-            Guard::admit(state, store.credentials(), store.has_own_id(), method.need()).await?;
-        let supervision = guard.supervision(method.need());
+            Guard::admit(state, context, store.credentials(), store.has_own_id(), need).await?;
+        let supervision = guard.supervision(need);
         let serving = pin!(self.serve(method, store, guard, body));
         if method == Method::Authenticate {
             return serving.await;

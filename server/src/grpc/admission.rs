@@ -108,7 +108,8 @@ impl GrpcEndpoint {
             return Err(relayed::no_streams());
         }
         let has_own_id = headers.contains_key(header::IDEMPOTENCY_KEY);
-        Guard::admit(state, Credentials::of(&context.caller, headers), has_own_id, self.need).await
+        let credentials = Credentials::of(&context.caller, headers);
+        Guard::admit(state, context, credentials, has_own_id, self.need).await
     }
 
     fn start(&self, guard: Guard, context: &RequestContext, request: Request) -> Responding {

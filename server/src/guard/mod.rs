@@ -38,6 +38,7 @@ use crate::auth::quota::{Allowance, SharePermit};
 use crate::auth::reserve::ReserveUse;
 use crate::auth::revocation::Revocation;
 use crate::http::auth_codes::UNKNOWN_TOKEN;
+use crate::http::context::RequestContext;
 use crate::http::error::HttpError;
 use crate::state::ServerState;
 
@@ -69,18 +70,23 @@ impl Guard {
     /// Admits a request, or rejects it. The error for an unknown token is throttled.
     pub(crate) async fn admit(
         state: &Arc<ServerState>,
+        context: &RequestContext,
         credentials: Credentials,
         has_own_id: bool,
         need: Need,
     ) -> Result<Self, HttpError> {
         let address = credentials.address;
-        match Self::new(state, credentials, has_own_id, need) {
-            Err(error) => Err(Box::pin(state.throttled(address, error)).await),
-            admitted => admitted,
+        let guard = match Self::new(state, credentials, has_own_id, need) {
+            Ok(guard) => guard,
+            Err(error) => return Err(Box::pin(state.throttled(address, error)).await),
+        };
+        if let Some(rationed) = &context.rationed {
+            rationed.hold(guard.allowance.take(|quota| &quota.connections, 1)?);
         }
+        Ok(guard)
     }
 
-    /// Like [`Self::admit`], but without throttling.
+    /// Like [`Self::admit`], for one message of a stream. It does not throttle.
     pub(crate) fn new(
         state: &Arc<ServerState>,
         credentials: Credentials,

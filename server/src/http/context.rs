@@ -1,6 +1,8 @@
 //! Where a request arrived, and who sent it.
 
+use std::any::Any;
 use std::convert::Infallible;
+use std::sync::{Arc, OnceLock};
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
@@ -18,6 +20,19 @@ pub(crate) struct RequestContext {
     pub(crate) is_foreign: bool,
     /// Why no route may serve it. Each API reports this in its own format.
     pub(crate) rejection: Option<Box<HttpError>>,
+    pub(crate) rationed: Option<Rationed>,
+}
+
+/// The extension of a stream through the proxy that takes one of the last connections, and so
+/// needs a permit from its role's share. The connection keeps a clone until the stream ends.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Rationed(Arc<OnceLock<Box<dyn Any + Send + Sync>>>);
+
+impl Rationed {
+    /// Holds `permit` until the stream ends.
+    pub(crate) fn hold(&self, permit: impl Any + Send + Sync) {
+        self.0.get_or_init(|| Box::new(permit));
+    }
 }
 
 /// The extension of a request that exceeds a limit of its connection.

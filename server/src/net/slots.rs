@@ -24,6 +24,7 @@ use crate::options::Options;
 pub(crate) struct ConnectionSlots {
     max: usize,
     max_per_peer: usize,
+    rationed: usize,
     spare: usize,
     provisional: Arc<Semaphore>,
     /// Held for a look-up only, never across an await.
@@ -70,6 +71,7 @@ impl ConnectionSlots {
         Arc::new(Self {
             max: options.connections_max,
             max_per_peer: options.connections_per_peer_max,
+            rationed: options.connections_rationed(),
             spare: options.connections_spare,
             provisional: Arc::new(Semaphore::new(options.connections_spare.div_ceil(4))),
             taken: Mutex::default(),
@@ -143,6 +145,11 @@ impl Slot {
     /// Exchanges a provisional slot for one of the proxy's, if one is free.
     pub(crate) fn for_proxy(self) -> Self {
         self.slots.take_within(self.peer, self.slots.spare * 3 / 4).unwrap_or(self)
+    }
+
+    /// Whether only rationed connections were left for this one.
+    pub(crate) fn is_node_nearly_full(&self) -> bool {
+        self.slots.taken.lock().all > self.slots.max - self.slots.rationed
     }
 
     /// Dedicates a connection of the proxy to a watch, unless spare slots are in use.

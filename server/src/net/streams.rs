@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::slots::Slot;
-use crate::http::context::Rejected;
+use crate::http::context::{Rationed, Rejected};
 use crate::http::error::HttpError;
 use crate::options::{Options, STREAMS_MAX};
 
@@ -34,6 +34,9 @@ const RESERVE_CALLS_MAX: usize = 28;
 
 /// The node's memory for each shared call, which takes about a quarter of that.
 const BYTES_PER_CALL: usize = 64 << 10;
+
+/// The header with which the proxy says that it is close to its limit on all watches.
+const PROXY_NEARLY_FULL: &str = "x-forwarded-nearly-full";
 
 /// The long-lived streams that are not watches.
 const OTHERS: [&str; 6] = [
@@ -72,6 +75,7 @@ pub(super) struct StreamLimits {
 pub(super) struct Permits {
     _own: Option<OwnedSemaphorePermit>,
     _shared: Option<OwnedSemaphorePermit>,
+    _rationed: Option<Rationed>,
 }
 
 impl SharedStreams {
@@ -105,12 +109,24 @@ impl StreamLimits {
     /// Admits a request, or marks it as [`Rejected`]. Without permits, its stream must be reset.
     pub(super) fn admit<B>(&self, request: &mut Request<B>, is_endless: bool) -> Option<Permits> {
         match self.try_admit(request.uri().path(), is_endless) {
+            Ok(permits) if self.is_rationed(request, is_endless) => {
+                let rationed = Rationed::default();
+                request.extensions_mut().insert(rationed.clone());
+                Some(Permits { _rationed: Some(rationed), ..permits })
+            }
             Ok(permits) => Some(permits),
             Err(error) => {
                 request.extensions_mut().insert(Rejected(error));
                 self.admit_rejection()
             }
         }
+    }
+
+    fn is_rationed<B>(&self, request: &Request<B>, is_endless: bool) -> bool {
+        self.is_proxy
+            && (is_endless || OTHERS.contains(&request.uri().path()))
+            && (request.headers().contains_key(PROXY_NEARLY_FULL)
+                || self.slot.lock().is_node_nearly_full())
     }
 
     fn try_admit(&self, path: &str, is_endless: bool) -> Result<Permits, HttpError> {
@@ -156,11 +172,11 @@ fn take(semaphore: &Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
 }
 
 fn take_own(semaphore: &Arc<Semaphore>) -> Option<Permits> {
-    Some(Permits { _own: Some(take(semaphore)?), _shared: None })
+    Some(Permits { _own: Some(take(semaphore)?), ..Permits::default() })
 }
 
 fn take_shared(semaphore: &Arc<Semaphore>) -> Option<Permits> {
-    Some(Permits { _own: None, _shared: Some(take(semaphore)?) })
+    Some(Permits { _shared: Some(take(semaphore)?), ..Permits::default() })
 }
 
 #[cfg(test)]

@@ -127,7 +127,8 @@ impl Endpoint {
         let protected = self.protected.as_ref().ok_or_else(HttpError::wrong_method)?;
         let credentials = Credentials::of(&context.caller, &head.headers);
         let has_own_id = head.headers.contains_key(header::IDEMPOTENCY_KEY);
-        let mut guard = Guard::admit(state, credentials, has_own_id, protected.need).await?;
+        let mut guard =
+            Guard::admit(state, context, credentials, has_own_id, protected.need).await?;
         guard.sends_values = !self.options.omits_values
             && !matches!(head.method, Method::HEAD | Method::PUT | Method::DELETE);
         guard.is_read_only = context.is_foreign || head.method == Method::HEAD;

@@ -73,6 +73,7 @@ impl ContextLayer {
             header::check_transfer_coding(request.headers()).and(origin.check(request.method()));
         let over_limit = request.extensions().get().map(|Rejected(error)| error.clone());
         RequestContext {
+            rationed: request.extensions().get().cloned(),
             caller: self.caller.clone(),
             is_relayed: self.is_relayed,
             is_foreign: *origin == Origin::Foreign,

@@ -29,6 +29,11 @@ async fn connect(cluster: &Cluster, url: &str) -> Link {
     Link::connect(Protocol::Grpc, url, &cluster.ca).await
 }
 
+fn auth(cluster: &Cluster, command: &str) -> String {
+    let operator = "--cert cluster/certs/admin.crt --key cluster/certs/admin.key";
+    cluster.shell(&format!("rdbctl auth {command} {operator}")).ok()
+}
+
 /// Opens watch streams until one fails with `code`, and returns the others.
 async fn fill(link: &Link, code: Code) -> Vec<Call> {
     let mut watches = Vec::new();
@@ -159,8 +164,7 @@ async fn a_rate_limit_delays_the_messages_of_a_stream() {
     let mut watches = link.open("Watch", &create(), &[]).await;
     let mut renewals = link.open("LeaseKeepAlive", &json!({"ID": 1}), &[]).await;
     for command in ["enable", "role put anonymous --requests-per-second 20"] {
-        let operator = "--cert cluster/certs/admin.crt --key cluster/certs/admin.key";
-        cluster.shell(&format!("rdbctl auth {command} {operator}")).ok();
+        auth(&cluster, command);
     }
     for _ in 0..30 {
         watches.send(create()).await;
@@ -170,5 +174,46 @@ async fn a_rate_limit_delays_the_messages_of_a_stream() {
         let created = watches.next().await;
         assert!(created["created"] == true && created["canceled"].is_null(), "{created}");
         assert_eq!(renewals.next().await["ID"], "1");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_role_leaves_streams_through_the_proxy_to_other_roles() {
+    let cluster = Cluster::start_with(one_node().set("limits.connections_max", "64")).await;
+    auth(&cluster, "enable");
+    auth(&cluster, "role put anonymous --queue-percent 50");
+    let token = auth(&cluster, "token create --role admin");
+    let other_role = [("token", token.trim())];
+    let renewal = json!({"ID": 1});
+    // First the proxy's total is the lower limit, and then the node's connections are.
+    for (total, expected) in [("WATCHES 32", 30..=30), ("WATCHES 14000", 48..=58)] {
+        let proxy = Proxy::for_first_node(&cluster, &[("WATCHES 14000", total)]).await;
+        let link = connect(&cluster, &proxy.etcd).await;
+        let mut watches = fill(&link, Code::ResourceExhausted).await;
+        assert!(expected.contains(&watches.len()), "{} watches", watches.len());
+        let mut renewals = Vec::new();
+        loop {
+            let mut stream = link.open("LeaseKeepAlive", &renewal, &[]).await;
+            if stream.next().await["code"] == Code::ResourceExhausted as i32 {
+                break;
+            }
+            renewals.push(stream);
+            assert!(watches.len() + renewals.len() <= 60);
+        }
+        assert!(renewals.len() >= 2);
+        let last = watches.last_mut().unwrap();
+        last.send(create()).await;
+        let created = last.next().await;
+        assert!(created["created"] == true && created["canceled"].is_null(), "{created}");
+
+        for (name, request) in [("Watch", &create()), ("LeaseKeepAlive", &renewal)] {
+            until("another role's stream", WAIT_MAX, async || {
+                let first = link.open(name, request, &other_role).await.next().await;
+                if first["header"].is_object() { Ok(()) } else { Err(first.to_string()) }
+            })
+            .await;
+        }
+        watches.pop();
+        wait_until_a_watch_opens(&link).await;
     }
 }
