@@ -223,6 +223,16 @@ impl Proxy {
         counted.map(|(_, count)| *count).sum()
     }
 
+    /// Waits until a backend's metric, such as `current_queue`, has this value.
+    pub async fn wait_for_backend(&self, backend: &str, metric: &str, expected: u32) {
+        let series = format!("haproxy_backend_{metric}{{proxy=\"{backend}\"}}");
+        until(&series, STARTS_MAX, async || {
+            let value = self.metrics().await?.value(&series);
+            if value == f64::from(expected) { Ok(()) } else { Err(value.to_string()) }
+        })
+        .await;
+    }
+
     async fn metrics(&self) -> Result<Page, String> {
         let response = self.inside.page("/metrics").await.map_err(|none| none.why)?;
         if response.status == 200 {

@@ -217,3 +217,61 @@ async fn one_role_leaves_streams_through_the_proxy_to_other_roles() {
         wait_until_a_watch_opens(&link).await;
     }
 }
+
+/// Sends the headers of a request to the proxy. It stays open until five more bytes are sent.
+async fn begin_request(proxy: &Proxy, path: &str) -> Raw {
+    let mut raw = Raw::connect(&proxy.base, &proxy.ca).await.unwrap();
+    let headers = "Host: localhost\r\nContent-Type: application/grpc\r\nContent-Length: 5";
+    raw.send(format!("POST {path} HTTP/1.1\r\n{headers}\r\n\r\n").as_bytes()).await.unwrap();
+    raw
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_proxy_rejects_only_the_requests_beyond_its_limit() {
+    let cluster = Cluster::start_with(one_node()).await;
+    let proxy = Proxy::for_first_node(&cluster, &[("gt 8192", "gt 1")]).await;
+    let link = connect(&cluster, &proxy.etcd).await;
+    let mut watch = link.open("Watch", &create(), &[]).await;
+    assert_eq!(watch.next().await["created"], true);
+    let client = proxy.client(tests::Protocol::Http2);
+    for (path, backend, status) in [
+        ("/command", "gateway", 503),
+        ("/rdb.v1.Kv/Get", "calls", 200),
+        ("/etcdserverpb.KV/Put", "etcd_calls", 200),
+        ("/v3/kv/put", "etcd_json", 503),
+    ] {
+        let mut open = begin_request(&proxy, path).await;
+        proxy.wait_for_backend(backend, "current_sessions", 1).await;
+        let excess = client.request("POST", path, "").await.unwrap();
+        assert_eq!((excess.status, excess.header("rdb-applied")), (status, "unknown"), "{path}");
+        proxy.wait_for_backend(backend, "current_sessions", 1).await;
+        open.send(&[0; 5]).await.unwrap();
+        proxy.wait_for_backend(backend, "current_sessions", 0).await;
+        proxy.wait_for_backend(backend, "requests_denied_total", 1).await;
+    }
+    assert_unharmed(&link, &mut [watch]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ranges_and_connections_beyond_the_proxys_limits_wait() {
+    let cluster = Cluster::start_with(one_node()).await;
+    let changes = [("maxconn 1024", "maxconn 1"), ("maxconn 4000", "maxconn 2")];
+    let proxy = Proxy::for_first_node(&cluster, &changes).await;
+    let link = connect(&cluster, &proxy.base).await;
+    let mut watch = link.open("Watch", &create(), &[]).await;
+    assert_eq!(watch.next().await["created"], true);
+    let open = begin_request(&proxy, "/etcdserverpb.KV/Range").await;
+    proxy.wait_for_backend("etcd_ranges", "current_sessions", 1).await;
+    let mut third = Box::pin(Raw::connect(&proxy.base, &proxy.ca));
+    assert!(timeout(Duration::from_millis(200), &mut third).await.is_err());
+
+    let key = json!({"key": b64("k")});
+    let (range, ()) = tokio::join!(link.call("Range", &key), async {
+        proxy.wait_for_backend("etcd_ranges", "current_queue", 1).await;
+        link.call("Put", &key).await;
+        assert!(watch.next().await["events"].is_array());
+        drop(open);
+    });
+    assert_eq!(range["count"], "1", "{range}");
+    third.await.unwrap();
+}
