@@ -56,6 +56,8 @@ pub(crate) struct SharedStreams {
     reserve: Arc<Semaphore>,
     /// For errors that their clients have yet to read.
     rejections: Arc<Semaphore>,
+    /// The rationed connections for health and reflection, whose callers have no role.
+    public: Arc<Semaphore>,
 }
 
 /// The limits of one connection.
@@ -80,14 +82,16 @@ pub(super) struct Permits {
 
 impl SharedStreams {
     pub(crate) fn new(options: &Options) -> Self {
-        Self::with_calls((options.memory.limit_bytes / BYTES_PER_CALL).max(options.requests_max))
+        let calls = (options.memory.limit_bytes / BYTES_PER_CALL).max(options.requests_max);
+        Self::with_sizes(calls, options.connections_rationed().div_ceil(8))
     }
 
-    fn with_calls(calls: usize) -> Self {
+    fn with_sizes(calls: usize, public: usize) -> Self {
         Self {
             calls: semaphore(calls),
             reserve: semaphore(calls / 4),
             rejections: semaphore(calls / 2),
+            public: semaphore(public),
         }
     }
 }
@@ -108,12 +112,11 @@ impl StreamLimits {
 
     /// Admits a request, or marks it as [`Rejected`]. Without permits, its stream must be reset.
     pub(super) fn admit<B>(&self, request: &mut Request<B>, is_endless: bool) -> Option<Permits> {
-        match self.try_admit(request.uri().path(), is_endless) {
-            Ok(permits) if self.is_rationed(request, is_endless) => {
-                let rationed = Rationed::default();
-                request.extensions_mut().insert(rationed.clone());
-                Some(Permits { _rationed: Some(rationed), ..permits })
-            }
+        let mut admitted = self.try_admit(request.uri().path(), is_endless);
+        if self.is_rationed(request, is_endless) {
+            admitted = admitted.and_then(|permits| self.ration(request, permits));
+        }
+        match admitted {
             Ok(permits) => Some(permits),
             Err(error) => {
                 request.extensions_mut().insert(Rejected(error));
@@ -127,6 +130,16 @@ impl StreamLimits {
             && (is_endless || OTHERS.contains(&request.uri().path()))
             && (request.headers().contains_key(PROXY_NEARLY_FULL)
                 || self.slot.lock().is_node_nearly_full())
+    }
+
+    fn ration<B>(&self, request: &mut Request<B>, permits: Permits) -> Result<Permits, HttpError> {
+        let rationed = Rationed::default();
+        if request.uri().path().starts_with("/grpc.") {
+            let busy = || HttpError::busy("busy: too many streams without credentials; try again");
+            rationed.hold(take(&self.shared.public).ok_or_else(busy)?);
+        }
+        request.extensions_mut().insert(rationed.clone());
+        Ok(Permits { _rationed: Some(rationed), ..permits })
     }
 
     fn try_admit(&self, path: &str, is_endless: bool) -> Result<Permits, HttpError> {
@@ -189,7 +202,7 @@ mod tests {
     #[test]
     fn calls_and_rejections_are_bounded_but_every_connection_keeps_some() {
         let slots = ConnectionSlots::new(&Options::new("n1"));
-        let shared = SharedStreams::with_calls(8 * RESERVE_CALLS_MAX);
+        let shared = SharedStreams::with_sizes(8 * RESERVE_CALLS_MAX, 1);
         let connections = [(); 3].map(|()| {
             StreamLimits::new(slots.take([127, 0, 0, 1].into()).unwrap(), false, shared.clone())
         });
@@ -200,5 +213,23 @@ mod tests {
         assert_eq!(rejections.len(), 4 * RESERVE_CALLS_MAX);
         drop(calls);
         assert_eq!(fill(&connections[2]).len(), 256);
+    }
+
+    #[test]
+    fn health_watches_leave_rationed_connections_to_the_roles() {
+        let options = Options { connections_max: 64, ..Options::new("n1") };
+        let slots = ConnectionSlots::new(&options);
+        let shared = SharedStreams::new(&options);
+        let open = || {
+            let slot = slots.take([127, 0, 0, 1].into()).unwrap();
+            let limits = StreamLimits::new(slot, true, shared.clone());
+            let mut request = Request::post("/grpc.health.v1.Health/Watch").body(()).unwrap();
+            let permits = limits.admit(&mut request, false);
+            request.extensions().get::<Rejected>().is_none().then_some((limits, permits))
+        };
+        let mut streams = Vec::from_iter(from_fn(open));
+        assert_eq!(streams.len(), 57);
+        streams.pop();
+        assert!(open().is_some());
     }
 }
