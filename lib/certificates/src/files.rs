@@ -56,40 +56,34 @@ impl Files {
     pub fn read(&self) -> Result<Credentials, CertificateError> {
         let (chain, expiry) = read_chain(&self.chain)?;
         let key = read_key(&self.key)?;
-        let full = Bundle::read(self.ca_bundle.as_deref())?;
-        let client_only = Bundle::read(self.client_only_ca.as_deref())?;
-        if let (Some(full_path), Some(path)) = (&self.ca_bundle, &self.client_only_ca)
-            && client_only.certificates.iter().any(|ca| trust::is_under(ca, &full.certificates))
-        {
-            let problem = format!(
-                "cannot be trusted for clients only: it has a CA that is in {}, or is signed by \
-                 one there; give the cluster a CA of its own",
-                full_path.display()
-            );
-            return Err(CertificateError::of(path, problem));
-        }
-        let roots = full.roots.into();
-        let client_only_roots = client_only.roots.into();
+        let full = self.ca_bundle.as_deref().map_or(Ok(Vec::new()), read_certificates)?;
+        let client_only = self.read_client_only(&full)?;
+        let roots = root_store(self.ca_bundle.as_deref(), full)?.into();
+        let client_only_roots = root_store(self.client_only_ca.as_deref(), client_only)?.into();
         Ok(Credentials { files: self.clone(), chain, key, roots, client_only_roots, expiry })
     }
-}
 
-/// The CAs in one file.
-struct Bundle {
-    certificates: Vec<CertificateDer<'static>>,
-    roots: RootCertStore,
-}
-
-impl Bundle {
-    fn read(path: Option<&Path>) -> Result<Self, CertificateError> {
-        let mut roots = RootCertStore::empty();
-        let Some(path) = path else { return Ok(Self { certificates: Vec::new(), roots }) };
-        let certificates = read_certificates(path)?;
-        for ca in &certificates {
-            roots.add(ca.clone()).map_err(|error| CertificateError::invalid_ca(path, error))?;
-        }
-        Ok(Self { certificates, roots })
+    fn read_client_only(
+        &self,
+        full: &[CertificateDer<'_>],
+    ) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
+        let Some(path) = &self.client_only_ca else { return Ok(Vec::new()) };
+        trust::client_only_cas(&read_certificates(path)?, full).map_err(|reason| {
+            CertificateError::of(path, format!("cannot be trusted for clients only: {reason}"))
+        })
     }
+}
+
+fn root_store(
+    path: Option<&Path>,
+    cas: Vec<CertificateDer<'_>>,
+) -> Result<RootCertStore, CertificateError> {
+    let mut roots = RootCertStore::empty();
+    let Some(path) = path else { return Ok(roots) };
+    for ca in cas {
+        roots.add(ca).map_err(|error| CertificateError::invalid_ca(path, error))?;
+    }
+    Ok(roots)
 }
 
 /// Reads a chain, and the expiry time of its leaf certificate.

@@ -11,6 +11,8 @@ use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
+use x509_parser::oid_registry::OID_PKCS1_SHA1WITHRSA;
+use x509_parser::prelude::X509Certificate;
 
 use crate::credentials::{Credentials, provider};
 use crate::subject::{self, Subject};
@@ -72,20 +74,64 @@ impl Verifier {
     }
 }
 
-/// Whether `ca` has the key of one of the `trusted` CAs, or is signed by one. It can then issue
-/// whatever they can.
-pub(crate) fn is_under(ca: &CertificateDer<'_>, trusted: &[CertificateDer<'_>]) -> bool {
-    let Ok(ca) = x509::parse(ca) else { return false };
+/// Why a file of CAs cannot be limited to clients.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Unconfined {
+    /// A CA has the key of a fully trusted one, or is signed by one, and so has the same power.
+    #[error(
+        "it has a CA that is in https.client_ca or peer.ca, or is signed by one there; give the \
+         cluster a CA of its own"
+    )]
+    FullyTrusted,
+    /// The issuer of this CA is missing, so it may descend from a fully trusted one.
+    #[error("it lacks the issuer of `{subject}`; add that CA's chain after it, up to the root")]
+    NoIssuer { subject: String },
+    #[error(transparent)]
+    Unreadable(#[from] x509::Unreadable),
+}
+
+/// Checks that no CA in `file` descends from one in `full`, and returns those to trust.
+///
+/// A CA that directly follows an intermediate that it has signed only completes that chain.
+/// Trusting it would admit the clients of all its other intermediates.
+pub(crate) fn client_only_cas(
+    file: &[CertificateDer<'static>],
+    full: &[CertificateDer<'_>],
+) -> Result<Vec<CertificateDer<'static>>, Unconfined> {
+    let full = Vec::from_iter(full.iter().flat_map(x509::parse));
+    let listed = file.iter().map(x509::parse).collect::<Result<Vec<_>, _>>()?;
+    let mut trusted = Vec::new();
+    let mut intermediate = None;
+    for (der, ca) in file.iter().zip(&listed) {
+        if full.iter().any(|other| key(other) == key(ca) || has_signed(other, ca)) {
+            return Err(Unconfined::FullyTrusted);
+        }
+        if !intermediate.is_some_and(|previous| has_signed(ca, previous)) {
+            trusted.push(der.clone());
+        }
+        intermediate = (!is_root(ca)).then_some(ca);
+        if intermediate.is_some() && !listed.iter().any(|issuer| has_signed(issuer, ca)) {
+            return Err(Unconfined::NoIssuer { subject: ca.subject().to_string() });
+        }
+    }
+    Ok(trusted)
+}
+
+fn is_root(ca: &X509Certificate<'_>) -> bool {
+    // Old roots have signed themselves with SHA-1, which rustls does not verify.
+    let is_legacy = ca.signature_algorithm.algorithm == OID_PKCS1_SHA1WITHRSA;
+    has_signed(ca, ca) || (is_legacy && ca.issuer() == ca.subject())
+}
+
+fn has_signed(issuer: &X509Certificate<'_>, ca: &X509Certificate<'_>) -> bool {
     let signed = ca.tbs_certificate.as_ref();
     let signature = &ca.signature_value.data;
-    let algorithms = provider().signature_verification_algorithms.all;
-    trusted.iter().filter_map(|trusted| x509::parse(trusted).ok()).any(|trusted| {
-        let key = &trusted.public_key().subject_public_key.data;
-        *key == ca.public_key().subject_public_key.data
-            || algorithms
-                .iter()
-                .any(|algorithm| algorithm.verify_signature(key, signed, signature).is_ok())
-    })
+    let mut algorithms = provider().signature_verification_algorithms.all.iter();
+    algorithms.any(|algorithm| algorithm.verify_signature(key(issuer), signed, signature).is_ok())
+}
+
+fn key<'c>(ca: &'c X509Certificate<'_>) -> &'c [u8] {
+    &ca.tbs_certificate.subject_pki.subject_public_key.data
 }
 
 #[cfg(test)]
@@ -99,18 +145,19 @@ mod tests {
     use super::*;
     use crate::{CertificateError, Files};
 
-    fn load(full: &Ca, client_only: &Ca) -> Result<ClientTrust, CertificateError> {
+    fn load(full: &Ca, client_only: &[&Ca]) -> Result<ClientTrust, CertificateError> {
         let folder = tempfile::tempdir().unwrap();
         let store = |name, pem: &str| {
             fs::write(folder.path().join(name), pem).unwrap();
             folder.path().join(name)
         };
         let own = Leaf::localhost().self_signed();
+        let bundle = String::from_iter(client_only.iter().map(|ca| ca.pem.as_str()));
         let files = Files {
             chain: store("node.crt", &own.cert.pem()),
             key: store("node.key", &own.key_pem),
             ca_bundle: Some(store("ca.crt", &full.pem)),
-            client_only_ca: Some(store("etcd.crt", &client_only.pem)),
+            client_only_ca: Some(store("etcd.crt", &bundle)),
         };
         Ok(ClientTrust::new(&files.read()?))
     }
@@ -132,7 +179,7 @@ mod tests {
     #[test]
     fn a_client_only_ca_and_its_intermediates_identify_only_clients() {
         let [full, etcd, unknown] = [(); 3].map(|()| Ca::generate());
-        let trust = load(&full, &etcd).unwrap();
+        let trust = load(&full, &[&etcd]).unwrap();
         for role in [None, Some("admin"), Some("proxy"), Some("node"), Some("client")] {
             let leaf = Leaf { role, ..Leaf::node("app") };
             for issuer in [&etcd, &etcd.intermediate()] {
@@ -153,16 +200,39 @@ mod tests {
         let root = Ca::generate();
         let intermediate = root.intermediate();
         for full in [&root, &intermediate] {
-            let error = load(full, &intermediate).unwrap_err().to_string();
+            let error = load(full, &[&intermediate]).unwrap_err().to_string();
             assert!(error.contains("etcd.crt cannot be trusted for clients only"), "{error}");
         }
-        assert!(load(&intermediate, &root).is_ok());
+        assert!(load(&intermediate, &[&root]).is_ok());
+    }
+
+    #[test]
+    fn a_distant_descendant_of_a_fully_trusted_ca_cannot_be_client_only() {
+        let root = Ca::generate();
+        let middle = root.intermediate();
+        let etcd = middle.intermediate();
+        let error = |file: &[&Ca]| load(&root, file).unwrap_err().to_string();
+        assert!(error(&[&etcd]).contains("lacks the issuer"));
+        assert!(error(&[&etcd, &middle]).contains("give the cluster a CA of its own"));
+    }
+
+    #[test]
+    fn the_issuers_that_follow_a_client_only_ca_are_not_trusted() {
+        let root = Ca::generate();
+        let [full, etcd, sibling] = [(); 3].map(|()| root.intermediate());
+        let accepted = |file: &[&Ca]| {
+            let trust = load(&full, file).unwrap();
+            [&etcd, &root, &sibling]
+                .map(|ca| trust.identify(&chain(ca, &Leaf::node("app"))).is_some())
+        };
+        assert_eq!(accepted(&[&etcd, &root]), [true, false, false]);
+        assert_eq!(accepted(&[&root, &etcd]), [true, true, true]);
     }
 
     #[test]
     fn fuzz_forwarded_chains() {
         let etcd = Ca::generate();
-        let trust = load(&Ca::generate(), &etcd).unwrap();
+        let trust = load(&Ca::generate(), &[&etcd]).unwrap();
         let seeds = [joined(&chain(&etcd.intermediate(), &Leaf::node("app")))];
         Target::new("forwarded chains", seeds).memory(|bytes| 256 * bytes + 65_536).run(|input| {
             let Some(subject) = input.decode(|bytes| trust.identify_forwarded(bytes)) else {
