@@ -221,14 +221,6 @@ impl Exchange {
                 let responses = lease::keep_alive(store, &guard, inbox.stream())?;
                 Output::Stream(responses.map_ok(|message| message.encode_to_vec().into()).boxed())
             }
-            Method::Observe if protocol == Protocol::Grpc => {
-                let (request, reservation) = inbox.only().await?;
-                let call =
-                    EtcdCall { exchange: self, session: Session::new(store, guard, reservation) };
-                let requests = futures::stream::iter([Ok(request)]).boxed();
-                let response = Box::pin(call.serve(method, requests)).await?;
-                return Ok(response.into_response());
-            }
             Method::LeaseKeepAlive => {
                 let session = Session::new(store, guard, Reservation::default());
                 let call = EtcdCall { exchange: self, session };

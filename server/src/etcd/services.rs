@@ -1,7 +1,7 @@
 //! Implements tonic's traits for etcd's services, and passes requests to their generated servers.
 //!
 //! As with etcd's own gateway, a request in JSON becomes a gRPC call. The traits leave out `Range`,
-//! `Put`, `Txn`, `Watch` and `Snapshot` (ADR 0043).
+//! `Put`, `Txn`, `Watch` and `Snapshot`, and `Observe` bypasses its server (ADR 0043).
 
 use std::sync::Arc;
 
