@@ -63,7 +63,22 @@ pub(super) async fn range(session: &Arc<Session>, request: RangeRequest) -> Resu
     if request.serializable {
         session.set_serializable();
     }
-    let mut selection = Selection::new(request)?;
+    let selection = Selection::new(request)?;
+    let deadline = Instant::now() + session.store.state.options.request_timeout;
+    loop {
+        match read(session, selection.clone()).await {
+            // A compaction came between the first page and the count. The client asked for the
+            // current revision, so a newer one will do.
+            Err(error)
+                if selection.revision.is_none()
+                    && error.cause().code == "compacted"
+                    && Instant::now() < deadline => {}
+            result => return result,
+        }
+    }
+}
+
+async fn read(session: &Arc<Session>, mut selection: Selection) -> Result<Output, Error> {
     let mut pages = Pages::new(session, selection.clone());
     let keys = match selection.is_sorted() {
         true => Box::pin(pages.sorted()).await?,

@@ -12,6 +12,7 @@ mod limits;
 mod link;
 mod pair;
 mod random;
+mod ranges;
 mod users;
 mod watches;
 
