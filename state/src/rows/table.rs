@@ -18,6 +18,7 @@ mod activity;
 mod bulk;
 mod cache;
 pub(crate) mod limits;
+mod loose;
 mod run;
 
 use std::ops::Bound;
@@ -57,6 +58,7 @@ pub(crate) struct RowTable {
     pub(crate) summary: Summary,
     /// Records the rows that the current command changes, if its shard is being copied.
     pub(crate) recorder: Option<ChangeRecorder>,
+    loose: loose::LoosePages,
     /// Whether the current entry is [metered](api::Payload::is_metered).
     pub(crate) is_metered: bool,
     /// The work that commands have caused since the last commit, in bytes.
@@ -145,6 +147,7 @@ impl RowTable {
             counts: Cache::new(tables),
             summary,
             recorder: None,
+            loose: loose::LoosePages::default(),
             is_metered: false,
             work: 0,
             history_bytes: 0,
@@ -339,6 +342,7 @@ impl RowTable {
         self.indexed.limit(self.limits.cached_records);
         self.counts.limit(self.limits.cached_records);
         (self.work, self.index_changes) = (0, 0);
+        self.loose = loose::LoosePages::default();
         self.activity.end_transaction();
         if self.summary.needs_refresh() {
             let mut summary = std::mem::take(&mut self.summary);
@@ -358,6 +362,7 @@ impl RowTable {
     ) -> Result<(), Fault> {
         let Target { shard, collection, user_key, row_key, .. } = *target;
         let tables = &self.tables;
+        self.loose.limit(tables, txn).or_fault("release loose pages", tables.path())?;
         // A long row is replaced directly, which frees its pages at once.
         let directly = target.shares_page || old.is_some_and(|old| old.is_long);
         let place = old.map(|old| old.place);

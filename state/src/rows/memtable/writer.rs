@@ -279,7 +279,7 @@ impl Memtable {
         }
         let (bytes, changed) =
             (mem::take(&mut self.writer.recorded_bytes), mem::take(&mut self.writer.changed));
-        // Merging could delete this transaction's own records: see `limits::DIRTY_BYTES_MAX`.
+        // Merging could delete this transaction's own records: see `table::loose`.
         if bytes < RECORDED_BYTES_MAX * 3 / 2 {
             let rows_max = changed + SLICE_ROWS;
             let merged = self.merge(tables, txn, bytes, rows_max)?;

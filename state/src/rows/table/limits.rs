@@ -15,9 +15,8 @@ pub(crate) const MEMORY_BYTES_DEFAULT: usize = 112 << 20;
 
 /// The highest limit on changed pages, whatever the budget.
 ///
-/// LMDB holds at most 16,383 changed pages, and spills further ones to the file. That bounds the
-/// memory of a large entry. But it cannot spill pages that a transaction has changed and then
-/// emptied, and fails if they fill its list. So transactions must normally end before they spill.
+/// It is below the size at which LMDB spills pages to the file, so only the last entry of a
+/// transaction can fill LMDB's list of changed pages: see `loose`.
 const DIRTY_BYTES_MAX: usize = 48 << 20;
 
 /// The memory of one record in each of the four caches, together, in maps that are half empty.
