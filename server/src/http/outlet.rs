@@ -176,7 +176,9 @@ impl<E: From<HttpError> + Unpin> Stream for Chunks<E> {
         if let Some(in_flight) = &mut self.in_flight {
             // The connection cannot tell this wait from a stream that has nothing to send.
             if ready!(in_flight.poll_unpin(cx)).is_err() {
-                self.end(Some(HttpError::busy("busy: the response was not read in time").into()));
+                // The messages that are dropped may acknowledge writes.
+                let error = HttpError::busy("busy: the response was not read in time").unknown();
+                self.end(Some(error.into()));
             }
             self.in_flight = None;
         }
@@ -201,6 +203,7 @@ impl<E: From<HttpError> + Unpin> Stream for Chunks<E> {
 
 #[cfg(test)]
 mod tests {
+    use api::Applied;
 
     use super::*;
 
@@ -230,7 +233,8 @@ mod tests {
         assert!(chunks.next().now_or_never().is_none());
         drop(first);
         let _unread = chunks.next().await.unwrap().unwrap();
-        assert_eq!(chunks.next().await.unwrap().unwrap_err().code, "busy");
+        let error = chunks.next().await.unwrap().unwrap_err();
+        assert_eq!((error.code, error.applied), ("busy", Applied::Unknown));
         assert!(chunks.next().await.is_none());
     }
 }
