@@ -276,6 +276,7 @@ pub fn program() -> Command {
     let installed = Path::new(INSTALLED).is_file();
     let mut command = Command::new(if installed { INSTALLED } else { "haproxy" });
     command.env("OPENSSL_CONF", "/dev/null");
+    command.env("RDB_PROXY_LUA", compose::root().join("deploy/haproxy.lua"));
     command
 }
 
