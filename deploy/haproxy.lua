@@ -1,43 +1,51 @@
--- Paces new watch streams. Each needs a TLS handshake with a node, and thousands at once would
--- make the health checks time out. That closes all watches, whose clients then return together.
+-- Limits how many requests connect to the nodes at once, which HAProxy's own rules cannot do.
 --
--- HAProxy's own rules can only reject a request above a rate, and not delay it.
+-- Each new stream needs a TLS handshake, and health checks queue behind those. If the checks time
+-- out, all watches are closed, and their clients return together to cause the next timeout.
 
-local STREAMS_PER_SECOND = 200
-local BURST = 50
+local SLOTS_PER_LANE = 8
 
--- Waiting streams retry instead of taking a turn in a queue, where each abandoned one would delay
--- all later ones.
-local BACKOFF_MS_MIN = 20
-local BACKOFF_MS_MAX = 2000
+-- No rule runs when a request fails to connect, so its slot expires.
+local SLOT_SECONDS = 1
 
----@type table<string, {tokens: number, updated: number}>
-local buckets = {}
+-- Waiters poll, because an action cannot wake another request.
+local BACKOFF_MS_MIN = 10
+local BACKOFF_MS_MAX = 1000
+
+---@class Slot
+---@field expiry number
+
+---@type table<string, Slot[]>
+local lanes = {}
 
 ---@param name string
----@return boolean
-local function take_token(name)
+---@return Slot?
+local function try_acquire(name)
     local time = core.now()
     local now = time.sec + time.usec / 1e6
-    local bucket = buckets[name] or { tokens = BURST, updated = now }
-    buckets[name] = bucket
-    local elapsed = math.max(0, now - bucket.updated)
-    bucket.tokens = math.min(BURST, bucket.tokens + elapsed * STREAMS_PER_SECOND)
-    bucket.updated = now
-    if bucket.tokens < 1 then
-        return false
+    local slots = lanes[name] or {}
+    lanes[name] = slots
+    for index = 1, SLOTS_PER_LANE do
+        if not slots[index] or slots[index].expiry <= now then
+            slots[index] = { expiry = now + SLOT_SECONDS }
+            return slots[index]
+        end
     end
-    bucket.tokens = bucket.tokens - 1
-    return true
+    return nil
 end
 
----@param bucket_name string
-local function pace(_, bucket_name)
+core.register_action("acquire_slot", { "http-req" }, function(txn)
+    local lane = txn:get_var("txn.lane")
     local backoff_ms = BACKOFF_MS_MIN
-    while not take_token(bucket_name) do
+    local slot = try_acquire(lane)
+    while not slot do
         core.msleep(math.random(backoff_ms))
         backoff_ms = math.min(2 * backoff_ms, BACKOFF_MS_MAX)
+        slot = try_acquire(lane)
     end
-end
+    txn:set_priv(slot)
+end)
 
-core.register_action("pace", { "http-req" }, pace, 1)
+core.register_action("release_slot", { "tcp-res" }, function(txn)
+    txn:get_priv().expiry = 0
+end)
