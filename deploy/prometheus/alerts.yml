@@ -98,7 +98,7 @@ groups:
 
       - alert: RdbRequestsFail
         expr: |
-          sum(rate(rdb_requests_total{code=~"busy|disk_full|indexing|internal_error|map_full|no_groups|no_leader|not_ready|outcome_unknown|proxy_clock|rights_old|shard_moving|stopping|timeout"}[5m]))
+          sum(rate(rdb_requests_total{code=~"busy|disk_full|indexing|internal_error|map_full|no_groups|no_leader|not_ready|outcome_unknown|proxy_clock|quota_exceeded|results_omitted|rights_old|shard_moving|stopping|timeout"}[5m]))
             / sum(rate(rdb_requests_total[5m])) > 0.01
         for: 5m
         labels:
