@@ -15,7 +15,8 @@ use tokio::time::{Instant, Sleep, sleep};
 use api::limits::WATCH_STALL_TIMEOUT;
 use api::service::{ProgressTarget, RequestError, WatchMessage, WatchStream};
 use api::watch::{Event, Positions};
-use api::{ShardSet, Unavailable};
+use api::{GroupId, ShardSet, Unavailable};
+use raft::Node;
 use state::meta::ShardOwner;
 
 use super::Subject;
@@ -30,6 +31,10 @@ const TARGET_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A watcher that has not been polled for this long was paused, with its consumer or its node.
 const PAUSE_MIN: Duration = REPORT_INTERVAL.saturating_mul(2);
+
+/// How long an ordered watch outlasts failed reads while its group has a leader. They fail on every
+/// node while a very large entry is applied, but also if only this node's disk has stalled.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Watcher {
     subject: Subject,
@@ -162,7 +167,13 @@ impl Watcher {
             else {
                 continue;
             };
-            let is_unconfirmed = lane.unconfirmed_for(now) >= WATCH_STALL_TIMEOUT;
+            let unconfirmed_for = lane.unconfirmed_for(now);
+            let is_only_busy = || {
+                self.format.is_ordered()
+                    && unconfirmed_for < BUSY_TIMEOUT
+                    && has_leader(&self.subject.node, lane.gid)
+            };
+            let is_unconfirmed = unconfirmed_for >= WATCH_STALL_TIMEOUT && !is_only_busy();
             if is_unconfirmed && now >= self.resumed_at + WATCH_STALL_TIMEOUT {
                 if self.format.is_ordered() && events.is_empty() {
                     // The client can do better at another node.
@@ -208,4 +219,8 @@ impl Watcher {
         }
         WatchMessage { cursor: self.format.write(&self.positions), events, stalled: self.stalled }
     }
+}
+
+fn has_leader(node: &Node, gid: GroupId) -> bool {
+    node.cluster().is_ok_and(|cluster| node.live_leader(&cluster, gid).is_some())
 }
