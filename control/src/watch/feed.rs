@@ -4,8 +4,9 @@
 //! after each log entry, as far as its [`Pace`] allows. It lets go of a subscriber that is slow or
 //! whose shard has left, and of all of them after an error. They then read for themselves.
 //!
-//! A feed never waits for memory. If its page does not fit, it lets go of all subscribers too, and
-//! each waits for its own principal's memory.
+//! A feed never waits for its subscribers to free memory. If a page does not fit, it lets go of
+//! those whose keys the page changes, and each of them waits for its own principal's memory. The
+//! others stay, because thousands of direct reads might never catch up with the writes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,6 +52,12 @@ struct Feed {
     subscribers: Subscribers,
     /// Its share of the memory for events, so that unread watches leave some to other feeds.
     budget: MemoryBudget,
+}
+
+struct FeedPage {
+    page: page::Page,
+    /// Whether its events can be queued. Otherwise they only show which keys have changed.
+    fits: bool,
 }
 
 /// A lane's place in a feed.
@@ -129,7 +136,6 @@ pub(super) fn read_deadline(node: &Node) -> Instant {
 }
 
 async fn run(node: Arc<Node>, feeds: Arc<Feeds>, key: FeedKey, feed: Arc<Mutex<Feed>>) {
-    let (gid, collection) = key;
     let budget = feed.lock().budget.clone();
     let (mut applied, mut pace) = (None, Pace::default());
     loop {
@@ -146,13 +152,8 @@ async fn run(node: Arc<Node>, feeds: Arc<Feeds>, key: FeedKey, feed: Arc<Mutex<F
             Some(index) => Freshness::After(index),
             None => Freshness::Linearizable,
         };
-        let read = Read::Changes { range: KeyRange::default(), after: Some(after), previous: true };
-        let query = Query { collection, shards, read: across_compactions(&node, read) };
-        let attempt = || {
-            let deadline = read_deadline(&node);
-            lookup::send(&node, gid, query.clone(), freshness, deadline, Tenant::Feed)
-        };
-        let Some(page) = page::read(&budget, Duration::ZERO, attempt).await else {
+        let Some(FeedPage { page, fits }) = read_page(&node, key, after, freshness, &budget).await
+        else {
             feed.lock().release(ShardSet::ALL);
             continue;
         };
@@ -168,7 +169,11 @@ async fn run(node: Arc<Node>, feeds: Arc<Feeds>, key: FeedKey, feed: Arc<Mutex<F
                     feed.confirmed_at = Instant::now();
                 }
                 feed.release(shards - served);
-                let work = feed.publish(events, page.reservation, served, position);
+                let work = match fits {
+                    true => feed.publish(events, page.reservation, served),
+                    false => feed.skip(&events),
+                };
+                feed.positions.advance(served, position);
                 applied = Some(if more { 0 } else { index });
                 if more { None } else { pace.pause(work, started.elapsed()) }
             }
@@ -190,6 +195,30 @@ async fn run(node: Arc<Node>, feeds: Arc<Feeds>, key: FeedKey, feed: Arc<Mutex<F
     }
 }
 
+/// Reads the changes that follow `after`. If they exceed the feed's `budget`, it reads them without
+/// previous values, and borrows the memory from the node's responses.
+async fn read_page(
+    node: &Node,
+    key: FeedKey,
+    after: Positions,
+    freshness: Freshness,
+    budget: &MemoryBudget,
+) -> Option<FeedPage> {
+    let (gid, collection) = key;
+    let attempt = |previous| {
+        let read =
+            Read::Changes { range: KeyRange::default(), after: Some(after.clone()), previous };
+        let query =
+            Query { collection, shards: after.shards(), read: across_compactions(node, read) };
+        lookup::send(node, gid, query, freshness, read_deadline(node), Tenant::Feed)
+    };
+    if let Some(page) = page::read(budget, Duration::ZERO, || attempt(true)).await {
+        return Some(FeedPage { page, fits: true });
+    }
+    let page = page::read(&node.options.memory.responses, READ_TIMEOUT, || attempt(false)).await?;
+    Some(FeedPage { page, fits: false })
+}
+
 impl Feed {
     /// Queues the events of a page. Returns the number of events plus that of their deliveries.
     fn publish(
@@ -197,7 +226,6 @@ impl Feed {
         events: Vec<Event>,
         mut reservation: Reservation,
         served: ShardSet,
-        position: u64,
     ) -> usize {
         let mut work = events.len();
         let queue_bytes = self.subscribers.queue_bytes(&events);
@@ -206,15 +234,19 @@ impl Feed {
             let event_bytes: usize = events.iter().map(Event::bytes).sum();
             let missing = event_bytes.saturating_sub(reservation.bytes()) + queue_bytes;
             if !self.budget.grow(&mut reservation, missing) {
-                self.release(ShardSet::ALL);
-                return work;
+                return self.skip(&events);
             }
             for event in page::share(events, reservation) {
                 work += self.subscribers.deliver(&event, &self.positions, served);
             }
         }
-        self.positions.advance(served, position);
         work
+    }
+
+    /// Lets go of the subscribers that need one of these events. Returns the number of events.
+    fn skip(&mut self, events: &[Event]) -> usize {
+        self.subscribers.detach_matching(events, &self.positions);
+        events.len()
     }
 
     /// Stops following `shards`, and lets go of their subscribers.

@@ -125,6 +125,15 @@ impl Subscribers {
         }
     }
 
+    /// Detaches the subscribers of the keys of `events`, which follow the positions `feed`.
+    pub(super) fn detach_matching(&mut self, events: &[Event], feed: &Positions) {
+        for event in events {
+            for id in Vec::from_iter(self.index.matching(&event.row.key)) {
+                self.detach(id, feed);
+            }
+        }
+    }
+
     fn get(&mut self, id: u64) -> &mut Subscriber {
         self.all.get_mut(&id).expect("a subscriber lives as long as its subscription")
     }
@@ -199,6 +208,18 @@ mod tests {
         assert_eq!(poll(&mut subscribers), (Poll::Pending, 1));
         subscribers.detach_from(ShardSet::ALL, &at(3));
         assert_eq!(poll(&mut subscribers), (Poll::Ready(()), 2));
+    }
+
+    #[test]
+    fn a_skipped_page_detaches_only_its_subscribers_at_the_position_before_it() {
+        let mut subscribers = Subscribers::default();
+        let ids = ["a", "b"].map(|key| subscribers.add(KeyRange::key(key.into()), at(0)));
+        subscribers.detach_matching(&[Arc::into_inner(event("a", 3, 0)).unwrap()], &at(2));
+        let states = ids.map(|id| {
+            let (_, positions, is_attached) = subscribers.take(id, &at(3));
+            (positions, is_attached)
+        });
+        assert_eq!(states, [(at(2), false), (at(3), true)]);
     }
 
     #[test]
