@@ -5,8 +5,9 @@
 use std::error::Error;
 use std::time::Duration;
 
+use api::wire::etcd::kv_client::KvClient;
 use api::wire::etcd::watch_request::RequestUnion;
-use api::wire::etcd::{WatchCreateRequest, WatchRequest};
+use api::wire::etcd::{PutRequest, WatchCreateRequest, WatchRequest};
 use bytes::{BufMut, Bytes};
 use futures::{StreamExt, stream};
 use http_body_util::{BodyExt, Full, StreamBody};
@@ -97,6 +98,13 @@ impl Connection {
     pub(crate) async fn call(&self, method: &str, message: &impl Message) -> Outcome<()> {
         let body = Body::new(Full::new(frame(message)));
         discard(self.send(Method::POST, &format!("/etcdserverpb.{method}"), body).await?).await
+    }
+
+    /// Writes an empty value, and returns the revision.
+    pub(crate) async fn put(&self, key: &str) -> Outcome<i64> {
+        let put = PutRequest { key: key.to_owned().into(), ..PutRequest::default() };
+        let response = KvClient::new(self.channel.clone()).put(self.request(put)).await?;
+        Ok(response.into_inner().header.ok_or("the response has no header")?.revision)
     }
 
     /// Opens a stream with one etcd watch, and waits until the watch is created.

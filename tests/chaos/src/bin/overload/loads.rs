@@ -25,6 +25,10 @@ const STUCK_AFTER: Duration = Duration::from_secs(600);
 /// The pause between the rounds of one client.
 const PAUSE: Duration = Duration::from_secs(1);
 
+/// The first deletes wait for the idle watches to open. A watch that is still opening scans a
+/// delete by itself, and thousands of scans would hold up the role's other watches for minutes.
+const DELETES_DELAY: Duration = Duration::from_secs(20);
+
 /// etcd's default limit on the operations of a transaction.
 const TXN_OPS: usize = 128;
 
@@ -155,6 +159,9 @@ impl Loads {
     }
 
     async fn repeat(self: Arc<Self>, load: Load, connection: Connection) {
+        if matches!(load, Load::WatchedDeletes | Load::LongKeyDeletes) {
+            sleep(DELETES_DELAY).await;
+        }
         loop {
             let outcome = self.round(load, &connection).await;
             self.record(load, outcome);
@@ -172,8 +179,8 @@ impl Loads {
 
     fn record(&self, load: Load, outcome: Outcome<()>) {
         let mut progress = self.progress.lock();
-        if outcome.is_ok() {
-            progress.completed.insert(load);
+        if outcome.is_ok() && progress.completed.insert(load) {
+            eprintln!("{load:?} completed a round");
         }
         let text = outcome.map_or_else(|error| error.to_string(), |()| "completed".to_owned());
         *progress.outcomes.entry(format!("{load:?}: {text:.100}")).or_default() += 1;
@@ -211,16 +218,17 @@ impl Loads {
         }
     }
 
-    /// Deletes the rows, and waits until every watcher has received as many bytes as they had.
+    /// Deletes the rows, and waits until every watcher has received that event.
     async fn watched_delete(&self, connection: &Connection) -> Outcome<()> {
+        let start_revision = retry(|| connection.put("revision")).await? + 1;
+        let create = &WatchCreateRequest { start_revision, ..WATCHED.watch() };
         let watchers = Vec::from_iter((0..30).map(|n| self.same_group.connect(n)));
-        let watches = watchers.iter().map(|watcher| retry(|| watcher.watch(WATCHED.watch())));
-        let readers = try_join_all(watches).await?.into_iter().map(|mut events| async move {
-            let mut received = 0;
-            while received < WATCHED.count * WATCHED.value_bytes {
-                received += read(&mut events).await?.ok_or("the watch ended")?;
-            }
-            Ok(())
+        let watches = watchers.iter().map(|watcher| retry(|| watcher.watch(create.clone())));
+        let streams = watchers.iter().zip(try_join_all(watches).await?);
+        let readers = streams.map(|(watcher, events)| async move {
+            let Err(error) = receive_delete(events).await else { return Ok(()) };
+            self.record(Load::WatchedDeletes, Err(format!("a watch resumed: {error}").into()));
+            retry(|| async { receive_delete(watcher.watch(create.clone()).await?).await }).await
         });
         let (deleted, received) = tokio::join!(WATCHED.delete(connection, true), join_all(readers));
         deleted.and(received.into_iter().collect())
@@ -259,6 +267,15 @@ impl Rows {
         }
         Ok(())
     }
+}
+
+/// Reads a watch until it has sent as many bytes as the deleted values had.
+async fn receive_delete(mut events: Body) -> Outcome<()> {
+    let mut received = 0;
+    while received < WATCHED.count * WATCHED.value_bytes {
+        received += read(&mut events).await?.ok_or("the watch ended")?;
+    }
+    Ok(())
 }
 
 fn txn(requests: Vec<Request>) -> TxnRequest {

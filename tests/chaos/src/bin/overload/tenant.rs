@@ -10,9 +10,7 @@ use std::time::Duration;
 use api::wire::etcd::kv_client::KvClient;
 use api::wire::etcd::lease_client::LeaseClient;
 use api::wire::etcd::watch_client::WatchClient;
-use api::wire::etcd::{
-    LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest, RangeRequest, WatchCreateRequest,
-};
+use api::wire::etcd::{LeaseGrantRequest, LeaseKeepAliveRequest, RangeRequest, WatchCreateRequest};
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 use hyper::Method;
@@ -164,13 +162,7 @@ impl Tenant<'_> {
     }
 
     async fn put(&self) -> Outcome<i64> {
-        self.measure(|| async {
-            let put = PutRequest { key: self.name.clone().into(), ..PutRequest::default() };
-            let mut client = KvClient::new(self.connection.channel.clone());
-            let response = client.put(self.connection.request(put)).await?.into_inner();
-            Ok(response.header.ok_or("the response has no header")?.revision)
-        })
-        .await
+        self.measure(|| self.connection.put(&self.name)).await
     }
 
     /// Resumes the watch. Returns a violation, or an error after which a client would resume it.
