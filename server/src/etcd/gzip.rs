@@ -74,7 +74,7 @@ mod tests {
     fn a_wrong_length_or_a_second_stream_is_rejected() {
         let budget = MemoryBudget::new(BYTES_MAX);
         let mut understated = compress(&vec![0; 2 * BYTES_MAX]);
-        *understated.last_chunk_mut().unwrap() = 10_u32.to_le_bytes();
+        *understated.last_chunk_mut().unwrap() = [10, 0, 0, 0];
         assert_eq!(code(&understated, &budget), Code::Internal);
         assert_eq!(code(&compress(b"a").repeat(2), &budget), Code::Internal);
     }
