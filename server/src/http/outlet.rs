@@ -1,6 +1,6 @@
 //! Sends a stream of messages in chunks, which are rendered only when the peer can take them.
 //!
-//! A chunk counts against the memory for responses until it is written to the socket. Without spare
+//! A chunk counts against the memory for responses until it is written to the socket. Without
 //! memory, a stream has one small chunk in flight at a time, so it slows down but never stops.
 
 use std::iter;
@@ -24,6 +24,9 @@ pub(crate) type Segments = Box<dyn Iterator<Item = Bytes> + Send>;
 /// The most bytes of a value that are rendered or copied into one segment. A multiple of 3, so that
 /// base64 needs no padding in between.
 pub(crate) const SEGMENT_BYTES: usize = 3 << 10;
+
+/// The size of a chunk, unless a message must stay whole.
+const CHUNK_BYTES: usize = 32 << 10;
 
 /// How messages are divided into chunks.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -115,17 +118,22 @@ impl Outlet {
     }
 }
 
+/// Ordinary chunks go before waiting reads, because sending is what frees their memory.
+fn priority(chunk_bytes: usize) -> Priority {
+    if chunk_bytes <= CHUNK_BYTES { Priority::Admitted } else { Priority::Spare }
+}
+
 impl<E> Chunks<E> {
     /// Renders what is ready, as far as `reservation` can grow.
     fn fill(&mut self, cx: &mut Context<'_>, reservation: &mut Reservation) -> Vec<u8> {
         let is_joined = self.chunking == Chunking::Joined;
-        let bytes_max = if is_joined { 32 << 10 } else { 32 << 20 };
+        let bytes_max = if is_joined { CHUNK_BYTES } else { 32 << 20 };
         let mut limit = UNRESERVED_BYTES_MAX;
         let mut chunk = Vec::new();
         while self.advance(cx, is_joined || chunk.is_empty()) {
             if chunk.len() == limit {
                 limit *= 4;
-                if limit > bytes_max || !self.budget.cover(reservation, limit, Priority::Spare) {
+                if limit > bytes_max || !self.budget.cover(reservation, limit, priority(limit)) {
                     break;
                 }
                 chunk.reserve_exact(limit - chunk.len());
@@ -191,7 +199,7 @@ impl<E: From<HttpError> + Unpin> Stream for Chunks<E> {
             };
         }
         let is_reserved = !reservation.is_empty()
-            || self.budget.grow_as(&mut reservation, bytes.capacity(), Priority::Spare);
+            || self.budget.grow_as(&mut reservation, bytes.capacity(), Priority::Admitted);
         if is_reserved {
             return Poll::Ready(Some(Ok(Bytes::from_owner(Reserved { bytes, reservation }))));
         }
@@ -223,6 +231,15 @@ mod tests {
         assert!(budget.used() >= chunk.len());
         drop(chunk);
         assert_eq!(budget.used(), 0);
+    }
+
+    #[tokio::test]
+    async fn stream_keeps_its_pace_while_reads_fill_the_budget() {
+        let budget = MemoryBudget::new(8 << 20);
+        let mut reads = Reservation::default();
+        while budget.grow_as(&mut reads, 1 << 10, Priority::Queued) {}
+        let sent: Vec<_> = chunks(&budget, Chunking::Joined).collect().now_or_never().unwrap();
+        assert_eq!(sent.len(), 100_000_usize.div_ceil(CHUNK_BYTES));
     }
 
     #[tokio::test(start_paused = true)]
