@@ -16,7 +16,7 @@ use runner::{Runner, Step};
 const TEST: Step = Step::new("test", "cargo xtask test", 60);
 
 /// Saturates the machine, so the clusters of other steps could not run beside it.
-const OVERLOAD: Step = Step::new("overload", "cargo xtask overload --short --seconds 30", 15)
+const OVERLOAD: Step = Step::new("overload", "cargo xtask overload --short --seconds 40", 15)
     .needing("a container engine", "docker version");
 
 /// The first two lanes run real clusters, and mostly wait. The others only compute, and fill the

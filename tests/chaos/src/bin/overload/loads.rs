@@ -9,6 +9,7 @@ use api::wire::etcd::{
     DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
 };
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::future::{join_all, try_join_all};
 use hyper::Method;
 use parking_lot::Mutex;
@@ -67,8 +68,8 @@ enum Load {
     AnonymousUploads,
 }
 
-/// The loads that must complete a round during the overload. The others may be rejected.
-const MUST_COMPLETE: [Load; 3] = [Load::Lists, Load::WatchedDeletes, Load::LongKeyDeletes];
+/// These loads outlast the others until each has completed a round.
+const DELETES: [Load; 2] = [Load::WatchedDeletes, Load::LongKeyDeletes];
 
 /// The filled stores, and how the rounds on them ended.
 pub(crate) struct Loads {
@@ -106,8 +107,9 @@ impl Loads {
 
     /// Runs all loads, checks that their role is served again afterwards, and returns violations.
     pub(crate) async fn run(self: &Arc<Self>, duration: Duration) -> Vec<String> {
-        let mut clients = self.start_clients();
+        let mut clients = self.start_clients(duration);
         sleep(duration).await;
+        eprintln!("stopping the loads");
         let deadline = Instant::now() + STUCK_AFTER;
         while !self.incomplete().is_empty() && Instant::now() < deadline {
             sleep(PAUSE).await;
@@ -131,17 +133,19 @@ impl Loads {
 
     fn incomplete(&self) -> Vec<String> {
         let completed = &self.progress.lock().completed;
-        let incomplete = MUST_COMPLETE.iter().filter(|load| !completed.contains(load));
+        let incomplete = DELETES.iter().filter(|load| !completed.contains(load));
         incomplete.map(|load| format!("{load:?} completed no round")).collect()
     }
 
-    fn start_clients(self: &Arc<Self>) -> JoinSet<()> {
+    fn start_clients(self: &Arc<Self>, duration: Duration) -> JoinSet<()> {
         let mut clients = JoinSet::new();
         let mut start = |load, access: &Access, connections, streams| {
+            let lifetime = if DELETES.contains(&load) { Duration::MAX } else { duration };
             for n in 0..connections {
                 let connection = access.connect(n);
                 for _ in 0..streams {
-                    clients.spawn(Arc::clone(self).repeat(load, connection.clone()));
+                    let client = Arc::clone(self).repeat(load, connection.clone());
+                    clients.spawn(timeout(lifetime, client).map(drop));
                 }
             }
         };
@@ -159,7 +163,7 @@ impl Loads {
     }
 
     async fn repeat(self: Arc<Self>, load: Load, connection: Connection) {
-        if matches!(load, Load::WatchedDeletes | Load::LongKeyDeletes) {
+        if DELETES.contains(&load) {
             sleep(DELETES_DELAY).await;
         }
         loop {

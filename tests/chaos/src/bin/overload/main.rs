@@ -24,7 +24,7 @@ use loads::Loads;
 /// Overload three nodes in containers from one role, and check that a second role is unharmed.
 #[derive(Debug, Parser)]
 struct Args {
-    /// How long the loads run at least. They go on until each has completed a round.
+    /// How long the loads run. The deletes go on until each kind has completed a round.
     #[arg(long, default_value_t = 300)]
     seconds: u64,
     /// The memory limit of each node, in Docker's notation.
