@@ -244,7 +244,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn stream_without_memory_has_one_chunk_in_flight_until_it_stalls() {
-        let mut chunks = chunks(&MemoryBudget::new(64), Chunking::Joined);
+        let budget = MemoryBudget::new(8 << 20);
+        let mut all = Reservation::default();
+        assert!(budget.grow(&mut all, budget.capacity()));
+        let mut chunks = chunks(&budget, Chunking::Joined);
         let first = chunks.next().await.unwrap().unwrap();
         assert_eq!(first.len(), UNRESERVED_BYTES_MAX);
         assert!(chunks.next().now_or_never().is_none());
