@@ -7,7 +7,7 @@
 //!
 //! Up to [`Options::connections_max`] connections are open, and up to
 //! [`Options::connections_per_peer_max`] from one peer. A further connection is closed and
-//! counted, unless it gets a [spare slot](super::slots).
+//! counted, unless it gets a spare slot.
 
 use std::io;
 use std::net::SocketAddr;
