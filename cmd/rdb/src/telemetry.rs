@@ -20,7 +20,8 @@ const ORDERLY_STOP: [&str; 6] = [
     "failed to receive from RaftCore",
     " to RaftCore; when:",
     "failed to send apply complete event",
-    "it is closed while execute state machine command",
+    // The worker outlives a stopped group. A running group logs the worker's error again.
+    " while execute state machine command",
     "sm::Worker may have shutdown",
 ];
 
@@ -83,6 +84,10 @@ mod tests {
             for why in ["raft stopped", "panicked"] {
                 tracing::error!(target: "openraft::raft::stream_append", "RaftCore stopped: {why}");
             }
+            tracing::error!(
+                target: "openraft::core::sm::worker",
+                "the store is closed while execute state machine command"
+            );
             tracing::error!(target: "raft::node", "cannot open: raft stopped");
         });
         let log = std::fs::read_to_string(log.path()).unwrap();
