@@ -22,6 +22,7 @@ pub mod merge;
 pub mod seeds;
 pub mod setting;
 mod suggestion;
+mod syntax;
 pub mod value;
 
 use std::collections::BTreeMap;

@@ -97,7 +97,7 @@ impl Merged {
     }
 
     fn take_file(&mut self, path: &Path, text: &str, problems: &mut Vec<String>) {
-        let file: toml::Table = match text.parse() {
+        let file = match super::syntax::parse(text) {
             Ok(file) => file,
             Err(error) => {
                 return problems.push(format!("{} is not valid TOML: {error}", path.display()));

@@ -109,8 +109,7 @@ fn read_text(setting: &str, path: &Path) -> Result<String, Problems> {
 
 fn read_listed(path: &Path) -> Result<Vec<String>, Problems> {
     let wrong = |why| Problems(vec![format!("peer.seeds (file {}): {why}", path.display())]);
-    let file = read_text("peer.seeds", path)?.parse::<toml::Table>();
-    let file = file.map_err(|error| wrong(error.to_string()))?;
+    let file = super::syntax::parse(&read_text("peer.seeds", path)?).map_err(wrong)?;
     let value = file.get(PEER_SEEDS.group).and_then(|group| group.get(PEER_SEEDS.key));
     match value.map(|value| Value::from_toml(PEER_SEEDS.kind, value)).transpose().map_err(wrong)? {
         Some(Value::List(entries)) => Ok(entries),
