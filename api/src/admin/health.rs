@@ -6,6 +6,7 @@
 //! The nodes respond at slightly different times while the cluster keeps running, so a lag of a few
 //! entries is normal.
 
+mod diagnostics;
 mod plaintext;
 mod problem;
 mod report;

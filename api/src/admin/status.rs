@@ -51,6 +51,9 @@ pub struct Status {
 #[serde(default)]
 #[non_exhaustive]
 pub struct Diagnostics {
+    /// The release that the node runs, such as `0.4.0`. Releases up to 0.3.0 do not report it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub release: Option<String>,
     /// The measurements of each reachable peer, by its name.
     pub peers: BTreeMap<String, PeerLatency>,
     /// The number of leader changes that the node saw in the last two minutes, by group id, for
@@ -74,6 +77,9 @@ pub struct Diagnostics {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, String>"))]
     pub etcd_ports: BTreeMap<u16, String>,
+    /// The collections that some node serves through etcd's API, but that are hashed.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub hashed_etcd_stores: BTreeSet<String>,
     /// The ports of the node's etcd listeners that serve plaintext beyond loopback.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub etcd_plaintext_ports: BTreeSet<u16>,

@@ -13,6 +13,7 @@ async fn diagnostics_come_with_the_status_and_are_empty_without_one() {
     expected.peers.insert("n2".to_owned(), PeerLatency::new(Duration::from_millis(3), -40));
     expected.recent_elections.insert(1, 2);
     cluster.fake.diagnostics.lock().clone_from(&expected);
+    expected.release = Some(env!("CARGO_PKG_VERSION").to_owned());
     let client = builder(&[cluster.addresses[0], unused_address().await]).build().unwrap();
 
     let [reachable, unreachable] = client.diagnose().await.try_into().unwrap();

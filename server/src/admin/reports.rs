@@ -1,4 +1,4 @@
-//! Serves `/v1/health` and `/v1/stats`, which combine the reports of all nodes.
+//! Serves `/v1/health`, `/v1/statuses` and `/v1/stats`, which combine the reports of all nodes.
 //!
 //! Nodes send each other their reports as JSON, so a later release may add fields. A node that
 //! gives no report is left to what the others know about it.
@@ -38,6 +38,14 @@ pub(crate) struct Health {
     report: Report,
 }
 
+/// The statuses of all nodes that the responding node can reach.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct Statuses {
+    /// Each node's own view, sorted by the node's name. The responding node is included.
+    statuses: Vec<FullStatus>,
+}
+
 /// Returns the source of the reports that this node gives to the others.
 pub(crate) fn reporter(state: &Arc<ServerState>) -> Reporter {
     // The state owns the service, which keeps the reporter.
@@ -54,25 +62,31 @@ pub(crate) fn reporter(state: &Arc<ServerState>) -> Reporter {
 
 /// Handles `GET /v1/health`.
 pub(crate) async fn health(request: Request<'_>) -> Result<Reply, HttpError> {
-    combine(request, Topic::Status).await
+    combine(request, Topic::Status, Health::of).await
+}
+
+/// Handles `GET /v1/statuses`.
+pub(crate) async fn statuses(request: Request<'_>) -> Result<Reply, HttpError> {
+    combine(request, Topic::Status, Statuses::of).await
 }
 
 /// Handles `GET /v1/stats`.
 pub(crate) async fn stats(request: Request<'_>) -> Result<Reply, HttpError> {
-    combine(request, Topic::Stats).await
+    combine(request, Topic::Stats, stats::ClusterStats::of).await
 }
 
 /// Combines the reports on `topic`. That contacts other nodes, and so takes a permit.
-async fn combine(mut request: Request<'_>, topic: Topic) -> Result<Reply, HttpError> {
+async fn combine<T: Serialize + 'static>(
+    mut request: Request<'_>,
+    topic: Topic,
+    merge: fn(&ServerState, Vec<PeerReport>) -> T,
+) -> Result<Reply, HttpError> {
     request.query(&[])?;
     let state = Arc::clone(request.state());
     let timeout = state.options.request_timeout;
     let combined = async move {
         let peers = state.service.peer_reports(topic).await;
-        Ok(match topic {
-            Topic::Status => Reply::json(&Health::of(&state, peers)),
-            Topic::Stats => Reply::json(&stats::ClusterStats::of(&state, peers)),
-        })
+        Ok(Reply::json(&merge(&state, peers)))
     };
     // The service bounds its own wait, which may exceed a short request timeout.
     let timeout = timeout.max(api::limits::REQUEST_TIMEOUT_DEFAULT);
@@ -86,7 +100,12 @@ impl Health {
         let (node, auth_enabled) = (status.node.clone(), status.auth.is_some_and(|it| it.enabled));
         let own =
             EndpointResponse { endpoint: "this node".to_owned(), status: Ok(status), diagnostics };
-        let mut report = Report::of(peers.iter().filter_map(parse).chain([own]).collect());
+        let others = peers.iter().filter_map(parse).map(|peer| EndpointResponse {
+            endpoint: "a peer".to_owned(),
+            status: Ok(peer.status),
+            diagnostics: peer.diagnostics,
+        });
+        let mut report = Report::of(others.chain([own]).collect());
         let problems = health::problems(&report);
         report.endpoints.clear();
         Self {
@@ -102,11 +121,19 @@ impl Health {
     }
 }
 
-fn parse(peer: &PeerReport) -> Option<EndpointResponse> {
+impl Statuses {
+    fn of(state: &ServerState, peers: Vec<PeerReport>) -> Self {
+        let mut statuses = vec![FullStatus::of(state)];
+        statuses.extend(peers.iter().filter_map(parse));
+        statuses.sort_by(|a, b| a.status.node.cmp(&b.status.node));
+        Self { statuses }
+    }
+}
+
+fn parse(peer: &PeerReport) -> Option<FullStatus> {
     let json = peer.body.as_ref()?;
-    Some(EndpointResponse {
-        endpoint: "a peer".to_owned(),
-        status: Ok(serde_json::from_slice(json).ok()?),
+    Some(FullStatus {
+        status: serde_json::from_slice(json).ok()?,
         diagnostics: serde_json::from_slice(json).ok()?,
     })
 }

@@ -29,6 +29,7 @@ impl FullStatus {
     pub(super) fn of(state: &ServerState) -> Self {
         let status = Status { auth: Some(state.auth_status()), ..state.service.status() };
         let mut diagnostics = state.service.diagnostics();
+        diagnostics.release = Some(env!("CARGO_PKG_VERSION").to_owned());
         diagnostics.etcd_ports = state.etcd_ports.lock().clone();
         state.plaintext.report(&mut diagnostics);
         Self { status, diagnostics }

@@ -69,6 +69,7 @@ fn responses(schemas: &mut SchemaGenerator) {
     schemas.subschema_for::<rest::locks::LockList<'_>>();
     schemas.subschema_for::<admin::status::FullStatus>();
     schemas.subschema_for::<admin::reports::Health>();
+    schemas.subschema_for::<admin::reports::Statuses>();
     schemas.subschema_for::<admin::stats::ClusterStats>();
     schemas.subschema_for::<admin::status::Limits>();
     schemas.subschema_for::<api::snapshot::SnapshotRequested>();

@@ -124,6 +124,7 @@ fn cluster() -> ApiRouter {
     ApiRouter::new(Api::Node)
         .route("/v0/cluster/status", get(Monitor, dkv::show_status))
         .route("/v1/health", get(Monitor, reports::health))
+        .route("/v1/statuses", get(Monitor, reports::statuses))
         .route("/v1/stats", get(Monitor, reports::stats))
         .route("/v1/cluster", get(Monitor, cluster::show))
         .route(

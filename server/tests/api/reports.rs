@@ -1,4 +1,4 @@
-//! Tests `/v1/health` and `/v1/stats`, which combine the reports of several nodes.
+//! Tests the routes that combine the reports of several nodes.
 
 use std::sync::Arc;
 
@@ -61,6 +61,17 @@ async fn health_merges_the_peers_and_does_not_blame_one_that_gives_no_report() {
     assert_eq!(health["groups"][0]["recent_elections"], 2);
     assert_eq!((health.get("endpoints"), &health["bring_back"]), (None, &json!([])));
     assert_eq!(one.get("/v1/health?verbose").await.status, 400);
+}
+
+#[tokio::test]
+async fn statuses_come_from_every_node_that_reports_and_name_its_release() {
+    let [one, _two] = two_of_three().await;
+    let release = env!("CARGO_PKG_VERSION");
+    let all = one.get("/v1/statuses").await.json();
+    assert_eq!(column(&all["statuses"], "node"), json!(["n1", "n2"]));
+    assert_eq!(column(&all["statuses"], "release"), json!([release, release]));
+    let health = one.get("/v1/health").await.json();
+    assert_eq!(column(&health["nodes"], "release"), json!([release, release, null]));
 }
 
 #[tokio::test]

@@ -60,6 +60,7 @@ pub fn problems(report: &Report) -> Vec<ClusterProblem> {
         leadership(group, report, &mut problems);
     }
     problems.extend(report.warnings.iter().filter_map(of_warning));
+    problems.extend(report.hashed_etcd_stores.iter().map(|name| hashed_etcd_store(name)));
     etcd_ports(report, &mut problems);
     nodes(report, &mut problems);
     for group in &report.groups {
@@ -168,6 +169,14 @@ fn bring_back(group: &GroupHealth, report: &Report) -> String {
     }
     let hints = hints.iter().rev().map(|(hint, names)| format!("{hint}: {}", names.join(", ")));
     hints.collect::<Vec<_>>().join("; ")
+}
+
+fn hashed_etcd_store(name: &str) -> ClusterProblem {
+    ClusterProblem::new(
+        format!("etcd's API cannot serve the collection {name:?}, because it is hashed"),
+        "save its rows with `rdbctl export`, drop it with `rdbctl collections drop`, and load \
+         them again with `rdbctl import --layout ordered`",
+    )
 }
 
 /// Finds the ports on which an etcd client would see different keys, depending on the node.

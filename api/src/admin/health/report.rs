@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::plaintext::Plaintext;
 use crate::cluster::{
     self, GroupState, NodeState, Overview, Role, Settings, Step, Transfer, Warning,
 };
@@ -60,6 +59,9 @@ pub struct Report {
     /// The usage of each collection that has a quota, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub quotas: BTreeMap<String, QuotaUsage>,
+    /// The collections that some node serves through etcd's API, but that are hashed.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub hashed_etcd_stores: BTreeSet<String>,
     /// The cluster id of each node of another cluster that a node is in contact with, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub foreign_nodes: BTreeMap<String, String>,
@@ -90,6 +92,8 @@ pub struct NodeHealth {
     pub node_id: u64,
     /// The node's membership state, if an overview reports it.
     pub state: Option<NodeState>,
+    /// The release that the node runs. `None` if it was not queried, or runs 0.3.0 or earlier.
+    pub release: Option<String>,
     /// Whether the node accepts requests. `None` if it was not queried.
     pub ready: Option<bool>,
     /// Why the node is not ready.
@@ -202,58 +206,9 @@ impl Report {
             auth_warnings: auth_warnings(&statuses),
             history_warnings: Vec::new(),
             quotas: BTreeMap::new(),
+            hashed_etcd_stores: BTreeSet::new(),
             foreign_nodes: BTreeMap::new(),
         }
-    }
-
-    /// Adds the diagnostics of the endpoints that belong to this cluster.
-    fn add_diagnostics(&mut self, diagnostics: impl Iterator<Item = Diagnostics>) {
-        let mut plaintext = Plaintext::default();
-        let mut short_histories = BTreeSet::new();
-        let mut low_space_histories = BTreeSet::new();
-        for (endpoint, mut diagnostics) in self.endpoints.iter().zip(diagnostics) {
-            if endpoint.removed || endpoint.cluster_id != self.cluster_id {
-                continue;
-            }
-            for node in &mut self.nodes {
-                node.controller |= diagnostics.controllers.contains(&node.name);
-                node.dial_error =
-                    diagnostics.dial_errors.remove(&node.name).or(node.dial_error.take());
-                if endpoint.node.as_ref() == Some(&node.name) {
-                    plaintext.add(&node.name, &diagnostics);
-                    node.peers = std::mem::take(&mut diagnostics.peers);
-                    node.etcd_ports = std::mem::take(&mut diagnostics.etcd_ports);
-                }
-            }
-            for group in &mut self.groups {
-                let seen = diagnostics.recent_elections.get(&group.gid).copied().unwrap_or(0);
-                group.recent_elections = group.recent_elections.max(seen);
-            }
-            self.foreign_nodes.append(&mut diagnostics.foreign_nodes);
-            for (name, usage) in diagnostics.quotas {
-                // A node whose replica lags must not hide a warning.
-                if self.quotas.get(&name).is_none_or(|known| known.used_bytes < usage.used_bytes) {
-                    self.quotas.insert(name, usage);
-                }
-            }
-            short_histories.append(&mut diagnostics.short_histories);
-            low_space_histories.append(&mut diagnostics.low_space_histories);
-        }
-        self.auth_warnings.extend(plaintext.warning());
-        self.history_warnings = Vec::from_iter(short_histories.iter().map(|name| {
-            format!(
-                "the collection {name:?} keeps less than ten minutes of history, so slow watches \
-                 fail; raise its limit with `rdbctl collections set NAME --max-bytes SIZE`, \
-                 and its quota if it has one"
-            )
-        }));
-        self.history_warnings.extend(low_space_histories.iter().map(|name| {
-            format!(
-                "the history of the collection {name:?} is trimmed early because a disk or a map \
-                 is low on space, so slow watches fail; delete data, add disk space, or raise \
-                 storage.map_size"
-            )
-        }));
     }
 
     /// Whether an endpoint that did not respond could be a node that counts as up only because

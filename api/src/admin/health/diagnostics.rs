@@ -1,0 +1,61 @@
+//! Merges the nodes' diagnostics into a report.
+
+use std::collections::BTreeSet;
+
+use super::plaintext::Plaintext;
+use super::report::Report;
+use crate::status::Diagnostics;
+
+impl Report {
+    /// Adds the diagnostics of the endpoints that belong to this cluster.
+    pub(super) fn add_diagnostics(&mut self, diagnostics: impl Iterator<Item = Diagnostics>) {
+        let mut plaintext = Plaintext::default();
+        let mut short_histories = BTreeSet::new();
+        let mut low_space_histories = BTreeSet::new();
+        for (endpoint, mut diagnostics) in self.endpoints.iter().zip(diagnostics) {
+            if endpoint.removed || endpoint.cluster_id != self.cluster_id {
+                continue;
+            }
+            for node in &mut self.nodes {
+                node.controller |= diagnostics.controllers.contains(&node.name);
+                node.dial_error =
+                    diagnostics.dial_errors.remove(&node.name).or(node.dial_error.take());
+                if endpoint.node.as_ref() == Some(&node.name) {
+                    plaintext.add(&node.name, &diagnostics);
+                    node.release = diagnostics.release.take();
+                    node.peers = std::mem::take(&mut diagnostics.peers);
+                    node.etcd_ports = std::mem::take(&mut diagnostics.etcd_ports);
+                }
+            }
+            for group in &mut self.groups {
+                let seen = diagnostics.recent_elections.get(&group.gid).copied().unwrap_or(0);
+                group.recent_elections = group.recent_elections.max(seen);
+            }
+            self.hashed_etcd_stores.append(&mut diagnostics.hashed_etcd_stores);
+            self.foreign_nodes.append(&mut diagnostics.foreign_nodes);
+            for (name, usage) in diagnostics.quotas {
+                // A node whose replica lags must not hide a warning.
+                if self.quotas.get(&name).is_none_or(|known| known.used_bytes < usage.used_bytes) {
+                    self.quotas.insert(name, usage);
+                }
+            }
+            short_histories.append(&mut diagnostics.short_histories);
+            low_space_histories.append(&mut diagnostics.low_space_histories);
+        }
+        self.auth_warnings.extend(plaintext.warning());
+        self.history_warnings = Vec::from_iter(short_histories.iter().map(|name| {
+            format!(
+                "the collection {name:?} keeps less than ten minutes of history, so slow watches \
+                 fail; raise its limit with `rdbctl collections set NAME --max-bytes SIZE`, \
+                 and its quota if it has one"
+            )
+        }));
+        self.history_warnings.extend(low_space_histories.iter().map(|name| {
+            format!(
+                "the history of the collection {name:?} is trimmed early because a disk or a map \
+                 is low on space, so slow watches fail; delete data, add disk space, or raise \
+                 storage.map_size"
+            )
+        }));
+    }
+}
