@@ -4,7 +4,6 @@ use bytes::{BufMut, Bytes, BytesMut};
 use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::codec::{Malformed, Reader};
-use crate::collection::Layout;
 use crate::command::Operation;
 use crate::encode::Encode;
 use crate::limits::{KEY_BYTES_MAX_V3, TXN_OPS_MAX, VALUE_BYTES_HARD_MAX};
@@ -179,16 +178,14 @@ impl Action {
         }
     }
 
-    /// The layout with which the action creates a missing collection, if it creates one.
-    pub fn creates(&self) -> Option<Layout> {
+    /// Whether the action creates its collection if that is missing.
+    pub fn creates(&self) -> bool {
         match self {
-            Self::Write { operation, .. } => {
-                (operation.creates_row() && !self.needs_ordered()).then_some(Layout::Hashed)
-            }
+            Self::Write { operation, .. } => operation.creates_row() && !self.needs_ordered(),
             Self::Txn(_) | Self::Lease(LeaseOp::Grant { .. }) | Self::Load(Load::Begin { .. }) => {
-                Some(Layout::Ordered)
+                true
             }
-            Self::Lease(_) | Self::Compact(_) | Self::Maintain(_) | Self::Load(_) => None,
+            Self::Lease(_) | Self::Compact(_) | Self::Maintain(_) | Self::Load(_) => false,
         }
     }
 

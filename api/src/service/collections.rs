@@ -13,7 +13,8 @@ use crate::quota::QuotaUsage;
 /// Creates, inspects and drops collections.
 pub trait Collections {
     /// Creates the collection unless it exists. With `settings`, an existing collection must have
-    /// their layout, and keeps its own history setting.
+    /// their layout, and keeps its own history setting. Without them, a new one is hashed unless
+    /// etcd's API serves it.
     fn create_collection(
         &self,
         call: Call,
@@ -84,6 +85,9 @@ impl From<Revised> for Ack {
 pub struct Created {
     /// Whether the request created the collection, rather than finding it.
     pub is_new: bool,
+    /// The layout that the request chose or defaulted to. A request without settings also accepts
+    /// an existing collection of the other layout.
+    pub layout: Layout,
     /// Whether the request had run before, so that this is the result of that run.
     pub replay: bool,
 }

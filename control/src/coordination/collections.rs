@@ -22,30 +22,30 @@ impl Collections for Control {
         settings: Option<Settings>,
     ) -> Result<Created, RequestError> {
         let (router, cluster, steps) = (&self.router, &self.node.cluster()?, Steps::new(call));
-        let (created, replay) = match settings.filter(|settings| *settings != Settings::default()) {
-            None => {
-                router.meta_write(cluster, steps.write(), CreateCollection(name.clone())).await?
-            }
-            Some(settings) => {
-                router
-                    .require_version(cluster, version::COORDINATION, steps.read().timeout)
-                    .await?;
-                let create = CatalogChange::Create { name: name.clone(), settings };
-                router.meta_write(cluster, steps.write(), create).await?
-            }
+        let wanted = settings.unwrap_or_else(|| Settings {
+            layout: self.node.default_layout(cluster, &name),
+            ..Settings::default()
+        });
+        let layout = wanted.layout;
+        let (created, replay) = if wanted == Settings::default() {
+            router.meta_write(cluster, steps.write(), CreateCollection(name.clone())).await?
+        } else {
+            router.require_version(cluster, version::COORDINATION, steps.read().timeout).await?;
+            let create = CatalogChange::Create { name: name.clone(), settings: wanted };
+            router.meta_write(cluster, steps.write(), create).await?
         };
         match (created.verdict, settings) {
             (Verdict::TooLarge, _) => Err(RequestError::TOO_MANY_COLLECTIONS),
-            (Verdict::Already, Some(Settings { layout: wanted, .. })) => {
+            (Verdict::Already, Some(_)) => {
                 router.catch_up_with_meta(cluster, steps.read()).await?;
                 let found =
                     cluster.meta()?.collection(&name).filter(|it| it.id == created.collection);
-                match found.map(|it| it.settings.layout).filter(|layout| *layout != wanted) {
+                match found.map(|it| it.settings.layout).filter(|found| *found != layout) {
                     Some(layout) => Err(RequestError::LayoutMismatch { collection: name, layout }),
-                    None => Ok(Created { is_new: false, replay }),
+                    None => Ok(Created { is_new: false, layout, replay }),
                 }
             }
-            (verdict, _) => Ok(Created { is_new: verdict == Verdict::Done, replay }),
+            (verdict, _) => Ok(Created { is_new: verdict == Verdict::Done, layout, replay }),
         }
     }
 

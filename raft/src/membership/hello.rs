@@ -75,6 +75,7 @@ impl Founding for MembershipService {
         let round_trip = node.peers.round_trips().own;
         hello.round_trip_ms = u32::try_from(round_trip.as_millis()).unwrap_or(u32::MAX);
         hello.machine.clone_from(&node.machine);
+        hello.etcd_stores.clone_from(&node.options.etcd_stores);
         let meta = node.member.get().and_then(|cluster| cluster.meta().ok());
         hello.rights_version = meta.map_or(0, |meta| meta.auth.version());
         // Only members have a generation. Release 0.1.0 does not send its cluster id.
@@ -170,6 +171,7 @@ impl MembershipService {
         if hello.remembered || caller.topology_version > view.topology.version {
             let peer = node.peers.register(&caller.name);
             peer.contact.called(incarnation, caller.topology_version);
+            peer.contact.set_etcd_stores(&caller.etcd_stores);
             peer.set_address(&caller.address);
         }
         Ok(())
@@ -250,6 +252,7 @@ impl Node {
             topology_version: cluster.map_or(0, |cluster| cluster.topology().version),
             level: version::LATEST,
             claims_receiver: cluster.is_some_and(|cluster| claims(cluster, &peer.name)),
+            etcd_stores: self.options.etcd_stores.clone(),
         };
         let mut client = FoundingClient::new(peer.control.clone());
         let response = tokio::time::timeout(hello_timeout(peer), client.hello(request)).await;

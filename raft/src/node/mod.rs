@@ -3,6 +3,7 @@
 //! The [`supervisor`](crate::supervisor) starts and stops those tasks.
 
 pub mod claim;
+mod etcd_stores;
 mod foreign;
 mod metrics;
 pub mod options;

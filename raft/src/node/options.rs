@@ -37,6 +37,8 @@ pub struct Options {
     pub restoring: Option<BackupId>,
     /// Whether the node is a controller, which holds no replicas of data groups.
     pub controller: bool,
+    /// The collections that the node's etcd ports serve.
+    pub etcd_stores: Vec<String>,
     /// The heartbeat interval and the election timeouts.
     pub timers: Timers,
     /// Sizes and thresholds of log, state and snapshots.

@@ -72,6 +72,7 @@ impl Node {
         }
         let elections = view.groups.values().map(|it| (it.gid.0, it.leader_changes.recent()));
         diagnostics.recent_elections = elections.collect();
+        diagnostics.hashed_etcd_stores = self.hashed_etcd_stores(cluster);
         diagnostics
     }
 

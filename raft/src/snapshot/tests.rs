@@ -105,6 +105,7 @@ impl Fixture {
             seeds: BTreeMap::new(),
             groups: 1,
             settings: api::cluster::Settings::default(),
+            etcd_stores: Vec::new(),
             founding_delay: Duration::ZERO,
             memory: api::memory::NodeMemory::default(),
             restoring: None,

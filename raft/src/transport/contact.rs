@@ -30,6 +30,7 @@ struct History {
     called: BTreeMap<Incarnation, Instant>,
     version: Option<u64>,
     samples: Samples,
+    etcd_stores: Vec<String>,
 }
 
 impl Contact {
@@ -43,6 +44,7 @@ impl Contact {
         history.response = response.cloned().map(Arc::new);
         let Some(hello) = response else { return };
         history.last_response = history.response.clone();
+        history.etcd_stores.clone_from(&hello.etcd_stores);
         let incarnation = Incarnation::try_from(&*hello.incarnation);
         history.responded.extend(incarnation.map(|it| (it, Instant::now())));
         if hello.state() == State::Empty {
@@ -70,6 +72,17 @@ impl Contact {
         let mut history = self.history.lock();
         history.called.insert(incarnation, Instant::now());
         history.version = Some(version);
+    }
+
+    /// Records the etcd stores in a hello from the peer. A restarted peer sends that before it
+    /// serves clients, whereas its next response may come later.
+    pub(crate) fn set_etcd_stores(&self, stores: &[String]) {
+        self.history.lock().etcd_stores = stores.to_vec();
+    }
+
+    /// Returns the collections that the peer's etcd ports served at the last contact.
+    pub(crate) fn etcd_stores(&self) -> Vec<String> {
+        self.history.lock().etcd_stores.clone()
     }
 
     /// Returns the topology version in the peer's last hello, unless it has since responded as an

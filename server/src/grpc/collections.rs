@@ -21,13 +21,13 @@ impl Collections for GrpcCall {
         self.change("collection", request, |guard, call, message| async move {
             let settings = settings(&message)?;
             let name = collection(message.collection)?;
-            let Created { is_new, replay } =
+            let Created { is_new, layout: wanted, replay } =
                 guard.create_collection(call.clone(), name.clone(), settings).await?;
             let found = match settings {
-                None if !is_new => guard.collection_settings(call, name).await?,
-                settings => settings.unwrap_or_default(),
+                None if !is_new => guard.collection_settings(call, name).await?.layout,
+                _ => wanted,
             };
-            let layout = layout(found.layout);
+            let layout = layout(found);
             Ok(kv::CreateCollectionResponse { created: is_new, layout, replay })
         })
         .await

@@ -158,7 +158,7 @@ pub(crate) async fn create(mut request: Request<'_>) -> Result<Reply, HttpError>
         let created = guard.create_collection(call.clone(), name.clone(), settings).await?;
         let layout = match settings {
             None if !created.is_new => guard.collection_settings(call, name.clone()).await?.layout,
-            _ => layout,
+            _ => created.layout,
         };
         let status = if created.is_new { StatusCode::CREATED } else { StatusCode::OK };
         Ok(Reply::json(&CollectionName { name, layout }).status(status).replay(created.replay))

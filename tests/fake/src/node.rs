@@ -313,7 +313,8 @@ impl Collections for Fake {
                 world.collections.insert(name, Rows::new());
             }
         }
-        after.map_or(Ok(Created { is_new: existing.is_none(), replay: false }), Err)
+        let layout = settings.unwrap_or_default().layout;
+        after.map_or(Ok(Created { is_new: existing.is_none(), layout, replay: false }), Err)
     }
 
     async fn drop_collection(&self, call: Call, name: String) -> Result<Ack, RequestError> {

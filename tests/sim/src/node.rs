@@ -280,6 +280,7 @@ impl SimNode {
             data: self.data.clone(),
             seeds: names.map(|name| (name.clone(), format!("{name}:{PEER_PORT}"))).collect(),
             settings: settings.cluster,
+            etcd_stores: Vec::new(),
             founding_delay: if incarnation == 0 { Duration::ZERO } else { BOOTSTRAP_DELAY },
             restoring: None,
             controller: false,

@@ -93,6 +93,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         founding_delay,
         restoring,
         controller,
+        etcd_stores: etcd.listeners.iter().map(|listener| listener.collection.clone()).collect(),
         timers,
         storage,
         memory,

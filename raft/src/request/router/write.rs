@@ -19,6 +19,7 @@ use api::collection::{self, Layout, Settings};
 use api::meta::CreateCollection;
 use api::row::Lifetime;
 use api::service::{Call, Consistency, RequestError};
+use api::version::COORDINATION;
 use api::{Applied, CollectionId, Command, Fingerprint, GroupId, Header, Unavailable, Verdict};
 
 use super::execute::{Destination, Executed, Proposal};
@@ -149,7 +150,8 @@ impl Proposal for Submission<'_> {
         };
         self.target = Some(target);
         if let Action::Write { ordered, .. } = &mut self.action {
-            *ordered = target.layout() == Layout::Ordered;
+            // A missing collection must not get a history.
+            *ordered = target.layout() == Layout::Ordered && target.id != CollectionId::NONE;
         }
         if target.quota_bytes.is_none() || !self.action.grows_state() {
             self.admission = Admission::Granted;
@@ -184,7 +186,7 @@ impl Proposal for Submission<'_> {
 impl<'a> Submission<'a> {
     /// Whether an attempt on `target` only checks if the request has run before.
     fn is_probe(&self, target: Target<'_>) -> bool {
-        target.id == CollectionId::NONE && self.action.creates().is_some()
+        target.id == CollectionId::NONE && self.action.creates()
     }
 
     /// Checks the quota. Fails only for a request that is known not to have run.
@@ -209,24 +211,26 @@ impl<'a> Submission<'a> {
         cluster: &Cluster,
         attempts: &mut Attempts,
     ) -> Result<Target<'a>, RequestError> {
-        let (name, needs_ordered) = (self.name, self.action.needs_ordered());
+        let name = self.name;
+        let needs_ordered = self.action.needs_ordered();
+        let layout = || {
+            if needs_ordered { Layout::Ordered } else { router.node.default_layout(cluster, name) }
+        };
         let found = match (Target::of(&*cluster.meta()?, name), self.action.creates()) {
             (Some(target), _) if !needs_ordered || target.layout() == Layout::Ordered => {
                 Some(target)
             }
-            (None, Some(layout)) if self.creation == Creation::Unprobed => {
-                return Ok(Target::missing(name, layout));
+            (None, true) if self.creation == Creation::Unprobed => {
+                return Ok(Target::missing(name, layout()));
             }
-            (None, Some(layout)) => {
-                Some(Box::pin(self.create(router, cluster, layout, attempts)).await?)
-            }
+            (None, true) => Some(Box::pin(self.create(router, cluster, layout(), attempts)).await?),
             // This node's view may be old (U1).
             _ => Box::pin(router.existing(cluster, name, attempts)).await?,
         };
         match (found, self.action.creates(), &self.action) {
             (Some(target), ..) if needs_ordered => target.ordered(),
             (Some(target), ..) => Ok(target),
-            (None, Some(layout), _) => Ok(Target::missing(name, layout)),
+            (None, true, _) => Ok(Target::missing(name, layout())),
             (
                 None,
                 _,
@@ -237,7 +241,7 @@ impl<'a> Submission<'a> {
             | (None, _, Action::Write { lifetime: Lifetime::Lease(id), .. }) => {
                 Err(RequestError::NoSuchLease { id: *id })
             }
-            (None, _, Action::Write { .. }) => Ok(Target::missing(name, Layout::Hashed)),
+            (None, _, Action::Write { .. }) => Ok(Target::missing(name, layout())),
             (None, ..) => Err(RequestError::NoSuchCollection { name: name.to_owned() }),
         }
     }
@@ -249,6 +253,9 @@ impl<'a> Submission<'a> {
         layout: Layout,
         attempts: &mut Attempts,
     ) -> Result<Target<'a>, RequestError> {
+        if layout == Layout::Ordered {
+            router.require_version(cluster, COORDINATION, attempts.left()).await?;
+        }
         // The inner request has an id of its own, because creating a collection is idempotent.
         let call = Call { actor: attempts.actor.clone(), ..Call::within(attempts.left()) };
         let (name, settings) = (self.name, Settings { layout, ..Settings::default() });

@@ -4,11 +4,12 @@ use std::process::Command;
 
 use client::collections::Layout;
 use serde_json::Value;
+use tests::deadline::until;
 use tests::etcd::{self, Background};
 use tests::shell::ShellOutput;
 use tests::{Cluster, Options};
 
-use super::one_node;
+use super::{WAIT_MAX, one_node};
 use crate::auth::grant;
 
 /// `etcdctl` with its global flags.
@@ -138,6 +139,19 @@ async fn users_reach_only_the_stores_of_their_roles() {
     operator.create_collection_with("hashed", Layout::Hashed, None).await.unwrap();
     hashed.fails("get k", "FailedPrecondition");
     hashed.fails("put k v", "rdbctl import --from-etcd");
+
+    // A node without these ports knows their stores too, and creates them as ordered.
+    let other = &cluster.node(1).client;
+    until("the hashed store to be a problem", WAIT_MAX, async || {
+        let status = other.page("/v1/status").await.map_err(|error| error.why)?.json();
+        if status["hashed_etcd_stores"][0] == "hashed" { Ok(()) } else { Err(status.to_string()) }
+    })
+    .await;
+    for store in ["red", "etcd"] {
+        cluster.shell(&format!("rdbctl -e {} put {store} k native", other.base())).ok();
+        assert_eq!(operator.collection(store).await.unwrap().layout, Layout::Ordered);
+    }
+    red.prints("get k", "native");
 
     operator.enable_auth(true, None).await.unwrap();
     let user = async |name| {
