@@ -453,7 +453,7 @@ impl Client {
     }
 
     /// Writes a row with this client's lifetime.
-    async fn store<'r>(
+    pub(crate) async fn store<'r>(
         &self,
         action: &'static str,
         collection: &'r str,
@@ -482,7 +482,7 @@ impl Client {
 }
 
 impl<'r> Range<'r> {
-    pub(crate) fn payload(&self) -> Payload<'r> {
+    fn payload(&self) -> Payload<'r> {
         let Self { end, prefix, limit, cursor, .. } = *self;
         Payload { end, prefix, limit, cursor, ..Payload::default() }
     }

@@ -6,13 +6,12 @@ use api::row::{LeaseId, Lifetime};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use reqwest::Method;
 use reqwest::header::HeaderMap;
 use serde::{Deserialize, Deserializer};
 
-use crate::calls::{Client, Range, STALE};
-use crate::error::{Error, absent};
-use crate::manage::{RestRequest, is_dot_segment};
+use crate::calls::{Client, Range};
+use crate::error::Error;
+use crate::keys::Keys;
 use crate::request::Payload;
 use crate::response::header;
 
@@ -49,7 +48,7 @@ pub struct Entries {
     pub revision: Option<u64>,
 }
 
-/// One page of [`Client::list`].
+/// One page of a [`Scan`](crate::kv::Scan) or of [`Client::list`].
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]
 pub struct Listing {
@@ -76,7 +75,7 @@ pub struct ListOptions<'o> {
     pub revision: Option<u64>,
 }
 
-/// The result of [`Client::count`].
+/// The result of [`Kv::count`](crate::Kv::count).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]
 pub struct Count {
@@ -202,15 +201,7 @@ impl Client {
         key: &str,
         revision: u64,
     ) -> Result<Option<Entry>, Error> {
-        let query = self.read_query(Range::default(), Some(revision));
-        let (path, query) = (["kv", collection, key], borrowed(&query));
-        let request = RestRequest { query: &query, ..RestRequest::new("get", Method::GET, &path) };
-        let found = absent(self.exchange(request.ordered(collection)).await)?;
-        Ok(found.map(|it| Entry {
-            key: key.to_owned().into(),
-            value: it.body.into(),
-            ..Entry::from_headers(&it.headers)
-        }))
+        self.kv(collection).get(key).revision(revision).await
     }
 
     /// Returns one page of the rows whose keys are in `range`, in key order.
@@ -230,22 +221,9 @@ impl Client {
         range: Range<'_>,
         revision: Option<u64>,
     ) -> Result<Entries, Error> {
-        if is_dot_segment(collection) && revision.is_none() {
-            let payload = Payload { key: Some(range.start), ..range.payload() };
-            let body = self.read("range", collection, payload).await?.body;
-            let rows = body.entries.into_iter().map(|row| Entry {
-                key: row.key.into(),
-                value: row.value.into(),
-                ttl: row.ttl_ms.map(Duration::from_millis),
-                lease: row.lease,
-                ..Entry::default()
-            });
-            return Ok(Entries { rows: rows.collect(), cursor: body.cursor, revision: None });
-        }
-        let query = self.read_query(range, revision);
-        let (path, query) = (["kv", collection], borrowed(&query));
-        self.manage(RestRequest { query: &query, ..RestRequest::new("range", Method::GET, &path) })
-            .await
+        let options = ListOptions { revision, ..ListOptions::default() };
+        let Listing { rows, cursor, revision, .. } = self.list(collection, range, options).await?;
+        Ok(Entries { rows, cursor, revision })
     }
 
     /// Returns one page like [`Self::entries`], with keys grouped by a delimiter or without values.
@@ -255,7 +233,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Fails like [`Self::entry_at`], and for the collections `.` and `..`.
+    /// Fails like [`Self::entries`]. The collections `.` and `..` take no delimiter.
     ///
     /// # Example
     ///
@@ -275,12 +253,14 @@ impl Client {
         range: Range<'_>,
         options: ListOptions<'_>,
     ) -> Result<Listing, Error> {
-        let mut query = self.read_query(range, options.revision);
-        query.extend(options.delimiter.map(|delimiter| ("delimiter", delimiter.to_owned())));
-        query.extend(options.keys_only.then(|| ("keys_only", "true".to_owned())));
-        let (path, query) = (["kv", collection], borrowed(&query));
-        self.manage(RestRequest { query: &query, ..RestRequest::new("range", Method::GET, &path) })
-            .await
+        let mut scan = self.kv(collection).scan(range.keys()).revision(options.revision);
+        if let Some(delimiter) = options.delimiter {
+            scan = scan.delimiter(delimiter);
+        }
+        if options.keys_only {
+            scan = scan.keys_only();
+        }
+        scan.page_size(range.limit).cursor(range.cursor).page().await
     }
 
     /// Counts the rows whose keys are in `range`, now or at `revision` of an ordered collection.
@@ -293,11 +273,7 @@ impl Client {
         range: Range<'_>,
         revision: Option<u64>,
     ) -> Result<Count, Error> {
-        let mut query = self.read_query(Range { limit: None, cursor: None, ..range }, revision);
-        query.push(("count", "true".to_owned()));
-        let (path, query) = (["kv", collection], borrowed(&query));
-        self.manage(RestRequest { query: &query, ..RestRequest::new("count", Method::GET, &path) })
-            .await
+        self.kv(collection).count(range.keys()).revision(revision).await
     }
 
     /// Writes a row like [`Self::put`], and returns its version. The key and the value may be any
@@ -305,46 +281,28 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// If the collection or the key is `.` or `..`, the value must be text and not empty.
+    /// If the collection is `.` or `..`, the key and the value must be text and not empty.
     pub async fn put_bytes(
         &self,
         collection: &str,
         key: &[u8],
         value: &[u8],
     ) -> Result<u64, Error> {
-        if let (Ok(key), Ok(value)) = (str::from_utf8(key), str::from_utf8(value))
-            && (is_dot_segment(collection) || is_dot_segment(key))
-        {
-            return Ok(self.put(collection, key, value).await?.version);
-        }
-        let query = match self.lifetime {
-            Lifetime::Forever => Vec::new(),
-            Lifetime::Ttl(ms) => vec![("ttl_ms", ms.to_string())],
-            Lifetime::Lease(id) => vec![("lease", id.to_string())],
-        };
-        let (path, query) = (["kv", collection], borrowed(&query));
-        let request = RestRequest::new("put", Method::PUT, &path);
-        let request = RestRequest { query: &query, key: Some(key), raw: value, ..request };
-        let echo = Entry::from_headers(&self.exchange(request).await?.headers);
-        echo.confirms(self.lifetime).map(|()| echo.version)
-    }
-
-    fn read_query(&self, range: Range<'_>, revision: Option<u64>) -> Vec<(&'static str, String)> {
-        let parameters = [
-            ("start", Some(range.start).filter(|it| !it.is_empty()).map(str::to_owned)),
-            ("end", range.end.map(str::to_owned)),
-            ("prefix", range.prefix.map(str::to_owned)),
-            ("limit", range.limit.map(|limit| limit.to_string())),
-            ("cursor", range.cursor.map(str::to_owned)),
-            ("revision", revision.map(|revision| revision.to_string())),
-            ("consistency", self.stale.then(|| STALE.to_owned())),
-        ];
-        parameters.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+        Ok(self.kv(collection).put(key, value).await?.version)
     }
 }
 
-fn borrowed<'q>(query: &'q [(&'static str, String)]) -> Vec<(&'q str, &'q str)> {
-    query.iter().map(|(name, value)| (*name, value.as_str())).collect()
+impl Range<'_> {
+    fn keys(&self) -> Keys {
+        let mut keys = self.prefix.map_or_else(Keys::all, Keys::prefix);
+        if !self.start.is_empty() {
+            keys = keys.with_start(self.start);
+        }
+        if let Some(end) = self.end {
+            keys = keys.with_end(end);
+        }
+        keys
+    }
 }
 
 /// Converts a duration to milliseconds, rounding up so that nothing expires early.

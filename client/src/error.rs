@@ -36,6 +36,9 @@ pub enum Error {
     #[error("the condition does not hold")]
     Conflict {
         /// The current row, or `None` if there is no row with this key.
+        ///
+        /// After a request of a [`Kv`](crate::Kv), rely only on its version: the value may be
+        /// absent, and a key that is not UTF-8 is escaped.
         present: Option<Row>,
     },
     /// The cluster rejected the request, and nothing changed.

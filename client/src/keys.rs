@@ -1,5 +1,6 @@
-//! Selects the keys that a transaction or a watch applies to.
+//! Selects the keys that a scan, a transaction or a watch applies to.
 
+use api::limits::KEY_BYTES_MAX;
 use bytes::Bytes;
 
 /// One key, a prefix, or a range of keys. The default selects all keys.
@@ -40,7 +41,20 @@ impl Keys {
         Self::starting_at(start).with("end", end)
     }
 
+    /// Sets the inclusive start of a range, or narrows a prefix to the keys from `start` on.
+    #[must_use]
+    pub fn with_start(self, start: impl AsRef<[u8]>) -> Self {
+        self.with("start", start)
+    }
+
+    /// Sets the exclusive end of a range, or narrows a prefix to the keys before `end`.
+    #[must_use]
+    pub fn with_end(self, end: impl AsRef<[u8]>) -> Self {
+        self.with("end", end)
+    }
+
     pub(crate) fn with(mut self, name: &'static str, bytes: impl AsRef<[u8]>) -> Self {
+        self.bounds.retain(|(other, _)| *other != name);
         self.bounds.push((name, Bytes::copy_from_slice(bytes.as_ref())));
         self
     }
@@ -52,5 +66,19 @@ impl Keys {
 
     pub(crate) fn bounds(&self) -> &[(&'static str, Bytes)] {
         &self.bounds
+    }
+
+    /// Returns the bounds for a scan or a count, which take a single key as a range.
+    pub(crate) fn range_bounds(&self) -> Vec<(&'static str, Bytes)> {
+        let mut bounds = Vec::new();
+        for (name, bytes) in &self.bounds {
+            let is_key = *name == "key";
+            bounds.push((if is_key { "prefix" } else { *name }, bytes.clone()));
+            // A key of the maximum length is the prefix of no other, and its end would be too long.
+            if is_key && bytes.len() < KEY_BYTES_MAX {
+                bounds.push(("end", bytes.iter().copied().chain([0]).collect()));
+            }
+        }
+        bounds
     }
 }

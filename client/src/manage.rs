@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use api::Applied;
 use api::wire::headers::ADMIN_CODE;
+use api::{Applied, ShardId};
+use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode, utf8_percent_encode};
+use reqwest::header::HeaderName;
 use reqwest::{Method, StatusCode, Url};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -17,7 +19,7 @@ use crate::attempt::{Failed, Received, command, parse_error, send};
 use crate::builder::secret;
 use crate::calls::Client;
 use crate::error::Error;
-use crate::response::json;
+use crate::response::{header, json};
 use crate::retry::Trouble;
 
 /// The most attempts at one node that lacks the route. A proxy may pick another node each time.
@@ -40,16 +42,20 @@ pub(crate) struct RestRequest<'r> {
     pub(crate) method: Method,
     pub(crate) path: &'r [&'r str],
     pub(crate) query: &'r [(&'r str, &'r str)],
+    /// Further query parameters, whose values may be any bytes.
+    pub(crate) byte_query: &'r [(&'static str, Bytes)],
+    /// An `If-Match` or `If-None-Match` header.
+    pub(crate) precondition: Option<(HeaderName, String)>,
     /// The JSON body, or `Value::Null` to send none.
     pub(crate) body: Value,
     /// The one-time admin code of one of the endpoints.
     pub(crate) code: Option<&'r str>,
-    /// A last path segment that may be any bytes.
+    /// The key of the row that the request addresses below `path`.
     pub(crate) key: Option<&'r [u8]>,
     /// The body to send if there is no JSON body.
     pub(crate) raw: &'r [u8],
-    /// The ordered collection whose leader should get the first attempt.
-    pub(crate) ordered: Option<&'r str>,
+    /// The collection whose leader for `key` should get the first attempt.
+    pub(crate) collection: Option<&'r str>,
     /// Whether a failure may be reported like that of a read, because repeating is harmless.
     pub(crate) is_repeatable: bool,
 }
@@ -61,18 +67,53 @@ impl<'r> RestRequest<'r> {
             method,
             path,
             query: &[],
+            byte_query: &[],
+            precondition: None,
             body: Value::Null,
             code: None,
             key: None,
             raw: &[],
-            ordered: None,
+            collection: None,
             is_repeatable: false,
         }
     }
 
     /// Sends the request to the leader of an ordered collection, if the leader is known.
     pub(crate) fn ordered(self, collection: &'r str) -> Self {
-        Self { ordered: Some(collection), ..self }
+        Self { collection: Some(collection), ..self }
+    }
+
+    /// Addresses one row. A missing row and a failed precondition are then results, not errors.
+    pub(crate) fn row(self, collection: &'r str, key: &'r [u8]) -> Self {
+        Self { collection: Some(collection), key: Some(key), ..self }
+    }
+
+    fn url(&self, endpoint: Url) -> Url {
+        let pair = |name: &str, value: &[u8]| format!("{name}={}", percent_encode(value, RESERVED));
+        let mut url = at(endpoint, self.path);
+        let mut query = Vec::new();
+        match self.key {
+            Some(key) if str::from_utf8(key).is_ok_and(is_dot_segment) => {
+                query.push(pair("key", key));
+            }
+            Some(key) => url.set_path(&format!("{}/{}", url.path(), percent_encode(key, RESERVED))),
+            None => {}
+        }
+        query.extend(self.query.iter().map(|(name, value)| pair(name, value.as_bytes())));
+        query.extend(self.byte_query.iter().map(|(name, value)| pair(name, value)));
+        if !query.is_empty() {
+            url.set_query(Some(&query.join("&")));
+        }
+        url
+    }
+
+    /// Whether the response has the request's result, which also settles all earlier attempts.
+    fn is_settled_by(&self, response: &Received) -> bool {
+        let is_about_row = self.key.is_some() && response.headers.contains_key("rdb-version");
+        match response.status {
+            StatusCode::NOT_FOUND | StatusCode::PRECONDITION_FAILED => is_about_row,
+            status => status.is_success(),
+        }
     }
 }
 
@@ -109,42 +150,51 @@ impl Client {
 
     /// Like [`Self::send`], but returns the whole response.
     pub(crate) async fn exchange(&self, request: RestRequest<'_>) -> Result<Received, Error> {
-        let RestRequest { what, method, path, query, body, code, raw, .. } = request;
-        let RestRequest { key: last_segment, ordered, is_repeatable, .. } = request;
-        check_path(path)?;
-        check_path(last_segment.and_then(|key| str::from_utf8(key).ok()).as_slice())?;
-        let body = if body.is_null() { raw.to_vec() } else { body.to_string().into_bytes() };
-        let request = |url, key: &str, timeout| {
-            let mut url = at(url, path);
-            if let Some(segment) = last_segment {
-                url.set_path(&format!("{}/{}", url.path(), percent_encode(segment, RESERVED)));
+        check_path(request.path)?;
+        let shared = &*self.shared;
+        let json = (!request.body.is_null()).then(|| request.body.to_string());
+        let body = json.as_ref().map_or(request.raw, String::as_bytes);
+        let build = |endpoint, key: &str, timeout| {
+            let mut attempt = shared.http.request(request.method.clone(), request.url(endpoint));
+            if let Some(code) = request.code {
+                attempt = attempt.header(ADMIN_CODE, secret(code));
             }
-            for (name, value) in query {
-                url.query_pairs_mut().append_pair(name, value);
+            if let Some((name, value)) = &request.precondition {
+                attempt = attempt.header(name, value);
             }
-            let code = code.map(|code| (ADMIN_CODE, secret(code))).into_iter().collect();
-            let request = self.shared.http.request(method.clone(), url).headers(code);
-            command(request, &body, key, timeout)
+            command(attempt, body, key, timeout)
         };
-        let mut errors =
-            ErrorHistory { endpoints: self.shared.urls.len(), ..ErrorHistory::default() };
-        let read = |endpoint, it: Received| {
-            if !it.status.is_success() {
-                return Err(errors.record(&it));
+        let mut errors = ErrorHistory { endpoints: shared.urls.len(), ..ErrorHistory::default() };
+        let read = |endpoint, response: Received| {
+            if !request.is_settled_by(&response) {
+                return Err(errors.record(&response));
             }
-            self.shared.prefer(endpoint);
-            self.shared.record_leader(endpoint, &it.headers);
-            Ok(Ok(it))
+            shared.prefer(endpoint);
+            shared.record_leader(endpoint, &response.headers);
+            if let Some(collection) = request.collection
+                && let Some(key) = request.key
+                && let Some(shard) = header(&response.headers, "rdb-shard")
+            {
+                shared.leaders.learn_layout(collection, key, ShardId(shard));
+            }
+            Ok(Ok(response))
         };
-        let reads = is_repeatable || query.contains(&("dry_run", "true")) || method.is_safe();
-        let leader = ordered.and_then(|collection| self.shared.leaders.endpoint(collection, b""));
-        let first = leader.unwrap_or_else(|| self.shared.preferred());
-        let result = self.retry(what, reads, first, request, read).await;
+        let is_dry_run = request.query.contains(&("dry_run", "true"));
+        let reads = request.is_repeatable || is_dry_run || request.method.is_safe();
+        let first = self.leader_for(&request).unwrap_or_else(|| shared.preferred());
+        let result = self.retry(request.what, reads, first, build, read).await;
         match (result, errors.last) {
             // Prefer a node's own error to that of a dead or outdated endpoint that came last.
             (Err(Error::NotApplied { .. }), Some(last)) => Err(last.into_error(false)),
             (result, _) => result,
         }
+    }
+
+    /// Returns the endpoint of the request's leader, if it is known. A stale read needs none.
+    fn leader_for(&self, request: &RestRequest<'_>) -> Option<usize> {
+        let is_stale_read = self.stale && request.key.is_some() && request.method.is_safe();
+        let collection = request.collection.filter(|_| !is_stale_read)?;
+        self.shared.leaders.endpoint(collection, request.key.unwrap_or_default())
     }
 }
 

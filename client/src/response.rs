@@ -99,6 +99,11 @@ pub(crate) fn header<T: FromStr>(headers: &HeaderMap, name: &str) -> Option<T> {
     headers.get(name)?.to_str().ok()?.parse().ok()
 }
 
+/// Returns the error for a response to a write that does not name the row's version.
+pub(crate) fn missing_version() -> Error {
+    Error::Garbled { message: "missing Rdb-Version header".to_owned() }
+}
+
 impl Response {
     pub(crate) fn read(headers: &HeaderMap, body: &[u8]) -> Result<Self, Error> {
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
@@ -125,9 +130,7 @@ impl Response {
     /// Interprets the response as the result of a write.
     pub(crate) fn written(self) -> Result<Written, Error> {
         let value = self.value();
-        let Some(version) = self.version else {
-            return Err(Error::Garbled { message: "missing Rdb-Version header".to_owned() });
-        };
+        let version = self.version.ok_or_else(missing_version)?;
         Ok(Written { key: self.body.key, value, version, replay: self.replay })
     }
 
