@@ -174,6 +174,6 @@ impl Member {
 
     /// Fetches the latest shard map from this node.
     pub(crate) async fn map(&self) -> Option<Map> {
-        serde_json::from_slice(&self.node.client.page("/v1/map").await.ok()?.body).ok()
+        serde_json::from_slice(&self.node.client.poll("/v1/map").await.ok()?.body).ok()
     }
 }

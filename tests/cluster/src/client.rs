@@ -19,7 +19,10 @@ use crate::response::{NoResponse, Reply, Response};
 
 /// Longer than a node's request timeout, so that the node's own response arrives first.
 const TIMEOUT: Duration = Duration::from_secs(12);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Includes the TLS handshake, which can take seconds on a busy machine.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout of a poll, whose caller must move on if the node is paused.
+const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A client for one node. Cheap to clone; clones share their connections.
 #[derive(Clone, Debug)]
@@ -149,12 +152,17 @@ impl Client {
 
     /// Sends a GET request.
     pub async fn page(&self, path: &str) -> Reply {
-        execute(self.http.get(self.url(path)).timeout(CONNECT_TIMEOUT)).await
+        execute(self.http.get(self.url(path))).await
+    }
+
+    /// Like [`Self::page`], but gives up soon. The caller must tolerate a missing response.
+    pub async fn poll(&self, path: &str) -> Reply {
+        execute(self.http.get(self.url(path)).timeout(POLL_TIMEOUT)).await
     }
 
     /// Fetches the node's status.
     pub async fn status(&self) -> Result<Status, String> {
-        let response = self.page("/v1/status").await.map_err(|none| none.why)?;
+        let response = self.poll("/v1/status").await.map_err(|none| none.why)?;
         serde_json::from_slice(&response.body)
             .map_err(|error| format!("{error} in status {}: {}", response.status, response.text()))
     }
@@ -207,12 +215,12 @@ impl Client {
 
     /// Whether the node reports that it is ready.
     pub async fn is_ready(&self) -> bool {
-        self.page("/readyz").await.is_ok_and(|response| response.status == 200)
+        self.poll("/readyz").await.is_ok_and(|response| response.status == 200)
     }
 
     /// Whether the node reports that an LMDB map is nearly full.
     pub async fn is_map_full(&self) -> bool {
-        let page = self.page("/readyz?verbose").await;
+        let page = self.poll("/readyz?verbose").await;
         page.is_ok_and(|page| page.status == 503 && page.text().contains("map nearly full"))
     }
 

@@ -83,11 +83,16 @@ pub struct ProxyConfig<'p> {
 impl Proxy {
     /// Starts it in front of a cluster, and returns when it uses every node.
     pub async fn for_cluster(cluster: &Cluster) -> Self {
-        Self::for_cluster_with(cluster, &[]).await
+        Self::for_cluster_with(cluster, &[], &[]).await
     }
 
-    /// Like [`Self::for_cluster`], with these environment variables for HAProxy.
-    pub async fn for_cluster_with(cluster: &Cluster, variables: &[(&str, &str)]) -> Self {
+    /// Like [`Self::for_cluster`], with these environment variables for HAProxy. Each of the
+    /// `changes` replaces a text of the configuration.
+    pub async fn for_cluster_with(
+        cluster: &Cluster,
+        variables: &[(&str, &str)],
+        changes: &[(&str, &str)],
+    ) -> Self {
         let certificate = TestCa::of(cluster).issue("proxy", &proxy_leaf());
         let nodes: Vec<_> = cluster.nodes.iter().map(|node| address(node.client.base())).collect();
         let options = ProxyConfig {
@@ -98,7 +103,7 @@ impl Proxy {
             nodes: nodes.try_into().expect("a cluster has five nodes"),
             binary: cluster.binary(),
         };
-        let mut proxy = Self::spawn(&options, variables, &[]);
+        let mut proxy = Self::spawn(&options, variables, changes);
         proxy.wait_up().await;
         proxy
     }

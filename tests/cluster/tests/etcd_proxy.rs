@@ -55,7 +55,7 @@ async fn etcds_clients_work_through_the_proxy_while_nodes_fail() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plaintext_proxy_serves_both_protocols_and_shows_in_the_status() {
     let cluster = Cluster::start().await;
-    let proxy = Proxy::for_cluster_with(&cluster, &[("RDB_ETCD_PLAINTEXT", "true")]).await;
+    let proxy = Proxy::for_cluster_with(&cluster, &[("RDB_ETCD_PLAINTEXT", "true")], &[]).await;
     until("the notice", WAIT_MAX, async || {
         let health = cluster.node(0).client.page("/v1/health").await.unwrap().text();
         health.contains("the proxy: etcd's API is served in plaintext").then_some(()).ok_or(health)

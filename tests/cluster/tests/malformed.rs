@@ -269,6 +269,10 @@ async fn more_requests_than_fit_are_refused_as_busy_and_never_applied() {
     let idle = node.resident_bytes();
     cluster.nodes[1..].iter().for_each(Node::pause);
     let clients: Vec<Client> = (0..48).map(|_| cluster.another_client(0)).collect();
+    // A client without a connection would start a handshake for each of its requests.
+    for client in &clients {
+        client.page("/livez").await.unwrap();
+    }
     let mut tasks = tokio::task::JoinSet::new();
     for number in 0..12_000_usize {
         let client = clients[number % clients.len()].clone();

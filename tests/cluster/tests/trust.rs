@@ -29,7 +29,7 @@ const SERVES_MAX: Duration = Duration::from_secs(15);
 const EXIT_MAX: Duration = Duration::from_secs(20);
 /// A second handshake takes milliseconds.
 const AGAIN_MAX: Duration = Duration::from_secs(3);
-/// The number of clients that connect at the same time.
+/// The number of clients that send a request at the same time.
 const CROWD: usize = 64;
 /// The exit code for settings that cannot be used.
 const USAGE: Option<i32> = Some(2);
@@ -291,19 +291,24 @@ async fn tls_renegotiation_is_rejected() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_crowd_behind_the_proxy_shakes_no_hands_with_nodes() {
     let cluster = Cluster::start().await;
-    let proxy = Proxy::for_cluster(&cluster).await;
+    // Each health check opens a connection, so periodic ones would make the count grow with time.
+    let proxy = Proxy::for_cluster_with(&cluster, &[], &[("inter 1s", "inter 1h")]).await;
     let accepted = async || {
         let pages = join_all(cluster.nodes.iter().map(scrape)).await;
         pages.iter().map(|page| page.value("rdb_connections_accepted_total")).sum::<f64>()
     };
     let before = accepted().await;
     let clients: Vec<_> = (0..CROWD).map(|_| proxy.client(Protocol::Http1)).collect();
+    // The clients connect first, so that their handshakes do not use up the time of the writes.
+    for client in &clients {
+        assert_eq!(client.page("/livez").await.unwrap().status, 200);
+    }
     let put = async |(n, client): (usize, &Client)| {
         client.ok(&Command::put("trust", &format!("crowd {n}"))).await;
     };
     join_all(clients.iter().enumerate().map(put)).await;
     let new = accepted().await - before;
-    // Allows for the proxy's health checks, one per second and node, and the test's own scrapes.
+    // Allows for the gateway's connection to each node, and the proxy's first health checks.
     assert!(new < CROWD as f64 / 2.0, "{new} connections for {CROWD} clients");
 }
 
