@@ -86,7 +86,7 @@ pub struct GlobalFlags {
 /// The format of the data on stdout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum OutputFormat {
-    /// Aligned columns with a header; long cells are truncated.
+    /// Aligned columns with a header; long values are truncated, but keys never are.
     Table,
     /// One line per row, with tab-separated fields.
     Plain,

@@ -11,7 +11,7 @@
 //! | reaching the cluster | `context`, `connect`, `dev` (the cluster of `rdb dev`) |
 //! | kinds of commands | `idempotency` (writes), `admin` (cluster changes), `refresh` (`--watch`) |
 //! | running a program under a lock | `job` |
-//! | output | `output`, `table`, `size`, `error` |
+//! | output | `output`, `table`, `escape`, `size`, `error` |
 //! | import and export files | [`records`] |
 
 mod admin;
@@ -22,6 +22,7 @@ mod context;
 mod dev;
 mod entry;
 mod error;
+mod escape;
 pub mod exit;
 pub mod flags;
 mod follow;

@@ -6,10 +6,11 @@ use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::ops::ControlFlow;
 
-use api::terminal::{Text, escape};
+use api::terminal::Text;
 use cli::progress::{Mode, Progress};
 
 use crate::error::CommandError;
+use crate::escape::escape;
 use crate::exit::Exit;
 use crate::flags::{OutputFormat, Verbosity};
 
@@ -20,8 +21,8 @@ const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[J";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Output {
     pub(crate) text: String,
-    /// Whether a pipe or file must get `text` byte for byte.
-    pub(crate) is_raw: bool,
+    /// Data that replaces `text`, and that a pipe or file must get byte for byte.
+    pub(crate) raw: Option<Vec<u8>>,
     pub(crate) note: Option<String>,
     pub(crate) exit: Exit,
 }
@@ -33,14 +34,22 @@ impl From<String> for Output {
 }
 
 impl Output {
-    /// Creates the output for a text that is a bare value or file name in the plain format.
+    /// Creates the output for a bare value.
+    pub(crate) fn bytes(bytes: Vec<u8>) -> Self {
+        Self { raw: Some(bytes), ..Self::default() }
+    }
+
+    /// Creates the output for a text that is a bare file name in the plain format.
     pub(crate) fn raw_if_plain(text: String, format: OutputFormat) -> Self {
-        Self { is_raw: format == OutputFormat::Plain, ..text.into() }
+        if format == OutputFormat::Plain { Self::bytes(text.into_bytes()) } else { text.into() }
     }
 
     /// Prints the text and the note, and returns the exit code.
     pub(crate) fn print(self, verbosity: Verbosity) -> Result<Exit, CommandError> {
-        let _read_or_not = if self.is_raw { raw(&self.text)? } else { text(&self.text)? };
+        let _read_or_not = match &self.raw {
+            Some(bytes) => raw(bytes)?,
+            None => text(&self.text)?,
+        };
         if let Some(line) = self.note.filter(|_| verbosity != Verbosity::Quiet) {
             note(line);
         }
@@ -57,7 +66,7 @@ impl Write for RawStdout {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let mut stdout = io::stdout();
         if stdout.is_terminal() {
-            stdout.write_all(escaped(String::from_utf8_lossy(bytes)).as_bytes())?;
+            stdout.write_all(escape(bytes, Text::Lines).as_bytes())?;
         } else {
             stdout.write_all(bytes)?;
         }
@@ -73,12 +82,12 @@ impl Write for RawStdout {
 /// `rdbctl scan c | head`, which is not an error. Any other failure loses data, so the caller must
 /// report it.
 pub(crate) fn text(text: &str) -> Result<ControlFlow<()>, CommandError> {
-    print(io::stdout(), &escaped(text)).map_err(stdout_error)
+    print(io::stdout(), escaped(text)).map_err(stdout_error)
 }
 
 /// Like [`text`], but escapes only on a terminal. Used for values and file names that scripts read.
-fn raw(text: &str) -> Result<ControlFlow<()>, CommandError> {
-    print(RawStdout, text).map_err(stdout_error)
+fn raw(bytes: &[u8]) -> Result<ControlFlow<()>, CommandError> {
+    print(RawStdout, bytes).map_err(stdout_error)
 }
 
 /// Replaces the terminal's contents with `shown`. Without a terminal, an empty line separates it
@@ -89,7 +98,7 @@ pub(crate) fn screen(shown: &str, first: bool) -> Result<ControlFlow<()>, Comman
         (false, true) => "",
         (false, false) => "\n",
     };
-    print(io::stdout(), &format!("{before}{}", escaped(shown))).map_err(stdout_error)
+    print(io::stdout(), format!("{before}{}", escaped(shown))).map_err(stdout_error)
 }
 
 /// Prints a line to stderr.
@@ -99,7 +108,7 @@ pub(crate) fn note(line: impl Display) {
 
 /// Prints text to stderr without adding a newline.
 pub(crate) fn prompt(text: impl Display) {
-    let _closed = print(io::stderr(), &escaped(text));
+    let _closed = print(io::stderr(), escaped(text));
 }
 
 /// Starts a progress line on stderr.
@@ -116,11 +125,11 @@ pub(crate) fn progress(verbosity: Verbosity) -> Progress {
 }
 
 fn escaped(text: impl Display) -> String {
-    escape(&text.to_string(), Text::Lines)
+    escape(text.to_string().as_bytes(), Text::Lines)
 }
 
-fn print(mut to: impl Write, text: &str) -> io::Result<ControlFlow<()>> {
-    match to.write_all(text.as_bytes()).and_then(|()| to.flush()) {
+fn print(mut to: impl Write, data: impl AsRef<[u8]>) -> io::Result<ControlFlow<()>> {
+    match to.write_all(data.as_ref()).and_then(|()| to.flush()) {
         Ok(()) => Ok(ControlFlow::Continue(())),
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(ControlFlow::Break(())),
         Err(error) => Err(error),

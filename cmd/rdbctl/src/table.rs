@@ -3,13 +3,17 @@
 //! Cells contain user data, so characters that would break a line or move a terminal's cursor are
 //! escaped.
 
-use api::terminal::{Text, escape};
+use api::terminal::Text;
 use serde_json::Value;
 
+use crate::escape::escape;
 use crate::flags::OutputFormat;
 
 /// The longest cell in an aligned table. The other formats never truncate.
 const CELL_CHARS_MAX: usize = 80;
+
+/// The columns that identify a row. They are never truncated, so that rows do not look alike.
+const NAME_COLUMNS: [&str; 4] = ["KEY", "COLLECTION", "LOCK", "NAME"];
 
 /// The suffix of a truncated cell.
 const CUT: &str = "...";
@@ -18,6 +22,7 @@ const CUT: &str = "...";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Table {
     columns: Vec<String>,
+    /// The escaped cells.
     rows: Vec<Vec<String>>,
 }
 
@@ -29,7 +34,12 @@ impl Table {
 
     /// Adds a row, which must have one cell per column.
     pub(crate) fn add(&mut self, row: impl IntoIterator<Item = String>) {
-        let row: Vec<_> = row.into_iter().collect();
+        self.add_bytes(row);
+    }
+
+    /// Adds a row whose cells may be any bytes.
+    pub(crate) fn add_bytes(&mut self, row: impl IntoIterator<Item = impl AsRef<[u8]>>) {
+        let row: Vec<_> = row.into_iter().map(|cell| escape_field(&cell)).collect();
         debug_assert_eq!(row.len(), self.columns.len(), "a row has a cell per column");
         self.rows.push(row);
     }
@@ -55,19 +65,28 @@ impl Table {
 
     /// Formats the rows under a header, in columns as wide as their widest cell.
     pub(crate) fn aligned(&self) -> String {
-        let rows = self.rows.iter().map(|row| row.iter().map(|cell| cut(escape_field(cell))));
+        self.aligned_with_names(&NAME_COLUMNS)
+    }
+
+    /// Formats the rows like [`Self::aligned`], and shows the columns `names` exactly.
+    pub(crate) fn aligned_with_names(&self, names: &[&str]) -> String {
+        let rows = self.rows.iter().map(|row| {
+            row.iter().zip(&self.columns).map(|(cell, column)| {
+                if names.contains(&column.as_str()) { mark_end(cell) } else { cut(cell) }
+            })
+        });
         cli::table::align(&self.columns, rows, 0)
     }
 
     /// Formats each row as a line of tab-separated fields, without a header.
     pub(crate) fn plain(&self) -> String {
-        self.rows.iter().map(|row| plain_line(row)).collect()
+        self.rows.iter().map(|row| row.join("\t") + "\n").collect()
     }
 }
 
 /// Formats the fields as one tab-separated line.
-pub(crate) fn plain_line(fields: &[String]) -> String {
-    fields.iter().map(|field| escape_field(field)).collect::<Vec<_>>().join("\t") + "\n"
+pub(crate) fn plain_line(fields: &[impl AsRef<[u8]>]) -> String {
+    fields.iter().map(escape_field).collect::<Vec<_>>().join("\t") + "\n"
 }
 
 /// The cell for a value that may be missing.
@@ -80,14 +99,20 @@ pub(crate) fn comma_list(items: impl Iterator<Item = impl ToString>) -> String {
     or_dash(items.map(|item| item.to_string()).reduce(|all, item| format!("{all},{item}")))
 }
 
-/// Escapes backslashes and control characters, so that the text stays on one line.
-pub(crate) fn escape_field(text: &str) -> String {
-    escape(text, Text::Field)
+/// Escapes backslashes, control characters and invalid UTF-8, so that the field is one line.
+pub(crate) fn escape_field(field: &(impl AsRef<[u8]> + ?Sized)) -> String {
+    escape(field.as_ref(), Text::Field)
 }
 
-fn cut(cell: String) -> String {
+/// Escapes trailing whitespace, which would look like the column's padding.
+fn mark_end(cell: &str) -> String {
+    let (visible, spaces) = cell.split_at(cell.trim_end().len());
+    format!("{visible}{}", spaces.escape_unicode())
+}
+
+fn cut(cell: &str) -> String {
     if cell.chars().count() <= CELL_CHARS_MAX {
-        return cell;
+        return cell.to_owned();
     }
     cell.chars().take(CELL_CHARS_MAX - CUT.len()).collect::<String>() + CUT
 }
@@ -121,6 +146,16 @@ mod tests {
         assert_eq!(table().render(OutputFormat::Json, objects), "[1,\"x\"]\n");
         assert_eq!(table().render(OutputFormat::Ndjson, objects), "1\n\"x\"\n");
         assert_eq!(table().render(OutputFormat::Ndjson, Vec::new), "");
+    }
+
+    #[test]
+    fn different_keys_never_look_alike() {
+        let long = "x".repeat(200);
+        let mut table = Table::new(["KEY"]);
+        for key in [long.as_bytes(), b"k", b"k ", b"k\xfe", b"k\xff"] {
+            table.add_bytes([key]);
+        }
+        assert_eq!(table.aligned(), format!("KEY\n{long}\nk\nk\\u{{20}}\nk\\xfe\nk\\xff\n"));
     }
 
     #[test]

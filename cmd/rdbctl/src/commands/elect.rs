@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::lock::release;
 use crate::context::Connection;
-use crate::entry::{lossy, pair};
+use crate::entry::pair;
 use crate::error::{CommandError, RequestKind, lost, read_error};
 use crate::exit::Exit;
 use crate::flags::OutputFormat;
@@ -84,7 +84,9 @@ fn leader(
     format: OutputFormat,
 ) -> String {
     match format {
-        OutputFormat::Table | OutputFormat::Plain => plain_line(&[token.to_string(), lossy(value)]),
+        OutputFormat::Table | OutputFormat::Plain => {
+            plain_line(&[token.to_string().as_bytes(), value])
+        }
         OutputFormat::Json | OutputFormat::Ndjson => {
             let mut holder = pair(key, value);
             holder.extend([("lease".to_owned(), json!(lease)), ("token".to_owned(), json!(token))]);

@@ -188,7 +188,7 @@ impl Round {
     fn note(&self) -> Option<String> {
         let requested: BTreeSet<_> = self.wanted.keys().map(|(node, _)| node).collect();
         let others = self.known.iter().filter(|name| !requested.contains(name));
-        let others: Vec<_> = others.map(|name| escape_field(name)).collect();
+        let others: Vec<_> = others.map(escape_field).collect();
         (!others.is_empty()).then(|| {
             format!("not requested from {}; add each node to --endpoints", others.join(", "))
         })

@@ -6,7 +6,7 @@ use client::watch::{Batch, Event, Options};
 use serde_json::{Value, json};
 
 use crate::context::Connection;
-use crate::entry::{self, lossy};
+use crate::entry;
 use crate::error::{CommandError, read_error};
 use crate::flags::{OutputFormat, Verbosity};
 use crate::follow;
@@ -75,8 +75,8 @@ pub(super) async fn run(connection: &Connection, args: &WatchArgs) -> Result<Out
 
 fn line(event: &Event) -> String {
     let Event { kind, row, cause, .. } = event;
-    let detail = cause.map_or_else(|| lossy(&row.value), |cause| cause.name().to_owned());
-    plain_line(&[kind.name().to_owned(), row.version.to_string(), lossy(&row.key), detail])
+    let detail = cause.map_or(&*row.value, |cause| cause.name().as_bytes());
+    plain_line(&[kind.name().as_bytes(), row.version.to_string().as_bytes(), &row.key, detail])
 }
 
 fn object(event: &Event) -> Value {
