@@ -20,7 +20,7 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     match cli::duration::parse(text) {
         Some(Duration::ZERO) => Err("duration must be positive".to_owned()),
         Some(duration) => Ok(duration),
-        None => Err("expected a duration such as 250ms, 5s, 2m, 1h or 30d".to_owned()),
+        None => Err("expected a duration such as 250ms, 1.5s, 2m, 1h30m or 30d".to_owned()),
     }
 }
 
@@ -41,7 +41,7 @@ mod tests {
         assert_eq!(duration("250ms"), Ok(Duration::from_millis(250)));
         assert_eq!(duration("2m"), Ok(Duration::from_secs(120)));
         assert_eq!(duration("30d"), Ok(Duration::from_hours(720)));
-        for wrong in ["", "10", "s", "0s", "-1s", "1.5s", "1w", "99999999999999999999s"] {
+        for wrong in ["", "10", "s", "0s", "-1s", "1.5ms", "1w", "99999999999999999999s"] {
             assert!(duration(wrong).is_err(), "{wrong}");
         }
     }

@@ -1,4 +1,4 @@
-//! Parses and formats durations such as `250ms`, `5min` and `30d`.
+//! Parses and formats durations such as `250ms`, `1.5s` and `1h30m`.
 //!
 //! The grammar is stricter than that of the `humantime` crate, which reads `5M` as five months and
 //! `1 0s` as ten seconds. Every duration is a whole number of milliseconds that fits a `u64`, as
@@ -14,9 +14,29 @@ const UNITS: [(&str, u64); 4] = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3
 /// Units that are parsed but never printed, because older releases reject them in settings.
 const INPUT_ONLY_UNITS: [(&str, u64); 2] = [("min", 60_000), ("d", 86_400_000)];
 
-/// Parses a whole number followed by `ms`, `s`, `m`, `min`, `h` or `d`. Zero is valid.
-pub fn parse(text: &str) -> Option<Duration> {
-    units::parse(text, UNITS.iter().chain(&INPUT_ONLY_UNITS)).map(Duration::from_millis)
+/// Parses one or more numbers, each followed by `ms`, `s`, `m`, `min`, `h` or `d`. Zero is valid,
+/// and so is a decimal fraction that amounts to whole milliseconds.
+pub fn parse(mut text: &str) -> Option<Duration> {
+    let mut millis = 0_u64;
+    loop {
+        let unit = text.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
+        let rest = unit.trim_start_matches(|c: char| !c.is_ascii_digit());
+        millis = millis.checked_add(parse_term(text.strip_suffix(rest)?)?)?;
+        if rest.is_empty() {
+            return Some(Duration::from_millis(millis));
+        }
+        text = rest;
+    }
+}
+
+/// Parses one number and its unit into milliseconds.
+fn parse_term(term: &str) -> Option<u64> {
+    let known = UNITS.iter().chain(&INPUT_ONLY_UNITS);
+    let Some((whole, rest)) = term.split_once('.') else { return units::parse(term, known) };
+    let decimals = rest.find(|c: char| !c.is_ascii_digit()).filter(|count| *count > 0)?;
+    let divisor = 10_u64.checked_pow(u32::try_from(decimals).ok()?)?;
+    let scaled = units::parse(&format!("{whole}{rest}"), known)?;
+    scaled.is_multiple_of(divisor).then_some(scaled / divisor)
 }
 
 /// Formats the whole milliseconds of `duration`, so that [`parse`] returns them exactly.
@@ -39,6 +59,9 @@ mod tests {
             ("5min", 300_000),
             ("1h", 3_600_000),
             ("30d", 2_592_000_000),
+            ("1.5s", 1_500),
+            ("1h30m", 5_400_000),
+            ("1m0.25s", 60_250),
             ("2 m", 120_000),
             ("2 \tmin", 120_000),
             ("1 d", 86_400_000),
@@ -51,10 +74,10 @@ mod tests {
     #[test]
     fn everything_else_is_rejected() {
         let incomplete = ["", "0", "250", "ms"];
-        let numbers = ["-1s", "+1s", "1.5s", "1 0s", "1h30m"];
+        let numbers = ["-1s", "+1s", "1.5ms", "1.s", "1.2.3s", "1 0s", "1h30", "1h.5m"];
         let units = ["5M", "5S", "1w", "1us", "5sec"];
         let spaces = [" 5s", "5s "];
-        let overflows = ["18446744073709551616ms", "18446744073709552s"];
+        let overflows = ["18446744073709551616ms", "18446744073709552s", "18446744073709551s1s"];
         for text in [&incomplete[..], &numbers, &units, &spaces, &overflows].concat() {
             assert_eq!(parse(text), None, "{text:?}");
         }

@@ -236,7 +236,7 @@ mod tests {
         assert_eq!(reads(Kind::Duration, "5s"), millis(5_000));
         assert_eq!(reads(Kind::Duration, "2 m"), millis(120_000));
         assert_eq!(reads(Kind::Duration, "1d"), millis(86_400_000));
-        for wrong in ["", "250", "ms", "-1s", "1.5s", "1w", "99999999999999999999s"] {
+        for wrong in ["", "250", "ms", "-1s", "1.5ms", "1w", "99999999999999999999s"] {
             assert_eq!(reads(Kind::Duration, wrong), None, "{wrong}");
         }
     }
