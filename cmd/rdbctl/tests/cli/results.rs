@@ -43,6 +43,13 @@ fn failures_have_their_codes_and_hints() {
 }
 
 #[test]
+fn a_connection_error_names_the_address() {
+    let address = unused_address();
+    let (_, _, err) = ran(&["get", "c", "k", "-e", &address], b"");
+    assert!(err.starts_with(&format!("error: cannot connect to {address}: ")), "{err}");
+}
+
+#[test]
 fn a_cluster_that_is_not_available_is_5() {
     let node = problem("503 Service Unavailable", "no", "no_leader", true);
     let (code, out, err) = ran(&["get", "c", "k", "--timeout", "500ms", "-e", &node], b"");
