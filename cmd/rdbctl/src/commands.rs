@@ -2,9 +2,9 @@
 //! family of subcommands.
 //!
 //! To add a command, write a module with a clap type and a function `run`, and add it to
-//! [`Command`] and [`Cli::run`]. The doc comment of that type is the command's help text. `run`
-//! returns an [`Output`], which is printed when the command has succeeded. A command that streams
-//! prints through `output::text` as it goes, and ends on `signals::interrupt`.
+//! [`Command`], [`Cli::run`] and a group in `help`. The doc comment of that type is the command's
+//! help text. `run` returns an [`Output`], which is printed when the command has succeeded. A
+//! command that streams prints through `output::text` as it goes, and ends on `signals::interrupt`.
 
 mod auth;
 mod backup;
@@ -77,7 +77,7 @@ pub struct Cli {
     command: Command,
 }
 
-/// The commands, in the order of `--help`. The help text of each is on the type that it holds.
+/// The commands, in the order of the manual. The help text of each is on the type that it holds.
 #[derive(Debug, Subcommand)]
 enum Command {
     #[command(flatten)]

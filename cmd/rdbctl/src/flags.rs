@@ -62,6 +62,7 @@ pub struct GlobalFlags {
     #[arg(
         long,
         global = true,
+        alias = "command-timeout",
         env = "RDBCTL_TIMEOUT",
         value_name = "TIME",
         value_parser = duration,
@@ -70,7 +71,7 @@ pub struct GlobalFlags {
     pub timeout: Duration,
     /// Output format [default: plain for `get`, `del` and `increment`, ndjson for `auth audit`,
     /// otherwise table].
-    #[arg(short, long, global = true, value_enum)]
+    #[arg(short, long, global = true, value_enum, short_alias = 'w', alias = "write-out")]
     pub output: Option<OutputFormat>,
     /// Print only results and errors, without notes or progress.
     #[arg(short, long, global = true, conflicts_with = "verbose")]
@@ -89,6 +90,7 @@ pub enum OutputFormat {
     /// Aligned columns with a header; long values are truncated, but keys never are.
     Table,
     /// One line per row, with tab-separated fields.
+    #[value(alias = "simple")]
     Plain,
     /// One JSON value.
     Json,

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | the process | [`run`], `runtime`, `signals`, [`exit`] |
 //! | arguments | [`flags`] (global ones), `value` (parsers), `input` (stdin), `confirm` |
+//! | guidance | `help`, `habits` (hints for users of other tools) |
 //! | reaching the cluster | `context`, `connect`, `dev` (the cluster of `rdb dev`) |
 //! | kinds of commands | `idempotency` (writes), `admin` (cluster changes), `refresh` (`--watch`) |
 //! | running a program under a lock | `job` |
@@ -26,6 +27,8 @@ mod escape;
 pub mod exit;
 pub mod flags;
 mod follow;
+mod habits;
+mod help;
 mod idempotency;
 mod input;
 mod job;

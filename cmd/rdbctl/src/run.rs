@@ -1,6 +1,9 @@
 //! The entry point: parses the command line, runs the command, and prints its result.
 
-use clap::{CommandFactory, FromArgMatches};
+use std::env;
+
+use clap::error::ContextKind;
+use clap::{Command, CommandFactory, FromArgMatches};
 
 use crate::commands::Cli;
 use crate::error::CommandError;
@@ -8,29 +11,43 @@ use crate::exit::Exit;
 use crate::flags::Verbosity;
 use crate::job::supervisor;
 use crate::output::{self, Output};
+use crate::{habits, help};
 
 /// Runs the command on this process's command line, and returns the exit code.
 pub fn run() -> Exit {
     if supervisor::is_requested() {
         return finish(supervisor::run(), Verbosity::Normal);
     }
-    let parsed = Cli::command()
-        .try_get_matches()
+    let mut root = help::grouped(Cli::command());
+    let parsed = root
+        .try_get_matches_from_mut(env::args_os())
         .and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches)));
     let (cli, matches) = match parsed {
         Ok(parsed) => parsed,
-        Err(error) => {
-            if !error.use_stderr() {
-                let _closed = error.print();
-                return Exit::Success;
-            }
-            output::prompt(error.render());
-            output::note("hint: see `rdbctl --help` or `rdbctl <COMMAND> --help` for examples");
-            return Exit::Usage;
-        }
+        Err(error) => return print_usage(&root, error),
     };
     let verbosity = cli.global.verbosity();
     finish(cli.run(matches), verbosity)
+}
+
+/// Prints the requested help, or what is wrong with the command line.
+fn print_usage(root: &Command, mut error: clap::Error) -> Exit {
+    if !error.use_stderr() {
+        let _closed = error.print();
+        return Exit::Success;
+    }
+    let args = env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned());
+    let hint = habits::hint(root, &Vec::from_iter(args), &error);
+    if hint.is_some() {
+        // clap guesses by spelling, which would contradict the hint.
+        error.remove(ContextKind::SuggestedSubcommand);
+        error.remove(ContextKind::SuggestedArg);
+        error.remove(ContextKind::Suggested);
+    }
+    let see_help = "see `rdbctl --help` or `rdbctl <COMMAND> --help` for examples";
+    output::prompt(error.render());
+    output::note(format_args!("hint: {}", hint.as_deref().unwrap_or(see_help)));
+    Exit::Usage
 }
 
 fn finish(result: Result<Output, CommandError>, verbosity: Verbosity) -> Exit {

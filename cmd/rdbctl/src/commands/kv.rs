@@ -32,6 +32,7 @@ pub(super) enum KvCommand {
   rdbctl put users alice - < alice.json
   rdbctl put sessions s1 alice --ttl 30m  delete the row after 30 minutes
   rdbctl put words --value hello          use the value's hash as the key")]
+    #[command(visible_alias = "set")]
     Put(PutArgs),
     /// Print the value of a row.
     #[command(after_help = "Examples:
@@ -47,6 +48,7 @@ pub(super) enum KvCommand {
   rdbctl del users alice --if-version 7
   rdbctl del logs 2025/ --prefix  delete any number of rows, in steps
   rdbctl del words --value hello")]
+    #[command(visible_aliases = ["delete", "rm"])]
     Del(DelArgs),
     /// Append to a row's value. A missing row counts as empty.
     #[command(after_help = "Examples:
@@ -58,6 +60,7 @@ pub(super) enum KvCommand {
   rdbctl increment visits today
   rdbctl increment requests alice --ttl 1m  count per minute
   rdbctl increment stock apples --by -5")]
+    #[command(visible_alias = "incr")]
     Increment(IncrementArgs),
     /// Compare and swap: write a value if a condition holds, otherwise exit with code 6.
     #[command(after_help = "Examples:
@@ -228,8 +231,10 @@ struct ConsistencyFlags {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Consistency {
     /// See every write that was acknowledged before the read began.
+    #[value(alias = "l")]
     Linearizable,
     /// Read the contacted node's state, which may be arbitrarily old.
+    #[value(alias = "s")]
     Stale,
 }
 

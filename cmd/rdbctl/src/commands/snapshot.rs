@@ -21,7 +21,7 @@ use crate::size::shown;
 use crate::table::{Table, escape_field};
 use crate::value::duration;
 
-/// Take a snapshot of every group on each endpoint's node, and wait until all are complete.
+/// Take a snapshot of every group on each endpoint's node, and wait for them.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl snapshot

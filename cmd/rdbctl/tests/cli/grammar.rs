@@ -8,7 +8,7 @@ use rdbctl::flags::OutputFormat;
 
 use crate::process::ran;
 
-/// The top-level commands, in the order of `--help`.
+/// The top-level commands, in the order of the manual.
 const COMMANDS: [&str; 39] = [
     "put",
     "get",
@@ -191,7 +191,8 @@ fn every_command_has_help_with_an_example() {
     let (code, help, _) = ran(&["--help"], b"");
     assert_eq!(code, 0);
     for name in COMMANDS {
-        assert!(help.contains(&format!("\n  {name} ")), "{name} in {help}");
+        let is_listed = !matches!(name, "nodes" | "groups");
+        assert_eq!(help.contains(&format!("\n  {name} ")), is_listed, "{name} in {help}");
         let (code, help, _) = ran(&[name, "--help"], b"");
         assert!(code == 0 && help.contains("Example"), "{help}");
     }

@@ -15,7 +15,8 @@ const UPDATE_COMMAND: &str = "UPDATE_DOCS=1 cargo xtask test rdbctl_reference";
 
 #[test]
 fn the_rdbctl_reference_matches_the_help() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(PAGE);
+    // Tests run in the folder of their package.
+    let path = Path::new("../..").join(PAGE);
     let expected = render_page();
     if env::var_os("UPDATE_DOCS").is_some() {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
