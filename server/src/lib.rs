@@ -6,7 +6,7 @@
 //! Each module imports only those before it, and a request passes them from the last to the first:
 //!
 //! 1. `clock`, [`options`] and `metrics` are the time, the settings and the counters. `backend` is
-//!    the service as a trait object.
+//!    the service as a trait object, and `scheduler` divides the CPU time among connections.
 //! 2. `http` parses headers, queries and bodies, and builds responses. Every error becomes its
 //!    `HttpError`, which says whether the request took effect. `framing` has gRPC's messages.
 //! 3. `auth` identifies a principal, and knows its permissions and quotas.
@@ -52,6 +52,7 @@ mod net;
 mod request;
 mod rest;
 mod router;
+mod scheduler;
 mod state;
 
 pub use http::relayed;

@@ -37,6 +37,7 @@ use super::session::Store;
 use crate::guard::{Guard, StreamPermit};
 use crate::http::error::HttpError;
 use crate::http::header;
+use crate::scheduler::Flow;
 use progress::Progress;
 use request::{Action, Handled, Handler};
 use watcher::Watcher;
@@ -170,7 +171,7 @@ impl Watches {
             has_watches: !self.watchers.is_empty(),
             is_duplicate,
         };
-        AbortOnDropHandle::new(tokio::spawn(handler.handle(request)))
+        AbortOnDropHandle::new(tokio::spawn(Flow::current().schedule(handler.handle(request))))
     }
 
     fn finish(&mut self, Handled { current, action }: Handled) {

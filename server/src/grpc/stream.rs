@@ -48,6 +48,7 @@ use crate::http::error::HttpError;
 use crate::http::header;
 use crate::http::outlet::{Segments, whole};
 use crate::options::GRPC_STREAMS_MAX;
+use crate::scheduler::Flow;
 use crate::state::ServerState;
 
 /// The most concurrent requests of one stream.
@@ -121,10 +122,10 @@ pub(super) fn open(
     let stream =
         RequestStream { state, credentials, client, timeout, opened_ms, body_budget, outbox };
     let inbox = request.into_body();
-    guard.state.calls.spawn(async move {
+    guard.state.calls.spawn(Flow::current().schedule(async move {
         stream.run(inbox).await;
         drop((permit, share));
-    });
+    }));
     Ok(ReceiverStream::new(responses).boxed())
 }
 

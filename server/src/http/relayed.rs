@@ -27,6 +27,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, Streaming};
 
 use crate::http::error::HttpError;
+use crate::scheduler::Flow;
 
 /// Where the gateway opens its stream.
 pub const PATH: &str = "/rdb.gateway.v1.Node/Relay";
@@ -74,6 +75,7 @@ where
         let permits = Arc::new(Semaphore::new(REQUESTS_OPEN_MAX));
         // The requests that have no response yet. The lock is held for a look-up only.
         let running = Arc::new(Mutex::new(HashMap::<u64, AbortHandle>::new()));
+        let flow = Flow::current();
         tokio::spawn(async move {
             while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
                 // If the stream was interrupted, the gateway no longer waits for responses either.
@@ -91,14 +93,14 @@ where
                 let running = Arc::clone(&running);
                 let (abort, registration) = AbortHandle::new_pair();
                 running.lock().insert(number, abort);
-                tokio::spawn(async move {
+                tokio::spawn(flow.sibling().schedule(async move {
                     let response = Abortable::new(handler(request), registration).await;
                     running.lock().remove(&number);
                     if let Ok(response) = response {
                         send(number, response, &outbox).await;
                     }
                     drop(permit);
-                });
+                }));
             }
         });
         let mut response = Response::new(ReceiverStream::new(responses));

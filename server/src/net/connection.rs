@@ -51,6 +51,7 @@ use crate::options::{
     STREAMS_MAX,
 };
 use crate::router::Routes;
+use crate::scheduler::Flow;
 
 /// The receive window of an HTTP/2 connection. A stream has 1 MiB, so one whose requests wait does
 /// not block the others. h2 also closes a connection with more than one small frame buffered for
@@ -181,6 +182,8 @@ impl ListenerContext {
         I: AsyncRead + AsyncWrite + Unpin + 'static,
     {
         let limits = StreamLimits::new(slot, caller.is_proxy, self.streams.clone());
+        let executor =
+            StreamExecutor { activity: Arc::clone(&activity), is_proxy: caller.is_proxy };
         let router = self.routes.for_connection(caller);
         // Cloning the token itself would take a lock for each request.
         let cut = Arc::new(cut);
@@ -208,7 +211,7 @@ impl ListenerContext {
             responding.map_err(io::Error::other).left_future()
         });
         activity.ready(Instant::now());
-        let http = http(StreamExecutor(Arc::clone(&activity)));
+        let http = http(executor);
         let mut connection = pin!(http.serve_connection(TokioIo::new(stream), service));
         let timeouts = &self.routes.state.options.timeouts;
         let mut stage = Stage::Open;
@@ -298,11 +301,16 @@ fn http(executor: StreamExecutor) -> auto::Builder<StreamExecutor> {
 
 /// Spawns the task of each HTTP/2 stream, so that [`Activity`] can end it.
 #[derive(Clone)]
-struct StreamExecutor(Arc<Activity>);
+struct StreamExecutor {
+    activity: Arc<Activity>,
+    /// The streams of the proxy belong to different clients.
+    is_proxy: bool,
+}
 
 impl<F: Future<Output = ()> + Send + 'static> Executor<F> for StreamExecutor {
     /// hyper calls this right after it has passed the stream's request to the service.
     fn execute(&self, stream: F) {
-        self.0.set_latest_task(tokio::spawn(stream));
+        let flow = if self.is_proxy { Flow::current().sibling() } else { Flow::current() };
+        self.activity.set_latest_task(tokio::spawn(flow.schedule(stream)));
     }
 }

@@ -35,6 +35,7 @@ use crate::net::streams::SharedStreams;
 use crate::net::tls::Tls;
 use crate::options::{BadOption, Options};
 use crate::router::Routes;
+use crate::scheduler::Scheduler;
 use crate::state::ServerState;
 
 /// The first pause after an accept error. Each further error doubles it.
@@ -52,6 +53,7 @@ pub struct Server {
     state: Arc<ServerState>,
     slots: Arc<ConnectionSlots>,
     streams: SharedStreams,
+    scheduler: Arc<Scheduler>,
     accept_log: Throttle,
 }
 
@@ -73,7 +75,13 @@ impl Server {
         let command_ops = VERBS.iter().map(|verb| verb.op).collect();
         let state = Arc::new(ServerState::new(Arc::new(service), options, command_ops));
         state.service.set_reporter(reports::reporter(&state));
-        Ok(Self { state, slots, streams, accept_log: Throttle::default() })
+        Ok(Self {
+            state,
+            slots,
+            streams,
+            scheduler: Arc::default(),
+            accept_log: Throttle::default(),
+        })
     }
 
     /// Returns the counters of connections and calls.
@@ -181,7 +189,8 @@ impl Server {
                     backoff = BACKOFF_MIN;
                     let cut = context.cut.child_token();
                     if let Some(slot) = self.slot(context, peer, &cut).await {
-                        connections.spawn(Arc::clone(context).serve(socket, peer, slot, cut));
+                        let serving = Arc::clone(context).serve(socket, peer, slot, cut);
+                        connections.spawn(self.scheduler.new_flow().schedule(serving));
                     }
                 }
                 Err(error) if concerns_one_peer(&error) => {
