@@ -12,14 +12,14 @@ use std::sync::Arc;
 use certificates::{CertificateError, Reloading};
 use control::Control;
 use disk::lock::LockError;
-use futures::future::{join, join_all, try_join_all};
+use futures::future::{join, join_all};
 use raft::host::clock::{Entropy, SystemClock, SystemEntropy};
 use raft::host::storage::MachineStorage;
 use raft::identity::IdentityError;
 use raft::transport::tls::{PeerTls, TlsTransport};
 use raft::{Claim, Fatal, StartError, World};
 use server::{Server, Tls};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::etcd::{self, Etcd};
@@ -78,9 +78,10 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
     let signals = StopSignals::listen();
     let claim = Claim::take(config.node.clone(), &SystemEntropy)?;
     let addresses = [config.https.listen].into_iter().chain(config.https.also_listen);
-    let clients = try_join_all(addresses.map(|address| listen(address, "clients"))).await?;
-    let peers = listen(config.peer.listen, "other nodes").await?;
-    let stores = listen_for_etcd(&config.etcd).await?;
+    let clients =
+        addresses.map(|address| listen(address, "clients")).collect::<Result<Vec<_>, _>>()?;
+    let peers = listen(config.peer.listen, "other nodes")?;
+    let stores = listen_for_etcd(&config.etcd)?;
     let tls = client_tls(&config.https)?;
     let peer_tls = peer_tls(&config)?;
     let stay_down = config.stay_down;
@@ -170,16 +171,23 @@ async fn stop_if_removed(
     Some(why)
 }
 
-async fn listen(address: SocketAddr, who: &str) -> Result<TcpListener, Failure> {
-    let bound = TcpListener::bind(address).await;
+fn listen(address: SocketAddr, who: &str) -> Result<TcpListener, Failure> {
+    /// With the default of 128, a burst of connections makes others wait a second for a new SYN.
+    const BACKLOG: u32 = 4_096;
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
+    let bound = socket.and_then(|socket| {
+        socket.set_reuseaddr(true)?;
+        socket.bind(address)?;
+        socket.listen(BACKLOG)
+    });
     bound.map_err(Failure::cannot(format!("listen for {who} on {address}")))
 }
 
 /// Binds the etcd listeners. With `etcd.optional`, it skips those that cannot be bound.
-async fn listen_for_etcd(etcd: &Etcd) -> Result<Vec<(TcpListener, etcd::Listener)>, Failure> {
+fn listen_for_etcd(etcd: &Etcd) -> Result<Vec<(TcpListener, etcd::Listener)>, Failure> {
     let mut bound = Vec::new();
     for store in &etcd.listeners {
-        match listen(store.address, "etcd clients").await {
+        match listen(store.address, "etcd clients") {
             Ok(socket) => {
                 let etcd::Listener { collection, address, is_tls } = store;
                 tracing::info!(%address, collection, tls = is_tls, "listening for etcd clients");
