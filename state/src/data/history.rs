@@ -38,6 +38,7 @@ const GROUP_BYTES: u8 = 8;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ChangeKey<'t> {
     pub(crate) version: u64,
+    pub(crate) operation: u16,
     pub(crate) key: &'t [u8],
 }
 
@@ -95,8 +96,8 @@ fn split_undo_key(undo_key: &[u8]) -> Option<(Vec<u8>, u64)> {
 impl<'t> PartitionReader<'t> {
     pub(crate) fn split_change_key(self, key: &'t [u8]) -> Result<ChangeKey<'t>, Fault> {
         let (version, rest) = self.split_number(key)?;
-        let key = rest.get(size_of::<u16>()..).ok_or_else(|| self.corrupt("short key"))?;
-        Ok(ChangeKey { version, key })
+        let (operation, key) = rest.split_first_chunk().ok_or_else(|| self.corrupt("short key"))?;
+        Ok(ChangeKey { version, operation: u16::from_be_bytes(*operation), key })
     }
 
     /// The undo rows of `key` from `version` on, oldest first.
@@ -209,7 +210,7 @@ impl Mutation<'_, '_> {
         let through = if self.is_ordered() { through.min(self.revision() - 1) } else { through };
         for found in reader.range(RowKind::Change, b"", None)? {
             let (change_key, row) = found?;
-            let ChangeKey { version, key } = reader.split_change_key(change_key)?;
+            let ChangeKey { version, key, .. } = reader.split_change_key(change_key)?;
             let is_old =
                 version <= through && reader.decode::<ChangeRecord>(&row)?.time_ms < before_ms;
             if budget.rows() == 0 || !(version <= trimmed || is_old) {

@@ -7,6 +7,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::iter::Peekable;
 
 use api::account;
 use api::limits::RANGE_BYTES_MAX;
@@ -18,7 +19,7 @@ use bytes::Bytes;
 use disk::Fault;
 
 use super::past::end_of;
-use super::{ChangeKey, after_version};
+use super::{ChangeKey, after_version, change_key};
 use crate::format::row::Row;
 use crate::format::system_rows::ChangeRecord;
 use crate::read::view::View;
@@ -26,6 +27,12 @@ use crate::rows::partition::PartitionReader;
 
 /// A page ends after this many changes, even if few of them are in the watched range.
 const SCANNED_MAX: usize = 20_000;
+
+/// A page also ends after this many bytes outside the range, so that it remains a short read.
+const SKIPPED_BYTES_MAX: usize = 2 << 20;
+
+/// After this many changes of one version outside the range, seeking is cheaper than reading on.
+const SKIPS_PER_SEEK: usize = 16;
 
 /// What a watcher asks for.
 pub(crate) struct ChangeRequest<'r> {
@@ -60,17 +67,18 @@ impl View {
                 return Ok(Err(QueryError::Compacted { oldest: metadata.oldest_revision() }));
             }
             if position < sequence && !request.range.is_empty() {
-                let log = reader.range(RowKind::Change, &after_version(position), None)?;
-                let log =
-                    log.map(move |it| it.and_then(|it| Ok((reader.split_change_key(it.0)?, it.1))));
-                logs.push((reader, log.peekable()));
+                logs.push((reader, log_from(reader, &after_version(position))?));
             }
         }
         // Holds each log under the version of its next change. All start at 0, to be read first.
         let mut heap = BinaryHeap::from_iter((0..logs.len()).map(|log| Reverse((0, log))));
         let (mut events, mut bytes, mut scanned, mut position) = (Vec::new(), 0, 0, 0);
+        let mut skipped_bytes = 0;
         while let Some(Reverse((version, number))) = heap.pop() {
-            if version > position && (bytes >= RANGE_BYTES_MAX || scanned >= SCANNED_MAX) {
+            let is_full = bytes >= RANGE_BYTES_MAX
+                || scanned >= SCANNED_MAX
+                || skipped_bytes >= SKIPPED_BYTES_MAX;
+            if version > position && is_full {
                 return Ok(Ok(ReadOutput::Changes { events, position, more: true }));
             }
             position = version;
@@ -78,6 +86,7 @@ impl View {
             let is_next = |it: &Result<(ChangeKey<'_>, _), _>| {
                 it.as_ref().map_or(true, |(change, _)| change.version == version)
             };
+            let mut skipped = 0;
             while let Some((change, row)) = log.next_if(is_next).transpose()? {
                 scanned += 1;
                 if request.range.contains(change.key) {
@@ -87,6 +96,12 @@ impl View {
                     }
                     bytes += event.bytes();
                     events.push(event);
+                } else {
+                    skipped += 1;
+                    skipped_bytes += change.key.len() + row.value.len();
+                    if skipped % SKIPS_PER_SEEK == 0 {
+                        *log = log_from(*reader, &next_candidate(change, request.range))?;
+                    }
                 }
             }
             if let Some(Ok((next, _))) = log.peek() {
@@ -99,7 +114,7 @@ impl View {
     fn event(
         &self,
         reader: PartitionReader<'_>,
-        ChangeKey { version, key }: ChangeKey<'_>,
+        ChangeKey { version, key, .. }: ChangeKey<'_>,
         record: &Row<'_>,
         with_previous: bool,
     ) -> Result<Event, Fault> {
@@ -121,5 +136,28 @@ impl View {
         };
         let previous = if with_previous { reader.row_at(key, Some((version, 0)))? } else { None };
         Ok(Event { shard: reader.partition.0, kind, row, previous: previous.map(owned) })
+    }
+}
+
+/// A row of the change log, with its decoded key.
+type Change<'t> = (ChangeKey<'t>, Row<'t>);
+
+fn log_from<'t>(
+    reader: PartitionReader<'t>,
+    start: &[u8],
+) -> Result<Peekable<impl Iterator<Item = Result<Change<'t>, Fault>> + use<'t>>, Fault> {
+    let decode = move |(key, row)| Ok((reader.split_change_key(key)?, row));
+    let log = reader.range(RowKind::Change, start, None)?;
+    Ok(log.map(move |found| found.and_then(decode)).peekable())
+}
+
+/// The first key of the change log after `skipped` that can be in `range`. The changes of one
+/// operation are in key order, so a watch need not read a large delete of other keys.
+fn next_candidate(skipped: ChangeKey<'_>, range: &KeyRange) -> Vec<u8> {
+    let ChangeKey { version, operation, key } = skipped;
+    if *key < *range.start {
+        change_key(version, operation, &range.start)
+    } else {
+        change_key(version, operation + 1, b"")
     }
 }

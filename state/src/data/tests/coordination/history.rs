@@ -305,6 +305,28 @@ fn a_watch_looks_up_only_the_values_that_are_too_long_to_copy() {
 }
 
 #[test]
+fn a_watch_seeks_past_a_large_delete_of_other_keys() {
+    let work = |others: usize| {
+        let mut group = Harness::serving(&[0]);
+        let keys = (0..others).flat_map(|n| [format!("a{n}"), format!("z{n}")]);
+        group.act_all(keys.chain(["m1".to_owned(), "m2".to_owned()]).map(|key| set(key, "")));
+        let after = Some(Positions::uniform(shard_set(&[0]), group.revision()));
+        let low = KeyRange { start: "a".into(), end: Some("m2".into()) };
+        let ranges = [KeyRange::prefix("z".into()), low];
+        group.act(txn(ranges.map(|range| TxnOp::Delete { range, previous: false })));
+        group.act(set("m3", ""));
+        let start = [&b"m"[..], &[0; 5_000]].concat().into();
+        let range = KeyRange { start, end: Some("n".into()) };
+        rows_opened(|| {
+            let found = group.query(Read::Changes { range, after, previous: false }).unwrap().found;
+            let ReadOutput::Changes { events, .. } = found else { panic!("{found:?}") };
+            assert_eq!(Vec::from_iter(events.into_iter().map(|event| event.row.key)), ["m1", "m3"]);
+        })
+    };
+    assert_eq!(work(50), work(500));
+}
+
+#[test]
 fn a_transaction_does_not_check_its_rows_for_expiry_while_none_is_due() {
     let work = |lifetime| {
         let mut group = Harness::serving(&[0]);
