@@ -40,7 +40,7 @@ pub(crate) enum ReadClass {
     /// The results of transactions that have committed.
     Results,
     /// Pages of changes for watches. Their size is bounded, and a watch cannot skip one, so the
-    /// deadline applies only until the read starts.
+    /// deadline applies only until the first attempt starts.
     Changes,
 }
 
@@ -123,6 +123,9 @@ impl ReadScheduler {
             };
             match job.execute(slot, SHORT_BYTES, attempt).await? {
                 Ok(result) => Ok(result),
+                Err(read) if job.class == ReadClass::Changes => {
+                    job.execute(long.acquire(job.owner(), limit).await, i64::MAX, read).await
+                }
                 Err(read) => job.execute(job.wait_for(long, limit).await?, i64::MAX, read).await,
             }
         });

@@ -72,3 +72,12 @@ async fn a_read_that_is_stuck_on_the_disk_keeps_its_slot() {
     drop(release);
     assert_eq!(scheduler.run(job("bulk", LATE), long).await, Ok(true));
 }
+
+#[tokio::test]
+async fn a_long_page_of_changes_keeps_its_place_in_the_queue_after_its_deadline() {
+    let scheduler = ReadScheduler::new(2);
+    let changes = ReadJob { class: ReadClass::Changes, ..job("bulk", SOON) };
+    let earlier = tokio::time::timeout(4 * SOON, scheduler.run(changes, endless));
+    let (_, page) = tokio::join!(biased; earlier, scheduler.run(changes, long));
+    assert_eq!(page, Ok(true));
+}
