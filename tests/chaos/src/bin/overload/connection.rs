@@ -15,6 +15,7 @@ use hyper::body::Frame;
 use hyper::{HeaderMap, Method, Request};
 use prost::Message;
 use serde_json::Value;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::body::Body;
 use tonic::metadata::MetadataMap;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig};
@@ -109,10 +110,14 @@ impl Connection {
 
     /// Opens a stream with one etcd watch, and waits until the watch is created.
     pub(crate) async fn watch(&self, create: WatchCreateRequest) -> Outcome<Body> {
-        let body = unfinished(frame(&watch_request(create)));
+        let (body, open) = unfinished(frame(&watch_request(create)));
         let mut events = self.send(Method::POST, "/etcdserverpb.Watch/Watch", body).await?;
         read(&mut events).await?.ok_or("the stream ended")?;
-        Ok(events)
+        // hyper resets the stream only once its request has ended too.
+        Ok(Body::new(events.map_frame(move |frame| {
+            let _open = &open;
+            frame
+        })))
     }
 }
 
@@ -120,10 +125,12 @@ pub(crate) fn watch_request(create: WatchCreateRequest) -> WatchRequest {
     WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
 }
 
-/// A body that starts with these bytes, and never ends.
-pub(crate) fn unfinished(start: Bytes) -> Body {
+/// A body that starts with these bytes, and ends when the guard is dropped.
+pub(crate) fn unfinished(start: Bytes) -> (Body, DropGuard) {
+    let end = CancellationToken::new();
     let frames = stream::iter([Ok::<_, Status>(Frame::data(start))]).chain(stream::pending());
-    Body::new(StreamBody::new(frames))
+    let frames = frames.take_until(end.clone().cancelled_owned());
+    (Body::new(StreamBody::new(frames)), end.drop_guard())
 }
 
 /// Reads the next piece of a response, and returns its length, or `None` at the end.

@@ -26,8 +26,7 @@ const STUCK_AFTER: Duration = Duration::from_secs(600);
 /// The pause between the rounds of one client.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The first deletes wait for the idle watches to open. A watch that is still opening scans a
-/// delete by itself, and thousands of scans would hold up the role's other watches for minutes.
+/// The first deletes wait until the other loads have built up.
 const DELETES_DELAY: Duration = Duration::from_secs(20);
 
 /// etcd's default limit on the operations of a transaction.
@@ -138,13 +137,14 @@ impl Loads {
     }
 
     fn start_clients(self: &Arc<Self>, duration: Duration) -> JoinSet<()> {
+        let end = Instant::now() + duration;
         let mut clients = JoinSet::new();
         let mut start = |load, access: &Access, connections, streams| {
             let lifetime = if DELETES.contains(&load) { Duration::MAX } else { duration };
             for n in 0..connections {
                 let connection = access.connect(n);
                 for _ in 0..streams {
-                    let client = Arc::clone(self).repeat(load, connection.clone());
+                    let client = Arc::clone(self).repeat(load, connection.clone(), end);
                     clients.spawn(timeout(lifetime, client).map(drop));
                 }
             }
@@ -162,13 +162,16 @@ impl Loads {
         clients
     }
 
-    async fn repeat(self: Arc<Self>, load: Load, connection: Connection) {
+    async fn repeat(self: Arc<Self>, load: Load, connection: Connection, end: Instant) {
         if DELETES.contains(&load) {
             sleep(DELETES_DELAY).await;
         }
         loop {
             let outcome = self.round(load, &connection).await;
             self.record(load, outcome);
+            if Instant::now() >= end && self.progress.lock().completed.contains(&load) {
+                return;
+            }
             let refilled = match load {
                 Load::WatchedDeletes => WATCHED.fill(&connection).await,
                 Load::LongKeyDeletes => self.long_keys.fill(&connection).await,
@@ -213,7 +216,7 @@ impl Loads {
             }
             Load::AnonymousUploads => {
                 let start = [br#"{"name":""#.to_vec(), vec![b'a'; 2 << 20]].concat();
-                let body = unfinished(start.into());
+                let (body, _open) = unfinished(start.into());
                 let sent = connection.send(Method::POST, "/v3/auth/authenticate", body).await;
                 // An upload that a node accepted would have lasted as long.
                 sleep(Duration::from_secs(30)).await;

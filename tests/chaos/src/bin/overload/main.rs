@@ -57,6 +57,8 @@ async fn run(args: &Args, tenant_runtime: &Runtime) -> bool {
     let stop = CancellationToken::new();
     let tenant = tenant_runtime.spawn(tenant::run(deployment.tenant.clone(), stop.clone()));
     let overload = async {
+        // The tenant takes its leases and locks first.
+        tokio::time::sleep(Duration::from_secs(2)).await;
         let violations = loads.run(Duration::from_secs(args.seconds)).await;
         stop.cancel();
         violations

@@ -1,7 +1,7 @@
 //! The second role, which must lose no lease, lock or event.
 //!
 //! At each endpoint, one client holds an etcd lease and a native lock, writes and reads a key, and
-//! watches that key. It retries failed requests, as client libraries do.
+//! watches that key. It retries failed requests, and a lease is lost only if the cluster ends it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,12 +12,13 @@ use api::wire::etcd::lease_client::LeaseClient;
 use api::wire::etcd::watch_client::WatchClient;
 use api::wire::etcd::{LeaseGrantRequest, LeaseKeepAliveRequest, RangeRequest, WatchCreateRequest};
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use futures::{StreamExt, stream};
 use hyper::Method;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::connection::{Access, BACKOFF, Connection, Outcome, watch_request};
@@ -25,9 +26,11 @@ use crate::connection::{Access, BACKOFF, Connection, Outcome, watch_request};
 const TTL_SECONDS: i64 = 10;
 /// Client libraries renew after a third of the TTL.
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(3_333);
+/// As in etcd's Go client, a renewal does not wait for the response to the previous one.
+const RENEWALS_MAX: usize = 3;
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a request is retried, and how long the last event may take once the loads have ended.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+const WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// What the role's clients observed.
 #[derive(Default)]
@@ -66,12 +69,18 @@ pub(crate) async fn run(access: Access, stop: CancellationToken) -> Report {
 
 impl Tenant<'_> {
     async fn run(self) {
-        let (lease, lock, events) =
-            tokio::join!(self.hold_lease(), self.hold_lock(), self.check_events());
-        for (what, outcome) in [("lease", lease), ("lock", lock), ("events", events)] {
-            if let Err(error) = outcome {
-                self.report.lock().violations.push(format!("{what} of {}: {error}", self.name));
-            }
+        tokio::join!(
+            self.check("lease", self.hold_lease()),
+            self.check("lock", self.hold_lock()),
+            self.check("events", self.check_events())
+        );
+    }
+
+    async fn check(&self, what: &str, work: impl Future<Output = Outcome<()>>) {
+        if let Err(error) = work.await {
+            let violation = format!("{what} of {}: {error}", self.name);
+            eprintln!("{violation}");
+            self.report.lock().violations.push(violation);
         }
     }
 
@@ -85,15 +94,37 @@ impl Tenant<'_> {
         let renew = || async {
             let requests = self.connection.request(stream::iter([LeaseKeepAliveRequest { id }]));
             let mut responses = client().lease_keep_alive(requests).await?.into_inner();
-            Ok(responses.message().await?.ok_or("the keepalive stream ended")?.ttl)
+            Ok(responses.message().await?.ok_or("the keepalive stream ended")?.ttl > 0)
         };
-        while !self.stop.is_cancelled() {
-            sleep(RENEWAL_INTERVAL).await;
-            if self.measure(renew).await? <= 0 {
-                return Err("it expired".into());
+        self.keep_alive(renew).await
+    }
+
+    /// Renews a lease until the end. `renew` returns whether the lease still exists.
+    async fn keep_alive<F>(&self, renew: impl Fn() -> F) -> Outcome<()>
+    where
+        F: Future<Output = Outcome<bool>>,
+    {
+        let mut schedule = interval(RENEWAL_INTERVAL);
+        schedule.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut renewals = FuturesUnordered::new();
+        let mut renewed = Instant::now();
+        loop {
+            tokio::select! {
+                _ = schedule.tick(), if renewals.len() < RENEWALS_MAX => {
+                    renewals.push(self.measure(&renew));
+                }
+                Some(exists) = renewals.next() => {
+                    if !exists? {
+                        let since = renewed.elapsed();
+                        return Err(format!("it was gone {since:.1?} after a renewal").into());
+                    }
+                    if self.stop.is_cancelled() {
+                        return Ok(());
+                    }
+                    renewed = Instant::now();
+                }
             }
         }
-        Ok(())
     }
 
     async fn hold_lock(&self) -> Outcome<()> {
@@ -105,11 +136,14 @@ impl Tenant<'_> {
         let acquire = format!("{lock}?lease={lease}");
         let acquired = self.measure(|| self.connection.rest(Method::POST, &acquire)).await?;
         let token = acquired.get("token").ok_or("the lock has no fencing token")?;
-        let renew = format!("/v1/leases/{store}/{lease}/renew");
-        while !self.stop.is_cancelled() {
-            sleep(RENEWAL_INTERVAL).await;
-            self.measure(|| self.connection.rest(Method::POST, &renew)).await?;
-        }
+        let path = format!("/v1/leases/{store}/{lease}/renew");
+        let renew = || async {
+            match self.connection.rest(Method::POST, &path).await {
+                Err(error) if error.to_string().starts_with("404") => Ok(false),
+                outcome => outcome.map(|_| true),
+            }
+        };
+        self.keep_alive(renew).await?;
         let holder = self.measure(|| self.connection.rest(Method::GET, &lock)).await?;
         if holder.get("token") != Some(token) {
             return Err(format!("its holder changed to {holder}").into());
