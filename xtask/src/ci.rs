@@ -1,6 +1,7 @@
 //! The list of CI steps.
 //!
 //! [`TEST`] runs first and alone. Then all [`LANES`] run at once, each one step after the other.
+//! [`OVERLOAD`] runs last and alone.
 //! A failed step does not stop the others, so one run shows everything that needs repair.
 
 mod runner;
@@ -13,6 +14,10 @@ use runner::{Runner, Step};
 
 /// The README's test command. `.ci/run` calls it by itself, and then skips it here.
 const TEST: Step = Step::new("test", "cargo xtask test", 60);
+
+/// Saturates the machine, so the clusters of other steps could not run beside it.
+const OVERLOAD: Step = Step::new("overload", "cargo xtask overload --short --seconds 40", 15)
+    .needing("a container engine", "docker version");
 
 /// The first two lanes run real clusters, and mostly wait. The others only compute, and fill the
 /// idle CPU time without disturbing the clusters.
@@ -71,7 +76,7 @@ pub(crate) struct CiPlan {
 }
 
 fn steps() -> impl Iterator<Item = &'static Step> {
-    std::iter::once(&TEST).chain(LANES.into_iter().flatten())
+    std::iter::once(&TEST).chain(LANES.into_iter().flatten()).chain([&OVERLOAD])
 }
 
 impl CiPlan {
@@ -114,6 +119,7 @@ impl CiPlan {
                 scope.spawn(move || run_lane(lane));
             }
         });
+        run_lane(&[OVERLOAD]);
         Ok(runner.summarize())
     }
 }
