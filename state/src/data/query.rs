@@ -134,10 +134,7 @@ impl View {
                 count += self.shard_counts(shard, collection)?.rows;
                 continue;
             }
-            self.reader((shard, collection)).visit_at(range, point, |_, _| {
-                count += 1;
-                true
-            })?;
+            count += self.reader((shard, collection)).count_at(range, point)?;
         }
         Ok(count)
     }

@@ -139,6 +139,38 @@ pub(crate) struct Rows<'t> {
     txn: &'t RoTxn<'t>,
 }
 
+/// Where [`Rows`] has found a row.
+enum Location<'t> {
+    /// In `rows`, with these bytes.
+    Placed(&'t [u8]),
+    /// In the record of `recent` with this number.
+    Buffered(u64),
+}
+
+impl<'t> Rows<'t> {
+    /// Iterates over the keys alone, which reads neither records nor the pages of large values.
+    pub(crate) fn keys(mut self) -> impl Iterator<Item = heed::Result<&'t [u8]>> {
+        std::iter::from_fn(move || Some(self.advance()?.map(|(row_key, _)| row_key)))
+    }
+
+    fn advance(&mut self) -> Option<heed::Result<(&'t [u8], Location<'t>)>> {
+        let buffered = self.buffered.peek().map(|(row_key, _)| &row_key[..]);
+        match (self.placed.peek(), buffered) {
+            (Some(Ok((placed, _))), Some(buffered)) if *placed == buffered => {
+                let _older = self.placed.next();
+            }
+            (Some(Ok((placed, _))), Some(buffered)) if *placed > buffered => {}
+            (Some(_), _) => {
+                let placed = self.placed.next()?;
+                return Some(placed.map(|(row_key, row)| (row_key, Location::Placed(row))));
+            }
+            (None, _) => {}
+        }
+        let (row_key, number) = self.buffered.next()?;
+        Some(Ok((&row_key[..], Location::Buffered(*number))))
+    }
+}
+
 impl<'t> Iterator for Rows<'t> {
     type Item = heed::Result<(&'t [u8], &'t [u8])>;
 
@@ -146,17 +178,11 @@ impl<'t> Iterator for Rows<'t> {
         if let Some(Ok((_, row))) = self.placed.peek() {
             self.read_ahead.visit(row);
         }
-        let buffered = self.buffered.peek().map(|(row_key, _)| &row_key[..]);
-        match (self.placed.peek(), buffered) {
-            (Some(Ok((placed, _))), Some(buffered)) if *placed == buffered => {
-                let _older = self.placed.next();
+        Some(self.advance()?.and_then(|(row_key, location)| match location {
+            Location::Placed(row) => Ok((row_key, row)),
+            Location::Buffered(number) => {
+                Ok((row_key, recorded(self.recent, self.txn, (row_key, number))?))
             }
-            (Some(Ok((placed, _))), Some(buffered)) if *placed > buffered => {}
-            (Some(_), _) => return self.placed.next(),
-            (None, _) => {}
-        }
-        let (row_key, number) = self.buffered.next()?;
-        let row = recorded(self.recent, self.txn, (row_key, *number));
-        Some(row.map(|row| (&row_key[..], row)))
+        }))
     }
 }

@@ -16,6 +16,7 @@ use disk::fault::OrFault;
 use heed::RoTxn;
 
 use super::interrupt::Interrupt;
+use super::memtable::Rows;
 use super::table::RowTable;
 use crate::format::key::{self, PREFIX_BYTES, Partition};
 use crate::format::row::Row;
@@ -50,14 +51,7 @@ impl<'t> PartitionReader<'t> {
         end: Option<&[u8]>,
     ) -> Result<impl Iterator<Item = Result<Keyed<'t>, Fault>> + use<'t>, Fault> {
         let (id, path) = (self.id(kind), self.rows.tables.path());
-        let prefix = key::prefix(self.partition.0, id);
-        let first = [&prefix, start].concat();
-        let past = match end {
-            Some(end) => [&prefix, end.max(start)].concat(),
-            None => row::past_prefix(&prefix).expect("a shard number is not all ones"),
-        };
-        let bounds = (Bound::Included(&first[..]), Bound::Excluded(&past[..]));
-        let rows = self.rows.range(self.txn, &bounds).or_fault("read rows", path)?;
+        let rows = self.stored(kind, start, end)?;
         let rows = rows.take_while(move |found| match (self.interrupt, found) {
             (Some(interrupt), Ok((key, stored))) => interrupt.allows_row(key.len() + stored.len()),
             _ => true,
@@ -83,6 +77,19 @@ impl<'t> PartitionReader<'t> {
         self.range(RowKind::User, &range.start, range.end.as_deref())
     }
 
+    /// Counts the current user rows in `range`, without reading or verifying their values.
+    pub(crate) fn count_user_rows(self, range: &KeyRange) -> Result<u64, Fault> {
+        let mut count = 0;
+        for row_key in self.stored(RowKind::User, &range.start, range.end.as_deref())?.keys() {
+            let row_key = row_key.or_fault("count rows", self.rows.tables.path())?;
+            if self.interrupt.is_some_and(|interrupt| !interrupt.allows_row(row_key.len())) {
+                break;
+            }
+            count += 1;
+        }
+        Ok(count)
+    }
+
     /// Decodes the value of a system row.
     pub(crate) fn decode<T: Encode>(self, row: &Row<'_>) -> Result<T, Fault> {
         T::from_bytes(Bytes::copy_from_slice(row.value))
@@ -100,6 +107,17 @@ impl<'t> PartitionReader<'t> {
     pub(crate) fn split_number(self, key: &[u8]) -> Result<(u64, &[u8]), Fault> {
         let (number, rest) = key.split_first_chunk().ok_or_else(|| self.corrupt("short key"))?;
         Ok((u64::from_be_bytes(*number), rest))
+    }
+
+    fn stored(self, kind: RowKind, start: &[u8], end: Option<&[u8]>) -> Result<Rows<'t>, Fault> {
+        let prefix = key::prefix(self.partition.0, self.id(kind));
+        let first = [&prefix, start].concat();
+        let past = match end {
+            Some(end) => [&prefix, end.max(start)].concat(),
+            None => row::past_prefix(&prefix).expect("a shard number is not all ones"),
+        };
+        let bounds = (Bound::Included(&first[..]), Bound::Excluded(&past[..]));
+        self.rows.range(self.txn, &bounds).or_fault("read rows", self.rows.tables.path())
     }
 
     fn id(self, kind: RowKind) -> CollectionId {

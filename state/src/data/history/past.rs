@@ -37,8 +37,7 @@ impl<'t> PartitionReader<'t> {
         point: Point,
         mut visit: impl FnMut(&[u8], Row<'t>) -> bool,
     ) -> Result<(), Fault> {
-        let revision = self.rows.summary.metadata(self.partition).map_or(0, |it| it.revision);
-        let point = point.filter(|(version, _)| *version <= revision);
+        let point = self.unless_current(point);
         let mut changed = point.map(|point| ChangedKeys::since(self, range, point)).transpose()?;
         let mut next_undone = |start: &[u8]| changed.as_mut().map_or(Ok(None), |it| it.seek(start));
         let mut live_rows = self.user_rows(range)?.fuse();
@@ -61,6 +60,22 @@ impl<'t> PartitionReader<'t> {
         }
     }
 
+    /// Counts the rows in `range` at `point`. It reads only the rows that may have changed since.
+    pub(crate) fn count_at(self, range: &KeyRange, point: Point) -> Result<u64, Fault> {
+        let mut count = self.count_user_rows(range)?;
+        let Some(since) = self.unless_current(point) else { return Ok(count) };
+        let mut changed = ChangedKeys::since(self, range, since)?;
+        let mut start = range.start.to_vec();
+        while let Some(key) = changed.seek(&start)? {
+            if let Some(previous) = self.undone(&key, point)? {
+                let current = self.get(api::RowKind::User, &key)?;
+                count = count + u64::from(previous.is_some()) - u64::from(current.is_some());
+            }
+            start = [&key[..], &[0]].concat();
+        }
+        Ok(count)
+    }
+
     /// Reads a page at `point`, and returns whether more rows follow.
     pub(crate) fn page_at(
         self,
@@ -79,6 +94,13 @@ impl<'t> PartitionReader<'t> {
             !more
         })?;
         Ok((rows, more))
+    }
+
+    /// Replaces a point after the last change with now, which needs no history.
+    fn unless_current(self, point: Point) -> Point {
+        let metadata = self.rows.summary.metadata(self.partition);
+        let revision = metadata.map_or(0, |metadata| metadata.revision);
+        point.filter(|(version, _)| *version <= revision)
     }
 
     /// The key's state at `point`, if it has changed since.

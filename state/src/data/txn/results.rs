@@ -133,20 +133,24 @@ impl ResultReader<'_> {
 
     /// Counts a range and reads its first rows. It stops once they exceed the limit on results.
     fn select(&self, read: &RangeRead, point: Point) -> Result<OpResult, Failed> {
-        let (mut rows, mut count, mut bytes) = (Vec::new(), 0, 0);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
+        let mut more = false;
         let mut charged = Ok(());
         self.reader.visit_at(&read.range, point, |key, mut row| {
-            count += 1;
-            if count <= u64::from(read.limit) {
+            more = rows.len() >= read.limit as usize;
+            if !more {
                 row.value = if read.keys_only { &[] } else { row.value };
                 let row = row.to_api(key, self.now_ms);
                 bytes += row.memory_bytes();
                 charged = account::charge(row.memory_bytes());
                 rows.push(row);
             }
-            charged.is_ok() && bytes <= self.bytes_max
+            !more && charged.is_ok() && bytes <= self.bytes_max
         })?;
         charged?;
+        let count =
+            if more { self.reader.count_at(&read.range, point)? } else { rows.len() as u64 };
         Ok(OpResult::Selected { rows, count })
     }
 }

@@ -305,6 +305,27 @@ fn a_watch_looks_up_only_the_values_that_are_too_long_to_copy() {
 }
 
 #[test]
+fn a_count_reads_only_the_rows_that_changed_since_its_revision() {
+    let work = |rows: u64| {
+        let mut group = Harness::serving(&[0]);
+        group.act_all((0..rows).map(|n| set(format!("k{n:03}"), "old")));
+        let first = group.revision();
+        let remove = |key| write(delete(key), Lifetime::Forever);
+        group.act_all([set("k-new", ""), set("k001", "new"), set("other", "")]);
+        group.act_all([remove("k002"), remove("k-new"), set("k002", "")]);
+        let counts = [rows, rows + 1, rows + 1, rows + 1, rows, rows - 1, rows];
+        rows_opened(|| {
+            for (revision, count) in (first..).zip(counts) {
+                let range = KeyRange::prefix("k".into());
+                let read = Read::Count { range, revision: Some(revision) };
+                assert_eq!(group.query(read).unwrap().found, ReadOutput::Count(count));
+            }
+        })
+    };
+    assert_eq!(work(20), work(200));
+}
+
+#[test]
 fn a_watch_seeks_past_a_large_delete_of_other_keys() {
     let work = |others: usize| {
         let mut group = Harness::serving(&[0]);
