@@ -7,6 +7,8 @@
 
 pub mod audit;
 mod change;
+#[cfg(feature = "passwords")]
+mod password;
 // The names in release 0.2.0.
 #[doc(hidden)]
 pub use self::AuthStore as Rights;
@@ -39,6 +41,9 @@ pub const ANONYMOUS: &str = "anonymous";
 
 /// The collection name in a rule that matches all collections.
 pub const EVERYTHING: &str = "*";
+
+/// The HTTP header for the one-time code with which the operator enables auth.
+pub const ADMIN_CODE_HEADER: &str = "rdb-admin-code";
 
 /// The roles, tokens and certificates, as of one entry of the meta group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

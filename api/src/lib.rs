@@ -31,6 +31,7 @@ pub mod service;
 pub mod shard;
 pub mod version;
 pub mod watch;
+#[cfg(feature = "wire")]
 pub mod wire;
 
 pub use admin::{backup, cluster, health, snapshot, status};

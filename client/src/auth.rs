@@ -36,8 +36,9 @@ pub use api::auth::audit::{Actor, Record};
 pub use api::auth::{
     Binding, Changed, Limit, Listed, ListedUser, Named, Permission, Role, RoleChange, Rule, TokenId,
 };
-use api::auth::{PasswordHash, Salt, Token, TokenHash, UserChange};
-use api::limits::PASSWORD_BYTES_MAX;
+use api::auth::{PasswordHash, Token, TokenHash, UserChange};
+#[cfg(feature = "passwords")]
+use api::{auth::Salt, limits::PASSWORD_BYTES_MAX};
 use reqwest::Method;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -69,6 +70,7 @@ impl fmt::Debug for NewToken {
 #[derive(Clone, PartialEq, Eq)]
 pub struct Password(PasswordHash);
 
+#[cfg(feature = "passwords")]
 impl Password {
     /// Hashes a password with a new salt, which blocks the thread for tens of milliseconds. Returns
     /// `None` if the password is empty, or longer than 1,024 bytes.

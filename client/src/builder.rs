@@ -1,4 +1,7 @@
-//! Validates a client's settings, and builds a [`Client`] or a [`Stream`] from them.
+//! Validates a client's settings, and builds a [`Client`] from them.
+
+#[cfg(feature = "grpc")]
+mod grpc;
 
 use std::fmt;
 use std::time::Duration;
@@ -6,11 +9,9 @@ use std::time::Duration;
 use reqwest::header::{AUTHORIZATION, HeaderValue};
 use reqwest::redirect::Policy as Redirects;
 use reqwest::{Certificate, Identity, Url};
-use tonic::transport::{self as tls, ClientTlsConfig, Endpoint};
 
 use crate::calls::Client;
 use crate::retry::Policy;
-use crate::stream::Stream;
 use crate::trace::{Step, Trace};
 
 /// The default timeout of a call, including all its attempts.
@@ -29,10 +30,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The interval and timeout of HTTP/2 keep-alive pings, which detect an unresponsive node.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The HTTP/2 receive window of a stream. It fits several responses with large values.
-const STREAM_WINDOW_BYTES: u32 = 4 << 20;
-
-/// Configures and builds a [`Client`] or a [`Stream`].
+/// Configures and builds a [`Client`] or a [`Stream`](crate::stream::Stream).
 ///
 /// Only [`endpoints`](Self::endpoints) is required. Invalid settings are reported by
 /// [`build`](Self::build) and [`stream`](Self::stream).
@@ -117,6 +115,7 @@ pub enum BuildError {
     #[error("a stream cannot skip certificate verification: give the CA certificate instead")]
     Unverified,
     /// The gRPC transport of a stream could not be configured.
+    #[cfg(feature = "grpc")]
     #[error("cannot set up gRPC: {source}")]
     Grpc {
         /// The underlying error.
@@ -241,29 +240,6 @@ impl Builder {
         Ok(Client::new(http, urls, self.settings))
     }
 
-    /// Builds a [`Stream`], which sends many concurrent calls over one connection.
-    ///
-    /// The stream connects on its first call, and uses one endpoint at a time. It ignores
-    /// [`Self::attempt_timeout`]: while the connection is alive, a call waits for its response
-    /// until [`Self::timeout`] expires.
-    ///
-    /// # Errors
-    ///
-    /// Fails if there is no endpoint, if an endpoint, a timeout or the TLS configuration is
-    /// invalid, or if [`Self::insecure_skip_verify`] is set.
-    ///
-    /// # Panics
-    ///
-    /// Panics outside a tokio runtime, because it spawns the task that owns the connection.
-    pub fn stream(self) -> Result<Stream, BuildError> {
-        let urls = self.urls()?;
-        if self.skip_verify {
-            return Err(BuildError::Unverified);
-        }
-        let endpoints = urls.iter().map(|url| self.endpoint(url)).collect::<Result<_, _>>()?;
-        Ok(Stream::open(endpoints, self.settings))
-    }
-
     /// Validates the timeouts and endpoints, and returns each endpoint's `/command` URL.
     fn urls(&self) -> Result<Vec<Url>, BuildError> {
         let Settings { timeout, attempt_timeout, .. } = self.settings;
@@ -276,31 +252,6 @@ impl Builder {
             return Err(BuildError::NoEndpoints);
         }
         self.endpoints.iter().map(|text| command_url(text)).collect()
-    }
-
-    /// Configures the gRPC transport to one endpoint.
-    fn endpoint(&self, url: &Url) -> Result<Endpoint, BuildError> {
-        let bad = |source| BuildError::Grpc { source };
-        let endpoint = Endpoint::from_shared(url.origin().ascii_serialization()).map_err(bad)?;
-        let endpoint = endpoint
-            .connect_timeout(CONNECT_TIMEOUT)
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(STREAM_WINDOW_BYTES)
-            .http2_keep_alive_interval(PING_INTERVAL)
-            .keep_alive_timeout(PING_INTERVAL)
-            .keep_alive_while_idle(true);
-        if url.scheme() != "https" {
-            return Ok(endpoint);
-        }
-        install_crypto_provider();
-        let mut tls = match &self.ca_pem {
-            Some(pem) => ClientTlsConfig::new().ca_certificate(tls::Certificate::from_pem(pem)),
-            None => ClientTlsConfig::new().with_native_roots(),
-        };
-        if let Some(Pem(pem)) = &self.identity {
-            tls = tls.identity(tls::Identity::from_pem(pem, pem));
-        }
-        endpoint.tls_config(tls).map_err(bad)
     }
 
     fn http(&self) -> Result<reqwest::Client, BuildError> {

@@ -41,13 +41,13 @@ impl Keys {
         Self::starting_at(start).with("end", end)
     }
 
-    /// Sets the inclusive start of a range, or narrows a prefix to the keys from `start` on.
+    /// Sets the inclusive start of a range. In a scan or a count, it may also narrow a prefix.
     #[must_use]
     pub fn with_start(self, start: impl AsRef<[u8]>) -> Self {
         self.with("start", start)
     }
 
-    /// Sets the exclusive end of a range, or narrows a prefix to the keys before `end`.
+    /// Sets the exclusive end of a range. In a scan or a count, it may also narrow a prefix.
     #[must_use]
     pub fn with_end(self, end: impl AsRef<[u8]>) -> Self {
         self.with("end", end)

@@ -101,6 +101,7 @@ mod response;
 pub mod retry;
 pub mod snapshots;
 pub mod status;
+#[cfg(feature = "grpc")]
 pub mod stream;
 mod trace;
 pub mod txn;

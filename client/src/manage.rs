@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use api::wire::headers::ADMIN_CODE;
+use api::auth::ADMIN_CODE_HEADER;
 use api::{Applied, ShardId};
 use bytes::Bytes;
 use futures::StreamExt;
@@ -157,7 +157,7 @@ impl Client {
         let build = |endpoint, key: &str, timeout| {
             let mut attempt = shared.http.request(request.method.clone(), request.url(endpoint));
             if let Some(code) = request.code {
-                attempt = attempt.header(ADMIN_CODE, secret(code));
+                attempt = attempt.header(ADMIN_CODE_HEADER, secret(code));
             }
             if let Some((name, value)) = &request.precondition {
                 attempt = attempt.header(name, value);

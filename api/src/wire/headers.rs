@@ -36,7 +36,7 @@ pub const FORWARDED_ROLE: HeaderName = HeaderName::from_static("x-forwarded-clie
 pub const FORWARDED_CHAIN: HeaderName = HeaderName::from_static("x-forwarded-client-cert");
 
 /// The one-time code with which the operator enables auth.
-pub const ADMIN_CODE: HeaderName = HeaderName::from_static("rdb-admin-code");
+pub const ADMIN_CODE: HeaderName = HeaderName::from_static(crate::auth::ADMIN_CODE_HEADER);
 
 /// Tells the gateway that this node accepts gRPC calls on its stream and deduplicates them.
 pub const TAKES_CALLS: HeaderName = HeaderName::from_static("rdb-takes-calls");
