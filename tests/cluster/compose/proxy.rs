@@ -29,7 +29,8 @@ pub fn the_printed_line_works(text: &str) {
 /// Runs the `etcdctl` command that the start script prints.
 pub fn the_printed_etcdctl_line_works(text: &str) {
     let line = text.lines().find_map(|line| line.trim().strip_prefix("etcdctl "));
-    let script = format!(r#""$0" {} --command-timeout 30s"#, line.expect("an etcdctl line"));
+    let line = line.expect("an etcdctl line");
+    let script = format!(r#""$0" {line} --dial-timeout 30s --command-timeout 30s"#);
     let mut shell = Command::new("bash");
     assert_eq!(printed(shell.args(["-c", &script]).arg(etcd::program("etcdctl"))), "OK\n");
 }

@@ -29,7 +29,8 @@ pub async fn certificates_change_under_load(compose: &Compose) {
         &compose.certificate("ca.own.crt"),
         Protocol::Http1,
     );
-    assert!(only.is_ready().await, "trusting only the new CA must be enough");
+    let ready = only.page("/readyz").await.expect("trusting only the new CA must be enough");
+    assert_eq!(ready.status, 200, "{ready:?}");
 }
 
 /// Makes the nodes and the proxy trust both the current CA and the next one.

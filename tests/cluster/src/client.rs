@@ -162,9 +162,7 @@ impl Client {
 
     /// Fetches the node's status.
     pub async fn status(&self) -> Result<Status, String> {
-        let response = self.poll("/v1/status").await.map_err(|none| none.why)?;
-        serde_json::from_slice(&response.body)
-            .map_err(|error| format!("{error} in status {}: {}", response.status, response.text()))
+        parse_status(self.page("/v1/status").await)
     }
 
     /// Fetches the node's overview of nodes and replicas.
@@ -213,12 +211,12 @@ impl Client {
         }
     }
 
-    /// Whether the node reports that it is ready.
+    /// Polls whether the node reports that it is ready.
     pub async fn is_ready(&self) -> bool {
         self.poll("/readyz").await.is_ok_and(|response| response.status == 200)
     }
 
-    /// Whether the node reports that an LMDB map is nearly full.
+    /// Polls whether the node reports that an LMDB map is nearly full.
     pub async fn is_map_full(&self) -> bool {
         let page = self.poll("/readyz?verbose").await;
         page.is_ok_and(|page| page.status == 503 && page.text().contains("map nearly full"))
@@ -232,6 +230,12 @@ impl Client {
     fn url(&self, path: &str) -> String {
         format!("{}{path}", self.base)
     }
+}
+
+pub(crate) fn parse_status(reply: Reply) -> Result<Status, String> {
+    let response = reply.map_err(|none| none.why)?;
+    serde_json::from_slice(&response.body)
+        .map_err(|error| format!("{error} in status {}: {}", response.status, response.text()))
 }
 
 async fn execute(request: reqwest::RequestBuilder) -> Reply {

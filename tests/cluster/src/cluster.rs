@@ -306,7 +306,10 @@ impl Cluster {
 
     /// Waits until every running replica has applied what any of its group has committed by now.
     pub async fn wait_caught_up(&self, limit: Duration) {
-        let now = self.statuses().await;
+        let now = until("a status from every node", limit, || {
+            futures::future::try_join_all(self.running().map(Node::status))
+        })
+        .await;
         let committed = |gid| now.iter().filter_map(|s| Some(s.group(gid)?.committed)).max();
         let goals: Vec<_> = self
             .groups_in(&now)

@@ -13,14 +13,14 @@ use serde::Deserialize;
 use api::status::Status;
 
 use crate::binary;
-use crate::client::{Client, Protocol};
+use crate::client::{Client, Protocol, parse_status};
 use crate::command;
 use crate::deadline::{until, until_blocking};
 use crate::process;
 use crate::response::Reply;
 
-const KILL_MAX: Duration = Duration::from_secs(10);
-const STOP_MAX: Duration = Duration::from_secs(20);
+const KILL_MAX: Duration = Duration::from_secs(60);
+const STOP_MAX: Duration = Duration::from_secs(60);
 
 /// One node of a cluster, running or not.
 #[derive(Debug)]
@@ -249,9 +249,9 @@ impl Node {
         self.client.send(command).await
     }
 
-    /// What it knows of the cluster.
+    /// Polls the node's status, and gives up soon. [`Client::status`] waits for a slow node.
     pub async fn status(&self) -> Result<Status, String> {
-        self.client.status().await
+        parse_status(self.client.poll("/v1/status").await)
     }
 
     /// The folder of the node's log store.

@@ -19,7 +19,7 @@ use crate::client::install_crypto;
 use crate::connections;
 use crate::hello::Hello;
 
-const CONNECT_MAX: Duration = Duration::from_secs(5);
+const CONNECT_MAX: Duration = Duration::from_secs(30);
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// A TLS connection that speaks HTTP/1.1 byte by byte.

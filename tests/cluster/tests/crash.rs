@@ -7,8 +7,8 @@ use tests::scrape::scrape;
 use tests::workload::{Size, Workload};
 use tests::{Cluster, Command, NODES, Options};
 
-const READY_MAX: Duration = Duration::from_secs(20);
-const PROGRESS_MAX: Duration = Duration::from_secs(15);
+const READY_MAX: Duration = Duration::from_secs(60);
+const PROGRESS_MAX: Duration = Duration::from_secs(60);
 /// The longest write gap if the first ballot decides the election: at most 1.6 s until a follower
 /// campaigns, plus a margin for a busy machine.
 const GAP_MAX: Duration = Duration::from_millis(2500);

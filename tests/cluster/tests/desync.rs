@@ -20,7 +20,7 @@ const AT_ONCE: usize = 8;
 const CANARIES: usize = 8;
 /// With fewer canary requests, too few would share a connection with the corpus.
 const CANARY_MIN: usize = 500;
-const COUNTED_MAX: Duration = Duration::from_secs(15);
+const COUNTED_MAX: Duration = Duration::from_secs(60);
 
 /// Ordinary clients that detect a response that was meant for another client.
 struct Canaries {

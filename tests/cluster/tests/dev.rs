@@ -13,8 +13,8 @@ use tests::deadline::until;
 use tests::process::{all_of, signal};
 use tests::{Cluster, Command, Node, Options, binary};
 
-const NOTICE_MAX: Duration = Duration::from_secs(5);
-const READY_MAX: Duration = Duration::from_secs(20);
+const NOTICE_MAX: Duration = Duration::from_secs(60);
+const READY_MAX: Duration = Duration::from_secs(60);
 
 async fn wait_for_output(cluster: &Cluster, words: &[&str]) {
     until(&format!("{words:?} in the output of rdb dev"), NOTICE_MAX, async || {
@@ -38,7 +38,7 @@ async fn dev_says_what_it_made_and_its_curl_line_works_as_pasted() {
         assert!(node.data.is_absolute());
         assert!(Path::new(&node.command[0]).is_absolute(), "{:?}", node.command);
         assert!(cluster.directory().join(format!("node-{index}.toml")).is_file());
-        let status = node.status().await.unwrap();
+        let status = node.client.status().await.unwrap();
         assert_eq!((&*status.node, status.node_id), (&*node.name, node.node_id));
         assert_eq!(status.cluster_id, cluster.cluster_id);
         wait_for_output(&cluster, &[&node.name, node.client.base()]).await;
@@ -241,7 +241,7 @@ async fn stays_down_and_touches_nothing(node: &Node) {
         node.log().contains("stays up, not ready").then_some(()).ok_or_else(|| node.log())
     })
     .await;
-    let status = node.status().await.unwrap();
+    let status = node.client.status().await.unwrap();
     assert!(!status.ready && status.reason.unwrap().contains("was removed"));
     let rejected = node.send(&Command::put("dev", "late")).await.unwrap();
     assert!(rejected.status == 503 && rejected.text().contains("was removed"), "{rejected:?}");

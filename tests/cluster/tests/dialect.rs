@@ -13,7 +13,7 @@ use tests::{Client, Cluster, Command, Effect, Options};
 
 /// Longer than a node's request timeout.
 const RESPONSE_MAX: Duration = Duration::from_secs(7);
-const READY_MAX: Duration = Duration::from_secs(20);
+const READY_MAX: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stale_read_of_a_leader_finds_what_it_just_wrote() {

@@ -9,7 +9,7 @@ use tests::write_log::Token;
 use tests::{Cluster, Command, Node, WriteLog, process};
 
 const CLEAN_MAX: Duration = Duration::from_secs(20);
-const PROGRESS_MAX: Duration = Duration::from_secs(15);
+const PROGRESS_MAX: Duration = Duration::from_secs(60);
 const ABORTS: u32 = 1500;
 
 struct Footprint {

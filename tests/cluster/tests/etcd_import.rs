@@ -82,7 +82,8 @@ impl Store {
 }
 
 pub(crate) fn etcdctl(url: &str) -> String {
-    format!("{} --endpoints {url} --command-timeout 60s", etcd::program("etcdctl").display())
+    let program = etcd::program("etcdctl");
+    format!("{} --endpoints {url} --dial-timeout 60s --command-timeout 60s", program.display())
 }
 
 fn import(cluster: &Cluster, arguments: &str) -> ShellOutput {

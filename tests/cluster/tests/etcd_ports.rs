@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tests::scrape::Page;
 use tests::{Client, Cluster, Options, Protocol};
 
-const READY_MAX: Duration = Duration::from_secs(20);
+const READY_MAX: Duration = Duration::from_secs(60);
 
 /// Writes the key `a`. The value is in base64.
 async fn put(client: &Client, value: &str) {

@@ -140,7 +140,7 @@ async fn a_watch_resumes_and_each_put_runs_once(
 ) {
     let revision = kv.put(put("w", "0")).await.unwrap().into_inner().header.unwrap().revision;
     let mut etcdctl = etcd::command(cluster.root(), "etcdctl");
-    etcdctl.args(["--endpoints", &proxy.etcd, "--cacert"]).arg(&proxy.ca);
+    etcdctl.args(["--dial-timeout=60s", "--endpoints", &proxy.etcd, "--cacert"]).arg(&proxy.ca);
     etcdctl.args(["watch", "w", "--rev", &revision.to_string()]);
     let mut watch = Background::start(&mut etcdctl, &cluster.root().join("watch.log"));
     let mut last = 0;

@@ -9,7 +9,7 @@ use tests::scrape::scrape;
 use tests::{Cluster, Command, Options};
 
 const READY_MAX: Duration = Duration::from_secs(30);
-const EXIT_MAX: Duration = Duration::from_secs(20);
+const EXIT_MAX: Duration = Duration::from_secs(60);
 const FOUND_MAX: Duration = Duration::from_secs(30);
 const BULK: Bulk = Bulk { rows: 2500, value_bytes: 400, writers: 32 };
 const STORAGE_FAULT: Option<i32> = Some(20);

@@ -241,7 +241,7 @@ async fn joined_node_stays_ready_while_it_copies_a_further_replica() {
 
     fixture.rdbctl("cluster set replicas=3 --no-wait").await;
     fixture.wait_for_text(0, "/v1/status", r#"{"gid":1,"role":"copying"}"#).await;
-    assert!(spare.client.is_ready().await);
+    assert_eq!(spare.client.page("/readyz").await.unwrap().status, 200);
     spare.kill();
     spare.start_ready(WAIT_MAX).await;
     let overview = spare.client.overview().await.unwrap();

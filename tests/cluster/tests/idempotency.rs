@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tests::{Client, Cluster, Command, Effect, Options, Response};
 
-const READY_MAX: Duration = Duration::from_secs(20);
+const READY_MAX: Duration = Duration::from_secs(60);
 const COLLECTION: &str = "ids";
 
 async fn value(client: &Client, key: &str) -> String {

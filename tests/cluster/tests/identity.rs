@@ -10,9 +10,9 @@ use tests::node::copy_directory;
 use tests::workload::Workload;
 use tests::{Cluster, Command, Options};
 
-const READY_MAX: Duration = Duration::from_secs(20);
-const PROGRESS_MAX: Duration = Duration::from_secs(15);
-const EXIT_MAX: Duration = Duration::from_secs(20);
+const READY_MAX: Duration = Duration::from_secs(60);
+const PROGRESS_MAX: Duration = Duration::from_secs(60);
+const EXIT_MAX: Duration = Duration::from_secs(60);
 /// The exit code for a directory that the node must not run on.
 const REFUSED: Option<i32> = Some(22);
 

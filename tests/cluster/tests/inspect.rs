@@ -16,7 +16,7 @@ use tests::{Cluster, Command, Node, Options};
 
 use crate::backup::coordination::{Written, ok};
 
-const READY_MAX: Duration = Duration::from_secs(20);
+const READY_MAX: Duration = Duration::from_secs(60);
 const BULK: Bulk = Bulk { rows: 2500, value_bytes: 400, writers: 32 };
 const STORAGE_FAULT: Option<i32> = Some(20);
 

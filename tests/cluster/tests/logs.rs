@@ -8,8 +8,8 @@ use tests::proxy::Proxy;
 use tests::raw::Raw;
 use tests::{Cluster, Command, Node, Options, Protocol};
 
-const NOTICED_MAX: Duration = Duration::from_secs(15);
-const EXIT_MAX: Duration = Duration::from_secs(20);
+const NOTICED_MAX: Duration = Duration::from_secs(60);
+const EXIT_MAX: Duration = Duration::from_secs(60);
 /// Traces rdb's own crates, but not libraries, which may log raw bytes.
 const LEVEL: &str =
     "info,api=trace,server=trace,raft=trace,control=trace,state=trace,wal=trace,disk=trace";

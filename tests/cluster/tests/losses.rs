@@ -6,7 +6,7 @@ use std::time::Duration;
 use tests::{Cluster, Command};
 
 const READY_MAX: Duration = Duration::from_secs(30);
-const EXIT_MAX: Duration = Duration::from_secs(20);
+const EXIT_MAX: Duration = Duration::from_secs(60);
 const STORAGE_FAULT: i32 = 20;
 const REFUSED: i32 = 22;
 

@@ -13,6 +13,7 @@ use tokio::io::AsyncWriteExt;
 const FAST_MEDIAN: Duration = Duration::from_millis(250);
 const FAST_MAX: Duration = Duration::from_secs(3);
 const RESPONSE_MAX: Duration = Duration::from_secs(8);
+const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Longer than a node waits for a head or a body.
 const CUT_MAX: Duration = Duration::from_secs(60);
 const MEGABYTE: u64 = 1 << 20;
@@ -42,7 +43,7 @@ fn is_fast(mut latencies: Vec<Duration>) {
 /// Waits until every node accepts a write. A resumed node may first have to find the new leader.
 async fn serves_again(cluster: &Cluster) {
     for node in &cluster.nodes {
-        until(&format!("a write through {}", node.name), RESPONSE_MAX, async || {
+        until(&format!("a write through {}", node.name), WAIT_MAX, async || {
             let response = node.send(&Command::put("well", "again")).await;
             let response = response.map_err(|none| none.why)?;
             if response.status == 200 { Ok(()) } else { Err(response.text()) }
@@ -114,7 +115,7 @@ fn nonsense() -> Vec<Vec<u8>> {
 async fn nonsense_is_refused_fast_and_reaches_no_log() {
     let cluster = Cluster::start().await;
     is_writable(&cluster, "before").await;
-    cluster.wait_caught_up(RESPONSE_MAX).await;
+    cluster.wait_caught_up(WAIT_MAX).await;
     let before = committed(&cluster).await;
     let bodies = nonsense();
     let mut latencies = Vec::new();

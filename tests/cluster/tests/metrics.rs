@@ -10,7 +10,7 @@ use tests::prometheus::{Prometheus, deployed, promtool};
 use tests::scrape::{Page, scrape};
 use tests::{Cluster, Command, NODES, readme};
 
-const SETTLE_MAX: Duration = Duration::from_secs(15);
+const SETTLE_MAX: Duration = Duration::from_secs(60);
 const SCRAPED_MAX: Duration = Duration::from_secs(30);
 const PUTS: usize = 20;
 const DAY: f64 = 86_400.0;

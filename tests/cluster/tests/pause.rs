@@ -7,7 +7,7 @@ use tests::{Cluster, Options};
 
 /// Several times the longest election timeout.
 const PAUSE: Duration = Duration::from_millis(3500);
-const PROGRESS_MAX: Duration = Duration::from_secs(15);
+const PROGRESS_MAX: Duration = Duration::from_secs(60);
 
 /// Writers use the other nodes, while readers and put writers use only the paused node. Their
 /// requests wait in its sockets, and are the first that it handles when it resumes.

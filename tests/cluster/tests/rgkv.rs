@@ -106,7 +106,7 @@ async fn each_join_leave_and_move_makes_the_next_map() {
 async fn a_move_to_an_unknown_group_is_rejected_and_not_logged() {
     let cluster = alone().await;
     let node = cluster.node(0);
-    let logged = async || node.status().await.unwrap().group(0).unwrap().committed;
+    let logged = async || node.client.status().await.unwrap().group(0).unwrap().committed;
     let before = logged().await;
     for body in [r#"{"shards":1,"to":99}"#, r#"{"shards":1024,"to":1}"#] {
         assert_eq!(node.client.request("POST", "/v1/shards/move", body).await.unwrap().status, 400);

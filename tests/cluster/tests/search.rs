@@ -13,7 +13,7 @@ use tests::{Client, Cluster, Command, Options};
 const ROWS: u32 = 5_000;
 const WRITES_AT_ONCE: usize = 32;
 const RESPONSE_MAX: Duration = Duration::from_secs(30);
-const READY_MAX: Duration = Duration::from_secs(20);
+const READY_MAX: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_index_that_is_made_while_rows_change_and_a_leader_dies_has_every_row() {

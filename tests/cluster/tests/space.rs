@@ -30,7 +30,7 @@ fn long_values(snapshot_log_bytes: &str) -> Options {
 /// Writes a row, retrying across leader changes. Returns false if the cluster is out of space.
 async fn written(client: &Client, put: &Command) -> bool {
     until("a written row or an out-of-space error", WAIT_MAX, async || {
-        let response = client.response_to(put).await;
+        let response = client.send(put).await.map_err(|none| none.why)?;
         match (response.status, response.header("rdb-applied")) {
             (200, _) => Ok(true),
             (507, "no") => Ok(false),

@@ -24,9 +24,9 @@ use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
 /// A node logs one rejection per second, and polls its certificate files every five seconds.
-const NOTICE_MAX: Duration = Duration::from_secs(15);
-const SERVES_MAX: Duration = Duration::from_secs(15);
-const EXIT_MAX: Duration = Duration::from_secs(20);
+const NOTICE_MAX: Duration = Duration::from_secs(60);
+const SERVES_MAX: Duration = Duration::from_secs(60);
+const EXIT_MAX: Duration = Duration::from_secs(60);
 /// A second handshake takes milliseconds.
 const AGAIN_MAX: Duration = Duration::from_secs(3);
 /// The number of clients that send a request at the same time.

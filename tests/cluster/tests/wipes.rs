@@ -53,7 +53,7 @@ async fn a_wiped_leader_gets_a_new_id_and_replaces_its_old_one_in_every_group() 
     for node in &before.nodes {
         assert_eq!(after.node(&node.name).unwrap().replicas, node.replicas, "{}", node.name);
     }
-    assert_eq!(wiped.status().await.unwrap().cluster_id, cluster.cluster_id);
+    assert_eq!(wiped.client.status().await.unwrap().cluster_id, cluster.cluster_id);
     load.wait_acknowledged(50, READY_MAX).await;
     load.finish().await.verify(&cluster.clients()).await;
     replicas::compare(&cluster).await;
@@ -146,7 +146,7 @@ async fn four_wiped_nodes_do_not_bootstrap_while_the_fifth_is_away_or_back() {
         node.wait_reason(&[&cluster.cluster_id], READY_MAX).await;
     }
     assert_no_bootstrap(wiped).await;
-    let status = fifth.status().await.unwrap();
+    let status = fifth.client.status().await.unwrap();
     assert_eq!((status.ready, &status.cluster_id), (false, &cluster.cluster_id));
 }
 
@@ -175,7 +175,7 @@ async fn the_wiped_first_node_of_a_grown_cluster_rejoins_though_it_is_its_only_s
     first.wipe();
     first.start();
     assert_eq!(first.wait_id(READY_MAX).await, 4);
-    assert_eq!(first.status().await.unwrap().cluster_id, cluster.cluster_id);
+    assert_eq!(first.client.status().await.unwrap().cluster_id, cluster.cluster_id);
     cluster.wait_idle().await;
     assert_eq!(cluster.voters(1).await.len(), 3);
     load.finish().await.verify(&cluster.clients()).await;
