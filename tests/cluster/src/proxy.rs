@@ -311,7 +311,8 @@ fn socket(options: &ProxyConfig<'_>, name: &str) -> String {
 fn etcd_port(main: u16) -> u16 {
     let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
     let pairs = ETCD_PORTS.step_by(2);
-    let mut ports = pairs.clone().cycle().skip(main.into()).take(pairs.len());
+    // The slots have more ports than there are pairs. Halving keeps two slots from sharing one.
+    let mut ports = pairs.clone().cycle().skip(usize::from(main / 2)).take(pairs.len());
     ports.find(|port| is_free(*port) && is_free(port + 1)).expect("two free ports")
 }
 
