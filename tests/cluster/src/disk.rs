@@ -1,8 +1,8 @@
-//! Measures stalls of the machine's disk.
+//! Measures stalls of the machine's disk and CPUs.
 //!
 //! All nodes share one disk with everything else on the machine, and a sync can take seconds while
 //! other processes write. A test with a time limit therefore probes the disk, and extends the limit
-//! by the stalls.
+//! by the stalls. A probe that is not scheduled in time also counts as a stall.
 
 use std::fs::File;
 use std::io::{Seek, Write};
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 /// How often the disk is probed.
 const PROBE_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A sync that takes longer is a stall: nodes' timers allow for less.
+/// A probe that takes longer is a stall: nodes' timers allow for less.
 const STALL_MIN: Duration = Duration::from_millis(100);
 
 /// Syncs a file of its own again and again until it is dropped.
@@ -40,12 +40,12 @@ impl DiskProbe {
                     .and_then(|()| file.write_all(b"probe"))
                     .and_then(|()| file.sync_data());
                 synced.expect("the disk works");
-                let took = start.elapsed();
+                thread::sleep(PROBE_INTERVAL);
+                let took = start.elapsed().saturating_sub(PROBE_INTERVAL);
                 if took >= STALL_MIN {
                     let recorded: &Mutex<Vec<(Instant, Duration)>> = &recorded;
                     recorded.lock().unwrap_or_else(PoisonError::into_inner).push((start, took));
                 }
-                thread::sleep(PROBE_INTERVAL);
             }
         });
         Self { stalls, stop, thread: Some(thread) }
@@ -55,6 +55,12 @@ impl DiskProbe {
     pub fn stalled_since(&self, start: Instant) -> Duration {
         let stalls = self.stalls.lock().unwrap_or_else(PoisonError::into_inner);
         stalls.iter().filter(|(at, took)| *at + *took >= start).map(|(_, took)| *took).sum()
+    }
+
+    /// The duration of the longest stall so far.
+    pub fn longest_stall(&self) -> Duration {
+        let stalls = self.stalls.lock().unwrap_or_else(PoisonError::into_inner);
+        stalls.iter().map(|(_, took)| *took).max().unwrap_or_default()
     }
 }
 

@@ -115,6 +115,7 @@ async fn a_rolling_restart_loses_nothing_and_stops_cleanly() {
     let cluster = Cluster::start().await;
     let load = Workload::start(cluster.clients(), "rolling", BUSY);
     load.wait_acknowledged(100, PROGRESS_MAX).await;
+    let disk = DiskProbe::start(cluster.root());
     let start = Instant::now();
     for node in &cluster.nodes {
         let took = node.terminate();
@@ -132,7 +133,8 @@ async fn a_rolling_restart_loses_nothing_and_stops_cleanly() {
     let write_log = load.finish().await;
     write_log.verify(&cluster.clients()).await;
     // The bound allows for other clusters on this machine. A leadership transfer is far faster.
-    assert!(gaps.values().all(|gap| *gap <= 2 * GAP_MAX), "{gaps:?}");
+    let worst = 2 * GAP_MAX + disk.longest_stall();
+    assert!(gaps.values().all(|gap| *gap <= worst), "{gaps:?} exceeds {worst:?}");
 }
 
 /// A stale read contacts no other node, so it shows the node's own state.

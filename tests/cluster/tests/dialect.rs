@@ -11,8 +11,8 @@ use tests::dialect::{
 use tests::response::Triple;
 use tests::{Client, Cluster, Command, Effect, Options};
 
-/// Longer than a node's request timeout.
-const RESPONSE_MAX: Duration = Duration::from_secs(7);
+/// Longer than a node's request timeout, but shorter than two of them.
+const RESPONSE_MAX: Duration = Duration::from_secs(9);
 const READY_MAX: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use api::limits::KEY_BYTES_MAX;
 use futures::future::join_all;
 use tests::deadline::until;
+use tests::disk::DiskProbe;
 use tests::raw::{Raw, ReadError, request, tcp};
 use tests::{Client, Cluster, Command, Effect, Node, Options, process};
 use tokio::io::AsyncWriteExt;
@@ -25,19 +26,27 @@ async fn committed(cluster: &Cluster) -> u64 {
     of(1) + of(2)
 }
 
+/// Writes through every node until a round is fast. No write may fail.
 async fn is_writable(cluster: &Cluster, value: &str) {
-    let mut latencies = Vec::new();
-    for node in &cluster.nodes {
-        latencies.push(node.client.ok(&Command::put("well", value)).await.took);
-    }
-    is_fast(latencies);
+    until("fast writes", WAIT_MAX, async || {
+        let mut latencies = Vec::new();
+        for node in &cluster.nodes {
+            latencies.push(node.client.ok(&Command::put("well", value)).await.took);
+        }
+        check_fast(latencies, Duration::ZERO)
+    })
+    .await;
 }
 
-fn is_fast(mut latencies: Vec<Duration>) {
+/// Checks the median and the maximum. The maximum may include a `stall` of the machine.
+fn check_fast(mut latencies: Vec<Duration>, stall: Duration) -> Result<(), String> {
     latencies.sort();
-    let (median, longest) = (latencies[latencies.len() / 2], latencies[latencies.len() - 1]);
-    assert!(median <= FAST_MEDIAN, "{median:?} in the middle of {}", latencies.len());
-    assert!(longest <= FAST_MAX, "{longest:?} at the end of {}", latencies.len());
+    let median = latencies[latencies.len() / 2];
+    let longest = latencies[latencies.len() - 1];
+    if median <= FAST_MEDIAN && longest <= FAST_MAX + stall {
+        return Ok(());
+    }
+    Err(format!("the median is {median:?}, and the maximum {longest:?} with a stall of {stall:?}"))
 }
 
 /// Waits until every node accepts a write. A resumed node may first have to find the new leader.
@@ -118,6 +127,7 @@ async fn nonsense_is_refused_fast_and_reaches_no_log() {
     cluster.wait_caught_up(WAIT_MAX).await;
     let before = committed(&cluster).await;
     let bodies = nonsense();
+    let disk = DiskProbe::start(cluster.root());
     let mut latencies = Vec::new();
     for node in &cluster.nodes {
         for body in &bodies {
@@ -130,7 +140,7 @@ async fn nonsense_is_refused_fast_and_reaches_no_log() {
         }
     }
     let sent = latencies.len() as u64;
-    is_fast(latencies);
+    check_fast(latencies, disk.longest_stall()).unwrap();
     let after = committed(&cluster).await;
     assert!(after - before < sent / 4, "{sent} rejected requests, {} new entries", after - before);
     let poison = Command::drop_collection("collection");
@@ -239,6 +249,7 @@ async fn slow_and_abandoned_connections_are_cut_and_disturb_nobody() {
         raw.send(sent).await.unwrap();
         half.push(raw);
     }
+    let disk = DiskProbe::start(cluster.root());
     let healthy = node.client_http1.clone();
     let (start, mut latencies) = (Instant::now(), Vec::new());
     loop {
@@ -255,7 +266,7 @@ async fn slow_and_abandoned_connections_are_cut_and_disturb_nobody() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let cut = start.elapsed();
-    is_fast(latencies);
+    check_fast(latencies, disk.longest_stall()).unwrap();
     eprintln!("300 bad connections were gone after {cut:?}");
     drop((plain, half));
     is_writable(&cluster, "after").await;

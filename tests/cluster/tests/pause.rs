@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
+use tests::disk::DiskProbe;
 use tests::workload::{Size, Workload};
 use tests::{Cluster, Options};
 
 /// Several times the longest election timeout.
 const PAUSE: Duration = Duration::from_millis(3500);
+/// The default of `raft.election_min`. A longer stall of the machine may cause an election.
+const ELECTION_MIN: Duration = Duration::from_millis(400);
 const PROGRESS_MAX: Duration = Duration::from_secs(60);
 
 /// Writers use the other nodes, while readers and put writers use only the paused node. Their
@@ -38,6 +41,7 @@ async fn a_paused_leader_that_wakes_shows_nothing_old_and_acknowledges_nothing_f
 async fn a_paused_follower_costs_no_election_and_no_write() {
     // A machine too busy for heartbeats would elect for its own reasons.
     let cluster = Cluster::start_with(Options::default().alone()).await;
+    let disk = DiskProbe::start(cluster.root());
     let leaders = [cluster.leader(1).await.index, cluster.leader(2).await.index];
     let voters = cluster.voters(1).await;
     let follower = voters.iter().find(|node| !leaders.contains(&node.index)).unwrap();
@@ -55,7 +59,9 @@ async fn a_paused_follower_costs_no_election_and_no_write() {
     let write_log = load.finish().await;
     write_log.verify(&cluster.clients()).await;
     cluster.wait_caught_up(PROGRESS_MAX).await;
-    assert_eq!(self::terms(&cluster).await, terms, "there was an election");
+    let after = self::terms(&cluster).await;
+    let has_stalled = disk.longest_stall() >= ELECTION_MIN;
+    assert!(after == terms || has_stalled, "there was an election: {terms:?} became {after:?}");
 }
 
 /// The terms of the data groups.

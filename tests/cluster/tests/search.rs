@@ -53,12 +53,15 @@ async fn a_search_that_ends_before_its_index_is_made_says_so() {
     let find = Command::find("rows", "old-00001").within(Duration::from_millis(25));
     let mut errors = Vec::new();
     let client = &cluster.holder(&[1]).await.client;
-    while errors.len() < 1_000 {
+    for _ in 0..1_000 {
         let response = client.response_to(&find).await;
         if response.status == 200 {
             break;
         }
-        errors.push(response.header("rdb-error").to_owned());
+        // If the node stalls for this long, its server gives up before the search reports why.
+        if response.took < server::options::RESPONSE_GRACE {
+            errors.push(response.header("rdb-error").to_owned());
+        }
     }
     // Before the index build starts and after it ends, so short a deadline may cause other errors.
     let first = errors.iter().position(|code| code == "indexing").unwrap_or(0);
