@@ -1,6 +1,7 @@
 //! Tests which TLS connections are rejected, and that both ends learn the reason.
 
 use std::cell::RefCell;
+use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command as Program, Stdio};
@@ -11,7 +12,7 @@ use futures::future::join_all;
 use nix::sys::signal::Signal;
 use rustls::ServerConfig;
 use tests::ca::{Leaf, Pair, TestCa, Valid};
-use tests::deadline::until;
+use tests::deadline::{until, until_blocking};
 use tests::hello::Hello;
 use tests::process;
 use tests::proxy::{Proxy, proxy_leaf};
@@ -281,7 +282,6 @@ async fn tls_renegotiation_is_rejected() {
         let printed = renegotiate(endpoint.trim_start_matches("https://"), &cluster.ca, &pair);
         assert!(printed.contains("Protocol  : TLSv1.2"), "{endpoint}: {printed}");
         // OpenSSL prints the server's certificate at each handshake.
-        assert!(printed.contains("RENEGOTIATING"), "{endpoint}: {printed}");
         assert_eq!(printed.matches("depth=0").count(), 1, "{endpoint}: {printed}");
     }
     serves(&cluster, "after the second handshakes").await;
@@ -317,10 +317,15 @@ fn renegotiate(address: &str, ca: &Path, pair: &Pair) -> String {
     let mut command = Program::new("openssl");
     command.args(["s_client", "-connect", address, "-tls1_2", "-CAfile"]).arg(ca);
     command.arg("-cert").arg(&pair.cert).arg("-key").arg(&pair.key);
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let stderr = || fs::read_to_string(&log).unwrap();
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log.reopen().unwrap());
     let mut client = command.spawn().expect("start openssl");
     let mut stdin = client.stdin.take().unwrap();
     stdin.write_all(b"R\n").unwrap();
+    until_blocking("the request to renegotiate", SERVES_MAX, || {
+        stderr().contains("RENEGOTIATING").then_some(()).ok_or_else(stderr)
+    });
     // If the server ignores the request, OpenSSL waits forever.
     let start = Instant::now();
     while client.try_wait().unwrap().is_none() && start.elapsed() < AGAIN_MAX {
@@ -328,7 +333,7 @@ fn renegotiate(address: &str, ca: &Path, pair: &Pair) -> String {
     }
     let _ended = client.kill();
     let output = client.wait_with_output().unwrap();
-    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+    format!("{}{}", String::from_utf8_lossy(&output.stdout), stderr())
 }
 
 #[tokio::test(flavor = "multi_thread")]
