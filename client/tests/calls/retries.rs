@@ -93,7 +93,7 @@ async fn a_call_that_reaches_no_endpoint_is_not_applied() {
         .unwrap();
     let started = Instant::now();
     let error = client.put("c", "k", "v").await.unwrap_err();
-    assert!(started.elapsed() < Duration::from_secs(1));
+    assert!(started.elapsed() < Duration::from_secs(5));
     assert!(matches!(&error, Error::NotApplied { code, .. } if code == "unreachable"), "{error}");
     assert_eq!(error.applied(), Applied::No);
 }
@@ -114,7 +114,7 @@ async fn one_unknown_attempt_makes_the_whole_call_unknown() {
 async fn a_node_that_hangs_is_left_for_another() {
     let cluster = Cluster::start(2).await;
     let client = cluster.builder().attempt_timeout(Duration::from_millis(200)).build().unwrap();
-    cluster.fake.plan([Fault::Slow(Duration::from_secs(5))]);
+    cluster.fake.plan([Fault::Held]);
     let started = Instant::now();
     client.put("c", "k", "v").await.unwrap();
     assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());

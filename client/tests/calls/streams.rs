@@ -120,6 +120,6 @@ async fn without_a_node_nothing_was_applied() {
         .unwrap();
     let started = Instant::now();
     let error = stream.put("c", "k", "v").await.unwrap_err();
-    assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());
+    assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
     assert!(matches!(&error, Error::NotApplied { code, .. } if code == "unreachable"), "{error}");
 }

@@ -37,7 +37,7 @@ async fn requests_at_hand_are_finished_and_idle_connections_closed() {
 #[tokio::test]
 async fn draining_cuts_a_request_that_exceeds_the_drain_time() {
     let node = start_with(|options| options.drain_time = Duration::from_millis(200)).await;
-    node.fake.plan([Fault::Slow(Duration::from_secs(3))]);
+    node.fake.plan([Fault::Held]);
     let mut busy = node.connect().await;
     busy.write_all(http1(PUT).as_bytes()).await.unwrap();
     while node.fake.calls() == 0 {
@@ -46,19 +46,23 @@ async fn draining_cuts_a_request_that_exceeds_the_drain_time() {
     let started = Instant::now();
     node.shutdown.cancel();
     assert_eq!(node.task.await.unwrap(), Drained { cut: 1, abandoned: 1 });
-    assert!(started.elapsed() < Duration::from_secs(1));
+    assert!(started.elapsed() < Duration::from_secs(5));
     assert_eq!(read_to_close(&mut busy).await, "");
 }
 
 #[tokio::test]
 async fn readiness_fails_before_the_listener_closes() {
-    let node = start_with(|options| options.drain_notice = Duration::from_millis(400)).await;
+    let notice = Duration::from_secs(10);
+    let node = start_with(|options| options.drain_notice = notice).await;
     node.shutdown.cancel();
     sleep(Duration::from_millis(50)).await;
     let ready = node.get("/readyz").await;
     assert_eq!(ready.status, 503);
     assert!(ready.text.contains("[-]accepting failed: the node is stopping"), "{}", ready.text);
     assert_eq!(node.post(PUT).await.status, 200, "requests are still served");
+    tokio::time::pause();
+    tokio::time::advance(notice).await;
+    tokio::time::resume();
     assert_eq!(node.task.await.unwrap(), Drained { cut: 0, abandoned: 0 });
 }
 

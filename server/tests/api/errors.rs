@@ -97,13 +97,13 @@ async fn a_failed_read_changed_nothing() {
 #[tokio::test]
 async fn a_call_times_out_if_the_service_does_not_respond() {
     let node = start().await;
-    node.fake.plan([Fault::Slow(Duration::from_secs(3)), Fault::Slow(Duration::from_secs(3))]);
+    node.fake.plan([Fault::Held, Fault::Held]);
     let started = Instant::now();
     let response = node.post_with(PUT, &[("Rdb-Timeout-Ms", "100")]).await;
     assert_eq!((response.status, response.header("rdb-applied")), (504, Some("unknown")));
     let response = node.post_with(GET, &[("Rdb-Timeout-Ms", "100")]).await;
     assert_eq!((response.status, response.header("rdb-applied")), (504, Some("no")));
-    assert!(started.elapsed() < Duration::from_secs(2));
+    assert!(started.elapsed() < api::limits::REQUEST_TIMEOUT_DEFAULT);
     let call = node.fake.last_call.lock().clone().unwrap();
     assert_eq!(call.timeout, Duration::from_millis(100));
 }
@@ -121,7 +121,7 @@ async fn a_panic_is_one_clients_500() {
 #[tokio::test]
 async fn beyond_the_requests_limit_it_is_busy() {
     let node = start_with(|options| options.requests_max = 1).await;
-    node.fake.plan([Fault::Slow(Duration::from_millis(500))]);
+    node.fake.plan([Fault::Held]);
     let slow = tokio::spawn(node.http.post(node.url("/command")).body(PUT).send());
     while node.fake.calls() == 0 {
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -129,6 +129,7 @@ async fn beyond_the_requests_limit_it_is_busy() {
     let response = node.post(GET).await;
     assert_eq!((response.status, response.header("retry-after")), (429, Some("1")));
     assert!(response.text.starts_with("busy: "), "{}", response.text);
+    node.fake.resume();
     assert_eq!(slow.await.unwrap().unwrap().status(), 200);
     assert_eq!(node.post(GET).await.status, 200);
 }

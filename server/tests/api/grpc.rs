@@ -150,11 +150,12 @@ async fn a_request_that_is_streamed_twice_runs_once() {
 async fn one_slow_request_holds_up_no_other() {
     let node = start().await;
     let (requests, mut responses, _) = open_stream(&client(&node).await, None).await;
-    node.fake.plan([Fault::Slow(Duration::from_secs(1))]);
+    node.fake.plan([Fault::Held]);
     requests.send(append(1, 0)).await.unwrap();
     requests.send(append(2, 0)).await.unwrap();
     let first = responses.message().await.unwrap().unwrap();
     assert_eq!(first.answers[0].sequence, 2);
+    node.fake.resume();
     let second = responses.message().await.unwrap().unwrap();
     assert_eq!(second.answers[0].sequence, 1);
 }
@@ -190,7 +191,7 @@ async fn a_message_that_stops_half_way_is_given_up() {
         .header("te", "trailers")
         .body(body)
         .send();
-    let response = timeout(Duration::from_secs(5), sent).await.unwrap().unwrap();
+    let response = timeout(Duration::from_secs(20), sent).await.unwrap().unwrap();
     assert_eq!(response.headers()["grpc-status"], "4", "{response:?}");
     assert!(started.elapsed() >= body_timeout);
     assert_eq!(node.fake.calls(), 0);

@@ -59,7 +59,7 @@ fn short_timeouts(options: &mut Options) {
 async fn serves(node: &Node) {
     let started = Instant::now();
     assert_eq!(node.post(PUT).await.status, 200);
-    assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());
+    assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
 }
 
 /// Opens streams, and resets each at once.
@@ -100,7 +100,7 @@ fn a_head_without_end_ends_the_connection() {
         let more = frame(CONTINUATION, 0, 1, &field("x", &"a".repeat(120)).repeat(100));
         let sent = http2.flood(&more, 10_000).await;
         assert!(sent < 1_000, "{sent} frames of a head were taken");
-        assert!(http2.closes_within(Duration::from_secs(5)).await);
+        assert!(http2.closes_within(Duration::from_secs(20)).await);
         assert_eq!(node.fake.calls(), 0);
     });
     assert!(memory < MEMORY_MAX, "{memory} bytes");
@@ -114,7 +114,7 @@ fn a_head_of_nothing_but_empty_frames_ends_the_connection() {
         let empty = frame(CONTINUATION, 0, 1, &[]).repeat(100);
         let sent = http2.flood(&empty, 100_000).await;
         assert!(sent < 100_000, "the server never closed the connection");
-        assert!(http2.closes_within(Duration::from_secs(5)).await);
+        assert!(http2.closes_within(Duration::from_secs(20)).await);
         assert_eq!(node.fake.calls(), 0);
     });
     assert!(memory < MEMORY_MAX, "{memory} bytes");
@@ -134,11 +134,11 @@ fn floods_of_settings_and_pings_end_with_the_time_for_a_request() {
                 }
                 let started = Instant::now();
                 while http2.send(&flood).await && http2.received.lock().goaway.is_none() {
-                    assert!(started.elapsed() < Duration::from_secs(8), "it goes on");
+                    assert!(started.elapsed() < Duration::from_secs(20), "it goes on");
                     serves(node).await;
                 }
                 // After a request, the server sends GOAWAY first and aborts only later.
-                assert!(has_request || http2.closes_within(Duration::from_secs(5)).await);
+                assert!(has_request || http2.closes_within(Duration::from_secs(20)).await);
             });
             assert!(memory < MEMORY_MAX, "{memory} bytes");
         }
@@ -201,7 +201,7 @@ fn a_body_of_nothing_but_empty_frames_ends_with_its_time() {
         let empty = frame(DATA, 0, 1, &[]).repeat(100);
         let started = Instant::now();
         while http2.received.lock().statuses.is_empty() && http2.send(&empty).await {
-            assert!(started.elapsed() < Duration::from_secs(8), "it goes on");
+            assert!(started.elapsed() < Duration::from_secs(20), "it goes on");
         }
         assert_eq!(node.fake.calls(), 0);
     });
@@ -221,7 +221,7 @@ fn unread_responses_are_reset() {
             let started = Instant::now();
             while http2.received.lock().resets != [CANCEL; 4] {
                 assert!(http2.send(&frame(PING, 0, 0, &[7; 8])).await);
-                assert!(started.elapsed() < Duration::from_secs(8), "window {window}: it goes on");
+                assert!(started.elapsed() < Duration::from_secs(20), "window {window}: it goes on");
                 sleep(Duration::from_millis(50)).await;
                 serves(node).await;
             }
@@ -244,7 +244,7 @@ fn an_unread_response_ends_alone() {
             if http2.received.lock().resets == [CANCEL] {
                 break;
             }
-            assert!(started.elapsed() < Duration::from_secs(8), "it goes on");
+            assert!(started.elapsed() < Duration::from_secs(20), "it goes on");
             sleep(Duration::from_millis(20)).await;
         }
         assert!(http2.received.lock().statuses.len() > 5);

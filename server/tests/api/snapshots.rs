@@ -57,7 +57,7 @@ async fn only_post_requests_snapshots() {
 
 #[tokio::test]
 async fn a_stopping_node_takes_no_snapshot_request() {
-    let node = start_with(|options| options.drain_notice = Duration::from_secs(2)).await;
+    let node = start_with(|options| options.drain_notice = Duration::from_secs(10)).await;
     node.shutdown.cancel();
     while node.get("/readyz").await.status == 200 {
         tokio::task::yield_now().await;

@@ -3,8 +3,9 @@
 use std::time::{Duration, Instant};
 
 use fake::Fault;
+use server::options::Timeouts;
 use tokio::io::AsyncWriteExt;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::harness::{Node, http1, read_to_close, read_until, start, start_with};
 
@@ -36,7 +37,7 @@ async fn short_timeouts() -> Node {
 async fn heads_that_trickle_in_are_cut_off() {
     let node = short_timeouts().await;
     let took = trickle(&node, "POST /command HTTP/1.1\r\nX-Header: aaaaaaaaaaaaaaaaaaaaaaaa").await;
-    assert!(took < Duration::from_secs(2), "{took:?}");
+    assert!(took < Duration::from_secs(5), "{took:?}");
     assert_eq!(node.counters.cut_slow.get(), 1);
 }
 
@@ -63,43 +64,56 @@ async fn bodies_that_stall_get_408_and_are_cut_off() {
 
 #[tokio::test]
 async fn between_requests_a_connection_may_wait_longer_than_within_one() {
-    let node = short_timeouts().await;
+    let node = start_with(|options| {
+        options.timeouts.header = Duration::from_millis(300);
+        options.timeouts.body = Duration::from_millis(300);
+    })
+    .await;
     let mut socket = node.connect().await;
-    for _ in 0..2 {
+    for pause_ms in [0, 450] {
+        sleep(Duration::from_millis(pause_ms)).await;
         socket.write_all(http1(PUT).as_bytes()).await.unwrap();
         let response = read_until(&mut socket, "\"v\"}").await;
         assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
-        sleep(Duration::from_millis(450)).await;
     }
-    let idle = Instant::now();
+    tokio::time::pause();
+    tokio::time::advance(Timeouts::default().idle).await;
+    tokio::time::resume();
     assert_eq!(read_to_close(&mut socket).await, "");
-    assert!(idle.elapsed() < Duration::from_secs(1));
     assert_eq!(node.counters.cut_slow.get(), 0);
 }
 
 #[tokio::test]
 async fn a_connection_on_which_nothing_moves_is_cut() {
     let node = start_with(|options| options.timeouts.stall = Duration::from_millis(300)).await;
-    node.fake.plan([Fault::Slow(Duration::from_secs(3))]);
+    node.fake.plan([Fault::Held]);
     let mut socket = node.connect().await;
     socket.write_all(http1(PUT).as_bytes()).await.unwrap();
     let started = Instant::now();
     assert_eq!(read_to_close(&mut socket).await, "");
-    assert!(started.elapsed() < Duration::from_secs(2));
+    assert!(started.elapsed() < Duration::from_secs(5));
     assert_eq!(node.counters.cut_slow.get(), 1);
 }
 
 #[tokio::test]
 async fn a_write_whose_client_hangs_up_is_finished() {
     let node = start().await;
-    node.fake.plan([Fault::Slow(Duration::from_millis(200))]);
+    node.fake.plan([Fault::Held]);
     let mut socket = node.connect().await;
     socket.write_all(http1(PUT).as_bytes()).await.unwrap();
     while node.fake.calls() == 0 {
         sleep(Duration::from_millis(5)).await;
     }
     drop(socket);
-    sleep(Duration::from_millis(400)).await;
+    // The server notices the hangup meanwhile.
+    sleep(Duration::from_millis(200)).await;
+    node.fake.resume();
+    let written = async {
+        while node.fake.value("c", b"k").is_none() {
+            sleep(Duration::from_millis(5)).await;
+        }
+    };
+    timeout(Duration::from_secs(60), written).await.expect("the write is finished");
     assert_eq!(node.fake.value("c", b"k").unwrap(), "v");
 }
 

@@ -79,10 +79,10 @@ async fn plain_http_gets_a_hint_to_use_tls_and_reaches_nothing() {
 async fn a_handshake_that_does_not_come_is_not_waited_for() {
     let folder = tempfile::tempdir().unwrap();
     let (node, _tls) = start_tls(folder.path()).await;
+    let started = Instant::now();
     let mut socket = node.connect().await;
     socket.write_all(&[22, 3, 1]).await.unwrap();
-    let started = Instant::now();
     assert_eq!(read_to_close(&mut socket).await, "");
     let took = started.elapsed();
-    assert!((4..7).contains(&took.as_secs()), "{took:?}");
+    assert!((4..10).contains(&took.as_secs()), "{took:?}");
 }

@@ -27,6 +27,7 @@ use api::{GroupId, RequestId, Verdict};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use crate::world::{Rows, World};
 use crate::{Received, Script};
@@ -37,6 +38,7 @@ pub struct Fake {
     world: Mutex<World>,
     plan: Mutex<VecDeque<Fault>>,
     calls: AtomicUsize,
+    resumed: Notify,
     /// The reason why the node is not ready, if it is not.
     pub unready: Mutex<Option<String>>,
     /// The status to report instead of the minimal default.
@@ -90,6 +92,8 @@ pub enum Fault {
     RunThenFail(RequestError),
     /// The call is delayed by this long.
     Slow(Duration),
+    /// The call waits for [`Fake::resume`].
+    Held,
     /// The call panics.
     Panic,
 }
@@ -103,6 +107,11 @@ impl Fake {
     /// Queues faults for the next calls, one per call.
     pub fn plan(&self, faults: impl IntoIterator<Item = Fault>) {
         self.plan.lock().extend(faults);
+    }
+
+    /// Lets one call with [`Fault::Held`] continue.
+    pub fn resume(&self) {
+        self.resumed.notify_one();
     }
 
     /// Clears the queued faults.
@@ -162,6 +171,10 @@ impl Fake {
             Fault::RunThenFail(failure) => Ok(Some(failure)),
             Fault::Slow(time) => {
                 tokio::time::sleep(time).await;
+                Ok(None)
+            }
+            Fault::Held => {
+                self.resumed.notified().await;
                 Ok(None)
             }
             Fault::Panic => panic!("planned"),
