@@ -15,6 +15,7 @@ mod certificates;
 mod cluster;
 mod coordination;
 mod endpoints;
+mod kv;
 mod names;
 mod release_0_2;
 mod release_0_3;
