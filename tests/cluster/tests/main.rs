@@ -54,6 +54,8 @@ mod import;
 #[cfg(test)]
 mod inspect;
 #[cfg(test)]
+mod library;
+#[cfg(test)]
 mod logs;
 #[cfg(test)]
 mod losses;
