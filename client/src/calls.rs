@@ -23,9 +23,8 @@ pub(crate) const STALE: &str = "stale";
 /// Cloning is cheap. Clones share their connections and their retry budget, so create one client
 /// and clone it for each task.
 ///
-/// Keys are 1 to 1,536 bytes long. Values must not be empty, and are limited to 1 MiB by default
-/// (see [`Client::limits`]). Both are text; use a [`Stream`](crate::stream::Stream) for other
-/// bytes. A collection is created by its first write, and a missing collection reads as empty.
+/// Read and write rows through [`Client::kv`], which takes any bytes. The client's own methods for
+/// rows, such as [`Client::put`], take only text, and no empty values.
 ///
 /// Unless its documentation says otherwise, a method retries temporary failures by itself, and a
 /// write takes effect at most once per call. Methods list only the errors that are specific to
@@ -99,7 +98,7 @@ impl Client {
     ///
     /// This affects [`Self::get`], [`Self::get_value`], [`Self::locate`], [`Self::range`],
     /// [`Self::range_by_key`], [`Self::find`], [`Self::entry`], [`Self::entries`] and
-    /// [`Self::count`]. Writes work as usual.
+    /// [`Self::count`], and the reads of [`Self::kv`]. Writes work as usual.
     #[must_use]
     pub fn stale(&self) -> Self {
         Self { stale: true, ..self.clone() }
@@ -313,7 +312,7 @@ impl Client {
     /// # Errors
     ///
     /// Returns [`Error::Rejected`] with the code `not_text` if the value is not UTF-8. Read such a
-    /// row with [`Stream::get`](crate::stream::Stream::get).
+    /// row with [`Self::kv`].
     pub async fn get(&self, collection: &str, key: &str) -> Result<Option<Row>, Error> {
         let payload = Payload { key: Some(key), ..Payload::default() };
         Ok(self.read("get", collection, payload).await?.row())
@@ -365,7 +364,7 @@ impl Client {
     /// # Errors
     ///
     /// Returns [`Error::Rejected`] with the code `bad_cursor` if the cursor belongs to another
-    /// scan, or `not_text` if a row is not UTF-8. [`Self::pairs`] can read such rows.
+    /// scan, or `not_text` if a row is not UTF-8. [`Self::kv`] can read such rows.
     ///
     /// # Example
     ///

@@ -1,4 +1,4 @@
-//! Reads rows with their lifetimes and revisions, counts rows, and writes rows of any bytes.
+//! Rows with their lifetimes and revisions, and the methods of [`Client`] that return them.
 
 use std::time::Duration;
 

@@ -10,20 +10,20 @@
 //!     .endpoints(["https://localhost:8443", "https://localhost:8444"])
 //!     .ca_pem(&ca)
 //!     .build()?;
-//! client.put("users", "alice", "1").await?;
-//! let row = client.get("users", "alice").await?;
-//! assert_eq!(row.and_then(|row| row.value).as_deref(), Some("1"));
+//! let users = client.kv("users");
+//! users.put("alice", "1").await?;
+//! let row = users.get("alice").await?;
+//! assert!(row.is_some_and(|row| row.value == "1"));
 //! # Ok(())
 //! # }
 //! ```
 //!
 //! # Overview
 //!
-//! * [`Client`] reads and writes rows whose keys and values are text, with one HTTP request per
-//!   call.
-//! * [`stream::Stream`] sends thousands of calls a second over one gRPC connection. Its keys and
-//!   values may be any bytes.
-//! * [`Client::with_ttl`] writes rows that expire, and [`watch`] streams changes.
+//! * [`kv`] reads, writes and scans rows of any bytes, with conditions, TTLs and leases. Start
+//!   there. The crate's `examples` folder has complete programs.
+//! * [`stream::Stream`] sends thousands of calls a second over one gRPC connection.
+//! * [`watch`] streams changes, and [`Client::find`] searches by value.
 //! * [`txn`], [`lease`] and [`lock`] coordinate clients through an ordered collection, which
 //!   [`collections`] creates.
 //! * [`cluster`] inspects and changes nodes, groups and shards. [`auth`] manages roles, tokens and
@@ -35,6 +35,13 @@
 //! Any node serves any key, so the client does not need to know where a row is stored. It does
 //! learn which node leads a row's group and then prefers that node ([`leaders`]). This saves one
 //! hop and never changes a result.
+//!
+//! # Features
+//!
+//! Both features are on by default. Everything else works without them, and builds faster.
+//!
+//! * `grpc` provides the module [`stream`].
+//! * `passwords` provides [`auth::Password::hash`].
 //!
 //! # Errors and retries
 //!
