@@ -17,6 +17,9 @@
 //! # }
 //! ```
 
+mod attempt;
+mod list;
+
 use std::fmt;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
@@ -38,6 +41,8 @@ use crate::error::{Error, absent};
 use crate::feed::Feed;
 use crate::lease::{Lease, Loss, RETRY_PAUSE, State};
 use crate::manage::RestRequest;
+
+pub use list::HeldLock;
 
 /// A lock that this client holds. Create it with [`Client::lock`] or [`Client::campaign`].
 ///

@@ -3,6 +3,8 @@
 //! The results are not merged, because the differences between nodes are what reveals a partition
 //! or a lagging replica. A proxy returns the status of whichever node it picks.
 
+mod relayed;
+
 pub use api::status::{
     AuthStatus, Diagnostics, ELECTIONS_WINDOW, GroupStatus, NodeStatus, PeerLatency, ReplicaState,
     ReplicaStatus, SnapshotStatus, Status, StorageStatus,
