@@ -43,6 +43,14 @@ async fn health_stats_and_the_console_are_served_through_the_proxy_without_a_quo
     let client = &proxy.client(Protocol::Http2);
     let all_report = |it: &Value| of_nodes(it, "/ready") == Value::from(vec![true; 5]);
     wait(client, "/v1/health", |it| all_report(it) && it["spare"] == 2).await;
+    let status = format!("rdbctl status -o json -e {}", cluster.node(0).client.base());
+    let releases = Value::from(vec![env!("CARGO_PKG_VERSION"); 5]);
+    until("all nodes' releases through one endpoint", WAIT_MAX, async || {
+        let shown = cluster.shell_beside(&status).await.out;
+        let report = serde_json::from_str(&shown).map_err(|error| error.to_string())?;
+        if of_nodes(&report, "/release") == releases { Ok(()) } else { Err(shown) }
+    })
+    .await;
     cluster.node(1).client.ok(&Command::put_key("c", "k", "v")).await;
     wait(client, "/v1/stats", |it| of_nodes(it, "/stats/requests")[1].as_u64() >= Some(1)).await;
 

@@ -1,6 +1,6 @@
 //! `rdbctl status`: shows the state of the cluster and its problems on one screen.
 //!
-//! It fetches the status of every endpoint, and [`api::health`] merges them into a [`report`] and
+//! It fetches the status of every node, and [`api::health`] merges them into a [`report`] and
 //! finds its problems. [`screen`] formats both, and [`list`] shows only the nodes or the groups.
 
 pub(super) mod list;
@@ -33,7 +33,10 @@ pub(super) const NO_STATUS: &str = "no endpoint returned a status";
   rdbctl status
   rdbctl status -e localhost:8443,localhost:8444,localhost:8445
   rdbctl status --watch                   refresh every second until Ctrl-C
-  rdbctl status --check -o json           exit with code 10 if there is a problem")]
+  rdbctl status --check -o json           exit with code 10 if there is a problem
+
+One endpoint is enough, because it asks the other nodes. With several, the report also covers both
+sides of a partition. A `?` stands for a value that no node has reported.")]
 pub(super) struct StatusArgs {
     /// Exit with code 10 if there is a problem.
     #[arg(long, conflicts_with = "watch")]
@@ -49,7 +52,8 @@ pub(super) async fn run(
     let format = connection.format();
     if args.refresh.watch {
         let render = async || {
-            let report = report::diagnosed(connection.client.diagnose().await);
+            let report =
+                report::of_cluster(&connection.client, connection.client.diagnose().await).await;
             screen::render(&report, &health::problems(&report), format)
         };
         return refresh::repeat(&args.refresh, render).await;
@@ -78,7 +82,7 @@ async fn fetch_report(connection: &Connection) -> Result<Report, CommandError> {
             }
             return Err(failure);
         }
-        let report = report::diagnosed(seen);
+        let report = report::of_cluster(&connection.client, seen).await;
         if is_last || !report.may_miss_a_failure() {
             return Ok(report);
         }

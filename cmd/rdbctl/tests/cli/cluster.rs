@@ -21,12 +21,13 @@ fn nodes_and_groups_are_lists_of_their_own() {
     servers.knows(whole());
     let (code, out, err) = ran(&["nodes", "-e", &servers.endpoints], b"");
     let expected = "\
-NODE  ID  READY      REACHABLE  LEADS  LAG  LOG      FREE     REASON
-n0    1   yes        yes        0,1    0    3.0 MiB  5.0 GiB
-n1    2   not asked  yes        -      0    -        -
-n2    3   not asked  yes        -      0    -        -
+NODE  ID  READY  REACHABLE  LEADS  LAG  LOG      FREE     RELEASE  REASON
+n0    1   yes    yes        0,1    0    3.0 MiB  5.0 GiB  VERSION
+n1    2   ?      yes        -      0    -        -        -
+n2    3   ?      yes        -      0    -        -        -
 ";
-    assert_eq!((code, &*out, &*err), (0, expected, ""));
+    let expected = expected.replace("VERSION", env!("CARGO_PKG_VERSION"));
+    assert_eq!((code, &*out, &*err), (0, &*expected, ""));
     let (code, out, _) = ran(&["groups", "-o", "plain", "-e", &servers.endpoints], b"");
     let expected = "\
 0 (meta)\tn0\t1\t9\t9\t0\t3 of 3\t4194304\t-

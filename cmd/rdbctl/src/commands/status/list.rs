@@ -6,14 +6,14 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::fetch_report;
-use super::screen::{free_size, group_table, log_size, reachable, ready};
+use super::screen::{free_size, group_table, log_size, reachable, ready, release};
 use crate::context::Connection;
 use crate::error::CommandError;
 use crate::flags::OutputFormat;
 use crate::output::Output;
 use crate::table::{Table, or_dash};
 
-/// List the nodes with their readiness, lag and disk space.
+/// List the nodes with their readiness, lag, disk space and release.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl nodes
@@ -60,21 +60,27 @@ impl<'r> NodeSummary<'r> {
 /// Formats the nodes, sorted by name.
 fn nodes(report: &Report, format: OutputFormat) -> String {
     let members: Vec<_> = report.nodes.iter().map(|node| NodeSummary::of(node, report)).collect();
-    let state = ["NODE", "ID", "READY", "REACHABLE", "LEADS", "LAG"];
-    let mut table = Table::new(state.into_iter().chain(["LOG", "FREE", "REASON"]));
+    let state = ["NODE", "ID", "READY", "REACHABLE", "LEADS", "LAG", "LOG", "FREE"];
+    // Scripts rely on the positions of the plain format's fields.
+    let is_table = format == OutputFormat::Table;
+    let columns = state.into_iter().chain(is_table.then_some("RELEASE"));
+    let mut table = Table::new(columns.chain(["REASON"]));
     for NodeSummary { node, leads, lag } in &members {
         let leads: Vec<_> = leads.iter().map(ToString::to_string).collect();
-        table.add([
+        let lag = lag.filter(|_| node.reachable || !is_table);
+        let mut cells = vec![
             node.name.clone(),
             or_dash((node.node_id > 0).then_some(node.node_id)),
-            ready(node).to_owned(),
+            ready(node, format).to_owned(),
             reachable(node).to_owned(),
             or_dash((!leads.is_empty()).then(|| leads.join(","))),
             lag.map_or("?".to_owned(), |lag| lag.to_string()),
             log_size(node, format),
             free_size(node, format),
-            node.reason.clone().unwrap_or_default(),
-        ]);
+        ];
+        cells.extend(is_table.then(|| release(node)));
+        cells.push(node.reason.clone().unwrap_or_default());
+        table.add(cells);
     }
     table.render(format, || members.iter().map(object).collect())
 }

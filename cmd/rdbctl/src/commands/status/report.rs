@@ -1,7 +1,8 @@
 //! Builds a report from the responses of the endpoints.
 
 use api::health::{EndpointResponse, Report};
-use client::status::{Diagnostics, Seen};
+use client::Client;
+use client::status::{Diagnostics, Seen, Status};
 
 use crate::admin::progress::resharding_left;
 use crate::error::error_reason;
@@ -20,6 +21,34 @@ pub(crate) fn diagnosed(responses: Vec<(Seen, Diagnostics)>) -> Report {
             diagnostics,
         });
     Report::of(responses.collect())
+}
+
+/// Merges the endpoints' responses, and fetches the statuses of the other nodes through them.
+pub(super) async fn of_cluster(client: &Client, responses: Vec<(Seen, Diagnostics)>) -> Report {
+    let direct = diagnosed(responses.clone());
+    if direct.nodes.iter().all(|node| node.ready.is_some() || !node.reachable) {
+        return direct;
+    }
+    with_relayed(&direct.cluster_id, responses, client.relayed_statuses().await)
+}
+
+/// Merges the responses with the relayed statuses of one cluster. Those are newer, so they replace
+/// a node's direct response, which would seem to lag.
+pub(super) fn with_relayed(
+    cluster_id: &str,
+    mut responses: Vec<(Seen, Diagnostics)>,
+    relayed: Vec<(Status, Diagnostics)>,
+) -> Report {
+    let endpoints = responses.len();
+    for (status, diagnostics) in relayed {
+        if status.cluster_id == cluster_id {
+            responses
+                .push((Seen { endpoint: status.node.clone(), status: Ok(status) }, diagnostics));
+        }
+    }
+    let mut report = diagnosed(responses);
+    report.endpoints.truncate(endpoints);
+    report
 }
 
 /// Summarizes the pending group changes and shard moves on one line.

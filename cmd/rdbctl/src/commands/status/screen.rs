@@ -3,6 +3,8 @@
 //! The table format fits about 100 columns. It has a table of nodes with one lag column per group,
 //! a table of groups, and a table of round trips. The JSON formats have the whole report.
 
+use std::collections::BTreeSet;
+
 use api::health::{ClusterProblem, GroupHealth, NodeHealth, Notice, Report, notices, summary};
 use client::cluster::{GroupState, Step, Transfer};
 use client::status::PeerLatency;
@@ -63,12 +65,23 @@ fn screen(report: &Report, problems: &[ClusterProblem]) -> String {
     if report.nodes.iter().any(|node| !node.peers.is_empty()) {
         text += &format!("\nround trip / clock offset, in ms:\n{}", peer_table(report).aligned());
     }
-    for problem in problems {
-        let (what, hint) = (escape_field(&problem.what), escape_field(&problem.hint));
-        text += &format!("\nproblem: {what}\n   hint: {hint}\n");
-    }
+    text += &problem_list(problems);
     for Notice { message, .. } in notices(report) {
         text += &format!("\nwarning: {}\n", escape_field(&message));
+    }
+    text
+}
+
+/// Lists the problems. Each group may report the same thing, so those with one hint share it.
+fn problem_list(problems: &[ClusterProblem]) -> String {
+    let mut text = String::new();
+    let mut hints = BTreeSet::new();
+    for first in problems.iter().filter(|problem| hints.insert(problem.hint.clone())) {
+        text += &format!("\nproblem: {}\n", escape_field(&first.what));
+        for other in problems.iter().filter(|other| other.hint == first.hint).skip(1) {
+            text += &format!("         {}\n", escape_field(&other.what));
+        }
+        text += &format!("   hint: {}\n", escape_field(&first.hint));
     }
     text
 }
@@ -85,7 +98,7 @@ fn cluster_line(report: &Report) -> String {
 
 fn node_table(report: &Report) -> Table {
     let lagging = || report.groups.iter().take(LAG_COLUMNS_MAX);
-    let columns = ["NODE", "ID", "READY", "REACHABLE", "LOG", "FREE"].map(str::to_owned);
+    let columns = ["NODE", "ID", "READY", "REACHABLE", "LOG", "FREE", "RELEASE"].map(str::to_owned);
     let lags = lagging().map(|group| format!("LAG {}", group.gid));
     let has_states = report.nodes.iter().any(|node| node.state.is_some());
     let state = has_states.then(|| "STATE".to_owned());
@@ -94,10 +107,11 @@ fn node_table(report: &Report) -> Table {
         let cells = [
             node.name.clone(),
             or_dash((node.node_id > 0).then_some(node.node_id)),
-            ready(node).to_owned(),
+            ready(node, OutputFormat::Table).to_owned(),
             reachable(node).to_owned(),
             log_size(node, OutputFormat::Table),
             free_size(node, OutputFormat::Table),
+            release(node),
         ];
         let role = if node.controller { ", controller" } else { "" };
         let state = has_states.then(|| or_dash(node.state) + role);
@@ -124,12 +138,19 @@ fn round_trip_ms(latency: &PeerLatency) -> String {
     format!("{:.1}", latency.round_trip().as_secs_f64() * 1e3)
 }
 
-pub(super) fn ready(node: &NodeHealth) -> &'static str {
+pub(super) fn ready(node: &NodeHealth, format: OutputFormat) -> &'static str {
     match node.ready {
         Some(true) => "yes",
         Some(false) => "no",
-        None => "not asked",
+        // Scripts know this value from earlier releases.
+        None if format == OutputFormat::Plain => "not asked",
+        None => "?",
     }
+}
+
+/// Formats a node's release. A status that names none comes from a release before 0.4.
+pub(super) fn release(node: &NodeHealth) -> String {
+    or_dash(node.release.as_deref().or(node.ready.map(|_| "<0.4")))
 }
 
 pub(super) fn reachable(node: &NodeHealth) -> &'static str {
@@ -150,11 +171,13 @@ pub(super) fn free_size(node: &NodeHealth, format: OutputFormat) -> String {
     or_dash(node.storage.map(|storage| shown(storage.free_bytes, format)))
 }
 
-/// Formats the lag of a node in a group: `-` if it has no replica, `?` if no response has the lag.
+/// Formats the lag of a node in a group: `-` if it has no replica, `?` if that is down or unknown.
 fn lag(group: &GroupHealth, node: &NodeHealth) -> String {
     match group.replicas.iter().rfind(|replica| replica.node == node.name) {
         None => "-".to_owned(),
-        Some(replica) => replica.lag.map_or("?".to_owned(), |lag| lag.to_string()),
+        Some(replica) => {
+            replica.lag.filter(|_| replica.up).map_or("?".to_owned(), |lag| lag.to_string())
+        }
     }
 }
 
@@ -210,12 +233,15 @@ fn plain(report: &Report, problems: &[ClusterProblem]) -> String {
             "node".to_owned(),
             node.name.clone(),
             node.node_id.to_string(),
-            ready(node).to_owned(),
+            ready(node, OutputFormat::Plain).to_owned(),
             reachable(node).to_owned(),
             log_size(node, OutputFormat::Plain),
             free_size(node, OutputFormat::Plain),
         ]);
         lines.extend(node.state.map(|it| vec!["state".into(), node.name.clone(), it.to_string()]));
+        if let Some(release) = &node.release {
+            lines.push(vec!["release".to_owned(), node.name.clone(), release.clone()]);
+        }
         lines.extend(node.controller.then(|| vec!["controller".to_owned(), node.name.clone()]));
         for (peer, latency) in &node.peers {
             let (from, offset) = (node.name.clone(), latency.clock_offset_ms.to_string());

@@ -100,10 +100,10 @@ fn a_healthy_cluster_is_one_screen() {
 cluster c1: 3 nodes, 2 groups, 1024 shards
 healthy; tolerates the loss of 1 more node
 
-NODE  ID  READY  REACHABLE  LOG       FREE     LAG 0  LAG 1
-a     1   yes    yes        70.0 MiB  5.0 GiB  0      0
-b     2   yes    yes        70.0 MiB  5.0 GiB  0      2
-c     3   yes    yes        70.0 MiB  5.0 GiB  0      0
+NODE  ID  READY  REACHABLE  LOG       FREE     RELEASE  LAG 0  LAG 1
+a     1   yes    yes        70.0 MiB  5.0 GiB  <0.4     0      0
+b     2   yes    yes        70.0 MiB  5.0 GiB  <0.4     0      2
+c     3   yes    yes        70.0 MiB  5.0 GiB  <0.4     0      0
 
 GROUP     LEADER  TERM  COMMITTED  APPLIED  SHARDS  REPLICAS  SIZE     SNAPSHOT
 0 (meta)  a       2     10         10       0       3 of 3    1.2 MiB  -
@@ -119,19 +119,17 @@ fn a_node_that_is_gone_is_the_first_thing_one_reads() {
 cluster c1: 3 nodes, 2 groups, 1024 shards
 4 problems; tolerates no further loss
 
-NODE  ID  READY      REACHABLE  LOG       FREE     LAG 0  LAG 1
-a     1   yes        yes        70.0 MiB  5.0 GiB  0      0
-b     2   yes        yes        70.0 MiB  5.0 GiB  0      0
-c     3   not asked  no         -         -        0      0
+NODE  ID  READY  REACHABLE  LOG       FREE     RELEASE  LAG 0  LAG 1
+a     1   yes    yes        70.0 MiB  5.0 GiB  <0.4     0      0
+b     2   yes    yes        70.0 MiB  5.0 GiB  <0.4     0      0
+c     3   ?      no         -         -        -        ?      ?
 
 GROUP     LEADER  TERM  COMMITTED  APPLIED  SHARDS  REPLICAS  SIZE     SNAPSHOT
 0 (meta)  a       2     10         10       0       2 of 3    1.2 MiB  -
 1         a       2     99         99       1024    2 of 3    1.2 MiB  40
 
 problem: group 0 loses its majority if one of its 2 live replicas fails
-   hint: start these nodes: c
-
-problem: group 1 loses its majority if one of its 2 live replicas fails
+         group 1 loses its majority if one of its 2 live replicas fails
    hint: start these nodes: c
 
 problem: c is not reachable
@@ -254,7 +252,10 @@ fn sizes_that_an_older_node_omits_are_shown_as_dashes() {
         (group.state_bytes, group.snapshot) = (None, None);
     }
     let text = shown(&[seen(older)], OutputFormat::Table);
-    assert!(text.contains("\na     1   yes        yes        -    -     0      0\n"), "{text}");
+    assert!(
+        text.contains("\na     1   yes    yes        -    -     <0.4     0      0\n"),
+        "{text}"
+    );
     assert!(text.contains("3 of 3    -     -\n"), "{text}");
 }
 
@@ -396,11 +397,11 @@ fn a_spare_shows_all_groups_and_adds_no_tolerance() {
 cluster c1: 4 nodes, 2 groups, 1024 shards
 healthy; tolerates the loss of 1 more node
 
-NODE  ID  READY      REACHABLE  LOG       FREE     LAG 0  LAG 1  STATE
-a     1   not asked  yes        -         -        ?      ?      active
-b     2   not asked  yes        -         -        ?      ?      active
-c     3   not asked  yes        -         -        ?      ?      active
-d     4   yes        yes        70.0 MiB  5.0 GiB  0      -      spare
+NODE  ID  READY  REACHABLE  LOG       FREE     RELEASE  LAG 0  LAG 1  STATE
+a     1   ?      yes        -         -        -        ?      ?      active
+b     2   ?      yes        -         -        -        ?      ?      active
+c     3   ?      yes        -         -        -        ?      ?      active
+d     4   yes    yes        70.0 MiB  5.0 GiB  <0.4     0      -      spare
 
 GROUP     LEADER  TERM  COMMITTED  APPLIED  SHARDS  REPLICAS           SIZE     SNAPSHOT
 0 (meta)  a       2     9000       9000     0       3 of 3, 1 learner  2.0 MiB  -
@@ -571,4 +572,28 @@ fn an_etcd_port_with_different_collections_is_a_problem_but_a_missing_one_is_not
     let what = r#"etcd port 2381 serves different collections: "events" on a, c; "jobs" on b"#;
     assert_eq!(problem.what, what);
     assert!(problem.hint.contains("etcd.listen"), "{problem:?}");
+}
+
+#[test]
+fn relayed_statuses_complete_the_report_but_are_not_endpoints() {
+    let mut diagnostics = Diagnostics::default();
+    diagnostics.release = Some("1.2.3".to_owned());
+    let direct = vec![(seen(status("a", &NAMES, 9)), diagnostics.clone())];
+    let mut relayed = NAMES.map(|me| (status(me, &NAMES, 9_000), diagnostics.clone())).to_vec();
+    let foreign = Status { cluster_id: "c2".to_owned(), ..status("c", &[], 1) };
+    relayed.extend(vec![(foreign, Diagnostics::default()); 5]);
+    let report = report::with_relayed("c1", direct, relayed);
+    assert_eq!(problems(&report), []);
+    assert_eq!(report.endpoints.len(), 1);
+    let table = render(&report, &[], OutputFormat::Table);
+    assert_eq!(table.matches("yes        70.0 MiB  5.0 GiB  1.2.3").count(), 3, "{table}");
+}
+
+#[test]
+fn a_hashed_etcd_store_is_one_problem() {
+    let mut diagnostics = Diagnostics::default();
+    diagnostics.hashed_etcd_stores.insert("etcd".to_owned());
+    let seen = NAMES.map(|me| (knowing(me, &overview()), diagnostics.clone()));
+    let [problem] = &problems(&report::diagnosed(seen.into()))[..] else { panic!() };
+    assert!(problem.what.contains(r#""etcd", because it is hashed"#), "{problem:?}");
 }
