@@ -110,6 +110,12 @@ impl<'s> Sink<'s> {
         let format = match self.options.format {
             Some(format) => format,
             None if json::starts(sample.bytes()) => json::detect(&mut sample)?,
+            None if self.options.csv == CsvOptions::default()
+                && json::starts_after_comment(sample.bytes()) =>
+            {
+                let cause = "JSON cannot start with a comment or a code fence; remove it";
+                return Err(at_line(1, cause));
+            }
             None => InputFormat::Csv,
         };
         if format == InputFormat::Csv {

@@ -214,12 +214,13 @@ impl ImportRun<'_> {
         let stored = self.stored;
         let next = if failure.hint.is_empty() { "" } else { "fix the cause and " };
         let next = format!("{next}continue with --skip {stored}");
+        let rows = if stored == 1 { "1 row is".to_owned() } else { format!("{stored} rows are") };
         let state = match (stored - self.args.skip, self.has_sent_more) {
             _ if self.args.dry_run => "nothing was written".to_owned(),
-            (_, true) => format!("{stored} rows are stored, and perhaps some more; {next}"),
+            (_, true) => format!("{rows} stored, and perhaps some more; {next}"),
             (0, false) if stored == 0 => "0 rows are stored".to_owned(),
             (0, false) => format!("this run stored 0 rows; {next}"),
-            (_, false) => format!("{stored} rows are stored; {next}"),
+            (_, false) => format!("{rows} stored; {next}"),
         };
         let hint = match failure.hint.as_str() {
             "" => state,

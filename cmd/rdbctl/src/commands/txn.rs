@@ -1,6 +1,6 @@
 //! `rdbctl txn`: runs a transaction from a JSON file.
 
-use std::io::Read;
+use std::io::{self, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 
 use api::limits::{BODY_BYTES_PER_VALUE_BYTE, TXN_BYTES_MAX};
@@ -23,21 +23,29 @@ use crate::table::Table;
   rdbctl txn jobs claim.json
   echo '{"compare": [{"key": "a", "version": 7}],
          "then": [{"put": {"key": "a", "value": "2"}}, {"delete": {"prefix": "tmp/"}}],
-         "else": [{"get": {"key": "a"}}]}' | rdbctl txn jobs - -o json
+         "else": [{"get": {"key": "a"}}]}' | rdbctl txn jobs -o json
 
 If all comparisons hold, the operations in `then` run atomically; otherwise those in `else` do.
 The operations are get, range, put, append, increment, delete and txn."#)]
 pub(super) struct TxnArgs {
     /// Collection name; created as ordered if it does not exist.
     collection: String,
-    /// JSON file with the transaction, or `-` for stdin.
-    file: PathBuf,
+    /// JSON file with the transaction, or `-` for stdin. The default is stdin, unless that is a
+    /// terminal.
+    file: Option<PathBuf>,
     #[command(flatten)]
     idempotency: IdempotencyFlags,
 }
 
 pub(super) fn run(context: Context, args: &TxnArgs) -> Result<Output, CommandError> {
-    let txn = read(&args.file)?;
+    let txn = match &args.file {
+        Some(file) => read(file)?,
+        None if io::stdin().is_terminal() => {
+            let hint = "give a JSON file, or pipe one in; `rdbctl txn --help` has an example";
+            return Err(usage("the transaction is missing".to_owned(), hint));
+        }
+        None => read(Path::new(input::STDIN))?,
+    };
     let connection = context.connect()?;
     block_on(async {
         let writer = Writer::new(&connection.client, &args.idempotency);

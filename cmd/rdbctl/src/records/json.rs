@@ -19,7 +19,7 @@ use serde_json::value::RawValue;
 use super::InputFormat::{self, Consul, Etcd, Jsonl, Object};
 use super::{NOT_UTF8, Sink, at_line, decode, quoted};
 use crate::entry::millis;
-pub(super) use detect::{detect, starts};
+pub(super) use detect::{detect, starts, starts_after_comment};
 use fields::{CONSUL_API, ETCD_RESPONSE, ETCD_ROW, Fields, ROW, Shape};
 use meter::Meter;
 
@@ -217,7 +217,12 @@ impl JsonReader<'_, '_> {
         let (key, value) =
             (decode(&key, key_encoding, "key")?, decode(&value, value_encoding, "value")?);
         let ttl_ms = fields.text("ttl_ms")?.map(|text| {
-            let ms = text.parse().ok().filter(|ms| (1..=TTL_MS_MAX).contains(ms));
+            // Tools that keep numbers as floats write a whole one as `1000.0`.
+            let ms = match text.split_once('.') {
+                Some((whole, fraction)) if fraction.bytes().all(|digit| digit == b'0') => whole,
+                _ => &*text,
+            };
+            let ms = ms.parse().ok().filter(|ms| (1..=TTL_MS_MAX).contains(ms));
             ms.ok_or_else(|| format!("ttl_ms must be an integer from 1 to {TTL_MS_MAX}"))
         });
         let collection = collection.unwrap_or_default();

@@ -334,3 +334,20 @@ fn an_etcd_dump_with_a_repeated_field_is_rejected() {
         fails(dump, "--format etcd", cause);
     }
 }
+
+#[test]
+fn a_ttl_may_have_a_fraction_of_zero() {
+    let row = |ttl: &str| format!(r#"{{"key":"a","value":"1","ttl_ms":{ttl}}}"#);
+    assert_eq!(read(row("3600000.0").as_bytes(), "").records[0].ttl_ms, Some(3_600_000));
+    for inexact in ["1.5", "1.0e3"] {
+        fails(row(inexact), "", "ttl_ms must be an integer");
+    }
+}
+
+#[test]
+fn json_after_a_comment_is_not_read_as_csv() {
+    for comment in ["# users", "// users\n", "```json"] {
+        let file = format!("{comment}\n{}", r#"{"key":"a","value":"1"}"#);
+        fails(file, "", "cannot start with a comment");
+    }
+}

@@ -114,7 +114,7 @@ fn a_transaction_file_that_is_ambiguous_or_not_json_is_never_sent() {
         (r#"{"then": [{"delete": {"key": "a", "key": "b"}}]}"#, "duplicate field `key`"),
         ("// transfer\n{}", "without comments"),
     ] {
-        let (code, _, err) = ran(&["txn", "c", "-", "-e", &unused_address()], file.as_bytes());
+        let (code, _, err) = ran(&["txn", "c", "-e", &unused_address()], file.as_bytes());
         assert!(code == 2 && err.contains(cause), "{code}: {err}");
     }
 }

@@ -167,8 +167,7 @@ impl Source {
             }
             if record.value.len() > limit {
                 is_over_limit = true;
-                let (key, size) =
-                    (escape_field(&String::from_utf8_lossy(&record.key)), record.value.len());
+                let (key, size) = (escape_field(&record.key), record.value.len());
                 return Err(format!(
                     "the value of `{key}` has {size} bytes, and the cluster allows {limit}"
                 ));

@@ -120,7 +120,7 @@ fn last_of_each_key(batch: &[Record]) -> VecDeque<(usize, &Record)> {
 
 fn failure_of(row: &Record, error: &Error) -> CommandError {
     let failure = CommandError::from_client(error, RequestKind::Read);
-    let name = escape_field(&format!("{}/{}", row.collection, String::from_utf8_lossy(&row.key)));
+    let name = format!("{}/{}", escape_field(&row.collection), escape_field(&row.key));
     CommandError {
         message: format!("line {}, row {name}: {}", row.line, failure.message),
         ..failure

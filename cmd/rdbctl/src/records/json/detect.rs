@@ -35,6 +35,14 @@ pub(in crate::records) fn starts(text: &[u8]) -> bool {
     matches!(rest.trim_ascii_start(), [] | [b'"' | b'{' | b'}' | b']', ..])
 }
 
+/// Whether the text starts like JSON once its leading comments and code fences are skipped.
+pub(in crate::records) fn starts_after_comment(text: &[u8]) -> bool {
+    let is_comment =
+        |line: &[u8]| ["#", "//", "/*", "```"].iter().any(|mark| line.starts_with(mark.as_bytes()));
+    let mut lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
+    lines.find(|line| !line.is_empty() && !is_comment(line)).is_some_and(starts)
+}
+
 pub(in crate::records) fn detect(sample: &mut Sample<'_>) -> Result<InputFormat, String> {
     let blank = sample.bytes().iter().take_while(|byte| byte.is_ascii_whitespace());
     let line = blank.filter(|byte| **byte == b'\n').count() as u64 + 1;
