@@ -24,6 +24,7 @@ mod kv;
 mod leaders;
 mod lease;
 mod lock;
+mod locks;
 mod man;
 mod map;
 mod moves;
@@ -88,6 +89,7 @@ enum Command {
     #[command(subcommand)]
     Lease(lease::LeaseCommand),
     Lock(lock::LockArgs),
+    Locks(locks::LocksArgs),
     Elect(elect::ElectArgs),
     #[command(subcommand)]
     Collections(collections::CollectionsCommand),
@@ -137,6 +139,7 @@ impl Cli {
             Command::Watch(args) => block_on(watch::run(&context.connect()?, &args)),
             Command::Lease(command) => block_on(lease::run(&context.connect()?, &command)),
             Command::Lock(args) => lock::run(&context.connect()?, &args),
+            Command::Locks(args) => block_on(locks::run(&context.connect()?, &args)),
             Command::Elect(args) => block_on(elect::run(&context.connect()?, &args)),
             Command::Collections(command) => {
                 block_on(collections::run(&context.connect()?, &command))

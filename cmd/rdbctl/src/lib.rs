@@ -32,6 +32,7 @@ mod help;
 mod idempotency;
 mod input;
 mod job;
+mod missing;
 mod output;
 pub mod records;
 mod refresh;

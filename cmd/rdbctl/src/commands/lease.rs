@@ -8,13 +8,13 @@ use client::lease::{Details, Grant, Status};
 use serde_json::json;
 
 use crate::context::Connection;
-use crate::entry::{encode, lossy};
+use crate::entry::encode;
 use crate::error::{CommandError, lost, read_error};
 use crate::flags::OutputFormat;
 use crate::idempotency::{IdempotencyFlags, Writer};
-use crate::output::Output;
+use crate::output::{self, Output};
 use crate::table::{Table, plain_line};
-use crate::value;
+use crate::{missing, value};
 
 /// Grant, renew, inspect or revoke leases. When a lease ends, its rows are deleted.
 #[derive(Debug, Subcommand)]
@@ -73,11 +73,17 @@ pub(super) async fn run(
     connection: &Connection,
     command: &LeaseCommand,
 ) -> Result<Output, CommandError> {
-    let (client, format) = (&connection.client, connection.format());
+    let client = &connection.client;
+    let format = connection.format();
+    let mut note = None;
     let text = match command {
         LeaseCommand::Grant { collection, ttl, idempotency } => {
+            note = missing::creation_note(connection, collection).await;
             let writer = Writer::new(client, idempotency);
             let grant = writer.check(writer.client.grant_lease(collection, *ttl).await)?;
+            if let Some(warning) = mistaken_ttl(collection, *ttl) {
+                output::note(warning);
+            }
             granted(grant, connection.format_or(OutputFormat::Plain))
         }
         LeaseCommand::Renew { target: LeaseTarget { collection, id }, forever: false } => {
@@ -89,6 +95,9 @@ pub(super) async fn run(
         }
         LeaseCommand::List { collection } => {
             let leases = client.leases(collection).await.map_err(read_error)?;
+            if leases.is_empty() {
+                note = missing::note(connection, collection).await;
+            }
             table(&leases, format).render(format, || leases.iter().map(|it| json!(it)).collect())
         }
         LeaseCommand::Show(LeaseTarget { collection, id }) => {
@@ -105,7 +114,19 @@ pub(super) async fn run(
             }
         }
     };
-    Ok(text.into())
+    Ok(Output { note, ..text.into() })
+}
+
+/// Warns of a collection name that looks like a TTL, which is what etcdctl takes in its place.
+fn mistaken_ttl(collection: &str, ttl: Duration) -> Option<String> {
+    let unit = if collection.parse::<u64>().is_ok() { "s" } else { "" };
+    let meant = format!("{collection}{unit}");
+    cli::duration::parse(&meant)?;
+    Some(format!(
+        "warning: {collection} is the collection's name, and the lease's TTL is {}\n\
+         hint: to set the TTL, run `rdbctl lease grant COLLECTION --ttl {meant}`",
+        cli::duration::format(ttl)
+    ))
 }
 
 fn granted(grant: Grant, format: OutputFormat) -> String {
@@ -131,7 +152,7 @@ fn table(leases: &[Status], format: OutputFormat) -> Table {
 
 fn details(details: &Details, format: OutputFormat) -> String {
     let Details { status, keys, .. } = details;
-    let lines = || keys.iter().map(|key| plain_line(&[lossy(key)])).collect::<String>();
+    let lines = || keys.iter().map(|key| plain_line(&[key])).collect::<String>();
     match format {
         OutputFormat::Table => format!("{}\nKEY\n{}", table(&[*status], format).aligned(), lines()),
         OutputFormat::Plain => table(&[*status], format).plain() + &lines(),
@@ -147,10 +168,29 @@ fn details(details: &Details, format: OutputFormat) -> String {
     }
 }
 
-/// Formats milliseconds with a unit in a table, and as an exact number otherwise.
+/// Formats milliseconds as seconds in a table, and as an exact number otherwise.
 fn time(ms: u64, format: OutputFormat) -> String {
     match format {
-        OutputFormat::Table => cli::duration::format(Duration::from_millis(ms)),
+        OutputFormat::Table => format!("{}.{}s", ms / 1000, ms % 1000 / 100),
         OutputFormat::Plain | OutputFormat::Json | OutputFormat::Ndjson => ms.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_collection_that_looks_like_a_ttl_gets_the_intended_command() {
+        let warning = |name| mistaken_ttl(name, Duration::from_secs(10));
+        assert!(warning("60").unwrap().ends_with("COLLECTION --ttl 60s`"));
+        assert!(warning("5m").unwrap().ends_with("COLLECTION --ttl 5m`"));
+        assert_eq!(warning("workers"), None);
+    }
+
+    #[test]
+    fn a_table_shows_all_durations_in_seconds() {
+        assert_eq!([60_000, 59_882].map(|ms| time(ms, OutputFormat::Table)), ["60.0s", "59.8s"]);
+        assert_eq!(time(59_882, OutputFormat::Plain), "59882");
     }
 }

@@ -1,5 +1,7 @@
 //! `rdbctl lock`: runs a command while it holds a lock.
 
+mod acquire;
+
 use std::ffi::OsString;
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -13,7 +15,7 @@ use futures::TryStreamExt;
 use tokio::time::sleep;
 
 use crate::context::Connection;
-use crate::error::{CommandError, RequestKind, failed, lost, usage};
+use crate::error::{CommandError, failed, lost, usage};
 use crate::exit::Exit;
 use crate::job::signals::Signals;
 use crate::job::{Job, JobOutcome};
@@ -30,11 +32,13 @@ const KILLED: &str = "the command was killed, and may have done only a part";
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl lock locks migration -- ./migrate.sh
+  rdbctl lock locks deploy --wait 30s -- ./deploy.sh
   rdbctl lock locks nightly --no-wait --ttl 30s -- sh -c 'report --fence $RDB_LOCK_TOKEN'
 
 Waiters get the lock in the order of their arrival. The command gets the fencing token in
 RDB_LOCK_TOKEN; every later holder gets a higher one. rdbctl forwards signals, releases the lock
 when the command and its children have ended, and exits with the command's exit code.
+The lock's value is rdbctl's host name and process id, which waiters and `rdbctl locks` show.
 
 If the lock is lost, rdbctl kills the command and its children with SIGKILL, and exits with code 6.
 They are also killed if rdbctl dies, or is suspended until the lock expires.")]
@@ -49,6 +53,10 @@ pub(super) struct LockArgs {
     /// Exit with code 6 if the lock is held, instead of waiting.
     #[arg(long)]
     no_wait: bool,
+    /// Exit with code 6 if the lock is still held after this time. The default is no limit.
+    #[arg(long, value_name = "DURATION", conflicts_with = "no_wait")]
+    #[arg(value_parser = value::duration)]
+    wait: Option<Duration>,
     /// Command to run, and its arguments.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<OsString>,
@@ -64,20 +72,8 @@ async fn lock_and_run(
     args: &LockArgs,
     mut signals: Signals,
 ) -> Result<Output, CommandError> {
-    let client = &connection.client;
-    let LockArgs { collection, name, ttl, .. } = args;
-    let acquired = match args.no_wait {
-        true => client.try_lock(collection, name, *ttl).await,
-        false => client.campaign_until(collection, name, b"", *ttl, signals.interrupt()).await,
-    };
-    let acquired = acquired.map_err(|error| CommandError::from_client(&error, RequestKind::Admin));
-    let lock = match acquired? {
-        Some(lock) => lock,
-        None if args.no_wait => {
-            let error = failed("another client holds the lock", "omit --no-wait to wait for it");
-            return Err(CommandError { exit: Exit::Conflict, ..error });
-        }
-        None => return Ok(Output { exit: Exit::Interrupted, ..Output::default() }),
+    let Some(lock) = acquire::acquire(connection, args, &mut signals).await? else {
+        return Ok(Output { exit: Exit::Interrupted, ..Output::default() });
     };
     let code = run_command(connection, args, &lock, signals).await;
     release(lock).await;

@@ -9,7 +9,7 @@ use rdbctl::flags::OutputFormat;
 use crate::process::ran;
 
 /// The top-level commands, in the order of the manual.
-const COMMANDS: [&str; 39] = [
+const COMMANDS: [&str; 40] = [
     "put",
     "get",
     "del",
@@ -24,6 +24,7 @@ const COMMANDS: [&str; 39] = [
     "watch",
     "lease",
     "lock",
+    "locks",
     "elect",
     "collections",
     "status",

@@ -87,6 +87,7 @@ async fn the_command_inherits_signal_settings_and_files_and_sets_the_exit_code()
     let (cluster, _) = one_node().await;
     let script = r#"
         lock='rdbctl lock c job --ttl 1h --'
+        rdbctl collections create c --ordered >/dev/null
         settings() { env $1 $2 env --list-signal-handling ls /proc/self/fd 2>&1 5</dev/null; }
         for flags in '' --ignore-signal=HUP,INT,TSTP --block-signal=TERM,CHLD,RTMIN; do
             settings "$flags" '' >expected

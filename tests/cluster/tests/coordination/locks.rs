@@ -88,6 +88,27 @@ async fn rdbctl_lock_runs_signals_and_kills_its_command() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn rdbctl_names_the_holder_of_a_lock() {
+    let (cluster, client) = one_node().await;
+    let script = "rdbctl lock c job --no-wait --ttl 1h -- rdbctl locks c -o json";
+    let listed: Value = cluster.shell(script).json();
+    assert_eq!(listed[0]["name"], "job");
+    assert!(listed[0]["value"].as_str().unwrap().contains(" pid "), "{listed}");
+
+    let _held = client.campaign("c", "job", b"alice", LONG).await.unwrap();
+    let script = "rdbctl lock c job --ttl 1h -- true 2>log & \
+                  until grep -q alice log; do sleep 0.1; done; kill $!; wait; cat log";
+    assert!(cluster.shell(script).ok().contains(r#"waiting: "alice" holds the lock"#));
+    let timed_out = cluster.shell("rdbctl lock c job --ttl 1h --wait 100ms -- true");
+    timed_out.fails(6, r#"timed out after 100ms: "alice" holds the lock"#);
+    assert_eq!(client.locks("c").await.unwrap()[0].waiting, 0);
+
+    client.put("c", "deploy/config", "1").await.unwrap();
+    let blocked = cluster.shell("rdbctl lock c deploy --ttl 1h --no-wait -- true");
+    blocked.fails(6, r#"the row "deploy/config" blocks the lock"#);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn rdbctl_stops_following_a_quiet_stream_when_its_reader_exits() {
     let (cluster, _) = one_node().await;
     cluster.shell("rdbctl collections create c --ordered && rdbctl put c k v").ok();
