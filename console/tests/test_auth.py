@@ -75,6 +75,15 @@ class Auth(ConsoleTest):
         self.cluster.json("DELETE", f"/v1/auth/tokens/{made['id']}")
         self.page.see("main", "Your token is no longer valid")
 
+    def test_roles_and_tokens_are_listed_and_filtered(self):
+        made = self.cluster.json("POST", "/v1/auth/tokens", {"role": "reader", "name": "batch"})
+        self.visit("access")
+        self.sign_in(self.cluster.token)
+        self.page.see("#roles", re.compile(r"reader\s+read on app under public/"))
+        self.page.see("#tokens", f"batch\treader\t{made['id']}")
+        self.page.fill("filter", "batch")
+        self.page.see_all("td strong", ["batch"])
+
     def test_the_audit_log_shows_the_newest_changes_first(self):
         for number in range(30):
             self.cluster.create(f"<i>{number}</i>")

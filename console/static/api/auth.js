@@ -1,4 +1,4 @@
-// Asks whether access control is on, checks a token, and reads the audit log.
+// Asks whether access control is on, checks a token, and reads roles, principals and the audit log.
 
 import { parse } from "../lib/json.js";
 import { connected, failedWith, json, send } from "./http.js";
@@ -12,6 +12,24 @@ import { connected, failedWith, json, send } from "./http.js";
  * @property {string} action
  * @property {Record<string, unknown> | null} detail
  */
+
+/** @typedef {{collection: string, prefix?: string, allow: string[]}} Rule */
+/** @typedef {"requests_per_second" | "bytes_per_second" | "queue_percent"} Limit */
+/** @typedef {{name: string, rules: Rule[], limits: {[limit in Limit]?: number | null}}} Role */
+
+/**
+ * @typedef {object} Token
+ * @property {string} id
+ * @property {string} name
+ * @property {string} role
+ * @property {number} created_ms
+ * @property {number | null} expires_ms
+ * @property {number | null} last_used_ms
+ */
+
+/** @typedef {{name: string, role: string, password_set_ms: number}} User */
+/** @typedef {{name: string, role: string, since_ms: number}} Certificate */
+/** @typedef {{roles: Role[], tokens: Token[], users: User[], certs: Certificate[]}} Access */
 
 const PAGE_RECORDS = 25;
 
@@ -37,6 +55,22 @@ export async function checkToken(secret) {
   } catch (error) {
     if (!failedWith(error, "forbidden")) throw error;
   }
+}
+
+/**
+ * @param {AbortSignal} signal
+ * @returns {Promise<Access>}
+ */
+export async function readAccess(signal) {
+  /** @param {string} list Its response has one field, with the same name. */
+  const read = (list) => json({ path: `/v1/auth/${list}`, signal });
+  // Behind a proxy, the request may reach a node of release 0.3.0, which has no users.
+  const users = read("users").catch((error) => {
+    if (failedWith(error, 404)) return { users: [] };
+    throw error;
+  });
+  const lists = await Promise.all([read("roles"), read("tokens"), users, read("certs")]);
+  return Object.assign({}, ...lists);
 }
 
 /**

@@ -55,15 +55,16 @@ export function table(items, keyOf, columns) {
  * @template Item
  * @param {Item[]} all
  * @param {string} noun
+ * @param {string} [parameter] Where the URL has the number of the page.
  */
-export function pageOf(all, noun) {
+export function pageOf(all, noun, parameter = "page") {
   const pages = Math.ceil(all.length / PAGE_ITEMS);
-  const page = Math.max(Math.min(Number(current().parameters.page) || 1, pages), 1);
+  const page = Math.max(Math.min(Number(current().parameters[parameter]) || 1, pages), 1);
   return {
     items: all.slice((page - 1) * PAGE_ITEMS, page * PAGE_ITEMS),
     footer: pager([count(all.length, noun), pages > 1 && `, page ${page} of ${pages}`], {
-      Previous: page > 1 && linkWith({ page: page - 1 }),
-      Next: page < pages && linkWith({ page: page + 1 }),
+      Previous: page > 1 && linkWith({ [parameter]: page - 1 }),
+      Next: page < pages && linkWith({ [parameter]: page + 1 }),
     }),
   };
 }

@@ -57,6 +57,11 @@ export function clock(ms) {
   return new Date(ms).toLocaleTimeString("en-GB");
 }
 
+/** @param {number} ms A time since 1970. */
+export function utcMinute(ms) {
+  return new Date(ms).toISOString().slice(0, 16).replace("T", " ");
+}
+
 /**
  * @param {string[]} items
  * @param {"conjunction" | "disjunction"} [type]

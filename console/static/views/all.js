@@ -1,5 +1,6 @@
 // Lists the views, in the order of the navigation bar.
 
+import { openAccess } from "./access/view.js";
 import { openData } from "./data/view.js";
 import { openLocks } from "./locks/view.js";
 import { openOperations } from "./operations/view.js";
@@ -25,4 +26,5 @@ export const VIEWS = [
   { name: "data", title: "Data", shortcut: "d", open: openData },
   { name: "locks", title: "Locks", shortcut: "l", open: openLocks },
   { name: "operations", title: "Operations", shortcut: "p", open: openOperations },
+  { name: "access", title: "Access", shortcut: "a", open: openAccess },
 ];

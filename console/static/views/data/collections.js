@@ -1,18 +1,18 @@
 // Lists the collections with their layouts and sizes, and creates new ones.
 
 import { createCollection, describe, listCollections } from "../../api/collections.js";
-import { button, field, filterInput, select } from "../../components/controls.js";
+import { button, field, select } from "../../components/controls.js";
 import { openDialog } from "../../components/dialog.js";
 import { writeFailure } from "../../components/failure.js";
 import { badge, emptyState, toast } from "../../components/messages.js";
 import { collectionName } from "../../components/name.js";
+import { filterText, nameFilter } from "../../components/name-filter.js";
 import { card, pageOf, pageTitle, table } from "../../components/page.js";
 import { resource } from "../../components/resource.js";
-import { fromText, toText } from "../../lib/bytes.js";
 import { h } from "../../lib/dom.js";
 import { NONE, number, size } from "../../lib/format.js";
 import { poll } from "../../lib/poll.js";
-import { amend, current, link, onParameters } from "../../lib/route.js";
+import { link, onParameters } from "../../lib/route.js";
 
 /** @import { Collection, Description } from "../../api/collections.js" */
 /** @import { Context } from "../../lib/route.js" */
@@ -57,13 +57,8 @@ export function openCollections({ signal }) {
     list.refresh();
   }
 
-  /** @param {string} text */
-  const applyFilter = (text) => amend({ filter: fromText(text), page: false });
-  const filter = filterInput("Filter by name", applyFilter, signal);
-  onParameters(signal, () => {
-    if (document.activeElement !== filter) filter.value = filterText();
-    list.redraw();
-  });
+  const filter = nameFilter("Filter by name", { page: false }, signal);
+  onParameters(signal, list.redraw);
   return [
     pageTitle(
       "Data",
@@ -72,10 +67,6 @@ export function openCollections({ signal }) {
     ),
     card({ id: "collections", title: "Collections", actions: filter }, content),
   ];
-}
-
-function filterText() {
-  return toText(current().parameters.filter ?? "") ?? "";
 }
 
 /**
