@@ -26,6 +26,8 @@ import { connected, failedWith, json, once, pathOf, send } from "./http.js";
  * @property {Bytes} key
  * @property {Bytes} value
  * @property {string} version
+ * @property {string | null} created The revision that created it, in an ordered collection.
+ * @property {string | null} writes The number of its writes, in an ordered collection.
  * @property {number | null} expiresAt When its TTL passes, by this computer's clock.
  * @property {string | null} lease
  * @property {string | null} shard
@@ -33,6 +35,7 @@ import { connected, failedWith, json, once, pathOf, send } from "./http.js";
  */
 
 /** @typedef {{ttl_ms?: number, lease?: string}} Lifetime */
+/** @typedef {{signal: AbortSignal, stale?: boolean, revision?: string}} ReadOptions */
 
 const PAGE_ENTRIES = 100;
 const KEY_BYTES_MAX = 1536;
@@ -80,12 +83,12 @@ function after({ key, folder }) {
  * Returns `null` if there is no such row.
  * @param {string} collection
  * @param {Bytes} key
- * @param {{signal: AbortSignal, stale?: boolean}} options
+ * @param {ReadOptions} options
  * @returns {Promise<Row | null>}
  */
-export async function getRow(collection, key, { signal, stale }) {
+export async function getRow(collection, key, { signal, stale, revision }) {
   try {
-    const query = { key, consistency: stale && "stale" };
+    const query = { key, revision, consistency: stale && "stale" };
     const response = await send({ path: pathOf("kv", collection), query, signal });
     const { headers } = response;
     const ttl = headers.get("Rdb-Ttl-Ms");
@@ -93,6 +96,8 @@ export async function getRow(collection, key, { signal, stale }) {
       collection,
       key,
       version: headers.get("Rdb-Version") ?? "",
+      created: headers.get("Rdb-Created"),
+      writes: headers.get("Rdb-Writes"),
       expiresAt: ttl === null ? null : Date.now() + Number(ttl),
       lease: headers.get("Rdb-Lease"),
       shard: headers.get("Rdb-Shard"),
@@ -103,6 +108,32 @@ export async function getRow(collection, key, { signal, stale }) {
     if (failedWith(error, "not_found")) return null;
     throw error;
   }
+}
+
+/**
+ * Reads up to 1,000 rows of an ordered collection in one request, and returns their values by key.
+ * It leaves out missing rows, and all rows if they are too large for one response.
+ * @param {string} collection
+ * @param {Bytes[]} keys
+ * @param {AbortSignal} signal
+ * @returns {Promise<Map<Bytes, Bytes>>}
+ */
+export async function getValues(collection, keys, signal) {
+  if (keys.length === 0) return new Map();
+  const gets = keys.map((key) => ({ get: { key: btoa(key), encoding: "base64" } }));
+  // biome-ignore lint/suspicious/noThenProperty: This is the name of a transaction's branch.
+  const body = JSON.stringify({ then: gets });
+  /** @type {{results?: {row: {key: string, value: string, encoding: string} | null}[]}} */
+  const { results = [] } = await json({
+    method: "POST",
+    path: pathOf("txn", collection),
+    body,
+    signal,
+  });
+  const rows = results.flatMap(({ row }) => row ?? []);
+  return new Map(
+    rows.map((row) => [fromJson(row.key, row.encoding), fromJson(row.value, row.encoding)]),
+  );
 }
 
 /**

@@ -1,12 +1,14 @@
-// Shows a key or a name so that every byte of it is visible.
+// Shows a key, a name or the start of a value so that every byte of it is visible.
 
-import { fromText, toHex, toText } from "../lib/bytes.js";
+import { fromText, toHex, toPlainText, toText } from "../lib/bytes.js";
 import { h } from "../lib/dom.js";
 
 /** @import { Bytes } from "../lib/bytes.js" */
 
 /** Control characters, and invisible ones such as those that reverse the text. */
 const INVISIBLE = /([\p{Cc}\p{Cf}\p{Zl}\p{Zp}]+)/u;
+
+const PREVIEW_BYTES = 120;
 
 /**
  * Shows what is not printable UTF-8 as `\xNN`, in a style that no printable text has.
@@ -24,4 +26,17 @@ export function keyName(bytes) {
 /** @param {string} name */
 export function collectionName(name) {
   return keyName(fromText(name));
+}
+
+/**
+ * Shows the start of a value, with a space for each line break and its indentation.
+ * @param {Bytes} value
+ */
+export function valuePreview(value) {
+  if (value === "") return h("span", "muted", "empty");
+  // A cut inside a UTF-8 character would make the text look binary.
+  const continuation = /^[\x80-\xbf]{0,3}/.exec(value.slice(PREVIEW_BYTES))?.[0] ?? "";
+  const start = value.slice(0, PREVIEW_BYTES) + continuation;
+  const line = toPlainText(start) === null ? start : start.replace(/\r?\n[ \t]*/g, " ");
+  return [keyName(line), start.length < value.length && "…"];
 }

@@ -10,10 +10,11 @@ import { keyName } from "../../components/name.js";
 import { folderOf } from "../../lib/bytes.js";
 import { h } from "../../lib/dom.js";
 import { amend } from "../../lib/route.js";
+import { announceWrite } from "../../lib/writes.js";
 import { bytesField } from "./bytes-field.js";
+import { WITHOUT_HISTORY } from "./history.js";
 import { lifetimeField } from "./lifetime-field.js";
 import { valueText } from "./value.js";
-import { announceWrite } from "./writes.js";
 
 /** @import { Row } from "../../api/rows.js" */
 /** @import { Bytes } from "../../lib/bytes.js" */
@@ -40,7 +41,7 @@ export function createRow(collection, folder) {
     },
     onSaved: () => {
       toast("Created the row.");
-      amend({ key: created, prefix: folderOf(created), start: false });
+      amend({ key: created, prefix: folderOf(created), start: false, ...WITHOUT_HISTORY });
       announceWrite();
     },
     onMismatch: async () => {

@@ -13,6 +13,7 @@ import { h, patch } from "../../lib/dom.js";
 import { count, duration } from "../../lib/format.js";
 import { latestOnly } from "../../lib/poll.js";
 import { amend, current, linkWith, onParameters } from "../../lib/route.js";
+import { WITHOUT_HISTORY } from "./history.js";
 
 /** @import { Entry } from "../../api/rows.js" */
 /** @import { Bytes } from "../../lib/bytes.js" */
@@ -29,7 +30,8 @@ export function offerStaleRead(error) {
 
 /** @param {Context} context */
 export function keyPane({ collection, signal }) {
-  const [path, layout] = [h("nav", { class: "path", "aria-label": "Prefix" }), h("div")];
+  const path = h("nav", { class: "path", "aria-label": "Prefix" });
+  const layout = h("div");
   const content = h("div", { tabindex: -1 });
   const folder = () => folderOf(current().parameters.prefix ?? "");
   /** @param {string} text */
@@ -39,6 +41,8 @@ export function keyPane({ collection, signal }) {
   /** @type {Map<Bytes, Bytes>} The start of the page before each page that was visited. */
   const earlier = new Map();
   let shown = { range: "", folder: folder(), refresh() {}, redraw() {} };
+  // The keys of an etcd store usually share a path such as `/registry/`, so it opens there.
+  let isOpening = Object.keys(current().parameters).length === 0;
 
   onParameters(signal, (parameters) => {
     const range = rangeOf(parameters);
@@ -54,7 +58,13 @@ export function keyPane({ collection, signal }) {
     const rangeSignal = nextRange();
     const list = resource(content, {
       signal: rangeSignal,
-      load: () => listKeys(collection, range, rangeSignal),
+      load: async () => {
+        const page = await listKeys(collection, range, rangeSignal);
+        const shared = isOpening && !rangeSignal.aborted && sharedPath(page);
+        if (shared) amend({ prefix: shared });
+        else isOpening = false;
+        return page;
+      },
       offer: offerStaleRead,
       render: ({ entries, next }) => {
         if (next !== null) earlier.set(next, range.start);
@@ -66,6 +76,15 @@ export function keyPane({ collection, signal }) {
   const head = h("header", {}, path, h("div", "actions", filter, layout));
   const element = h("section", { class: "card", id: "keys", "aria-label": "Keys" }, head, content);
   return { element, refresh: () => shown.refresh() };
+}
+
+/**
+ * Returns the folder that has all the keys, if there is one and it starts with `/`.
+ * @param {{entries: Entry[], next: Bytes | null}} page
+ */
+function sharedPath({ entries, next }) {
+  const only = entries.length === 1 && next === null ? entries[0] : undefined;
+  return only?.folder && only.key.startsWith("/") ? only.key : null;
 }
 
 /** @param {Parameters} parameters */
@@ -113,7 +132,7 @@ function keyPage(entries, { prefix, start }, { next, previous }) {
   return [
     table(entries, (it) => `${it.folder ? "folder" : "row"} ${it.key}`, [
       { title: "Key", cell: (it) => entryLink(it, folder) },
-      { title: "Expires", class: "number", cell: expiry },
+      ...(entries.some(expiry) ? [{ title: "Expires", class: "number", cell: expiry }] : []),
       { title: "Version", class: "number wide", cell: (it) => it.version },
     ]),
     pager(
@@ -134,7 +153,7 @@ function keyPage(entries, { prefix, start }, { next, previous }) {
 function entryLink({ key, folder }, parent) {
   const attributes = {
     class: "entry",
-    href: folder ? prefixLink(key) : linkWith({ key }),
+    href: folder ? prefixLink(key) : linkWith({ key, ...WITHOUT_HISTORY }),
     "aria-current": !folder && key === current().parameters.key && "true",
   };
   const name = key.slice(parent.length);

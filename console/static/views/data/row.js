@@ -6,18 +6,19 @@ import { button } from "../../components/controls.js";
 import { openDialog } from "../../components/dialog.js";
 import { writeFailure } from "../../components/failure.js";
 import { icon } from "../../components/icon.js";
-import { emptyState, notice, toast } from "../../components/messages.js";
+import { badge, emptyState, notice, toast } from "../../components/messages.js";
 import { keyName } from "../../components/name.js";
 import { facts } from "../../components/page.js";
 import { resource } from "../../components/resource.js";
 import { h, patch } from "../../lib/dom.js";
 import { duration, size } from "../../lib/format.js";
 import { latestOnly, poll } from "../../lib/poll.js";
-import { amend, link, linkWith, onParameters } from "../../lib/route.js";
+import { amend, current, link, linkWith, onParameters } from "../../lib/route.js";
+import { announceWrite } from "../../lib/writes.js";
 import { editRow } from "./editor.js";
+import { WITHOUT_HISTORY } from "./history.js";
 import { offerStaleRead } from "./keys.js";
 import { valueView } from "./value.js";
-import { announceWrite } from "./writes.js";
 
 /** @import { Row } from "../../api/rows.js" */
 /** @import { Context } from "../../lib/route.js" */
@@ -30,24 +31,25 @@ export function rowPane({ collection, signal }) {
   const nextRow = latestOnly(signal);
   let shown = { id: "", refresh() {}, redraw() {} };
 
-  onParameters(signal, ({ key = "", stale = "" }) => {
-    const id = JSON.stringify([key, stale]);
+  onParameters(signal, ({ key = "", stale = "", revision = "", history }) => {
+    const id = JSON.stringify([key, stale, revision]);
     if (id === shown.id) return shown.redraw();
     const rowSignal = nextRow();
     if (key === "") {
       shown = { id, refresh() {}, redraw() {} };
-      return patch(element, emptyState("No row is selected", "Choose a key to see its value."));
+      return patch(element);
     }
     const row = resource(element, {
       signal: rowSignal,
-      load: () => getRow(collection, key, { signal: rowSignal, stale: Boolean(stale) }),
-      offer: (error) => [offerStaleRead(error), backLink()],
+      load: () => getRow(collection, key, { signal: rowSignal, stale: Boolean(stale), revision }),
+      offer: (error) => [offerStaleRead(error), revision && currentLink(), backLink()],
       render: (found) => [
-        h("header", {}, backLink(), h("h2", {}, keyName(key)), found && actions(found)),
-        found ? details(found) : emptyState("There is no such row", "It may have been deleted."),
+        h("header", {}, backLink(), h("h2", {}, keyName(key)), actions(found, revision)),
+        found ? details(found, revision) : missing(revision),
       ],
     });
     shown = { id, ...row };
+    if (history) return;
     // In a narrow window, the row replaces the list that had the focus.
     requestAnimationFrame(() => {
       if (getComputedStyle(element.previousElementSibling ?? element).display === "none") {
@@ -64,14 +66,34 @@ export function rowPane({ collection, signal }) {
 }
 
 function backLink() {
-  return h("a", { class: "button back", href: linkWith({ key: false }) }, icon("back"), "Keys");
+  const href = linkWith({ key: false, ...WITHOUT_HISTORY });
+  return h("a", { class: "button back", href }, icon("back"), "Keys");
 }
 
-/** @param {Row} row */
-function actions(row) {
+function currentLink() {
+  return h("a", { class: "button", href: linkWith({ revision: false }) }, "Show current");
+}
+
+/** @param {string} revision */
+function missing(revision) {
+  const reason = revision
+    ? `It did not exist at revision ${revision}.`
+    : "It may have been deleted.";
+  return emptyState("There is no such row", reason);
+}
+
+/**
+ * @param {Row | null} row
+ * @param {string} revision Empty for the current version, which is the only one that can change.
+ */
+function actions(row, revision) {
+  if (revision) return h("div", "actions", badge(`at revision ${revision}`, "info"), currentLink());
+  if (row === null) return null;
+  const offersHistory = row.created !== null && !current().parameters.history;
+  const history = h("a", { class: "button", href: linkWith({ history: true }) }, "History");
   const edit = button("Edit", () => editRow(row));
   const remove = button("Delete", () => askToDelete(row), { kind: "danger" });
-  return h("div", "actions", edit, remove);
+  return h("div", "actions", offersHistory && history, edit, remove);
 }
 
 /** @param {number} expiresAt */
@@ -80,16 +102,22 @@ function timeLeft(expiresAt) {
   return left > 0 ? `${duration(left)} left` : "expired";
 }
 
-/** @param {Row} row */
-function details(row) {
+/**
+ * @param {Row} row
+ * @param {string} revision Empty for the current version, which is the only one that can expire.
+ */
+function details(row, revision) {
   const { collection, version, value, expiresAt, lease, shard, group } = row;
   const place = `${shard}, in group ${group}`;
+  const ttl =
+    expiresAt === null ? "none" : h("span", { "data-expires": expiresAt }, timeLeft(expiresAt));
   return [
     facts({
       Version: version,
+      Created: row.created && `revision ${row.created}`,
+      Writes: row.writes,
       Size: size(value.length),
-      TTL:
-        expiresAt === null ? "none" : h("span", { "data-expires": expiresAt }, timeLeft(expiresAt)),
+      TTL: !revision && ttl,
       Lease: lease
         ? h("a", { class: "name", href: link("locks", collection, { lease }) }, lease)
         : "none",
@@ -119,7 +147,7 @@ function askToDelete(row) {
       run: async () => {
         await write();
         toast("Deleted the row.");
-        amend({ key: false });
+        amend({ key: false, ...WITHOUT_HISTORY });
         announceWrite();
       },
       explain: (error) => {

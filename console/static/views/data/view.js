@@ -10,13 +10,14 @@ import { folderOf } from "../../lib/bytes.js";
 import { h, patch } from "../../lib/dom.js";
 import { number, size } from "../../lib/format.js";
 import { amend, current, link, onParameters } from "../../lib/route.js";
+import { onWrite } from "../../lib/writes.js";
 import { openCollections } from "./collections.js";
 import { createRow } from "./editor.js";
+import { historyPane } from "./history.js";
 import { keyPane } from "./keys.js";
 import { liveSwitch } from "./live.js";
 import { quotaUsage } from "./quota.js";
 import { rowPane } from "./row.js";
-import { onWrite } from "./writes.js";
 
 /** @import { Description } from "../../api/collections.js" */
 /** @import { Context } from "../../lib/route.js" */
@@ -38,20 +39,23 @@ function openCollection(context) {
     explain: () => [],
   });
   const keys = keyPane(context);
+  const history = historyPane(context);
   const row = rowPane(context);
   const live = liveSwitch(context, (hasChanged) => {
     description.refresh();
     keys.refresh();
-    if (hasChanged(current().parameters.key ?? "")) row.refresh();
+    if (!hasChanged(current().parameters.key ?? "")) return;
+    row.refresh();
+    history.refresh();
   });
 
   function refresh() {
-    for (const part of [description, keys, row]) part.refresh();
+    for (const part of [description, keys, row, history]) part.refresh();
   }
 
   onWrite(signal, refresh);
   const create = () => createRow(collection, folderOf(current().parameters.prefix ?? ""));
-  const panes = h("div", "panes", keys.element, row.element);
+  const panes = h("div", "panes", history.element, keys.element, row.element);
   const staleness = h("div");
   onParameters(signal, ({ key, stale }) => {
     panes.classList.toggle("has-row", Boolean(key));

@@ -1,4 +1,4 @@
-// Tells the data view that a dialog has written a row, or has found it changed.
+// Tells the open view that a dialog has written rows, or has found them changed.
 //
 // A dialog can outlive the view that opened it, because signing in opens the view again.
 

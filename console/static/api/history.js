@@ -1,0 +1,50 @@
+// Reads the earlier versions of a row of an ordered collection.
+//
+// A row's version is the revision of its last write, so a read at the revision before it finds the
+// previous version. That takes one request for each version, however long the history is.
+
+import { failedWith } from "./http.js";
+import { getRow } from "./rows.js";
+
+/** @import { Bytes } from "../lib/bytes.js" */
+/** @import { ReadOptions, Row } from "./rows.js" */
+
+/**
+ * @typedef {object} Versions
+ * @property {Row[]} rows The newest first.
+ * @property {string} [next] The revision at which the next page starts.
+ * @property {boolean} [compacted] Whether there were earlier versions, which are gone.
+ */
+
+const PAGE_VERSIONS = 15;
+
+/** A page ends early once its values have this size. */
+const PAGE_BYTES = 4 * 1024 * 1024;
+
+/**
+ * Reads a page of versions, from the one that `options` selects back toward the row's creation.
+ * @param {string} collection
+ * @param {Bytes} key
+ * @param {ReadOptions} options
+ * @returns {Promise<Versions>}
+ */
+export async function listVersions(collection, key, options) {
+  /** @type {Row[]} */
+  const rows = [];
+  let revision = options.revision ?? "";
+  let bytes = 0;
+  try {
+    while (rows.length < PAGE_VERSIONS && bytes < PAGE_BYTES) {
+      const row = await getRow(collection, key, { ...options, revision });
+      if (row === null || row.created === null) return { rows };
+      rows.push(row);
+      if (row.version === row.created) return { rows };
+      bytes += row.value.length;
+      revision = String(BigInt(row.version) - 1n);
+    }
+    return { rows, next: revision };
+  } catch (error) {
+    if (failedWith(error, "compacted")) return { rows, compacted: true };
+    throw error;
+  }
+}

@@ -1,0 +1,91 @@
+// Lists the versions of the selected row, in place of the keys.
+//
+// In the URL, `history` opens the list, `from` is the revision at which its page starts, and
+// `revision` selects the version that the row's pane shows.
+
+import { listVersions } from "../../api/history.js";
+import { pager } from "../../components/controls.js";
+import { icon } from "../../components/icon.js";
+import { badge, emptyState } from "../../components/messages.js";
+import { valuePreview } from "../../components/name.js";
+import { card, table } from "../../components/page.js";
+import { resource } from "../../components/resource.js";
+import { h } from "../../lib/dom.js";
+import { count, size } from "../../lib/format.js";
+import { latestOnly } from "../../lib/poll.js";
+import { current, linkWith, onParameters } from "../../lib/route.js";
+
+/** @import { Versions } from "../../api/history.js" */
+/** @import { Row } from "../../api/rows.js" */
+/** @import { Context } from "../../lib/route.js" */
+
+/** The changes of the URL that close the history, and return to the current version. */
+export const WITHOUT_HISTORY = { history: false, from: false, revision: false };
+
+/** @param {Context} context */
+export function historyPane({ collection, signal }) {
+  const content = h("div", { tabindex: -1 });
+  const close = h("a", "button", icon("back"), "Back to keys");
+  const element = card({ id: "history", title: "History", actions: close }, content);
+  const nextPage = latestOnly(signal);
+  let shown = { id: "", refresh() {}, redraw() {} };
+
+  onParameters(signal, ({ key = "", history, from = "", stale }) => {
+    close.href = linkWith(WITHOUT_HISTORY);
+    const id = JSON.stringify([key, history, from, stale]);
+    if (id === shown.id) return shown.redraw();
+    const pageSignal = nextPage();
+    element.hidden = !(key && history);
+    if (element.hidden) {
+      shown = { id, refresh() {}, redraw() {} };
+      return;
+    }
+    const options = { signal: pageSignal, stale: Boolean(stale), revision: from };
+    const list = resource(content, {
+      signal: pageSignal,
+      load: () => listVersions(collection, key, options),
+      render: (versions) => versionPage(versions, from === ""),
+    });
+    shown = { id, ...list };
+    // The link that led here is about to disappear.
+    content.focus();
+  });
+  return { element, refresh: () => shown.refresh() };
+}
+
+/**
+ * @param {Versions} versions
+ * @param {boolean} isFirstPage
+ */
+function versionPage({ rows, next, compacted }, isFirstPage) {
+  if (rows.length === 0 && isFirstPage) {
+    return emptyState("No versions", "Only an existing row of an ordered collection lists them.");
+  }
+  const newest = isFirstPage ? rows[0] : undefined;
+  const end = compacted ? "Earlier ones are no longer in the history." : "None is older.";
+  return [
+    table(rows, (row) => row.version, [
+      { title: "Version", class: "version", cell: (row) => versionLink(row, row === newest) },
+      { title: "Value", class: "preview", cell: (row) => valuePreview(row.value) },
+      { title: "Size", class: "number", cell: (row) => size(row.value.length) },
+    ]),
+    pager([count(rows.length, "version"), next ? " on this page" : `. ${end}`], {
+      Newest: !isFirstPage && linkWith({ from: false }),
+      Older: next && linkWith({ from: next }),
+    }),
+  ];
+}
+
+/**
+ * @param {Row} row
+ * @param {boolean} isCurrent
+ */
+function versionLink({ version }, isCurrent) {
+  const { revision } = current().parameters;
+  const isSelected = revision ? revision === version : isCurrent;
+  const attributes = {
+    href: linkWith({ revision: !isCurrent && version }),
+    "aria-current": isSelected && "true",
+  };
+  return [h("a", attributes, version), isCurrent && badge("current")];
+}
