@@ -148,8 +148,8 @@ class Cluster:
     def grant(self, collection, ttl_ms=600_000):
         return self.json("POST", f"/v1/leases/{quote(collection, safe='')}", ttl_ms=ttl_ms)["lease"]
 
-    def contend(self, collection, lock):
+    def contend(self, collection, lock, value=""):
         """Joins a lock's queue without waiting for the lock, and returns the lease."""
         lease = self.grant(collection)
-        self.put(collection, f"{lock}/{lease}", "", lease=lease)
+        self.put(collection, f"{lock}/{lease}", value, lease=lease)
         return lease

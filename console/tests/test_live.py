@@ -71,18 +71,31 @@ class Live(ConsoleTest):
         self.cluster.create("jobs", "ordered")
         self.visit("locks", "jobs")
         self.page.see("#locks", "No lock is held")
-        held = self.cluster.json("POST", "/v1/locks/jobs/nightly", ttl_ms=600_000)
-        waiters = [self.cluster.contend("jobs", "nightly") for _ in range(2)]
-        self.page.see("#locks tbody", f"nightly\t{held['lease']}\t{held['token']}")
-        self.page.see_all(".queue li", waiters)
+        held = self.cluster.json("POST", "/v1/locks/jobs/nightly", {"pid": 7}, ttl_ms=600_000)
+        waiters = [self.cluster.contend("jobs", "nightly", value) for value in [b"web\xff", ""]]
+        self.page.see("#locks tbody", f'nightly\t{{"pid": 7}}\t{held["lease"]}\t{held["token"]}')
+        self.page.see_all(".queue li", [r"web\xff", waiters[1]])
         self.page.see("#leases tbody", re.compile(rf"{held['lease']}\s+\d+ min"))
         self.page.click(held["lease"])
         self.page.see_all("#lease td", [held["key"]])
 
         self.expect_failed_requests(404)
         self.cluster.json("DELETE", f"/v1/leases/jobs/{held['lease']}")
-        self.page.see("#locks tbody", f"nightly\t{waiters[0]}")
+        self.page.see("#locks tbody", f"nightly\tweb\\xff\t{waiters[0]}")
         self.page.see("#lease", "There is no such lease")
+
+    def test_revoking_the_lease_of_a_holder_passes_its_lock_on(self):
+        self.cluster.create("stuck", "ordered")
+        holder = self.cluster.contend("stuck", "report", "first")
+        self.cluster.contend("stuck", "report", "second")
+        self.cluster.put("stuck", "progress", "", lease=holder)
+        self.visit("locks", "stuck")
+        self.page.click(f"Revoke lease {holder}")
+        self.page.see_all("dialog li", ["progress", f"report/{holder}"])
+        self.assertEqual(self.cluster.get("stuck", "progress"), b"")
+        self.page.click("Revoke")
+        self.page.see("#locks tbody", "report\tsecond")
+        self.assertIsNone(self.cluster.get("stuck", "progress"))
 
     def test_the_console_works_through_the_proxy(self):
         self.cluster.create("proxied", "ordered")
@@ -99,4 +112,4 @@ class Live(ConsoleTest):
             self.page.fill("value", "third")
             self.page.click("Save")
             self.page.see("#row pre", "third")
-            self.visit("shards")
+            self.visit("operations")

@@ -1,6 +1,6 @@
-// Reads the locks and leases of an ordered collection.
+// Reads the locks and leases of an ordered collection, and revokes leases.
 
-import { failedWith, json, pathOf } from "./http.js";
+import { failedWith, json, once, pathOf } from "./http.js";
 
 /** @import { Integer } from "../lib/json.js" */
 
@@ -16,6 +16,7 @@ import { failedWith, json, pathOf } from "./http.js";
  */
 
 /** @typedef {{lease: string, ttl_ms: number, remaining_ms: number, rows: number}} Lease */
+/** @typedef {Lease & {keys: string[], encoding: string}} LeaseWithKeys */
 
 const PAGE_LOCKS = 50;
 
@@ -44,7 +45,7 @@ export async function listLeases(collection, signal) {
  * @param {string} collection
  * @param {string} id
  * @param {AbortSignal} signal
- * @returns {Promise<(Lease & {keys: string[], encoding: string}) | null>}
+ * @returns {Promise<LeaseWithKeys | null>}
  */
 export async function getLease(collection, id, signal) {
   // The id may come from a link, and must not lead to another route.
@@ -55,4 +56,13 @@ export async function getLease(collection, id, signal) {
     if (failedWith(error, "no_such_lease")) return null;
     throw error;
   }
+}
+
+/**
+ * Prepares the revocation of a lease, which deletes its rows.
+ * @param {string} collection
+ * @param {string} id As a node returned it.
+ */
+export function revokeLease(collection, id) {
+  return once({ method: "DELETE", path: `${pathOf("leases", collection)}/${id}` });
 }

@@ -11,9 +11,11 @@ import { h, patch } from "../../lib/dom.js";
 import { count, duration, number } from "../../lib/format.js";
 import { latestOnly } from "../../lib/poll.js";
 import { onParameters } from "../../lib/route.js";
+import { onWrite } from "../../lib/writes.js";
 import { leaseLink, rowLink } from "./links.js";
+import { revokeButton } from "./revoke.js";
 
-/** @import { Lease } from "../../api/coordination.js" */
+/** @import { Lease, LeaseWithKeys } from "../../api/coordination.js" */
 /** @import { Context } from "../../lib/route.js" */
 
 const KEYS_SHOWN = 200;
@@ -23,8 +25,14 @@ export function leaseCards(context) {
   const { collection, signal } = context;
   const content = h("div");
   const load = () => listLeases(collection, signal);
-  const { redraw } = resource(content, { signal, load, render: leaseTable, pause: sparingly });
+  const { refresh, redraw } = resource(content, {
+    signal,
+    load,
+    render: leaseTable,
+    pause: sparingly,
+  });
   onParameters(signal, redraw);
+  onWrite(signal, refresh);
   return h("div", "columns", card({ id: "leases", title: "Leases" }, content), leaseCard(context));
 }
 
@@ -79,13 +87,18 @@ function leaseCard({ collection, signal }) {
 
 /**
  * @param {string} collection
- * @param {Lease & {keys: string[], encoding: string}} lease
+ * @param {LeaseWithKeys} lease
  */
 function keyList(collection, { lease, remaining_ms: left, rows, keys, encoding }) {
   const shown = keys.slice(0, KEYS_SHOWN).map((key) => fromJson(key, encoding));
   const summary = shown.length < rows ? `${number(shown.length)} of ` : "";
   return [
-    facts({ Lease: h("span", "name", lease), "Time left": duration(left) }),
+    h(
+      "div",
+      "lease-summary",
+      facts({ Lease: h("span", "name", lease), "Time left": duration(left) }),
+      revokeButton(collection, lease),
+    ),
     shown.length > 0 &&
       table(shown, (key) => key, [
         { title: "Key", cell: (key) => rowLink(collection, key, keyName(key)) },
