@@ -26,8 +26,8 @@ def fill(cluster):
     for key in ["api/limits", "api/routes", "billing/plans", "checkout", "search", "web"]:
         cluster.put("config", f"services/{key}", json.dumps(SETTINGS))
     cluster.put("config", "services/maintenance", "until 06:00", ttl_ms=7_200_000)
-    cluster.contend("config", "locks/migration")
-    return [cluster.contend("config", "locks/nightly-report") for _ in range(3)][-1]
+    cluster.contend("config", "locks/migration", "deploy-1")
+    return [cluster.contend("config", "locks/nightly-report", f"web-{n}") for n in range(3)][-1]
 
 
 def show_overview_under_load(cluster, page):
@@ -59,6 +59,8 @@ def shoot_views(cluster, page, folder):
         ("collections", "data", "", {}, "#collections td"),
         ("locks", "locks", "config", {"lease": lease}, "#lease td"),
         ("operations", "operations", "", {}, "#nodes td"),
+        ("access", "access", "", {}, "main .empty"),
+        ("history", "data", "config", row | {"history": 1}, "#history td"),
         ("data", "data", "config", row, "#row pre"),
     ]:
         page.visit(cluster.url(), view, collection, **parameters)

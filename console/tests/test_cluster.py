@@ -26,6 +26,7 @@ class Failures(ConsoleTest):
         self.page.see_all(".replica.leader", ["leader"] * 3)
         self.page.see_all(".replica.follower", ["follower"] * 6)
         self.page.see("#chart-disk .reading", "iB")
+        self.page.see(".node-heading .release", re.compile(r"rdb \d+\.\d+"))
 
         def charts_show_requests():
             self.cluster.get("rows", "key")
@@ -46,6 +47,7 @@ class Failures(ConsoleTest):
         for url in [proxied, self.cluster.url()]:
             self.page.visit(url, "overview")
             self.page.see("#bring-back", "Bring back rdb_replica_1 and rdb_replica_2.")
+        self.page.see_all(".replica:not(.down)", ["no majority"] * 3)
         self.page.click("Shards")
         self.page.see("#owners", "0-511")
 

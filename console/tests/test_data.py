@@ -90,7 +90,9 @@ class Browsing(ConsoleTest):
             ("data", MARKUP, {"flat": 1}, "h1"),
             ("data", MARKUP, {"flat": 1}, ".entry"),
             ("data", MARKUP, {"key": f"{MARKUP}/{lease}"}, "#row pre"),
-            ("locks", MARKUP, {}, "#locks td"),
+            ("data", MARKUP, {"key": f"{MARKUP}/{lease}", "history": 1}, "#history td"),
+            ("locks", MARKUP, {}, "#locks td.lock-name"),
+            ("locks", MARKUP, {}, "#locks td a"),
             ("locks", MARKUP, {"lease": lease}, "#lease td"),
         ]
         for view, collection, parameters, selector in places:
@@ -129,6 +131,44 @@ class Browsing(ConsoleTest):
         self.page.fill("value", "new")
         self.page.click("Save")
         self.page.see("#row pre", "new")
+
+    def test_the_history_of_a_row_goes_back_to_its_creation_or_a_compaction(self):
+        self.expect_failed_requests(410)
+        self.cluster.create("past", "ordered")
+        values = [f"value {number}" for number in range(17)]
+        versions = [self.cluster.put("past", "key", values[0])]
+        self.cluster.put("past", "other", "")
+        versions += [self.cluster.put("past", "key", value) for value in values[1:]]
+        self.visit("data", "past", key="key")
+        self.assertEqual(self.page.fact("#row", "Created"), f"revision {versions[0]}")
+        self.assertEqual(self.page.fact("#row", "Writes"), "17")
+        self.page.click("History")
+        self.page.see_all("td.preview", list(reversed(values[2:])))
+        self.page.click("Older")
+        self.page.see_all("td.preview", ["value 1", "value 0"])
+        self.page.click(versions[1])
+        self.page.see_all("#row pre", ["value 1"])
+        self.page.see_all("#row header .button", ["Show current"])
+
+        self.cluster.json("POST", "/v1/collections/past/compact", {"revision": int(versions[1])})
+        self.page.click("Refresh")
+        self.page.see("#history", "1 version. Earlier ones are no longer in the history.")
+        self.page.click("Back to keys")
+        self.page.see_all("#row pre", ["value 16"])
+
+    def test_an_etcd_store_is_marked_on_the_map_and_opens_at_its_shared_path(self):
+        self.expect_failed_requests(404)
+        self.cluster.create("store", "ordered")
+        for key in ["/registry/nodes/a", "/registry/pods/b"]:
+            self.cluster.put("store", key, "")
+        shard = self.cluster.row("GET", "store", "/registry/pods/b").headers["Rdb-Shard"]
+        self.visit("shards", shard=shard)
+        self.page.see(".shard-map .selected.ordered")
+        self.page.see(".map-key", "with the ordered collection store")
+        self.page.click("store")
+        self.page.see_all(".entry", ["nodes/", "pods/"])
+        self.page.click("All keys")
+        self.page.see_all(".entry", ["/"])
 
     def test_a_large_value_is_shown_in_parts_and_edited_whole(self):
         value = json.dumps([{"number": number} for number in range(55_000)])[:-1]

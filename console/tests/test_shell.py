@@ -87,6 +87,7 @@ class Shell(ConsoleTest):
         self.assertTrue(is_dark())
 
     def test_every_view_fits_a_narrow_window_with_64_groups(self):
+        self.expect_failed_requests(404)
         self.page.resize(NARROW)
         for view, collection, parameters, selector, text in [
             ("overview", "", {}, "#replicas", "Group 64"),
@@ -96,6 +97,7 @@ class Shell(ConsoleTest):
             ("data", "app", {"key": "a" * 200}, "#row", "bbb"),
             ("locks", "", {}, "#locks", "Nobody is waiting"),
             ("operations", "", {}, "#groups", "Group 64"),
+            ("access", "", {}, "main", "Access control is off"),
         ]:
             self.visit(view, collection, **parameters)
             self.page.see(selector, text)
@@ -108,7 +110,7 @@ class Shell(ConsoleTest):
 
     def test_rates_leave_out_nodes_that_restarted_or_are_missing(self):
         def node(name, started, uptime, requests, errors, fast):
-            times = {"started_ms": started, "uptime_ms": uptime, "used_bytes": 10}
+            times = {"started_ms": started, "uptime_ms": uptime, "used_bytes": requests // 100}
             counts = {"requests": requests, "errors": errors, "latency_buckets": [fast, requests]}
             return {"name": name, "stats": times | counts}
 
@@ -118,4 +120,4 @@ class Shell(ConsoleTest):
         after += [{"name": "c", "stats": None}, node("d", 1, 1000, 5000, 0, 0)]
         self.visit("data")
         sample = self.page.run(MEASURE, before, after)
-        self.assertEqual(sample, {"requests": 50, "errors": 2, "p99": 10, "disk": 30})
+        self.assertEqual(sample, {"requests": 50, "errors": 2, "p99": 10, "disk": 50})

@@ -30,6 +30,7 @@ import { json } from "./http.js";
  * @property {boolean} reachable
  * @property {boolean | null} ready
  * @property {{free_bytes: number} | null} storage
+ * @property {string | null} [release] Unknown if the node is down, or runs 0.3.0 or earlier.
  */
 
 /**

@@ -1,6 +1,6 @@
-// Lists, describes, creates and configures collections.
+// Lists, describes, locates, creates and configures collections.
 
-import { failedWith, json, once, pathOf } from "./http.js";
+import { failedWith, json, once, pathOf, send } from "./http.js";
 
 /** @import { Integer } from "../lib/json.js" */
 
@@ -35,6 +35,24 @@ export async function describe(name, signal) {
     return await json({ path: pathOf("collections", name), signal });
   } catch (error) {
     if (failedWith(error, "forbidden", "unauthenticated")) return null;
+    throw error;
+  }
+}
+
+/**
+ * Returns the one shard of an ordered collection, or `null` if the console cannot read it.
+ * @param {string} name
+ * @param {AbortSignal} signal
+ */
+export async function shardOfOrdered(name, signal) {
+  // A read of any key names the shard, whether or not the row exists.
+  const query = { key: "-", consistency: "stale" };
+  try {
+    const { headers } = await send({ path: pathOf("kv", name), query, signal, tolerated: 404 });
+    const shard = headers.get("Rdb-Shard");
+    return shard === null ? null : Number(shard);
+  } catch (error) {
+    if (failedWith(error, "forbidden", "unauthenticated", "loading", "bad_request")) return null;
     throw error;
   }
 }

@@ -15,6 +15,7 @@ import { session, token } from "./session.js";
  * @property {BodyInit} [body]
  * @property {AbortSignal} [signal]
  * @property {number} [timeoutMs] For the whole response; `Infinity` for a stream.
+ * @property {number} [tolerated] An error status whose response is returned like a success.
  */
 
 /** Longer than any request may take on a node or in the proxy. */
@@ -75,7 +76,8 @@ export function connected(transfer) {
  * Returns the response if it is a success, and throws an `ApiError` otherwise.
  * @param {Request} request
  */
-export async function send({ path, query = {}, headers, signal, timeoutMs = TIMEOUT_MS, ...rest }) {
+export async function send(request) {
+  const { path, query = {}, headers, signal, timeoutMs = TIMEOUT_MS, tolerated, ...rest } = request;
   const secret = token();
   const signals = [signal, timeoutMs < Infinity ? AbortSignal.timeout(timeoutMs) : undefined];
   const response = await connected(
@@ -90,7 +92,7 @@ export async function send({ path, query = {}, headers, signal, timeoutMs = TIME
       },
     }),
   );
-  if (response.ok) return response;
+  if (response.ok || response.status === tolerated) return response;
   if (response.status === 401) session.dispatchEvent(new Event("rejected"));
   throw ApiError.of(await response.json().catch(() => null), response.status);
 }

@@ -33,7 +33,7 @@ const CHARTS = [
   { measure: "requests", title: "Requests", format: perSecond, top: decimalTop },
   { measure: "p99", title: "Latency, p99", format: latency, top: decimalTop },
   { measure: "errors", title: "Errors", format: perSecond, top: decimalTop },
-  { measure: "disk", title: "Disk used", format: size, top: binaryTop },
+  { measure: "disk", title: "Disk, fullest node", format: size, top: binaryTop },
 ];
 
 /** The time axis starts with this length, and grows with the samples. */

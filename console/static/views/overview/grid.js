@@ -7,7 +7,7 @@ import { table } from "../../components/page.js";
 import { h } from "../../lib/dom.js";
 import { count, NONE, number, size } from "../../lib/format.js";
 
-/** @import { GroupHealth, Health, NodeHealth, Replica } from "../../api/cluster.js" */
+/** @import { GroupHealth, Health, NodeHealth } from "../../api/cluster.js" */
 
 /** @param {Health} health */
 export function replicaGrid({ nodes, groups }) {
@@ -17,7 +17,7 @@ export function replicaGrid({ nodes, groups }) {
     title: nodeHeading(node),
     class: "replica-column",
     /** @param {GroupHealth} group */
-    cell: (group) => replicaCell(group.replicas.find((replica) => replica.node === node.name)),
+    cell: (group) => replicaCell(group, node),
   }));
   return table(groups, (group) => group.gid, [
     { title: "Group", cell: groupHeading },
@@ -28,7 +28,9 @@ export function replicaGrid({ nodes, groups }) {
 /** @param {NodeHealth} node */
 function nodeHeading(node) {
   const free = node.storage && h("small", {}, `${size(node.storage.free_bytes)} free`);
-  return h("div", "node-heading", h("strong", {}, node.name), h("div", {}, nodeState(node), free));
+  const release = node.release && h("small", "release", `rdb ${node.release}`);
+  const title = h("div", {}, h("strong", {}, node.name), release);
+  return h("div", "node-heading", title, h("div", {}, nodeState(node), free));
 }
 
 /** @param {GroupHealth} group */
@@ -47,11 +49,19 @@ function groupHeading(group) {
   );
 }
 
-/** @param {Replica | undefined} replica */
-function replicaCell(replica) {
+/**
+ * @param {GroupHealth} group
+ * @param {NodeHealth} node
+ */
+function replicaCell(group, node) {
+  const replica = group.replicas.find((replica) => replica.node === node.name);
   if (!replica) return h("span", { class: "replica absent", title: "No replica" }, NONE);
   const { up, role, state, lag } = replica;
   if (!up) return h("span", "replica down", icon("down"), "down");
+  // A leader that has lost its majority may still report that it leads, but it cannot serve.
+  if (group.spare === null && role === "voter") {
+    return h("span", "replica stranded", icon("warning"), "no majority");
+  }
   const kind = state === "leader" ? state : role === "voter" ? "follower" : "learner";
   const text = kind === "learner" ? role : state === "unknown" ? "voter" : state;
   const title = "Log entries behind the leader";

@@ -9,7 +9,7 @@
  * @property {number | null} requests Per second.
  * @property {number | null} errors Per second.
  * @property {number | null} p99 In milliseconds; `null` without requests.
- * @property {number | null} disk The bytes that the responding nodes use.
+ * @property {number | null} disk The most bytes that a responding node uses.
  */
 
 /** How long samples are kept. */
@@ -53,11 +53,13 @@ export function measure(earlier, { nodes, latency_bounds_ms: bounds }) {
   /** @param {(counters: Counters) => number} of */
   const rate = (of) => sum(intervals.map(({ from, to, seconds }) => (of(to) - of(from)) / seconds));
   const buckets = bounds.map((_, at) => increase((it) => it.latency_buckets[at] ?? 0) ?? 0);
+  // A sum would fall whenever a node stops responding, which looks like a loss of data.
+  const used = nodes.flatMap(({ stats }) => (stats ? [stats.used_bytes] : []));
   return {
     requests: rate((it) => it.requests),
     errors: rate((it) => it.errors),
     p99: percentile99(bounds, buckets, increase((it) => it.requests) ?? 0),
-    disk: sum(nodes.flatMap(({ stats }) => (stats ? [stats.used_bytes] : []))),
+    disk: used.length > 0 ? Math.max(...used) : null,
   };
 }
 

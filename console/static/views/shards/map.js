@@ -3,11 +3,19 @@
 import { shardsOf } from "../../api/cluster.js";
 import { hue } from "../../components/cluster-labels.js";
 import { classes, h } from "../../lib/dom.js";
+import { list } from "../../lib/format.js";
 import { amend } from "../../lib/route.js";
 
 /** @import { Move, ShardMap } from "../../api/cluster.js" */
+/** @import { Ordered } from "./ordered.js" */
 
-/** @typedef {{gid: number | null, move: Move | undefined, pin: number | undefined}} Shard */
+/**
+ * @typedef {object} Shard
+ * @property {number | null} gid
+ * @property {Move | undefined} move
+ * @property {number | undefined} pin
+ * @property {string[] | undefined} collections The ordered collections that it holds.
+ */
 
 /** A group's number is repeated this often, so that a row of a narrow map starts with it. */
 const LABEL_EVERY = 32;
@@ -15,19 +23,26 @@ const LABEL_EVERY = 32;
 /**
  * @param {ShardMap} map
  * @param {Move[]} moves
+ * @param {Ordered} ordered
  * @param {number} selected The shard to describe, or `NaN`.
  */
-export function shardMap(map, moves, selected) {
+export function shardMap(map, moves, ordered, selected) {
   const moving = new Map(moves.flatMap((it) => shardsOf(it.shards).map((at) => [at, it])));
   const pins = new Map(map.groups.flatMap((it) => shardsOf(it.pinned).map((at) => [at, it.gid])));
-  const shards = map.shards.map((gid, at) => ({ gid, move: moving.get(at), pin: pins.get(at) }));
+  const names = Map.groupBy(ordered.shards.keys(), (name) => ordered.shards.get(name));
+  const shards = map.shards.map((gid, at) => ({
+    gid,
+    move: moving.get(at),
+    pin: pins.get(at),
+    collections: names.get(at),
+  }));
   const cells = shards.map((shard, at) => {
     const { gid, move, pin } = shard;
     const marks = [move && (move.stage === "waiting" ? "queued" : "moving"), pin ? "pinned" : ""];
     const startsRun = shards[at - 1]?.gid !== gid;
     const states = [at === selected && "selected", startsRun && "first"];
     const attributes = {
-      class: classes(gid !== null && hue(gid), ...marks, ...states),
+      class: classes(gid !== null && hue(gid), ...marks, shard.collections && "ordered", ...states),
       title: describe(at, shard),
       onclick: () => amend({ shard: at }),
     };
@@ -53,17 +68,24 @@ export function shardMap(map, moves, selected) {
  * @param {number} at
  * @param {Shard} shard
  */
-function describe(at, { gid, move, pin }) {
+function describe(at, { gid, move, pin, collections }) {
+  const noun = collections?.length === 1 ? "collection" : "collections";
   const parts = [
     `Shard ${at} is in ${gid === null ? "no group" : `group ${gid}`}`,
     move && `moving from group ${move.from} to group ${move.to} (${move.stage})`,
     pin && `pinned to group ${pin}`,
+    collections && `with the ordered ${noun} ${list(collections)}`,
   ];
   return `${parts.filter(Boolean).join(", ")}.`;
 }
 
 function key() {
-  const marks = { moving: "Moving", queued: "Waiting to move", pinned: "Pinned" };
+  const marks = {
+    moving: "Moving",
+    queued: "Waiting to move",
+    pinned: "Pinned",
+    ordered: "Ordered collection",
+  };
   const items = Object.entries(marks).map(([mark, text]) => h("li", {}, h("i", mark), text));
   return h("ul", {}, h("li", {}, h("i", {}, "1"), "Group"), items);
 }
