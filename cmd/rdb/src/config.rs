@@ -11,7 +11,6 @@
 //! * [`seeds`] reads the seeds, the only setting that can change while the node runs.
 //! * [`example`] generates a commented configuration file from the table.
 
-mod cgroup;
 pub mod check;
 pub mod etcd;
 pub mod example;

@@ -13,7 +13,6 @@ use tokio::sync::watch;
 use crate::config::check::named_address;
 use crate::config::{Log, LogFormat, seeds};
 use crate::exit::{Exit, Failure};
-use crate::node::descriptors;
 use crate::reload::{self, Debounce};
 use crate::runtime;
 use crate::signals::StopSignals;
@@ -63,7 +62,7 @@ pub fn run(args: GatewayArgs) -> Result<Exit, Failure> {
     let (listed, nodes) = watch::channel(nodes.map_err(Failure::usage)?);
     let files = Files { chain: cert, key, ca_bundle: Some(ca), client_only_ca: None };
     let tls = Reloading::new(files, |read| read.client(&PROTOCOLS))?;
-    let _limit = descriptors::raise();
+    let _limit = platform::current::raise_open_file_limit();
     let threads = threads.map_or_else(half_the_cpus, usize::from);
     runtime::start(threads)?.block_on(async {
         let mut signals = StopSignals::listen();

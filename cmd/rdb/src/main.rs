@@ -8,7 +8,6 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     // Huge pages more than double the memory of an idle node. mimalloc's feature `no_thp` only
     // stops asking for them, and a kernel that is set to `always` hands them out unasked.
-    #[cfg(target_os = "linux")]
-    let _only_costs_memory = nix::sys::prctl::set_thp_disable(true);
+    platform::current::disable_huge_pages();
     rdb::cli::run().into()
 }

@@ -1,6 +1,6 @@
 //! `rdb node`: starts one node, and runs it until a signal or a fatal error stops it.
 
-pub(crate) mod descriptors;
+mod descriptors;
 pub(crate) mod down;
 mod renewal;
 mod seeds;

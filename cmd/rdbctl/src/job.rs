@@ -68,7 +68,7 @@ impl Job {
         let stdin = dup(io::stdin())?;
         let supervisor =
             supervisor::command(theirs).env("RDB_LOCK_TOKEN", token.to_string()).spawn()?;
-        let needs_witness = cfg!(target_os = "linux") && spawn::has_terminal();
+        let needs_witness = platform::signal::CAN_READ_PENDING && platform::current::has_terminal();
         let witness = needs_witness.then(Witness::start).transpose()?;
         let start = Start {
             command,

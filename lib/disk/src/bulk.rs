@@ -9,6 +9,9 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
 
+use platform::page_cache;
+pub use platform::page_cache::start_writeback;
+
 /// The most data that a log sync can be queued behind: tens of milliseconds on a slow disk.
 const CHUNK_BYTES: usize = 4 << 20;
 
@@ -59,37 +62,10 @@ impl BulkFile {
 
     fn end_chunk(&self) {
         if self.is_uncached {
-            drop_from_cache(&self.file);
+            page_cache::evict(&self.file);
         }
     }
 }
-
-/// Starts writeback of a range of a file, without waiting for it.
-///
-/// Errors are reported by the next sync of the file.
-#[cfg(target_os = "linux")]
-pub fn start_writeback(file: &File, from: u64, bytes: u64) {
-    use nix::libc::{SYNC_FILE_RANGE_WRITE, sync_file_range};
-    use std::os::fd::AsRawFd;
-    let (from, bytes) = (from.cast_signed(), bytes.cast_signed());
-    #[expect(unsafe_code, reason = "none of our dependencies wraps this system call")]
-    // SAFETY: the file is open as long as it is borrowed, and the call touches no memory.
-    let _begun = unsafe { sync_file_range(file.as_raw_fd(), from, bytes, SYNC_FILE_RANGE_WRITE) };
-}
-
-/// Does nothing: on this platform the kernel decides when to write back.
-#[cfg(not(target_os = "linux"))]
-pub fn start_writeback(_file: &File, _from: u64, _bytes: u64) {}
-
-/// Advises the kernel to drop the file from the page cache. It is harmless if the kernel does not.
-#[cfg(target_os = "linux")]
-fn drop_from_cache(file: &File) {
-    use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
-    let _advisory = posix_fadvise(file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
-}
-
-#[cfg(not(target_os = "linux"))]
-fn drop_from_cache(_file: &File) {}
 
 impl Write for BulkFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -163,7 +139,7 @@ mod tests {
         let before = bytes_from_disks();
         while bytes_from_disks() - before < CHUNK_BYTES {
             assert!(std::time::Instant::now() < end, "the file was not written back");
-            drop_from_cache(&file);
+            page_cache::evict(&file);
             let _read = std::fs::read(&path).unwrap();
         }
     }

@@ -8,13 +8,10 @@ use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
+use platform::page_cache::DIRECT_FLAG;
+
 /// The alignment of the buffer in memory, which satisfies every device.
 const ALIGNMENT: usize = 4096;
-
-#[cfg(target_os = "linux")]
-const DIRECT: Option<i32> = Some(nix::libc::O_DIRECT);
-#[cfg(not(target_os = "linux"))]
-const DIRECT: Option<i32> = None;
 
 /// An existing file, open for writing.
 #[derive(Debug)]
@@ -28,7 +25,7 @@ impl DirectFile {
     /// Opens the file at `path`.
     pub fn open(path: &Path) -> io::Result<Self> {
         let open = |flags| File::options().write(true).custom_flags(flags).open(path);
-        Ok(Self { buffered: open(0)?, direct: DIRECT.and_then(|flags| open(flags).ok()) })
+        Ok(Self { buffered: open(0)?, direct: DIRECT_FLAG.and_then(|flags| open(flags).ok()) })
     }
 
     /// Writes `bytes` at `offset`. If they are not aligned to the device's sectors, this and all

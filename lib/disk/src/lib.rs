@@ -1,7 +1,7 @@
 //! Low-level storage: LMDB environments, crash-safe files and storage faults.
 //!
-//! * [`Environment`] is an open LMDB environment. Opening one, and a system call each in [`bulk`]
-//!   and [`ReadAhead`], are the only `unsafe` code in the workspace.
+//! * [`Environment`] is an open LMDB environment. Opening one, and a system call in [`ReadAhead`],
+//!   are the only `unsafe` code in this crate.
 //! * [`Fault`] records which operation failed on which path. A fault is never retried: it stops
 //!   the process.
 //! * [`pages`] checks the structure of a data file before LMDB reads it.

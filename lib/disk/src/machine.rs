@@ -1,27 +1,22 @@
 //! Queries the operating system for the boot id, the address space limit and free disk space.
 
-use std::fs;
 use std::path::Path;
 
 use nix::sys::resource::{Resource, getrlimit};
+use platform::machine::{BOOT_ID_SOURCE, address_space_bytes};
 
 use crate::fault::{Fault, OrFault};
-
-const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// Returns the kernel's boot id. If it changes, the machine has rebooted, and all unsynced pages
 /// have been lost.
 pub fn boot_id() -> Result<String, Fault> {
-    let path = Path::new(BOOT_ID);
-    Ok(fs::read_to_string(path).or_fault("read boot id", path)?.trim().to_owned())
+    platform::machine::boot_id().or_fault("read boot id", Path::new(BOOT_ID_SOURCE))
 }
-
-/// The address space that Linux gives a process on most machines. Some have more.
-const ADDRESSES: u64 = 1 << 47;
 
 /// Returns how many bytes this process may map: `ulimit -v`, or all that the CPU can address.
 pub fn addresses() -> u64 {
-    getrlimit(Resource::RLIMIT_AS).map_or(ADDRESSES, |(soft, _)| soft.min(ADDRESSES))
+    let all = address_space_bytes();
+    getrlimit(Resource::RLIMIT_AS).map_or(all, |(soft, _)| soft.min(all))
 }
 
 /// The capacity and free space of a file system.
@@ -38,5 +33,13 @@ pub fn space(path: &Path) -> Result<Space, Fault> {
     let stat = nix::sys::statvfs::statvfs(path)
         .map_err(|errno| Fault::io("measure free space", path, errno.into()))?;
     let block = stat.fragment_size();
-    Ok(Space { total_bytes: block * stat.blocks(), free_bytes: block * stat.blocks_available() })
+    Ok(Space {
+        total_bytes: bytes_in(stat.blocks(), block),
+        free_bytes: bytes_in(stat.blocks_available(), block),
+    })
+}
+
+/// The width of a count of blocks differs between systems.
+fn bytes_in(blocks: impl Into<u64>, block_bytes: u64) -> u64 {
+    blocks.into() * block_bytes
 }

@@ -7,7 +7,6 @@
 //! * [`page`] maps the node's measurements to those metrics.
 //! * [`etcd`] does both for the page of an etcd listener.
 //! * [`exposition`] writes the two text formats.
-//! * [`process`] reads this process's statistics from the operating system.
 //!
 //! # Limits
 //!
@@ -19,7 +18,6 @@ mod catalogue;
 mod etcd;
 mod exposition;
 mod page;
-mod process;
 
 use std::sync::Arc;
 

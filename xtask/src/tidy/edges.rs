@@ -18,7 +18,7 @@ struct Crate {
 }
 
 /// Every crate of the workspace, bottom up.
-const CRATES: [Crate; 28] = [
+const CRATES: [Crate; 29] = [
     Crate { name: "fuzz", uses: &[], tests_use: &[] },
     Crate { name: "pki", uses: &[], tests_use: &[] },
     Crate { name: "failpoints", uses: &[], tests_use: &[] },
@@ -28,7 +28,8 @@ const CRATES: [Crate; 28] = [
     Crate { name: "certificates", uses: &[], tests_use: &["fuzz", "pki"] },
     Crate { name: "cli", uses: &["api"], tests_use: &[] },
     Crate { name: "linger", uses: &[], tests_use: &[] },
-    Crate { name: "disk", uses: &["api", "failpoints"], tests_use: &[] },
+    Crate { name: "platform", uses: &[], tests_use: &[] },
+    Crate { name: "disk", uses: &["api", "failpoints", "platform"], tests_use: &[] },
     Crate { name: "wal", uses: &["api", "disk", "failpoints"], tests_use: &["fuzz"] },
     Crate { name: "state", uses: &["api", "disk", "failpoints"], tests_use: &["fuzz", "wal"] },
     Crate {
@@ -43,7 +44,7 @@ const CRATES: [Crate; 28] = [
     },
     Crate {
         name: "server",
-        uses: &["api", "certificates", "linger"],
+        uses: &["api", "certificates", "linger", "platform"],
         tests_use: &["fake", "fuzz", "pki"],
     },
     Crate { name: "fake", uses: &["api", "server"], tests_use: &[] },
@@ -64,6 +65,7 @@ const CRATES: [Crate; 28] = [
             "control",
             "disk",
             "gateway",
+            "platform",
             "raft",
             "server",
             "state",
@@ -74,10 +76,10 @@ const CRATES: [Crate; 28] = [
     Crate { name: "load", uses: &[], tests_use: &[] },
     Crate {
         name: "rdbctl",
-        uses: &["api", "backup", "cli", "load", "client"],
+        uses: &["api", "backup", "cli", "load", "client", "platform"],
         tests_use: &["fake", "fuzz", "server"],
     },
-    Crate { name: "legacy", uses: &["api", "disk"], tests_use: &[] },
+    Crate { name: "legacy", uses: &["api", "disk", "platform"], tests_use: &[] },
     Crate { name: "oracle", uses: &[], tests_use: &[] },
     Crate {
         name: "sim",

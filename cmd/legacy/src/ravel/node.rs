@@ -9,8 +9,6 @@ use std::{fs, thread};
 
 use api::exit::Exit;
 use clap::{Args, Parser};
-use nix::sys::prctl::set_pdeathsig;
-use nix::sys::signal::Signal;
 use yaml_rust2::{Yaml, YamlLoader};
 
 use super::storage::{Config, Storage};
@@ -146,7 +144,7 @@ fn start(flags: &Start) -> Result<(), Failure> {
 fn add_group(storage: &Storage, pid: u32) -> Result<(), Failure> {
     let Some(config) = storage.config()? else { return Ok(()) };
     children::stop_on_signal()?;
-    set_pdeathsig(Signal::SIGTERM).map_err(Failure::cannot("watch the node"))?;
+    platform::current::terminate_with_parent().map_err(Failure::cannot("watch the node"))?;
     let is = |code, exits: [Exit; 2]| exits.iter().any(|exit| code == Some(exit.code().into()));
     let is_early = |code| is(code, [Exit::Unreachable, Exit::Unavailable]);
     let add_args = ["group", "add", "--replicas", REPLICAS, "--no-wait", "--quiet"];

@@ -218,7 +218,7 @@ async fn started(root: &Path, node: &NodePlan) -> Result<NodeReport, Failure> {
             break format!("{name} has been removed from the cluster");
         }
         match report.nodes.into_iter().find(|listed| listed.name == *name) {
-            Some(listed) if process::exists(listed.pid) => return Ok(listed),
+            Some(listed) if platform::process::exists(listed.pid) => return Ok(listed),
             Some(listed) => {
                 let (log, command) = (node.log.display(), report::command_line(&listed.command));
                 break format!("{name} is not running; check {log}, then restart it: {command}");

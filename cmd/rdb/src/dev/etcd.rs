@@ -3,6 +3,8 @@
 //! Only the first node listens. It has `etcd.optional`, so that it starts even if the port is
 //! taken, whoever starts it.
 
+use platform::descriptors::listens_on;
+
 use crate::dev::plan::{DEFAULT, Plan};
 use crate::dev::report::Report;
 use crate::dev::{DevArgs, port};
@@ -43,7 +45,7 @@ pub(super) fn url(port: u16) -> String {
 pub(super) fn announce(plan: &Plan, report: &Report) {
     let Some(port) = port(plan) else { return };
     let url = url(port);
-    if let Some(node) = report.nodes.iter().find(|node| port::is_held_by(port, node.pid)) {
+    if let Some(node) = report.nodes.iter().find(|node| listens_on(node.pid, port)) {
         let flag = if port == DEFAULT_PORT { String::new() } else { format!(" --endpoints {url}") };
         let name = &node.name;
         output::data(format_args!("\n{name} serves etcd's API on {url}:\n  etcdctl{flag} put a b"));

@@ -1,11 +1,11 @@
 //! Checks whether ports are free, and finds the process that listens on a port.
 
-use std::fs;
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
 use std::time::{Duration, Instant};
 
-use crate::dev::process;
+use platform::descriptors::listener;
+use platform::process;
 
 /// The start of the ephemeral port range. A node must listen below it, or an outgoing connection
 /// could take its port during a restart.
@@ -45,45 +45,11 @@ pub(super) fn taken(port: u16) -> Option<String> {
     match TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
         Ok(_) => None,
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => Some(match listener(port) {
-            Some(owner) => format!("port {port} is in use by {owner}"),
+            Some(pid) => format!("port {port} is in use by {} (pid {pid})", process::name(pid)),
             None => format!("port {port} is in use by another process"),
         }),
         Err(error) => Some(format!("cannot listen on port {port}: {error}")),
     }
-}
-
-/// Whether the process listens on the port.
-pub(super) fn is_held_by(port: u16, pid: u32) -> bool {
-    sockets(port).iter().any(|socket| process::has_open(pid, socket.as_ref()))
-}
-
-/// Returns the sockets that listen on the port, as `/proc/PID/fd` names them.
-fn sockets(port: u16) -> Vec<String> {
-    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(fs::read_to_string);
-    let lines = tables.iter().flatten().flat_map(|table| table.lines());
-    lines.filter_map(|line| Some(format!("socket:[{}]", listening_inode(line, port)?))).collect()
-}
-
-/// Returns the name and pid of the process that listens on the port, if `/proc` reveals it.
-fn listener(port: u16) -> Option<String> {
-    let socket = sockets(port).into_iter().next()?;
-    let pids = fs::read_dir("/proc").ok()?.flatten();
-    let mut pids = pids.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
-    let pid = pids.find(|pid| process::has_open(*pid, socket.as_ref()))?;
-    let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-    Some(format!("{} (pid {pid})", name.trim()))
-}
-
-/// Parses a line of `/proc/net/tcp`, and returns the socket's inode if it listens on the port.
-fn listening_inode(line: &str, port: u16) -> Option<u64> {
-    const LISTEN: &str = "0A";
-    let mut fields = line.split_ascii_whitespace();
-    let local = fields.nth(1)?;
-    let state = fields.nth(1)?;
-    let inode = fields.nth(5)?;
-    let (_, hex) = local.rsplit_once(':')?;
-    let here = u16::from_str_radix(hex, 16).ok()? == port;
-    if here && state == LISTEN { inode.parse().ok() } else { None }
 }
 
 #[cfg(test)]

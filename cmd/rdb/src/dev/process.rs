@@ -9,6 +9,7 @@ use std::path::Path;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use platform::descriptors::has_open;
 
 /// Returns the pid of the process that holds the data directory.
 pub fn holder(data: &Path) -> Option<u32> {
@@ -17,22 +18,11 @@ pub fn holder(data: &Path) -> Option<u32> {
     has_open(pid, &lock).then_some(pid)
 }
 
-/// Whether a process with this pid exists.
-pub fn exists(pid: u32) -> bool {
-    Path::new(&format!("/proc/{pid}")).exists()
-}
-
 /// Sends a signal. Errors are ignored, because the process may have exited already.
 pub fn send(pid: u32, signal: Signal) {
     if let Ok(pid) = i32::try_from(pid) {
         let _gone = kill(Pid::from_raw(pid), signal);
     }
-}
-
-/// Whether the process has `file` open, which may be a path or `socket:[INODE]`.
-pub(super) fn has_open(pid: u32, file: &Path) -> bool {
-    let Ok(open) = fs::read_dir(format!("/proc/{pid}/fd")) else { return false };
-    open.flatten().any(|entry| fs::read_link(entry.path()).is_ok_and(|target| target == file))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! Clients could then stop a node just by connecting to it. To prevent that, the node raises its
 //! soft limit to the hard limit, reserves what it needs, and gives clients only the remainder.
 
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use platform::current::raise_open_file_limit;
 
 use crate::exit::Failure;
 
@@ -24,7 +24,7 @@ const SPARE_CONNECTIONS_MIN: usize = 16;
 
 /// Returns how many of the `wanted` connections the process has descriptors for.
 pub(super) fn connections(wanted: usize) -> Result<usize, Failure> {
-    let Some(limit) = raise() else { return Ok(wanted) };
+    let Some(limit) = raise_open_file_limit() else { return Ok(wanted) };
     let available = clients(limit, wanted)?;
     if available < wanted {
         tracing::warn!(
@@ -39,15 +39,8 @@ pub(super) fn connections(wanted: usize) -> Result<usize, Failure> {
 
 /// Returns how many of the `wanted` spare connections fit beside the `regular` ones.
 pub(super) fn spare_connections(regular: usize, wanted: usize) -> usize {
-    let all = raise().and_then(|limit| clients(limit, regular + wanted).ok());
+    let all = raise_open_file_limit().and_then(|limit| clients(limit, regular + wanted).ok());
     all.map_or(wanted, |all| all.saturating_sub(regular).max(SPARE_CONNECTIONS_MIN))
-}
-
-/// Raises the open file limit as far as possible and returns it, or `None` if it cannot be read.
-pub(crate) fn raise() -> Option<u64> {
-    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).ok()?;
-    let raised = soft >= hard || setrlimit(Resource::RLIMIT_NOFILE, hard, hard).is_ok();
-    Some(if raised { hard } else { soft })
 }
 
 fn clients(limit: u64, wanted: usize) -> Result<usize, Failure> {

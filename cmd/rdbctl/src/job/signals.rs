@@ -3,8 +3,7 @@
 //! They are blocked and read by a thread. Handlers would replace the dispositions that the command
 //! must inherit, such as the ignored SIGHUP of `nohup`.
 
-use std::fmt::Display;
-use std::{fs, io, thread};
+use std::{io, thread};
 
 use nix::sys::signal::Signal::{
     self, SIGALRM, SIGCONT, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU, SIGUSR1,
@@ -12,6 +11,7 @@ use nix::sys::signal::Signal::{
 };
 use nix::sys::signal::{SigSet, SigmaskHow, raise};
 use nix::unistd::{getpid, getsid};
+use platform::signal::{is_ignored, reader};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
@@ -100,42 +100,6 @@ pub(super) fn raise_unless(signal: Signal, is_obsolete: impl FnOnce() -> bool) {
 /// Lets those of the blocked `signals` that are pending take their usual effect.
 pub(super) fn deliver_pending(signals: SigSet) {
     signals.thread_unblock().and(signals.thread_block()).expect("the signals are valid");
-}
-
-/// Linux queues a blocked signal even if it is ignored. macOS discards it.
-fn is_ignored(signal: Signal) -> bool {
-    in_status("self", "SigIgn:").contains(signal)
-}
-
-/// Reads a set of signals from Linux's status file of a process. It is empty on other systems.
-pub(super) fn in_status(process: impl Display, field: &str) -> SigSet {
-    let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix(field));
-    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
-    Signal::iterator().filter(|signal| mask & (1 << (*signal as i32 - 1)) != 0).collect()
-}
-
-/// Returns a function that waits for one of `signals`, and tells whether the kernel sent it.
-#[cfg(target_os = "linux")]
-fn reader(signals: SigSet) -> io::Result<impl Fn() -> Option<(Signal, bool)>> {
-    use nix::sys::signalfd::{SfdFlags, SignalFd};
-
-    let queue = SignalFd::with_flags(&signals, SfdFlags::SFD_CLOEXEC)?;
-    Ok(move || {
-        let info = queue.read_signal().ok()??;
-        let signal = Signal::try_from(info.ssi_signo.cast_signed()).ok()?;
-        Some((signal, info.ssi_code == nix::libc::SI_KERNEL))
-    })
-}
-
-/// `sigwait` does not name the sender. With a terminal, assume that its keys sent their signals.
-#[cfg(not(target_os = "linux"))]
-fn reader(signals: SigSet) -> io::Result<impl Fn() -> Option<(Signal, bool)>> {
-    let has_terminal = super::spawn::has_terminal();
-    Ok(move || {
-        let signal = signals.wait().ok()?;
-        Some((signal, has_terminal && signal != SIGHUP))
-    })
 }
 
 /// Serializes a signal as its number.

@@ -1,7 +1,6 @@
 //! Starts the command with the stdin, the signal mask and the terminal that rdbctl was given.
 
 use std::ffi::{CString, OsStr};
-use std::fs::File;
 use std::os::unix::ffi::OsStrExt;
 use std::{env, io};
 
@@ -9,6 +8,7 @@ use nix::libc::STDIN_FILENO;
 use nix::spawn::{PosixSpawnAttr, PosixSpawnFileActions, PosixSpawnFlags, posix_spawnp};
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::{Pid, getpgrp, getsid, setsid};
+use platform::current::has_terminal;
 
 use super::channel::Start;
 use super::signals::{self, ENDING};
@@ -19,11 +19,6 @@ pub(super) struct Spawned {
     pub(super) session: Pid,
     /// rdbctl's process group, if the command started in it.
     pub(super) shared_group: Option<Pid>,
-}
-
-/// Whether this process has a controlling terminal.
-pub(super) fn has_terminal() -> bool {
-    File::open("/dev/tty").is_ok()
 }
 
 /// Starts the command, and moves this process to a new session, where signals to rdbctl's process

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{env, io};
@@ -56,18 +55,9 @@ struct Supervisor<'s> {
 
 /// Returns the command that starts a supervisor with its end of the channel.
 pub(super) fn command(channel: UnixStream) -> Command {
-    let mut command = Command::new(own_program());
+    let mut command = Command::new(platform::current::executable());
     command.arg0(NAME).arg(FLAG).stdin(OwnedFd::from(channel));
     command
-}
-
-/// The path of this program. Linux's link also works after an upgrade has replaced the file.
-fn own_program() -> PathBuf {
-    let link = PathBuf::from("/proc/self/exe");
-    if link.exists() {
-        return link;
-    }
-    env::current_exe().unwrap_or_else(|_| env::args_os().next().unwrap_or_default().into())
 }
 
 /// Whether this process was started as a supervisor.
@@ -77,8 +67,7 @@ pub(crate) fn is_requested() -> bool {
 
 /// Runs the job that rdbctl requests on stdin.
 pub(crate) fn run() -> Result<Output, CommandError> {
-    #[cfg(target_os = "linux")]
-    let _cosmetic = std::ffi::CString::new(NAME).map(|name| nix::sys::prctl::set_name(&name));
+    platform::current::set_name(NAME);
     block_on(async {
         serve().await.map(|()| Output::default()).map_err(|error| {
             failed(&format!("cannot supervise a command: {error}"), "run `rdbctl lock` again")

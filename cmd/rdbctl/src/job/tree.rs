@@ -3,26 +3,19 @@
 //! On Linux this process adopts their orphans, so none can leave the tree. Elsewhere an orphan is
 //! found only if it is in a process group that the command leads.
 
-use std::process::{Command, Stdio};
+use std::iter;
 use std::time::Duration;
-use std::{fs, iter};
 
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::{Pid, getpid, getsid};
+use platform::current::{CAN_ADOPT_ORPHANS, adopt_orphans};
+use platform::process::Process;
 use rustix::process::{WaitOptions, WaitStatus, wait};
 use tokio::time::sleep;
 
 /// The longest pause between two attempts to kill. Only a process that belongs to another user, or
 /// that is stuck in the kernel, survives for that long.
 const KILL_PAUSE_MAX: Duration = Duration::from_secs(1);
-
-/// A process that runs, or that has not been reaped yet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Process {
-    pub(super) pid: Pid,
-    parent: Pid,
-    pub(super) group: Pid,
-}
 
 /// The processes of the command.
 pub(super) struct Tree {
@@ -35,8 +28,7 @@ pub(super) struct Tree {
 impl Tree {
     /// Tracks the processes that this process starts from now on.
     pub(super) fn new() -> Self {
-        #[cfg(target_os = "linux")]
-        let _unsupported_by_emulators = nix::sys::prctl::set_child_subreaper(true);
+        adopt_orphans();
         let all = Self { unrelated: Vec::new(), command: None };
         let unrelated = all.processes(|_| true).iter().map(|process| process.pid).collect();
         Self { unrelated, command: None }
@@ -71,10 +63,10 @@ impl Tree {
 
     /// Lists the processes, parents first, without the subtrees whose roots are not `included`.
     fn processes(&self, included: impl Fn(Pid) -> bool) -> Vec<Process> {
-        let mut others = if cfg!(target_os = "linux") { from_proc() } else { from_ps() };
+        let mut others = platform::process::list();
         let mut found = Vec::new();
         let mut parents = vec![getpid()];
-        let group = self.command.filter(|_| !cfg!(target_os = "linux"));
+        let group = self.command.filter(|_| !CAN_ADOPT_ORPHANS);
         while let Some(parent) = parents.pop() {
             let is_child =
                 |other: &mut Process| other.parent == parent || Some(other.group) == group;
@@ -103,50 +95,4 @@ pub(super) fn reap() -> impl Iterator<Item = (Pid, WaitStatus)> {
         let (pid, status) = wait(options).ok()??;
         Some((Pid::from_raw(pid.as_raw_nonzero().get()), status))
     })
-}
-
-fn from_proc() -> Vec<Process> {
-    let read = |name: &str| parse_stat(&fs::read(format!("/proc/{name}/stat")).ok()?);
-    // The ids in the `/proc` of another PID namespace would name the wrong processes.
-    if read("self").is_none_or(|own| own.pid != getpid()) {
-        return Vec::new();
-    }
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-    names.filter(|name| name.parse::<u32>().is_ok()).filter_map(|name| read(&name)).collect()
-}
-
-/// Parses `PID (NAME) STATE PARENT GROUP ...`. The name may contain any bytes.
-fn parse_stat(stat: &[u8]) -> Option<Process> {
-    let stat = String::from_utf8_lossy(stat);
-    let (pid, _) = stat.split_once(' ')?;
-    let (_, fields) = stat.rsplit_once(')')?;
-    parse_ids(iter::once(pid).chain(fields.split_whitespace().skip(1)))
-}
-
-fn from_ps() -> Vec<Process> {
-    let mut ps = Command::new("/bin/ps");
-    ps.args(["-A", "-o", "pid=", "-o", "ppid=", "-o", "pgid="]).stdout(Stdio::piped());
-    let Ok(ps) = ps.spawn() else { return Vec::new() };
-    let ps_pid = Pid::from_raw(ps.id().cast_signed());
-    let table = ps.wait_with_output().map(|output| output.stdout).unwrap_or_default();
-    let table = String::from_utf8_lossy(&table);
-    let processes = table.lines().filter_map(|line| parse_ids(line.split_whitespace()));
-    processes.filter(|process| process.pid != ps_pid).collect()
-}
-
-fn parse_ids<'f>(mut fields: impl Iterator<Item = &'f str>) -> Option<Process> {
-    let mut next = || fields.next()?.parse().ok().map(Pid::from_raw);
-    Some(Process { pid: next()?, parent: next()?, group: next()? })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_process_name_cannot_fake_the_fields_after_it() {
-        let process = parse_stat(b"7 (\xff) S 1 1) S 5 6 6 0").unwrap();
-        assert_eq!([process.pid, process.parent, process.group].map(Pid::as_raw), [7, 5, 6]);
-    }
 }

@@ -9,7 +9,7 @@ use std::process::Child;
 
 use nix::sys::signal::{SigSet, Signal};
 
-use super::signals::{self, ENDING};
+use super::signals::ENDING;
 use super::supervisor;
 
 /// A supervisor that never gets a command.
@@ -47,7 +47,7 @@ impl Witness {
     }
 
     fn pending(&self) -> SigSet {
-        signals::in_status(self.process.id(), "ShdPnd:")
+        platform::signal::pending(self.process.id())
     }
 }
 

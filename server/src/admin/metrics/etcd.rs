@@ -9,7 +9,6 @@ use api::service::LocalStore;
 use super::catalogue::{Metric, MetricType, metrics};
 use super::exposition::{Exposition, Format};
 use super::page::of_process;
-use super::process::Process;
 use crate::metrics::store::{CODES, StoreMeters};
 use crate::state::ServerState;
 
@@ -81,7 +80,7 @@ pub(super) fn write(
     of_disk(&mut page, &metrics, group);
     of_peers(&mut page, &metrics.traffic);
     of_calls(&mut page, meters);
-    of_process(&mut page, Process::read());
+    of_process(&mut page);
     page.finish()
 }
 

@@ -10,8 +10,8 @@ use api::{GroupId, ShardSet};
 
 use super::catalogue::{self as metric, Metric};
 use super::exposition::{Exposition, Format};
-use super::process::Process;
 use crate::admin::health;
+use crate::clock;
 use crate::http::auth_codes::AUTH_ERRORS;
 use crate::metrics::counters::Counters;
 use crate::state::ServerState;
@@ -34,7 +34,7 @@ pub(super) fn write(state: &ServerState, format: Format) -> String {
     of_consensus(&mut page, &metrics);
     of_storage(&mut page, &metrics);
     of_memory(&mut page, &state.options.memory);
-    of_process(&mut page, Process::read());
+    of_process(&mut page);
     page.finish()
 }
 
@@ -257,13 +257,15 @@ fn of_disk(page: &mut Exposition, metrics: &Metrics) {
     page.optional(&metric::SCRUB_LAST, scrub.and_then(|it| it.last_pass_ms).map(|ms| ms / 1_000));
 }
 
-pub(super) fn of_process(page: &mut Exposition, process: Option<Process>) {
+pub(super) fn of_process(page: &mut Exposition) {
+    let process = platform::usage::Usage::read();
+    let now = clock::now_seconds();
     page.optional(&metric::CPU, process.map(|it| it.cpu_seconds));
     page.optional(&metric::MEMORY, process.map(|it| it.resident_bytes));
     page.optional(&metric::DESCRIPTORS, process.map(|it| it.descriptors));
     page.optional(&metric::DESCRIPTORS_MAX, process.and_then(|it| it.descriptors_max));
     page.optional(&metric::THREADS, process.map(|it| it.threads));
-    page.optional(&metric::PROCESS_START, process.map(|it| it.start_seconds));
+    page.optional(&metric::PROCESS_START, process.map(|it| now - it.age_seconds));
 }
 
 /// Writes one integer sample per group.

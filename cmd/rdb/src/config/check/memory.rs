@@ -1,13 +1,12 @@
 //! Picks the node's memory limit, and applies the settings that override its budgets.
 
 use std::ops::RangeInclusive;
-use std::path::Path;
 
 use api::memory::{LIMIT_BYTES_DEFAULT, NodeMemory};
+use platform::cgroup;
 use server::options::WATCHES_DEFAULT;
 
 use super::{Checker, WATCHES_MAX};
-use crate::config::cgroup;
 use crate::config::setting::{LIMITS_MEMORY, LIMITS_WATCHES_MAX, STORAGE_MEMORY_BUDGET};
 
 /// With less, the groups of a node commit so often that the budget costs more than it saves.
@@ -20,7 +19,7 @@ pub(super) fn budgets(check: &mut Checker<'_>) -> NodeMemory {
     let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
     let limit = match check.merged.value(&LIMITS_MEMORY) {
         Some(_) => Some(check.within(&LIMITS_MEMORY, LIMITS)),
-        None => cgroup::memory_limit(Path::new("/")).map(|bytes| bytes.max(*LIMITS.start())),
+        None => cgroup::memory_limit().map(|bytes| bytes.max(*LIMITS.start())),
     };
     let mut memory = limit.map(size).map(NodeMemory::new).unwrap_or_default();
     if check.merged.value(&STORAGE_MEMORY_BUDGET).is_some() {

@@ -1,4 +1,4 @@
-//! Finds the memory limit of the process's cgroup, in version 1 or 2.
+//! Finds the memory limit of the process's cgroup, in version 1 or 2. macOS has no cgroups.
 
 use std::fs;
 use std::path::Path;
@@ -7,8 +7,12 @@ use std::path::Path;
 const UNLIMITED_BYTES_MIN: u64 = 1 << 62;
 
 /// Returns the lowest limit of the process's cgroup and its visible ancestors, if there is one.
+pub fn memory_limit() -> Option<u64> {
+    limit_under(Path::new("/"))
+}
+
 /// `root` is the root of the file system.
-pub(super) fn memory_limit(root: &Path) -> Option<u64> {
+fn limit_under(root: &Path) -> Option<u64> {
     let cgroups = fs::read_to_string(root.join("proc/self/cgroup")).ok()?;
     // The path of an unrelated mount need not be UTF-8.
     let mounts = fs::read(root.join("proc/self/mountinfo")).ok()?;
@@ -63,7 +67,7 @@ mod tests {
         for (path, content) in files {
             write(&format!("sys/fs/cgroup/{path}"), content);
         }
-        memory_limit(root.path())
+        limit_under(root.path())
     }
 
     #[test]

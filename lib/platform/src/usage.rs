@@ -1,34 +1,34 @@
-//! Reads this process's statistics from `/proc/self`, on each scrape.
-//!
-//! Without `/proc`, the process metrics have no samples.
+//! Reads this process's statistics from `/proc/self`. On macOS there are none.
 
 use std::fs;
-
-use crate::clock;
 
 /// Clock ticks per second in `/proc`. Linux fixes this value, whatever the kernel's own tick rate.
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// The statistics of this process.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Process {
-    pub(crate) cpu_seconds: f64,
-    pub(crate) resident_bytes: u64,
-    pub(crate) descriptors: usize,
-    /// `None` if there is no limit.
-    pub(crate) descriptors_max: Option<u64>,
-    pub(crate) threads: u64,
-    pub(crate) start_seconds: f64,
+pub struct Usage {
+    /// The user and system CPU time.
+    pub cpu_seconds: f64,
+    /// The resident memory, including the cached pages of mapped files.
+    pub resident_bytes: u64,
+    /// The number of open file descriptors.
+    pub descriptors: usize,
+    /// The limit on file descriptors, if there is one.
+    pub descriptors_max: Option<u64>,
+    /// The number of threads.
+    pub threads: u64,
+    /// The time since the process started.
+    pub age_seconds: f64,
 }
 
-impl Process {
+impl Usage {
     /// Reads the statistics, or returns `None` if any are unavailable.
-    pub(crate) fn read() -> Option<Self> {
+    pub fn read() -> Option<Self> {
         let stat = Stat::parse(&fs::read_to_string("/proc/self/stat").ok()?)?;
         let status = fs::read_to_string("/proc/self/status").ok()?;
         let limits = fs::read_to_string("/proc/self/limits").ok()?;
         let uptime = fs::read_to_string("/proc/uptime").ok()?;
-        let now = clock::now_seconds();
         let up_seconds: f64 = first_word(&uptime)?;
         Some(Self {
             cpu_seconds: stat.cpu_ticks as f64 / TICKS_PER_SECOND,
@@ -36,7 +36,7 @@ impl Process {
             descriptors: fs::read_dir("/proc/self/fd").ok()?.count(),
             descriptors_max: first_word(after(&limits, "Max open files")?),
             threads: stat.threads,
-            start_seconds: now - up_seconds + stat.start_ticks as f64 / TICKS_PER_SECOND,
+            age_seconds: up_seconds - stat.start_ticks as f64 / TICKS_PER_SECOND,
         })
     }
 }
@@ -50,13 +50,18 @@ struct Stat {
 
 impl Stat {
     fn parse(line: &str) -> Option<Self> {
-        // The process name is in parentheses, and may contain anything. The fields are numbered as
-        // in proc(5), where the first after the name is number 3.
-        let (_, after_name) = line.rsplit_once(')')?;
-        let field = |number: usize| after_name.split_whitespace().nth(number - 3)?.parse().ok();
-        let (user, system): (u64, u64) = (field(14)?, field(15)?);
+        let field = |number| stat_field(line, number);
+        let user = field(14)?;
+        let system = field(15)?;
         Some(Self { cpu_ticks: user + system, threads: field(20)?, start_ticks: field(22)? })
     }
+}
+
+/// Returns a numeric field of `/proc/self/stat`, by its number in proc(5).
+pub(crate) fn stat_field(line: &str, number: usize) -> Option<u64> {
+    // The process name is field 2. It is in parentheses, and may contain anything.
+    let (_, after_name) = line.rsplit_once(')')?;
+    after_name.split_whitespace().nth(number - 3)?.parse().ok()
 }
 
 /// What follows `label` at the beginning of its line.
@@ -79,12 +84,12 @@ mod tests {
         assert_eq!((stat.cpu_ticks, stat.threads, stat.start_ticks), (42, 9, 4711));
     }
 
+    #[cfg(target_os = "linux")]
     #[test]
     fn this_process_is_known() {
-        let process = Process::read().unwrap();
-        let now = clock::now_seconds();
+        let process = Usage::read().unwrap();
         assert!(process.resident_bytes > 1 << 16, "{process:?}");
         assert!(process.descriptors > 2 && process.threads > 0, "{process:?}");
-        assert!((0.0..3600.0).contains(&(now - process.start_seconds)), "{process:?}");
+        assert!((-1.0..3600.0).contains(&process.age_seconds), "{process:?}");
     }
 }
