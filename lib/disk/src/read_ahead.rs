@@ -14,9 +14,6 @@
 
 use nix::libc::{MADV_WILLNEED, madvise};
 
-/// The smallest page size of any supported machine.
-const PAGE_BYTES: usize = 4 << 10;
-
 /// The unit of read-ahead. It is a multiple of every page size.
 const BLOCK_BYTES: usize = 512 << 10;
 
@@ -27,8 +24,10 @@ const SCAN_PAGES_MIN: u32 = 8;
 const BLOCK_PAGES_MIN: u32 = 3;
 
 /// Follows one scan through a memory map.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct ReadAhead {
+    /// The size of a page of memory, which is a power of two.
+    page_bytes: usize,
     /// The address of the current page.
     page: usize,
     /// The pages that the scan has visited.
@@ -37,6 +36,13 @@ pub struct ReadAhead {
     block_pages: u32,
     /// The address of the block that was requested last.
     requested: usize,
+}
+
+impl Default for ReadAhead {
+    fn default() -> Self {
+        let page_bytes = platform::machine::page_bytes();
+        Self { page_bytes, page: 0, scan_pages: 0, block_pages: 0, requested: 0 }
+    }
 }
 
 impl ReadAhead {
@@ -54,7 +60,8 @@ impl ReadAhead {
 
     #[inline]
     fn block_to_load(&mut self, address: usize) -> Option<usize> {
-        let (page, block) = (address - address % PAGE_BYTES, address - address % BLOCK_BYTES);
+        let page = address & !(self.page_bytes - 1);
+        let block = address - address % BLOCK_BYTES;
         if page == self.page {
             return None;
         }
@@ -76,7 +83,8 @@ mod tests {
     /// Scans two rows on each of these pages. Returns the numbers of the requested blocks.
     fn loaded(pages: impl IntoIterator<Item = usize>) -> Vec<usize> {
         const MAP: usize = 1 << 30;
-        let mut scan = ReadAhead::default();
+        const PAGE_BYTES: usize = 4 << 10;
+        let mut scan = ReadAhead { page_bytes: PAGE_BYTES, ..ReadAhead::default() };
         let rows = pages.into_iter().flat_map(|page| [4_000, 10].map(|at| page * PAGE_BYTES + at));
         let blocks = rows.filter_map(|row| scan.block_to_load(MAP + row));
         blocks.map(|block| (block - MAP) / BLOCK_BYTES).collect()

@@ -19,7 +19,7 @@
 //!
 //! # Limits
 //!
-//! Merging starts at no more than [`RECENT_PAGES_MAX`](writer::RECENT_PAGES_MAX) pages of records,
+//! Merging starts at no more than [`RECENT_BYTES_MAX`](writer::RECENT_BYTES_MAX) of records,
 //! and earlier if the map exceeds its [`Limits`](super::table::Limits).
 //! A row above [`BUFFERED_BYTES_MAX`] is not buffered, because it fills its own pages anyway.
 

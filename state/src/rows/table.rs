@@ -343,7 +343,8 @@ impl RowTable {
         self.counts.limit(self.limits.cached_records);
         (self.work, self.index_changes) = (0, 0);
         self.loose = loose::LoosePages::default();
-        self.activity.end_transaction();
+        let rows = self.tables.rows.stat(txn).or_fault("measure rows", self.tables.path())?;
+        self.activity.end_transaction(rows.page_size);
         if self.summary.needs_refresh() {
             let mut summary = std::mem::take(&mut self.summary);
             summary.refresh(self, txn)?;

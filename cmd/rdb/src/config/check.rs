@@ -40,7 +40,7 @@ const LOGS_PER_MAP: u64 = 4;
 const MAP_BYTES_MIN: u64 = 16 << 20;
 // The maps of 65 groups and of the log must fit in a 47-bit address space.
 const MAP_BYTES_MAX: u64 = 1 << 40;
-const PAGE_BYTES: u64 = 4096;
+const LOG_BYTES_MIN: u64 = 4 << 10;
 /// The valid scrub windows. With more than a month, corruption could reach a majority unnoticed.
 const SCRUB_WINDOWS: RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_secs(30 * 86_400);
@@ -297,7 +297,7 @@ fn storage(check: &mut Checker<'_>, groups: u32) -> raft::StorageOptions {
     let log_bytes = check.number(&setting::STORAGE_SNAPSHOT_LOG_BYTES);
     // The map holds a log for each data group and one for the meta group.
     let log_bytes_max = map / LOGS_PER_MAP;
-    if log_bytes < PAGE_BYTES {
+    if log_bytes < LOG_BYTES_MIN {
         check.reject(&setting::STORAGE_SNAPSHOT_LOG_BYTES, "must be 4KiB or more");
     }
     if log_bytes > log_bytes_max / (u64::from(groups) + 1) {
@@ -311,8 +311,9 @@ fn storage(check: &mut Checker<'_>, groups: u32) -> raft::StorageOptions {
     if disk_millionths == 0 {
         check.reject(&setting::STORAGE_SNAPSHOT_DISK_FRACTION, "must be greater than 0%");
     }
+    let page_bytes = platform::machine::page_bytes() as u64;
     let storage = raft::StorageOptions {
-        map_bytes: usize::try_from(map.next_multiple_of(PAGE_BYTES)).unwrap_or(usize::MAX),
+        map_bytes: usize::try_from(map.next_multiple_of(page_bytes)).unwrap_or(usize::MAX),
         log_keep_entries: check.number(&setting::STORAGE_LOG_KEEP_ENTRIES),
         snapshot: raft::SnapshotTrigger { log_bytes, log_bytes_max, disk_millionths },
         disk_reserve_bytes: check.number(&setting::STORAGE_DISK_RESERVE),

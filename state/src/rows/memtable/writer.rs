@@ -23,11 +23,11 @@ use crate::format::row::Row;
 use crate::format::seal;
 use crate::format::tables::Tables;
 use crate::rows::table::Limits;
-use crate::rows::table::limits::{PAGE_BYTES, dirty_bytes};
+use crate::rows::table::limits::dirty_bytes;
 
-/// Merging starts at no more than this many pages of records, or 128 MiB. That is about 700,000
-/// rows of 100 bytes. In a table of 5,000,000 such rows, each page write then merges four rows.
-const RECENT_PAGES_MAX: usize = 32 << 10;
+/// Merging starts at no more than this size of records. That is about 700,000 rows of 100 bytes.
+/// In a table of 5,000,000 such rows, each write of a 4 KiB page then merges four rows.
+const RECENT_BYTES_MAX: usize = 128 << 20;
 
 /// In a smaller state, merging starts at one page of records per this many pages of rows. Several
 /// rows are then buffered for each page of `rows`.
@@ -270,10 +270,12 @@ impl Memtable {
         limits: Limits,
     ) -> Result<(), Fault> {
         self.cancel_placed(tables, txn)?;
-        let pages = tables.rows.stat(txn).or_fault("measure rows", tables.path())?.leaf_pages;
+        let rows = tables.rows.stat(txn).or_fault("measure rows", tables.path())?;
+        let pages = rows.leaf_pages;
+        let page_bytes = rows.page_size as usize;
         let recent =
             tables.recent.stat(txn).or_fault("measure recent rows", tables.path())?.leaf_pages;
-        let most = (pages / ROWS_PER_RECENT).min(RECENT_PAGES_MAX);
+        let most = (pages / ROWS_PER_RECENT).min(RECENT_BYTES_MAX / page_bytes);
         if self.writer.pass.is_none() && recent > most {
             self.writer.pass = self.writer.next_pass();
         }
@@ -287,7 +289,7 @@ impl Memtable {
             self.shrink(tables, txn, limits.memtable_bytes, rows_max.saturating_sub(merged))?;
         }
         // No transaction changes more pages than its limit, however many changes this one had.
-        let shared_pages = (PAGES_PER_CHANGE * changed).min(limits.dirty_bytes / PAGE_BYTES);
+        let shared_pages = (PAGES_PER_CHANGE * changed).min(limits.dirty_bytes / page_bytes);
         self.writer.buffering = pages > shared_pages;
         self.writer.busy = changed >= BUSY_CHANGES;
         self.writer.written_bytes = 0;

@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 use std::mem;
 
-use super::limits::PAGE_BYTES;
 use crate::format::counts::Counts;
 use crate::format::key::Partition;
 
@@ -19,6 +18,8 @@ const ROW_OVERHEAD_BYTES: u64 = 64;
 pub(super) struct Activity {
     current: BTreeMap<Partition, u64>,
     previous: BTreeMap<Partition, u64>,
+    /// The file's page size, which is known once there is a previous transaction.
+    page_bytes: u64,
 }
 
 impl Activity {
@@ -26,11 +27,12 @@ impl Activity {
     /// change for each page that the partition's rows would fill.
     pub(super) fn push(&mut self, partition: Partition, size: Counts) -> bool {
         *self.current.entry(partition).or_default() += 1;
-        let pages = (size.bytes + size.rows * ROW_OVERHEAD_BYTES).div_ceil(PAGE_BYTES as u64);
-        self.previous.get(&partition).is_some_and(|changes| *changes >= pages)
+        let bytes = size.bytes + size.rows * ROW_OVERHEAD_BYTES;
+        self.previous.get(&partition).is_some_and(|changes| changes * self.page_bytes >= bytes)
     }
 
-    pub(super) fn end_transaction(&mut self) {
+    pub(super) fn end_transaction(&mut self, page_bytes: u32) {
+        self.page_bytes = page_bytes.into();
         self.previous = mem::take(&mut self.current);
     }
 }

@@ -7,9 +7,6 @@ use heed::RoTxn;
 
 use crate::format::tables::Table;
 
-/// The size of an LMDB page.
-pub(crate) const PAGE_BYTES: usize = 4096;
-
 /// The share of a state that was not given one.
 pub(crate) const MEMORY_BYTES_DEFAULT: usize = 112 << 20;
 
@@ -56,5 +53,5 @@ impl Default for Limits {
 /// it, so each change counts as a page of its own, up to all of the table's pages.
 pub(crate) fn dirty_bytes(table: Table, txn: &RoTxn<'_>, changes: usize) -> heed::Result<usize> {
     let stat = table.stat(txn)?;
-    Ok(changes.min(stat.leaf_pages + stat.branch_pages) * PAGE_BYTES)
+    Ok(changes.min(stat.leaf_pages + stat.branch_pages) * stat.page_size as usize)
 }
