@@ -18,6 +18,7 @@ mod finding;
 mod fuzz;
 mod metadata;
 mod package;
+mod platforms;
 mod setup;
 mod suite;
 mod tidy;
@@ -39,6 +40,8 @@ const USAGE: &str = "usage: cargo xtask <command>
   tidy   check the house rules
   package [--binaries DIR] [--out DIR]
          make a Debian package (in target/debian); builds rdb and rdbctl unless given
+  platforms [macos|arm64]
+         type-check rdb and rdbctl for macOS; build them for ARM64 Linux, and run them under qemu
   sim    run simulated clusters: --seed S, or --seeds N for N new ones
   course NAME
          run the equivalent of a test of the course MIT 6.5840, as `go test -run NAME` would
@@ -94,6 +97,10 @@ fn main() -> ExitCode {
         Some("tidy") => report("tidy", tidy::check(&root)),
         Some("package") => match package::PackagePlan::parse(arguments) {
             Some(plan) => plan.run(&root),
+            None => return misused(),
+        },
+        Some("platforms") => match platforms::run(&root, arguments.next().as_deref()) {
+            Some(passed) => passed,
             None => return misused(),
         },
         Some("fuzz") => match fuzz::Plan::parse(arguments) {
