@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Child, Command as Process, Stdio};
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use api::cluster::AdminOp;
@@ -11,6 +11,7 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use tests::deadline::until;
 use tests::process::{all_of, signal};
+use tests::shell::{self, ShellOutput};
 use tests::{Cluster, Command, Node, Options, binary};
 
 const NOTICE_MAX: Duration = Duration::from_secs(60);
@@ -26,7 +27,7 @@ async fn wait_for_output(cluster: &Cluster, words: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dev_says_what_it_made_and_its_curl_line_works_as_pasted() {
+async fn dev_says_what_it_made_and_its_commands_work_as_pasted() {
     let cluster = Cluster::start().await;
     for path in [&cluster.ca, &cluster.client_cert, &cluster.client_key] {
         assert!(path.is_absolute(), "{}", path.display());
@@ -43,18 +44,16 @@ async fn dev_says_what_it_made_and_its_curl_line_works_as_pasted() {
         assert_eq!(status.cluster_id, cluster.cluster_id);
         wait_for_output(&cluster, &[&node.name, node.client.base()]).await;
     }
+    wait_for_output(&cluster, &["Press Ctrl-C"]).await;
     let output = cluster.dev_output();
-    let curl = output.lines().map(str::trim).find(|line| line.starts_with("curl "));
-    let curl = curl.unwrap_or_else(|| panic!("no curl line in {output}"));
-    let response = Process::new("sh").arg("-c").arg(curl).output().unwrap();
-    let json: serde_json::Value =
-        serde_json::from_slice(&response.stdout).unwrap_or_else(|error| {
-            panic!("{error}: {curl}: {}", String::from_utf8_lossy(&response.stderr))
-        });
-    assert_eq!(json["value"], "hello", "{json}");
-    let curl = Process::new("sh").arg("-c").arg(format!("{curl} --http1.1 -sS -i")).output();
-    let text = String::from_utf8_lossy(&curl.unwrap().stdout).into_owned();
-    assert!(text.starts_with("HTTP/1.1 200"), "{text}");
+    let paste = |words: &str| {
+        let line = output.lines().find(|line| line.contains(words));
+        let line = line.unwrap_or_else(|| panic!("no `{words}` in {output}"));
+        ShellOutput::of(&mut shell::command(cluster.root(), line)).ok()
+    };
+    paste(" put greetings ");
+    assert_eq!(paste(" get greetings ").trim_end(), "hello");
+    assert_eq!(paste(" curl "), "hello");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -91,12 +91,23 @@ pub fn table(report: &Report) -> String {
     cli::table::align(header, rows, 1).trim_end().to_owned()
 }
 
-/// Returns a `curl` command that writes a value, ready to be pasted into a shell.
-pub fn curl(report: &Report) -> String {
-    let url = report.nodes.first().map(|it| format!("{}/command", it.https)).unwrap_or_default();
+/// Returns commands that write a row, read it and show the cluster, ready to be pasted into a
+/// shell. They have flags for whatever `rdbctl` cannot discover itself.
+pub fn commands(root: &Path, report: &Report) -> String {
+    let rdbctl = rdbctl_beside(&env::current_exe().unwrap_or_default());
+    let url = report.nodes.first().map(|node| node.https.as_str()).unwrap_or_default();
     let ca = quoted(&report.ca);
-    let body = r#"{"action":"put","payload":{"collection":"greetings","value":"hello"}}"#;
-    format!("curl --cacert {ca} {url} -H 'Content-Type: application/json' -d '{body}'")
+    let is_discovered = fs::canonicalize("rdb-dev").is_ok_and(|found| found == root);
+    let place = if is_discovered { ", in this directory" } else { "" };
+    let flags = if is_discovered { String::new() } else { format!(" --cacert {ca} -e {url}") };
+    let lines = [
+        format!("Try it in another terminal{place}:"),
+        format!("{rdbctl} put greetings en hello{flags}"),
+        format!("{rdbctl} get greetings en{flags}"),
+        format!("curl --cacert {ca} {url}/v1/kv/greetings/en"),
+        format!("{rdbctl} status{flags}"),
+    ];
+    lines.join("\n  ")
 }
 
 /// Returns the address of the web console, and how to make a browser trust its certificate.
@@ -107,18 +118,6 @@ pub fn console(report: &Report) -> String {
          import this CA in its settings:\n  {}",
         report.ca
     )
-}
-
-/// Returns an `rdbctl status` command, with flags for whatever `rdbctl` cannot discover itself.
-pub fn rdbctl(root: &Path, report: &Report) -> String {
-    let rdbctl = rdbctl_beside(&env::current_exe().unwrap_or_default());
-    if fs::canonicalize("rdb-dev").is_ok_and(|found| found == root) {
-        let note = "In this directory, rdbctl finds the nodes and the CA automatically.";
-        return format!("{rdbctl} status\n{note}");
-    }
-    let urls: Vec<_> = report.nodes.iter().map(|node| node.https.as_str()).collect();
-    let ca = quoted(&report.ca);
-    format!("{rdbctl} status --cacert {ca} -e {}", urls.join(","))
 }
 
 /// Returns the path of the `rdbctl` next to the `rdb` binary, because a build directory is not on

@@ -221,8 +221,7 @@ impl Supervisor {
         self.report_changes();
         let report = self.report();
         output::data(report::table(&report));
-        output::data(format_args!("\nTry it in another terminal:\n  {}", report::curl(&report)));
-        output::data(format_args!("  {}", report::rdbctl(&self.plan.root, &report)));
+        output::data(format_args!("\n{}", report::commands(&self.plan.root, &report)));
         output::data(format_args!("\n{}", report::console(&report)));
         etcd::announce(&self.plan, &report);
         output::data("\nPress Ctrl-C to stop the cluster. Its data is kept for the next run.");
