@@ -1,10 +1,12 @@
-//! Runs the commands of the README's quick start and of the guides, and checks their output.
+//! Runs the commands of the README's quick start, the guides and the API pages, and checks their
+//! output.
 
 use std::fmt::Write;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
+use tests::compose::root;
 use tests::readme::{self, Line};
 use tests::{Cluster, NODES, Options, binary};
 
@@ -14,8 +16,8 @@ const PORT: usize = 8443;
 const START: &str = "target/quick/rdb dev\n```";
 
 /// Checks `lines` against a new cluster, in a directory that looks like the reader's clone.
-async fn check(lines: &[Line]) {
-    let cluster = Cluster::start_with(Options::default().replicas(NODES)).await;
+async fn check(nodes: usize, lines: &[Line]) {
+    let cluster = Cluster::start_with(Options::default().nodes(nodes).replicas(nodes)).await;
     let clone = cluster.directory().join("clone");
     fs::create_dir_all(clone.join("target/quick")).unwrap();
     symlink(cluster.directory(), clone.join("rdb-dev")).unwrap();
@@ -25,7 +27,7 @@ async fn check(lines: &[Line]) {
     let first: usize = first.parse().unwrap();
     let mut curl = String::new();
     // Map the pages' ports to this cluster's, including that of the node which the tutorial adds.
-    for n in 0..=NODES {
+    for n in 0..=nodes {
         writeln!(curl, "connect-to = \"localhost:{}:localhost:{}\"", PORT + n, first + n).unwrap();
     }
     fs::write(clone.join(".curlrc"), curl).unwrap();
@@ -38,19 +40,34 @@ async fn check(lines: &[Line]) {
 async fn the_quick_start_works_as_written() {
     let lines = readme::lines("README.md", START, "<!-- test command -->");
     assert!(lines.len() >= 4, "{lines:?}");
-    check(&lines).await;
+    check(NODES, &lines).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_tutorial_works_as_written() {
-    let lines = readme::lines("docs/guides/tutorial.md", "## Read and write rows", "## Next steps");
+    let lines = readme::lines("docs/guides/tutorial.md", "rdb dev --fresh\n```", "## Next steps");
     assert!(lines.len() > 30, "{lines:?}");
-    check(&lines).await;
+    check(NODES, &lines).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_coordination_recipes_work_as_written() {
     let lines = readme::lines("docs/guides/coordination.md", "shell functions", "## Next steps");
     assert!(lines.len() > 30, "{lines:?}");
-    check(&lines).await;
+    check(NODES, &lines).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_http_api_page_has_requests_that_work_as_pasted() {
+    let files = fs::read_dir(root().join("docs/reference")).unwrap();
+    let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
+    // The gRPC page needs grpcurl, so `examples.rs` runs it.
+    let pages = names.filter(|name| name.ends_with("api.md") && name != "grpc-api.md");
+    let mut lines = Vec::new();
+    for name in pages.chain(["compatibility.md".to_owned()]) {
+        let requests = readme::lines(&format!("docs/reference/{name}"), "## Example", "\n## ");
+        assert!(!requests.is_empty(), "{name} has no request");
+        lines.extend(requests);
+    }
+    check(1, &lines).await;
 }
