@@ -19,6 +19,12 @@ const TEST: Step = Step::new("test", "cargo xtask test", 60);
 const OVERLOAD: Step = Step::new("overload", "cargo xtask overload --short --seconds 40", 15)
     .needing("a container engine", "docker version");
 
+/// Its tools are large, so they are installed only if this step is chosen.
+const EXAMPLES: Step = Step::new("examples", "cargo xtask test --profile examples", 20).needing(
+    "Debian's packages of Go and etcd's client, and grpcurl or micromamba to install it",
+    "PATH=target/tools/grpcurl/bin:$PATH; which grpcurl && dpkg -s golang-etcd-server-dev",
+);
+
 /// The first two lanes run real clusters, and mostly wait. The others only compute, and fill the
 /// idle CPU time without disturbing the clusters.
 ///
@@ -48,6 +54,7 @@ const LANES: [&[Step]; 4] = [
         Step::new("releases", "cargo xtask test --profile releases", 90),
         Step::new("crashes", "cargo xtask crashes --seed $SEED", 15),
         Step::new("console", "console/test", 15),
+        EXAMPLES,
     ],
     &[
         Step::new("clippy", ".ci/idle cargo clippy --workspace --bins --tests -- -D warnings", 90)
@@ -111,6 +118,9 @@ impl CiPlan {
         };
         if !setup::for_ci(root) {
             return Ok(false);
+        }
+        if self.names.contains(&EXAMPLES.name) {
+            setup::examples::install(root);
         }
         Built::all(root)?;
         run_lane(&[TEST]);

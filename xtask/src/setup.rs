@@ -6,6 +6,7 @@
 
 mod console;
 mod etcd;
+pub(crate) mod examples;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -52,6 +53,8 @@ enum Need {
     Engine,
     /// CI tests the web console in a browser.
     Browser,
+    /// CI runs the examples in Python and Go.
+    Examples,
 }
 
 const FAKETIME: [&str; 2] = [
@@ -60,7 +63,7 @@ const FAKETIME: [&str; 2] = [
 ];
 
 /// Each dependency: when it is needed, how to detect it, and its Debian package.
-const NEEDED: [(Need, Sign, &str); 23] = [
+const NEEDED: [(Need, Sign, &str); 26] = [
     (Need::Always, Sign::Program("curl"), "curl"),
     (Need::Always, Sign::Program("git"), "git"),
     (Need::Always, Sign::Program("haproxy"), "haproxy"),
@@ -91,6 +94,17 @@ const NEEDED: [(Need, Sign, &str); 23] = [
         Need::Browser,
         Sign::Works("/usr/bin/python3", &["-c", "import selenium"]),
         "python3-selenium",
+    ),
+    (Need::Examples, Sign::File(&["/usr/bin/go"]), "golang-go"),
+    (
+        Need::Examples,
+        Sign::Works("test", &["-d", "/usr/share/gocode/src/go.etcd.io/etcd"]),
+        "golang-etcd-server-dev",
+    ),
+    (
+        Need::Examples,
+        Sign::Works("/usr/bin/python3", &["-c", "import requests"]),
+        "python3-requests",
     ),
 ];
 

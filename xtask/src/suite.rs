@@ -7,7 +7,7 @@ use std::path::Path;
 use crate::built::Built;
 use crate::{cargo, report, setup, tidy};
 
-/// Runs every test that needs no container engine, kube-apiserver, user namespace or older release.
+/// Runs the tests of the default profile and the doctests, and names the tests that remain.
 pub(crate) fn test_all(root: &Path) -> bool {
     if !prepare(root) {
         return false;
@@ -15,8 +15,8 @@ pub(crate) fn test_all(root: &Path) -> bool {
     let passed = nextest(root, &[])
         & cargo::run(root, &["test", "--workspace", "--locked", "--doc", "-q"], &[]);
     println!(
-        "\nNOT RUN: the container deployment, tests in namespaces, kube-apiserver and upgrades.\n\
-         `cargo xtask ci containers namespaces kubernetes releases` runs them."
+        "\nNOT RUN: containers, namespaces, kube-apiserver, upgrades and examples.\n\
+         `cargo xtask ci containers namespaces kubernetes releases examples` runs them."
     );
     passed
 }

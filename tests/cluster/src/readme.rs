@@ -152,7 +152,8 @@ fn result(output: &str, n: usize) -> (&str, &str) {
     (output, rest.lines().next().unwrap_or_default())
 }
 
-fn parse(section: &str, fence: &str) -> Vec<Line> {
+/// Returns the commands in the blocks of `section` that open with `fence`.
+pub fn parse(section: &str, fence: &str) -> Vec<Line> {
     let mut lines: Vec<Line> = Vec::new();
     let mut in_block = false;
     let mut continues = false;

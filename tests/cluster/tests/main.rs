@@ -38,6 +38,8 @@ mod etcd_proxy;
 #[cfg(test)]
 mod etcd_snapshots;
 #[cfg(test)]
+mod examples;
+#[cfg(test)]
 mod flips;
 #[cfg(test)]
 mod groups;

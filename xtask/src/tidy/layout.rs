@@ -21,7 +21,7 @@ const PRODUCT: [&str; 11] = [
 ];
 
 /// The other folders at the root. Hidden ones belong to tools and are not checked.
-const SUPPORT: [&str; 5] = ["bench", "deploy", "docs", "tests", "xtask"];
+const SUPPORT: [&str; 6] = ["bench", "deploy", "docs", "examples", "tests", "xtask"];
 
 /// A crate whose modules form layers.
 struct Layered {
