@@ -296,6 +296,74 @@ groups:
             little free disk space for it. The log keeps growing until a snapshot is taken.
           runbook: docs/operations/troubleshooting.md#snapshots-fail
 
+  - name: rdb-coordination
+    rules:
+      - alert: RdbCoordinationFails
+        # These requests are often too few to trigger RdbRequestsFail.
+        expr: |
+          sum by (op) (rate(rdb_requests_total{op=~"watch|lease|lock",code=~"busy|disk_full|indexing|internal_error|map_full|no_groups|no_leader|not_ready|outcome_unknown|proxy_clock|quota_exceeded|results_omitted|rights_old|shard_moving|stopping|timeout"}[5m]))
+            / sum by (op) (rate(rdb_requests_total[5m])) > 0.05
+        for: 10m
+        labels:
+          severity: page
+        annotations:
+          summary: "Many {{ $labels.op }} requests fail"
+          description: >-
+            More than 5% of them have failed with server errors for ten minutes. Clients
+            cannot open watches, or may lose their leases and locks.
+          runbook: docs/operations/troubleshooting.md#requests-fail
+
+      - alert: RdbRenewalsSlow
+        expr: |
+          histogram_quantile(0.99, sum by (le) (rate(rdb_request_duration_seconds_bucket{op="lease"}[5m]))) > 1
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Lease requests are slow"
+          description: >-
+            More than 1% of them take over a second, so leases and locks with a short TTL may
+            expire.
+          runbook: docs/operations/troubleshooting.md#a-lease-or-a-lock-is-lost
+
+      - alert: RdbLeasesLost
+        # A keepalive of etcd's API counts as ok even if its lease has ended.
+        expr: sum(rate(rdb_requests_total{code="no_such_lease"}[5m])) > 0
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Clients keep using leases that have ended"
+          description: >-
+            Requests have failed with no_such_lease for 15 minutes. The rows and locks of
+            those leases are gone.
+          runbook: docs/operations/troubleshooting.md#a-lease-or-a-lock-is-lost
+
+      - alert: RdbWatchesCompacted
+        # This counts only watches that fail to open, and none of etcd's API.
+        expr: sum(rate(rdb_requests_total{op="watch",code="compacted"}[5m])) > 0
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Watches cannot resume"
+          description: >-
+            For 15 minutes, watchers have asked for changes that the history no longer has.
+            Each of them must list its collection again.
+          runbook: docs/operations/troubleshooting.md#a-watch-is-compacted
+
+      - alert: RdbHistoryShort
+        expr: max(rdb_history_short_collections + rdb_history_low_space_collections) > 0
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "A collection keeps too little history"
+          description: >-
+            Its size limit or a lack of space trims its history early, so watches may fail to
+            resume. Run rdbctl status to see which collection it is.
+          runbook: docs/operations/troubleshooting.md#a-watch-is-compacted
+
   - name: rdb-certificates
     rules:
       - alert: RdbCertificateExpires

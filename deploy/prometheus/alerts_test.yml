@@ -507,3 +507,90 @@ tests:
               description: >-
                 Moves between two groups keep being aborted. Run rdbctl moves to see why.
               runbook: docs/operations/sharding.md#shards-do-not-move
+
+  - name: one lease is lost; later, renewals keep failing among many good puts
+    interval: 1m
+    input_series:
+      - series: 'rdb_requests_total{op="put", code="ok"}'
+        values: '0+100000x40'
+      - series: 'rdb_requests_total{op="lock", code="locked"}'
+        values: '0+100x40'
+      - series: 'rdb_requests_total{op="lease", code="ok"}'
+        values: '0+100x40'
+      - series: 'rdb_requests_total{op="lease", code="timeout"}'
+        values: '0x19 20+20x20'
+      - series: 'rdb_requests_total{op="lease", code="no_such_lease"}'
+        values: '0 1x18 2+1x20'
+      - series: 'rdb_request_duration_seconds_bucket{op="lease", le="1"}'
+        values: '0+100x40'
+      - series: 'rdb_request_duration_seconds_bucket{op="lease", le="5"}'
+        values: '0+100x19 2020+120x20'
+      - series: 'rdb_request_duration_seconds_bucket{op="lease", le="+Inf"}'
+        values: '0+100x19 2020+120x20'
+    alert_rule_test:
+      - { eval_time: 19m, alertname: RdbCoordinationFails }
+      - eval_time: 39m
+        alertname: RdbCoordinationFails
+        exp_alerts:
+          - exp_labels: { severity: page, op: lease }
+            exp_annotations:
+              summary: "Many lease requests fail"
+              description: >-
+                More than 5% of them have failed with server errors for ten minutes. Clients
+                cannot open watches, or may lose their leases and locks.
+              runbook: docs/operations/troubleshooting.md#requests-fail
+      - { eval_time: 19m, alertname: RdbRenewalsSlow }
+      - eval_time: 39m
+        alertname: RdbRenewalsSlow
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations:
+              summary: "Lease requests are slow"
+              description: >-
+                More than 1% of them take over a second, so leases and locks with a short TTL may
+                expire.
+              runbook: docs/operations/troubleshooting.md#a-lease-or-a-lock-is-lost
+      - { eval_time: 19m, alertname: RdbLeasesLost }
+      - eval_time: 39m
+        alertname: RdbLeasesLost
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations:
+              summary: "Clients keep using leases that have ended"
+              description: >-
+                Requests have failed with no_such_lease for 15 minutes. The rows and locks of
+                those leases are gone.
+              runbook: docs/operations/troubleshooting.md#a-lease-or-a-lock-is-lost
+
+  - name: one watch is compacted; later, the history stays too short
+    interval: 1m
+    input_series:
+      - series: 'rdb_requests_total{op="watch", code="compacted"}'
+        values: '0 1x18 2+1x20'
+      - series: 'rdb_history_short_collections{instance="n0"}'
+        values: '0x19 1x9 0x10'
+      - series: 'rdb_history_low_space_collections{instance="n0"}'
+        values: '0x29 1x10'
+    alert_rule_test:
+      - { eval_time: 19m, alertname: RdbWatchesCompacted }
+      - eval_time: 39m
+        alertname: RdbWatchesCompacted
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations:
+              summary: "Watches cannot resume"
+              description: >-
+                For 15 minutes, watchers have asked for changes that the history no longer has.
+                Each of them must list its collection again.
+              runbook: docs/operations/troubleshooting.md#a-watch-is-compacted
+      - { eval_time: 19m, alertname: RdbHistoryShort }
+      - eval_time: 39m
+        alertname: RdbHistoryShort
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations:
+              summary: "A collection keeps too little history"
+              description: >-
+                Its size limit or a lack of space trims its history early, so watches may fail to
+                resume. Run rdbctl status to see which collection it is.
+              runbook: docs/operations/troubleshooting.md#a-watch-is-compacted

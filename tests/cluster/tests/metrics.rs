@@ -44,10 +44,12 @@ fn alerts_and_dashboard_count_every_server_error() {
     assert!(expected.contains("map_full"), "{expected:?}");
     for path in ["prometheus/alerts.yml", "grafana/rdb.json"] {
         let text = fs::read_to_string(deployed(path)).unwrap();
-        let codes = text.split_once("code=~").unwrap().1;
-        let codes = codes.trim_start_matches(['\\', '"']).split(['\\', '"']).next().unwrap();
-        let codes: BTreeSet<String> = codes.split('|').map(str::to_owned).collect();
-        assert_eq!(codes, expected, "{path}");
+        assert!(text.contains("code=~"), "{path}");
+        for rest in text.split("code=~").skip(1) {
+            let codes = rest.trim_start_matches(['\\', '"']).split(['\\', '"']).next().unwrap();
+            let codes: BTreeSet<String> = codes.split('|').map(str::to_owned).collect();
+            assert_eq!(codes, expected, "{path}");
+        }
     }
 }
 
