@@ -64,7 +64,12 @@ If `rdb dev` runs in the working directory, rdbctl reads the endpoints and the C
 rdb-dev/dev.json. The file is ignored if a flag or an environment variable sets --cacert,
 --insecure-skip-verify or an endpoint outside that cluster. `rdbctl config` shows what is used.
 
-A value of `-` is read from stdin. Data goes to stdout, everything else to stderr.";
+A value of `-` is read from stdin. Data goes to stdout, everything else to stderr.
+
+Keys and values are any bytes. `get` writes a value to a pipe or file unchanged. Tables and plain
+lines escape backslashes, control characters and invalid UTF-8, as in `a\\tb\\xff`, and --escaped
+reads that form back. If a JSON object has `\"encoding\": \"base64\"`, both its key and its value
+are in base64.";
 
 /// Read and write rows in an rdb cluster, and manage its nodes, groups and access control.
 #[derive(Debug, Parser)]
@@ -157,7 +162,9 @@ impl Cli {
             Command::Health(args) => block_on(health::run(&context.connect()?, &args)),
             Command::Wait(args) => block_on(wait::run(&context.connect()?, &args)),
             Command::Snapshot(args) => block_on(snapshot::run(&context.connect()?, &args)),
-            Command::InspectKey(args) => block_on(inspect_key::run(&context.connect()?, &args)),
+            Command::InspectKey(args) => {
+                block_on(inspect_key::run(&context.discover().global, &args))
+            }
             Command::Bench(args) => block_on(bench::run(&context.connect()?, &args)),
             Command::Backup(args) => backup::run(context, args),
             Command::Export(args) => block_on(export::run(&context.connect()?, &args)),

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::{env, fs};
 
+use client::retry::Policy;
 use client::stream::Stream;
 use client::{BuildError, Builder, Client, Step};
 
@@ -18,6 +19,13 @@ pub(crate) const TOKEN_VARIABLE: &str = "RDBCTL_TOKEN";
 /// Builds a client for the endpoints and credentials in the flags.
 pub(crate) fn connect(global: &GlobalFlags) -> Result<Client, CommandError> {
     builder(global)?.build().map_err(build_error)
+}
+
+/// Builds a client without retries for each endpoint.
+pub(crate) fn connect_each(global: &GlobalFlags) -> Result<Vec<Client>, CommandError> {
+    let builder = builder(global)?.retries(Policy { attempts_max: 1, ..Policy::default() });
+    let build = |endpoint| builder.clone().endpoints([endpoint]).build().map_err(build_error);
+    global.endpoints.iter().map(build).collect()
 }
 
 /// Builds a stream for the endpoints and credentials in the flags. Must be called on a runtime.

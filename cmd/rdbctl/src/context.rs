@@ -46,17 +46,21 @@ impl Context {
 
     /// Builds the client after [`Self::discover`]. It sends no request.
     pub(crate) fn connect(self) -> Result<Connection, CommandError> {
-        let global = self.discover().global;
-        Ok(Connection {
-            client: connect(&global)?,
+        Connection::new(&self.discover().global)
+    }
+}
+
+impl Connection {
+    /// Builds the client from flags that [`Context::discover`] has completed.
+    pub(crate) fn new(global: &GlobalFlags) -> Result<Self, CommandError> {
+        Ok(Self {
+            client: connect(global)?,
             requested_format: global.output,
             verbosity: global.verbosity(),
             is_dev: global.is_dev,
         })
     }
-}
 
-impl Connection {
     /// The requested output format, or a table.
     pub(crate) fn format(&self) -> OutputFormat {
         self.format_or(OutputFormat::Table)

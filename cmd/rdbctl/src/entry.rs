@@ -24,6 +24,17 @@ pub(crate) fn pair(key: &[u8], value: &[u8]) -> Map<String, Value> {
     ["key", "value", "encoding"].map(str::to_owned).into_iter().zip(values).collect()
 }
 
+/// Returns JSON fields for byte strings. The field `encoding` is present only if they are base64.
+pub(crate) fn fields(named: &[(&str, &[u8])]) -> Map<String, Value> {
+    let (texts, encoding) = encode(&Vec::from_iter(named.iter().map(|(_, bytes)| bytes)));
+    let names = named.iter().map(|(name, _)| (*name).to_owned());
+    let mut fields = Map::from_iter(names.zip(texts.into_iter().map(Value::from)));
+    if encoding != "text" {
+        fields.insert("encoding".to_owned(), encoding.into());
+    }
+    fields
+}
+
 /// Returns the JSON fields that only some rows have.
 pub(crate) fn attributes(row: &Entry) -> impl Iterator<Item = (String, Value)> + use<> {
     let fields = [
@@ -41,11 +52,6 @@ pub(crate) fn object(row: &Entry) -> Map<String, Value> {
     object.insert("version".to_owned(), row.version.into());
     object.extend(attributes(row));
     object
-}
-
-/// Converts bytes for a table, replacing what is not UTF-8.
-pub(crate) fn lossy(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
 }
 
 pub(crate) fn millis(duration: Duration) -> u64 {

@@ -147,7 +147,7 @@ pub(crate) fn error_reason(error: &Error) -> String {
 
 fn conflict_hint(version: Option<u64>) -> String {
     match version {
-        None | Some(0) => "the row does not exist; `cas --if-absent` creates it".to_owned(),
+        None | Some(0) => "the row does not exist; `put --if-absent` creates it".to_owned(),
         Some(version) => {
             format!("the row is now at version {version}; read it again, then use --if-version")
         }
@@ -228,8 +228,8 @@ fn rejected(status: u16, code: &str) -> (Exit, String) {
         "not_a_number" | "overflow" => {
             (Exit::Conflict, "nothing changed; `rdbctl get` shows the row")
         }
-        "not_text" => (Exit::Failure, "read the row through the API that wrote it"),
-        "bad_cursor" => (Exit::Usage, "start again without --cursor"),
+        "not_text" => (Exit::Failure, "`rdbctl get` and `rdbctl scan` read any bytes by key"),
+        "bad_cursor" => (Exit::Usage, "start again without --cursor or --revision"),
         "idempotency_key_reused" => {
             (Exit::Usage, "repeat exactly the same request, or use a new idempotency key")
         }
@@ -317,7 +317,7 @@ mod tests {
         );
         assert_eq!(
             of(Error::Conflict { present: None }).hint,
-            "the row does not exist; `cas --if-absent` creates it"
+            "the row does not exist; `put --if-absent` creates it"
         );
     }
 

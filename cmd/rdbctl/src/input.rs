@@ -1,15 +1,19 @@
-//! Reads a value from stdin, and opens input files that may be stdin.
+//! Reads keys and values from arguments or stdin, and opens input files that may be stdin.
 //!
 //! A value of `-` stands for all of stdin, byte for byte, so `put` reads back exactly what `get -n`
 //! wrote. A value is limited to [`VALUE_BYTES_HARD_MAX`], because no cluster accepts more.
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read};
+use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use api::limits::VALUE_BYTES_HARD_MAX;
+use clap::Args;
 
-use crate::error::CommandError;
+use crate::error::{CommandError, usage};
+use crate::escape::unescape;
 use crate::exit::Exit;
 
 /// The argument that stands for stdin.
@@ -28,22 +32,53 @@ pub(crate) fn open(path: &Path) -> Result<Box<dyn Read + Send>, CommandError> {
     Ok(Box::new(file))
 }
 
-/// Replaces the value that is `-` with the contents of `stdin`. At most one value may be `-`.
-pub(crate) fn resolve(values: Vec<&mut String>, stdin: &mut impl Read) -> Result<(), CommandError> {
-    let mut wanted = values.into_iter().filter(|value| *value == STDIN);
-    let Some(value) = wanted.next() else { return Ok(()) };
-    if wanted.next().is_some() {
-        return Err(CommandError {
-            exit: Exit::Usage,
-            message: "only one value can be read from stdin".to_owned(),
-            hint: "pass the other value on the command line".to_owned(),
-        });
-    }
-    *value = read(stdin)?;
-    Ok(())
+/// The flag that lets arguments express any bytes. A command line cannot contain NUL.
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct EscapeFlag {
+    /// Decode the escapes that rdbctl prints, such as `\xff`, in keys and values. Stdin stays raw.
+    #[arg(long)]
+    escaped: bool,
 }
 
-fn read(stdin: &mut impl Read) -> Result<String, CommandError> {
+impl EscapeFlag {
+    /// Returns the bytes of an argument.
+    pub(crate) fn decode(self, argument: &OsStr) -> Result<Vec<u8>, CommandError> {
+        if !self.escaped {
+            return Ok(argument.as_bytes().to_vec());
+        }
+        argument.to_str().and_then(unescape).ok_or_else(|| {
+            let hint = r"--escaped takes UTF-8 text with \\, \t, \n, \r, \xNN and \u{N}";
+            usage(format!("cannot decode the escapes in `{}`", argument.display()), hint)
+        })
+    }
+
+    /// Returns the bytes of an argument, or all of stdin for `-`. An empty stdin is an error, so
+    /// that a failed command before the pipe does not erase a value.
+    pub(crate) fn value(self, argument: &OsStr) -> Result<Vec<u8>, CommandError> {
+        let value = self.value_or_empty(argument)?;
+        if value.is_empty() && argument == STDIN {
+            let hint = "check whether the command before the pipe failed; for an empty value, \
+                        pass '' or use `put --allow-empty`";
+            return Err(usage("stdin is empty".to_owned(), hint));
+        }
+        Ok(value)
+    }
+
+    /// Like [`Self::value`], but accepts an empty stdin.
+    pub(crate) fn value_or_empty(self, argument: &OsStr) -> Result<Vec<u8>, CommandError> {
+        if argument == STDIN { read(io::stdin()) } else { self.decode(argument) }
+    }
+}
+
+/// Converts a value for an operation that addresses rows by value.
+pub(crate) fn text(value: &[u8]) -> Result<&str, CommandError> {
+    str::from_utf8(value).map_err(|error| {
+        let hint = "--value, `find` and `scan --by value` take only text; address the row by key";
+        usage(format!("the value is not valid UTF-8: {error}"), hint)
+    })
+}
+
+fn read(stdin: impl Read) -> Result<Vec<u8>, CommandError> {
     let most = VALUE_BYTES_HARD_MAX;
     let mut bytes = Vec::new();
     stdin.take(most as u64 + 1).read_to_end(&mut bytes).map_err(|error| CommandError {
@@ -58,44 +93,17 @@ fn read(stdin: &mut impl Read) -> Result<String, CommandError> {
             hint: "put the data in an object store, and store its address in rdb".to_owned(),
         });
     }
-    if bytes.is_empty() {
-        return Err(CommandError {
-            exit: Exit::Usage,
-            message: "stdin is empty, but the value must not be".to_owned(),
-            hint: "check whether the command before the pipe failed".to_owned(),
-        });
-    }
-    String::from_utf8(bytes).map_err(|error| CommandError {
-        exit: Exit::Usage,
-        message: format!("stdin is not valid UTF-8: {}", error.utf8_error()),
-        hint: "encode it first, for example with `base64`".to_owned(),
-    })
+    Ok(bytes)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn resolved(values: &[&str], mut stdin: &[u8]) -> Result<Vec<String>, Exit> {
-        let mut values: Vec<_> = values.iter().map(|value| (*value).to_owned()).collect();
-        resolve(values.iter_mut().collect(), &mut stdin).map_err(|failure| failure.exit)?;
-        Ok(values)
-    }
-
     #[test]
-    fn a_dash_is_all_of_stdin_byte_for_byte() {
-        assert_eq!(resolved(&["a", "-"], b"x\ny\n").unwrap(), ["a", "x\ny\n"]);
-        assert_eq!(resolved(&["a", "--"], b"x").unwrap(), ["a", "--"]);
-        assert_eq!(resolved(&[], b"x").unwrap(), [""; 0]);
-    }
-
-    #[test]
-    fn invalid_values_from_stdin_are_rejected() {
-        assert_eq!(resolved(&["-", "-"], b"x"), Err(Exit::Usage));
-        assert_eq!(resolved(&["-"], b""), Err(Exit::Usage));
-        assert_eq!(resolved(&["-"], b"\xff"), Err(Exit::Usage));
-        let long = vec![b'x'; VALUE_BYTES_HARD_MAX + 1];
-        assert_eq!(resolved(&["-"], &long), Err(Exit::Limit));
-        assert!(resolved(&["-"], &long[1..]).is_ok());
+    fn stdin_is_limited_to_the_largest_value() {
+        let long = vec![0xff; VALUE_BYTES_HARD_MAX + 1];
+        assert_eq!(read(&long[..]).unwrap_err().exit, Exit::Limit);
+        assert!(read(&long[1..]).is_ok_and(|value| value == long[1..]));
     }
 }

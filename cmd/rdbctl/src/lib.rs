@@ -7,8 +7,8 @@
 //! | subject | modules |
 //! |---|---|
 //! | the process | [`run`], `runtime`, `signals`, [`exit`] |
-//! | arguments | [`flags`] (global ones), `value` (parsers), `input` (stdin), `confirm` |
-//! | guidance | `help`, `habits` (hints for users of other tools) |
+//! | arguments | [`flags`] (global ones), `value` (parsers), `input`, `selection` (keys), `confirm` |
+//! | guidance | `help`, `habits` (hints for users of other tools), `notes` |
 //! | reaching the cluster | `context`, `connect`, `dev` (the cluster of `rdb dev`) |
 //! | kinds of commands | `idempotency` (writes), `admin` (cluster changes), `refresh` (`--watch`) |
 //! | running a program under a lock | `job` |
@@ -33,11 +33,13 @@ mod idempotency;
 mod input;
 mod job;
 mod missing;
+mod notes;
 mod output;
 pub mod records;
 mod refresh;
 pub mod run;
 mod runtime;
+mod selection;
 mod signals;
 mod size;
 mod table;

@@ -1,14 +1,23 @@
 //! `rdbctl inspect-key`: shows where a row is stored, and which version each replica has.
 
+mod lookup;
+
+use std::ffi::OsString;
+
 use clap::Args;
-use client::{Held, Located, Row};
+use client::Error;
+use futures::future::join_all;
 use serde_json::{Value, json};
 
+use self::lookup::Lookup;
 use super::status::report;
+use crate::connect::connect_each;
 use crate::context::Connection;
+use crate::entry;
 use crate::error::{CommandError, error_reason, read_error};
 use crate::exit::Exit;
-use crate::flags::OutputFormat;
+use crate::flags::{GlobalFlags, OutputFormat};
+use crate::input::EscapeFlag;
 use crate::output::Output;
 use crate::table::{Table, or_dash};
 
@@ -24,29 +33,43 @@ pub(super) struct InspectKeyArgs {
     /// Collection name.
     collection: String,
     /// Key of the row.
-    key: String,
+    key: OsString,
     /// Also show the version on each endpoint, using stale reads.
     #[arg(long)]
     replicas: bool,
+    #[command(flatten)]
+    escape: EscapeFlag,
 }
 
 pub(super) async fn run(
-    connection: &Connection,
+    global: &GlobalFlags,
     args: &InspectKeyArgs,
 ) -> Result<Output, CommandError> {
+    let connection = Connection::new(global)?;
     let format = connection.format();
-    let InspectKeyArgs { collection, key, replicas } = args;
+    let InspectKeyArgs { collection, key, replicas, escape } = args;
+    let key = escape.decode(key)?;
     let client = &connection.client;
-    let (located, seen) = tokio::join!(client.locate(collection, key), client.statuses());
+    let (located, seen) = tokio::join!(Lookup::locate(client, collection, &key), client.statuses());
     let located = located.map_err(read_error)?;
     let report = report::of(&seen);
     let group = report.groups.iter().find(|group| Some(group.gid) == located.group);
     // The stale reads follow the linearizable one, so an older version means that a replica lags.
-    let held = if *replicas { Some(client.locate_everywhere(collection, key).await) } else { None };
-    let exit = if located.row.is_some() { Exit::Success } else { Exit::NotFound };
+    let mut held = None;
+    if *replicas {
+        let clients = connect_each(global)?;
+        let reads = clients.iter().zip(&seen).map(async |(client, seen)| {
+            let node = seen.status.as_ref().ok().map(|status| status.node.clone());
+            let read = Lookup::read(&client.stale(), collection, &key).await;
+            let located = read.map(|read| Lookup { served_by: read.served_by.or(node), ..read });
+            Held { endpoint: seen.endpoint.clone(), located }
+        });
+        held = Some(join_all(reads).await);
+    }
+    let exit = if located.version.is_some() { Exit::Success } else { Exit::NotFound };
     let location = Location {
         collection: collection.clone(),
-        key: key.clone(),
+        key,
         leader: group.and_then(|group| group.leader.clone()),
         holders: group.map(|group| group.replicas.iter().map(|it| it.node.clone()).collect()),
         located,
@@ -61,9 +84,9 @@ struct Location {
     /// The row's collection.
     collection: String,
     /// The row's key.
-    key: String,
+    key: Vec<u8>,
     /// The result of a linearizable read.
-    located: Located,
+    located: Lookup,
     /// The leader of the row's group, if known.
     leader: Option<String>,
     /// The nodes with a replica of the row's group, if known.
@@ -72,10 +95,17 @@ struct Location {
     held: Option<Vec<Held>>,
 }
 
+/// The result of a stale read on one endpoint.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Held {
+    endpoint: String,
+    located: Result<Lookup, Error>,
+}
+
 impl Location {
     /// Classifies the result of one stale read. A node without a replica serves the read from
     /// another node, so its result is not compared.
-    fn state_at(&self, held: &Located) -> &'static str {
+    fn state_at(&self, held: &Lookup) -> &'static str {
         match (&self.holders, &held.served_by) {
             (Some(holders), Some(node)) if !holders.contains(node) => "no replica",
             _ => state(&self.located, held),
@@ -89,7 +119,7 @@ fn render(location: &Location, format: OutputFormat) -> String {
         OutputFormat::Table => {
             let replicas =
                 location.held.as_deref().map(|held| replica_table(location, held).aligned());
-            fields(location).aligned()
+            fields(location).aligned_with_names(&["VALUE"])
                 + &replicas.map(|table| format!("\n{table}")).unwrap_or_default()
         }
         OutputFormat::Plain => {
@@ -101,19 +131,19 @@ fn render(location: &Location, format: OutputFormat) -> String {
 }
 
 fn fields(location: &Location) -> Table {
-    let Located { row, shard, group, served_by } = &location.located;
+    let Lookup { version, shard, group, served_by, .. } = &location.located;
     let mut table = Table::new(["FIELD", "VALUE"]);
-    for (what, is) in [
-        ("collection", Some(location.collection.clone())),
-        ("key", Some(location.key.clone())),
+    table.add_bytes(["collection", location.collection.as_str()]);
+    table.add_bytes([b"key".as_slice(), location.key.as_slice()]);
+    for (field, value) in [
         ("shard", shard.map(|shard| shard.to_string())),
         ("group", group.map(|group| group.to_string())),
         ("leader", location.leader.clone()),
-        ("version", version(row.as_ref()).map(|version| version.to_string())),
-        ("bytes", bytes(row.as_ref()).map(|bytes| bytes.to_string())),
+        ("version", version.map(|version| version.to_string())),
+        ("bytes", location.located.bytes().map(|bytes| bytes.to_string())),
         ("answered by", served_by.clone()),
     ] {
-        table.add([what.to_owned(), or_dash(is)]);
+        table.add([field.to_owned(), or_dash(value)]);
     }
     table
 }
@@ -122,7 +152,6 @@ fn replica_table(location: &Location, held: &[Held]) -> Table {
     let mut table = Table::new(["ENDPOINT", "NODE", "VERSION", "BYTES", "STATE"]);
     for Held { endpoint, located } in held {
         let found = located.as_ref().ok();
-        let row = found.and_then(|located| located.row.as_ref());
         let state = match located {
             Ok(located) => location.state_at(located).to_owned(),
             Err(error) => error_reason(error),
@@ -130,8 +159,8 @@ fn replica_table(location: &Location, held: &[Held]) -> Table {
         table.add([
             endpoint.clone(),
             or_dash(found.and_then(|located| located.served_by.clone())),
-            or_dash(version(row)),
-            or_dash(bytes(row)),
+            or_dash(found.and_then(|located| located.version)),
+            or_dash(found.and_then(Lookup::bytes)),
             state,
         ]);
     }
@@ -139,13 +168,13 @@ fn replica_table(location: &Location, held: &[Held]) -> Table {
 }
 
 /// Compares the result of a stale read with that of an earlier linearizable read.
-fn state(truth: &Located, held: &Located) -> &'static str {
-    match (&truth.row, &held.row) {
+fn state(truth: &Lookup, held: &Lookup) -> &'static str {
+    match (truth.version, held.version) {
         (None, None) => "same",
         // Either the replica has not applied a delete yet, or the row was written since.
         (None, Some(_)) => "has a row",
         (Some(_), None) => "has no row",
-        (Some(truth), Some(held)) => match held.version.cmp(&truth.version) {
+        (Some(current), Some(version)) => match version.cmp(&current) {
             std::cmp::Ordering::Less => "behind",
             std::cmp::Ordering::Greater => "newer",
             std::cmp::Ordering::Equal if held.value == truth.value => "same",
@@ -155,18 +184,19 @@ fn state(truth: &Located, held: &Located) -> &'static str {
 }
 
 fn object(location: &Location) -> Value {
-    let Located { row, shard, group, served_by } = &location.located;
+    let Lookup { version, shard, group, served_by, .. } = &location.located;
     let mut object = json!({
         "collection": location.collection,
-        "key": location.key,
         "shard": shard,
         "group": group,
         "leader": location.leader,
-        "version": version(row.as_ref()),
-        "bytes": bytes(row.as_ref()),
+        "version": version,
+        "bytes": location.located.bytes(),
         "served_by": served_by,
     });
-    if let (Some(held), Some(fields)) = (&location.held, object.as_object_mut()) {
+    let fields = object.as_object_mut().expect("the literal is an object");
+    fields.extend(entry::fields(&[("key", location.key.as_slice())]));
+    if let Some(held) = &location.held {
         let replicas = held.iter().map(|held| replica_object(location, held)).collect();
         fields.insert("replicas".to_owned(), Value::Array(replicas));
     }
@@ -179,41 +209,34 @@ fn replica_object(location: &Location, held: &Held) -> Value {
         Ok(located) => json!({
             "endpoint": endpoint,
             "node": located.served_by,
-            "version": version(located.row.as_ref()),
-            "bytes": bytes(located.row.as_ref()),
+            "version": located.version,
+            "bytes": located.bytes(),
             "state": location.state_at(located),
         }),
         Err(error) => json!({"endpoint": endpoint, "silence": error_reason(error)}),
     }
 }
 
-fn version(row: Option<&Row>) -> Option<u64> {
-    row?.version
-}
-
-fn bytes(row: Option<&Row>) -> Option<usize> {
-    row?.value.as_ref().map(String::len)
-}
-
 #[cfg(test)]
 mod tests {
-    use client::Error;
-
     use super::*;
 
-    fn located(row: Option<(&str, u64)>, node: &str) -> Located {
-        let row = row.map(|(value, version)| Row {
-            key: "alice".to_owned(),
-            value: Some(value.to_owned()),
-            version: Some(version),
-        });
-        Located { row, shard: Some(417), group: Some(1), served_by: Some(node.to_owned()) }
+    fn located(row: Option<(&str, u64)>, node: &str) -> Lookup {
+        let version = row.map(|(_, version)| version);
+        let value = row.map(|(value, _)| value.into());
+        Lookup {
+            version,
+            value,
+            shard: Some(417),
+            group: Some(1),
+            served_by: Some(node.to_owned()),
+        }
     }
 
     fn location() -> Location {
         Location {
             collection: "users".to_owned(),
-            key: "alice".to_owned(),
+            key: "alice".into(),
             located: located(Some(("12345", 7)), "a"),
             leader: Some("b".to_owned()),
             holders: None,

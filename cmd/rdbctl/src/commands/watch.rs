@@ -1,6 +1,8 @@
 //! `rdbctl watch`: prints the changes of a collection as they happen.
 
-use clap::Args;
+use std::ffi::OsString;
+
+use clap::{Args, value_parser};
 use client::Keys;
 use client::watch::{Batch, Event, Options};
 use serde_json::{Value, json};
@@ -9,9 +11,11 @@ use crate::context::Connection;
 use crate::entry;
 use crate::error::{CommandError, read_error};
 use crate::flags::{OutputFormat, Verbosity};
-use crate::follow;
+use crate::input::EscapeFlag;
 use crate::output::{self, Output};
+use crate::selection::PrefixFlag;
 use crate::table::plain_line;
+use crate::{follow, notes};
 
 /// Print the changes of a collection, a key or a prefix as they happen.
 #[derive(Debug, Args)]
@@ -27,31 +31,44 @@ pub(super) struct WatchArgs {
     /// Collection name.
     collection: String,
     /// Key to watch [default: all keys].
-    key: Option<String>,
-    /// Watch all keys that start with KEY.
-    #[arg(long, requires = "key")]
-    prefix: bool,
+    key: Option<OsString>,
+    #[command(flatten)]
+    prefix: PrefixFlag,
     /// Start after this cursor, or after this revision of an ordered collection [default: now].
     #[arg(long, value_name = "CURSOR", allow_hyphen_values = true)]
     cursor: Option<String>,
+    /// Start with the changes of this revision of an ordered collection.
+    #[arg(long, alias = "rev", conflicts_with = "cursor")]
+    #[arg(value_parser = value_parser!(u64).range(1..))]
+    revision: Option<u64>,
     /// Include the previous row in each event of the JSON output.
-    #[arg(long)]
+    #[arg(long, alias = "prev-kv")]
     previous: bool,
+    #[command(flatten)]
+    escape: EscapeFlag,
 }
 
 pub(super) async fn run(connection: &Connection, args: &WatchArgs) -> Result<Output, CommandError> {
-    let mut options = Options::new(match &args.key {
-        Some(key) if args.prefix => Keys::prefix(key),
-        Some(key) => Keys::key(key),
-        None => Keys::all(),
+    let prefix = args.prefix.decode(args.key.as_deref(), args.escape)?;
+    let mut options = Options::new(match (prefix, &args.key) {
+        (Some(prefix), _) => Keys::prefix(prefix),
+        (None, Some(key)) => Keys::key(args.escape.decode(key)?),
+        (None, None) => Keys::all(),
     });
+    if let Some(revision) = args.revision {
+        options = options.after(revision - 1);
+    }
     if let Some(cursor) = &args.cursor {
         options = options.after(cursor);
     }
     if args.previous {
         options = options.previous();
     }
+    let note = notes::history_turned_on(connection, &args.collection).await;
     let watch = connection.client.watch(&args.collection, options).await.map_err(read_error)?;
+    if let Some(note) = note {
+        output::note(note);
+    }
     let mut stalled = None;
     follow::print(watch, |batch: Batch| {
         if batch.stalled != stalled && connection.verbosity != Verbosity::Quiet {
@@ -105,5 +122,8 @@ mod tests {
         let event: Event = serde_json::from_value(wire.clone()).unwrap();
         assert_eq!(object(&event), wire);
         assert_eq!(line(&event), "delete\t2\ta\\n\tttl\n");
+        let wire = json!({"type": "put", "key": "/g==", "value": "AP8=", "encoding": "base64",
+                          "version": 3});
+        assert_eq!(line(&serde_json::from_value(wire).unwrap()), "put\t3\t\\xfe\t\\u{0}\\xff\n");
     }
 }

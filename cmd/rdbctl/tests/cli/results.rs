@@ -1,10 +1,11 @@
 //! Tests that data goes to stdout and errors to stderr, and that each result has its exit code.
 
 use crate::process::{node, problem, ran, row, unused_address};
+use crate::servers::Servers;
 
 #[test]
 fn rows_come_as_values_and_as_json() {
-    let node = row("200 OK", "k", "v");
+    let node = node("200 OK", "rdb-version: 7\r\n", "v");
     assert_eq!(ran(&["get", "c", "k", "-e", &node], b"").1, "v\n");
     assert_eq!(ran(&["get", "c", "k", "-n", "-e", &node], b"").1, "v");
     let json = "{\"key\":\"k\",\"value\":\"v\",\"version\":7}\n";
@@ -15,9 +16,9 @@ fn rows_come_as_values_and_as_json() {
 
 #[test]
 fn a_row_that_is_not_there_is_3() {
-    let node = row("200 OK", "", "");
+    let servers = Servers::open(1);
     for command in ["get", "del"] {
-        let (code, out, err) = ran(&[command, "c", "k", "-e", &node], b"");
+        let (code, out, err) = ran(&[command, "c", "k", "-e", &servers.endpoints], b"");
         assert_eq!((code, &*out), (3, ""));
         assert!(err.contains("error: ") && err.contains("\nhint: "), "{err}");
     }
@@ -31,7 +32,7 @@ fn failures_have_their_codes_and_hints() {
     for (expected, node) in [
         (2, problem("400 Bad Request", "no", "bad_request", false)),
         (4, unused_address),
-        (6, row("409 Conflict", "k", "other")),
+        (6, node("412 Precondition Failed", "rdb-version: 7\r\n", "")),
         (8, problem("504 Gateway Timeout", "unknown", "outcome_unknown", false)),
         (9, problem("507 Insufficient Storage", "no", "disk_full", false)),
     ] {

@@ -10,17 +10,19 @@ use cli::progress::Progress;
 use client::collections::Layout;
 use client::stream::Stream;
 use client::txn::{Op, OpResult, Txn};
-use client::{Client, Error, Keys, ListOptions, Range};
+use client::{Client, Error, Keys};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use serde_json::json;
 use tokio::time::timeout;
 
 use crate::confirm::confirm;
-use crate::connect::{connect, stream};
+use crate::connect::stream;
+use crate::context::Connection;
 use crate::error::{CommandError, RequestKind, failed};
 use crate::exit::Exit;
 use crate::flags::{GlobalFlags, OutputFormat};
+use crate::notes;
 use crate::output::{self, Output};
 use crate::signals::interrupt;
 
@@ -38,7 +40,7 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 struct Deletion<'a> {
     client: Client,
     collection: &'a str,
-    prefix: &'a str,
+    prefix: &'a [u8],
     progress: Progress,
     deleted: u64,
     /// The number of rows at the start, if it is known.
@@ -51,15 +53,16 @@ struct Deletion<'a> {
 pub(super) async fn run(
     global: &GlobalFlags,
     collection: &str,
-    prefix: &str,
+    prefix: &[u8],
     yes: bool,
 ) -> Result<Output, CommandError> {
     if prefix.is_empty() {
         confirm(yes, &format!("deleting all rows of collection `{collection}`"), collection)?;
     }
     let stream = stream(global)?;
+    let connection = Connection::new(global)?;
     let mut deletion = Deletion {
-        client: connect(global)?,
+        client: connection.client.clone(),
         collection,
         prefix,
         progress: output::progress(global.verbosity()),
@@ -86,12 +89,17 @@ pub(super) async fn run(
         }
         return Err(error);
     }
-    Ok(Output::from(match global.output {
+    let note = match deleted {
+        0 => notes::missing_collection(&connection, collection).await,
+        _ => None,
+    };
+    let text = match global.output {
         Some(OutputFormat::Json | OutputFormat::Ndjson) => {
             format!("{}\n", json!({"deleted": deleted}))
         }
         _ => format!("{deleted}\n"),
-    }))
+    };
+    Ok(Output { note, ..text.into() })
 }
 
 impl Deletion<'_> {
@@ -99,7 +107,7 @@ impl Deletion<'_> {
         // A role that is limited to a prefix may list collections, but not describe one.
         let all = self.client.collections().await?;
         // A list leaves out the keys that the role may not read, whereas a count is denied.
-        let counting = self.client.count(self.collection, self.range(), None);
+        let counting = self.client.kv(self.collection).count(Keys::prefix(self.prefix));
         self.total = match timeout(COUNT_TIMEOUT, counting).await {
             Ok(Ok(counted)) => Some(counted.count),
             Ok(Err(denied @ Error::Rejected { status: 401 | 403, .. })) => return Err(denied),
@@ -109,10 +117,6 @@ impl Deletion<'_> {
             Some(listed) if listed.layout == Layout::Ordered => self.delete_ranges().await,
             _ => self.delete_keys(stream).await,
         }
-    }
-
-    fn range(&self) -> Range<'_> {
-        Range { prefix: Some(self.prefix).filter(|prefix| !prefix.is_empty()), ..Range::default() }
     }
 
     /// Deletes one range in each step. It uses no cursor, because a cursor reads a past revision,
@@ -152,13 +156,11 @@ impl Deletion<'_> {
 
     /// Deletes one page of keys in each step, because a hashed collection has no transactions.
     async fn delete_keys(&mut self, stream: &Stream) -> Result<(), Error> {
-        let mut options = ListOptions::default();
-        options.keys_only = true;
-        let mut cursor = None;
+        let kv = self.client.kv(self.collection);
+        let mut cursor: Option<String> = None;
         loop {
-            let range =
-                Range { limit: Some(self.step_rows), cursor: cursor.as_deref(), ..self.range() };
-            let page = self.client.list(self.collection, range, options).await?;
+            let scan = kv.scan(Keys::prefix(self.prefix)).keys_only().page_size(self.step_rows);
+            let page = scan.cursor(cursor.as_deref()).page().await?;
             let started = Instant::now();
             let deletes = page.rows.into_iter().map(|row| stream.delete(self.collection, row.key));
             let mut deletes = FuturesUnordered::from_iter(deletes);

@@ -1,16 +1,21 @@
 //! `rdbctl scan`, `rdbctl list` and `rdbctl find`: list rows page by page.
 
+use std::ffi::OsString;
 use std::ops::ControlFlow;
 
 use api::limits::{RANGE_ROWS_DEFAULT, RANGE_ROWS_MAX};
 use clap::{Args, ValueEnum};
-use client::{Client, Entries, Error, ListOptions, Listing, Page, Row};
+use client::{Client, Error, Keys, Page};
 
-use super::ConsistencyFlags;
-use super::output::{Item, as_row, items, many};
+use super::output::{Item, PrintedRow, items, many};
+use super::{Consistency, ConsistencyFlags};
+use crate::context::Connection;
 use crate::error::{CommandError, read_error, usage};
 use crate::flags::OutputFormat;
+use crate::input::{self, EscapeFlag};
+use crate::notes;
 use crate::output::{self, Output};
+use crate::selection::{PrefixArgs, RangeArgs};
 
 /// List rows in key order or value order.
 #[derive(Debug, Args)]
@@ -30,20 +35,13 @@ the output is complete."
 pub(crate) struct ScanArgs {
     /// Collection name.
     collection: String,
-    /// Whether the order and the bounds apply to keys or values.
+    /// Whether the order, the prefix and the bounds apply to keys or values.
     #[arg(long, value_enum, default_value_t = SortOrder::Key)]
     by: SortOrder,
-    /// Start at this key or value (inclusive).
-    #[arg(long, value_name = "START", default_value = "", hide_default_value = true)]
-    start: String,
-    /// End at this key or value (exclusive).
-    #[arg(long, value_name = "END")]
-    end: Option<String>,
-    /// List only keys or values with this prefix.
-    #[arg(long, value_name = "PREFIX")]
-    prefix: Option<String>,
+    #[command(flatten)]
+    range: RangeArgs,
     /// Read this past revision of an ordered collection.
-    #[arg(long, value_name = "REVISION")]
+    #[arg(long, alias = "rev", value_name = "REVISION")]
     revision: Option<u64>,
     #[command(flatten)]
     paging: PageFlags,
@@ -75,13 +73,13 @@ Keys that contain the delimiter after the prefix are listed once, up to and incl
 pub(crate) struct ListArgs {
     /// Collection name.
     collection: String,
-    /// List only keys with this prefix.
-    prefix: Option<String>,
+    #[command(flatten)]
+    prefix: PrefixArgs,
     /// Text that separates the levels of a key.
-    #[arg(long, value_name = "TEXT", default_value = "/")]
-    delimiter: String,
+    #[arg(long, alias = "separator", value_name = "TEXT", default_value = "/")]
+    delimiter: OsString,
     /// Read this past revision of an ordered collection.
-    #[arg(long, value_name = "REVISION")]
+    #[arg(long, alias = "rev", value_name = "REVISION")]
     revision: Option<u64>,
     #[command(flatten)]
     paging: PageFlags,
@@ -98,7 +96,9 @@ pub(crate) struct FindArgs {
     collection: String,
     /// Value to search for, or `-` for stdin.
     #[arg(allow_negative_numbers = true)]
-    pub(super) value: String,
+    value: OsString,
+    #[command(flatten)]
+    escape: EscapeFlag,
     #[command(flatten)]
     paging: PageFlags,
     #[command(flatten)]
@@ -117,111 +117,152 @@ struct PageFlags {
     cursor: Option<String>,
 }
 
-pub(super) async fn scan(
-    client: &Client,
-    args: &ScanArgs,
+/// Reads and prints the pages of one command.
+pub(super) struct Pager<'a> {
+    connection: &'a Connection,
+    collection: &'a str,
+    consistency: ConsistencyFlags,
     format: OutputFormat,
-) -> Result<Output, CommandError> {
-    let client = args.consistency.client(client);
-    if args.revision.is_some() && args.by == SortOrder::Value {
+    limit: usize,
+    cursor: Option<&'a str>,
+}
+
+pub(super) async fn scan(connection: &Connection, args: &ScanArgs) -> Result<Output, CommandError> {
+    let pager = args.paging.pager(connection, &args.collection, args.consistency);
+    let bounds = args.range.decode()?;
+    if args.by == SortOrder::Key {
+        return pager.print_by_key(&bounds.keys(), args.revision).await;
+    }
+    if args.revision.is_some() {
         return Err(usage("past revisions are only sorted by key".to_owned(), "omit --by value"));
     }
-    print(&args.paging, format, many, async |limit, cursor| {
-        let range = client::Range {
-            start: &args.start,
-            end: args.end.as_deref(),
-            prefix: args.prefix.as_deref(),
-            limit: Some(limit),
-            cursor,
-        };
-        match args.by {
-            SortOrder::Key if args.revision.is_some() => {
-                let Entries { rows, cursor, .. } =
-                    client.entries(&args.collection, range, args.revision).await?;
-                Ok((rows.iter().map(as_row).collect(), cursor))
-            }
-            SortOrder::Key => client.range_by_key(&args.collection, range).await.map(split),
-            SortOrder::Value => client.range(&args.collection, range).await.map(split),
-        }
-    })
-    .await
+    let start = input::text(&bounds.start)?;
+    let end = Some(input::text(&bounds.end)?).filter(|end| !end.is_empty());
+    let prefix = Some(input::text(&bounds.prefix)?).filter(|prefix| !prefix.is_empty());
+    let read_page = async |limit, cursor: Option<&str>| {
+        let range = client::Range { start, end, prefix, limit: Some(limit), cursor };
+        pager.client().range(&args.collection, range).await.map(split)
+    };
+    pager.print(many, read_page).await
 }
 
-pub(super) async fn find(
-    client: &Client,
-    args: &FindArgs,
-    format: OutputFormat,
-) -> Result<Output, CommandError> {
-    let client = args.consistency.client(client);
-    print(&args.paging, format, many, async |limit, cursor| {
-        client.find(&args.collection, &args.value, Some(limit), cursor).await.map(split)
-    })
-    .await
+pub(super) async fn find(connection: &Connection, args: &FindArgs) -> Result<Output, CommandError> {
+    let pager = args.paging.pager(connection, &args.collection, args.consistency);
+    let value = args.escape.value(&args.value)?;
+    let value = input::text(&value)?;
+    let read_page = async |limit, cursor: Option<&str>| {
+        pager.client().find(&args.collection, value, Some(limit), cursor).await.map(split)
+    };
+    pager.print(many, read_page).await
 }
 
-pub(super) async fn list(
-    client: &Client,
-    args: &ListArgs,
-    format: OutputFormat,
-) -> Result<Output, CommandError> {
-    let (client, mut options) = (args.consistency.client(client), ListOptions::default());
-    (options.delimiter, options.revision) = (Some(&*args.delimiter), args.revision);
-    options.keys_only = true;
-    print(&args.paging, format, items, async |limit, cursor| {
-        let (prefix, limit) = (args.prefix.as_deref(), Some(limit));
-        let range = client::Range { prefix, limit, cursor, ..client::Range::default() };
-        let Listing { rows, prefixes, cursor, .. } =
-            client.list(&args.collection, range, options).await?;
-        let rows = rows.into_iter().map(|row| Item { name: row.key, version: Some(row.version) });
-        let prefixes = prefixes.into_iter().map(|name| Item { name, version: None });
+pub(super) async fn list(connection: &Connection, args: &ListArgs) -> Result<Output, CommandError> {
+    let pager = args.paging.pager(connection, &args.collection, args.consistency);
+    let prefix = args.prefix.decode()?;
+    let delimiter = args.prefix.escape.decode(&args.delimiter)?;
+    let kv = pager.client().kv(&args.collection);
+    let read_page = async |limit: usize, cursor: Option<&str>| {
+        let scan = kv.scan(Keys::prefix(&prefix)).delimiter(&delimiter).keys_only();
+        let page = scan.revision(args.revision).page_size(limit).cursor(cursor).page().await?;
+        let rows =
+            page.rows.into_iter().map(|row| Item { name: row.key, version: Some(row.version) });
+        let prefixes = page.prefixes.into_iter().map(|name| Item { name, version: None });
         let mut all = Vec::from_iter(rows.chain(prefixes));
         all.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok((all, cursor))
-    })
-    .await
+        Ok((all, page.cursor))
+    };
+    pager.print(items, read_page).await
 }
 
-fn split(Page { rows, cursor }: Page) -> (Vec<Row>, Option<String>) {
-    (rows, cursor)
+fn split(page: Page) -> (Vec<PrintedRow>, Option<String>) {
+    (page.rows.into_iter().map(PrintedRow::from).collect(), page.cursor)
 }
 
-/// Reads pages until it has `--limit` rows or there are no more. The line-based formats are printed
-/// page by page; a table and a JSON value are returned whole.
-async fn print<T>(
-    paging: &PageFlags,
-    format: OutputFormat,
-    render: fn(&[T], Option<&str>, OutputFormat) -> String,
-    page: impl AsyncFn(usize, Option<&str>) -> Result<(Vec<T>, Option<String>), Error>,
-) -> Result<Output, CommandError> {
-    let mut kept = Vec::new();
-    let mut count = 0;
-    let mut cursor = paging.cursor.clone();
-    loop {
-        let wanted = paging.limit.saturating_sub(count).min(RANGE_ROWS_MAX);
-        let (rows, next) = page(wanted, cursor.as_deref()).await.map_err(read_error)?;
-        cursor = next;
-        count += rows.len();
-        // A page without rows ends the loop even if a cursor says that there is more.
-        let ends = rows.is_empty() || cursor.is_none() || count >= paging.limit;
-        match format {
-            OutputFormat::Table | OutputFormat::Json => kept.extend(rows),
-            OutputFormat::Plain | OutputFormat::Ndjson => {
-                if output::text(&render(&rows, None, format))? == ControlFlow::Break(()) {
-                    return Ok(Output::default());
+impl PageFlags {
+    fn pager<'a>(
+        &'a self,
+        connection: &'a Connection,
+        collection: &'a str,
+        consistency: ConsistencyFlags,
+    ) -> Pager<'a> {
+        let unlimited = Pager::unlimited(connection, collection, consistency, connection.format());
+        Pager { limit: self.limit, cursor: self.cursor.as_deref(), ..unlimited }
+    }
+}
+
+impl<'a> Pager<'a> {
+    /// Creates a pager that reads from the first row to the last.
+    pub(super) fn unlimited(
+        connection: &'a Connection,
+        collection: &'a str,
+        consistency: ConsistencyFlags,
+        format: OutputFormat,
+    ) -> Self {
+        Self { connection, collection, consistency, format, limit: usize::MAX, cursor: None }
+    }
+
+    fn client(&self) -> Client {
+        self.consistency.client(&self.connection.client)
+    }
+
+    /// Prints rows in key order. JSON has their versions only at a past `revision`.
+    pub(super) async fn print_by_key(
+        &self,
+        keys: &Keys,
+        revision: Option<u64>,
+    ) -> Result<Output, CommandError> {
+        let kv = self.client().kv(self.collection);
+        let read_page = async |limit: usize, cursor: Option<&str>| {
+            let scan = kv.scan(keys.clone()).revision(revision);
+            let page = scan.page_size(limit).cursor(cursor).page().await?;
+            let rows = page.rows.into_iter().map(|row| {
+                let version = revision.is_some().then_some(row.version);
+                PrintedRow { version, ..row.into() }
+            });
+            Ok((Vec::from_iter(rows), page.cursor))
+        };
+        self.print(many, read_page).await
+    }
+
+    /// Reads pages until it has reached the limit or there are no more. The line-based formats are
+    /// printed page by page; a table and a JSON value are returned whole.
+    async fn print<T>(
+        &self,
+        render: fn(&[T], Option<&str>, OutputFormat) -> String,
+        read_page: impl AsyncFn(usize, Option<&str>) -> Result<(Vec<T>, Option<String>), Error>,
+    ) -> Result<Output, CommandError> {
+        let mut kept = Vec::new();
+        let mut count = 0;
+        let mut cursor = self.cursor.map(str::to_owned);
+        loop {
+            let wanted = self.limit.saturating_sub(count).min(RANGE_ROWS_MAX);
+            let (rows, next) = read_page(wanted, cursor.as_deref()).await.map_err(read_error)?;
+            count += rows.len();
+            // A cursor that does not advance would repeat the page forever.
+            let ends = next.is_none() || next == cursor || count >= self.limit;
+            cursor = next;
+            match self.format {
+                OutputFormat::Table | OutputFormat::Json => kept.extend(rows),
+                OutputFormat::Plain | OutputFormat::Ndjson => {
+                    if output::text(&render(&rows, None, self.format))? == ControlFlow::Break(()) {
+                        return Ok(Output::default());
+                    }
                 }
             }
+            if ends {
+                break;
+            }
         }
-        if ends {
-            break;
-        }
+        let note = match &cursor {
+            Some(cursor) => {
+                Some(format!("note: there may be more rows; continue with --cursor={cursor}"))
+            }
+            // The lookup needs a majority, which a stale read must not wait for.
+            None if count > 0 || self.consistency.consistency == Consistency::Stale => None,
+            None => notes::missing_collection(self.connection, self.collection).await,
+        };
+        Ok(Output { note, ..render(&kept, cursor.as_deref(), self.format).into() })
     }
-    let more = |cursor| format!("note: there may be more rows; continue with --cursor={cursor}");
-    let note = cursor.as_ref().map(more);
-    let text = match format {
-        OutputFormat::Table | OutputFormat::Json => render(&kept, cursor.as_deref(), format),
-        OutputFormat::Plain | OutputFormat::Ndjson => String::new(),
-    };
-    Ok(Output { text, note, ..Output::default() })
 }
 
 fn row_limit(text: &str) -> Result<usize, String> {
@@ -245,7 +286,7 @@ mod tests {
         for name in ["scan", "range"] {
             let command = Cli::try_parse_from(["rdbctl", name, "c"]).unwrap().command;
             let Command::Kv(KvCommand::Scan(scan)) = command else { panic!("{command:?}") };
-            assert_eq!((scan.by, &*scan.start, scan.paging.limit), (SortOrder::Key, "", 1_000));
+            assert_eq!((scan.by, scan.paging.limit), (SortOrder::Key, 1_000));
         }
     }
 }
