@@ -1,5 +1,6 @@
 //! `rdbctl collections`: lists, creates, inspects, changes and drops collections.
 
+mod list;
 mod settings;
 
 use clap::Subcommand;
@@ -29,7 +30,8 @@ use crate::table::Table;
   rdbctl collections drop users --yes"
 )]
 pub(super) enum CollectionsCommand {
-    /// List all collections.
+    /// List all collections. The table also has their layouts and sizes.
+    #[command(visible_alias = "ls")]
     List,
     /// Create a collection if it does not exist.
     Create {
@@ -79,10 +81,7 @@ pub(super) async fn run(
     let (client, format) = (&connection.client, connection.format());
     let repeatable = |error| CommandError::from_client(&error, RequestKind::Admin);
     Ok(match command {
-        CollectionsCommand::List => {
-            let names = client.list_collections().await.map_err(read_error)?;
-            collections(&names, format).into()
-        }
+        CollectionsCommand::List => list::run(client, format).await.map_err(read_error)?.into(),
         CollectionsCommand::Create { name, ordered, idempotency } => {
             let writer = Writer::new(client, idempotency);
             writer.check(match ordered {
@@ -122,22 +121,6 @@ pub(super) async fn run(
     })
 }
 
-/// Formats a list of collection names.
-fn collections(names: &[String], format: OutputFormat) -> String {
-    let mut table = Table::new(["COLLECTION"]);
-    for name in names {
-        table.add([name.clone()]);
-    }
-    match format {
-        OutputFormat::Table => table.aligned(),
-        OutputFormat::Plain => table.plain(),
-        OutputFormat::Json => format!("{}\n", json!(names)),
-        OutputFormat::Ndjson => {
-            names.iter().map(|name| format!("{}\n", json!({"collection": name}))).collect()
-        }
-    }
-}
-
 /// Formats the state of a collection after a command has changed it.
 fn collection(name: &str, became: &str, format: OutputFormat) -> String {
     let mut table = Table::new(["COLLECTION", "STATE"]);
@@ -166,13 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn collections_in_every_format() {
-        let names = ["a".to_owned(), "b c".to_owned()];
-        assert_eq!(collections(&names, OutputFormat::Table), "COLLECTION\na\nb c\n");
-        assert_eq!(collections(&names, OutputFormat::Plain), "a\nb c\n");
-        assert_eq!(collections(&names, OutputFormat::Json), "[\"a\",\"b c\"]\n");
-        let lines = "{\"collection\":\"a\"}\n{\"collection\":\"b c\"}\n";
-        assert_eq!(collections(&names, OutputFormat::Ndjson), lines);
+    fn a_change_prints_the_new_state() {
         assert_eq!(collection("a", "dropped", OutputFormat::Plain), "a\tdropped\n");
         let json = "{\"collection\":\"a\",\"is\":\"dropped\"}\n";
         assert_eq!(collection("a", "dropped", OutputFormat::Json), json);
