@@ -17,6 +17,7 @@ mod import;
 mod process;
 mod reference;
 mod results;
+mod rows;
 mod servers;
 mod sharding;
 mod snapshot;

@@ -28,7 +28,7 @@ pub fn started(args: &[&str]) -> Child {
 }
 
 /// Runs the binary with `stdin` as its input.
-fn rdbctl(args: &[&str], stdin: &[u8]) -> Output {
+pub fn rdbctl(args: &[&str], stdin: &[u8]) -> Output {
     let mut child = started(args);
     // A command that does not read stdin may have exited already.
     let _closed = child.stdin.take().unwrap().write_all(stdin);
