@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
-use client::Client;
+use client::{Client, Error};
+use tokio::time::timeout;
 
 use crate::connect::connect;
 use crate::dev;
@@ -13,6 +14,10 @@ use crate::flags::{GlobalFlags, OutputFormat, Verbosity};
 
 /// The time between two polls while a command waits. It is a fraction of an election's duration.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long a command waits for details that it can do without. They may need groups that the
+/// command itself does not.
+pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The global part of the command line. A command that needs no cluster never connects.
 pub(crate) struct Context {
@@ -64,6 +69,17 @@ impl Connection {
     /// The requested output format, or a table.
     pub(crate) fn format(&self) -> OutputFormat {
         self.format_or(OutputFormat::Table)
+    }
+
+    /// Sends a request that only serves a note. Returns `None` if it fails, or with `--quiet`.
+    pub(crate) async fn look_up<T>(
+        &self,
+        request: impl Future<Output = Result<T, Error>>,
+    ) -> Option<T> {
+        if self.verbosity == Verbosity::Quiet {
+            return None;
+        }
+        timeout(LOOKUP_TIMEOUT, request).await.ok()?.ok()
     }
 
     /// The requested output format, or `default`.

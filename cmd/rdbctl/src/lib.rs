@@ -7,8 +7,8 @@
 //! | subject | modules |
 //! |---|---|
 //! | the process | [`run`], `runtime`, `signals`, [`exit`] |
-//! | arguments | [`flags`] (global ones), `value` (parsers), `input`, `selection` (keys), `confirm` |
-//! | guidance | `help`, `habits` (hints for users of other tools), `notes` |
+//! | arguments | [`flags`] (global ones), `value` (parsers), `input`, `selection`, `confirm` |
+//! | guidance | `help`, `habits` (hints for users of other tools), `missing` (collections) |
 //! | reaching the cluster | `context`, `connect`, `dev` (the cluster of `rdb dev`) |
 //! | kinds of commands | `idempotency` (writes), `admin` (cluster changes), `refresh` (`--watch`) |
 //! | running a program under a lock | `job` |
@@ -33,7 +33,6 @@ mod idempotency;
 mod input;
 mod job;
 mod missing;
-mod notes;
 mod output;
 pub mod records;
 mod refresh;

@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::context::Connection;
 use crate::error::{CommandError, read_error};
 use crate::flags::OutputFormat;
-use crate::notes;
+use crate::missing;
 use crate::output::Output;
 use crate::selection::RangeArgs;
 
@@ -32,7 +32,7 @@ pub(super) async fn run(connection: &Connection, args: &CountArgs) -> Result<Out
     let counted = connection.client.kv(&args.collection).count(keys).revision(args.revision).await;
     let Count { count, revision, .. } = counted.map_err(read_error)?;
     let note = match count {
-        0 => notes::missing_collection(connection, &args.collection).await,
+        0 => missing::note(connection, &args.collection).await,
         _ => None,
     };
     let text = match connection.format() {

@@ -11,11 +11,11 @@ use crate::context::Connection;
 use crate::entry;
 use crate::error::{CommandError, read_error};
 use crate::flags::{OutputFormat, Verbosity};
+use crate::follow;
 use crate::input::EscapeFlag;
 use crate::output::{self, Output};
 use crate::selection::PrefixFlag;
 use crate::table::plain_line;
-use crate::{follow, notes};
 
 /// Print the changes of a collection, a key or a prefix as they happen.
 #[derive(Debug, Args)]
@@ -64,10 +64,13 @@ pub(super) async fn run(connection: &Connection, args: &WatchArgs) -> Result<Out
     if args.previous {
         options = options.previous();
     }
-    let note = notes::history_turned_on(connection, &args.collection).await;
+    let before = connection.look_up(connection.client.collection(&args.collection)).await;
     let watch = connection.client.watch(&args.collection, options).await.map_err(read_error)?;
-    if let Some(note) = note {
-        output::note(note);
+    if before.is_some_and(|collection| collection.history.is_none()) {
+        output::note(
+            "note: this watch turned on the collection's history, which takes disk space and stays \
+             on; `rdbctl collections set COLLECTION --history off` turns it off",
+        );
     }
     let mut stalled = None;
     follow::print(watch, |batch: Batch| {

@@ -108,7 +108,7 @@ fn an_empty_result_has_a_note_only_if_the_collection_is_missing() {
     servers.fake.plant("users", b"k", b"v");
     for name in ["scan", "count"] {
         let (code, _, err) = run(&servers, &format!("{name} usres"));
-        assert!(code == 0 && err.contains("`usres` does not exist"), "{err}");
+        assert!(code == 0 && err.contains("\"usres\" does not exist"), "{err}");
         assert_eq!(run(&servers, &format!("{name} users x")).2, "");
     }
 }

@@ -6,8 +6,8 @@ use futures::{StreamExt, stream};
 use serde_json::json;
 use tokio::time::sleep;
 
+use crate::context::LOOKUP_TIMEOUT;
 use crate::flags::OutputFormat;
-use crate::notes::LOOKUP_TIMEOUT;
 use crate::table::{Table, or_dash, plain_line};
 
 /// How many collections are described at once. Each description may involve every group.

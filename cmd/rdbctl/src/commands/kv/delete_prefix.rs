@@ -22,7 +22,7 @@ use crate::context::Connection;
 use crate::error::{CommandError, RequestKind, failed};
 use crate::exit::Exit;
 use crate::flags::{GlobalFlags, OutputFormat};
-use crate::notes;
+use crate::missing;
 use crate::output::{self, Output};
 use crate::signals::interrupt;
 
@@ -90,7 +90,7 @@ pub(super) async fn run(
         return Err(error);
     }
     let note = match deleted {
-        0 => notes::missing_collection(&connection, collection).await,
+        0 => missing::note(&connection, collection).await,
         _ => None,
     };
     let text = match global.output {

@@ -13,7 +13,7 @@ use crate::context::Connection;
 use crate::error::{CommandError, read_error, usage};
 use crate::flags::OutputFormat;
 use crate::input::{self, EscapeFlag};
-use crate::notes;
+use crate::missing;
 use crate::output::{self, Output};
 use crate::selection::{PrefixArgs, RangeArgs};
 
@@ -259,7 +259,7 @@ impl<'a> Pager<'a> {
             }
             // The lookup needs a majority, which a stale read must not wait for.
             None if count > 0 || self.consistency.consistency == Consistency::Stale => None,
-            None => notes::missing_collection(self.connection, self.collection).await,
+            None => missing::note(self.connection, self.collection).await,
         };
         Ok(Output { note, ..render(&kept, cursor.as_deref(), self.format).into() })
     }
