@@ -104,12 +104,18 @@ impl Mutation {
         let if_version = match &self.condition {
             Condition::Always => None,
             Condition::Version(version) => Some(*version),
+            Condition::Value(_) if self.kv.client.key.is_some() => return Err(not_repeatable()),
             Condition::Value(expected) => match self.kv.get(&self.key).await? {
                 Some(row) if row.value == *expected => Some(row.version),
                 other => return Err(self.conflict(other.map_or(0, |row| row.version))),
             },
         };
         self.send_rest(if_version).await
+    }
+
+    /// Whether the client has to read the row to check the condition.
+    pub(super) fn compares_in_client(&self) -> bool {
+        matches!(self.condition, Condition::Value(_)) && !self.needs_command()
     }
 
     /// Only `/command` compares values, and it takes only text that is not empty.
@@ -193,4 +199,12 @@ impl Mutation {
         let row = Row { key, value: None, version: Some(version) };
         Error::Conflict { present: (version > 0).then_some(row) }
     }
+}
+
+/// Returns the error for an idempotency key on a put that the client compares. A repeated put would
+/// read the value of the first one, and report a conflict although the write was applied.
+fn not_repeatable() -> Error {
+    let message = "`if_value` cannot have an idempotency key if the row's key or a value is empty \
+                   or not UTF-8: read the row, and use `if_version`";
+    Error::Rejected { status: 400, code: "bad_request".to_owned(), message: message.to_owned() }
 }

@@ -94,9 +94,16 @@ impl Put {
     ///
     /// A node compares text itself. If the key or one of the values is empty or not UTF-8, the
     /// client reads the row, and writes on the condition of its version. Any write in between is
-    /// then a conflict, and so is repeating a put that succeeded, even with an idempotency key.
+    /// then a conflict. Such a put cannot be recognized when it is repeated, so it fails with the
+    /// code `bad_request` if it has an idempotency key. After [`Error::Unknown`], read the row.
     pub fn if_value(self, expected: impl AsRef<[u8]>) -> Self {
         Self(self.0.when(Condition::Value(owned(expected))))
+    }
+
+    /// Returns whether this put may have an idempotency key. [`Self::if_value`] has the exception.
+    #[must_use]
+    pub fn accepts_idempotency_key(&self) -> bool {
+        !self.0.compares_in_client()
     }
 
     /// Sets the [idempotency key](crate::Client::with_idempotency_key), so that the request is safe

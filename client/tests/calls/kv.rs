@@ -84,6 +84,22 @@ async fn a_request_with_an_idempotency_key_is_applied_once() {
 }
 
 #[tokio::test]
+async fn a_condition_that_the_client_checks_rejects_an_idempotency_key() {
+    let cluster = Cluster::start(1).await;
+    let kv = cluster.client().with_idempotency_key("swap").kv("c");
+    for old in [&b""[..], b"\xFF"] {
+        cluster.fake.plant("c", b"k", old);
+        let error = kv.put("k", "new").if_value(old).await.unwrap_err();
+        assert!(error.to_string().contains("use `if_version`"), "{error}");
+        assert_eq!(cluster.fake.value("c", b"k").unwrap(), old);
+    }
+    cluster.fake.plant("c", b"k", b"text");
+    let put = kv.put("k", "new").if_value("text");
+    assert!(!put.clone().await.unwrap().replay);
+    assert!(put.await.unwrap().replay);
+}
+
+#[tokio::test]
 async fn a_404_from_another_server_is_not_a_missing_row() {
     let address = canned_server("HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n").await;
     let once = Policy { attempts_max: 1, ..Policy::default() };

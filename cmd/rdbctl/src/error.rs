@@ -28,6 +28,8 @@ pub(crate) enum RequestKind<'a> {
     Read,
     /// A write with this idempotency key.
     Write(&'a str),
+    /// A conditional put that cannot have an idempotency key.
+    UnkeyedPut,
     /// An admin operation that is safe to repeat.
     Admin,
     /// `group add`, which adds another group each time it is repeated.
@@ -61,9 +63,10 @@ impl CommandError {
             ),
             Error::Unknown { .. } => (Exit::Unknown, retry_hint(kind)),
             Error::Garbled { .. } => match kind {
-                RequestKind::Write(_) | RequestKind::Admin | RequestKind::NewGroup => {
-                    (Exit::Unknown, retry_hint(kind))
-                }
+                RequestKind::Write(_)
+                | RequestKind::UnkeyedPut
+                | RequestKind::Admin
+                | RequestKind::NewGroup => (Exit::Unknown, retry_hint(kind)),
                 RequestKind::Read => (
                     Exit::Failure,
                     "check that every endpoint is an rdb node or a proxy for one".to_owned(),
@@ -278,6 +281,11 @@ pub(crate) fn retry_hint(kind: RequestKind<'_>) -> String {
         RequestKind::NewGroup => {
             "check `rdbctl group list` first: a group may have been created, and \
              repeating the command adds another"
+                .to_owned()
+        }
+        RequestKind::UnkeyedPut => {
+            "check the row with `rdbctl get`: the write may have been applied or may still be, and \
+             repeating it then reports a conflict; a write with --if-version can be repeated safely"
                 .to_owned()
         }
         RequestKind::Write(key) => format!(

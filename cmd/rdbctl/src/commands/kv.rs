@@ -1,7 +1,7 @@
 //! The commands that read and write rows, whose keys and values are any bytes.
 //!
 //! To add one, add a variant to [`KvCommand`] with its arguments and its function. A write goes
-//! through `idempotency::Writer`, so that the user can repeat it safely.
+//! through the module `idempotency`, so that the user can repeat it safely.
 
 mod delete;
 mod delete_prefix;

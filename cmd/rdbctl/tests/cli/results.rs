@@ -70,6 +70,17 @@ fn an_unknown_outcome_names_the_key_to_repeat_it_with() {
 }
 
 #[test]
+fn a_condition_on_an_empty_value_neither_takes_nor_suggests_an_idempotency_key() {
+    // The read finds an empty value, and the response to the write lacks its version.
+    let node = node("200 OK", "", "");
+    let args = ["cas", "c", "k", "v", "--expect", "", "-e", &node];
+    let (code, _, err) = ran(&args, b"");
+    assert!(code == 8 && err.contains("hint: check the row"), "{code}: {err}");
+    let (code, _, err) = ran(&[&args[..], &["--idempotency-key", "swap"]].concat(), b"");
+    assert!(code == 2 && err.contains("use --if-version"), "{code}: {err}");
+}
+
+#[test]
 fn nothing_is_dropped_without_confirmation() {
     let node = row("200 OK", "", "dropped");
     let (code, out, err) = ran(&["collections", "drop", "c", "-e", &node], b"c\n");

@@ -179,8 +179,9 @@ impl Condition {
 pub(super) async fn put(connection: &Connection, args: &PutArgs) -> Result<Output, CommandError> {
     let PutArgs { collection, condition, escape, .. } = args;
     let format = connection.format();
-    let writer = Writer::new(&args.lifetime.client(&connection.client), &args.idempotency);
+    let client = args.lifetime.client(&connection.client);
     if let Some(member) = &args.member {
+        let writer = Writer::new(&client, &args.idempotency);
         let value = escape.value(member)?;
         let row = writer.check(writer.client.put_value(collection, input::text(&value)?).await)?;
         return Ok(output::written(row.key.as_bytes(), row.version, row.replay, format).into());
@@ -190,17 +191,17 @@ pub(super) async fn put(connection: &Connection, args: &PutArgs) -> Result<Outpu
     condition.check_stdin(value)?;
     let value =
         if args.allow_empty { escape.value_or_empty(value)? } else { escape.value(value)? };
-    let put = condition.apply(writer.client.kv(collection).put(&key, value), *escape)?;
-    let stored = writer.check(put.await)?;
+    let put = condition.apply(client.kv(collection).put(&key, value), *escape)?;
+    let stored = args.idempotency.send(put).await?;
     Ok(output::written(&key, stored.version, stored.replay, format).into())
 }
 
 pub(super) async fn cas(connection: &Connection, args: &CasArgs) -> Result<Output, CommandError> {
-    let writer = Writer::new(&args.lifetime.client(&connection.client), &args.idempotency);
+    let client = args.lifetime.client(&connection.client);
     let key = args.escape.decode(&args.key)?;
     args.condition.check_stdin(&args.value)?;
-    let put = writer.client.kv(&args.collection).put(&key, args.escape.value(&args.value)?);
-    let stored = writer.check(args.condition.apply(put, args.escape)?.await)?;
+    let put = client.kv(&args.collection).put(&key, args.escape.value(&args.value)?);
+    let stored = args.idempotency.send(args.condition.apply(put, args.escape)?).await?;
     Ok(output::written(&key, stored.version, stored.replay, connection.format()).into())
 }
 
