@@ -213,6 +213,11 @@ fn rejected(status: u16, code: &str) -> (Exit, String) {
         "no_such_map" => (Exit::NotFound, "`rdbctl map` shows the latest map"),
         "backup_failed" => (Exit::Unavailable, "the cluster is unaffected; take another backup"),
         "no_groups" => (Exit::Unavailable, ADD_A_GROUP),
+        "upgrade_pending" if status == 404 => (
+            Exit::Conflict,
+            "nothing changed; until every node is upgraded, set --endpoints to an upgraded node, \
+             or use the rdbctl of the older release",
+        ),
         "upgrade_pending" => (Exit::Conflict, "nothing changed; retry once every node is upgraded"),
         "unauthenticated" | "unknown_token" | "token_expired" | "too_many_guesses" => (
             Exit::Denied,

@@ -51,6 +51,13 @@ fn a_connection_error_names_the_address() {
 }
 
 #[test]
+fn a_node_without_the_route_gets_advice_for_the_upgrade() {
+    let node = node("404 Not Found", "rdb-served-by: old\r\n", "no such path");
+    let (code, _, err) = ran(&["get", "c", "k", "--timeout", "2m", "-e", &node], b"");
+    assert!(code == 6 && err.contains("--endpoints to an upgraded node"), "{code}: {err}");
+}
+
+#[test]
 fn a_cluster_that_is_not_available_is_5() {
     let node = problem("503 Service Unavailable", "no", "no_leader", true);
     let (code, out, err) = ran(&["get", "c", "k", "--timeout", "500ms", "-e", &node], b"");
