@@ -45,12 +45,12 @@ pub(crate) struct RangeArgs {
     end: Option<OsString>,
 }
 
-/// The decoded [`RangeArgs`]. An empty field does not restrict the range.
+/// The decoded [`RangeArgs`]. An empty prefix or start does not restrict the range.
 #[derive(Debug)]
 pub(crate) struct Bounds {
     pub(crate) prefix: Vec<u8>,
     pub(crate) start: Vec<u8>,
-    pub(crate) end: Vec<u8>,
+    pub(crate) end: Option<Vec<u8>>,
 }
 
 impl PrefixFlag {
@@ -77,15 +77,19 @@ impl RangeArgs {
         Ok(Bounds {
             prefix: self.prefix.decode()?,
             start: escape.decode(self.start.as_deref().unwrap_or_default())?,
-            end: escape.decode(self.end.as_deref().unwrap_or_default())?,
+            end: self.end.as_deref().map(|end| escape.decode(end)).transpose()?,
         })
     }
 }
 
 impl Bounds {
+    /// Returns the selected keys. As in the REST API, an empty end does not restrict them.
     pub(crate) fn keys(&self) -> Keys {
         let keys = Keys::prefix(&self.prefix).with_start(&self.start);
-        if self.end.is_empty() { keys } else { keys.with_end(&self.end) }
+        match self.end.as_deref() {
+            None | Some([]) => keys,
+            Some(end) => keys.with_end(end),
+        }
     }
 }
 

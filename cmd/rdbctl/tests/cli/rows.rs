@@ -103,6 +103,15 @@ fn a_prefix_has_the_same_spellings_in_every_command() {
 }
 
 #[test]
+fn an_empty_end_selects_no_row_in_a_scan_and_every_row_in_a_count() {
+    let servers = Servers::open(1);
+    servers.fake.plant("c", b"k", b"v");
+    assert_eq!(stdout(&servers, "scan c --end= -o plain"), "");
+    assert_eq!(stdout(&servers, "scan c --end= --by value -o plain"), "");
+    assert_eq!(stdout(&servers, "count c --end="), "1\n");
+}
+
+#[test]
 fn an_empty_result_has_a_note_only_if_the_collection_is_missing() {
     let servers = Servers::open(1);
     servers.fake.plant("users", b"k", b"v");

@@ -131,13 +131,19 @@ pub(super) async fn scan(connection: &Connection, args: &ScanArgs) -> Result<Out
     let pager = args.paging.pager(connection, &args.collection, args.consistency);
     let bounds = args.range.decode()?;
     if args.by == SortOrder::Key {
-        return pager.print_by_key(&bounds.keys(), args.revision).await;
+        let mut keys = bounds.keys();
+        // An empty end selects none of the current rows, as in a scan by value. REST ignores an
+        // empty end, so the range ends at the lowest possible key.
+        if args.revision.is_none() && bounds.end.as_ref().is_some_and(Vec::is_empty) {
+            keys = keys.with_end(b"\0");
+        }
+        return pager.print_by_key(&keys, args.revision).await;
     }
     if args.revision.is_some() {
         return Err(usage("past revisions are only sorted by key".to_owned(), "omit --by value"));
     }
     let start = input::text(&bounds.start)?;
-    let end = Some(input::text(&bounds.end)?).filter(|end| !end.is_empty());
+    let end = bounds.end.as_deref().map(input::text).transpose()?;
     let prefix = Some(input::text(&bounds.prefix)?).filter(|prefix| !prefix.is_empty());
     let read_page = async |limit, cursor: Option<&str>| {
         let range = client::Range { start, end, prefix, limit: Some(limit), cursor };
