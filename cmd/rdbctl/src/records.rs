@@ -162,7 +162,7 @@ impl<'s> Sink<'s> {
                 let (least, most) = allowed.into_inner();
                 // A dump is one line, so only the key identifies the row.
                 let row = match revisions {
-                    Some(_) => format!(" (key {})", quoted(&String::from_utf8_lossy(&key))),
+                    Some(_) => format!(" (key {})", quoted_key(&key)),
                     None => String::new(),
                 };
                 return Err(format!(
@@ -198,10 +198,22 @@ fn decode(text: &str, encoding: &str, what: &str) -> Result<Bytes, String> {
     }
 }
 
+/// How much of a text or a key a message shows.
+const QUOTED_BYTES_MAX: usize = 60;
+
 /// Formats text from the input for a message: shortened, with control characters escaped.
 pub(crate) fn quoted(text: &str) -> String {
-    let (start, rest) = text.split_at(text.floor_char_boundary(60));
+    let (start, rest) = text.split_at(text.floor_char_boundary(QUOTED_BYTES_MAX));
     format!("{start:?}{}", if rest.is_empty() { "" } else { "..." })
+}
+
+/// Formats a key like [`quoted`], and escapes its bytes if it is not UTF-8.
+pub(crate) fn quoted_key(key: &[u8]) -> String {
+    if let Ok(text) = str::from_utf8(key) {
+        return quoted(text);
+    }
+    let (start, rest) = key.split_at(key.len().min(QUOTED_BYTES_MAX));
+    format!("\"{}\"{}", start.escape_ascii(), if rest.is_empty() { "" } else { "..." })
 }
 
 fn at_line(line: u64, cause: impl std::fmt::Display) -> String {

@@ -4,6 +4,8 @@ use std::io::{self, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 
 use api::limits::{BODY_BYTES_PER_VALUE_BYTE, TXN_BYTES_MAX};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use serde_json::{Map, Value};
 
@@ -94,25 +96,26 @@ fn report(response: &Value, format: OutputFormat) -> Output {
 fn add_results(table: &mut Table, parent: &str, txn: &Value) {
     for (index, result) in list(txn, "results").enumerate() {
         let op = format!("{parent}{}", index + 1);
-        let mut add = |row: &Value, text: String| {
-            table.add([op.clone(), cell(row, "key"), cell(row, "version"), text]);
+        let mut add = |row: &Value, outcome: Vec<u8>| {
+            let version = cell(row, "version").into_bytes();
+            table.add_bytes([op.clone().into_bytes(), decoded(row, "key"), version, outcome]);
         };
         let has = |name| result.get(name).is_some();
         if has("succeeded") {
-            add(result, format!("ran `{}`", branch(result)));
+            add(result, format!("ran `{}`", branch(result)).into());
             add_results(table, &format!("{op}."), result);
         } else if has("deleted") {
-            add(result, format!("deleted {}", cell(result, "deleted")));
+            add(result, format!("deleted {}", cell(result, "deleted")).into());
         } else if has("version") {
-            add(result, if has("value") { value(result) } else { "written".to_owned() });
+            add(result, if has("value") { decoded(result, "value") } else { "written".into() });
         } else {
             let row = result.get("row").filter(|row| !row.is_null());
             let rows = Vec::from_iter(row.into_iter().chain(list(result, "rows")));
-            rows.iter().for_each(|row| add(row, value(row)));
+            rows.iter().for_each(|row| add(row, decoded(row, "value")));
             if result.get("more") == Some(&Value::Bool(true)) {
-                add(result, "(more rows)".to_owned());
+                add(result, "(more rows)".into());
             } else if rows.is_empty() {
-                add(result, "(not found)".to_owned());
+                add(result, "(not found)".into());
             }
         }
     }
@@ -126,9 +129,11 @@ fn list<'v>(object: &'v Value, name: &str) -> impl Iterator<Item = &'v Value> + 
     object.get(name).and_then(Value::as_array).into_iter().flatten()
 }
 
-fn value(row: &Value) -> String {
-    let mark = if cell(row, "encoding") == "base64" { "(base64) " } else { "" };
-    format!("{mark}{}", cell(row, "value"))
+/// Returns the bytes of a row's key or value. The field `encoding` applies to both.
+fn decoded(row: &Value, name: &str) -> Vec<u8> {
+    let base64 = row.get(name).filter(|_| cell(row, "encoding") == "base64");
+    let bytes = base64.and_then(|text| STANDARD.decode(text.as_str()?).ok());
+    bytes.unwrap_or_else(|| cell(row, name).into_bytes())
 }
 
 fn cell(object: &Value, name: &str) -> String {
@@ -155,6 +160,14 @@ mod tests {
         let lines = "1\ta\t2\tx\\ny\n2\t-\t-\t(not found)\n3\t-\t-\tran `then`\n\
                      3.1\t-\t-\tdeleted 0\n3.2\t-\t3\twritten\n";
         assert_eq!((output.exit, &*output.text), (Exit::Conflict, lines));
+    }
+
+    #[test]
+    fn binary_results_are_decoded_and_escaped() {
+        let row = json!({"key": "YQ==", "value": "/w==", "encoding": "base64", "version": 2});
+        let appended = json!({"value": "/g==", "encoding": "base64", "version": 3});
+        let response = json!({"succeeded": true, "results": [{"row": row}, appended]});
+        assert_eq!(report(&response, OutputFormat::Plain).text, "1\ta\t2\t\\xff\n2\t-\t3\t\\xfe\n");
     }
 
     #[test]

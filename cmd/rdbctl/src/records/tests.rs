@@ -351,3 +351,8 @@ fn json_after_a_comment_is_not_read_as_csv() {
         fails(file, "", "cannot start with a comment");
     }
 }
+
+#[test]
+fn a_message_shows_the_bytes_of_a_binary_key() {
+    assert_eq!(super::quoted_key(b"k\xff"), r#""k\xff""#);
+}

@@ -7,7 +7,7 @@ use client::load::Row;
 
 use crate::commands::import::source::{Scan, Source};
 use crate::error::{CommandError, usage};
-use crate::records::{Record, quoted};
+use crate::records::{Record, quoted_key};
 use crate::runtime::blocking;
 
 /// The hint for a dump that cannot be used.
@@ -48,7 +48,7 @@ impl DumpPages<'_> {
         let Some(records) = self.scan.next().await else { return Ok(None) };
         let rows = records.into_iter().map(|Record { key, value, revisions, .. }| {
             let (version, lineage) = revisions.ok_or_else(|| {
-                let key = quoted(&String::from_utf8_lossy(&key));
+                let key = quoted_key(&key);
                 usage(format!("{}: the key {key} has no valid revisions", self.name), HOW)
             })?;
             let mut row = Row::new(key, value, version);

@@ -12,7 +12,7 @@ use super::server::changed;
 use crate::entry::millis;
 use crate::error::{CommandError, usage};
 use crate::exit::Exit;
-use crate::records::quoted;
+use crate::records::quoted_key;
 
 /// What a source holds. Its size depends only on the number of leases, which is limited.
 #[derive(Debug, Default)]
@@ -53,7 +53,7 @@ impl Inventory {
 
     /// Validates and counts the next row.
     pub(super) fn add(&mut self, row: &Row, value_bytes_max: usize) -> Result<(), CommandError> {
-        let key = || quoted(&String::from_utf8_lossy(&row.key));
+        let key = || quoted_key(&row.key);
         if row.key.len() > KEY_BYTES_MAX {
             let size = row.key.len();
             return Err(over_limit(
