@@ -3,7 +3,9 @@
 //! A word that means the same here is an alias of its command or flag, and needs no hint.
 
 use clap::error::{ContextKind, ErrorKind};
-use clap::{Arg, Command};
+use clap::{Arg, ArgMatches, Command};
+
+use crate::error::{CommandError, usage};
 
 /// Commands of other tools, and the hint for them. The first match applies.
 const COMMANDS: &[(&[&str], &str)] = &[
@@ -59,8 +61,13 @@ const ARGUMENTS: &[(&[&str], &str)] = &[
     (&["-cas", "-modify-index"], "use --if-version VERSION"),
     (&["ex", "px"], "use `rdbctl put COLLECTION KEY VALUE --ttl 60s`"),
     (&["nx"], "use `rdbctl put COLLECTION KEY VALUE --if-absent`"),
+    (&["xx"], "use `rdbctl put COLLECTION KEY VALUE --if-version VERSION`"),
+    (&["keepttl"], "a put replaces the TTL, so use `rdbctl put COLLECTION KEY VALUE --ttl 60s`"),
     (&["--user", "--password", "-token"], "pass a token with RDBCTL_TOKEN or --token-file"),
 ];
+
+/// Options of Redis's `SET` that take no argument, and so parse as the value of `rdbctl set`.
+const SET_OPTIONS: [&str; 3] = ["nx", "xx", "keepttl"];
 
 const LIST_KEYS: &str = "`rdbctl list COLLECTION PREFIX --delimiter ''` lists keys";
 
@@ -80,6 +87,23 @@ pub(crate) fn hint(root: &Command, args: &[String], error: &clap::Error) -> Opti
         }
         _ => None,
     }
+}
+
+/// Returns the error for a line like `set KEY VALUE NX`, which would write to the collection `KEY`.
+pub(crate) fn redis_set_error(
+    root: &Command,
+    args: &[String],
+    matches: &ArgMatches,
+) -> Option<CommandError> {
+    // `matches` does not record which alias named the command.
+    skip_global_flags(root, args).first().filter(|name| *name == "set")?;
+    let value = matches.subcommand_matches("put")?.get_raw("value")?.next()?.to_str()?;
+    let option = SET_OPTIONS.into_iter().find(|option| option.eq_ignore_ascii_case(value))?;
+    let hint = look_up(ARGUMENTS, |argument| argument == option)?;
+    Some(usage(
+        format!("`set` takes COLLECTION KEY VALUE, and `{value}` looks like an option of Redis"),
+        &format!("{hint}; to store the text `{value}`, write `put` instead of `set`"),
+    ))
 }
 
 fn is_positional(usage: &str) -> bool {

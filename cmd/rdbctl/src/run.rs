@@ -27,7 +27,15 @@ pub fn run() -> Exit {
         Err(error) => return print_usage(&root, error),
     };
     let verbosity = cli.global.verbosity();
+    if let Some(error) = habits::redis_set_error(&root, &arguments(), &matches) {
+        return finish(Err(error), verbosity);
+    }
     finish(cli.run(matches), verbosity)
+}
+
+/// Returns the arguments after the program's name, as text.
+fn arguments() -> Vec<String> {
+    env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned()).collect()
 }
 
 /// Prints the requested help, or what is wrong with the command line.
@@ -36,8 +44,7 @@ fn print_usage(root: &Command, mut error: clap::Error) -> Exit {
         let _closed = error.print();
         return Exit::Success;
     }
-    let args = env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned());
-    let hint = habits::hint(root, &Vec::from_iter(args), &error);
+    let hint = habits::hint(root, &arguments(), &error);
     if hint.is_some() {
         // clap guesses by spelling, which would contradict the hint.
         error.remove(ContextKind::SuggestedSubcommand);

@@ -83,6 +83,18 @@ fn put_takes_conditions_and_keeps_backslashes() {
 }
 
 #[test]
+fn set_rejects_an_option_of_redis_as_its_value_and_put_stores_it() {
+    let servers = Servers::open(1);
+    for (option, flag) in [("NX", "--if-absent"), ("xx", "--if-version"), ("KEEPTTL", "--ttl")] {
+        let (code, _, err) = run(&servers, &format!("-o json set foo bar {option}"));
+        assert!(code == 2 && err.contains(flag), "{code}: {err}");
+    }
+    assert_eq!(servers.fake.value("foo", b"bar"), None);
+    stdout(&servers, "put set bar NX");
+    assert_eq!(servers.fake.value("set", b"bar").unwrap(), "NX");
+}
+
+#[test]
 fn a_prefix_has_the_same_spellings_in_every_command() {
     let servers = Servers::open(1);
     servers.fake.plant("c", b"b", b"2");
