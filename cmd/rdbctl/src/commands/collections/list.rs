@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use crate::context::LOOKUP_TIMEOUT;
 use crate::flags::OutputFormat;
-use crate::table::{Table, or_dash, plain_line};
+use crate::table::{Table, or_dash};
 
 /// How many collections are described at once. Each description may involve every group.
 const CONCURRENT_REQUESTS: usize = 8;
@@ -22,16 +22,22 @@ pub(super) async fn run(client: &Client, format: OutputFormat) -> Result<String,
             Err(error) => return Err(error),
         }
     }
-    let names = client.list_collections().await?;
-    Ok(match format {
-        OutputFormat::Table | OutputFormat::Plain => {
-            names.iter().map(|name| plain_line(&[name])).collect()
-        }
+    Ok(only_names(&client.list_collections().await?, format))
+}
+
+fn only_names(names: &[String], format: OutputFormat) -> String {
+    let mut table = Table::new(["COLLECTION"]);
+    for name in names {
+        table.add_bytes([name]);
+    }
+    match format {
+        OutputFormat::Table => table.aligned(),
+        OutputFormat::Plain => table.plain(),
         OutputFormat::Json => format!("{}\n", json!(names)),
         OutputFormat::Ndjson => {
             names.iter().map(|name| format!("{}\n", json!({"collection": name}))).collect()
         }
-    })
+    }
 }
 
 /// A collection has dashes for its sizes if its description is denied or late.
@@ -60,5 +66,15 @@ fn history(collection: &Collection) -> String {
     match collection.history {
         Some(_) => cli::size::approximate(collection.history_bytes),
         None => "off".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_of_only_names_has_a_header() {
+        assert_eq!(only_names(&["c".to_owned()], OutputFormat::Table), "COLLECTION\nc\n");
     }
 }
