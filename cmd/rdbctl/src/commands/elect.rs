@@ -16,7 +16,7 @@ use crate::flags::OutputFormat;
 use crate::output::{self, Output};
 use crate::signals::Ending;
 use crate::table::plain_line;
-use crate::{follow, value};
+use crate::{follow, missing, value};
 
 /// Campaign in a leader election, or follow its leader.
 #[derive(Debug, Args)]
@@ -58,11 +58,15 @@ pub(super) async fn run(connection: &Connection, args: &ElectArgs) -> Result<Out
         .await;
     };
     let mut signals = Ending::catch()?;
+    let creation_note = missing::creation_note(connection, collection).await;
     let elected = client.campaign_until(collection, name, value, *ttl, signals.next()).await;
     let Some(lock) = elected.map_err(|it| CommandError::from_client(&it, RequestKind::Admin))?
     else {
         return Ok(Output { exit: Exit::Interrupted, ..Output::default() });
     };
+    if let Some(note) = creation_note {
+        output::note(note);
+    }
     let led = async {
         let _read_or_not =
             output::text(&leader(lock.key(), value, Some(lock.lease()), lock.token(), format))?;

@@ -156,3 +156,13 @@ fn a_watch_includes_its_first_revision_and_ends_with_its_reader() {
     assert_eq!(request.range, KeyRange::prefix(vec![0xff].into()));
     assert_eq!(request.cursor.as_deref(), Some("6"));
 }
+
+#[test]
+fn a_candidate_notes_that_it_created_the_collection() {
+    let servers = Servers::open(1);
+    let mut elect = started(&["elect", "c", "boss", "me", "--ttl", "1h", "-e", &servers.endpoints]);
+    let _elected = BufReader::new(elect.stdout.take().unwrap()).lines().next();
+    elect.kill().unwrap();
+    let err = String::from_utf8(elect.wait_with_output().unwrap().stderr).unwrap();
+    assert!(err.contains("created the ordered collection \"c\""), "{err}");
+}
