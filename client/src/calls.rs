@@ -279,7 +279,7 @@ impl Client {
 
     /// Deletes the row under `key` if it has the given version, and returns the deleted row.
     ///
-    /// Version 0 matches a missing row, and the result is then `None`.
+    /// A node rejects version 0, which no row has.
     ///
     /// # Errors
     ///

@@ -127,7 +127,6 @@ impl IntoFuture for Put {
 
 impl Delete {
     /// Deletes only if the row has this version, and otherwise fails with [`Error::Conflict`].
-    /// Version 0 matches a missing row.
     pub fn if_version(self, version: u64) -> Self {
         Self(self.0.when(Condition::Version(version)))
     }
