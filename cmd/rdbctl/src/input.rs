@@ -52,6 +52,15 @@ impl EscapeFlag {
         })
     }
 
+    /// Returns the bytes of an argument that names one row.
+    pub(crate) fn key(self, argument: &OsStr) -> Result<Vec<u8>, CommandError> {
+        if argument.is_empty() {
+            let hint = "a key has at least one byte; check whether a shell variable is unset";
+            return Err(usage("the key is empty".to_owned(), hint));
+        }
+        self.decode(argument)
+    }
+
     /// Returns the bytes of an argument, or all of stdin for `-`. An empty stdin is an error, so
     /// that a failed command before the pipe does not erase a value.
     pub(crate) fn value(self, argument: &OsStr) -> Result<Vec<u8>, CommandError> {

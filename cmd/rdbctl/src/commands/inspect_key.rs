@@ -48,7 +48,7 @@ pub(super) async fn run(
     let connection = Connection::new(global)?;
     let format = connection.format();
     let InspectKeyArgs { collection, key, replicas, escape } = args;
-    let key = escape.decode(key)?;
+    let key = escape.key(key)?;
     let client = &connection.client;
     let (located, seen) = tokio::join!(Lookup::locate(client, collection, &key), client.statuses());
     let located = located.map_err(read_error)?;

@@ -52,7 +52,7 @@ pub(super) async fn run(connection: &Connection, args: &WatchArgs) -> Result<Out
     let prefix = args.prefix.decode(args.key.as_deref(), args.escape)?;
     let mut options = Options::new(match (prefix, &args.key) {
         (Some(prefix), _) => Keys::prefix(prefix),
-        (None, Some(key)) => Keys::key(args.escape.decode(key)?),
+        (None, Some(key)) => Keys::key(args.escape.key(key)?),
         (None, None) => Keys::all(),
     });
     if let Some(revision) = args.revision {

@@ -123,6 +123,8 @@ fn a_missing_file_argument_or_input_is_a_usage_error() {
     let (code, _, err) = ran(&["put", "c", "k", "-"], b"");
     assert_eq!(code, 2);
     assert!(err.contains("stdin is empty"), "{err}");
+    let (code, _, err) = ran(&["put", "c", "", "v", "-e", &unused_address()], b"");
+    assert!(code == 2 && err.contains("the key is empty"), "{err}");
 }
 
 #[test]

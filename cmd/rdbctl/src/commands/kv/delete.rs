@@ -70,7 +70,7 @@ async fn delete_row(connection: &Connection, args: &DelArgs) -> Result<Output, C
             deleted.map(|row| row.map(PrintedRow::from))
         }
         None => {
-            let key = args.escape.decode(args.key.as_deref().unwrap_or_default())?;
+            let key = args.escape.key(args.key.as_deref().unwrap_or_default())?;
             delete_key(&writer.client, args, key).await
         }
     };

@@ -57,7 +57,7 @@ pub(super) async fn run(connection: &Connection, args: &GetArgs) -> Result<Outpu
     let found = match &args.member {
         Some(member) => client.value_entry(collection, input::text(&escape.value(member)?)?).await,
         None => {
-            let key = escape.decode(key.as_deref().unwrap_or_default())?;
+            let key = escape.key(key.as_deref().unwrap_or_default())?;
             client.kv(collection).get(key).revision(args.revision).await
         }
     };

@@ -186,7 +186,7 @@ pub(super) async fn put(connection: &Connection, args: &PutArgs) -> Result<Outpu
         let row = writer.check(writer.client.put_value(collection, input::text(&value)?).await)?;
         return Ok(output::written(row.key.as_bytes(), row.version, row.replay, format).into());
     }
-    let key = escape.decode(args.key.as_deref().unwrap_or_default())?;
+    let key = escape.key(args.key.as_deref().unwrap_or_default())?;
     let value = args.value.as_deref().unwrap_or_default();
     condition.check_stdin(value)?;
     let value =
@@ -198,7 +198,7 @@ pub(super) async fn put(connection: &Connection, args: &PutArgs) -> Result<Outpu
 
 pub(super) async fn cas(connection: &Connection, args: &CasArgs) -> Result<Output, CommandError> {
     let client = args.lifetime.client(&connection.client);
-    let key = args.escape.decode(&args.key)?;
+    let key = args.escape.key(&args.key)?;
     args.condition.check_stdin(&args.value)?;
     let put = client.kv(&args.collection).put(&key, args.escape.value(&args.value)?);
     let stored = args.idempotency.send(args.condition.apply(put, args.escape)?).await?;
@@ -210,7 +210,7 @@ pub(super) async fn append(
     args: &AppendArgs,
 ) -> Result<Output, CommandError> {
     let writer = Writer::new(&args.lifetime.client(&connection.client), &args.idempotency);
-    let key = args.escape.decode(&args.key)?;
+    let key = args.escape.key(&args.key)?;
     let suffix = args.escape.value(&args.value)?;
     let updated = writer.check(writer.client.kv(&args.collection).append(&key, suffix).await)?;
     Ok(output::written(&key, updated.version, updated.replay, connection.format()).into())
@@ -221,7 +221,7 @@ pub(super) async fn increment(
     args: &IncrementArgs,
 ) -> Result<Output, CommandError> {
     let writer = Writer::new(&args.lifetime.client(&connection.client), &args.idempotency);
-    let key = args.escape.decode(&args.key)?;
+    let key = args.escape.key(&args.key)?;
     let updated =
         writer.check(writer.client.kv(&args.collection).increment(&key, args.by).await)?;
     let value = updated.value.map(|sum| sum.to_string().into());
