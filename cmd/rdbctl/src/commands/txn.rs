@@ -75,7 +75,7 @@ fn read(file: &Path) -> Result<Map<String, Value>, CommandError> {
 
 fn report(response: &Value, format: OutputFormat) -> Output {
     let mut table = Table::new(["OP", "KEY", "VERSION", "RESULT"]);
-    add_results(&mut table, "", response);
+    add_results(&mut table, "", response, format);
     let is_omitted = response.get("results").is_none();
     let text = match format {
         OutputFormat::Table if is_omitted => String::new(),
@@ -93,7 +93,8 @@ fn report(response: &Value, format: OutputFormat) -> Output {
 }
 
 /// Adds a line for each result or returned row. Nested operations are numbered like `2.1`.
-fn add_results(table: &mut Table, parent: &str, txn: &Value) {
+fn add_results(table: &mut Table, parent: &str, txn: &Value, format: OutputFormat) {
+    let decoded = |row: &Value, name: &str| data_cell(row, name, format);
     for (index, result) in list(txn, "results").enumerate() {
         let op = format!("{parent}{}", index + 1);
         let mut add = |row: &Value, outcome: Vec<u8>| {
@@ -103,7 +104,7 @@ fn add_results(table: &mut Table, parent: &str, txn: &Value) {
         let has = |name| result.get(name).is_some();
         if has("succeeded") {
             add(result, format!("ran `{}`", branch(result)).into());
-            add_results(table, &format!("{op}."), result);
+            add_results(table, &format!("{op}."), result, format);
         } else if has("deleted") {
             add(result, format!("deleted {}", cell(result, "deleted")).into());
         } else if has("version") {
@@ -130,8 +131,13 @@ fn list<'v>(object: &'v Value, name: &str) -> impl Iterator<Item = &'v Value> + 
 }
 
 /// Returns the bytes of a row's key or value. The field `encoding` applies to both.
-fn decoded(row: &Value, name: &str) -> Vec<u8> {
+fn data_cell(row: &Value, name: &str, format: OutputFormat) -> Vec<u8> {
     let base64 = row.get(name).filter(|_| cell(row, "encoding") == "base64");
+    // Scripts rely on the plain format's base64, whose mark on the value also covers the key.
+    if format == OutputFormat::Plain {
+        let mark = if base64.is_some() && name == "value" { "(base64) " } else { "" };
+        return format!("{mark}{}", cell(row, name)).into_bytes();
+    }
     let bytes = base64.and_then(|text| STANDARD.decode(text.as_str()?).ok());
     bytes.unwrap_or_else(|| cell(row, name).into_bytes())
 }
@@ -163,11 +169,15 @@ mod tests {
     }
 
     #[test]
-    fn binary_results_are_decoded_and_escaped() {
+    fn binary_results_are_escaped_in_a_table_and_base64_in_plain() {
         let row = json!({"key": "YQ==", "value": "/w==", "encoding": "base64", "version": 2});
         let appended = json!({"value": "/g==", "encoding": "base64", "version": 3});
         let response = json!({"succeeded": true, "results": [{"row": row}, appended]});
-        assert_eq!(report(&response, OutputFormat::Plain).text, "1\ta\t2\t\\xff\n2\t-\t3\t\\xfe\n");
+        let table = report(&response, OutputFormat::Table).text;
+        let cells = Vec::from_iter(table.split_whitespace().skip(4));
+        assert_eq!(cells.join(" "), r"1 a 2 \xff 2 - 3 \xfe");
+        let plain = report(&response, OutputFormat::Plain).text;
+        assert_eq!(plain, "1\tYQ==\t2\t(base64) /w==\n2\t-\t3\t(base64) /g==\n");
     }
 
     #[test]
