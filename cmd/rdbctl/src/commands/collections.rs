@@ -88,7 +88,9 @@ pub(super) async fn run(
                 true => writer.client.create_collection_with(name, Layout::Ordered, None).await,
                 false => writer.client.create_collection(name).await,
             })?;
-            collection(name, "there", format).into()
+            // Scripts rely on the word in the other formats.
+            let state = if format == OutputFormat::Table { "exists" } else { "there" };
+            collection(name, state, format).into()
         }
         CollectionsCommand::Show { name } => {
             settings::show(&client.collection(name).await.map_err(read_error)?, format).into()

@@ -76,7 +76,7 @@ pub(super) fn detailed(entry: &Entry, format: OutputFormat) -> Output {
             let cells = [
                 ("KEY", Some(row.key)),
                 ("VERSION", Some(entry.version.to_string().into())),
-                ("TTL", entry.ttl.map(|ttl| cli::duration::format(ttl).into())),
+                ("TTL", entry.ttl.map(|ttl| format!("{:.1}s", ttl.as_secs_f64()).into())),
                 ("LEASE", entry.lease.map(|lease| lease.to_string().into())),
                 ("VALUE", row.value),
             ];
