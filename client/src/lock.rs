@@ -17,7 +17,6 @@
 //! # }
 //! ```
 
-mod attempt;
 mod list;
 
 use std::fmt;
@@ -255,8 +254,19 @@ impl Client {
         name: &str,
         ttl: Duration,
     ) -> Result<Option<Lock>, Error> {
+        self.try_campaign(collection, name, b"", ttl).await
+    }
+
+    /// Takes the lock `name` and publishes `value` if it is free, and otherwise returns `None`.
+    pub async fn try_campaign(
+        &self,
+        collection: &str,
+        name: &str,
+        value: &[u8],
+        ttl: Duration,
+    ) -> Result<Option<Lock>, Error> {
         let claim = Claim(Some(self.lease(collection, ttl).await?));
-        match claim.request(name, b"", false).await {
+        match claim.request(name, value, false).await {
             Ok(Some(acquired)) => Ok(Some(Lock::new(claim, name, acquired))),
             Err(error) if error.code() != Some("locked") => Err(error),
             Ok(None) | Err(_) => claim.revoke().await.map(|()| None),
