@@ -489,7 +489,9 @@ fn without_a_majority_nothing_is_said_to_be_replaced_and_the_disks_are_needed() 
         assert!(!text.contains(misleading), "{text}");
     }
     assert!(text.contains("hint: start these nodes: b, c"), "{text}");
-    assert_eq!(text.matches("keep its disk").count(), 2, "{text}");
+    let problems = text.split("problem: ").find(|problems| problems.contains("keep its disk"));
+    let nodes = problems.unwrap().lines().take_while(|line| !line.contains("hint: "));
+    assert_eq!(nodes.count(), 2, "both nodes share the hint: {text}");
 }
 
 /// A healthy cluster whose first node has measured the clocks of the other two.
