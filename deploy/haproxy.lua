@@ -5,8 +5,9 @@
 
 local SLOTS_PER_LANE = 8
 
--- No rule runs when a request fails to connect, so its slot expires.
-local SLOT_SECONDS = 1
+-- No rule runs when a request fails to connect, so its slot expires after `timeout connect`. With a
+-- shorter time, slow handshakes would admit more handshakes.
+local SLOT_SECONDS = 4
 
 -- Waiters poll, because an action cannot wake another request.
 local BACKOFF_MS_MIN = 10
