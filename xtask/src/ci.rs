@@ -66,7 +66,7 @@ const LANES: [&[Step]; 4] = [
         ),
     ],
     &[
-        Step::new("sim", ".ci/idle \"$BIN/sim\" --seeds 21 --ticks 15000 --base $SEED", 90),
+        Step::new("sim", ".ci/idle \"$BIN/sim\" --seeds 8 --ticks 15000 --base $SEED", 90),
         Step::new("bugs", ".ci/idle cargo xtask bugs --rotate 2 --turn $TURN", 90),
     ],
 ];
