@@ -22,8 +22,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use failpoints::CrashPoint;
-use futures::StreamExt;
 use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
 use openraft::errors::RPCError;
 use openraft::raft::{TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse};
 use tonic::{Request, Response, Status, Streaming};
@@ -31,6 +31,7 @@ use tonic::{Request, Response, Status, Streaming};
 use api::wire::peer;
 use api::wire::peer::campaign_client::CampaignClient;
 use api::wire::peer::campaign_server::Campaign;
+use state::membership::encode_log_id;
 
 use crate::consensus::Types;
 use crate::consensus::message;
@@ -95,11 +96,16 @@ impl Campaign for CampaignService {
         request: Request<Streaming<peer::ConfirmRequest>>,
     ) -> Result<Response<Self::ConfirmStream>, Status> {
         let (name, groups) = (peer_name(&request)?, Arc::clone(&self.0));
-        let responses = request.into_inner().map(move |check| {
-            let check = check?;
-            let group = groups.group_of(check.route.as_ref(), &name)?;
-            let vote = message::read_vote(check.vote).map_err(|bad| reject(&bad))?;
-            Ok(peer::ConfirmResponse { follows: group.follows(&vote) })
+        let responses = request.into_inner().and_then(move |check| {
+            let group = groups.group_of(check.route.as_ref(), &name);
+            async move {
+                let group = group?;
+                let sender = check.route.unwrap_or_default().from.into();
+                let vote = message::read_vote(check.vote).map_err(|bad| reject(&bad))?;
+                let entry = group.read_index_with(sender, &vote).await;
+                let read_index = entry.as_ref().map(encode_log_id);
+                Ok::<_, Status>(peer::ConfirmResponse { follows: group.follows(&vote), read_index })
+            }
         });
         Ok(Response::new(responses.boxed()))
     }

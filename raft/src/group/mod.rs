@@ -204,6 +204,26 @@ impl Group {
         follows(self.log.vote().as_ref(), leader)
     }
 
+    /// Returns the entry that the readers on `follower` must wait for, if this node is the leader
+    /// of `vote` and the two are a majority (R3). `vote` must be the follower's last vote at a
+    /// moment after its readers arrived.
+    pub(crate) async fn read_index_with(&self, follower: NodeId, vote: &Vote) -> Option<LogId> {
+        let cluster = &self.shared.cluster;
+        if vote.leader_id.node_id != cluster.me || !self.follows(vote) {
+            return None;
+        }
+        self.commit_demand.record(follower, cluster.round_trip());
+        let (membership, named) = tokio::join!(
+            biased;
+            self.handle.effective_membership(),
+            self.handle.read_index(self.gid)
+        );
+        if !read_index::are_majority(membership?.get_joint_config(), cluster.me, follower) {
+            return None;
+        }
+        ReadIndex::if_confirmed(named.ok()?, vote.leader_id)?.entry()
+    }
+
     /// Returns the bytes appended to the log since the last snapshot, or since the process started.
     pub fn log_bytes_behind_snapshot(&self) -> u64 {
         self.appended_bytes().saturating_sub(self.snapshot_at_bytes.load(Ordering::Relaxed))

@@ -11,6 +11,8 @@
 //! * R6: a read waits for its entry, or for any entry of a later leader, because that leader's log
 //!   holds everything that was acknowledged before the read arrived.
 
+use api::NodeId;
+use api::majority::{self, Voters};
 use state::Applied;
 
 use crate::consensus::{LeaderId, LogId};
@@ -49,9 +51,15 @@ impl ReadIndex {
     }
 }
 
+/// Whether a leader and one follower can confirm a read without a third member.
+pub(crate) fn are_majority(voters: &Voters, leader: NodeId, follower: NodeId) -> bool {
+    majority::agrees(voters, |id| id == leader || id == follower)
+}
+
 #[cfg(test)]
 mod tests {
-    use api::NodeId;
+    use std::collections::BTreeSet;
+
     use state::membership::log_id;
 
     use super::*;
@@ -61,6 +69,16 @@ mod tests {
 
     fn applied(last: LogId) -> Applied {
         Applied { last: Some(last), group_time_ms: 0 }
+    }
+
+    #[test]
+    fn two_members_confirm_a_read_only_as_a_majority_of_each_voter_set() {
+        let set = |ids: &[u64]| BTreeSet::from_iter(ids.iter().copied().map(NodeId));
+        assert!(are_majority(&[set(&[1, 2, 3])], LEADER, NEXT));
+        assert!(are_majority(&[set(&[1, 2, 3]), set(&[1, 2, 4])], LEADER, NEXT));
+        assert!(!are_majority(&[set(&[1, 2, 3]), set(&[1, 3, 4])], LEADER, NEXT));
+        assert!(!are_majority(&[set(&[1, 3, 4])], LEADER, NEXT), "the follower is a learner");
+        assert!(!are_majority(&[set(&[1, 2, 3, 4])], LEADER, NEXT));
     }
 
     /// This node led in term 3, lost leadership to a node that accepted writes, and leads again.

@@ -8,6 +8,9 @@
 //! Each round gets the effective membership from openraft's core. One sample is enough, because the
 //! majorities of consecutive memberships share a member, which would reject a deposed leader.
 //!
+//! A follower that forms a majority with the leader runs the check itself. It sends its last vote,
+//! and the leader responds with the read index, so the round takes one round trip instead of two.
+//!
 //! # Invariants
 //!
 //! * R3: a leader is confirmed by a majority of each voter set of its effective membership, each
@@ -26,12 +29,14 @@ use tonic::Status;
 use api::wire::peer;
 use api::wire::peer::campaign_client::CampaignClient;
 use api::{GroupId, NodeId, majority};
+use state::membership::decode_log_id;
 
 use super::quorum::Quorum;
 use crate::consensus::LeaderId;
 use crate::consensus::handle::Handle;
 use crate::consensus::message;
 use crate::group::LogReader;
+use crate::group::read_index::{ReadIndex, are_majority};
 use crate::group::view::Cluster;
 use crate::transport::exchange::Exchange;
 
@@ -74,6 +79,18 @@ impl Confirmations {
             .agrees(self.cluster.me, membership.get_joint_config(), call)
             .await
             .then_some(mine.leader_id)
+    }
+
+    /// Gets a read index that this follower's own vote confirms. Returns `None` if the leader has
+    /// to run a round instead.
+    pub async fn confirm_with(&self, leader: NodeId) -> Option<ReadIndex> {
+        // The view only saves a useless call. The leader decides by its effective membership.
+        if !are_majority(self.cluster.view().voters(self.group), leader, self.cluster.me) {
+            return None;
+        }
+        let last = self.log.vote().filter(|vote| vote.leader_id.node_id == leader)?;
+        let response = self.call(leader, message::vote(&last)).await.ok()?;
+        Some(decode_log_id(&response.read_index?).into())
     }
 
     async fn call(

@@ -23,6 +23,7 @@ use crate::group::read_index::ReadIndex;
 use crate::group::reader::ROUND_TRIPS;
 use crate::group::view::Cluster;
 use crate::group::writer::are_renewals;
+use crate::request::confirmations::Confirmations;
 use crate::request::query::{self, Query, Reply};
 use crate::request::reply_limit;
 use crate::transport::peers::MESSAGE_BYTES_MAX;
@@ -73,18 +74,35 @@ pub async fn read_index(
     group: GroupId,
     leader: NodeId,
     leadership: watch::Receiver<Leadership>,
+    confirmations: Arc<Confirmations>,
+) -> Result<ReadIndex, Unavailable> {
+    let timeout = READ_ROUND_TIMEOUT + ROUND_TRIPS * cluster.round_trip();
+    let call = async {
+        Ok(Response::new(match confirmations.confirm_with(leader).await {
+            Some(read) => Ok(read),
+            None => join_round(&cluster, group, leader, timeout).await,
+        }))
+    };
+    let result = attempt(group, leader, leadership, timeout, call).await;
+    result.unwrap_or(Err(Unavailable::NoLeader { group }))
+}
+
+/// Gets a read index from the leader's next read round.
+async fn join_round(
+    cluster: &Cluster,
+    group: GroupId,
+    leader: NodeId,
+    timeout: Duration,
 ) -> Result<ReadIndex, Unavailable> {
     let no_leader = Unavailable::NoLeader { group };
     let Some(peer) = cluster.peer(leader) else { return Err(no_leader) };
     let mut client = RequestClient::new(peer.control.clone());
-    let timeout = READ_ROUND_TIMEOUT + ROUND_TRIPS * cluster.round_trip();
     let request = peer::ReadIndexRequest {
         route: Some(cluster.route(group, leader)),
         timeout_ms: millis(timeout),
     };
-    let call = client.read_index(request);
-    let response = attempt(group, leader, leadership, timeout, call).await;
-    let Ok(response) = response else { return Err(no_leader) };
+    let Ok(response) = client.read_index(request).await else { return Err(no_leader) };
+    let response = response.into_inner();
     let entry = response.entry.as_ref().map(decode_log_id);
     match response.result {
         Some(peer::read_index_response::Result::Index(index)) => {

@@ -155,6 +155,7 @@ impl Confirm for Proposer {
                 group,
                 leader,
                 self.group.leadership.clone(),
+                Arc::clone(&self.confirmations),
             )),
         }
     }
