@@ -251,6 +251,18 @@ impl Group {
         deadline: Instant,
     ) -> Result<(), Unavailable> {
         self.store.want(read.index);
+        if read.is_covered_by(&self.applied.borrow()) {
+            return Ok(());
+        }
+        // The box keeps the wait out of the future of every read.
+        Box::pin(self.wait_until_covered(read, deadline)).await
+    }
+
+    async fn wait_until_covered(
+        &self,
+        read: ReadIndex,
+        deadline: Instant,
+    ) -> Result<(), Unavailable> {
         let mut applied = self.applied.clone();
         let reached = applied.wait_for(|applied| read.is_covered_by(applied));
         let reached = tokio::time::timeout_at(deadline, reached);

@@ -110,7 +110,7 @@ impl Router {
         mut attempts: Attempts,
     ) -> Result<(), RequestError> {
         match access {
-            Access::Local(group) if stale => Box::pin(group.fresh()).await,
+            Access::Local(group) if stale => group.fresh().await,
             _ => self.linearize(access, &mut attempts).await?,
         }
         Ok(())
@@ -126,11 +126,7 @@ impl Router {
         let Access::Local(group) = access else { return Ok(()) };
         while !group.is_closed() {
             match group.reader.read_index(false, attempts.left()).await {
-                Ok(read) if read.is_covered_by(&group.applied.borrow()) => {
-                    group.store.want(read.index);
-                    break;
-                }
-                Ok(read) => match Box::pin(group.wait_applied(read, attempts.deadline)).await {
+                Ok(read) => match group.wait_applied(read, attempts.deadline).await {
                     Err(error) if !group.is_closed() => return Err(error.into()),
                     _ => break,
                 },
