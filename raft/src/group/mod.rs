@@ -263,6 +263,7 @@ impl Group {
         read: ReadIndex,
         deadline: Instant,
     ) -> Result<(), Unavailable> {
+        let waited = deadline.saturating_duration_since(Instant::now());
         let mut applied = self.applied.clone();
         let reached = applied.wait_for(|applied| read.is_covered_by(applied));
         let reached = tokio::time::timeout_at(deadline, reached);
@@ -271,7 +272,8 @@ impl Group {
             reached = reached => match reached {
                 Ok(Ok(_)) => Ok(()),
                 Ok(Err(_)) => Err(Unavailable::Stopping),
-                Err(_) => Err(Unavailable::NoLeader { group: self.gid }),
+                Err(_) if self.leader().is_none() => Err(Unavailable::NoLeader { group: self.gid }),
+                Err(_) => Err(Unavailable::Expired { group: self.gid, waited }),
             },
             () = self.stopped() => Err(Unavailable::Stopping),
         }
