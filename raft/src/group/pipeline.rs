@@ -51,8 +51,9 @@ impl Pipeline {
         Self { group_commit, depth: Arc::default() }
     }
 
-    /// Runs `round` in a task of its own, and returns when the next one may start. `distance` is
-    /// the round trip that it has to wait for, and zero on a local network.
+    /// Runs `round`, and returns when the next one may start. A round that has not ended by then
+    /// continues in a task of its own. `distance` is the round trip that it has to wait for, and
+    /// zero on a local network.
     pub(super) async fn start(
         &self,
         round: impl Future<Output = ()> + Send + 'static,
@@ -62,14 +63,16 @@ impl Pipeline {
         let (started, weight) = (Instant::now(), 1 + size.bytes / ROUND_BYTES);
         let depth = Arc::clone(&self.depth);
         let has_room = depth.fetch_add(weight, Ordering::Relaxed) + weight < DEPTH_MAX;
-        let running = tokio::spawn(async move {
+        let mut running = Box::pin(async move {
             round.await;
             depth.fetch_sub(weight, Ordering::Relaxed);
         });
-        if has_room && !distance.is_zero() {
-            let _overlapped = timeout(distance / ROUNDS_PER_TRIP, running).await;
-        } else {
-            let _stalled = timeout(BLOCKED_MAX, running).await;
+        let overlaps = has_room && !distance.is_zero();
+        let limit = if overlaps { distance / ROUNDS_PER_TRIP } else { BLOCKED_MAX };
+        if timeout(limit, &mut running).await.is_err() {
+            tokio::spawn(running);
+        }
+        if !overlaps {
             self.group_commit.linger(size.requests, started.elapsed()).await;
         }
     }

@@ -8,7 +8,7 @@
 //! # Invariants
 //!
 //! * R1: a reader gets its index from a round that started after the reader arrived.
-//! * R2: a round runs in its own task and has its own timeout, so one reader's deadline does not
+//! * R2: a round runs in a spawned task and has its own timeout, so one reader's deadline does not
 //!   end it for the others.
 //!
 //! # Limits
