@@ -24,6 +24,9 @@ use slots::{Slot, Slots};
 /// The work of a short read, which is enough for a page with the most rows.
 const SHORT_BYTES: i64 = 4 << 20;
 
+/// The work of a read on a worker thread, which costs about as much as two thread switches.
+const INLINE_BYTES: i64 = 32 << 10;
+
 /// The most slots of one tenant, so that some remain for the others on any machine.
 const TENANT_SLOTS_MAX: usize = SCANS_MAX * 3 / 4;
 
@@ -79,6 +82,13 @@ enum Owner {
 }
 
 struct FireOnDrop(Interrupt);
+
+/// Runs `read` on the calling thread, and abandons it if it needs more than [`INLINE_BYTES`].
+pub(crate) fn try_inline<T>(read: impl FnOnce(&Interrupt) -> T) -> Option<T> {
+    let interrupt = Interrupt::after(INLINE_BYTES);
+    let result = read(&interrupt);
+    (!interrupt.has_fired()).then_some(result)
+}
 
 impl ReadScheduler {
     pub(crate) fn new(cpus: usize) -> Arc<Self> {

@@ -25,7 +25,7 @@ use crate::group::Group;
 use crate::group::access::Access;
 use crate::group::view::Cluster;
 use crate::node::Node;
-use crate::node::scheduler::{ReadClass, ReadJob};
+use crate::node::scheduler::{self, ReadClass, ReadJob};
 use crate::request::reply_limit::{self, ReplyLimit};
 
 /// The largest reply. It holds the events of the largest revision, with old and new values.
@@ -126,6 +126,7 @@ async fn serve(
     let gone = Unavailable::NoLeader { group: gid };
     waiting.await.map_err(|error| if group.is_closed() { gone.clone() } else { error })?;
     let is_short = is_short(&query);
+    let may_be_short = may_be_short(&query.read);
     let run = move |interrupt: Option<&Interrupt>| {
         group.state()?.map(|view| view.with_interrupt(interrupt).query(&query)).transpose()
     };
@@ -133,7 +134,10 @@ async fn serve(
         run(None)
     } else {
         let run = account::bind(move |interrupt: &Interrupt| run(Some(interrupt)));
-        Box::pin(node.reads.run(job, run)).await?
+        match may_be_short.then(|| scheduler::try_inline(&run)).flatten() {
+            Some(read) => read,
+            None => Box::pin(node.reads.run(job, run)).await?,
+        }
     };
     read.map_err(|fault| node.fault(&fault))?.ok_or(gone)
 }
@@ -145,6 +149,18 @@ fn is_short(query: &Query) -> bool {
         Read::Txn { txn, .. } => is_short_txn(txn),
         Read::Lease { keys, .. } => !keys,
         Read::Stats => query.shards.iter().nth(1).is_none(),
+        _ => false,
+    }
+}
+
+/// Whether a read has only a few ranges, which often have few rows: the newest changes, or the
+/// queue of a lock.
+fn may_be_short(read: &Read) -> bool {
+    match read {
+        Read::Changes { .. } | Read::RetainedChanges { .. } => true,
+        Read::Txn { txn, .. } => {
+            txn.all_compares().count() + txn.all_ops().count() <= 2 * SHORT_KEYS_MAX
+        }
         _ => false,
     }
 }

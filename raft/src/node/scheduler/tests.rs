@@ -30,6 +30,12 @@ fn long(interrupt: &Interrupt) -> bool {
     interrupt.allows_row(1 << 30)
 }
 
+#[test]
+fn an_inline_read_has_a_result_only_if_it_was_not_interrupted() {
+    assert_eq!(try_inline(|interrupt| interrupt.allows_row(3_000)), Some(true));
+    assert_eq!(try_inline(endless), None);
+}
+
 #[tokio::test]
 async fn a_read_stops_at_its_deadline() {
     let scheduler = ReadScheduler::new(2);

@@ -94,6 +94,10 @@ impl View {
                     if account::charge(event.bytes()).is_err() {
                         return Ok(Err(QueryError::TooLarge));
                     }
+                    // The value may come from a lookup, which no iterator has counted.
+                    if let Some(interrupt) = &self.interrupt {
+                        interrupt.allows_row(event.row.value.len());
+                    }
                     bytes += event.bytes();
                     events.push(event);
                 } else {
