@@ -169,13 +169,14 @@ async fn run(node: Arc<Node>, feeds: Arc<Feeds>, key: FeedKey, feed: Arc<Mutex<F
                     feed.confirmed_at = Instant::now();
                 }
                 feed.release(shards - served);
+                let count = events.len();
                 let work = match fits {
                     true => feed.publish(events, page.reservation, served),
                     false => feed.skip(&events),
                 };
                 feed.positions.advance(served, position);
                 applied = Some(if more { 0 } else { index });
-                if more { None } else { pace.pause(work, started.elapsed()) }
+                if more { None } else { pace.pause(count, work, started.elapsed()) }
             }
             // A replica that is behind proves nothing. The next read is linearizable.
             Ok(Err(_)) if freshness != Freshness::Linearizable => None,
