@@ -13,8 +13,10 @@ mod request;
 mod watcher;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use api::service::WatchMessage;
@@ -45,8 +47,13 @@ use watcher::Watcher;
 /// The id in a response that is not for one watch.
 const NO_WATCH: i64 = -1;
 
+/// The most messages that a stream takes in a row, before it polls its requests and timers again.
+const BURST_MESSAGES: u32 = 64;
+
 /// The messages of one watch, with its id.
-type Feed = Abortable<BoxStream<'static, (i64, Result<WatchMessage, HttpError>)>>;
+type Feed = Abortable<BoxStream<'static, FeedItem>>;
+
+type FeedItem = (i64, Result<WatchMessage, HttpError>);
 
 type Handling = AbortOnDropHandle<Result<Handled, Error>>;
 
@@ -63,6 +70,8 @@ struct Watches {
     requests: Fuse<BoxStream<'static, Result<wire::WatchRequest, Error>>>,
     watchers: BTreeMap<i64, (Watcher, AbortHandle)>,
     feeds: FuturesUnordered<StreamFuture<Feed>>,
+    /// What is left of [`BURST_MESSAGES`].
+    burst: u32,
     next_id: i64,
     outbox: VecDeque<Notification>,
     /// The highest revision in any response so far.
@@ -91,6 +100,7 @@ pub(super) fn serve(
         requests: inbox.stream().fuse(),
         watchers: BTreeMap::new(),
         feeds: FuturesUnordered::new(),
+        burst: 0,
         next_id: 0,
         outbox: VecDeque::new(),
         revision: 0,
@@ -99,7 +109,7 @@ pub(super) fn serve(
         handling: None,
         deadline: (timeout < Duration::MAX).then(|| Box::pin(sleep(timeout))),
     };
-    let responses = stream::try_unfold(watches, move |mut watches| async move {
+    let responses = stream::try_unfold(Box::new(watches), move |mut watches| async move {
         match watches.next().await {
             Ok(response) => Ok(Some((response, watches))),
             // Go's client closes its watches after this text, and resumes them after any other.
@@ -127,6 +137,15 @@ impl Watches {
                 self.send(NO_WATCH, revision, WatchResponse::default());
                 continue;
             }
+            if self.burst > 0
+                && let Poll::Ready(Some((next, feed))) =
+                    poll_fn(|cx| Poll::Ready(self.feeds.poll_next_unpin(cx))).await
+            {
+                self.burst -= 1;
+                self.receive(next, feed)?;
+                continue;
+            }
+            self.burst = BURST_MESSAGES;
             let hold_until = self.progress.hold_until();
             // A response to a request has the current revision, which would spoil the round.
             let takes_results = hold_until.is_none();
@@ -153,13 +172,18 @@ impl Watches {
                     self.handling = None;
                     self.finish(handled.map_err(|_| Error::stopping())??);
                 }
-                Some((next, feed)) = self.feeds.next() => match next {
-                    Some((id, Ok(message))) => self.deliver(Delivery { id, message, feed }),
-                    Some((id, Err(error))) => self.fail(id, error.into())?,
-                    None => {}
-                },
+                Some((next, feed)) = self.feeds.next() => self.receive(next, feed)?,
             }
         }
+    }
+
+    fn receive(&mut self, next: Option<FeedItem>, feed: Feed) -> Result<(), Error> {
+        match next {
+            Some((id, Ok(message))) => self.deliver(Delivery { id, message, feed }),
+            Some((id, Err(error))) => self.fail(id, error.into())?,
+            None => {}
+        }
+        Ok(())
     }
 
     fn start(&self, request: RequestUnion) -> Handling {
