@@ -1,8 +1,9 @@
 //! Counts the rows of a collection.
 //!
-//! Counting a range visits each of its rows. etcd's API reports with every page of a list how many
-//! rows remain, which would make a list quadratic. But a revision never changes, so a count is
-//! remembered, and the next one only subtracts the rows between the two starts.
+//! etcd's API reports with every page of a list how many rows remain. Once the list's revision is
+//! older than the state's journal of keys, a count visits each row that has changed since, which
+//! would make the list quadratic. But a revision never changes, so a count is remembered, and the
+//! next one only subtracts the rows between the two starts.
 
 use std::collections::VecDeque;
 

@@ -27,6 +27,7 @@ use super::{SLICE_ROWS, history};
 use crate::format::key::{self, PREFIX_BYTES, Partition};
 use crate::format::row::Row;
 use crate::format::system_rows::{ChangeRecord, Metadata};
+use crate::rows::key_index::KeyEvent;
 use crate::rows::partition::{PartitionReader, numbered};
 use crate::rows::table::{Old, RowKey, RowTable};
 
@@ -192,6 +193,17 @@ impl<'a, 't> Mutation<'a, 't> {
             self.record(slot, &change, (version, operation))?;
         }
         self.rows.set(self.txn, &slot.row_key, slot.old.as_ref(), new)?;
+        if self.is_ordered() && slot.old.is_some() != new.is_some() {
+            let event = if new.is_some() { KeyEvent::Created } else { KeyEvent::Deleted };
+            let bytes_max = self.rows.limits.journal_bytes;
+            self.rows.summary.keys.record(
+                self.partition,
+                (version, operation),
+                key,
+                event,
+                bytes_max,
+            );
+        }
         let after = new.map(|row| row.attributes).unwrap_or_default();
         if before.expiry_ms != after.expiry_ms {
             if let Some(expiry_ms) = before.expiry_ms {

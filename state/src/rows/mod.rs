@@ -4,8 +4,11 @@
 //! * `memtable` buffers recent changes, and merges them into LMDB in key order.
 //! * `partition` reads one collection's rows in one shard.
 //! * `summary` keeps the state of histories, expiries and leases in memory.
+//! * `count` counts the keys of a range, with the cache in `key_index`.
 
+mod count;
 pub(crate) mod interrupt;
+pub(crate) mod key_index;
 pub(crate) mod memtable;
 pub(crate) mod partition;
 pub mod summary;

@@ -77,17 +77,20 @@ impl<'t> PartitionReader<'t> {
         self.range(RowKind::User, &range.start, range.end.as_deref())
     }
 
-    /// Counts the current user rows in `range`, without reading or verifying their values.
-    pub(crate) fn count_user_rows(self, range: &KeyRange) -> Result<u64, Fault> {
-        let mut count = 0;
-        for row_key in self.stored(RowKind::User, &range.start, range.end.as_deref())?.keys() {
-            let row_key = row_key.or_fault("count rows", self.rows.tables.path())?;
-            if self.interrupt.is_some_and(|interrupt| !interrupt.allows_row(row_key.len())) {
-                break;
-            }
-            count += 1;
-        }
-        Ok(count)
+    /// The current user keys in `range`, in order. Their rows are neither read nor verified.
+    pub(super) fn user_keys(
+        self,
+        range: &KeyRange,
+    ) -> Result<impl Iterator<Item = Result<&'t [u8], Fault>> + use<'t>, Fault> {
+        let path = self.rows.tables.path();
+        let keys = self.stored(RowKind::User, &range.start, range.end.as_deref())?.keys();
+        let keys = keys.take_while(move |found| match (self.interrupt, found) {
+            (Some(interrupt), Ok(row_key)) => interrupt.allows_row(row_key.len()),
+            _ => true,
+        });
+        Ok(keys.map(move |found| {
+            Ok(found.or_fault("read keys", path)?.get(PREFIX_BYTES..).unwrap_or_default())
+        }))
     }
 
     /// Decodes the value of a system row.

@@ -17,6 +17,7 @@ use disk::fault::OrFault;
 use heed::RoTxn;
 use imbl::{OrdMap, OrdSet};
 
+use super::key_index::KeyIndex;
 use super::partition::PartitionReader;
 use super::table::RowTable;
 use crate::format::key::{self, Partition};
@@ -30,6 +31,8 @@ use crate::format::time::TimeOffset;
 pub struct Summary {
     /// The highest sequence of any shard that the group has or had. It never decreases.
     pub(crate) highest_sequence: u64,
+    /// The key index of the ordered collections. Unlike the rest, all copies share it.
+    pub(crate) keys: KeyIndex,
     /// The time offsets of the shards, other than zero.
     time_offsets: OrdMap<ShardId, TimeOffset>,
     metadata: OrdMap<Partition, Metadata>,
@@ -183,9 +186,12 @@ impl Summary {
         let (partition, value) = ((shard, id.base()), || value.map(Bytes::copy_from_slice));
         match id.kind()? {
             RowKind::Metadata => {
-                self.metadata.remove(&partition);
+                let old = self.metadata.remove(&partition);
                 let metadata = value().map(Metadata::from_bytes).transpose().ok()?;
                 self.metadata.extend(metadata.map(|metadata| (partition, metadata)));
+                if indexed_revision(old).is_some() != indexed_revision(metadata).is_some() {
+                    self.reset_key_index(partition);
+                }
             }
             RowKind::Lease => {
                 let lease = LeaseId::new(u64::from_be_bytes(key.try_into().ok()?))?;
@@ -200,6 +206,11 @@ impl Summary {
             RowKind::User | RowKind::Undo | RowKind::LeaseKey => {}
         }
         Some(())
+    }
+
+    /// Starts a partition's key index anew, at its current revision.
+    pub(super) fn reset_key_index(&self, partition: Partition) {
+        self.keys.reset(partition, indexed_revision(self.metadata(partition)));
     }
 
     fn record_lease(&mut self, key: LeaseKey, renewal: Option<Renewal>) {
@@ -246,4 +257,11 @@ impl Summary {
         }
         Ok(())
     }
+}
+
+/// The revision of a partition that has a key index. A bulk load bypasses the index.
+fn indexed_revision(metadata: Option<Metadata>) -> Option<u64> {
+    metadata
+        .filter(|metadata| metadata.ordered && !metadata.loading)
+        .map(|metadata| metadata.revision)
 }

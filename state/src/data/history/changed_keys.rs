@@ -6,6 +6,9 @@
 //!
 //! So keys come from the undo log while the change log is read alongside, and from the change log
 //! once that has ended. The cost is proportional to that of the cheaper one.
+//!
+//! A reader that needs only the deleted keys can use the key index's journal instead of the change
+//! log. Overwrites and creations then cost it nothing.
 
 use std::collections::BTreeSet;
 
@@ -14,31 +17,49 @@ use api::row::KeyRange;
 use disk::Fault;
 
 use super::change_key;
-use crate::rows::partition::{Keyed, PartitionReader};
+use crate::rows::key_index::PartitionIndex;
+use crate::rows::partition::PartitionReader;
 
 /// The change log rows that are read for each key. They cost less than its lookups in the undo log.
 const CHANGES_PER_KEY: usize = 4;
 
+/// The same for the entries of the journal, which is in memory.
+const DELETIONS_PER_KEY: usize = 32;
+
 /// The change log is not read further once this many of its keys are in memory, about 3 MiB.
 const LOGGED_KEYS_MAX: usize = 100_000;
 
-/// A cursor over all keys that have changed, and possibly others.
-pub(super) struct ChangedKeys<'r, 't> {
+/// Keys in the order of their changes.
+type Log<'t> = Box<dyn Iterator<Item = Result<&'t [u8], Fault>> + 't>;
+
+/// A cursor over the keys that have changed, and possibly others.
+pub(super) struct ChangedKeys<'t> {
     reader: PartitionReader<'t>,
-    range: &'r KeyRange,
-    /// The rest of the change log, or `None` once `logged` is complete.
-    log: Option<Box<dyn Iterator<Item = Result<Keyed<'t>, Fault>> + 't>>,
+    range: &'t KeyRange,
+    /// The rest of the log, or `None` once `logged` is complete.
+    log: Option<Log<'t>>,
+    changes_per_key: usize,
     logged: BTreeSet<&'t [u8]>,
 }
 
-impl<'r, 't> ChangedKeys<'r, 't> {
+impl<'t> ChangedKeys<'t> {
+    /// Finds all keys that have changed, or with an `index` at least those that were deleted.
     pub(super) fn since(
         reader: PartitionReader<'t>,
-        range: &'r KeyRange,
-        (version, operation): (u64, u16),
+        range: &'t KeyRange,
+        point: (u64, u16),
+        index: Option<&'t PartitionIndex>,
     ) -> Result<Self, Fault> {
-        let log = reader.range(RowKind::Change, &change_key(version, operation, b""), None)?;
-        Ok(Self { reader, range, log: Some(Box::new(log)), logged: BTreeSet::new() })
+        let log: Log<'t> = match index {
+            Some(index) => Box::new(index.deleted_since(point).map(Ok)),
+            None => {
+                let rows =
+                    reader.range(RowKind::Change, &change_key(point.0, point.1, b""), None)?;
+                Box::new(rows.map(move |change| Ok(reader.split_change_key(change?.0)?.key)))
+            }
+        };
+        let changes_per_key = if index.is_some() { DELETIONS_PER_KEY } else { CHANGES_PER_KEY };
+        Ok(Self { reader, range, log: Some(log), changes_per_key, logged: BTreeSet::new() })
     }
 
     /// Returns the first key at or after `start`, which must not decrease from call to call.
@@ -56,12 +77,11 @@ impl<'r, 't> ChangedKeys<'r, 't> {
     }
 
     fn read_changes(&mut self) -> Result<(), Fault> {
-        for _ in 0..CHANGES_PER_KEY {
-            let Some(change) = self.log.as_mut().and_then(Iterator::next) else {
+        for _ in 0..self.changes_per_key {
+            let Some(key) = self.log.as_mut().and_then(Iterator::next).transpose()? else {
                 self.log = None;
                 break;
             };
-            let key = self.reader.split_change_key(change?.0)?.key;
             if self.range.contains(key) {
                 self.logged.insert(key);
             }

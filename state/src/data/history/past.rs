@@ -2,7 +2,7 @@
 //!
 //! A key's state at a point is in its first undo row at or after that point. If it has none, the
 //! live row has not changed since. A read of a range merges the live rows with the keys that may
-//! have changed ([`ChangedKeys`]).
+//! have been deleted ([`ChangedKeys`]).
 
 use api::limits::RANGE_BYTES_MAX;
 use api::row::{self, KeyRange};
@@ -11,6 +11,7 @@ use disk::Fault;
 
 use super::changed_keys::ChangedKeys;
 use crate::format::row::Row;
+use crate::rows::key_index::PartitionIndex;
 use crate::rows::partition::PartitionReader;
 
 /// The instant just before an operation of a revision. `None` stands for now.
@@ -38,7 +39,9 @@ impl<'t> PartitionReader<'t> {
         mut visit: impl FnMut(&[u8], Row<'t>) -> bool,
     ) -> Result<(), Fault> {
         let point = self.unless_current(point);
-        let mut changed = point.map(|point| ChangedKeys::since(self, range, point)).transpose()?;
+        let index = self.index_since(point);
+        let changed = point.map(|point| ChangedKeys::since(self, range, point, index.as_ref()));
+        let mut changed = changed.transpose()?;
         let mut next_undone = |start: &[u8]| changed.as_mut().map_or(Ok(None), |it| it.seek(start));
         let mut live_rows = self.user_rows(range)?.fuse();
         let (mut live, mut undone) = (live_rows.next().transpose()?, next_undone(&range.start)?);
@@ -47,9 +50,11 @@ impl<'t> PartitionReader<'t> {
             let goes_on = if let Some(key) = undone.take_if(is_first) {
                 let current = live.take_if(|(live_key, _)| **live_key == *key).map(|it| it.1);
                 undone = next_undone(&[&key[..], &[0]].concat())?;
-                self.undone(&key, point)?.unwrap_or(current).is_none_or(|row| visit(&key, row))
+                self.rewind(&key, current, point)?.is_none_or(|row| visit(&key, row))
+            } else if let Some((key, current)) = live.take() {
+                self.rewind(key, Some(current), point)?.is_none_or(|row| visit(key, row))
             } else {
-                live.take().is_some_and(|(key, row)| visit(key, row))
+                false
             };
             if !goes_on {
                 return Ok(());
@@ -60,11 +65,19 @@ impl<'t> PartitionReader<'t> {
         }
     }
 
-    /// Counts the rows in `range` at `point`. It reads only the rows that may have changed since.
+    /// Counts the rows in `range` at `point`. If that is older than the key index's journal, it
+    /// reads the rows that may have changed since.
     pub(crate) fn count_at(self, range: &KeyRange, point: Point) -> Result<u64, Fault> {
         let mut count = self.count_user_rows(range)?;
         let Some(since) = self.unless_current(point) else { return Ok(count) };
-        let mut changed = ChangedKeys::since(self, range, since)?;
+        if let Some(index) = self.index_since(point) {
+            if self.interrupt.is_some_and(|interrupt| !interrupt.allows_row(index.growth_cost())) {
+                return Ok(count);
+            }
+            let after_view = index.growth(range, (self.revision() + 1, 0));
+            return Ok(count.saturating_add_signed(after_view - index.growth(range, since)));
+        }
+        let mut changed = ChangedKeys::since(self, range, since, None)?;
         let mut start = range.start.to_vec();
         while let Some(key) = changed.seek(&start)? {
             if let Some(previous) = self.undone(&key, point)? {
@@ -98,9 +111,30 @@ impl<'t> PartitionReader<'t> {
 
     /// Replaces a point after the last change with now, which needs no history.
     fn unless_current(self, point: Point) -> Point {
-        let metadata = self.rows.summary.metadata(self.partition);
-        let revision = metadata.map_or(0, |metadata| metadata.revision);
-        point.filter(|(version, _)| *version <= revision)
+        point.filter(|(version, _)| *version <= self.revision())
+    }
+
+    fn revision(self) -> u64 {
+        self.rows.summary.metadata(self.partition).map_or(0, |metadata| metadata.revision)
+    }
+
+    /// The key index, if its journal reaches back to `point`.
+    fn index_since(self, point: Point) -> Option<PartitionIndex> {
+        self.rows.summary.keys.since(self.partition, point?.0)
+    }
+
+    /// The row at `point` of a key whose live row is `current`.
+    fn rewind(
+        self,
+        key: &[u8],
+        current: Option<Row<'t>>,
+        point: Point,
+    ) -> Result<Option<Row<'t>>, Fault> {
+        match (&current, point) {
+            (_, None) => Ok(current),
+            (Some(row), Some((version, _))) if row.version < version => Ok(current),
+            _ => Ok(self.undone(key, point)?.unwrap_or(current)),
+        }
     }
 
     /// The key's state at `point`, if it has changed since.

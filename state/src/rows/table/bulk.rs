@@ -39,6 +39,7 @@ impl RowTable {
                 if old.is_some() || new.is_some() {
                     self.raise_sequence(txn, target.shard, *version)?;
                     self.replace(txn, &target, old.as_ref(), new)?;
+                    self.summary.reset_key_index((target.shard, target.collection.base()));
                 }
             }
         }

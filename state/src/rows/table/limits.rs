@@ -16,6 +16,9 @@ pub(crate) const MEMORY_BYTES_DEFAULT: usize = 112 << 20;
 /// transaction can fill LMDB's list of changed pages: see `loose`.
 const DIRTY_BYTES_MAX: usize = 48 << 20;
 
+/// The highest limit on the key index's journal. A count at an old revision scans all of it.
+const JOURNAL_BYTES_MAX: usize = 4 << 20;
+
 /// The memory of one record in each of the four caches, together, in maps that are half empty.
 const CACHED_BYTES: usize = 1 << 10;
 
@@ -26,18 +29,21 @@ pub(crate) struct Limits {
     pub(crate) dirty_bytes: usize,
     /// The size of the memtable's map at which rows are merged early.
     pub(crate) memtable_bytes: usize,
+    /// The size of the key index's journal.
+    pub(crate) journal_bytes: usize,
     /// The most records that each cache keeps from one transaction to the next.
     pub(crate) cached_records: usize,
 }
 
 impl Limits {
-    /// Divides `memory_bytes`. The remaining 3 parts of 14 are for the two frozen copies of the
+    /// Divides `memory_bytes`. The remaining parts are for the two frozen copies of the
     /// memtable: a change of a row copies a node of the map, which is smaller than a quarter page.
     pub(crate) fn of(memory_bytes: usize) -> Self {
         let part = memory_bytes / 14;
         Self {
             dirty_bytes: DIRTY_BYTES_MAX.min(6 * part),
             memtable_bytes: 4 * part,
+            journal_bytes: JOURNAL_BYTES_MAX.min(part / 2),
             cached_records: part / CACHED_BYTES,
         }
     }

@@ -243,7 +243,7 @@ fn an_interrupt_stops_a_count_of_present_or_past_rows() {
     for revision in [None, Some(past)] {
         let interrupt = crate::Interrupt::after(2_000);
         let view = group.view().with_interrupt(Some(&interrupt));
-        let read = Read::Count { range: KeyRange::default().after(&[0]), revision };
+        let read = Read::Count { range: KeyRange::default().after(&[50]), revision };
         let found = query(&view, &[0], 1, read).unwrap().found;
         assert!(interrupt.has_fired() && matches!(found, ReadOutput::Count(..10)), "{found:?}");
     }
