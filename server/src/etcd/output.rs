@@ -33,16 +33,35 @@ pub(super) type EncodedStream = BoxStream<'static, Result<Bytes, Error>>;
 /// The keys of a range. A page stays reserved until the next is requested. An error ends them.
 pub(super) type PageStream = BoxStream<'static, Result<Vec<KeyValue>, Error>>;
 
+/// The keys of a range of several pages.
+pub(super) struct RangeBody {
+    /// The first pages in protobuf. Each holds its own reservation.
+    pub(super) buffered: Vec<Bytes>,
+    pub(super) rest: PageStream,
+    /// The size of `rest` in protobuf.
+    pub(super) rest_bytes: usize,
+}
+
+impl RangeBody {
+    /// The size of all keys in protobuf.
+    pub(super) fn bytes(&self) -> usize {
+        self.buffered.iter().map(Bytes::len).sum::<usize>() + self.rest_bytes
+    }
+
+    fn into_pages(self) -> PageStream {
+        let decode = |page: Bytes| RangeResponse::decode(page).expect("this node encoded it").kvs;
+        stream::iter(self.buffered).map(decode).map(Ok).chain(self.rest).boxed()
+    }
+}
+
 /// What a method returns, in protobuf.
 pub(super) enum Output {
     /// A message after its gRPC prefix.
     Message(Vec<u8>),
-    /// A `RangeResponse` of several pages. `head` has all fields but `kvs`, which take
-    /// `pages_bytes` in protobuf.
+    /// A `RangeResponse` of several pages. `head` has all fields but `kvs`.
     Range {
         head: RangeResponse,
-        pages: PageStream,
-        pages_bytes: usize,
+        body: RangeBody,
     },
     Watch(BoxStream<'static, Result<Notification, Error>>),
     Stream(EncodedStream),
@@ -71,15 +90,9 @@ impl Output {
                 let message = Bytes::from(framed).slice(PREFIX_BYTES..);
                 Reply::of(JSON, reserve(json::from_protobuf(method, message))?).into_response()
             }
-            (Self::Range { head, pages, pages_bytes }, Protocol::Grpc) => {
-                let start = whole(framed(&head.encode_to_vec(), pages_bytes)?);
-                grpc_response(
-                    stream::iter([Ok(start)]).chain(grpc_pages(pages, pages_bytes)),
-                    outlet,
-                )
-            }
-            (Self::Range { head, pages, .. }, Protocol::Json) => {
-                json_response(json_range(&head, pages), Chunking::Joined, outlet)
+            (Self::Range { head, body }, Protocol::Grpc) => grpc_range(&head, body, outlet)?,
+            (Self::Range { head, body }, Protocol::Json) => {
+                json_response(json_range(&head, body.into_pages()), Chunking::Joined, outlet)
             }
             (Self::Watch(responses), Protocol::Grpc) => {
                 grpc_response(responses.map_ok(Notification::into_grpc), outlet)
@@ -136,6 +149,14 @@ impl<S: Stream<Item = Result<Segments, Error>> + Send + 'static> Rendered for S 
 
 fn grpc_response(data: impl Rendered, outlet: &Outlet) -> Response {
     response::parts(outlet.chunks(data.boxed(), Chunking::Joined).map_err(Status::from).boxed())
+}
+
+/// Sends the buffered pages without copying them, and then renders the rest.
+fn grpc_range(head: &RangeResponse, body: RangeBody, outlet: &Outlet) -> Result<Response, Error> {
+    let start = Bytes::from(framed(&head.encode_to_vec(), body.bytes())?);
+    let ready = stream::iter([start]).chain(stream::iter(body.buffered)).map(Ok);
+    let rest = outlet.chunks(grpc_pages(body.rest, body.rest_bytes).boxed(), Chunking::Joined);
+    Ok(response::parts(ready.chain(rest.map_err(Status::from)).boxed()))
 }
 
 /// Encodes the pages of a message that has `left` bytes to go. A client ignores the status after

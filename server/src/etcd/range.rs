@@ -1,32 +1,34 @@
 //! Implements `KV.Range`, whose response has an exact count and no size limit.
 //!
 //! The range is read in pages, all at the revision of the first. A gRPC message starts with its
-//! length, so a large response is read twice: once to measure it, and once while it is sent. Later
-//! pages ignore compactions, and reuse the memory of the earlier ones.
+//! length, so all pages are read before the first is sent. They are buffered in spare memory, and
+//! those that do not fit are only measured, and read again while the response is sent. Later pages
+//! ignore compactions, and reuse the memory of the earlier ones.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::account::OutOfMemory;
-use api::budget::{Priority, Reservation};
+use api::budget::{Priority, Reservation, Reserved};
 use api::limits::RANGE_ROWS_MAX;
 use api::row::KeyRange;
 use api::service::Count;
-use api::txn::{OpResult, Txn, TxnOp};
+use api::txn::{OpResult, RangeRead, Txn, TxnOp};
 use api::wire::etcd::{KeyValue, RangeRequest, RangeResponse};
+use bytes::Bytes;
 use futures::{StreamExt, stream};
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 use super::error::{COMPACTED, Error};
-use super::output::{Output, PageStream};
+use super::output::{Output, PageStream, RangeBody};
 use super::rows;
 use super::selection::Selection;
 use super::session::Session;
 use crate::http::error::HttpError;
 
-/// A response up to this size is kept from the first pass, if there is spare memory.
-const BUFFERED_BYTES_MAX: usize = 4 << 20;
+/// The most that one response buffers. Kubernetes lists up to 10,000 objects at a time.
+const BUFFERED_BYTES_MAX: usize = 64 << 20;
 
 /// The pause before a page of the second pass is read again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -35,14 +37,13 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 enum Keys {
     /// All keys, which were in one page. The request's account has their memory.
     Page(Vec<KeyValue>),
-    /// All keys, and their memory.
-    Kept(Vec<KeyValue>, Reservation),
-    /// Only their size in protobuf.
-    Measured(usize),
+    /// The keys of several pages.
+    Body(RangeBody),
 }
 
 /// Reads the keys that pass a selection's filters, in key order. It applies the limit unless the
 /// keys are yet to be sorted.
+#[derive(Clone)]
 struct Pages {
     session: Arc<Session>,
     /// Its range is the part that is still to be read.
@@ -51,6 +52,8 @@ struct Pages {
     wanted: usize,
     /// The store's revision at the first page.
     current: Option<u64>,
+    /// The number of keys in the whole range, if it came with the first page.
+    count: Option<u64>,
     /// The number of keys that were read, before filters.
     seen: u64,
     /// Whether the range has no keys beyond those.
@@ -67,8 +70,8 @@ pub(super) async fn range(session: &Arc<Session>, request: RangeRequest) -> Resu
     let deadline = Instant::now() + session.store.state.options.request_timeout;
     loop {
         match read(session, selection.clone()).await {
-            // A compaction came between the first page and the count. The client asked for the
-            // current revision, so a newer one will do.
+            // The history was trimmed between two pages. The client asked for the current
+            // revision, so a newer one will do.
             Err(error)
                 if selection.revision.is_none()
                     && error.cause().code == "compacted"
@@ -78,16 +81,16 @@ pub(super) async fn range(session: &Arc<Session>, request: RangeRequest) -> Resu
     }
 }
 
-async fn read(session: &Arc<Session>, mut selection: Selection) -> Result<Output, Error> {
+async fn read(session: &Arc<Session>, selection: Selection) -> Result<Output, Error> {
     let mut pages = Pages::new(session, selection.clone());
     let keys = match selection.is_sorted() {
         true => Box::pin(pages.sorted()).await?,
         false => pages.measure().await?,
     };
-    selection.revision = pages.selection.revision;
-    let count = match pages.is_exhausted {
-        true => pages.seen,
-        false => count(session, selection.range.clone(), selection.revision).await?,
+    let count = match pages.count {
+        Some(count) => count,
+        None if pages.is_exhausted => pages.seen,
+        None => count(session, selection.range, pages.selection.revision).await?,
     };
     let head = RangeResponse {
         header: session.store.header(pages.current.unwrap_or_default()),
@@ -97,18 +100,8 @@ async fn read(session: &Arc<Session>, mut selection: Selection) -> Result<Output
     };
     Ok(match keys {
         Keys::Page(kvs) => RangeResponse { kvs, ..head }.into(),
-        Keys::Kept(kvs, _) if kvs.is_empty() => head.into(),
-        Keys::Kept(kvs, reservation) => {
-            let pages_bytes = rows::encoded_len(&kvs);
-            let pages = stream::iter([Ok(kvs)]).inspect(move |_| {
-                let _held = &reservation;
-            });
-            Output::Range { head, pages: pages.boxed(), pages_bytes }
-        }
-        Keys::Measured(pages_bytes) => {
-            let again = Pages { current: pages.current, ..Pages::new(session, selection) };
-            Output::Range { head, pages: again.into_stream(pages_bytes), pages_bytes }
-        }
+        Keys::Body(body) if body.bytes() == 0 => head.into(),
+        Keys::Body(body) => Output::Range { head, body },
     })
 }
 
@@ -133,8 +126,16 @@ fn memory_bytes(pairs: &[KeyValue]) -> usize {
 impl Pages {
     fn new(session: &Arc<Session>, selection: Selection) -> Self {
         let wanted = if selection.is_sorted() { usize::MAX } else { selection.limit };
-        let (current, seen, is_exhausted, more) = Default::default();
-        Self { session: Arc::clone(session), selection, wanted, current, seen, is_exhausted, more }
+        Self {
+            session: Arc::clone(session),
+            selection,
+            wanted,
+            current: None,
+            count: None,
+            seen: 0,
+            is_exhausted: false,
+            more: false,
+        }
     }
 
     fn has_ended(&self) -> bool {
@@ -147,11 +148,20 @@ impl Pages {
         }
         // One key beyond the limit shows that there are more.
         let read = self.selection.read(self.wanted.saturating_add(1), RANGE_ROWS_MAX);
-        let txn = Txn { then: vec![TxnOp::Read(read)], ..Txn::default() };
-        let done = self.session.continue_txn(txn, self.current).await?;
-        let Some(OpResult::Read { rows, more }) = done.results.and_then(|mut it| it.pop()) else {
+        // Counting in the same transaction saves a read round. A list's later pages have a
+        // revision, and use `count`, which continues from the count of the page before.
+        let may_stop_early = self.wanted != usize::MAX && read.range.as_key().is_none();
+        let count = (may_stop_early && read.revision.is_none())
+            .then(|| TxnOp::Select(RangeRead { limit: 0, ..read.clone() }));
+        let then = [TxnOp::Read(read)].into_iter().chain(count).collect();
+        let done = self.session.continue_txn(Txn { then, ..Txn::default() }, self.current).await?;
+        let mut results = done.results.into_iter().flatten();
+        let Some(OpResult::Read { rows, more }) = results.next() else {
             return Err(Error::results_lost());
         };
+        if let Some(OpResult::Selected { count, .. }) = results.next() {
+            self.count = Some(count);
+        }
         self.current.get_or_insert(done.revision);
         self.selection.revision.get_or_insert(done.revision);
         if let Some(last) = rows.last().filter(|_| more) {
@@ -194,27 +204,36 @@ impl Pages {
         pages.boxed()
     }
 
-    /// Reads all pages, and keeps their keys if they are few.
+    /// Reads all pages, and buffers the first ones.
     async fn measure(&mut self) -> Result<Keys, Error> {
-        let mut kept = Some((Vec::new(), Reservation::default()));
-        let mut bytes = 0;
+        let mut buffered = Vec::new();
+        let mut buffered_bytes = 0;
+        let mut rest = self.clone();
+        let mut rest_bytes = 0;
         while let Some(page) = self.next().await? {
-            if bytes == 0 && self.has_ended() {
+            if buffered_bytes + rest_bytes == 0 && self.has_ended() {
                 return Ok(Keys::Page(page));
             }
-            bytes += rows::encoded_len(&page);
+            let length = rows::encoded_len(&page);
             let budget = self.session.guard.response_budget();
-            if let Some((pairs, reservation)) = &mut kept
-                && bytes <= BUFFERED_BYTES_MAX
-                && budget.grow_as(reservation, memory_bytes(&page), Priority::Spare)
+            let mut reservation = Reservation::default();
+            if rest_bytes == 0
+                && length > 0
+                && buffered_bytes + length <= BUFFERED_BYTES_MAX
+                && budget.grow_as(&mut reservation, length, Priority::Spare)
             {
-                pairs.extend(page);
+                let bytes = rows::encode_page(page, length);
+                buffered.push(Bytes::from_owner(Reserved { bytes, reservation }));
+                buffered_bytes += length;
+                rest = self.clone();
             } else {
-                kept = None;
+                rest_bytes += length;
             }
         }
-        Ok(kept
-            .map_or(Keys::Measured(bytes), |(pairs, reservation)| Keys::Kept(pairs, reservation)))
+        // `rest` may be from before the first page, which chose the revision.
+        rest.current = self.current;
+        rest.selection.revision = self.selection.revision;
+        Ok(Keys::Body(RangeBody { buffered, rest: rest.into_stream(rest_bytes), rest_bytes }))
     }
 
     /// Reads all pages, and returns the first keys in the selection's order.
@@ -238,7 +257,14 @@ impl Pages {
         }
         self.more = self.selection.keep_first(&mut kept) || is_cut;
         self.selection.strip(&mut kept);
-        Ok(if pages > 1 { Keys::Kept(kept, reservation) } else { Keys::Page(kept) })
+        if pages <= 1 {
+            return Ok(Keys::Page(kept));
+        }
+        let rest_bytes = rows::encoded_len(&kept);
+        let rest = stream::iter([Ok(kept)]).inspect(move |_| {
+            let _held = &reservation;
+        });
+        Ok(Keys::Body(RangeBody { buffered: Vec::new(), rest: rest.boxed(), rest_bytes }))
     }
 
     /// Resizes the memory of the keys that are being sorted. It cannot wait while it holds some.

@@ -75,6 +75,13 @@ pub(super) fn grpc_page(page: Vec<KeyValue>) -> Segments {
     Box::new(segments::repeated(KVS, page, KeyValue::clone))
 }
 
+/// Like [`grpc_page`], into one buffer. `length` is the page's [`encoded_len`].
+pub(super) fn encode_page(kvs: Vec<KeyValue>, length: usize) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(length);
+    prost::encoding::message::encode_repeated(KVS, &kvs, &mut bytes);
+    bytes
+}
+
 /// Renders a response that has a header, and opens the array `name` as its last field.
 pub(super) fn open_array(method: Method, head: &impl Message, name: &str) -> Segments {
     let mut start = json::from_protobuf(method, head.encode_to_vec().into());
