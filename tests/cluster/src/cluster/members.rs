@@ -19,6 +19,13 @@ impl Cluster {
     /// Starts one more node on an empty directory, with itself and node `seed` as its seeds.
     /// Returns its index, and waits for nothing. `rdb dev` will not start it again.
     pub fn add_node(&mut self, seed: usize) -> usize {
+        let index = self.prepare_node(seed);
+        self.node(index).start();
+        index
+    }
+
+    /// Like [`Self::add_node`], but does not start the node.
+    pub fn prepare_node(&mut self, seed: usize) -> usize {
         let index = self.nodes.len();
         let name = format!("rdb_replica_{index}");
         let described = Described {
@@ -34,7 +41,6 @@ impl Cluster {
         let log = self.directory().join(format!("node-{index}.log"));
         self.nodes.push(Node::new(index, &described, &self.ca, log));
         self.set_seeds(index, &[index, seed]);
-        self.node(index).start();
         index
     }
 
