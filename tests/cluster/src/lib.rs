@@ -17,7 +17,7 @@
 //! * [`WriteLog`] records acknowledged writes and checks the data against them.
 //! * [`scrape`] reads a node's metrics; [`prometheus`] runs a real Prometheus on them.
 //! * [`released`] provides an earlier release's `rdb`; [`replicas`] compares the nodes' data.
-//! * [`etcd`] runs a real etcd, `etcdctl` and kube-apiserver.
+//! * [`etcd`] runs a real etcd, `etcdctl` and kube-apiserver; [`go`] builds Go programs.
 //! * [`damage`] changes bits of a node's files.
 //! * [`disk`] and [`halt`] detect stalls of the machine; [`connections`] reads TCP state from the
 //!   kernel.
@@ -54,6 +54,7 @@ pub mod dialect;
 pub mod disk;
 pub mod etcd;
 pub mod frames;
+pub mod go;
 pub mod halt;
 pub mod hello;
 pub mod legacy;

@@ -2,18 +2,12 @@
 //!
 //! `cargo xtask ci examples` installs those tools, and runs these tests.
 
-use std::fs;
+use std::fs::{self, File};
 use std::path::Path;
 
 use tests::compose::root;
 use tests::shell::{self, ShellOutput};
-use tests::{Cluster, Options, readme};
-
-/// Where Debian installs the sources of Go libraries.
-const GOPATH: &str = "/usr/share/gocode";
-
-/// The import path of etcd's client before 3.5. Debian 12 has 3.4.
-const OLD_IMPORT: &str = "go.etcd.io/etcd/clientv3";
+use tests::{Cluster, Options, go, readme};
 
 async fn one_node() -> Cluster {
     Cluster::start_with(Options::default().nodes(1).replicas(1)).await
@@ -26,18 +20,25 @@ fn documented_output() -> String {
     block.to_owned()
 }
 
-/// Builds the Go example as `folder/tour`, from Debian's libraries instead of downloaded modules.
-fn build_go(folder: &Path) {
-    let mut source = readme::page("examples/go/main.go");
-    if Path::new(GOPATH).join("src").join(OLD_IMPORT).is_dir() {
-        source = source.replace("go.etcd.io/etcd/client/v3", OLD_IMPORT);
-    }
-    fs::write(folder.join("main.go"), source).unwrap();
-    let mut go = shell::program(folder, "/usr/bin/go");
+/// Runs `go` with these arguments on a copy of `package` in `folder`.
+fn run_go(package: &str, folder: &Path, arguments: &[&str]) {
+    let cache = root().join("target/go-cache");
+    fs::create_dir_all(&cache).unwrap();
+    // Tests take turns, so that only the first compiles the libraries.
+    let turn = File::open(&cache).unwrap();
+    turn.lock().unwrap();
+    let mut go = go::prepare(package, folder).unwrap();
     // One compiler at a time leaves a core to the clusters of other CI steps.
-    go.args(["build", "-p", "1", "-o", "tour", "main.go"]);
-    go.env("GO111MODULE", "off").env("GOPATH", GOPATH).env_remove("GOFLAGS").env_remove("GOROOT");
-    ShellOutput::of(go.env("GOCACHE", root().join("target/go-cache"))).ok();
+    go.args(arguments).args(["-p", "1"]).env("GOCACHE", cache);
+    ShellOutput::of(&mut go).ok();
+}
+
+#[test]
+fn the_go_workloads_of_the_benchmark_pass_gofmt_and_vet() {
+    let mut gofmt = shell::program(&root(), "/usr/bin/gofmt");
+    assert_eq!(ShellOutput::of(gofmt.args(["-d", "bench/workloads"])).ok(), "");
+    let folder = tempfile::tempdir().unwrap();
+    run_go("bench/workloads", folder.path(), &["vet"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -52,7 +53,7 @@ async fn the_python_example_prints_the_documented_lines() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_go_example_prints_the_documented_lines() {
     let folder = tempfile::tempdir().unwrap();
-    build_go(folder.path());
+    run_go("examples/go", folder.path(), &["build", "-o", "tour"]);
     let mut cluster = one_node().await;
     let [url] = cluster.listen_etcd(0, ["http://"]).await;
     let mut tour = shell::command(folder.path(), &format!("./tour -endpoint {url}"));
