@@ -1,8 +1,6 @@
-//! Runs etcd: five members with default flags, called directly or through their JSON gateway, or a
-//! cluster with TLS.
+//! Runs etcd: five members with default flags, called directly or through their JSON gateway.
 
-use std::fs::File;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -12,7 +10,6 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use load::{Action, Connection, Operation, Target};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
-use tests::ca::{Leaf, Pair, TestCa};
 use tests::ports;
 use tests::process::Process;
 use tokio::time::{sleep, timeout};
@@ -20,15 +17,14 @@ use tokio::time::{sleep, timeout};
 use crate::call::GrpcConnection;
 use crate::etcd_proxy::EtcdProxy;
 use crate::folder;
-use crate::grpc::{CONNECTIONS_PER_NODE, not_compared};
+use crate::grpc::not_compared;
 use crate::https::{self, HttpsConnection};
-use crate::pool::Pool;
 use crate::relay::Relays;
 use crate::server::Server;
 
 const MEMBERS: u16 = 5;
 const START_MAX: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The etcd cluster and its proxy. Dropping this stops both.
 pub(crate) struct Etcd {
@@ -42,15 +38,6 @@ pub(crate) struct PlainEtcd {
     first_port: u16,
     processes: Vec<Process>,
     _relays: Option<Relays>,
-    // Dropped last, because the members keep their files in it.
-    _folder: TempDir,
-}
-
-/// An etcd cluster with TLS to clients and mutual TLS between members, as rdb has. Dropping this
-/// stops it.
-pub(crate) struct SecureEtcd {
-    pub(crate) pool: Pool,
-    _members: Vec<Process>,
     // Dropped last, because the members keep their files in it.
     _folder: TempDir,
 }
@@ -88,33 +75,36 @@ pub(crate) fn version() -> Result<String, String> {
     version.map(str::to_owned).ok_or_else(|| "`etcd --version` printed no version".to_owned())
 }
 
+pub(crate) fn data_directory(folder: &Path, member: u16) -> PathBuf {
+    folder.join(format!("etcd-{member}"))
+}
+
 /// The commands that start `count` members. Their client ports begin at `first`, and their peer
 /// ports follow. Members dial each other on the ports that begin at `dialed`.
-fn commands(
+pub(crate) fn commands(
     folder: &Path,
-    scheme: &str,
+    peer_scheme: &str,
     first: u16,
     count: u16,
     dialed: u16,
-) -> Result<Vec<Command>, String> {
-    let client = |n: u16| format!("{scheme}://127.0.0.1:{}", first + n);
-    let peer = |n: u16| format!("{scheme}://127.0.0.1:{}", dialed + n);
+) -> Vec<Command> {
+    let client = |n: u16| format!("http://127.0.0.1:{}", first + n);
+    let peer_url = |port: u16| format!("{peer_scheme}://127.0.0.1:{port}");
+    let peer = |n: u16| peer_url(dialed + n);
     let all: Vec<_> = (0..count).map(|n| format!("m{n}={}", peer(n))).collect();
     let command = |n| {
-        let log = File::create(folder.join(format!("etcd-{n}.log")));
-        let log = log.map_err(|error| format!("create a log file: {error}"))?;
         let mut command = Command::new("etcd");
         tests::etcd::clear_settings(&mut command);
         command.arg("--name").arg(format!("m{n}"));
-        command.arg("--data-dir").arg(folder.join(format!("etcd-{n}")));
+        command.arg("--data-dir").arg(data_directory(folder, n));
         command.args(["--listen-client-urls", &client(n)]);
         command.args(["--advertise-client-urls", &client(n)]);
-        command.args(["--listen-peer-urls", &client(count + n)]);
+        command.args(["--listen-peer-urls", &peer_url(first + count + n)]);
         command.args(["--initial-advertise-peer-urls", &peer(n)]);
         command.args(["--initial-cluster", &all.join(",")]);
         command.args(["--initial-cluster-state", "new"]);
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-        Ok(command)
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        command
     };
     (0..count).map(command).collect()
 }
@@ -124,45 +114,17 @@ fn start_member(mut command: Command) -> Result<Process, String> {
         .map_err(|why| format!("{why}; it is in Debian's package etcd-server"))
 }
 
-impl SecureEtcd {
-    /// Starts `count` members, and waits until each serves a linearizable read.
-    pub(crate) async fn start(count: u16) -> Result<Self, String> {
-        let folder = folder::temporary()?;
-        let (first, authority) = (ports::free(3 * count)?, TestCa::new(folder.path(), "ca"));
-        let leaf = Leaf { address: Some("127.0.0.1"), ..Leaf::node("etcd") };
-        let Pair { cert, key } = authority.issue("member", &leaf);
-        let (mut members, mut servers) = (Vec::new(), Vec::new());
-        let commands = commands(folder.path(), "https", first, count, first + count)?;
-        for (n, mut command) in (0..).zip(commands) {
-            command.arg("--cert-file").arg(&cert).arg("--key-file").arg(&key);
-            command.arg("--peer-cert-file").arg(&cert).arg("--peer-key-file").arg(&key);
-            command.arg("--peer-trusted-ca-file").arg(&authority.ca).arg("--peer-client-cert-auth");
-            // etcd recommends a separate HTTP port. On a shared TLS port, it serves gRPC through
-            // Go's HTTP server instead of gRPC's own.
-            let http = format!("https://127.0.0.1:{}", first + 2 * count + n);
-            command.args(["--listen-client-http-urls", &http]);
-            members.push(start_member(command)?);
-            servers.push(Server::secure(first + n, &authority.ca, "h2")?);
-        }
-        let pool = Pool::to(&servers, CONNECTIONS_PER_NODE);
-        let ready = wait_ready(&servers).await;
-        ready.map_err(|why| format!("{why}; the benchmark needs version 3.5.22 or later"))?;
-        Ok(Self { pool, _members: members, _folder: folder })
-    }
-}
-
-/// Waits until each server serves a linearizable read.
-async fn wait_ready(servers: &[Server]) -> Result<(), &'static str> {
+/// Waits, without a time limit, until the etcd API on this port serves a linearizable read.
+pub(crate) async fn wait_serving(port: u16, read_timeout: Duration) {
     let range = wire::RangeRequest { key: "health".into(), ..Default::default() };
-    let ready = async {
-        for connection in servers.iter().cloned().map(GrpcConnection::to) {
-            let read = || connection.call::<wire::RangeResponse>("/etcdserverpb.KV/Range", &range);
-            while read().await.is_err() {
-                sleep(POLL_INTERVAL).await;
-            }
+    loop {
+        let connection = GrpcConnection::to(Server::plain(port));
+        let read = connection.call::<wire::RangeResponse>("/etcdserverpb.KV/Range", &range);
+        if let Ok(Ok(_)) = timeout(read_timeout, read).await {
+            return;
         }
-    };
-    timeout(START_MAX, ready).await.map_err(|_| "etcd did not start")
+        sleep(POLL_INTERVAL).await;
+    }
 }
 
 impl PlainEtcd {
@@ -173,11 +135,14 @@ impl PlainEtcd {
         let (peers, relayed) = (first_port + MEMBERS, first_port + 2 * MEMBERS);
         let relays = round_trip.map(|it| Relays::start(relayed, peers, MEMBERS, it)).transpose()?;
         let dialed = if relays.is_some() { relayed } else { peers };
-        let commands = commands(folder.path(), "http", first_port, MEMBERS, dialed)?.into_iter();
+        let commands = commands(folder.path(), "http", first_port, MEMBERS, dialed).into_iter();
         let processes = commands.map(start_member);
         let processes = processes.collect::<Result<_, _>>()?;
         let etcd = Self { first_port, processes, _relays: relays, _folder: folder };
-        wait_ready(&Vec::from_iter(etcd.ports().into_iter().map(Server::plain))).await?;
+        for port in etcd.ports() {
+            let serving = wait_serving(port, START_MAX);
+            timeout(START_MAX, serving).await.map_err(|_| "etcd did not start")?;
+        }
         Ok(etcd)
     }
 

@@ -1,23 +1,29 @@
-//! Benchmarks of the etcd API, on three nodes.
+//! Benchmarks of the etcd API.
 //!
-//! * [`client`] makes the calls, in the same way for rdb and etcd.
-//! * [`compare`] measures both systems in turn.
-//! * [`lists`] reads a large store, and [`churn`] overwrites a small one for a long time.
+//! * [`compare`] measures rdb and etcd, and [`report`] prints the results.
+//! * [`large`] operates a store that exceeds its node's memory.
+//! * Both run the [`workloads`] of etcd's Go client on servers that [`member`] starts.
+//! * [`churn`] overwrites a small store for a long time, with values from [`noise`].
 
 mod churn;
-mod client;
 mod compare;
-mod lists;
+mod large;
+mod member;
+mod noise;
+mod report;
+mod workloads;
 
 use clap::Subcommand;
+
+use crate::folder;
 
 /// The benchmarks of `bench etcd`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum EtcdApi {
-    /// Measure rdb and etcd in turn with the same etcd client, and print the ratios.
+    /// Run the workloads of Kubernetes and of lock users on rdb and etcd, and print the ratios.
     Compare(compare::EtcdCompare),
-    /// List many objects in pages while they are overwritten, and then in one large response.
-    Lists(lists::Lists),
+    /// Fill one node beyond its memory limit; then list, restart, back up, and add a node.
+    Large(large::Large),
     /// Overwrite a store under a small history limit, and check that disk usage stops growing.
     Churn(churn::Churn),
 }
@@ -25,9 +31,9 @@ pub(crate) enum EtcdApi {
 impl EtcdApi {
     pub(crate) async fn run(&self) -> Result<(), String> {
         match self {
-            Self::Compare(it) => it.run().await,
-            Self::Lists(it) => it.run().await,
-            Self::Churn(it) => it.run().await,
+            Self::Compare(compare) => folder::with_logs(async |logs| compare.run(logs).await).await,
+            Self::Large(large) => folder::with_logs(async |logs| large.run(logs).await).await,
+            Self::Churn(churn) => churn.run().await,
         }
     }
 }

@@ -236,7 +236,7 @@ impl Connection for ToMember {
 }
 
 /// A read counts only with the right value.
-pub(crate) fn checked(operation: &Operation, value: Option<Bytes>) -> Result<(), String> {
+fn checked(operation: &Operation, value: Option<Bytes>) -> Result<(), String> {
     let value = value.as_deref().map(str::from_utf8);
     match value {
         Some(Ok(value)) if operation.is_value(value) && !value.is_empty() => Ok(()),

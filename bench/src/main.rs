@@ -5,7 +5,7 @@
 //!
 //! * Clients, the same for every system: [`https`] through a proxy, [`grpc`] and [`call`] direct.
 //! * Systems: [`rdb`] (over HTTPS: [`rdb_http`]), [`etcd`] behind [`etcd_proxy`], and [`echo`].
-//! * [`cell`] is one workload, [`row`] its result, and [`chart`] draws the results.
+//! * [`cell`] is one workload, and [`row`] its result.
 //! * [`limits`] measures the disk.
 //! * [`latency`] puts a [`relay`] between the members, and [`memory`] compares their memory.
 //! * [`capacity`] projects how capacity grows with the nodes.
@@ -15,8 +15,10 @@
 //! * [`heal`] measures how soon a wiped node is back and [`grow`] how fast shards move; [`phases`]
 //!   reports the effect of either on clients.
 //! * [`idle`] measures the cost of an idle group.
-//! * [`scale`] measures watchers, leases, expiry and history, and [`etcd_api`] the etcd API. Both
-//!   call [`three_nodes`] over a [`pool`] of connections, and print a Markdown [`table`].
+//! * [`scale`] measures watchers, leases, expiry and history. It calls [`three_nodes`] over a
+//!   [`pool`] of connections, and prints a Markdown [`table`].
+//! * [`etcd_api`] measures the etcd API and its [`disk_usage`], also within a [`cgroup`], and draws
+//!   the README's [`chart`].
 //!
 //! `cargo xtask bench compare` builds this with `rdb`, in the profile `dist`, and runs it.
 
@@ -31,7 +33,9 @@ mod alone;
 mod call;
 mod capacity;
 mod cell;
+mod cgroup;
 mod chart;
+mod disk_usage;
 mod echo;
 mod etcd;
 mod etcd_api;
@@ -62,7 +66,6 @@ mod three_nodes;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::thread::available_parallelism;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
@@ -77,7 +80,7 @@ use crate::row::Row;
 const EXAMPLES: &str = "\
 Examples:
   bench compare --quick
-  bench compare --only https,grpc --clients 1,64,256 --chart docs/speed.svg
+  bench compare --only https,grpc --clients 1,64,256
   bench latency --round-trips 30
   bench memory --seconds 30
   bench scale-out --nodes 3,9
@@ -89,9 +92,12 @@ Examples:
   bench grow --keys 10000 --shard-bytes 200000000
   bench idle --groups 16 --seconds 30
   bench scale watchers
-  bench etcd compare --clients 64,256
+  bench etcd compare --chart docs/speed.svg
+  bench etcd compare --objects 1000000 --only count,first-page --rdb-alone
+  bench etcd large --objects 200000 --memory-mib 512
 
 The benchmarks run the rdb in this program's folder, and etcd and haproxy from PATH.
+`etcd compare` and `etcd large` need Debian's golang-go and golang-etcd-server-dev.
 `bench COMMAND --help` lists the options of a command.";
 
 /// Compare rdb with etcd and with the machine's limits.
@@ -124,7 +130,7 @@ enum Benchmark {
     Idle(idle::Idle),
     /// Measure watchers, leases, expiry or history, at a tenth of the size and at the full size.
     Scale(scale::Scale),
-    /// Measure the etcd API: against etcd, with large lists, or under constant overwrites.
+    /// Measure the etcd API: against etcd, with a large store, or under constant overwrites.
     #[command(subcommand)]
     Etcd(etcd_api::EtcdApi),
     /// Run the echo server, which `compare` starts as a separate process.
@@ -152,9 +158,6 @@ struct Compare {
     /// Write the results to this file as JSON.
     #[arg(long)]
     json: Option<PathBuf>,
-    /// Draw the requests per second of rdb and etcd into this file, unless a call failed.
-    #[arg(long, value_name = "FILE.svg")]
-    chart: Option<PathBuf>,
 }
 
 fn main() -> ExitCode {
@@ -208,14 +211,7 @@ impl Compare {
         }
         println!("{}", Row::table(&rows));
         println!("{}", limits::measure(time)?);
-        conclude(&rows, self.json.as_deref(), rows.iter().map(|row| row.errors).sum())?;
-        let Some(path) = &self.chart else { return Ok(()) };
-        let cores = available_parallelism().map_or(1, usize::from);
-        let conditions = format!(
-            "Five nodes and their clients on {cores} cores; values of {value_bytes} bytes; \
-             median of {rounds} x {seconds} s"
-        );
-        write(path, &chart::draw(&rows, &etcd_version, &conditions))
+        conclude(&rows, self.json.as_deref(), rows.iter().map(|row| row.errors).sum())
     }
 }
 

@@ -1,5 +1,8 @@
 //! Formats results as Markdown tables.
 
+/// The value of an empty cell.
+pub(crate) const NO_VALUE: f64 = f64::NAN;
+
 /// Prints the head of a table, after an empty line.
 pub(crate) fn print_head(columns: &[&str]) {
     println!("\n| {} |\n|{}", columns.join(" | "), "---|".repeat(columns.len()));
@@ -17,7 +20,7 @@ pub(crate) fn mib(bytes: u64) -> f64 {
 }
 
 /// Formats a number with about three significant digits, or as an integer if it has more.
-fn number(value: f64) -> String {
+pub(crate) fn number(value: f64) -> String {
     if !value.is_finite() {
         return "-".to_owned();
     }

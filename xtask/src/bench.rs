@@ -5,10 +5,10 @@ use std::process::Command;
 
 use crate::{cargo, metadata};
 
-const BUILD: [&str; 8] =
-    ["build", "--profile", "dist", "--locked", "--package", "rdb", "--package", "bench"];
+const BUILD: [&str; 6] =
+    ["build", "--profile=dist", "--locked", "--package=rdb", "--package=rdbctl", "--package=bench"];
 
-/// Builds `rdb` and `bench`, runs `bench` with these arguments, and returns whether it succeeded.
+/// Builds the programs, runs `bench` with these arguments, and returns whether it succeeded.
 pub(crate) fn run(root: &Path, arguments: impl Iterator<Item = String>) -> bool {
     if !cargo::run(root, &BUILD, &[]) {
         return false;

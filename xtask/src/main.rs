@@ -71,8 +71,8 @@ const USAGE: &str = "usage: cargo xtask <command>
          measure the cost of idle groups
   bench scale watchers|leases|lease-expiry|locks|expiry|history [--rounds N] [--set NAME=VALUE]
          measure how the cost grows from a tenth of the size to the full size
-  bench etcd compare|lists|churn
-         measure the etcd API: against etcd, with large lists, or under constant overwrites
+  bench etcd compare|large|churn
+         measure the etcd API: against etcd, with a large store, or under constant overwrites
   fuzz [--seconds N] [NAME]
          fuzz every decoder, or those that match NAME, for N seconds each (default: 60)
   bugs [--only NAME] [--list] [--rotate N --turn T]

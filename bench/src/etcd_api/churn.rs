@@ -4,21 +4,23 @@
 //! writes enough log for a snapshot every two minutes or so, which puts several cycles into each
 //! third of the run.
 
-use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::wire::etcd::DEFAULT_STORE;
 use clap::{Args, value_parser};
-use tests::Node;
+use load::{Action, Mix, Pace, Plan, Spread, Workload};
 use tokio::time::{Instant, sleep};
 
-use super::client::{Clients, Kind, paced};
-use crate::grow::footprint::allocated;
+use super::noise::NoiseWriter;
+use crate::disk_usage::DiskUsage;
 use crate::table::{self, mib};
 use crate::three_nodes::{ThreeNodes, verify, verify_calls};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Enough clients to keep a fixed rate through a short stall.
+const CLIENTS: u32 = 32;
 
 /// Growth has stopped if the peak of the last third exceeds the earlier peak by at most this much.
 const GROWTH_PERCENT_MAX: f64 = 5.0;
@@ -61,9 +63,9 @@ impl Churn {
         let rdb = ThreeNodes::start().await?;
         rdb.create(DEFAULT_STORE, self.history_bytes).await?;
         let first = rdb.describe(DEFAULT_STORE).await?.revision.unwrap_or(0);
-        let time = Duration::from_secs(self.seconds) * self.intervals;
-        let plan = paced(self.keys, self.value_bytes, self.rate, time);
-        let (writers, watch) = (Clients::new(&rdb.pool, Kind::PutNoise, 0), Arc::default());
+        let plan = self.plan();
+        let writers = NoiseWriter(rdb.pool.clone());
+        let watch = Arc::default();
         let writing = load::run(&writers, &plan, &watch);
         let (written, peaks) = tokio::try_join!(writing, self.follow(&rdb, first))?;
         let (earlier, last) = peaks.split_at(peaks.len() - peaks.len() / 3);
@@ -82,6 +84,19 @@ impl Churn {
         if has_stopped { Ok(()) } else { Err("disk usage still grows".to_owned()) }
     }
 
+    fn plan(&self) -> Plan {
+        let workload = Workload {
+            mix: Mix::only(Action::Put),
+            keys: self.keys,
+            spread: Spread::Uniform,
+            collections: 1,
+            value_bytes: self.value_bytes as usize,
+        };
+        let pace = Pace::Open { rate: self.rate.into() };
+        let time = Duration::from_secs(self.seconds) * self.intervals;
+        Plan { workload, clients: CLIENTS, pace, warmup: Duration::ZERO, time }
+    }
+
     /// Prints each interval's peaks over all nodes, and returns those of the whole directory.
     async fn follow(&self, rdb: &ThreeNodes, first_revision: u64) -> Result<Vec<u64>, String> {
         table::print_head(&COLUMNS);
@@ -90,7 +105,9 @@ impl Churn {
             let (end, mut peaks) = (Duration::from_secs(self.seconds) * interval, [0; 4]);
             while start.elapsed() < end {
                 sleep(POLL_INTERVAL).await;
-                for usage in rdb.cluster.nodes.iter().map(usage) {
+                for node in &rdb.cluster.nodes {
+                    let DiskUsage { log, state, snapshots, total } = DiskUsage::of_rdb(&node.data);
+                    let usage = [log, state, snapshots, total];
                     peaks.iter_mut().zip(usage).for_each(|(peak, now)| *peak = now.max(*peak));
                 }
             }
@@ -104,14 +121,4 @@ impl Churn {
         }
         Ok(totals)
     }
-}
-
-/// The bytes allocated to a node's log, states, snapshots and whole directory. The snapshots
-/// include one that is being built.
-fn usage(node: &Node) -> [u64; 4] {
-    let folder = node.data.join("state");
-    let groups = fs::read_dir(&folder).into_iter().flatten().flatten();
-    let state = groups.map(|group| allocated(&group.path().join("data.mdb"))).sum();
-    let snapshots = allocated(&folder).saturating_sub(state);
-    [allocated(&node.data.join("replication")), state, snapshots, allocated(&node.data)]
 }

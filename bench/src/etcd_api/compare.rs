@@ -1,103 +1,203 @@
-//! Compares three rdb nodes with three etcd members, with the same client and TLS for both.
+//! Compares three rdb nodes with three etcd members, on what Kubernetes and lock users do.
+//!
+//! Each system runs alone: every workload in order, and then a restart of one member.
 
-use std::sync::Arc;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
+use std::thread::available_parallelism;
+use std::time::{Duration, Instant};
 
 use clap::{Args, value_parser};
-use load::Action;
+use tests::process;
+use tokio::time::sleep;
 
-use super::client::{Clients, Kind, fill};
-use crate::cell::{Cell, Way};
-use crate::etcd::{self, SecureEtcd};
-use crate::pool::Pool;
-use crate::row::{Stats, share};
-use crate::table;
-use crate::three_nodes::{NODES, ThreeNodes};
+use super::member::{Member, bootstrap_rdb, supervise};
+use super::report::{self, Measurement, SystemReport};
+use super::workloads::{Values, Workloads, parse_objects};
+use crate::row::median;
+use crate::table::mib;
+use crate::three_nodes::NODES;
+use crate::{chart, disk_usage, etcd, folder};
 
-const WORKLOADS: [(Kind, &str); 4] = [
-    (Kind::Put, "put"),
-    (Kind::Range, "linearizable range"),
-    (Kind::Update, "update transaction"),
-    (Kind::Watch, "put until its watch event"),
+/// This workload always runs, because it fills the store.
+const CREATE: &str = "create";
+
+/// The order matters: `watch-replay` reads the events of the updates.
+const WORKLOADS: [&str; 16] = [
+    CREATE,
+    "update",
+    "update-1",
+    "watch-replay",
+    "get",
+    "get-1",
+    "get-serializable",
+    "count",
+    "first-page",
+    "keys-only",
+    "list-namespace",
+    "list-all",
+    "small-put",
+    "watch-fanout",
+    "keepalive",
+    "lock",
 ];
 
-const COLUMNS: [&str; 9] = [
-    "workload",
-    "clients",
-    "rdb, requests/s",
-    "etcd, requests/s",
-    "rdb / etcd",
-    "rdb p50, ms",
-    "etcd p50, ms",
-    "rdb p99, ms",
-    "etcd p99, ms",
-];
+const START_MAX: Duration = Duration::from_secs(600);
+const WORKLOAD_MAX: Duration = Duration::from_secs(1_800);
+
+/// Background work has ended once all members together use less CPU time than this in a second.
+const IDLE_CPU_TIME: Duration = Duration::from_millis(150);
+const IDLE_WAIT_SECONDS_MAX: u32 = 120;
+
+/// The resolution of a process's CPU time.
+const CPU_TICK: Duration = Duration::from_millis(10);
 
 /// The arguments of `bench etcd compare`.
 #[derive(Debug, Args)]
 pub(crate) struct EtcdCompare {
-    /// The numbers of clients.
-    #[arg(long, value_delimiter = ',', default_value = "1,64,256")]
-    clients: Vec<u32>,
-    /// Number of rounds. The report shows their medians.
-    #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..))]
-    rounds: u32,
-    /// Seconds for each cell, system and round.
-    #[arg(long, default_value_t = 1, value_parser = value_parser!(u64).range(1..))]
+    /// Objects in the store, a multiple of 200.
+    #[arg(long, default_value_t = 100_000, value_parser = parse_objects)]
+    objects: u32,
+    #[command(flatten)]
+    values: Values,
+    /// Seconds for each workload after `create`. With 0, each makes one operation.
+    #[arg(long, default_value_t = 4, value_parser = value_parser!(u64).range(..=600))]
     seconds: u64,
-    /// Keys to write before measuring.
-    #[arg(long, default_value_t = 100_000, value_parser = value_parser!(u32).range(1..))]
-    keys: u32,
-    /// Bytes of each value.
-    #[arg(long, default_value_t = 100, value_parser = value_parser!(u32).range(1..))]
-    value_bytes: u32,
+    /// Run only these workloads after `create`.
+    #[arg(long, value_delimiter = ',', value_parser = WORKLOADS, value_name = "WORKLOADS")]
+    only: Vec<String>,
+    /// Do not run etcd.
+    #[arg(long)]
+    rdb_alone: bool,
+    /// A setting of rdb's nodes, such as `limits.memory=4GiB`. May be repeated.
+    #[arg(long, value_name = "NAME=VALUE")]
+    set: Vec<String>,
+    /// Draw the ratios into this file, unless a workload failed.
+    #[arg(long, value_name = "FILE.svg", conflicts_with = "rdb_alone")]
+    chart: Option<PathBuf>,
 }
 
 impl EtcdCompare {
-    pub(super) async fn run(&self) -> Result<(), String> {
-        let version = etcd::version()?;
-        let (rdb, etcd) = (ThreeNodes::start().await?, SecureEtcd::start(NODES).await?);
-        eprintln!("bench: three nodes each of rdb and etcd {version} are up; {} keys", self.keys);
-        let pools = [&rdb.pool, &etcd.pool];
-        for pool in pools {
-            fill(pool, self.keys, self.value_bytes).await?;
-        }
-        table::print_head(&COLUMNS);
-        let mut errors = 0;
-        for (kind, name) in WORKLOADS {
-            for &clients in &self.clients {
-                let [ours, etcd] = self.measure(pools, kind, clients).await?;
-                let ratio = share(ours.per_second, etcd.per_second);
-                let mut row = vec![clients.into(), ours.per_second, etcd.per_second, ratio];
-                row.extend([ours.p50_us, etcd.p50_us, ours.p99_us, etcd.p99_us].map(|us| us / 1e3));
-                table::print_row(name, &row);
-                errors += ours.errors + etcd.errors;
-            }
-        }
-        if errors == 0 { Ok(()) } else { Err(format!("{errors} calls failed")) }
+    pub(super) async fn run(&self, logs: &Path) -> Result<(), String> {
+        let etcd_version = (!self.rdb_alone).then(etcd::version).transpose()?;
+        let workloads = Workloads::build(self.objects, &self.values).await?;
+        let conditions = format!(
+            "{}; three members and their clients on {} cores; {} GiB of free disk",
+            self.values.describe(self.objects),
+            available_parallelism().map_or(1, usize::from),
+            disk_usage::free_gib()?,
+        );
+        println!("{conditions}");
+
+        let cluster = bootstrap_rdb(NODES, &self.set).await?;
+        let nodes = cluster.nodes.iter().map(|node| Member::start_rdb(node, &[], logs));
+        let rdb = self.measure("rdb", nodes.collect::<Result<_, _>>()?, &workloads).await;
+        drop(cluster);
+        let Some(version) = etcd_version else { return rdb.check_complete() };
+
+        let folder = folder::temporary()?;
+        let members = Member::start_etcd(NODES, folder.path(), logs)?;
+        let etcd = self.measure(&format!("etcd {version}"), members, &workloads).await;
+
+        let mut bars = report::compare_workloads(&rdb, &etcd);
+        bars.extend(report::compare_costs(&rdb, &etcd));
+        rdb.check_complete()?;
+        etcd.check_complete()?;
+        let Some(path) = &self.chart else { return Ok(()) };
+        crate::write(path, &chart::draw(&bars, &version, &conditions))
     }
 
-    /// Measures the systems in turn. Each round moves a client's watch to the next server.
+    /// Measures one system as far as possible, and then stops it.
     async fn measure(
         &self,
-        pools: [&Pool; 2],
-        kind: Kind,
-        clients: u32,
-    ) -> Result<[Stats; 2], String> {
-        let cell = Cell { way: Way::Grpc, action: Action::Put, clients };
-        let plan =
-            cell.plan(self.keys, self.value_bytes as usize, Duration::from_secs(self.seconds));
-        let mut rounds = <[Vec<Stats>; 2]>::default();
-        for round in 0..self.rounds {
-            for ((name, pool), stats) in ["rdb", "etcd"].into_iter().zip(pools).zip(&mut rounds) {
-                let ran =
-                    load::run(&Clients::new(pool, kind, round), &plan, &Arc::default()).await?;
-                if let Some(why) = &ran.tally.example {
-                    eprintln!("bench: a call to {name} failed: {why}");
+        system: &str,
+        mut members: Vec<Member>,
+        workloads: &Workloads,
+    ) -> SystemReport {
+        let mut report = SystemReport::begin(system);
+        if let Err(why) = self.run_workloads(&members, workloads, &mut report).await {
+            report.add_failure("the cluster", &why);
+            return report;
+        }
+        match time_restart(&mut members).await {
+            Ok(time) => report.add_cost("restart after a kill", "s", time.as_secs_f64()),
+            Err(why) => report.add_failure("the restart", &why),
+        }
+        report
+    }
+
+    /// Continues after a failed workload, but not after a member has exited.
+    async fn run_workloads(
+        &self,
+        members: &[Member],
+        workloads: &Workloads,
+        report: &mut SystemReport,
+    ) -> Result<(), String> {
+        for member in members {
+            supervise(members, START_MAX, member.wait_serving()).await?;
+        }
+        let endpoints = Vec::from_iter(members.iter().map(Member::url)).join(",");
+        let flags = [format!("-duration={}s", self.seconds)];
+        for name in WORKLOADS.into_iter().filter(|name| self.includes(name)) {
+            let before = cpu_time(members);
+            let running = workloads.start(name, &endpoints, &flags)?;
+            match supervise(members, WORKLOAD_MAX, running.finish()).await? {
+                Ok(result) => {
+                    let cpu = cpu_time(members).saturating_sub(before).max(CPU_TICK);
+                    report.add_workload(Measurement { name, result, cpu });
                 }
-                stats.push(Stats::of(&ran));
+                Err(why) => report.add_failure(name, &why),
+            }
+            if name == CREATE {
+                wait_idle(members).await;
+                add_costs(members, report);
             }
         }
-        Ok(rounds.map(|stats| Stats::median(&stats)))
+        Ok(())
     }
+
+    fn includes(&self, workload: &str) -> bool {
+        workload == CREATE || self.only.is_empty() || self.only.iter().any(|name| name == workload)
+    }
+}
+
+fn cpu_time(members: &[Member]) -> Duration {
+    members.iter().filter_map(|member| process::cpu_time(member.pid()?)).sum()
+}
+
+async fn wait_idle(members: &[Member]) {
+    eprintln!("bench: waiting for background work to end");
+    for _ in 0..IDLE_WAIT_SECONDS_MAX {
+        let before = cpu_time(members);
+        sleep(Duration::from_secs(1)).await;
+        if cpu_time(members).saturating_sub(before) < IDLE_CPU_TIME {
+            return;
+        }
+    }
+    eprintln!("bench: the members are still busy after {IDLE_WAIT_SECONDS_MAX} s");
+}
+
+/// Adds what the store has cost so far. Each value is the median of the members.
+fn add_costs(members: &[Member], report: &mut SystemReport) {
+    let of = |bytes: fn(&Member) -> Option<u64>| {
+        median(members.iter().filter_map(bytes).map(mib).collect())
+    };
+    report.add_cost(
+        "anonymous memory",
+        "MiB",
+        of(|member| process::anonymous_bytes(member.pid()?)),
+    );
+    report.add_cost("written to disk", "MiB", of(|member| process::written_bytes(member.pid()?)));
+    report.add_cost("disk in use", "MiB", of(|member| Some(member.disk_usage().total)));
+    report.add_part("of that, log", "MiB", of(|member| Some(member.disk_usage().log)));
+    report.add_part("of that, state", "MiB", of(|member| Some(member.disk_usage().state)));
+    report.add_part("of that, snapshots", "MiB", of(|member| Some(member.disk_usage().snapshots)));
+}
+
+/// Kills the last member, and returns the time from its start until it serves a read.
+async fn time_restart(members: &mut [Member]) -> Result<Duration, String> {
+    let member = members.last_mut().ok_or("there is no member")?;
+    member.restart()?;
+    let start = Instant::now();
+    supervise(std::slice::from_ref(member), START_MAX, member.wait_serving()).await?;
+    Ok(start.elapsed())
 }

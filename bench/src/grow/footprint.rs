@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::fs;
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 use std::time::Duration;
 
 use tests::{Cluster, process};
 use tokio::time::sleep;
+
+use crate::disk_usage::allocated;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -50,13 +49,5 @@ impl Footprint {
                 [before, peak, after].map(|it| it.0.get(what).map_or(0, |bytes| bytes >> 20));
             println!("{what:<18} {before:>7} {peak:>7} {after:>7}");
         }
-    }
-}
-
-/// The bytes allocated to all files below `path`. Files may be deleted during the walk.
-pub(crate) fn allocated(path: &Path) -> u64 {
-    match fs::read_dir(path) {
-        Ok(entries) => entries.flatten().map(|entry| allocated(&entry.path())).sum(),
-        Err(_) => fs::metadata(path).map_or(0, |file| file.blocks() * 512),
     }
 }
