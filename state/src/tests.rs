@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use disk::{Environment, Options, Sync};
 
+use crate::format::blob::Pointer;
 use crate::format::tables::{TABLES_MAX, Tables};
 use crate::read::view::View;
 
@@ -27,7 +28,7 @@ pub(crate) fn open(directory: &Path) -> (Environment, Arc<Tables>) {
 }
 
 /// Dumps all readable data, and checks that a point lookup finds each row too. The dump does not
-/// show whether a row is in the memtable, because that differs between replicas.
+/// show whether a row is in the memtable or a blob, because that differs between replicas.
 pub(crate) fn dump(view: &View) -> Dump {
     let mut dump = Dump::new();
     for row in view.range(&(Bound::Unbounded, Bound::Unbounded)).unwrap() {
@@ -40,7 +41,9 @@ pub(crate) fn dump(view: &View) -> Dump {
         for row in table.iter(&view.txn).unwrap() {
             let (key, value) = row.unwrap();
             assert_eq!(table.get(&view.txn, key).unwrap(), Some(value));
-            dump.push((name, key.to_vec(), value.to_vec()));
+            if name != "meta" || Pointer::parse(key).is_none() {
+                dump.push((name, key.to_vec(), value.to_vec()));
+            }
         }
     }
     dump

@@ -29,6 +29,7 @@ pub mod file;
 pub mod lock;
 pub mod machine;
 pub mod pages;
+mod prefetch;
 mod read_ahead;
 pub mod sealed;
 
@@ -36,4 +37,5 @@ pub use bulk::BulkFile;
 pub use environment::{Environment, FileUsage, Options, Replacement, Sync};
 pub use fault::Fault;
 pub use lock::DirectoryLock;
+pub use prefetch::Prefetch;
 pub use read_ahead::ReadAhead;

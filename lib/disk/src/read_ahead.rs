@@ -10,7 +10,7 @@
 //!
 //! # Limits
 //!
-//! Short scans, and scans whose pages are scattered, still read one page at a time.
+//! Short scans, and scans whose leaves are scattered, still read one page at a time.
 
 use nix::libc::{MADV_WILLNEED, madvise};
 

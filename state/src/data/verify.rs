@@ -17,6 +17,7 @@ use disk::fault::OrFault;
 use super::moves;
 use super::verify_system;
 use crate::dedup::{self, RowReader};
+use crate::format::blob;
 use crate::format::counts::Counts;
 use crate::format::index;
 use crate::format::indexed::Indexed;
@@ -26,6 +27,7 @@ use crate::format::seal::{self, Record};
 use crate::format::shards::{Ownership, Shard};
 use crate::format::tables::Table;
 use crate::read::view::View;
+use crate::rows::table::FoundRow;
 
 /// The most problems that a report describes. Further problems are only counted.
 const DESCRIBED_MAX: usize = 100;
@@ -75,11 +77,15 @@ impl View {
     pub fn verify(&self) -> Result<VerifyReport, Fault> {
         let mut report = VerifyReport::default();
         let all = (Bound::Unbounded, Bound::Unbounded);
-        let indexed = verify_rows(self, &all, &mut report)?;
+        let found = verify_rows(self, &all, &mut report)?;
+        let blobs = blob::count(&self.tables, &self.txn).or_fault("count blobs", self.path())?;
+        if blobs != found.blobs {
+            report.problem(|| format!("K9: {} rows point to {blobs} blobs", found.blobs));
+        }
         let entries = self.tables.values.len(&self.txn).or_fault("verify index", self.path())?;
         // Each indexed row has an entry, and no two rows share one. So if there are as many entries
         // as indexed rows, every entry has a row.
-        if !report.is_sound() || entries != indexed {
+        if !report.is_sound() || entries != found.indexed {
             verify_index(self, &all, &mut report)?;
         }
         verify_counts(self, &all, &mut report)?;
@@ -103,7 +109,7 @@ impl View {
         let next = shard.0.checked_add(1).map(u16::to_be_bytes);
         let past = next.as_ref().map_or(Bound::Unbounded, |next| Bound::Excluded(&next[..]));
         let keys = (Bound::Included(&first[..]), past);
-        let _indexed = verify_rows(self, &keys, report)?;
+        verify_rows(self, &keys, report)?;
         verify_index(self, &keys, report)?;
         verify_counts(self, &keys, report)
     }
@@ -129,16 +135,27 @@ impl View {
     }
 }
 
+/// The numbers of rows that have a counterpart in another table.
+#[derive(Default)]
+struct RowTotals {
+    indexed: u64,
+    blobs: u64,
+}
+
 /// Checks that every row has a valid checksum (K1), is in a shard that is present and whose
 /// sequence covers its version (K2), is counted (K3), and has an index entry if it is indexed (K4).
-/// Returns the number of indexed rows.
-fn verify_rows(view: &View, keys: &KeyBounds<'_>, report: &mut VerifyReport) -> Result<u64, Fault> {
+fn verify_rows(
+    view: &View,
+    keys: &KeyBounds<'_>,
+    report: &mut VerifyReport,
+) -> Result<RowTotals, Fault> {
     let mut indexed = Coverage::new(view);
-    let mut indexed_rows = 0;
+    let mut totals = RowTotals::default();
     let mut current: Option<(Partition, Counts)> = None;
     let mut known = None;
-    for found in view.range(keys)? {
-        let (row_key, stored) = found.or_fault("verify rows", view.path())?;
+    for found in view.range(keys)?.with_blobs() {
+        let FoundRow { row_key, stored, blob } = found.or_fault("verify rows", view.path())?;
+        totals.blobs += u64::from(blob.is_some());
         report.rows_read += 1;
         let Some((shard, collection, user_key)) = key::split(row_key) else {
             report.problem(|| format!("row {}: key is too short", hex::encode(row_key)));
@@ -160,7 +177,7 @@ fn verify_rows(view: &View, keys: &KeyBounds<'_>, report: &mut VerifyReport) -> 
             counts.add(user_key, &row);
         }
         if indexed.has(collection, row_key)? {
-            indexed_rows += 1;
+            totals.indexed += 1;
             let entry = index::entry(shard, collection, user_key, row.value);
             let found = view.tables.values.get(&view.txn, &entry.key);
             if found.or_fault("verify rows", view.path())? != Some(entry.value) {
@@ -181,7 +198,7 @@ fn verify_rows(view: &View, keys: &KeyBounds<'_>, report: &mut VerifyReport) -> 
         }
     }
     close_partition(view, current, report)?;
-    Ok(indexed_rows)
+    Ok(totals)
 }
 
 /// Looks up which rows are indexed, and caches that for one collection at a time.
@@ -333,7 +350,10 @@ pub(crate) fn verify_sealed(view: &View, report: &mut VerifyReport) -> Result<()
         ("system", view.tables.system),
     ];
     for (name, table) in sealed {
-        for found in table.iter(&view.txn).or_fault("verify sealed rows", view.path())? {
+        // Blobs are checked with their rows.
+        let keys =
+            if name == "meta" { blob::OTHER_RECORDS } else { (Bound::Unbounded, Bound::Unbounded) };
+        for found in table.range(&view.txn, &keys).or_fault("verify sealed rows", view.path())? {
             let (key, value) = found.or_fault("verify sealed rows", view.path())?;
             report.rows_read += 1;
             if seal::open(key, value).is_none() {

@@ -4,6 +4,7 @@
 //! all other values. Each of the remaining modules encodes one kind of record.
 //! docs/internals/state-format.md has the byte layouts.
 
+pub(crate) mod blob;
 pub mod counts;
 pub mod fences;
 pub(crate) mod index;

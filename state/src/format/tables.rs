@@ -1,7 +1,7 @@
 //! The named LMDB databases of one group's environment.
 //!
 //! Every group has all of them. The meta group leaves the data tables empty, and data groups keep
-//! their moves in `meta`. See docs/internals/disk-format.md for the byte layouts.
+//! their moves and blobs in `meta`. See docs/internals/disk-format.md for the byte layouts.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ const TABLES: u64 = 10;
 
 /// Handles to the tables. Valid as long as the environment is open.
 pub(crate) struct Tables {
-    /// `shard:2 | cid:4 | user key` -> row.
+    /// `shard:2 | cid:4 | user key` -> row, or the pointer to its blob.
     pub rows: Table,
     /// `band:2 | number:8` -> a changed row that may not be in `rows` yet: see `memtable`.
     pub recent: Table,
@@ -40,7 +40,7 @@ pub(crate) struct Tables {
     pub dedup: Table,
     /// `cid:4` -> the config that fenced the collection, and whether it is swept.
     pub fences: Table,
-    /// The meta group's records, distinguished by the key's first byte, or a data group's moves.
+    /// The meta group's records, or a data group's moves and blobs, by the key's first byte.
     pub meta: Table,
     /// Fixed keys: format, cluster, group, applied log id, membership, group time, floors.
     pub system: Table,

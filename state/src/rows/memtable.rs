@@ -6,7 +6,7 @@
 //! into `rows`, neighbours together, and their records are deleted. This is the upper level of a
 //! log-structured merge-tree (O'Neil et al., 1996) whose lower level is one B+ tree.
 //!
-//! Only the row table uses the memtable. This module reads it, and `writer` writes and merges it.
+//! Only the row table uses the memtable. `range` scans it, and `writer` writes and merges it.
 //!
 //! # Layout
 //!
@@ -21,26 +21,24 @@
 //!
 //! Merging starts at no more than [`RECENT_BYTES_MAX`](writer::RECENT_BYTES_MAX) of records,
 //! and earlier if the map exceeds its [`Limits`](super::table::Limits).
-//! A row above [`BUFFERED_BYTES_MAX`] is not buffered, because it fills its own pages anyway.
+//! A row above [`BUFFERED_BYTES_MAX`] is not buffered, but the pointer to its blob is.
 
 mod map;
+mod range;
 mod record;
 #[cfg(test)]
 mod tests;
 mod writer;
 
-use std::iter::Peekable;
-
+use disk::Fault;
 use disk::fault::OrFault;
-use disk::{Fault, ReadAhead};
-use heed::types::Bytes;
-use heed::{MdbError, RoRange, RoTxn};
+use heed::{MdbError, RoTxn};
 
-use crate::format::key::KeyBounds;
 use crate::format::seal;
 use crate::format::tables::{Table, Tables};
+use map::Map;
 pub(crate) use map::RowKey;
-use map::{Entries, Map};
+pub(crate) use range::{FoundRow, Rows};
 use record::Band;
 use writer::Writer;
 pub(crate) use writer::is_long;
@@ -88,7 +86,7 @@ impl Memtable {
         Self { buffered: self.buffered.clone(), writer: Writer::default() }
     }
 
-    /// Returns the stored row under `row_key`, from `recent` or `rows` (K6), and its place.
+    /// Returns the row or pointer under `row_key`, from `recent` or `rows` (K6), and its place.
     pub(crate) fn get<'t>(
         &self,
         tables: &Tables,
@@ -99,22 +97,6 @@ impl Memtable {
             return Ok(tables.rows.get(txn, row_key)?.map(|row| (row, Place::Placed)));
         };
         Ok(Some((recorded(tables.recent, txn, (row_key, number))?, Place::Buffered(number))))
-    }
-
-    /// Iterates in order over the stored rows with keys in `bounds`, from `recent` and `rows` (K6).
-    pub(crate) fn range<'t>(
-        &'t self,
-        tables: &Tables,
-        txn: &'t RoTxn<'_>,
-        bounds: &KeyBounds<'_>,
-    ) -> heed::Result<Rows<'t>> {
-        Ok(Rows {
-            placed: tables.rows.range(txn, bounds)?.peekable(),
-            buffered: self.buffered.range(*bounds).peekable(),
-            read_ahead: ReadAhead::default(),
-            recent: tables.recent,
-            txn,
-        })
     }
 }
 
@@ -128,61 +110,4 @@ fn recorded<'t>(
     let body = recent.get(txn, &key)?.and_then(|value| seal::open(&key, value));
     let (_, row) = body.and_then(record::decode).ok_or(MdbError::Corrupted)?;
     Ok(row)
-}
-
-/// A merging iterator over `recent` and `rows`, in key order.
-pub(crate) struct Rows<'t> {
-    placed: Peekable<RoRange<'t, Bytes, Bytes>>,
-    buffered: Peekable<Entries<'t>>,
-    read_ahead: ReadAhead,
-    recent: Table,
-    txn: &'t RoTxn<'t>,
-}
-
-/// Where [`Rows`] has found a row.
-enum Location<'t> {
-    /// In `rows`, with these bytes.
-    Placed(&'t [u8]),
-    /// In the record of `recent` with this number.
-    Buffered(u64),
-}
-
-impl<'t> Rows<'t> {
-    /// Iterates over the keys alone, which reads neither records nor the pages of large values.
-    pub(crate) fn keys(mut self) -> impl Iterator<Item = heed::Result<&'t [u8]>> {
-        std::iter::from_fn(move || Some(self.advance()?.map(|(row_key, _)| row_key)))
-    }
-
-    fn advance(&mut self) -> Option<heed::Result<(&'t [u8], Location<'t>)>> {
-        let buffered = self.buffered.peek().map(|(row_key, _)| &row_key[..]);
-        match (self.placed.peek(), buffered) {
-            (Some(Ok((placed, _))), Some(buffered)) if *placed == buffered => {
-                let _older = self.placed.next();
-            }
-            (Some(Ok((placed, _))), Some(buffered)) if *placed > buffered => {}
-            (Some(_), _) => {
-                let placed = self.placed.next()?;
-                return Some(placed.map(|(row_key, row)| (row_key, Location::Placed(row))));
-            }
-            (None, _) => {}
-        }
-        let (row_key, number) = self.buffered.next()?;
-        Some(Ok((&row_key[..], Location::Buffered(*number))))
-    }
-}
-
-impl<'t> Iterator for Rows<'t> {
-    type Item = heed::Result<(&'t [u8], &'t [u8])>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if let Some(Ok((_, row))) = self.placed.peek() {
-            self.read_ahead.visit(row);
-        }
-        Some(self.advance()?.and_then(|(row_key, location)| match location {
-            Location::Placed(row) => Ok((row_key, row)),
-            Location::Buffered(number) => {
-                Ok((row_key, recorded(self.recent, self.txn, (row_key, number))?))
-            }
-        }))
-    }
 }

@@ -1,6 +1,6 @@
 //! The only interface for reading or changing rows, both user rows and system rows.
 //!
-//! A row is stored in LMDB's `rows` or, if it changed recently, in the memtable. A change also
+//! A row is stored in LMDB's `rows`, in the memtable or, if it is long, in a blob. A change also
 //! updates the collection's counts, the value index and the [`Summary`]. [`RowTable`] hides
 //! all of that. Every change of a row goes through `RowTable::replace`, in log order. The only
 //! exception is `bulk`, which removes rows that clients can no longer read.
@@ -15,6 +15,7 @@
 //! * K3, K4: a row, its index entry and its counts change together.
 
 mod activity;
+mod blobs;
 mod bulk;
 mod cache;
 pub(crate) mod limits;
@@ -32,6 +33,7 @@ use heed::{RoTxn, RwTxn};
 
 use super::memtable::{self, Memtable, Place};
 use super::summary::Summary;
+use crate::format::blob::{self, Pointer};
 use crate::format::counts::Counts;
 use crate::format::fences::Fence;
 use crate::format::index;
@@ -42,11 +44,12 @@ use crate::format::row::{self, Row};
 use crate::format::shards::Shard;
 use crate::format::tables::Tables;
 use activity::Activity;
+use blobs::BlobWriter;
 use cache::Cache;
 use run::Run;
 
 pub(crate) use limits::Limits;
-pub(crate) use memtable::{RowKey, Rows};
+pub(crate) use memtable::{FoundRow, RowKey, Rows};
 
 /// The rows of a group as of one transaction, and the records that describe them.
 pub(crate) struct RowTable {
@@ -72,6 +75,7 @@ pub(crate) struct RowTable {
     undo_run: Run,
     activity: Activity,
     memtable: Memtable,
+    blobs: BlobWriter,
 }
 
 /// The row that a change applies to.
@@ -86,6 +90,14 @@ struct Target<'k> {
     shares_page: bool,
 }
 
+/// Where a row is stored.
+#[derive(Clone, Copy)]
+struct Location {
+    /// The place of the row, or of its pointer.
+    place: Place,
+    blob: Option<Pointer>,
+}
+
 /// What is needed to remove an overwritten or deleted row from the counts and the index.
 pub(crate) struct Old {
     pub(crate) version: u64,
@@ -93,7 +105,7 @@ pub(crate) struct Old {
     pub(crate) counted_bytes: u64,
     check: u128,
     is_long: bool,
-    place: Place,
+    location: Location,
     /// The key of the row's index entry.
     entry_key: Option<Vec<u8>>,
 }
@@ -110,14 +122,14 @@ impl Target<'_> {
         self.indexed.then(|| index::entry(self.shard, self.collection, self.user_key, value))
     }
 
-    fn old(&self, (row, place): &(Row<'_>, Place)) -> Old {
+    fn old(&self, (row, location): &(Row<'_>, Location)) -> Old {
         Old {
             version: row.version,
             attributes: row.attributes,
             check: row.check,
             counted_bytes: row.counted_bytes(self.user_key),
             is_long: memtable::is_long(row),
-            place: *place,
+            location: *location,
             entry_key: self.entry(row.value).map(|entry| entry.key),
         }
     }
@@ -157,6 +169,7 @@ impl RowTable {
             undo_run: Run::default(),
             activity: Activity::default(),
             memtable,
+            blobs: BlobWriter::default(),
         }
     }
 
@@ -178,13 +191,15 @@ impl RowTable {
         &self,
         txn: &'t RoTxn<'_>,
         row_key: &[u8],
-    ) -> Result<Option<(Row<'t>, Place)>, Fault> {
+    ) -> Result<Option<(Row<'t>, Location)>, Fault> {
         let path = self.tables.path();
         let found = self.memtable.get(&self.tables, txn, row_key).or_fault("read row", path)?;
         let Some((stored, place)) = found else { return Ok(None) };
+        let location = Location { place, blob: Pointer::parse(stored) };
+        let stored = blob::resolve(self.tables.meta, txn, stored).or_fault("read blob", path)?;
         let (_, collection, user_key) = self.split(row_key)?;
         let row = Row::open(collection, user_key, stored);
-        Ok(Some((row.map_err(|what| row::broken(row_key, what, path))?, place)))
+        Ok(Some((row.map_err(|what| row::broken(row_key, what, path))?, location)))
     }
 
     /// Reads the encoded row under `row_key`, without verifying it.
@@ -193,7 +208,8 @@ impl RowTable {
         txn: &'t RoTxn<'_>,
         row_key: &[u8],
     ) -> heed::Result<Option<&'t [u8]>> {
-        Ok(self.memtable.get(&self.tables, txn, row_key)?.map(|(stored, _)| stored))
+        let found = self.memtable.get(&self.tables, txn, row_key)?;
+        found.map(|(stored, _)| blob::resolve(self.tables.meta, txn, stored)).transpose()
     }
 
     /// Iterates in order over the keys in `bounds` and their encoded rows, without verifying them.
@@ -221,7 +237,7 @@ impl RowTable {
         let past = key::past_prefix(prefix);
         let past = past.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         self.range(txn, &(from, past))
-            .and_then(|rows| rows.take(keys_max).map(|row| Ok(row?.0.to_vec())).collect())
+            .and_then(|rows| rows.keys().take(keys_max).map(|key| Ok(key?.to_vec())).collect())
             .or_fault("read row keys", self.tables.path())
     }
 
@@ -323,6 +339,7 @@ impl RowTable {
     pub(crate) fn is_full(&self, txn: &RoTxn<'_>, other_bytes: usize) -> Result<bool, Fault> {
         let dirty = [
             Ok(other_bytes),
+            self.blobs.dirty_bytes(&self.tables, txn),
             self.memtable.dirty_bytes(&self.tables, txn),
             limits::dirty_bytes(self.tables.values, txn, self.index_changes),
             limits::dirty_bytes(self.tables.counts, txn, self.counts.used()),
@@ -343,6 +360,7 @@ impl RowTable {
         self.counts.limit(self.limits.cached_records);
         (self.work, self.index_changes) = (0, 0);
         self.loose = loose::LoosePages::default();
+        self.blobs = BlobWriter::default();
         let rows = self.tables.rows.stat(txn).or_fault("measure rows", self.tables.path())?;
         self.activity.end_transaction(rows.page_size);
         if self.summary.needs_refresh() {
@@ -362,18 +380,10 @@ impl RowTable {
         new: Option<Row<'_>>,
     ) -> Result<(), Fault> {
         let Target { shard, collection, user_key, row_key, .. } = *target;
-        let tables = &self.tables;
-        self.loose.limit(tables, txn).or_fault("release loose pages", tables.path())?;
-        // A long row is replaced directly, which frees its pages at once.
-        let directly = target.shares_page || old.is_some_and(|old| old.is_long);
-        let place = old.map(|old| old.place);
-        if let Some(row) = &new {
-            self.memtable.write(tables, txn, (row_key, row), place, directly)?;
-        } else {
-            let place = place.expect("a row that is removed must exist");
-            self.memtable.remove(tables, txn, row_key, place)?;
-        }
+        self.loose.limit(&self.tables, txn).or_fault("release loose pages", self.tables.path())?;
+        self.store(txn, target, old, new.as_ref())?;
 
+        let tables = &self.tables;
         let old_entry = old.and_then(|old| old.entry_key.as_ref());
         let new_entry = new.and_then(|row| target.entry(row.value));
         // Long values with the same prefix have the same entry.
@@ -421,7 +431,7 @@ impl RowTable {
 
     #[cfg(test)]
     pub(crate) fn is_buffered(&self, txn: &RoTxn<'_>, row_key: &[u8]) -> bool {
-        matches!(self.locate(txn, row_key).unwrap(), Some((_, Place::Buffered(_))))
+        self.locate(txn, row_key).unwrap().is_some_and(|(_, it)| it.place != Place::Placed)
     }
 
     /// Moves every row out of the memtable.

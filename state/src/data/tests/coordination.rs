@@ -1,5 +1,6 @@
 //! Tests of TTLs, history, transactions and leases, and the helpers that they share.
 
+mod blobs;
 mod counts;
 mod history;
 mod lifetimes;

@@ -10,6 +10,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
+use crate::format::blob::Stored;
 use crate::format::key;
 use crate::format::row::Row;
 use crate::rows::table::Limits;
@@ -64,7 +65,7 @@ fn change(
     let value = vec![7; [1, 100, 900, 1_000, 5_000][random.random_range(0..5)]];
     let row = Row::new(COLLECTION, &user_key, version, &value);
     let directly = was_long || random.random_ratio(1, 8);
-    writer.write(tables, txn, (&key, &row), place, directly).unwrap();
+    writer.write(tables, txn, (&key, Stored::Row(&row)), place, directly).unwrap();
     let mut stored = Vec::new();
     row.write_to(&mut stored).unwrap();
     model.insert(key, stored);
@@ -136,7 +137,9 @@ fn a_band_that_is_emptied_during_its_pass_keeps_no_record() {
         (0..2).for_each(|_| memtable.write_back(&tables, txn, Limits::default()).unwrap());
         for number in 0..1_000 {
             let old = place(&memtable, &tables, txn, &key(shard, number));
-            memtable.write(&tables, txn, (&key(shard, number), &row), old, false).unwrap();
+            memtable
+                .write(&tables, txn, (&key(shard, number), Stored::Row(&row)), old, false)
+                .unwrap();
         }
     }
     // After a restart a pass begins, and has merged nothing yet.
@@ -150,7 +153,9 @@ fn a_band_that_is_emptied_during_its_pass_keeps_no_record() {
     for number in 0..1_000 {
         for shard in [64, 128] {
             let old = place(&memtable, &tables, txn, &key(shard, number));
-            memtable.write(&tables, txn, (&key(shard, number), &row), old, false).unwrap();
+            memtable
+                .write(&tables, txn, (&key(shard, number), Stored::Row(&row)), old, false)
+                .unwrap();
         }
         memtable.write_back(&tables, txn, Limits::default()).unwrap();
     }
@@ -194,12 +199,12 @@ fn a_huge_transaction_keeps_neither_all_its_keys_nor_all_its_pages_in_memory() {
     let row = Row::new(COLLECTION, b"", 1, b"v");
     let key = |number| [row_key(number), vec![0; 1_500]].concat();
     // An idle transaction on a table with a row turns buffering on.
-    memtable.write(&tables, txn, (&key(0), &row), None, false).unwrap();
+    memtable.write(&tables, txn, (&key(0), Stored::Row(&row)), None, false).unwrap();
     for _ in 0..2 {
         memtable.write_back(&tables, txn, Limits::default()).unwrap();
     }
     for number in 1..15_000 {
-        memtable.write(&tables, txn, (&key(number), &row), None, false).unwrap();
+        memtable.write(&tables, txn, (&key(number), Stored::Row(&row)), None, false).unwrap();
     }
     assert!((4 << 20..16 << 20).contains(&memtable.buffered.bytes()));
     let spilled_bytes = dir.path().join("data.mdb").metadata().unwrap().len();

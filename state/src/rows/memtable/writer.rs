@@ -19,6 +19,7 @@ use heed::{RoTxn, RwTxn};
 
 use super::record::{self, Band};
 use super::{BUFFERED_BYTES_MAX, Memtable, Place, RowKey, recorded};
+use crate::format::blob::Stored;
 use crate::format::row::Row;
 use crate::format::seal;
 use crate::format::tables::Tables;
@@ -124,15 +125,14 @@ impl Memtable {
         &mut self,
         tables: &Tables,
         txn: &mut RwTxn<'_>,
-        (row_key, row): (&[u8], &Row<'_>),
+        (row_key, row): (&[u8], Stored<'_>),
         old: Option<Place>,
         directly: bool,
     ) -> Result<(), Fault> {
-        assert!(row.version > 0, "versions start at 1");
         self.count_change(tables, txn, row_key)?;
-        self.writer.written_bytes += row_key.len() + row.stored_bytes();
+        self.writer.written_bytes += row_key.len() + row.bytes();
         let has_space = self.writer.recorded_bytes < RECORDED_BYTES_MAX;
-        if self.writer.buffering && has_space && !is_long(row) && !directly {
+        if self.writer.buffering && has_space && row.bytes() <= BUFFERED_BYTES_MAX && !directly {
             return self.buffer(tables, txn, (row_key, row), old);
         }
         // A new row has no records to cancel: its last removal has cancelled them.
@@ -141,7 +141,7 @@ impl Memtable {
         }
         // Write straight into the page, so that a value of several megabytes is copied only once.
         let written =
-            tables.rows.put_reserved(txn, row_key, row.stored_bytes(), |space| row.write_to(space));
+            tables.rows.put_reserved(txn, row_key, row.bytes(), |space| row.write_to(space));
         written.or_fault("write row", tables.path())
     }
 
@@ -224,7 +224,7 @@ impl Memtable {
         &mut self,
         tables: &Tables,
         txn: &mut RwTxn<'_>,
-        (row_key, row): (&[u8], &Row<'_>),
+        (row_key, row): (&[u8], Stored<'_>),
         old: Option<Place>,
     ) -> Result<(), Fault> {
         let number = match old {
@@ -244,7 +244,7 @@ impl Memtable {
         tables: &Tables,
         txn: &mut RwTxn<'_>,
         number: u64,
-        (row_key, row): (&[u8], Option<&Row<'_>>),
+        (row_key, row): (&[u8], Option<Stored<'_>>),
     ) -> Result<(), Fault> {
         let key = Band::of(row_key).key(number);
         let value = seal::seal(&key, record::encode(row_key, row));

@@ -9,7 +9,7 @@ use disk::Fault;
 use disk::fault::OrFault;
 use heed::RwTxn;
 
-use super::{RowKey, RowTable, Target, step_weight};
+use super::{FoundRow, RowKey, RowTable, Target, step_weight};
 use crate::format::index;
 use crate::format::key;
 use crate::format::row::{self, Row};
@@ -54,16 +54,17 @@ impl RowTable {
         prefix: &[u8],
         rows_max: usize,
     ) -> Result<usize, Fault> {
-        let Self { tables, indexed, counts, memtable, summary, .. } = self;
+        let Self { tables, indexed, counts, memtable, blobs, summary, .. } = self;
         let (past, path) = (key::past_prefix(prefix), tables.path());
         let bounds =
             (Bound::Included(prefix), past.as_deref().map_or(Bound::Unbounded, Bound::Excluded));
         let (mut keys, mut entries) = (Vec::new(), Vec::new());
         let mut left = rows_max;
-        for found in
-            memtable.range(tables, txn, &bounds).or_fault("sweep rows", path)?.take(rows_max)
-        {
-            let (row_key, stored) = found.or_fault("sweep rows", path)?;
+        let mut pointers = Vec::new();
+        let rows = memtable.range(tables, txn, &bounds).or_fault("sweep rows", path)?;
+        for found in rows.with_blobs().take(rows_max) {
+            let FoundRow { row_key, stored, blob } = found.or_fault("sweep rows", path)?;
+            pointers.extend(blob);
             let broken = |what| row::broken(row_key, what, path);
             let (shard, collection, user_key) =
                 key::split(row_key).ok_or_else(|| broken("key is too short"))?;
@@ -84,12 +85,13 @@ impl RowTable {
             }
         }
         entries.iter().try_for_each(|entry| index::remove(tables, txn, entry))?;
+        pointers.into_iter().try_for_each(|pointer| blobs.remove(tables, txn, pointer))?;
         memtable.remove_run(tables, txn, &keys)?;
         self.index_changes += entries.len();
         Ok(rows_max - left)
     }
 
-    /// Removes these system rows of one partition and kind, if they exist and are adjacent in this
+    /// Removes these entries of one expiry index, if they exist and are adjacent in this
     /// order. Otherwise changes nothing, and returns false. The recorder does not see this.
     pub(crate) fn remove_adjacent(
         &mut self,

@@ -38,8 +38,8 @@ impl LoosePages {
             return Ok(());
         }
         let rows = tables.rows.stat(txn)?;
-        let values = tables.values.stat(txn)?;
-        let pages = rows.leaf_pages + rows.branch_pages + values.leaf_pages + values.branch_pages;
+        let trees = [rows, tables.values.stat(txn)?, tables.meta.stat(txn)?];
+        let pages: usize = trees.iter().map(|tree| tree.leaf_pages + tree.branch_pages).sum();
         self.peak_pages = self.peak_pages.max(pages);
         while self.peak_pages - pages > LOOSE_PAGES_MAX {
             let overflowing = vec![0; rows.page_size as usize * 3 / 4];
@@ -74,9 +74,12 @@ mod tests {
         let (environment, tables) = crate::tests::open(dir.path());
         let mut txn = environment.heed().write_txn().unwrap();
         let mut rows = RowTable::load(&tables, &txn).unwrap();
-        // At most two of these rows share a page.
-        for value in [Some(&[0; 1_500][..]), None] {
-            (0..34_000).for_each(|number| set(&mut rows, &mut txn, number, value));
+        for uses_blobs in [false, true] {
+            rows.is_metered = uses_blobs;
+            // At most two of these rows share a page. An ascending run would get no blobs.
+            for value in [Some(&[0; 1_500][..]), None] {
+                (0..34_000).for_each(|number| set(&mut rows, &mut txn, number ^ 1, value));
+            }
         }
         rows.write_back(&mut txn).unwrap();
         assert_eq!(tables.system.get(&txn, SCRATCH_KEY).unwrap(), None);
