@@ -15,7 +15,7 @@ use disk::Fault;
 use disk::fault::OrFault;
 
 use super::moves;
-use super::verify_system;
+use super::verify_system::{self, HistoryCheck};
 use crate::dedup::{self, RowReader};
 use crate::format::blob;
 use crate::format::counts::Counts;
@@ -149,10 +149,27 @@ fn verify_rows(
     keys: &KeyBounds<'_>,
     report: &mut VerifyReport,
 ) -> Result<RowTotals, Fault> {
+    let before = report.clone();
+    let mut history = HistoryCheck::Digest(0);
+    let totals = scan_rows(view, keys, &mut history, report)?;
+    if history == HistoryCheck::Digest(0) {
+        return Ok(totals);
+    }
+    *report = before;
+    scan_rows(view, keys, &mut HistoryCheck::Lookups, report)
+}
+
+fn scan_rows(
+    view: &View,
+    keys: &KeyBounds<'_>,
+    history: &mut HistoryCheck,
+    report: &mut VerifyReport,
+) -> Result<RowTotals, Fault> {
     let mut indexed = Coverage::new(view);
     let mut totals = RowTotals::default();
     let mut current: Option<(Partition, Counts)> = None;
     let mut known = None;
+    let mut is_fenced = false;
     for found in view.range(keys)?.with_blobs() {
         let FoundRow { row_key, stored, blob } = found.or_fault("verify rows", view.path())?;
         totals.blobs += u64::from(blob.is_some());
@@ -165,6 +182,7 @@ fn verify_rows(
         if current.is_none_or(|(last, _)| last != partition) {
             close_partition(view, current.take(), report)?;
             current = Some((partition, Counts::default()));
+            is_fenced = readable(view.fence(collection.base()))? != Some(None);
         }
         let row = match Row::open(collection, user_key, stored) {
             Ok(row) => row,
@@ -192,8 +210,9 @@ fn verify_rows(
         if let Some(record) = its {
             let record = record.unwrap_or_default();
             verify_version(record, &row, row_key, report);
-            if record.is_served() {
-                verify_system(view, partition, (user_key, &row), report)?;
+            // A sweep deletes the kinds one after another.
+            if record.is_served() && !is_fenced {
+                verify_system(view, partition, (user_key, &row), history, report)?;
             }
         }
     }
@@ -237,14 +256,15 @@ fn verify_system(
     view: &View,
     (shard, id): Partition,
     (user_key, row): (&[u8], &Row<'_>),
+    history: &mut HistoryCheck,
     report: &mut VerifyReport,
 ) -> Result<(), Fault> {
     let is_plain = id.kind() == Some(RowKind::User) && row.attributes == Attributes::default();
-    // A sweep deletes the kinds one after another.
-    if is_plain || readable(view.fence(id.base()))? != Some(None) {
+    if is_plain {
         return Ok(());
     }
-    let found = verify_system::problem(view.reader((shard, id.base())), id.kind(), user_key, row);
+    let reader = view.reader((shard, id.base()));
+    let found = verify_system::problem(reader, id.kind(), user_key, row, history);
     if let Some(what) = readable(found)?.unwrap_or(Some("it, or a row that it names, is corrupt")) {
         report.problem(|| format!("row {}: {what}", hex::encode(key::row(shard, id, user_key))));
     }

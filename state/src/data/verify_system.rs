@@ -6,12 +6,38 @@ use api::row::LeaseId;
 use api::{RowKind, moves};
 use bytes::Bytes;
 use disk::Fault;
+use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::history::undo_key;
-use crate::format::key::LMDB_KEY_BYTES_MAX;
+use crate::format::key::{LMDB_KEY_BYTES_MAX, Partition};
 use crate::format::row::Row;
 use crate::format::system_rows::{ChangeRecord, LeaseRecord, Metadata};
 use crate::rows::partition::{PartitionReader, numbered};
+
+/// How the change log is matched with the undo log (HISTORY-1).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum HistoryCheck {
+    /// Both rows of a change flip the same bits of this digest, which ends at 0 if the logs match.
+    Digest(u128),
+    /// Each row's counterpart is looked up. That is slow, but finds the row that has none.
+    Lookups,
+}
+
+impl HistoryCheck {
+    /// Checks one of the two rows of a change. Returns false if the other is known to be missing.
+    fn check(
+        &mut self,
+        partition: Partition,
+        change_key: &[u8],
+        look_up: impl FnOnce() -> Result<bool, Fault>,
+    ) -> Result<bool, Fault> {
+        let Self::Digest(digest) = self else { return look_up() };
+        let (shard, collection) = partition;
+        let seed = u64::from(shard.0) << 32 | u64::from(collection.0);
+        *digest ^= xxh3_128_with_seed(change_key, seed);
+        Ok(true)
+    }
+}
 
 /// Whether a row from another group or from a backup can be stored and summarized.
 pub(super) fn is_well_formed(row: &moves::MovedRow) -> bool {
@@ -39,6 +65,7 @@ pub(super) fn problem(
     kind: Option<RowKind>,
     key: &[u8],
     row: &Row<'_>,
+    history: &mut HistoryCheck,
 ) -> Result<Option<&'static str>, Fault> {
     let exists = |kind, key: &[u8]| reader.get(kind, key).map(|row| row.is_some());
     let user_row = || -> Result<_, Fault> {
@@ -67,11 +94,14 @@ pub(super) fn problem(
         Some(RowKind::Change) => {
             let change = reader.split_change_key(key)?;
             reader.decode::<ChangeRecord>(row)?;
-            let undone = exists(RowKind::Undo, &undo_key(change.key, change.version))?;
+            let look_up = || exists(RowKind::Undo, &undo_key(change.key, change.version));
+            let undone = history.check(reader.partition, key, look_up)?;
             (undone, "HISTORY-1: it has no undo row")
         }
         Some(RowKind::Undo) => {
-            let logged = exists(RowKind::Change, &reader.change_of_undo((key, *row))?)?;
+            let change_key = reader.change_of_undo((key, *row))?;
+            let look_up = || exists(RowKind::Change, &change_key);
+            let logged = history.check(reader.partition, &change_key, look_up)?;
             (logged, "HISTORY-1: it has no change log row")
         }
         Some(RowKind::Expiry) => {
