@@ -5,7 +5,7 @@
 //! write volume, however large the state is (Ongaro's dissertation, 5.1.3). The replicas of a group
 //! stagger their snapshots.
 //!
-//! A snapshot is due sooner if log and state together are large compared with the free disk space
+//! That amount is lower if log and state together are large compared with the free disk space
 //! (rdbv2's rule). Requested snapshots ([`SnapshotRequests`]) have priority, and do not wait for
 //! the next poll. If the log, which all groups share, takes too much of its map or of the disk, the
 //! group with the most log takes a snapshot. So does a group whose last snapshot mostly holds data
@@ -302,10 +302,19 @@ impl Sizes {
 }
 
 fn is_due(sizes: Sizes, trigger: SnapshotTrigger, turn: Turn) -> bool {
-    due(trigger.for_weight(sizes.weight(), turn), sizes.log, sizes.log + sizes.state, sizes.free)
+    sizes.log >= trigger.for_disk(sizes).for_weight(sizes.weight(), turn).log_bytes
 }
 
 impl SnapshotTrigger {
+    /// Lowers the configured amount of log if the disk is tight. A large state still waits for its
+    /// weight: copying it more often would take far more space than its log frees.
+    fn for_disk(self, sizes: Sizes) -> Self {
+        let allowed = u128::from(sizes.free) * u128::from(self.disk_millionths) / 1_000_000;
+        let is_tight = u128::from(sizes.log + sizes.state) > allowed;
+        let divisor = if is_tight { TIGHT_DIVISOR } else { 1 };
+        Self { log_bytes: (self.log_bytes / divisor).max(1), ..self }
+    }
+
     /// Returns the thresholds for a snapshot of this weight.
     fn for_weight(self, weight: u64, turn: Turn) -> Self {
         // Cap at half, so that replicas still stagger when the state exceeds their share of the
@@ -340,14 +349,6 @@ impl Turn {
     fn delay(self, log_bytes: u64) -> u64 {
         log_bytes + log_bytes / self.replicas * self.before
     }
-}
-
-fn due(trigger: SnapshotTrigger, log_bytes: u64, held_bytes: u64, free_bytes: u64) -> bool {
-    let allowed = u128::from(free_bytes) * u128::from(trigger.disk_millionths) / 1_000_000;
-    let tight = u128::from(held_bytes) > allowed;
-    let threshold =
-        if tight { (trigger.log_bytes / TIGHT_DIVISOR).max(1) } else { trigger.log_bytes };
-    log_bytes >= threshold
 }
 
 /// The result of starting a build.
@@ -416,10 +417,14 @@ mod tests {
     const TRIGGER: SnapshotTrigger =
         SnapshotTrigger { log_bytes: 800, log_bytes_max: 5_000, disk_millionths: 1_000 };
 
+    fn due(log: u64, state: u64, free: u64) -> bool {
+        is_due(Sizes { log, state, snapshot: 0, free }, TRIGGER, Turn { before: 0, replicas: 3 })
+    }
+
     #[test]
     fn a_snapshot_is_due_after_its_bytes_of_log() {
-        assert!(!due(TRIGGER, 799, 799, u64::MAX));
-        assert!(due(TRIGGER, 800, 800, u64::MAX));
+        assert!(!due(799, 0, u64::MAX));
+        assert!(due(800, 0, u64::MAX));
     }
 
     #[test]
@@ -483,13 +488,20 @@ mod tests {
 
     #[test]
     fn a_tight_disk_makes_it_due_sooner() {
-        assert!(!due(TRIGGER, 100, 1_000, 1_000_000));
-        assert!(due(TRIGGER, 100, 1_001, 1_000_000));
+        assert!(!due(100, 900, 1_000_000));
+        assert!(due(100, 901, 1_000_000));
+    }
+
+    #[test]
+    fn a_tight_disk_does_not_copy_a_large_state_more_often() {
+        let state = SMALL_STATE_BYTES + 4_000;
+        assert!(!due(1_999, state, 1_000_000));
+        assert!(due(2_000, state, 1_000_000));
     }
 
     #[test]
     fn an_idle_group_takes_none_however_tight_the_disk() {
-        assert!(!due(TRIGGER, 0, u64::MAX, 1));
+        assert!(!due(0, SMALL_STATE_BYTES, 1));
     }
 
     #[test]
