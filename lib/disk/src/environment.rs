@@ -161,12 +161,13 @@ impl Environment {
         copied.or_fault("copy environment", &self.path)
     }
 
-    /// Loads as much of the file as fits into the page cache. A full scan then takes a tenth of
-    /// the time that faulting the pages in one by one would take, so a file with less data than
-    /// that is not loaded.
+    /// Loads the file into the page cache, unless it exceeds the process's memory limit. A full
+    /// scan then takes a tenth of the time that faulting the pages in one by one would take, so a
+    /// file with less data than that is not loaded.
     pub fn read_ahead(&self) -> Result<(), Fault> {
         let usage = self.usage()?;
-        if usage.used_bytes < usage.file_bytes / 10 {
+        let fits = platform::cgroup::memory_limit().is_none_or(|limit| usage.file_bytes < limit);
+        if !fits || usage.used_bytes < usage.file_bytes / 10 {
             return Ok(());
         }
         let path = self.path.join(DATA_FILE);
