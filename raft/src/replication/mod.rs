@@ -8,7 +8,8 @@
 //!
 //! A message holds at most [`APPEND_BYTES_MAX`](api::limits::APPEND_BYTES_MAX) of entries, which
 //! the log's reader enforces, and at most openraft's `max_payload_entries`. The connection's pings
-//! close a stream whose peer has stopped responding.
+//! close a stream whose peer has stopped responding. A follower stops reading a stream while
+//! [`UNACKNOWLEDGED_BYTES_MAX`] of its entries wait for the disk.
 
 pub mod heartbeat;
 mod reversion;
@@ -25,6 +26,7 @@ use openraft::OptionalSend;
 use openraft::base::BoxStream;
 use openraft::errors::{NetworkError, RPCError};
 use openraft::raft::AppendEntriesRequest;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -52,6 +54,13 @@ const COMMIT_HELD_MAX: Duration = Duration::from_millis(50);
 /// A follower that gets this much in one request may be catching up, so the next one is not paced.
 const PACED_BYTES_MAX: usize = 256 << 10;
 const PACED_ENTRIES_MAX: usize = 64;
+
+/// The payload that a follower passes to openraft before it has responded. openraft only limits the
+/// number of requests, to 64, which may not fit into memory.
+const UNACKNOWLEDGED_BYTES_MAX: u32 = 8 << 20;
+
+/// The same limit in requests. It is above openraft's.
+const UNACKNOWLEDGED_REQUESTS_MAX: usize = 128;
 
 /// A follower's results for a stream of append requests, in order.
 pub type AppendResults<'a> = BoxStream<'a, Result<AppendResult, RPCError<Types>>>;
@@ -253,7 +262,9 @@ async fn open(
     let is_open = move || groups.cluster().is_some_and(|cluster| cluster.group(gid).is_ok());
     let taken = move |request: &Option<_>| ready(request.is_some() && is_open());
     let whole = requests.take_while(taken).filter_map(ready);
-    let results = group.handle.append(Box::pin(whole));
+    let (admit, mut permits) = mpsc::channel(UNACKNOWLEDGED_REQUESTS_MAX);
+    let results = group.handle.append(admitted(whole, admit));
+    let results = results.inspect(move |_| drop(permits.try_recv()));
     let results = results.map(move |result| match result {
         Ok(result)
             if kind == Kind::Heartbeats
@@ -269,6 +280,24 @@ async fn open(
         Err(fatal) => Err(Status::unavailable(fatal.to_string())),
     });
     Ok(Box::pin(results))
+}
+
+/// Passes on each request once it fits into [`UNACKNOWLEDGED_BYTES_MAX`], and sends its permit to
+/// `permits`. The receiver drops one permit for each response.
+fn admitted(
+    requests: impl Stream<Item = AppendEntriesRequest<Types>> + Send + 'static,
+    permits: mpsc::Sender<OwnedSemaphorePermit>,
+) -> BoxStream<'static, AppendEntriesRequest<Types>> {
+    let window = Arc::new(Semaphore::new(UNACKNOWLEDGED_BYTES_MAX as usize));
+    let state = (Box::pin(requests), window, permits);
+    Box::pin(stream::unfold(state, |(mut requests, window, permits)| async move {
+        let request = requests.next().await?;
+        let bytes: usize = request.entries.iter().map(state::payload_bytes).sum();
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(UNACKNOWLEDGED_BYTES_MAX);
+        let permit = Arc::clone(&window).acquire_many_owned(bytes).await.ok()?;
+        permits.send(permit).await.ok()?;
+        Some((request, (requests, window, permits)))
+    }))
 }
 
 #[cfg(test)]
@@ -295,7 +324,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_commit_waits_for_entries_to_travel_with_but_not_for_long() {
-        let (sender, requests) = tokio::sync::mpsc::channel(8);
+        let (sender, requests) = mpsc::channel(8);
         let (requests, demand) = (ReceiverStream::new(requests), CommitDemand::default());
         let mut sent = Box::pin(holding_commits(requests, demand, NodeId(2)));
         let start = Instant::now();
@@ -318,7 +347,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_a_follower_whose_readers_wait_gets_commits_at_once() {
-        let (sender, requests) = tokio::sync::mpsc::channel(8);
+        let (sender, requests) = mpsc::channel(8);
         let (requests, demand) = (ReceiverStream::new(requests), CommitDemand::default());
         let mut sent = Box::pin(holding_commits(requests, demand.clone(), NodeId(2)));
         sender.try_send(request(0, 1)).unwrap();
@@ -343,5 +372,25 @@ mod tests {
         leads.set(false);
         assert!(requests.next().await.is_none());
         assert_eq!(polled.get(), 1);
+    }
+
+    #[tokio::test]
+    async fn a_follower_takes_more_entries_only_after_it_has_responded() {
+        let requests = [4_usize << 20, 4 << 20, 9 << 20].map(|bytes| {
+            let id = state::membership::log_id(1, NodeId(1), 1);
+            let content = EntryContent::Normal(api::Payload(vec![0_u8; bytes].into()));
+            AppendEntriesRequest::<Types> {
+                entries: vec![Entry::new(id, content)],
+                ..request(0, 0)
+            }
+        });
+        let (admit, mut permits) = mpsc::channel(UNACKNOWLEDGED_REQUESTS_MAX);
+        let mut taken = admitted(stream::iter(requests), admit);
+        assert_eq!(taken.by_ref().take(2).count().await, 2);
+        for _ in 0..2 {
+            assert!(taken.next().now_or_never().is_none());
+            drop(permits.try_recv().unwrap());
+        }
+        assert!(taken.next().await.is_some(), "a request above the limit is taken alone");
     }
 }
