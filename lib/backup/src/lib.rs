@@ -23,7 +23,7 @@ use std::io;
 
 use api::ClusterId;
 use api::backup::{BackupId, FORMAT};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 pub use reader::{Reader, verify};
 pub use writer::Writer;
@@ -32,7 +32,7 @@ pub use writer::Writer;
 const MAGIC: &[u8; 10] = b"rdb-backup";
 
 /// A summary of a backup's contents.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
     /// The id of the backup.
     pub id: BackupId,

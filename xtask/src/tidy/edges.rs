@@ -18,13 +18,14 @@ struct Crate {
 }
 
 /// Every crate of the workspace, bottom up.
-const CRATES: [Crate; 29] = [
+const CRATES: [Crate; 30] = [
     Crate { name: "fuzz", uses: &[], tests_use: &[] },
     Crate { name: "pki", uses: &[], tests_use: &[] },
     Crate { name: "failpoints", uses: &[], tests_use: &[] },
     Crate { name: "api", uses: &[], tests_use: &["fuzz"] },
     Crate { name: "bbolt", uses: &[], tests_use: &["fuzz"] },
     Crate { name: "backup", uses: &["api", "bbolt"], tests_use: &["fuzz"] },
+    Crate { name: "archive", uses: &["api", "backup"], tests_use: &["fuzz"] },
     Crate { name: "certificates", uses: &[], tests_use: &["fuzz", "pki"] },
     Crate { name: "cli", uses: &["api"], tests_use: &[] },
     Crate { name: "linger", uses: &[], tests_use: &[] },
@@ -39,7 +40,7 @@ const CRATES: [Crate; 29] = [
     },
     Crate {
         name: "control",
-        uses: &["api", "backup", "disk", "failpoints", "raft", "state", "wal"],
+        uses: &["api", "archive", "backup", "disk", "failpoints", "raft", "state", "wal"],
         tests_use: &[],
     },
     Crate {
@@ -58,6 +59,7 @@ const CRATES: [Crate; 29] = [
         name: "rdb",
         uses: &[
             "api",
+            "archive",
             "backup",
             "certificates",
             "cli",
@@ -76,19 +78,32 @@ const CRATES: [Crate; 29] = [
     Crate { name: "load", uses: &[], tests_use: &[] },
     Crate {
         name: "rdbctl",
-        uses: &["api", "backup", "cli", "load", "client", "platform"],
+        uses: &["api", "archive", "backup", "cli", "load", "client", "platform"],
         tests_use: &["fake", "fuzz", "server"],
     },
     Crate { name: "legacy", uses: &["api", "disk", "platform"], tests_use: &[] },
     Crate { name: "oracle", uses: &[], tests_use: &[] },
     Crate {
         name: "sim",
-        uses: &["api", "backup", "control", "disk", "failpoints", "oracle", "raft", "state", "wal"],
+        uses: &[
+            "api",
+            "archive",
+            "backup",
+            "control",
+            "disk",
+            "failpoints",
+            "oracle",
+            "raft",
+            "state",
+            "wal",
+        ],
         tests_use: &[],
     },
     Crate {
         name: "tests",
-        uses: &["api", "client", "disk", "pki", "raft", "server", "state", "wal"],
+        uses: &[
+            "api", "archive", "backup", "client", "disk", "pki", "raft", "server", "state", "wal",
+        ],
         tests_use: &[],
     },
     Crate {
@@ -101,7 +116,7 @@ const CRATES: [Crate; 29] = [
 ];
 
 /// External crates that only some workspace crates may depend on, and why.
-const OWNED: [(&str, &[&str], &str); 3] = [
+const OWNED: [(&str, &[&str], &str); 5] = [
     (
         "heed",
         &["disk", "wal", "state", "bench"],
@@ -109,6 +124,8 @@ const OWNED: [(&str, &[&str], &str); 3] = [
     ),
     ("openraft", &["wal", "state", "raft", "tests"], "its API is unstable, so few crates use it"),
     ("axum", &["server"], "HTTP ends at the server"),
+    ("age", &["archive"], "one crate handles the keys of backups"),
+    ("object_store", &["archive"], "other crates see S3 only as a destination"),
 ];
 
 /// Checks what the manifests say against the tables.
