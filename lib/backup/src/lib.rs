@@ -12,6 +12,7 @@
 //!
 //! * Y1: writing or reading a file only succeeds if it contains every shard once and completely.
 
+mod download;
 pub mod etcd;
 mod reader;
 mod tally;
@@ -25,6 +26,7 @@ use api::ClusterId;
 use api::backup::{BackupId, FORMAT};
 use serde::{Deserialize, Serialize};
 
+pub use download::Download;
 pub use reader::{Reader, verify};
 pub use writer::Writer;
 

@@ -2,27 +2,21 @@
 
 mod destination;
 
-use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
-use std::convert::Infallible;
-use std::io::{self, BufReader, BufWriter, Write};
+use std::io::{BufReader, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::pin::pin;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api::auth::audit::time_text;
-use api::backup::{Backup, BackupId, Spool};
-use api::limits::BACKUP_IDLE_MAX;
-use backup::{Summary, Writer};
+use api::backup::{Backup, BackupId};
+use backup::{Download, Summary, Writer};
 use bytes::Bytes;
 use clap::{Args, Subcommand};
-use cli::progress::Progress;
 use client::Client;
-use futures::future::join_all;
 use serde_json::json;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::context::{Connection, Context};
 use crate::error::{CommandError, failed, read_error};
@@ -34,9 +28,6 @@ use crate::signals::interrupt;
 
 /// How long to wait for a cut to be released, and after a signal for the id of the cut to release.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The time between keepalives. It is well below [`api::backup::ABANDONED_AFTER`].
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Take a consistent backup of the whole cluster while it keeps serving requests.
 #[derive(Debug, Args)]
@@ -67,19 +58,6 @@ enum BackupCommand {
         /// Backup file, or `-` for stdin.
         file: PathBuf,
     },
-}
-
-/// Frames for the writer, and a channel for its reply: whether the frames end their spool, and the
-/// total number of rows written.
-type Chunk = (Bytes, oneshot::Sender<(bool, u64)>);
-
-/// The state of downloading the spools of one backup.
-struct Download<'a> {
-    client: &'a Client,
-    id: BackupId,
-    /// The unfinished spools with their offsets. The first is read next.
-    open: RefCell<VecDeque<(Spool, u64)>>,
-    written_at: Cell<Instant>,
 }
 
 pub(super) fn run(context: Context, args: BackupArgs) -> Result<Output, CommandError> {
@@ -134,18 +112,24 @@ async fn fetch(
     to: impl Write + Send + 'static,
     name: &Path,
 ) -> Result<Summary, CommandError> {
-    let download = Download {
-        client: &connection.client,
-        id: backup.manifest.id,
-        open: RefCell::new(backup.spools.iter().map(|spool| (*spool, 0)).collect()),
-        written_at: Cell::new(Instant::now()),
-    };
+    let id = backup.manifest.id;
+    let download =
+        Download::new(&backup.spools, |spool, offset| connection.client.frames(id, spool, offset));
     let (chunks, received) = mpsc::channel(1);
-    let writer = spawn_blocking(move || write(to, &backup, received));
-    tokio::select! {
-        read = download.read(chunks, output::progress(connection.verbosity)) => read?,
-        never = download.keep_alive() => match never {},
-    }
+    let (written, rows) = watch::channel(0);
+    let writer = spawn_blocking(move || write(to, &backup, received, &written));
+    let mut progress = output::progress(connection.verbosity);
+    let copy = async {
+        while let Some(frames) = download.next().await? {
+            if chunks.send(frames).await.is_err() {
+                break;
+            }
+            progress.count(|| format!("saved {} rows", *rows.borrow()));
+        }
+        Ok(())
+    };
+    download.keep_alive_during(copy).await.map_err(read_error)?;
+    drop(chunks);
     writer.await.expect("writing does not panic").map_err(|error| write_error(error, name))
 }
 
@@ -153,54 +137,15 @@ async fn fetch(
 fn write(
     to: impl Write,
     backup: &Backup,
-    mut chunks: mpsc::Receiver<Chunk>,
+    mut chunks: mpsc::Receiver<Bytes>,
+    rows: &watch::Sender<u64>,
 ) -> Result<Summary, backup::Error> {
     let mut file = Writer::begin(BufWriter::new(to), &backup.manifest, backup.extension.as_ref())?;
-    let mut spools = backup.spools.len();
-    while spools > 0 {
-        let cancelled = || backup::Error::Io(io::ErrorKind::Interrupted.into());
-        let (frames, reply) = chunks.blocking_recv().ok_or_else(cancelled)?;
-        let is_last = file.add(frames)?;
-        spools -= usize::from(is_last);
-        let _cancelled = reply.send((is_last, file.rows()));
+    while let Some(frames) = chunks.blocking_recv() {
+        file.add(frames)?;
+        rows.send_replace(file.rows());
     }
     file.finish()
-}
-
-impl Download<'_> {
-    /// Reads the spools in turn, until all are written or the writer has failed.
-    async fn read(
-        &self,
-        to: mpsc::Sender<Chunk>,
-        mut progress: Progress,
-    ) -> Result<(), CommandError> {
-        let next = || self.open.borrow().front().copied();
-        while let Some((spool, offset)) = next() {
-            let frames = self.client.frames(self.id, spool, offset).await.map_err(read_error)?;
-            let (offset, (reply, replied)) = (offset + frames.len() as u64, oneshot::channel());
-            drop(to.send((frames, reply)).await);
-            let Ok((is_last, rows)) = replied.await else { break };
-            self.written_at.set(Instant::now());
-            self.open.borrow_mut().pop_front();
-            self.open.borrow_mut().extend((!is_last).then_some((spool, offset)));
-            progress.count(|| format!("saved {rows} rows"));
-        }
-        Ok(())
-    }
-
-    /// Keeps the backup's slot while its output is slow, by reading past the end of one spool on
-    /// each node. It stops doing so while the output has been stalled for [`BACKUP_IDLE_MAX`].
-    async fn keep_alive(&self) -> Infallible {
-        loop {
-            sleep(KEEPALIVE_INTERVAL).await;
-            if self.written_at.get().elapsed() < BACKUP_IDLE_MAX {
-                let nodes =
-                    BTreeMap::from_iter(self.open.borrow().iter().map(|it| (it.0.node, it.0)));
-                let reads = nodes.into_values().map(|it| self.client.frames(self.id, it, u64::MAX));
-                let _read_reports_errors = timeout(2 * KEEPALIVE_INTERVAL, join_all(reads)).await;
-            }
-        }
-    }
 }
 
 fn verify(context: &Context, file: &Path) -> Result<Output, CommandError> {

@@ -1,0 +1,94 @@
+//! Reads the spools of a cut in turn, and keeps them alive while their consumer is slow.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
+use std::time::Duration;
+
+use api::backup::Spool;
+use api::codec::Reader;
+use api::limits::BACKUP_IDLE_MAX;
+use bytes::Bytes;
+use futures::future::join_all;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+
+/// The time between keepalives. It is well below [`api::backup::ABANDONED_AFTER`].
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The download of one backup's frames. One consumer calls [`Download::next`] from within
+/// [`Download::keep_alive_during`].
+pub struct Download<F> {
+    fetch: F,
+    /// The consumer and the keepalives share this.
+    position: Mutex<Position>,
+}
+
+struct Position {
+    /// The unfinished spools with their offsets. The first is read next.
+    open: VecDeque<(Spool, u64)>,
+    read_at: Instant,
+}
+
+impl<F, R, E> Download<F>
+where
+    F: Fn(Spool, u64) -> R,
+    R: Future<Output = Result<Bytes, E>>,
+{
+    /// Prepares to read `spools`. `fetch` returns the frames of a spool from an offset.
+    pub fn new(spools: &[Spool], fetch: F) -> Self {
+        let open = spools.iter().map(|spool| (*spool, 0)).collect();
+        Self { fetch, position: Mutex::new(Position { open, read_at: Instant::now() }) }
+    }
+
+    /// Returns the next frames for [`Writer::add`](crate::Writer::add), or `None` after the last
+    /// ones. They are empty if their node has not written any more yet. A failed call can be
+    /// repeated.
+    pub async fn next(&self) -> Result<Option<Bytes>, E> {
+        let first = self.position.lock().open.front().copied();
+        let Some((spool, offset)) = first else { return Ok(None) };
+        let frames = (self.fetch)(spool, offset).await?;
+        let mut position = self.position.lock();
+        position.read_at = Instant::now();
+        position.open.pop_front();
+        if !ends_spool(frames.clone()) {
+            position.open.push_back((spool, offset + frames.len() as u64));
+        }
+        Ok(Some(frames))
+    }
+
+    /// Runs `consumer`, and keeps the backup's slot meanwhile. The spools still expire if the
+    /// consumer stalls for [`BACKUP_IDLE_MAX`].
+    pub async fn keep_alive_during<T>(&self, consumer: impl Future<Output = T>) -> T {
+        tokio::select! {
+            biased;
+            result = consumer => result,
+            never = self.keep_alive() => match never {},
+        }
+    }
+
+    /// Keeps reading past the end of the spools.
+    async fn keep_alive(&self) -> Infallible {
+        loop {
+            sleep(KEEPALIVE_INTERVAL).await;
+            let _next_reports_errors =
+                timeout(2 * KEEPALIVE_INTERVAL, join_all(self.keepalives())).await;
+        }
+    }
+
+    /// Returns one read for each node, because a read keeps all spools on its node alive.
+    fn keepalives(&self) -> Vec<R> {
+        let position = self.position.lock();
+        if position.read_at.elapsed() >= BACKUP_IDLE_MAX {
+            return Vec::new();
+        }
+        let by_node = position.open.iter().map(|(spool, _)| (spool.node, *spool));
+        let spools = BTreeMap::from_iter(by_node).into_values();
+        spools.map(|spool| (self.fetch)(spool, u64::MAX)).collect()
+    }
+}
+
+/// Whether the frames include the empty one that ends a spool. The writer rejects damaged frames.
+fn ends_spool(frames: Bytes) -> bool {
+    let mut frames = Reader::new(frames);
+    std::iter::from_fn(|| frames.bytes("frame").ok()).any(|frame| frame.is_empty())
+}
