@@ -4,13 +4,10 @@
 //! * `spool`: each group's leader copies its state to a local file, which the client then fetches.
 //! * `etcd`: streams one ordered collection from a spool, in etcd's file format.
 //! * `restore`: an initial member of a new cluster loads each group's shards, as a move would.
-//! * `first_version`, `shard_times`: where the versions and the TTLs of the new cluster continue.
 
 mod cut;
 mod etcd;
-mod first_version;
 mod restore;
-mod shard_times;
 pub(crate) mod spool;
 
 use std::sync::Arc;

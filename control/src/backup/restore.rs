@@ -29,11 +29,10 @@ use api::wire::peer;
 use api::{
     CollectionId, Content, GroupId, MetaOperation, MoveId, Payload, ShardId, ShardSet, version,
 };
+use backup::{ShardTimes, first_version};
 use state::MetaState;
 use state::data::moves::Stage;
 
-use super::first_version::first_version;
-use super::shard_times::ShardTimes;
 use super::{client, leader, unavailable};
 use crate::Control;
 use crate::sharding::lifecycle;

@@ -8,13 +8,17 @@
 //!
 //! Only one frame is held at a time, so memory use does not grow with the number of rows.
 //!
+//! [`first_version()`] and [`ShardTimes`] say where versions and TTLs continue after a restore.
+//!
 //! # Invariants
 //!
 //! * Y1: writing or reading a file only succeeds if it contains every shard once and completely.
 
 mod download;
 pub mod etcd;
+mod first_version;
 mod reader;
+mod shard_times;
 mod tally;
 #[cfg(test)]
 mod tests;
@@ -27,7 +31,9 @@ use api::backup::{BackupId, FORMAT};
 use serde::{Deserialize, Serialize};
 
 pub use download::Download;
+pub use first_version::first_version;
 pub use reader::{Reader, verify};
+pub use shard_times::ShardTimes;
 pub use writer::Writer;
 
 /// The first bytes of the decompressed stream.

@@ -22,7 +22,7 @@ const LEAD_STEP: u64 = 1 << 46;
 
 /// Returns the sequence of all shards for a restore at `now_ms`. `highest` is the highest version
 /// in the backup, which only an import or a wrong clock can have put above the floor.
-pub(super) fn first_version(highest: u64, taken_ms: u64, now_ms: u64) -> u64 {
+pub fn first_version(highest: u64, taken_ms: u64, now_ms: u64) -> u64 {
     let lead = highest.saturating_add(1).saturating_sub(floor(taken_ms.min(now_ms)));
     floor(now_ms).saturating_add(lead.div_ceil(LEAD_STEP).saturating_mul(LEAD_STEP))
 }

@@ -11,10 +11,10 @@ use api::moves::Part;
 use api::{ShardId, ShardSet};
 
 /// The times in the parts of a backup that were read so far.
-pub(super) struct ShardTimes {
+pub struct ShardTimes {
     taken_ms: u64,
     /// The highest group time. The new groups must reach it, because they take over dedup items.
-    pub(super) latest_ms: u64,
+    pub latest_ms: u64,
     saved: BTreeMap<ShardId, Saved>,
 }
 
@@ -25,7 +25,8 @@ struct Saved {
 }
 
 impl ShardTimes {
-    pub(super) fn new(manifest: &Manifest) -> Self {
+    /// Starts before the first part.
+    pub fn new(manifest: &Manifest) -> Self {
         Self {
             taken_ms: manifest.taken_ms,
             latest_ms: manifest.watermark.time_ms,
@@ -33,7 +34,8 @@ impl ShardTimes {
         }
     }
 
-    pub(super) fn add(&mut self, part: &Part) {
+    /// Records the times in the next part.
+    pub fn add(&mut self, part: &Part) {
         self.latest_ms = self.latest_ms.max(part.time_ms);
         for (shard, _) in part.end.iter().flat_map(|end| &end.sequences) {
             self.saved
@@ -41,17 +43,23 @@ impl ShardTimes {
         }
     }
 
+    /// Returns the time of `shard` when the wall clocks say `now_ms`, or `None` before its last
+    /// part.
+    pub fn time_of(&self, shard: ShardId, now_ms: u64) -> Option<u64> {
+        let age_ms = now_ms.saturating_sub(self.taken_ms);
+        let saved = self.saved.get(&shard)?;
+        // Group time is never behind the clocks. It only seems so in a backup that has the
+        // time of an idle group's last entry, as those of older releases and of a recovery do.
+        let passed_ms = age_ms.max(now_ms.saturating_sub(saved.group_ms));
+        Some(saved.shard_ms.saturating_add(passed_ms))
+    }
+
     /// Returns the times of those `shards` that cannot run on the time of their new group, when
     /// the wall clocks say `now_ms`.
-    pub(super) fn at(&self, now_ms: u64, shards: ShardSet) -> Vec<(ShardId, u64)> {
+    pub fn at(&self, now_ms: u64, shards: ShardSet) -> Vec<(ShardId, u64)> {
         let is_group_ahead = self.latest_ms.saturating_sub(now_ms) > CLOCK_TOLERANCE_MS;
-        let age_ms = now_ms.saturating_sub(self.taken_ms);
         let time_of = |shard| {
-            let saved = self.saved.get(&shard)?;
-            // Group time is never behind the clocks. It only seems so in a backup that has the
-            // time of an idle group's last entry, as those of older releases and of a recovery do.
-            let passed_ms = age_ms.max(now_ms.saturating_sub(saved.group_ms));
-            let time_ms = saved.shard_ms.saturating_add(passed_ms);
+            let time_ms = self.time_of(shard, now_ms)?;
             let differs = is_group_ahead || time_ms.abs_diff(now_ms) > CLOCK_TOLERANCE_MS;
             differs.then_some((shard, time_ms))
         };
