@@ -97,6 +97,20 @@ pub(crate) fn failed(message: &str, hint: &str) -> CommandError {
     CommandError { exit: Exit::Failure, message: message.to_owned(), hint: hint.to_owned() }
 }
 
+/// Adds the hint that the command has changed nothing.
+pub(crate) fn nothing_written(failure: CommandError) -> CommandError {
+    with_state(failure, "nothing was written")
+}
+
+/// Adds a hint about the state in which a failure leaves the target.
+pub(crate) fn with_state(failure: CommandError, state: &str) -> CommandError {
+    let hint = match failure.hint.as_str() {
+        "" => state.to_owned(),
+        hint => format!("{hint}\nhint: {state}"),
+    };
+    CommandError { hint, ..failure }
+}
+
 /// Returns an error that lists each endpoint's failure, or `None` if any endpoint succeeded. The
 /// first failure determines the exit code and the hint.
 pub(crate) fn all_failed<'s>(

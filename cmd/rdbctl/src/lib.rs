@@ -16,6 +16,7 @@
 //! | import and export files | [`records`] |
 
 mod admin;
+mod bulk_load;
 mod commands;
 mod confirm;
 mod connect;
@@ -36,6 +37,7 @@ mod missing;
 mod output;
 pub mod records;
 mod refresh;
+mod row_writer;
 pub mod run;
 mod runtime;
 mod selection;

@@ -79,6 +79,20 @@ pub(crate) async fn interrupt() {
     let _sender_is_static = INTERRUPTED.subscribe().wait_for(|it| *it).await.is_ok();
 }
 
+/// Runs `work`, or fails with `exit` after a signal.
+pub(crate) async fn until_interrupted<T>(
+    exit: Exit,
+    work: impl Future<Output = Result<T, CommandError>>,
+) -> Result<T, CommandError> {
+    tokio::select! {
+        biased;
+        () = interrupt() => {
+            Err(CommandError { exit, ..failed("interrupted", "") })
+        }
+        result = work => result,
+    }
+}
+
 /// Whether a signal was caught.
 pub(crate) fn is_interrupted() -> bool {
     *INTERRUPTED.borrow()

@@ -6,7 +6,6 @@
 
 mod etcd;
 mod source;
-mod writer;
 
 use std::path::PathBuf;
 
@@ -18,14 +17,14 @@ use client::collections::Layout;
 use serde_json::json;
 
 use crate::connect::{self, connect};
-use crate::error::{CommandError, read_error, usage};
+use crate::error::{CommandError, read_error, with_state};
 use crate::exit::Exit;
 use crate::flags::{GlobalFlags, OutputFormat};
 use crate::output::{self, Output};
 use crate::records::{InputFormat, Options};
-use crate::signals::interrupt;
+use crate::row_writer::RowWriter;
+use crate::signals::until_interrupted;
 use source::{Source, Summary};
-use writer::RowWriter;
 
 /// Import rows from JSON, CSV, an etcd snapshot, or an etcd or Consul dump. The input may be
 /// gzip-compressed.
@@ -123,20 +122,6 @@ pub(super) async fn run(global: &GlobalFlags, args: &ImportArgs) -> Result<Outpu
     }))
 }
 
-/// Runs `work`, or fails with `exit` after a signal.
-async fn until_interrupted<T>(
-    exit: Exit,
-    work: impl Future<Output = Result<T, CommandError>>,
-) -> Result<T, CommandError> {
-    tokio::select! {
-        biased;
-        () = interrupt() => {
-            Err(CommandError { exit, ..usage("interrupted".into(), "") })
-        }
-        result = work => result,
-    }
-}
-
 impl ImportRun<'_> {
     async fn run(&mut self, source: Source) -> Result<Summary, CommandError> {
         // An invalid file is reported, and a dry run works, even if there is no cluster.
@@ -222,10 +207,6 @@ impl ImportRun<'_> {
             (0, false) => format!("this run stored 0 rows; {next}"),
             (_, false) => format!("{rows} stored; {next}"),
         };
-        let hint = match failure.hint.as_str() {
-            "" => state,
-            hint => format!("{hint}\nhint: {state}"),
-        };
-        CommandError { hint, ..failure }
+        with_state(failure, &state)
     }
 }

@@ -1,14 +1,12 @@
 //! `rdbctl import --from-etcd`: copies an etcd store with its revisions and leases.
 //!
 //! The source is a running [`server`], a [`snapshot`] or a [`dump`], and is read twice. The first
-//! pass fills an [`inventory`], which validates it. The second sends it to the [`target`] as a bulk
-//! load.
+//! pass fills an [`inventory`], which validates it. The second sends it as a [`BulkLoad`].
 
 mod dump;
 mod inventory;
 mod server;
 mod snapshot;
-mod target;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,20 +20,21 @@ use client::load::Row;
 use serde_json::json;
 
 use super::source::Source;
-use super::{ImportArgs, LayoutFlag, until_interrupted};
+use super::{ImportArgs, LayoutFlag};
+use crate::bulk_load::BulkLoad;
 use crate::connect::connect;
-use crate::error::{CommandError, read_error, usage};
+use crate::error::{CommandError, nothing_written, read_error, usage};
 use crate::exit::Exit;
 use crate::flags::{GlobalFlags, OutputFormat};
 use crate::input::STDIN;
 use crate::output::{self, Output};
 use crate::records::{CsvOptions, InputFormat};
+use crate::signals::until_interrupted;
 use crate::value::duration;
 use dump::Dump;
 use inventory::Inventory;
 use server::Server;
 use snapshot::SnapshotFile;
-use target::Target;
 
 /// The flags of a migration from etcd.
 #[derive(Debug, Args)]
@@ -149,7 +148,7 @@ async fn migrate(
                 Err(_) => None,
             },
             Ok(client) => {
-                Target::new(client, &collection).check().await?;
+                BulkLoad::new(client, &collection, "import").check().await?;
                 Some(client.limits().await.map_err(read_error)?.value_bytes_max)
             }
             Err(failure) => return Err(failure.clone()),
@@ -164,7 +163,8 @@ async fn migrate(
     let validated = Box::pin(until_interrupted(Exit::Interrupted, migration.validate(limit))).await;
     let inventory = validated.map_err(nothing_written)?;
     if !args.dry_run {
-        Box::pin(migration.load(&Target::new(&client?, &collection), &inventory)).await?;
+        Box::pin(migration.load(&BulkLoad::new(&client?, &collection, "import"), &inventory))
+            .await?;
     }
     let Inventory { revision, rows, bytes, ref leases, .. } = inventory;
     let leases = leases.len();
@@ -196,19 +196,6 @@ fn collection(args: &ImportArgs, argument: Option<&Path>) -> Result<String, Comm
     }
 }
 
-fn nothing_written(failure: CommandError) -> CommandError {
-    with_state(failure, "nothing was written")
-}
-
-/// Adds a hint about the state in which a failure leaves the target.
-fn with_state(failure: CommandError, state: &str) -> CommandError {
-    let hint = match failure.hint.as_str() {
-        "" => state.to_owned(),
-        hint => format!("{hint}\nhint: {state}"),
-    };
-    CommandError { hint, ..failure }
-}
-
 impl Migration {
     async fn validate(&mut self, value_bytes_max: usize) -> Result<Inventory, CommandError> {
         let mut inventory = match &self.source {
@@ -226,16 +213,17 @@ impl Migration {
 
     /// Runs the bulk load. A signal does not cancel its first or last step, because their outcomes
     /// decide whether the collection is this command's to remove.
-    async fn load(&mut self, target: &Target<'_>, all: &Inventory) -> Result<(), CommandError> {
+    async fn load(&mut self, target: &BulkLoad<'_>, all: &Inventory) -> Result<(), CommandError> {
         target.begin(all.revision).await?;
         match until_interrupted(Exit::Interrupted, self.copy(target, all)).await {
-            Ok(()) => target.finish(all).await,
+            Ok(()) => target.finish(all.rows, all.leases.len() as u64).await,
             Err(failure) => Err(target.abandon(failure).await),
         }
     }
 
-    async fn copy(&mut self, target: &Target<'_>, all: &Inventory) -> Result<(), CommandError> {
-        target.add_leases(all).await?;
+    async fn copy(&mut self, target: &BulkLoad<'_>, all: &Inventory) -> Result<(), CommandError> {
+        let leases = Vec::from_iter(all.leases.iter().map(|(id, lease)| (*id, lease.ttl)));
+        target.add_leases(&leases).await?;
         let (mut pass, mut stored) = (self.source.pass(), 0);
         while let Some(rows) = pass.next().await? {
             target.add_rows(&rows).await?;

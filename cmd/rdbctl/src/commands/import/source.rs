@@ -19,11 +19,12 @@ use crate::error::{CommandError, usage};
 use crate::exit::Exit;
 use crate::input::STDIN;
 use crate::records::{EtcdHeader, GZIP, InputFormat, Options, Record, Sink};
+use crate::row_writer::WINDOW_ROWS_MAX;
 use crate::runtime::blocking;
 use crate::table::escape_field;
 
 /// A batch ends at this many rows or bytes. Both fit a principal's default share of the queues.
-pub(super) const BATCH_ROWS: usize = 2_048;
+const BATCH_ROWS: usize = WINDOW_ROWS_MAX;
 const BATCH_BYTES: usize = 2 << 20;
 
 /// How much of a pipe is buffered in memory. The rest goes to an anonymous temporary file.

@@ -16,10 +16,12 @@ use futures::future::join_all;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use super::source::BATCH_ROWS;
 use crate::error::{CommandError, RequestKind};
 use crate::records::Record;
 use crate::table::escape_field;
+
+/// The largest window. It fits a principal's default share of the queues.
+pub(crate) const WINDOW_ROWS_MAX: usize = 2_048;
 
 /// The pause after a throttled window. A node accumulates up to one second of a role's rate, so a
 /// shorter pause loses no allowance.
@@ -28,7 +30,7 @@ const THROTTLE_PAUSE: Duration = Duration::from_millis(250);
 /// The maximum number of concurrent HTTP requests.
 const REQUESTS_MAX: usize = 64;
 
-pub(super) struct RowWriter {
+pub(crate) struct RowWriter {
     stream: Stream,
     client: Client,
     requests: Semaphore,
@@ -39,18 +41,18 @@ pub(super) struct RowWriter {
 }
 
 impl RowWriter {
-    pub(super) fn new(stream: &Stream, client: &Client, layout: Option<Layout>) -> Self {
+    pub(crate) fn new(stream: &Stream, client: &Client, layout: Option<Layout>) -> Self {
         Self {
             stream: stream.fail_when_throttled(),
             client: client.clone(),
             requests: Semaphore::new(REQUESTS_MAX),
             layout: layout.map(|layout| (layout, BTreeSet::new())),
-            window: BATCH_ROWS,
+            window: WINDOW_ROWS_MAX,
         }
     }
 
     /// Creates the batch's collections with the requested layout, if there is one.
-    pub(super) async fn create_collections(&mut self, rows: &[Record]) -> Result<(), CommandError> {
+    pub(crate) async fn create_collections(&mut self, rows: &[Record]) -> Result<(), CommandError> {
         let Some((layout, created)) = &mut self.layout else { return Ok(()) };
         for row in rows {
             if !created.contains(&row.collection) {
@@ -73,7 +75,7 @@ impl RowWriter {
 
     /// Stores a batch. After each window, `report` gets the number of leading rows that are done,
     /// and whether the window was throttled.
-    pub(super) async fn put(
+    pub(crate) async fn put(
         &mut self,
         batch: &[Record],
         mut report: impl FnMut(usize, bool),
@@ -103,7 +105,7 @@ impl RowWriter {
                 self.window = accepted.max(1);
                 sleep(THROTTLE_PAUSE).await;
             } else {
-                self.window = (2 * self.window).min(BATCH_ROWS);
+                self.window = (2 * self.window).min(WINDOW_ROWS_MAX);
             }
         }
         Ok(())

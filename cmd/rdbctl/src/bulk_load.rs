@@ -1,13 +1,13 @@
 //! Sends the steps of a bulk load, and removes the load if it cannot be finished.
 
+use std::time::Duration;
+
 use api::Applied;
 use client::collections::Layout;
 use client::load::{ITEMS_MAX, Row};
-use client::{Client, Error};
+use client::{Client, Error, LeaseId};
 
-use super::inventory::Inventory;
-use super::{nothing_written, with_state};
-use crate::error::{CommandError, read_error};
+use crate::error::{CommandError, nothing_written, read_error, with_state};
 use crate::exit::Exit;
 use crate::table::escape_field;
 
@@ -16,18 +16,20 @@ use crate::table::escape_field;
 const STEP_BYTES: usize = 512 << 10;
 
 /// The collection that is loaded.
-pub(super) struct Target<'t> {
+pub(crate) struct BulkLoad<'t> {
     client: &'t Client,
     name: &'t str,
+    /// What messages call the load, such as `import`.
+    noun: &'static str,
 }
 
-impl<'t> Target<'t> {
-    pub(super) fn new(client: &'t Client, name: &'t str) -> Self {
-        Self { client, name }
+impl<'t> BulkLoad<'t> {
+    pub(crate) fn new(client: &'t Client, name: &'t str, noun: &'static str) -> Self {
+        Self { client, name, noun }
     }
 
     /// Fails before the source is read if the collection is evidently unusable.
-    pub(super) async fn check(&self) -> Result<(), CommandError> {
+    pub(crate) async fn check(&self) -> Result<(), CommandError> {
         let code = match self.client.collection(self.name).await {
             Ok(it) if it.layout != Layout::Ordered => "needs_ordered",
             Ok(it) if it.rows > 0 => "not_empty",
@@ -38,23 +40,25 @@ impl<'t> Target<'t> {
         self.conflict(code).map_or(Ok(()), Err)
     }
 
-    pub(super) async fn begin(&self, revision: u64) -> Result<(), CommandError> {
+    pub(crate) async fn begin(&self, revision: u64) -> Result<(), CommandError> {
         let Err(error) = self.client.begin_load(self.name, revision).await else { return Ok(()) };
         Err(match error.applied() {
             Applied::No => nothing_written(self.failure(error)),
-            _ => with_state(read_error(error), "the load may have begun; run the import again"),
+            _ => with_state(read_error(error), "the load may have begun; run the command again"),
         })
     }
 
-    pub(super) async fn add_leases(&self, all: &Inventory) -> Result<(), CommandError> {
-        let leases = Vec::from_iter(all.leases.iter().map(|(id, lease)| (*id, lease.ttl)));
+    pub(crate) async fn add_leases(
+        &self,
+        leases: &[(LeaseId, Duration)],
+    ) -> Result<(), CommandError> {
         for step in leases.chunks(ITEMS_MAX) {
             self.client.load_leases(self.name, step).await.map_err(read_error)?;
         }
         Ok(())
     }
 
-    pub(super) async fn add_rows(&self, mut rows: &[Row]) -> Result<(), CommandError> {
+    pub(crate) async fn add_rows(&self, mut rows: &[Row]) -> Result<(), CommandError> {
         while !rows.is_empty() {
             let (step, rest) = rows.split_at(step_length(rows));
             self.client.load_rows(self.name, step).await.map_err(read_error)?;
@@ -63,8 +67,8 @@ impl<'t> Target<'t> {
         Ok(())
     }
 
-    pub(super) async fn finish(&self, all: &Inventory) -> Result<(), CommandError> {
-        match self.client.finish_load(self.name, all.rows, all.leases.len() as u64).await {
+    pub(crate) async fn finish(&self, rows: u64, leases: u64) -> Result<(), CommandError> {
+        match self.client.finish_load(self.name, rows, leases).await {
             Ok(()) => Ok(()),
             Err(error) if error.applied() == Applied::No => {
                 Err(self.abandon(read_error(error)).await)
@@ -72,8 +76,8 @@ impl<'t> Target<'t> {
             // The collection may be serving clients already, so it must stay.
             Err(error) => {
                 let state = format!(
-                    "the import is complete if `rdbctl count {}` succeeds; otherwise {}, and run \
-                     the import again",
+                    "the load is complete if `rdbctl count {}` succeeds; otherwise {}, and run \
+                     the command again",
                     escape_field(self.name),
                     self.how_to_drop(),
                 );
@@ -83,31 +87,32 @@ impl<'t> Target<'t> {
     }
 
     /// Drops the collection, unless the failure shows that it no longer holds this load.
-    pub(super) async fn abandon(&self, failure: CommandError) -> CommandError {
+    pub(crate) async fn abandon(&self, failure: CommandError) -> CommandError {
         // Only a load answers a read with `loading`. A cluster that cannot answer keeps the load.
         let read = self.client.entry(self.name, "-").await;
         let is_loading = read.as_ref().is_err_and(|error| error.code() == Some("loading"));
         if is_loading && self.client.drop_collection(self.name).await.is_ok() {
-            return with_state(failure, "the unfinished import was removed");
+            return with_state(failure, &format!("the unfinished {} was removed", self.noun));
         }
         let state = match read {
             Ok(_) => "another client has dropped the collection".to_owned(),
-            Err(_) => format!("the unfinished import may remain; {}", self.how_to_drop()),
+            Err(_) => format!("the unfinished {} may remain; {}", self.noun, self.how_to_drop()),
         };
         with_state(failure, &state)
     }
 
-    fn failure(&self, error: Error) -> CommandError {
+    /// Converts the error of a request for the collection.
+    pub(crate) fn failure(&self, error: Error) -> CommandError {
         error.code().and_then(|code| self.conflict(code)).unwrap_or_else(|| read_error(error))
     }
 
     /// Explains an error code that says why the collection cannot be loaded.
     fn conflict(&self, code: &str) -> Option<CommandError> {
-        let other = "name another collection after the source, or";
+        let other = "name another collection with --into, or";
         let (problem, first) = match code {
             "needs_ordered" | "layout_mismatch" => ("is hashed, and cannot keep revisions", other),
             "not_empty" => ("has been written, and revisions can be kept only in a new one", other),
-            "loading" => ("has an unfinished import", "if that import is no longer running,"),
+            "loading" => ("has an unfinished import or restore", "if that is no longer running,"),
             _ => return None,
         };
         Some(CommandError {
