@@ -3,5 +3,6 @@
 pub mod backup;
 pub mod cluster;
 pub mod health;
+pub mod schedule;
 pub mod snapshot;
 pub mod status;

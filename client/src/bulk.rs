@@ -9,6 +9,7 @@
 
 pub use api::backup::{Backup, BackupId, Cut, Extension, Spool};
 use api::limits::RANGE_ROWS_MAX;
+pub use api::schedule::{Backups, NodeBackups, StoredBackup};
 use bytes::Bytes;
 use reqwest::Method;
 
@@ -48,6 +49,17 @@ impl Client {
         let linearizable = Self { stale: false, ..self.clone() };
         let Entries { rows, cursor, .. } = linearizable.entries(collection, range, None).await?;
         Ok(Pairs { rows: rows.into_iter().map(|row| (row.key, row.value)).collect(), cursor })
+    }
+
+    /// Returns the state of the backups that the nodes take by themselves.
+    ///
+    /// It covers the nodes that one endpoint reaches, and needs no majority.
+    ///
+    /// # Errors
+    ///
+    /// Fails without the `monitor` permission, and at a node of release 0.3.0 or earlier.
+    pub async fn backups(&self) -> Result<Backups, Error> {
+        self.manage(RestRequest::new("backups", Method::GET, &["backups"])).await
     }
 
     /// Starts a backup of the cluster as it is at one instant during this call.

@@ -15,7 +15,7 @@ use serde::Serialize;
 
 pub use problem::{
     ADD_A_GROUP, ClusterProblem, LAG_ENTRIES_MAX, RECENT_ELECTIONS_MAX, SEE_MOVES,
-    UNAPPLIED_ENTRIES_MAX, problems,
+    UNAPPLIED_ENTRIES_MAX, backup_problems, problems,
 };
 pub use report::{Endpoint, EndpointResponse, GroupHealth, NodeHealth, ReplicaHealth, Report};
 

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::Overview;
 use crate::quota::QuotaUsage;
+use crate::schedule::NodeBackups;
 
 /// One node's view of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,6 +93,9 @@ pub struct Diagnostics {
     /// The cluster id of each node of another cluster that this node is in contact with, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub foreign_nodes: BTreeMap<String, String>,
+    /// The node's scheduled backups, if it has `backup.to`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backups: Option<NodeBackups>,
 }
 
 /// The period that [`Diagnostics::recent_elections`] covers.

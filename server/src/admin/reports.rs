@@ -1,4 +1,5 @@
-//! Serves `/v1/health`, `/v1/statuses` and `/v1/stats`, which combine the reports of all nodes.
+//! Serves `/v1/health`, `/v1/statuses`, `/v1/stats` and `GET /v1/backups`, which combine the
+//! reports of all nodes.
 //!
 //! Nodes send each other their reports as JSON, so a later release may add fields. A node that
 //! gives no report is left to what the others know about it.
@@ -6,6 +7,7 @@
 use std::sync::Arc;
 
 use api::health::{self, ClusterProblem, EndpointResponse, Notice, Report};
+use api::schedule::Backups;
 use api::service::{PeerReport, Reporter, Topic};
 use serde::Serialize;
 
@@ -73,6 +75,15 @@ pub(crate) async fn statuses(request: Request<'_>) -> Result<Reply, HttpError> {
 /// Handles `GET /v1/stats`.
 pub(crate) async fn stats(request: Request<'_>) -> Result<Reply, HttpError> {
     combine(request, Topic::Stats, stats::ClusterStats::of).await
+}
+
+/// Handles `GET /v1/backups`.
+pub(crate) async fn backups(request: Request<'_>) -> Result<Reply, HttpError> {
+    combine(request, Topic::Status, |state, peers| {
+        let statuses = Statuses::of(state, peers).statuses;
+        Backups::of(statuses.into_iter().filter_map(|status| status.diagnostics.backups))
+    })
+    .await
 }
 
 /// Combines the reports on `topic`. That contacts other nodes, and so takes a permit.

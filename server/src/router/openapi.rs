@@ -74,6 +74,7 @@ fn responses(schemas: &mut SchemaGenerator) {
     schemas.subschema_for::<admin::status::Limits>();
     schemas.subschema_for::<api::snapshot::SnapshotRequested>();
     schemas.subschema_for::<api::backup::Backup>();
+    schemas.subschema_for::<api::schedule::Backups>();
     schemas.subschema_for::<api::cluster::Plan>();
     schemas.subschema_for::<api::cluster::Map>();
     schemas.subschema_for::<api::cluster::Moves>();

@@ -144,7 +144,7 @@ fn cluster() -> ApiRouter {
         .route("/v1/map", get(Monitor, cluster::map))
         .route("/v1/moves", get(Monitor, cluster::moves))
         // A backup has every row, and the hashes of all tokens.
-        .route("/v1/backups", post(KnownAdmin, backups::cut))
+        .route("/v1/backups", get(Monitor, reports::backups).post(KnownAdmin, backups::cut))
         .route(
             "/v1/backups/{id}",
             get(KnownAdmin, backups::read).delete(KnownAdmin, backups::release),

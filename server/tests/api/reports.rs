@@ -64,6 +64,22 @@ async fn health_merges_the_peers_and_does_not_blame_one_that_gives_no_report() {
 }
 
 #[tokio::test]
+async fn a_failing_backup_on_a_peer_is_a_problem_but_leaves_the_peer_ready() {
+    let [one, two] = two_of_three().await;
+    assert_eq!(one.get("/v1/backups").await.json(), json!({"overdue": false, "nodes": []}));
+    let failing = json!({"name": "n2", "to": "/backups", "every_ms": 5000, "running": false,
+        "overdue": true, "kept": 0, "failures": 2, "error": "the disk is full", "last": null});
+    two.fake.diagnostics.lock().backups = serde_json::from_value(failing.clone()).unwrap();
+    assert_eq!(one.get("/v1/backups").await.json(), json!({"overdue": true, "nodes": [failing]}));
+    let expected = json!([
+        "the backup to /backups is overdue: none is known",
+        "scheduled backup on n2: the disk is full"
+    ]);
+    assert_eq!(column(&one.get("/v1/health").await.json()["problems"], "what"), expected);
+    assert_eq!(two.get("/readyz").await.status, 200);
+}
+
+#[tokio::test]
 async fn statuses_come_from_every_node_that_reports_and_name_its_release() {
     let [one, _two] = two_of_three().await;
     let release = env!("CARGO_PKG_VERSION");

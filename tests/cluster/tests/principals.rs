@@ -60,7 +60,8 @@ async fn each_principal_is_let_in_where_the_table_says() {
     let (operator, node) = (cluster.operator(), &cluster.node(0).client);
     let admin = operator.enable_auth(false, None).await.unwrap().token;
     for (_, request) in rows() {
-        let is_secret = request.contains("/v1/auth/") || request.contains("/v1/backups");
+        let reads_backup = request.contains("/v1/backups") && request != "GET /v1/backups";
+        let is_secret = request.contains("/v1/auth/") || reads_backup;
         let expected = if is_secret { '1' } else { '+' };
         assert_eq!(outcome(node, request).await, expected, "before it is closed: {request}");
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::plaintext::Plaintext;
 use super::report::Report;
+use crate::schedule::Backups;
 use crate::status::Diagnostics;
 
 impl Report {
@@ -12,6 +13,7 @@ impl Report {
         let mut plaintext = Plaintext::default();
         let mut short_histories = BTreeSet::new();
         let mut low_space_histories = BTreeSet::new();
+        let mut backups = Vec::new();
         for (endpoint, mut diagnostics) in self.endpoints.iter().zip(diagnostics) {
             if endpoint.removed || endpoint.cluster_id != self.cluster_id {
                 continue;
@@ -41,7 +43,9 @@ impl Report {
             }
             short_histories.append(&mut diagnostics.short_histories);
             low_space_histories.append(&mut diagnostics.low_space_histories);
+            backups.extend(diagnostics.backups);
         }
+        self.backups = Backups::of(backups);
         self.auth_warnings.extend(plaintext.warning());
         self.history_warnings = Vec::from_iter(short_histories.iter().map(|name| {
             format!(

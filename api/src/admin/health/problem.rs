@@ -6,8 +6,10 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::report::{GroupHealth, NodeHealth, ReplicaHealth, Report};
+use crate::auth::audit::time_text;
 use crate::cluster::{GroupState, NodeState, Role, Warning, WarningCode};
 use crate::majority;
+use crate::schedule::Backups;
 use crate::size::approximate;
 use crate::status::ELECTIONS_WINDOW;
 
@@ -67,8 +69,41 @@ pub fn problems(report: &Report) -> Vec<ClusterProblem> {
         problems.extend(frequent_elections(group));
         lag(group, &mut problems);
     }
+    problems.extend(backup_problems(&report.backups));
     clocks(report, &mut problems);
     endpoints(report, &mut problems);
+    problems
+}
+
+/// Returns the destinations that are overdue, and the attempts that failed.
+pub fn backup_problems(backups: &Backups) -> Vec<ClusterProblem> {
+    let mut problems = Vec::new();
+    for node in backups.destinations().into_iter().filter(|node| node.overdue) {
+        let newest = match &node.last {
+            Some(last) => format!("the newest is from {}", time_text(last.taken_ms)),
+            None => "none is known".to_owned(),
+        };
+        let hint = match backups.nodes.iter().find(|node| node.running && node.error.is_none()) {
+            Some(slow) => format!(
+                "{} is still taking one; check the speed of its destination, or raise backup.every",
+                slow.name
+            ),
+            None => "fix the other problems; a backup needs its destination, and a majority in \
+                     every group"
+                .to_owned(),
+        };
+        let what = format!("the backup to {} is overdue: {newest}", node.to);
+        problems.push(ClusterProblem::new(what, hint));
+    }
+    for node in &backups.nodes {
+        if let Some(error) = &node.error {
+            problems.push(ClusterProblem::new(
+                format!("scheduled backup on {}: {error}", node.name),
+                "check the destination and the node's [backup] settings; the node tries again by \
+                 itself",
+            ));
+        }
+    }
     problems
 }
 

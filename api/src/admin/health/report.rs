@@ -13,6 +13,7 @@ use crate::cluster::{
     self, GroupState, NodeState, Overview, Role, Settings, Step, Transfer, Warning,
 };
 use crate::quota::QuotaUsage;
+use crate::schedule::Backups;
 use crate::status::{
     Diagnostics, GroupStatus, PeerLatency, ReplicaState, ReplicaStatus, SnapshotStatus, Status,
     StorageStatus,
@@ -65,6 +66,9 @@ pub struct Report {
     /// The cluster id of each node of another cluster that a node is in contact with, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub foreign_nodes: BTreeMap<String, String>,
+    /// The state of scheduled backups, if a reachable node takes them.
+    #[serde(skip_serializing_if = "Backups::is_empty")]
+    pub backups: Backups,
 }
 
 /// An endpoint that was queried.
@@ -208,6 +212,7 @@ impl Report {
             quotas: BTreeMap::new(),
             hashed_etcd_stores: BTreeSet::new(),
             foreign_nodes: BTreeMap::new(),
+            backups: Backups::default(),
         }
     }
 

@@ -107,6 +107,13 @@ metrics! {
     QUOTA_EXCEEDED: Gauge "rdb_collection_quota_exceeded" ["collection"],
         "1 while the collection rejects writes because of its quota.";
 
+    BACKUP_LAST_SUCCESS: Gauge "rdb_backup_last_success_timestamp_seconds" [],
+        "When the newest scheduled backup in the node's destination was taken, or 0.";
+    BACKUP_PERIOD: Gauge "rdb_backup_period_seconds" [],
+        "The time between scheduled backups, or 0 if the node takes none.";
+    BACKUP_FAILURES: Counter "rdb_backup_failures_total" [],
+        "Failed attempts to take a scheduled backup or to delete old ones.";
+
     AUTH_ENABLED: Gauge "rdb_auth_enabled" [],
         "1 if auth is enabled, else 0.";
     AUTH_OPEN: Gauge "rdb_auth_open" [],

@@ -26,6 +26,7 @@ pub(super) fn write(state: &ServerState, format: Format) -> String {
     page.family(&metric::LOW_SPACE_HISTORIES).sample(&[], diagnostics.low_space_histories.len());
     page.family(&metric::SHORT_HISTORIES).sample(&[], diagnostics.short_histories.len());
     of_quotas(&mut page, &diagnostics);
+    of_backups(&mut page, &diagnostics);
     of_auth(&mut page, state);
     of_connections(&mut page, &state.counters);
     of_certificates(&mut page, state);
@@ -57,6 +58,14 @@ fn of_quotas(page: &mut Exposition, diagnostics: &Diagnostics) {
     write(&metric::QUOTA, |usage| usage.max_bytes);
     write(&metric::QUOTA_USED, |usage| usage.used_bytes);
     write(&metric::QUOTA_EXCEEDED, |usage| usage.exceeded.into());
+}
+
+fn of_backups(page: &mut Exposition, diagnostics: &Diagnostics) {
+    let backups = diagnostics.backups.clone().unwrap_or_default();
+    let taken_ms = backups.last.map_or(0, |last| last.taken_ms);
+    page.family(&metric::BACKUP_LAST_SUCCESS).sample(&[], taken_ms as f64 / 1e3);
+    page.family(&metric::BACKUP_PERIOD).sample(&[], backups.every_ms as f64 / 1e3);
+    page.family(&metric::BACKUP_FAILURES).sample(&[], backups.failures);
 }
 
 fn of_requests(page: &mut Exposition, state: &ServerState, metrics: &Metrics) {
