@@ -8,6 +8,7 @@
 
 mod auth;
 mod backup;
+mod backups;
 mod bench;
 mod cluster;
 mod collections;
@@ -119,6 +120,8 @@ enum Command {
     InspectKey(inspect_key::InspectKeyArgs),
     Bench(bench::BenchArgs),
     Backup(backup::BackupArgs),
+    #[command(subcommand)]
+    Backups(backups::BackupsCommand),
     Export(export::ExportArgs),
     Import(import::ImportArgs),
     #[command(subcommand)]
@@ -167,6 +170,7 @@ impl Cli {
             }
             Command::Bench(args) => block_on(bench::run(&context.connect()?, &args)),
             Command::Backup(args) => backup::run(context, args),
+            Command::Backups(command) => backups::run(context, &command),
             Command::Export(args) => block_on(export::run(&context.connect()?, &args)),
             Command::Import(args) => block_on(import::run(&context.discover().global, &args)),
             Command::Auth(command) => block_on(auth::run(&context.connect()?, &command)),

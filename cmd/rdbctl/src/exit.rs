@@ -14,7 +14,7 @@ pub const CODES: [(Exit, &str); 12] = [
     (Exit::Denied, "no valid token or certificate, or permission denied"),
     (Exit::Unknown, "outcome unknown: a write may have been applied, or a change is in progress"),
     (Exit::Limit, "limit exceeded; the request was not applied"),
-    (Exit::Unhealthy, "unhealthy (health, status --check, bench)"),
+    (Exit::Unhealthy, "unhealthy (health, status --check, backups status, bench)"),
     (Exit::Interrupted, "interrupted"),
 ];
 

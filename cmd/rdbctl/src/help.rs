@@ -9,7 +9,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
     ("List and watch rows", &["scan", "list", "find", "count", "watch"]),
     ("Coordinate processes", &["lease", "lock", "locks", "elect"]),
     ("Manage collections and access", &["collections", "auth"]),
-    ("Back up and migrate", &["backup", "export", "import"]),
+    ("Back up and migrate", &["backup", "backups", "export", "import"]),
     ("Inspect the cluster", &["status", "health", "wait", "map", "moves", "inspect-key", "bench"]),
     ("Change the cluster", &["node", "group", "shard", "leaders", "cluster", "snapshot"]),
     ("Set up rdbctl", &["config", "completion", "man", "version"]),

@@ -5,7 +5,7 @@
 
 pub(super) mod list;
 pub(super) mod report;
-mod screen;
+pub(super) mod screen;
 #[cfg(test)]
 mod tests;
 

@@ -43,6 +43,7 @@ const COMMANDS: [&str; 40] = [
     "inspect-key",
     "bench",
     "backup",
+    "backups",
     "export",
     "import",
     "auth",

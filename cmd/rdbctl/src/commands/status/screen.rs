@@ -5,7 +5,9 @@
 
 use std::collections::BTreeSet;
 
+use api::auth::audit::time_text;
 use api::health::{ClusterProblem, GroupHealth, NodeHealth, Notice, Report, notices, summary};
+use client::bulk::NodeBackups;
 use client::cluster::{GroupState, Step, Transfer};
 use client::status::PeerLatency;
 use serde::Serialize;
@@ -56,6 +58,7 @@ fn screen(report: &Report, problems: &[ClusterProblem]) -> String {
         let moving = if report.transfers.is_empty() { "" } else { "shards are moving; " };
         text += &format!("{moving}{}\n", escape_field(&left));
     }
+    text.extend(report.backups.destinations().into_iter().map(backup_line));
     if !report.nodes.is_empty() {
         text += &format!("\n{}", node_table(report).aligned());
     }
@@ -73,7 +76,7 @@ fn screen(report: &Report, problems: &[ClusterProblem]) -> String {
 }
 
 /// Lists the problems. Each group may report the same thing, so those with one hint share it.
-fn problem_list(problems: &[ClusterProblem]) -> String {
+pub(crate) fn problem_list(problems: &[ClusterProblem]) -> String {
     let mut text = String::new();
     let mut hints = BTreeSet::new();
     for first in problems.iter().filter(|problem| hints.insert(problem.hint.clone())) {
@@ -94,6 +97,14 @@ fn cluster_line(report: &Report) -> String {
     let shards: usize = report.groups.iter().map(|group| group.shards).sum();
     let (nodes, groups) = (report.nodes.len(), report.groups.len());
     format!("cluster {id}: {nodes} nodes, {groups} groups, {shards} shards")
+}
+
+fn backup_line(node: &NodeBackups) -> String {
+    let newest = node.last.as_ref().map_or("none".to_owned(), |last| {
+        let size = shown(last.file_bytes, OutputFormat::Table);
+        format!("{}, {} rows, {size}", time_text(last.taken_ms), last.rows)
+    });
+    format!("newest backup in {}: {newest}\n", escape_field(&node.to))
 }
 
 fn node_table(report: &Report) -> Table {
@@ -277,6 +288,10 @@ fn plain(report: &Report, problems: &[ClusterProblem]) -> String {
     for Transfer { from, to, shards, stage, .. } in &report.transfers {
         let (from, to) = (from.to_string(), to.to_string());
         lines.push(vec!["move".to_owned(), from, to, shards.to_string(), stage.to_string()]);
+    }
+    for NodeBackups { to, last, .. } in report.backups.destinations() {
+        let taken = or_dash(last.as_ref().map(|last| time_text(last.taken_ms)));
+        lines.push(vec!["backup".to_owned(), to.clone(), taken]);
     }
     for Notice { code, message } in notices(report) {
         lines.push(vec!["warning".to_owned(), code, message]);

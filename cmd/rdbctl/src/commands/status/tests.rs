@@ -547,6 +547,21 @@ fn a_short_history_is_one_warning_and_no_problem() {
 }
 
 #[test]
+fn a_shared_destination_gets_one_line_with_its_newest_backup() {
+    let seen = NAMES.map(|me| {
+        let mut diagnostics = Diagnostics::default();
+        let backups = diagnostics.backups.insert(Default::default());
+        backups.name = me.to_owned();
+        backups.to = "s3://bucket".to_owned();
+        backups.last.insert(Default::default()).taken_ms = if me == "b" { 9_000 } else { 1_000 };
+        (knowing(me, &overview()), diagnostics)
+    });
+    let table = render(&report::diagnosed(seen.into()), &[], OutputFormat::Table);
+    assert_eq!(table.matches("newest backup").count(), 1, "{table}");
+    assert!(table.contains("in s3://bucket: 1970-01-01T00:00:09.000Z, 0 rows"), "{table}");
+}
+
+#[test]
 fn plaintext_is_one_warning_and_no_problem() {
     let mut diagnostics = Diagnostics::default();
     diagnostics.etcd_plaintext_ports.insert(2379);
