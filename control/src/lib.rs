@@ -13,7 +13,7 @@
 //! * `reconciler` applies the meta group's decisions about shards and collections in each group.
 //! * `maintenance` expires rows and leases, and trims history.
 //! * `bootstrap` writes a new cluster's first state.
-//! * `backup` copies the whole cluster as of one instant, and restores such a copy.
+//! * `backup` copies the whole cluster as of one instant, also on a schedule, and restores a copy.
 //! * `auth` keeps this node's copy of the roles and tokens fresh.
 //!
 //! [`recovery`] runs without a node. It builds a backup from the surviving data directories of a
@@ -41,11 +41,16 @@ use api::service::Reporter;
 use raft::{Node, Router};
 
 use crate::auth::AuthState;
+use crate::backup::schedule::Scheduler;
+use crate::backup::schedule::turn::Ticket;
 use crate::backup::spool::Spools;
 use crate::coordination::count::RecentCounts;
 use crate::coordination::renewals::Renewals;
 use crate::maintenance::HistoryWarnings;
 use crate::watch::Feeds;
+
+pub use crate::backup::schedule::periods::Periods;
+pub use crate::backup::schedule::{Connect, Schedule};
 
 /// A node with its control plane.
 pub struct Control {
@@ -53,6 +58,8 @@ pub struct Control {
     router: Arc<Router>,
     auth: AuthState,
     spools: Arc<Spools>,
+    scheduler: OnceLock<Scheduler>,
+    ticket: Arc<Ticket>,
     feeds: Arc<Feeds>,
     counts: RecentCounts,
     renewals: Renewals,
@@ -73,6 +80,8 @@ impl Control {
             router,
             auth,
             spools,
+            scheduler: OnceLock::new(),
+            ticket: Arc::default(),
             feeds,
             counts,
             renewals,

@@ -115,6 +115,7 @@ impl Monitor for Control {
         diagnostics.short_histories = self.history_warnings.short.names();
         diagnostics.low_space_histories = self.history_warnings.low_space.names();
         diagnostics.quotas = quotas::usages(&self.router);
+        diagnostics.backups = self.scheduler.get().map(|scheduler| scheduler.status(&self.node));
         diagnostics
     }
 

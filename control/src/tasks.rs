@@ -35,8 +35,9 @@ const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 impl Control {
     /// Starts the node and its control plane. They run until [`raft::Node::stop`].
     pub fn start(self: &Arc<Self>) {
-        let backup = BackupServer::new(BackupService(Arc::clone(&self.spools)))
-            .max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let backup =
+            BackupService { spools: Arc::clone(&self.spools), ticket: Arc::clone(&self.ticket) };
+        let backup = BackupServer::new(backup).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let sharding = ShardingServer::new(ShardingService(Arc::clone(&self.node)));
         let (node, reporter) = (Arc::clone(&self.node), Arc::clone(&self.reporter));
         let monitoring = MonitoringServer::new(MonitoringService { node, reporter });

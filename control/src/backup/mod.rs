@@ -2,12 +2,14 @@
 //!
 //! * `cut`: any node coordinates the groups to capture their states at one instant.
 //! * `spool`: each group's leader copies its state to a local file, which the client then fetches.
+//! * `schedule`: a node takes backups by itself, and stores them in a destination.
 //! * `etcd`: streams one ordered collection from a spool, in etcd's file format.
 //! * `restore`: an initial member of a new cluster loads each group's shards, as a move would.
 
 mod cut;
 mod etcd;
 mod restore;
+pub(crate) mod schedule;
 pub(crate) mod spool;
 
 use std::sync::Arc;
@@ -24,6 +26,7 @@ use api::wire::peer::backup_client::BackupClient;
 use api::wire::peer::backup_server::Backup;
 use api::{GroupId, NodeId};
 
+use self::schedule::turn::Ticket;
 use self::spool::Spools;
 use raft::group::view::Cluster;
 use raft::transport::peers::{MESSAGE_BYTES_MAX, Peer};
@@ -37,7 +40,10 @@ const NEEDS_FORMAT_2: &str = "the cluster has used ordered collections, history 
                               backup with a newer rdbctl or client library";
 
 /// Serves the backup and restore requests of other nodes.
-pub(crate) struct BackupService(pub(crate) Arc<Spools>);
+pub(crate) struct BackupService {
+    pub(crate) spools: Arc<Spools>,
+    pub(crate) ticket: Arc<Ticket>,
+}
 
 #[tonic::async_trait]
 impl Backup for BackupService {
@@ -45,8 +51,8 @@ impl Backup for BackupService {
         &self,
         request: Request<peer::CutRequest>,
     ) -> Result<Response<peer::Blank>, Status> {
-        let group = self.0.node.groups.group(&request, |message| message.route.as_ref())?;
-        spool::take_step(&self.0, group, request.into_inner()).await?;
+        let group = self.spools.node.groups.group(&request, |message| message.route.as_ref())?;
+        spool::take_step(&self.spools, group, request.into_inner()).await?;
         Ok(Response::new(peer::Blank {}))
     }
 
@@ -54,24 +60,26 @@ impl Backup for BackupService {
         &self,
         request: Request<peer::ExportRequest>,
     ) -> Result<Response<peer::Exported>, Status> {
-        let group = self.0.node.groups.group(&request, |message| message.route.as_ref())?;
-        spool::etcd::start(&self.0, &group, request.get_ref()).await.map(Response::new)
+        let group = self.spools.node.groups.group(&request, |message| message.route.as_ref())?;
+        spool::etcd::start(&self.spools, &group, request.get_ref()).await.map(Response::new)
     }
 
     async fn fetch(
         &self,
         request: Request<peer::FetchRequest>,
     ) -> Result<Response<peer::Frames>, Status> {
-        self.0.node.groups.group(&request, |message| message.route.as_ref())?;
-        Ok(Response::new(peer::Frames { frames: spool::read(&self.0, request.get_ref()).await? }))
+        self.spools.node.groups.group(&request, |message| message.route.as_ref())?;
+        Ok(Response::new(peer::Frames {
+            frames: spool::read(&self.spools, request.get_ref()).await?,
+        }))
     }
 
     async fn release(
         &self,
         request: Request<peer::ReleaseRequest>,
     ) -> Result<Response<peer::Blank>, Status> {
-        self.0.node.groups.group(&request, |message| message.route.as_ref())?;
-        spool::release(&self.0, spool::id(&request.get_ref().id)?);
+        self.spools.node.groups.group(&request, |message| message.route.as_ref())?;
+        spool::release(&self.spools, spool::id(&request.get_ref().id)?);
         Ok(Response::new(peer::Blank {}))
     }
 
@@ -79,8 +87,16 @@ impl Backup for BackupService {
         &self,
         request: Request<peer::RestoreRequest>,
     ) -> Result<Response<peer::Restored>, Status> {
-        let group = self.0.node.groups.group(&request, |message| message.route.as_ref())?;
-        restore::take_step(&self.0.node, &group, request.into_inner()).await.map(Response::new)
+        let group = self.spools.node.groups.group(&request, |message| message.route.as_ref())?;
+        restore::take_step(&self.spools.node, &group, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn ticket(
+        &self,
+        request: Request<peer::Route>,
+    ) -> Result<Response<peer::TicketResponse>, Status> {
+        self.spools.node.groups.group(&request, |route| Some(route))?;
+        Ok(Response::new(peer::TicketResponse { number: self.ticket.number() }))
     }
 }
 

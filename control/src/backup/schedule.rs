@@ -1,0 +1,267 @@
+//! Takes one backup in each period, and then deletes the expired ones.
+//!
+//! The destination is the only state. If it lacks a backup of the current [period](periods), the
+//! node waits for its [`turn`], looks again, and [`upload`]s one. Nodes that share a destination
+//! thus take one backup between them, and each node with its own directory fills that.
+//!
+//! All times come from the cluster's clock, which also dates the backups, so that a minority of
+//! wrong clocks changes nothing.
+
+pub(crate) mod periods;
+pub(crate) mod turn;
+mod upload;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use api::GroupId;
+use api::schedule::{NodeBackups, StoredBackup};
+use api::service::{Check, RequestError};
+use archive::{Destination, Recipient, Retention, STALL_TIMEOUT, StoreOptions, Stored};
+use raft::Node;
+use raft::group::view::Cluster;
+
+use self::periods::{Periods, millis};
+use crate::Control;
+
+/// The delay after the first failure. It doubles, up to one period.
+const RETRY_DELAY_MIN: Duration = Duration::from_secs(10);
+
+/// How often a waiting node reads the clock, which may jump, and its own readiness.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long a stopping node waits for its backup to finish or to clean up.
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Opens a destination. It may block, and runs for each attempt, so that credentials can change.
+pub type Connect = Arc<dyn Fn() -> Result<Arc<dyn Destination>, archive::Error> + Send + Sync>;
+
+/// When a node takes backups, and where it keeps them.
+pub struct Schedule {
+    /// The destination's name in reports.
+    pub to: String,
+    /// Opens the destination.
+    pub connect: Connect,
+    /// When backups are due.
+    pub periods: Periods,
+    /// Which backups are kept.
+    pub retention: Retention,
+    /// The keys to encrypt to. Without any, backups are not encrypted.
+    pub recipients: Vec<Recipient>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum ScheduleError {
+    #[error("cannot read the cluster's data: {0}")]
+    Cluster(#[from] RequestError),
+    #[error(transparent)]
+    Destination(#[from] archive::Error),
+    #[error("the backup is complete, but expired ones cannot be deleted: {0}")]
+    Retention(archive::Error),
+    #[error("cannot read the destination's credentials or CA within {STALL_TIMEOUT:?}")]
+    Connect,
+    #[error("the groups' leaders have sent no rows for {STALL_TIMEOUT:?}")]
+    Stalled,
+    #[error("the node is stopping")]
+    Stopping,
+}
+
+/// A node's schedule, and the outcome of its attempts.
+pub(crate) struct Scheduler {
+    schedule: Schedule,
+    started: Instant,
+    status: watch::Sender<NodeBackups>,
+    stop: CancellationToken,
+}
+
+impl Control {
+    /// Takes backups until `stop` completes. Call it at most once, and let it return before the
+    /// node stops, so that it can remove an unfinished file.
+    pub async fn run_backups(&self, schedule: Schedule, stop: impl Future<Output = ()>) {
+        let scheduler = self.scheduler.get_or_init(|| Scheduler::new(&self.node, schedule));
+        tokio::select! {
+            biased;
+            () = scheduler.stop_after(stop) => {}
+            never = Box::pin(scheduler.run(self)) => match never {},
+        }
+    }
+}
+
+impl Scheduler {
+    fn new(node: &Node, schedule: Schedule) -> Self {
+        let mut status = NodeBackups::default();
+        status.name.clone_from(&node.options.name);
+        status.to.clone_from(&schedule.to);
+        status.every_ms = millis(schedule.periods.every);
+        Self {
+            schedule,
+            started: Instant::now(),
+            status: watch::Sender::new(status),
+            stop: CancellationToken::new(),
+        }
+    }
+
+    /// Returns what the node reports about its backups.
+    pub(crate) fn status(&self, node: &Node) -> NodeBackups {
+        let mut status = self.status.borrow().clone();
+        let age = match &status.last {
+            Some(last) => Duration::from_millis(now_ms(node).saturating_sub(last.taken_ms)),
+            None => self.started.elapsed(),
+        };
+        status.overdue = self.schedule.periods.is_overdue(age);
+        status
+    }
+
+    async fn stop_after(&self, signal: impl Future<Output = ()>) {
+        signal.await;
+        self.stop.cancel();
+        let mut status = self.status.subscribe();
+        drop(timeout(STOP_TIMEOUT, status.wait_for(|status| !status.running)).await);
+    }
+
+    async fn run(&self, control: &Control) -> Infallible {
+        let node = &control.node;
+        let mut retry_delay = RETRY_DELAY_MIN;
+        loop {
+            let cluster = wait_until_serving(node).await;
+            let result = Box::pin(self.attempt(control, &cluster)).await;
+            self.record(result.as_ref().err());
+            // Only the next backup may try to delete files again (Y6).
+            if matches!(result, Ok(()) | Err(ScheduleError::Retention(_))) {
+                retry_delay = RETRY_DELAY_MIN;
+                sleep(POLL_INTERVAL).await;
+                while !self.is_due(node) {
+                    sleep(POLL_INTERVAL).await;
+                }
+            } else {
+                sleep(retry_delay.min(self.schedule.periods.every)).await;
+                retry_delay = retry_delay.saturating_mul(2);
+            }
+        }
+    }
+
+    /// Takes a backup, unless the destination has one of the current period.
+    async fn attempt(&self, control: &Control, cluster: &Cluster) -> Result<(), ScheduleError> {
+        let node = &control.node;
+        let to = self.connect().await?;
+        // A node that cannot even list its destination must not make the others wait.
+        self.refresh(node, cluster, &*to).await?;
+        if !self.is_due(node) {
+            return Ok(());
+        }
+        let _turn = control.ticket.wait_for_turn(node, cluster).await;
+        self.refresh(node, cluster, &*to).await?;
+        if !self.is_due(node) {
+            return Ok(());
+        }
+        self.back_up(control, to).await
+    }
+
+    async fn back_up(
+        &self,
+        control: &Control,
+        to: Arc<dyn Destination>,
+    ) -> Result<(), ScheduleError> {
+        self.status.send_modify(|status| status.running = true);
+        let started = Instant::now();
+        let options =
+            StoreOptions { recipients: self.schedule.recipients.clone(), scheduled: true };
+        let stored = upload::run(control, Arc::clone(&to), &options, &self.stop).await?;
+        tracing::info!(
+            file = %to.location().join(&stored.key),
+            rows = stored.record.summary.rows,
+            bytes = stored.record.file_bytes,
+            took = ?started.elapsed(),
+            "stored and verified a scheduled backup"
+        );
+        self.status.send_modify(|status| {
+            status.last = Some(describe(&stored));
+            status.kept += 1;
+        });
+        let kept = self.schedule.retention.apply(&*to, &stored).await;
+        let kept = kept.map_err(ScheduleError::Retention)?;
+        self.status.send_modify(|status| status.kept = kept);
+        Ok(())
+    }
+
+    async fn connect(&self) -> Result<Arc<dyn Destination>, ScheduleError> {
+        let connect = Arc::clone(&self.schedule.connect);
+        match timeout(STALL_TIMEOUT, disk::blocking::run(move || connect())).await {
+            Ok(Ok(connected)) => Ok(connected?),
+            _ => Err(ScheduleError::Connect),
+        }
+    }
+
+    /// Updates the status from the destination. Backups that are dated after the current period do
+    /// not count, or clocks that were once ahead would suspend the schedule.
+    async fn refresh(
+        &self,
+        node: &Node,
+        cluster: &Cluster,
+        to: &dyn Destination,
+    ) -> Result<(), ScheduleError> {
+        let backups = archive::list(to, Some(cluster.id)).await?.backups;
+        let period = self.schedule.periods.containing(now_ms(node));
+        let last = backups
+            .iter()
+            .rfind(|stored| stored.record.scheduled && stored.taken_ms() < period.end);
+        self.status.send_modify(|status| {
+            status.last = last.map(describe);
+            status.kept = backups.len();
+        });
+        Ok(())
+    }
+
+    /// Whether the node knows no backup of the current period.
+    fn is_due(&self, node: &Node) -> bool {
+        let period = self.schedule.periods.containing(now_ms(node));
+        self.status.borrow().last.as_ref().is_none_or(|last| !period.contains(&last.taken_ms))
+    }
+
+    /// Records the end of an attempt.
+    fn record(&self, error: Option<&ScheduleError>) {
+        if let Some(error) = error {
+            tracing::warn!(to = self.schedule.to, %error, "a scheduled backup failed");
+        }
+        self.status.send_modify(|status| {
+            status.running = false;
+            status.failures += u64::from(error.is_some());
+            status.error = error.map(ToString::to_string);
+        });
+    }
+}
+
+/// Waits until the node has caught up with its cluster, and no restore is running. Other readiness
+/// checks may fail: a node with a full disk still takes backups.
+async fn wait_until_serving(node: &Node) -> Arc<Cluster> {
+    let is_caught_up = |check: &Check| check.name == Check::CAUGHT_UP && check.failure.is_none();
+    loop {
+        if let Ok(cluster) = node.cluster()
+            && node.readiness().iter().any(is_caught_up)
+        {
+            return cluster;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns the time that a backup would be dated with.
+fn now_ms(node: &Node) -> u64 {
+    let meta = node.member.get().and_then(|cluster| cluster.group(GroupId::META).ok());
+    meta.map_or_else(|| node.wall_ms(), |meta| meta.clock_ms())
+}
+
+fn describe(stored: &Stored) -> StoredBackup {
+    let mut backup = StoredBackup::default();
+    backup.name = stored.name().to_owned();
+    backup.taken_ms = stored.taken_ms();
+    backup.rows = stored.record.summary.rows;
+    backup.file_bytes = stored.record.file_bytes;
+    backup.encrypted = stored.is_encrypted();
+    backup
+}
