@@ -292,6 +292,9 @@ fn load(flags: Flags) -> Result<(Config, Vec<String>), Problems> {
 fn check(flags: Flags) -> Result<Exit, Failure> {
     let (config, warnings) = load(flags).map_err(usage_error)?;
     warnings.iter().for_each(output::warning);
+    if let Some(Err(warning)) = config.backup.as_ref().map(|backup| backup.check_destination()) {
+        output::warning(warning);
+    }
     let errors = node::certificate_errors(&config);
     errors.iter().for_each(output::error);
     if !errors.is_empty() {

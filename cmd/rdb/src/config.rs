@@ -7,10 +7,12 @@
 //! * [`setting`] is the table of all settings.
 //! * [`merge`] picks the value of each setting and records where it came from.
 //! * [`check`] turns those values into a [`Config`], or into [`Problems`].
+//! * [`backup`] turns the settings of scheduled backups into a schedule.
 //! * [`etcd`] parses the list of etcd listeners.
 //! * [`seeds`] reads the seeds, the only setting that can change while the node runs.
 //! * [`example`] generates a commented configuration file from the table.
 
+pub mod backup;
 pub mod check;
 pub mod etcd;
 pub mod example;
@@ -49,6 +51,8 @@ pub struct Config {
     pub etcd: etcd::Etcd,
     /// The listener for the other nodes.
     pub peer: Peer,
+    /// The scheduled backups, if the node takes any.
+    pub backup: Option<backup::Backup>,
     /// The number of threads that serve requests.
     pub workers: usize,
     /// The log format and level.

@@ -8,6 +8,7 @@ mod seeds;
 use std::net::SocketAddr;
 use std::process;
 use std::sync::Arc;
+use std::time::Duration;
 
 use certificates::{CertificateError, Reloading};
 use control::Control;
@@ -22,6 +23,7 @@ use server::{Server, Tls};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio_util::sync::CancellationToken;
 
+use crate::config::backup::Backup;
 use crate::config::etcd::{self, Etcd};
 use crate::config::{Config, Https};
 use crate::exit::{Exit, Failure};
@@ -36,6 +38,10 @@ const ADMIN_CODE_FILE: &str = "admin-code";
 /// The files of the web console, which `build.rs` lists.
 const CONSOLE: server::options::ConsoleFiles = include!(concat!(env!("OUT_DIR"), "/console.rs"));
 
+/// How long a stopped node waits for blocked threads. A write to a backup directory on a lost
+/// network file system never returns.
+const THREADS_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// Runs the node until SIGTERM or SIGINT, a fatal error, its removal, or the end of `restore`.
 pub(crate) fn run(config: Config, restore: Option<Restore>) -> Exit {
     let runtime = match runtime::start(config.workers) {
@@ -46,7 +52,7 @@ pub(crate) fn run(config: Config, restore: Option<Restore>) -> Exit {
         }
     };
     let stay_down = config.stay_down;
-    match runtime.block_on(serve(config, restore)) {
+    let exit = match runtime.block_on(serve(config, restore)) {
         Ok(()) => Exit::Success,
         Err(error) => {
             tracing::error!("{error}");
@@ -55,7 +61,9 @@ pub(crate) fn run(config: Config, restore: Option<Restore>) -> Exit {
             }
             error.exit
         }
-    }
+    };
+    runtime.shutdown_timeout(THREADS_TIMEOUT);
+    exit
 }
 
 impl From<StartError> for Failure {
@@ -126,7 +134,8 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
         let tls = tls.clone().filter(|_| store.is_tls);
         server.run_etcd(socket, tls, store.collection, stop.clone())
     }));
-    let ((drained, stores), removed, restored) = tokio::join!(
+    let ((), (drained, stores), removed, restored) = tokio::join!(
+        take_backups(config.backup.filter(|_| restore.is_none()), &control, &stop),
         join(listeners, stores),
         stop_if_removed(&node, &stop, stay_down),
         stop_after(restore, &control, &stop)
@@ -140,6 +149,13 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
     node.stop().await;
     tracing::info!("stopped");
     restored
+}
+
+/// Takes scheduled backups, if there is a destination, until `stop` fires.
+async fn take_backups(backup: Option<Backup>, control: &Control, stop: &CancellationToken) {
+    if let Some(backup) = backup {
+        control.run_backups(backup.into_schedule(), stop.cancelled()).await;
+    }
 }
 
 /// Executes the restore, if there is one, and then stops the node.

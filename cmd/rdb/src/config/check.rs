@@ -3,6 +3,7 @@
 //! There is no other way to build one. Validation reports all errors, not only the first.
 //! [`files`] reads the disk, and everything else is pure.
 
+mod backup;
 mod memory;
 
 use std::collections::BTreeMap;
@@ -79,6 +80,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
     };
     let (workers, log) = (workers(check), log(check));
     let settings = cluster_settings(check);
+    let backup = backup::settings(check, &data);
     let founding_delay = check.duration(&setting::CLUSTER_FOUNDING_DELAY);
     if !check.problems.is_empty() {
         return Err(Problems(std::mem::take(&mut check.problems)));
@@ -99,7 +101,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         memory,
     };
     let stay_down = check.is_on(&setting::NODE_STAY_DOWN);
-    let config = Config { node, server, stay_down, https, etcd, peer, workers, log };
+    let config = Config { node, server, stay_down, https, etcd, peer, backup, workers, log };
     let warnings = warnings(&config, merged);
     Ok((config, warnings))
 }

@@ -56,7 +56,10 @@ impl Merged {
         }
         for setting in setting::ALL {
             let (variable, flag) = (setting.variable(), setting.flag());
-            if let Some(text) = sources.environment.get(&variable) {
+            // Compose passes an unset variable on as an empty one. In other tables, an empty value
+            // overrides the file.
+            let is_set = |text: &&String| !text.is_empty() || setting.group != "backup";
+            if let Some(text) = sources.environment.get(&variable).filter(is_set) {
                 let value = Value::from_text(setting.kind, text);
                 problems.extend(merged.set(setting, value, Origin::Environment(variable)).err());
             }
@@ -172,6 +175,28 @@ mod tests {
         sources.flags = pairs(&[("raft-heartbeat", "70ms")]);
         let origin = Origin::Flag("raft-heartbeat".to_owned());
         assert_eq!(heartbeat(&sources), (millis(70), Some(origin)));
+    }
+
+    #[test]
+    fn empty_backup_variables_count_as_unset() {
+        let mut sources = file("[backup]\nevery = '2h'");
+        let expected = Merged::from_sources(&sources).unwrap();
+        let backup = setting::ALL.iter().filter(|setting| setting.group == "backup");
+        sources.environment = backup.map(|setting| (setting.variable(), String::new())).collect();
+        assert_eq!(Merged::from_sources(&sources).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_secret_in_a_backup_setting_is_rejected_without_being_quoted() {
+        for line in [
+            "to = 's3://key:HUSH@bucket/prod'",
+            "s3_endpoint = 'https://key:HUSH@s3.example'",
+            "recipients = ['AGE-SECRET-KEY-1HUSH']",
+            "s3_credentials = 'AWS_SECRET_ACCESS_KEY=HUSH'",
+        ] {
+            let problems = Merged::from_sources(&file(&format!("[backup]\n{line}"))).unwrap_err();
+            assert!(!problems.to_string().contains("HUSH"), "{problems}");
+        }
     }
 
     #[test]

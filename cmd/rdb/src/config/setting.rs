@@ -177,6 +177,33 @@ settings! {
     STORAGE_SCRUB_WINDOW: "storage" "scrub_window", Kind::Duration, Some("24h"), "",
         "Period within which a running node rereads and verifies all of its data, from 1s to 720h.";
 
+    BACKUP_TO: "backup" "to", Kind::Destination, None, "/var/backups/rdb",
+        "Destination of scheduled backups: an existing directory outside node.data_dir, or \
+         s3://BUCKET/PREFIX. Without it, this node takes no backups.";
+    BACKUP_EVERY: "backup" "every", Kind::Duration, Some("1h"), "",
+        "Time between backups, at least 5s. Nodes that share a destination take one between them.";
+    BACKUP_OFFSET: "backup" "offset", Kind::Duration, Some("0ms"), "",
+        "Backups start this long after each multiple of backup.every since 1970. With a backup \
+         every 24h, an offset of 3h means 03:00 UTC.";
+    BACKUP_KEEP_LAST: "backup" "keep_last", Kind::Count, Some("24"), "",
+        "Number of the newest scheduled backups to keep, from 1 to 10000.";
+    BACKUP_KEEP_DAILY: "backup" "keep_daily", Kind::Count, Some("14"), "",
+        "Also keep the first backup of this many of the last UTC days that have one, up to 10000.";
+    BACKUP_RECIPIENTS: "backup" "recipients", Kind::Recipients, None, "",
+        "Public keys of age (age1...) to encrypt backups to. Any one of their private keys \
+         decrypts a backup; keep those off the nodes.";
+    BACKUP_S3_ENDPOINT: "backup" "s3_endpoint", Kind::Endpoint, None, "https://s3.example:9000",
+        "URL of an S3-compatible store other than AWS. Plain http:// needs a loopback address or \
+         backup.recipients.";
+    BACKUP_S3_REGION: "backup" "s3_region", Kind::Text, Some("us-east-1"), "",
+        "Region of the bucket.";
+    BACKUP_S3_CA: "backup" "s3_ca", Kind::Path, None, "certs/s3-ca.crt",
+        "PEM file with the CA of backup.s3_endpoint, if the system does not trust it.";
+    BACKUP_S3_CREDENTIALS: "backup" "s3_credentials", Kind::Credentials, Some("env"), "",
+        "Source of the S3 credentials: `env` for AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, \
+         `instance` for the machine's role, or a file with those variables, which is read for each \
+         backup.";
+
     LIMITS_MEMORY: "limits" "memory", Kind::Size, None, "1GiB",
         "Memory of the node, without mapped files. All memory budgets derive from it. The default \
          is the limit of the node's cgroup, or 1GiB if there is none.";

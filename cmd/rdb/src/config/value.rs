@@ -6,7 +6,10 @@
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::str::FromStr;
 use std::time::Duration;
+
+use archive::{Credentials, Endpoint, Location, Recipient};
 
 /// The type of a setting's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +34,14 @@ pub enum Kind {
     List,
     /// One of the given strings.
     Choice(&'static [&'static str]),
+    /// A directory, which is a [`Value::Path`], or `s3://BUCKET/PREFIX`.
+    Destination,
+    /// The URL of an S3 server.
+    Endpoint,
+    /// `env`, `instance`, or a file, which is a [`Value::Path`].
+    Credentials,
+    /// A list of public keys of age.
+    Recipients,
 }
 
 /// The parsed value of a setting.
@@ -79,13 +90,22 @@ impl Value {
             Kind::Switch => Self::Switch(
                 text.parse().map_err(|_| format!("`{text}` must be `true` or `false`"))?,
             ),
-            Kind::List => Self::List(
-                text.split(',')
-                    .map(str::trim)
-                    .filter(|item| !item.is_empty())
-                    .map(str::to_owned)
-                    .collect(),
-            ),
+            Kind::List | Kind::Recipients => {
+                let items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
+                Self::list(kind, items.map(str::to_owned).collect())?
+            }
+            Kind::Destination => match without_secret(text)? {
+                Location::Path(directory) => Self::Path(directory),
+                Location::S3 { .. } => Self::Text(text.to_owned()),
+            },
+            Kind::Endpoint => {
+                without_secret::<Endpoint>(text)?;
+                Self::Text(text.to_owned())
+            }
+            Kind::Credentials => match without_secret(text)? {
+                Credentials::File(file) => Self::Path(file),
+                Credentials::Env | Credentials::Instance => Self::Text(text.to_owned()),
+            },
             Kind::Choice(words) if words.contains(&text) => Self::Text(text.to_owned()),
             Kind::Choice(words) => {
                 return Err(format!("`{text}` must be one of {}", words.join(", ")));
@@ -100,12 +120,12 @@ impl Value {
                 .map(Self::Count)
                 .map_err(|_| format!("{number} must not be negative")),
             (Kind::Switch, toml::Value::Boolean(on)) => Ok(Self::Switch(*on)),
-            (Kind::List, toml::Value::Array(items)) => items
+            (Kind::List | Kind::Recipients, toml::Value::Array(items)) => items
                 .iter()
                 .map(|item| item.as_str().map(str::to_owned))
                 .collect::<Option<_>>()
-                .map(Self::List)
-                .ok_or_else(|| "expected a list of strings".to_owned()),
+                .ok_or_else(|| "expected a list of strings".to_owned())
+                .and_then(|items| Self::list(kind, items)),
             (Kind::Count | Kind::Switch | Kind::List, other) => {
                 Err(format!("expected {}, found {}", kind.describe(), other.type_str()))
             }
@@ -115,13 +135,22 @@ impl Value {
             }
         }
     }
+
+    fn list(kind: Kind, items: Vec<String>) -> Result<Self, String> {
+        if kind == Kind::Recipients {
+            for item in &items {
+                without_secret::<Recipient>(item)?;
+            }
+        }
+        Ok(Self::List(items))
+    }
 }
 
 impl Kind {
     /// Describes a value of this kind, for error messages.
     pub fn describe(self) -> &'static str {
         match self {
-            Self::Text => "a string",
+            Self::Text | Self::Destination | Self::Endpoint | Self::Credentials => "a string",
             Self::Path => "a path",
             Self::Address => "an address such as \"0.0.0.0:8080\"",
             Self::Duration => "a duration such as \"250ms\"",
@@ -129,7 +158,7 @@ impl Kind {
             Self::Count => "an integer",
             Self::Fraction => "a percentage such as \"10%\"",
             Self::Switch => "true or false",
-            Self::List => "a list of strings",
+            Self::List | Self::Recipients => "a list of strings",
             Self::Choice(_) => "a word",
         }
     }
@@ -145,7 +174,10 @@ impl Kind {
             Self::Count => "NUMBER",
             Self::Fraction => "PERCENT",
             Self::Switch => "BOOL",
-            Self::List => "LIST",
+            Self::List | Self::Recipients => "LIST",
+            Self::Destination => "DESTINATION",
+            Self::Endpoint => "URL",
+            Self::Credentials => "SOURCE",
         }
     }
 }
@@ -202,6 +234,12 @@ impl fmt::Display for Fraction {
             decimals => write!(f, "{whole}.{decimals}%"),
         }
     }
+}
+
+/// Parses a value into which a user may paste a password or a private key. Such a value is rejected
+/// before it can be printed, with an error that does not quote it.
+fn without_secret<T: FromStr<Err = archive::Error>>(text: &str) -> Result<T, String> {
+    T::from_str(text).map_err(|error| error.to_string())
 }
 
 /// Parses a count. The maximum is `i64::MAX`, the largest integer that TOML can represent.

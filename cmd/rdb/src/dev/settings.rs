@@ -28,7 +28,11 @@ pub fn check(plan: &Plan, roster: &Roster) -> Result<(), Failure> {
     for node in roster.present(plan) {
         let file = Some((node.config.clone(), file(plan, roster, node)?));
         let merged = Merged::from_sources(&Sources { file, ..Sources::default() });
-        merged.and_then(|merged| config::check::config(&merged)).map_err(Failure::usage)?;
+        let checked = merged.and_then(|merged| config::check::config(&merged));
+        let (config, _warnings) = checked.map_err(Failure::usage)?;
+        if let Some(backup) = config.backup {
+            backup.check_destination().map_err(Failure::usage)?;
+        }
     }
     Ok(())
 }
@@ -149,6 +153,11 @@ fn values(
     for given in &plan.marker.set {
         match parse(given).map_err(Failure::usage)? {
             (setting, Value::List(more)) if *setting == setting::ETCD_LISTEN => stores.extend(more),
+            // In the file, a relative path would lead into the cluster's own directory.
+            (setting, Value::Path(given)) if setting.group == "backup" => {
+                let absolute = std::path::absolute(given).map_err(Failure::usage)?;
+                values.insert(setting.name(), Value::Path(absolute));
+            }
             (setting, value) => drop(values.insert(setting.name(), value)),
         }
     }
@@ -170,13 +179,13 @@ fn parse(given: &str) -> Result<(&'static Setting, Value), String> {
         return Err(format!("--set {given}: `rdb dev` manages the [{group}] settings itself"));
     }
     let setting = Setting::find(group, key).ok_or_else(|| {
-        format!("--set {given}: no such setting; `rdb config example` lists all settings")
+        format!("--set {group}.{key}: no such setting; `rdb config example` lists all settings")
     })?;
     if *setting == setting::CLUSTER_GROUPS {
         return Err(format!("--set {given}: use --groups instead"));
     }
     let value = Value::from_text(setting.kind, text);
-    value.map(|value| (setting, value)).map_err(|reason| format!("--set {given}: {reason}"))
+    value.map(|value| (setting, value)).map_err(|reason| format!("--set {group}.{key}: {reason}"))
 }
 
 #[cfg(test)]
@@ -266,6 +275,7 @@ mod tests {
             ("cluster.groups=3", "use --groups"),
             ("cluster.replicas=0", "0 must be between 1 and 9"),
             ("node.name=x", "manages the [node] settings"),
+            ("backup.to=/no/such/directory", "is not a directory"),
         ] {
             let error = check(&plan(&[set]), &Roster::default()).unwrap_err().to_string();
             assert!(error.contains(reason), "{set}: {error}");

@@ -204,3 +204,35 @@ fn etcd_plaintext_allows_http_beyond_loopback_and_leaves_other_listeners_alone()
     let listeners = with(&format!("{text}\nplaintext = true")).unwrap().0.etcd.listeners;
     assert!(!listeners[0].is_tls && listeners[1].is_tls);
 }
+
+#[test]
+fn backup_paths_are_relative_to_the_file_and_urls_are_not() {
+    assert!(checked(GOOD).unwrap().0.backup.is_none());
+    let backup = |lines: &str| with(&format!("[backup]\n{lines}")).unwrap().0.backup.unwrap();
+    let local = backup("to = 'backups'");
+    assert_eq!(local.to.to_string(), "/etc/rdb/backups");
+    assert_eq!(local.periods.every, Duration::from_hours(1));
+    assert_eq!(local.retention, archive::Retention { keep_last: 24, keep_daily: 14 });
+    let bucket = backup("to = 's3://bucket/prod'\ns3_credentials = 's3.env'");
+    assert_eq!(bucket.to.to_string(), "s3://bucket/prod");
+    assert_eq!(bucket.s3.credentials, archive::Credentials::File("/etc/rdb/s3.env".into()));
+}
+
+#[test]
+fn backup_settings_that_would_lose_or_expose_data_are_rejected() {
+    let data = std::env::current_dir().unwrap().join("other/../rdb-data/backups");
+    let inside = format!("to = '{}'", data.display());
+    let plain = "to = 's3://bucket'\ns3_endpoint = 'http://s3.example'";
+    for (lines, expected) in [
+        ("every = '4s'", "backup.every: must be 5s"),
+        ("offset = '3h'", "backup.offset: must be less than backup.every (1h)"),
+        ("keep_last = 0", "backup.keep_last: 0 must be between 1"),
+        (inside.as_str(), "backup.to: must be outside node.data_dir"),
+        (plain, "backup.s3_endpoint"),
+    ] {
+        let error = error_for(&format!("[backup]\n{lines}"));
+        assert!(error.contains(expected), "{error}");
+    }
+    let recipient = archive::testing::KeyPair::generate().recipient;
+    with(&format!("[backup]\n{plain}\nrecipients = ['{recipient}']")).unwrap();
+}
