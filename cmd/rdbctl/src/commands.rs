@@ -19,6 +19,7 @@ mod elect;
 mod export;
 mod group;
 mod health;
+mod history;
 mod import;
 mod inspect_key;
 mod kv;
@@ -34,6 +35,7 @@ mod shard;
 mod snapshot;
 mod status;
 mod txn;
+mod undo;
 mod version;
 mod wait;
 mod watch;
@@ -124,6 +126,8 @@ enum Command {
     Backups(backups::BackupsCommand),
     Export(export::ExportArgs),
     Import(import::ImportArgs),
+    History(history::HistoryArgs),
+    Undo(undo::UndoArgs),
     #[command(subcommand)]
     Auth(auth::AuthCommand),
     Completion(completion::CompletionArgs),
@@ -173,6 +177,8 @@ impl Cli {
             Command::Backups(command) => backups::run(context, &command),
             Command::Export(args) => block_on(export::run(&context.connect()?, &args)),
             Command::Import(args) => block_on(import::run(&context.discover().global, &args)),
+            Command::History(args) => block_on(history::run(&context.discover().global, &args)),
+            Command::Undo(args) => block_on(undo::run(&context.discover().global, &args)),
             Command::Auth(command) => block_on(auth::run(&context.connect()?, &command)),
             Command::Completion(args) => Ok(completion::run(&args)),
             Command::Man(args) => man::run(&args),

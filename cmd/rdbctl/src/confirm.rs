@@ -8,7 +8,13 @@ use crate::output;
 
 /// Succeeds if `yes` is set or the user confirms by typing `name`. `what` describes the action.
 pub(crate) fn confirm(yes: bool, what: &str, name: &str) -> Result<(), CommandError> {
-    confirm_with(yes, what, name, io::stdin().is_terminal().then_some(prompt))
+    let warning = format!("{what} cannot be undone");
+    confirm_with(yes, &warning, name, io::stdin().is_terminal().then_some(prompt))
+}
+
+/// Shows `warning`, and succeeds if the user confirms by typing `name`.
+pub(crate) fn confirm_warning(warning: &str, name: &str) -> Result<(), CommandError> {
+    confirm_with(false, warning, name, io::stdin().is_terminal().then_some(prompt))
 }
 
 /// Prompts on the terminal and reads one line. A read error counts as an empty line.
@@ -23,7 +29,7 @@ fn prompt(text: &str) -> String {
 /// Without a terminal, `prompt` is `None` and only `--yes` confirms.
 fn confirm_with(
     yes: bool,
-    what: &str,
+    warning: &str,
     name: &str,
     prompt: Option<impl FnOnce(&str) -> String>,
 ) -> Result<(), CommandError> {
@@ -32,10 +38,10 @@ fn confirm_with(
     }
     let prompt = prompt.ok_or_else(|| CommandError {
         exit: Exit::Usage,
-        message: format!("{what} cannot be undone, and there is no terminal to confirm it on"),
+        message: format!("{warning}, and there is no terminal to confirm it on"),
         hint: "add --yes to confirm".to_owned(),
     })?;
-    let line = prompt(&format!("{what} cannot be undone. Type its name to confirm: "));
+    let line = prompt(&format!("{warning}. Type its name to confirm: "));
     if line.trim_end_matches(['\r', '\n']) == name {
         return Ok(());
     }

@@ -4,9 +4,10 @@ use clap::Command;
 
 /// Each heading with its commands. `nodes` and `groups` print parts of `status`, and are left out
 /// because they are easily confused with `node list` and `group list`.
-const GROUPS: [(&str, &[&str]); 8] = [
+const GROUPS: [(&str, &[&str]); 9] = [
     ("Read and write rows", &["put", "get", "del", "append", "increment", "cas", "txn"]),
     ("List and watch rows", &["scan", "list", "find", "count", "watch"]),
+    ("Repair mistakes", &["history", "undo"]),
     ("Coordinate processes", &["lease", "lock", "locks", "elect"]),
     ("Manage collections and access", &["collections", "auth"]),
     ("Back up and migrate", &["backup", "backups", "export", "import"]),

@@ -12,15 +12,18 @@
 //! | reaching the cluster | `context`, `connect`, `dev` (the cluster of `rdb dev`) |
 //! | kinds of commands | `idempotency` (writes), `admin` (cluster changes), `refresh` (`--watch`) |
 //! | running a program under a lock | `job` |
-//! | output | `output`, `table`, `escape`, `size`, `error` |
+//! | output | `output`, `table`, `escape`, `counts`, `size`, `error` |
+//! | many rows | `row_writer`, `bulk_load`, `changes` (reads history) |
 //! | import and export files | [`records`] |
 
 mod admin;
 mod bulk_load;
+mod changes;
 mod commands;
 mod confirm;
 mod connect;
 mod context;
+mod counts;
 mod dev;
 mod entry;
 mod error;

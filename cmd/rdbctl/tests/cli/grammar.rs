@@ -9,7 +9,7 @@ use rdbctl::flags::OutputFormat;
 use crate::process::ran;
 
 /// The top-level commands, in the order of the manual.
-const COMMANDS: [&str; 40] = [
+const COMMANDS: &[&str] = &[
     "put",
     "get",
     "del",
@@ -46,6 +46,8 @@ const COMMANDS: [&str; 40] = [
     "backups",
     "export",
     "import",
+    "history",
+    "undo",
     "auth",
     "completion",
     "man",
@@ -198,7 +200,7 @@ fn invalid_arguments_are_rejected_before_any_request() {
 fn every_command_has_help_with_an_example() {
     let (code, help, _) = ran(&["--help"], b"");
     assert_eq!(code, 0);
-    for name in COMMANDS {
+    for &name in COMMANDS {
         let is_listed = !matches!(name, "nodes" | "groups");
         assert_eq!(help.contains(&format!("\n  {name} ")), is_listed, "{name} in {help}");
         let (code, help, _) = ran(&[name, "--help"], b"");

@@ -1,0 +1,162 @@
+//! `rdbctl history`: lists the last revisions of an ordered collection.
+//!
+//! A watch only reads forwards, so the command reads windows of revisions, each older and twice as
+//! long as the one before. It filters by prefix itself, because a watch without matching events
+//! reports its position only every few seconds.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
+use std::time::Duration;
+
+use bytes::Bytes;
+use clap::Args;
+use cli::progress::Progress;
+use client::watch::{Cause, Event, Options};
+use client::{Client, Error};
+use serde_json::Value;
+
+use crate::changes::{Changes, history_error, require_ordered, required};
+use crate::context::Connection;
+use crate::entry;
+use crate::error::CommandError;
+use crate::flags::GlobalFlags;
+use crate::output::{self, Output};
+use crate::selection::PrefixArgs;
+use crate::table::Table;
+
+/// List the last revisions of an ordered collection, newest first.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  rdbctl history jobs
+  rdbctl history etcd --prefix /registry/configmaps/
+  rdbctl history jobs --limit 1000 -o ndjson
+
+Each line counts the rows that a revision put, that a client deleted, and that ended with their TTL
+or lease, and shows the first of their keys. `rdbctl watch --revision` prints every change, and
+`rdbctl undo` reverts revisions.")]
+pub(super) struct HistoryArgs {
+    /// Collection name.
+    collection: String,
+    #[command(flatten)]
+    prefix: PrefixArgs,
+    /// Maximum number of revisions.
+    #[arg(long, value_name = "NUMBER", default_value = "20")]
+    limit: NonZeroUsize,
+}
+
+/// What one revision did to the selected keys.
+#[derive(Default)]
+struct RevisionSummary {
+    puts: u64,
+    deletes: u64,
+    expired: u64,
+    first_key: Bytes,
+}
+
+/// The search for the newest revisions that changed a key with the prefix.
+struct Search<'a> {
+    client: &'a Client,
+    args: &'a HistoryArgs,
+    prefix: Vec<u8>,
+    timeout: Duration,
+    progress: Progress,
+    found: BTreeMap<u64, RevisionSummary>,
+}
+
+pub(super) async fn run(global: &GlobalFlags, args: &HistoryArgs) -> Result<Output, CommandError> {
+    let connection = Connection::new(global)?;
+    let mut search = Search {
+        client: &connection.client,
+        args,
+        prefix: args.prefix.decode()?,
+        timeout: global.timeout,
+        progress: output::progress(connection.verbosity),
+        found: BTreeMap::new(),
+    };
+    require_ordered(search.client, &args.collection).await?;
+    let oldest = search.run().await.map_err(history_error)?;
+    let mut table = Table::new(["REVISION", "PUTS", "DELETES", "EXPIRED", "KEY"]);
+    let mut objects = Vec::new();
+    for (revision, summary) in search.found.iter().rev() {
+        let numbers = [
+            ("revision", *revision),
+            ("puts", summary.puts),
+            ("deletes", summary.deletes),
+            ("expired", summary.expired),
+        ];
+        let cells = numbers.map(|(_, number)| Bytes::from(number.to_string()));
+        table.add_bytes(cells.iter().chain([&summary.first_key]));
+        let mut object = entry::fields(&[("key", &summary.first_key[..])]);
+        object.extend(numbers.map(|(name, number)| (name.to_owned(), Value::from(number))));
+        objects.push(Value::from(object));
+    }
+    let note = oldest.map(|oldest| format!("note: the history starts after revision {oldest}"));
+    Ok(Output { note, ..table.render(connection.format(), || objects).into() })
+}
+
+impl Search<'_> {
+    /// Returns the oldest revision if the history ended before the limit was reached.
+    async fn run(&mut self) -> Result<Option<u64>, Error> {
+        let name = &self.args.collection;
+        let limit = self.args.limit.get();
+        let described = self.client.collection(name).await?;
+        let mut oldest = required(described.oldest_revision)?;
+        let mut end = required(described.revision)?;
+        let mut length = limit as u64;
+        while self.found.len() < limit {
+            if end <= oldest {
+                return Ok(Some(oldest));
+            }
+            let start = end.saturating_sub(length).max(oldest);
+            match self.read_window(start, end).await {
+                Ok(()) => {
+                    end = start;
+                    length = length.saturating_mul(2);
+                }
+                // A full history is trimmed all the time.
+                Err(error) if error.code() == Some("compacted") => {
+                    self.found.retain(|revision, _| *revision > end);
+                    oldest = required(self.client.collection(name).await?.oldest_revision)?;
+                    if oldest <= start {
+                        return Err(error);
+                    }
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Adds the revisions after `start`, up to and including `end`.
+    async fn read_window(&mut self, start: u64, end: u64) -> Result<(), Error> {
+        let name = &self.args.collection;
+        let mut changes =
+            Changes::open(self.client, name, Options::default(), start, self.timeout).await?;
+        while let Some(events) = changes.next_until(end).await? {
+            for event in &events {
+                let revision = event.row.version;
+                if revision <= end && event.row.key.starts_with(&self.prefix) {
+                    self.found.entry(revision).or_default().add(event);
+                }
+                self.progress.count(|| format!("reading revision {revision}"));
+            }
+            while self.found.len() > self.args.limit.get() {
+                self.found.pop_first();
+            }
+        }
+        Ok(())
+    }
+}
+
+impl RevisionSummary {
+    fn add(&mut self, event: &Event) {
+        match event.cause {
+            None => self.puts += 1,
+            Some(Cause::Client) => self.deletes += 1,
+            Some(_) => self.expired += 1,
+        }
+        if self.first_key.is_empty() {
+            self.first_key = event.row.key.clone();
+        }
+    }
+}
