@@ -34,6 +34,14 @@ import { json } from "./http.js";
  */
 
 /**
+ * @typedef {object} NodeBackups
+ * @property {string} to
+ * @property {number} every_ms
+ * @property {boolean} overdue
+ * @property {{taken_ms: number, rows: number, file_bytes: number, encrypted: boolean} | null} last
+ */
+
+/**
  * @typedef {object} Health
  * @property {string} node The node that responded.
  * @property {string} cluster_id
@@ -44,6 +52,7 @@ import { json } from "./http.js";
  * @property {{message: string}[]} notices
  * @property {NodeHealth[]} nodes
  * @property {GroupHealth[]} groups
+ * @property {{nodes: NodeBackups[]}} [backups] Absent if no reachable node takes backups.
  */
 
 /**

@@ -1,4 +1,4 @@
-// The overview: health, problems, charts, and which node holds which replica.
+// The overview: health, problems, charts, the newest backup, and which node holds which replica.
 
 import { getHealth, getStats } from "../../api/cluster.js";
 import { failedWith } from "../../api/http.js";
@@ -6,6 +6,7 @@ import { card, pageTitle } from "../../components/page.js";
 import { resource } from "../../components/resource.js";
 import { h } from "../../lib/dom.js";
 import { link } from "../../lib/route.js";
+import { newestBackup } from "./backups.js";
 import { charts } from "./charts.js";
 import { replicaGrid } from "./grid.js";
 import { healthBanner, problemList } from "./health.js";
@@ -29,6 +30,7 @@ export function openOverview({ signal }) {
       healthBanner(health),
       problemList(health),
       charts(samples),
+      newestBackup(health),
       health.groups.length > 0 && card({ id: "replicas", title: "Replicas" }, replicaGrid(health)),
     ],
     offer: (error) =>
