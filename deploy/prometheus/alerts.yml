@@ -271,6 +271,21 @@ groups:
           description: It has used up its quota. Delete rows, or raise the quota.
           runbook: docs/operations/quotas.md#when-a-quota-is-used-up
 
+      - alert: RdbBackupOverdue
+        # If no node knows a backup, the time counts from the start of the first node with a schedule.
+        expr: |
+          time() - (
+            max(rdb_backup_last_success_timestamp_seconds > 0)
+            or min(rdb_server_start_timestamp_seconds and rdb_backup_period_seconds > 0)
+          ) > 2 * min(rdb_backup_period_seconds > 0)
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: The cluster's backup is overdue
+          description: No scheduled backup has succeeded for two periods. Run rdbctl backups status.
+          runbook: docs/operations/troubleshooting.md#a-backup-is-overdue
+
       - alert: RdbFsyncSlow
         expr: |
           histogram_quantile(0.99, sum by (instance, le) (rate(rdb_wal_fsync_duration_seconds_bucket[5m]))) > 0.1

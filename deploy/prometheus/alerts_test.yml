@@ -489,6 +489,40 @@ tests:
               description: It has used up its quota. Delete rows, or raise the quota.
               runbook: docs/operations/quotas.md#when-a-quota-is-used-up
 
+  - name: backups fail from the start, succeed once, fail again, and are turned off
+    interval: 1m
+    input_series:
+      - series: 'rdb_server_start_timestamp_seconds{instance="n0"}'
+        values: '0x49'
+      - series: 'rdb_backup_period_seconds{instance="n0"}'
+        values: '300x39 0x9'
+      - series: 'rdb_backup_last_success_timestamp_seconds{instance="n0"}'
+        values: '0x19 1200x19 0x9'
+      - series: 'rdb_backup_period_seconds{instance="n1"}'
+        values: '0x49'
+      - series: 'rdb_backup_last_success_timestamp_seconds{instance="n1"}'
+        values: '0x49'
+    alert_rule_test:
+      - { eval_time: 9m, alertname: RdbBackupOverdue }
+      - { eval_time: 29m, alertname: RdbBackupOverdue }
+      - { eval_time: 45m, alertname: RdbBackupOverdue }
+      - eval_time: 15m
+        alertname: RdbBackupOverdue
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations:
+              summary: The cluster's backup is overdue
+              description: No scheduled backup has succeeded for two periods. Run rdbctl backups status.
+              runbook: docs/operations/troubleshooting.md#a-backup-is-overdue
+      - eval_time: 35m
+        alertname: RdbBackupOverdue
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations:
+              summary: The cluster's backup is overdue
+              description: No scheduled backup has succeeded for two periods. Run rdbctl backups status.
+              runbook: docs/operations/troubleshooting.md#a-backup-is-overdue
+
   - name: moves keep failing
     interval: 1m
     input_series:

@@ -160,8 +160,9 @@ async fn prometheus_scrapes_five_nodes_and_understands_every_query() {
     .await;
     for (panel, expression) in dashboard_queries() {
         let concrete = expression.replace("$__rate_interval", "10s").replace("$instance", ".+");
-        // A new cluster has taken no snapshots and rejected no requests.
-        let may_be_empty = ["snapshot", "code!="].iter().any(|word| concrete.contains(word));
+        // A new cluster has taken no snapshots or backups, and rejected no requests.
+        let may_be_empty =
+            ["snapshot", "backup_last", "code!="].iter().any(|word| concrete.contains(word));
         until(&format!("something to see in {panel}: {concrete}"), SCRAPED_MAX, async || {
             let shown = prometheus.query(&concrete).await?;
             if may_be_empty || !shown.is_empty() { Ok(()) } else { Err("nothing".to_owned()) }
