@@ -154,7 +154,7 @@ impl Cli {
             Command::Locks(args) => block_on(locks::run(&context.connect()?, &args)),
             Command::Elect(args) => block_on(elect::run(&context.connect()?, &args)),
             Command::Collections(command) => {
-                block_on(collections::run(&context.connect()?, &command))
+                block_on(collections::run(&context.discover().global, &command))
             }
             Command::Status(args) => block_on(status::run(&context.connect()?, &args)),
             Command::Node(command) => block_on(node::run(&context.connect()?, &command)),

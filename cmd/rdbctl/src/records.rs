@@ -49,7 +49,7 @@ pub struct Record {
     pub value: Bytes,
     /// The time that the row has left to live, in milliseconds.
     pub ttl_ms: Option<u64>,
-    /// The line of the input on which the row starts.
+    /// The line of the input on which the row starts, or 0 if the input has no lines.
     pub line: u64,
     /// Whether the input names a collection for the row.
     pub names_collection: bool,

@@ -10,8 +10,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use client::collections::Layout;
-use client::stream::Stream;
+use client::stream::{Condition, Stream};
 use client::{Client, Error};
+use futures::FutureExt;
 use futures::future::join_all;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
@@ -38,6 +39,8 @@ pub(crate) struct RowWriter {
     layout: Option<(Layout, BTreeSet<String>)>,
     /// The number of rows that are sent at once.
     window: usize,
+    /// Whether only absent keys are written.
+    pub(crate) keeps_existing: bool,
 }
 
 impl RowWriter {
@@ -48,6 +51,7 @@ impl RowWriter {
             requests: Semaphore::new(REQUESTS_MAX),
             layout: layout.map(|layout| (layout, BTreeSet::new())),
             window: WINDOW_ROWS_MAX,
+            keeps_existing: false,
         }
     }
 
@@ -66,27 +70,38 @@ impl RowWriter {
 
     async fn put_row(&self, row: &Record) -> Result<(), Error> {
         let Record { collection, key, value, ttl_ms, .. } = row;
-        let Some(ttl) = ttl_ms.map(Duration::from_millis) else {
-            return self.stream.put(collection, key.clone(), value.clone()).await.map(drop);
-        };
-        let _permit = self.requests.acquire().await;
-        Box::pin(self.client.with_ttl(ttl).put_bytes(collection, key, value)).await.map(drop)
+        match ttl_ms.map(Duration::from_millis) {
+            Some(ttl) => {
+                let _permit = self.requests.acquire().await;
+                let put = self.client.kv(collection).put(key, value).ttl(ttl);
+                let put = if self.keeps_existing { put.if_absent() } else { put };
+                put.await.map(drop)
+            }
+            None if self.keeps_existing => {
+                let put =
+                    self.stream.put_if(collection, key.clone(), value.clone(), Condition::Absent);
+                put.await.map(drop)
+            }
+            None => self.stream.put(collection, key.clone(), value.clone()).await.map(drop),
+        }
     }
 
     /// Stores a batch. After each window, `report` gets the number of leading rows that are done,
-    /// and whether the window was throttled.
+    /// and whether the window was throttled. Returns the number of existing rows that were kept.
     pub(crate) async fn put(
         &mut self,
         batch: &[Record],
         mut report: impl FnMut(usize, bool),
-    ) -> Result<(), CommandError> {
+    ) -> Result<u64, CommandError> {
+        let mut kept = 0;
         let mut pending = last_of_each_key(batch);
         while !pending.is_empty() {
             let sent = Vec::from_iter(pending.drain(..self.window.min(pending.len())));
-            let puts = sent.iter().map(|(_, row)| self.put_row(row));
+            let puts = sent.iter().map(|(_, row)| self.put_row(row).map(was_kept));
             let results = join_all(puts).await;
             let (mut accepted, mut failure) = (0, None);
             for ((place, row), result) in sent.iter().copied().zip(results).rev() {
+                kept += u64::from(result == Ok(true));
                 let Err(error) = result else {
                     accepted += 1;
                     continue;
@@ -108,7 +123,17 @@ impl RowWriter {
                 self.window = (2 * self.window).min(WINDOW_ROWS_MAX);
             }
         }
-        Ok(())
+        Ok(kept)
+    }
+}
+
+/// Returns whether a put found a row to keep. That row's value is dropped at once, because a window
+/// of small rows may meet large ones.
+fn was_kept(result: Result<(), Error>) -> Result<bool, Error> {
+    match result {
+        Ok(()) => Ok(false),
+        Err(Error::Conflict { .. }) => Ok(true),
+        Err(error) => Err(error),
     }
 }
 
@@ -123,8 +148,6 @@ fn last_of_each_key(batch: &[Record]) -> VecDeque<(usize, &Record)> {
 fn failure_of(row: &Record, error: &Error) -> CommandError {
     let failure = CommandError::from_client(error, RequestKind::Read);
     let name = format!("{}/{}", escape_field(&row.collection), escape_field(&row.key));
-    CommandError {
-        message: format!("line {}, row {name}: {}", row.line, failure.message),
-        ..failure
-    }
+    let line = if row.line == 0 { String::new() } else { format!("line {}, ", row.line) };
+    CommandError { message: format!("{line}row {name}: {}", failure.message), ..failure }
 }

@@ -1,6 +1,7 @@
-//! `rdbctl collections`: lists, creates, inspects, changes and drops collections.
+//! `rdbctl collections`: lists, creates, inspects, changes, drops and restores collections.
 
 mod list;
+mod restore;
 mod settings;
 
 use clap::Subcommand;
@@ -10,12 +11,12 @@ use serde_json::json;
 use crate::confirm::confirm;
 use crate::context::Connection;
 use crate::error::{CommandError, RequestKind, read_error};
-use crate::flags::OutputFormat;
+use crate::flags::{GlobalFlags, OutputFormat};
 use crate::idempotency::{IdempotencyFlags, Writer};
 use crate::output::Output;
 use crate::table::Table;
 
-/// List, create, inspect, change or drop collections.
+/// List, create, inspect, change, drop or restore collections.
 #[derive(Debug, Subcommand)]
 #[command(
     visible_alias = "collection",
@@ -27,7 +28,8 @@ use crate::table::Table;
   rdbctl collections set users --history on --max-age 6h
   rdbctl collections set users --quota 8GiB
   rdbctl collections compact jobs 7
-  rdbctl collections drop users --yes"
+  rdbctl collections drop users --yes
+  rdbctl collections restore users --from night.backup"
 )]
 pub(super) enum CollectionsCommand {
     /// List all collections. The table also has their layouts and sizes.
@@ -72,13 +74,16 @@ pub(super) enum CollectionsCommand {
         #[command(flatten)]
         idempotency: IdempotencyFlags,
     },
+    Restore(Box<restore::RestoreArgs>),
 }
 
 pub(super) async fn run(
-    connection: &Connection,
+    global: &GlobalFlags,
     command: &CollectionsCommand,
 ) -> Result<Output, CommandError> {
-    let (client, format) = (&connection.client, connection.format());
+    let connection = Connection::new(global)?;
+    let client = &connection.client;
+    let format = connection.format();
     let repeatable = |error| CommandError::from_client(&error, RequestKind::Admin);
     Ok(match command {
         CollectionsCommand::List => list::run(client, format).await.map_err(read_error)?.into(),
@@ -120,6 +125,7 @@ pub(super) async fn run(
             writer.check(writer.client.drop_collection(name).await)?;
             collection(name, "dropped", format).into()
         }
+        CollectionsCommand::Restore(args) => Box::pin(restore::run(global, args)).await?,
     })
 }
 
