@@ -89,6 +89,7 @@ pub mod cluster;
 pub mod collections;
 mod entry;
 mod error;
+mod etcd;
 mod execute;
 mod feed;
 #[cfg(test)]

@@ -13,7 +13,7 @@
 //! | kinds of commands | `idempotency` (writes), `admin` (cluster changes), `refresh` (`--watch`) |
 //! | running a program under a lock | `job` |
 //! | output | `output`, `table`, `escape`, `counts`, `size`, `error` |
-//! | many rows | `row_writer`, `bulk_load`, `changes` (reads history) |
+//! | many rows | `row_writer`, `bulk_load`, `value_limit`, `changes` (reads history) |
 //! | import and export files | [`records`] |
 
 mod admin;
@@ -48,6 +48,7 @@ mod signals;
 mod size;
 mod table;
 mod value;
+mod value_limit;
 
 pub use commands::Cli;
 pub use exit::Exit;

@@ -41,6 +41,8 @@ pub(crate) struct RowWriter {
     window: usize,
     /// Whether only absent keys are written.
     pub(crate) keeps_existing: bool,
+    /// Values above this size are written through etcd's API.
+    pub(crate) native_bytes_max: usize,
 }
 
 impl RowWriter {
@@ -52,6 +54,7 @@ impl RowWriter {
             layout: layout.map(|layout| (layout, BTreeSet::new())),
             window: WINDOW_ROWS_MAX,
             keeps_existing: false,
+            native_bytes_max: usize::MAX,
         }
     }
 
@@ -76,6 +79,11 @@ impl RowWriter {
                 let put = self.client.kv(collection).put(key, value).ttl(ttl);
                 let put = if self.keeps_existing { put.if_absent() } else { put };
                 put.await.map(drop)
+            }
+            None if value.len() > self.native_bytes_max => {
+                let version = self.keeps_existing.then_some(0);
+                let put = self.client.put_through_etcd(collection, key, value, version);
+                Box::pin(put).await?.then_some(()).ok_or(Error::Conflict { present: None })
             }
             None if self.keeps_existing => {
                 let put =

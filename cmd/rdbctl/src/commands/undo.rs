@@ -155,22 +155,36 @@ impl<'a> Undo<'a> {
         loop {
             self.catch_up(revision).await?;
             let batch = Reverts::take(&mut rows, &mut self.plan).map_err(spool_error)?;
-            if batch.keys.is_empty() {
-                return Ok(());
-            }
-            let outcome = self.client.txn(name, &batch.txn).await;
-            let outcome =
-                outcome.map_err(|error| CommandError::from_client(&error, RequestKind::Admin))?;
-            // The next changes show what became of the other keys, also if the results are omitted.
-            for (key, result) in batch.keys.iter().zip(outcome.results.unwrap_or_default()) {
-                if matches!(result, OpResult::Txn { succeeded: true, .. }) {
-                    self.plan.mark_reverted(key);
-                }
-            }
-            revision = outcome.revision;
+            let Some(batch) = batch else { return Ok(()) };
+            revision = self.send(batch).await?;
             let plan = &self.plan;
             self.progress
                 .count(|| format!("reverted {} of {} keys", plan.reverted(), plan.writes()));
+        }
+    }
+
+    /// Returns a revision that includes the batch. The changes up to it show what became of the
+    /// keys that the response does not report as written.
+    async fn send(&mut self, batch: Reverts) -> Result<u64, CommandError> {
+        let name = &self.args.collection;
+        let write_error = |error| CommandError::from_client(&error, RequestKind::Admin);
+        match batch {
+            Reverts::Txn { txn, keys } => {
+                let outcome = self.client.txn(name, &txn).await.map_err(write_error)?;
+                for (key, result) in keys.iter().zip(outcome.results.unwrap_or_default()) {
+                    if matches!(result, OpResult::Txn { succeeded: true, .. }) {
+                        self.plan.mark_reverted(key);
+                    }
+                }
+                Ok(outcome.revision)
+            }
+            Reverts::Large { key, value, version } => {
+                let put = self.client.put_through_etcd(name, &key, &value, Some(version));
+                if put.await.map_err(write_error)? {
+                    self.plan.mark_reverted(&key);
+                }
+                current_revision(&self.client, name, &self.keys).await
+            }
         }
     }
 

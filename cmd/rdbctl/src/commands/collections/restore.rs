@@ -32,6 +32,7 @@ use crate::records::Record;
 use crate::row_writer::{RowWriter, WINDOW_ROWS_MAX};
 use crate::signals::until_interrupted;
 use crate::table::escape_field;
+use crate::value_limit;
 use saved::{SavedCollection, SavedRow, Survey};
 
 /// How many keys a dry run looks up at once. Each response has a value.
@@ -90,6 +91,7 @@ struct CollectionRestore<'a> {
     stream: Stream,
     target: &'a str,
     kind: TargetKind,
+    value_bytes_max: usize,
     saved: SavedCollection,
     survey: Survey,
     progress: Progress,
@@ -125,15 +127,23 @@ impl<'a> CollectionRestore<'a> {
         let stream = stream(global)?;
         let target = args.into.as_deref().unwrap_or(&args.name);
         let saved = SavedCollection::find(args, prefix, global.verbosity()).await?;
+        let existing = check_target(&client, target, args).await?;
         let kind = match saved.settings.layout {
-            _ if check_target(&client, target, args).await? => TargetKind::Existing,
+            _ if existing.is_some() => TargetKind::Existing,
             collection::Layout::Ordered => TargetKind::NewOrdered,
             collection::Layout::Hashed => TargetKind::NewHashed,
         };
-        let limit = client.limits().await.map_err(read_error)?.value_bytes_max;
-        let check = |row: &SavedRow| {
-            let is_loaded = kind == TargetKind::NewOrdered && row.expiry_ms.is_none();
-            check_size(row, if is_loaded { limit.max(ETCD_REQUEST_BYTES_MAX) } else { limit })
+        let value_bytes_max = client.limits().await.map_err(read_error)?.value_bytes_max;
+        let check = |saved: &SavedRow| {
+            let has_ttl = saved.expiry_ms.is_some();
+            let limit = if existing == Some(Layout::Ordered) {
+                value_limit::in_ordered(&saved.row.key, has_ttl, value_bytes_max)
+            } else if kind == TargetKind::NewOrdered && !has_ttl {
+                value_bytes_max.max(ETCD_REQUEST_BYTES_MAX)
+            } else {
+                value_bytes_max
+            };
+            check_size(saved, limit)
         };
         let mut progress = output::progress(global.verbosity());
         let survey = saved.survey(check, &mut progress).await?;
@@ -143,6 +153,7 @@ impl<'a> CollectionRestore<'a> {
             stream,
             target,
             kind,
+            value_bytes_max,
             saved,
             survey,
             progress,
@@ -203,6 +214,7 @@ impl<'a> CollectionRestore<'a> {
         let mut writer = RowWriter::new(&self.stream, &self.client, None);
         // Clients may already write to a new collection, so their rows are kept too (Y8).
         writer.keeps_existing = !self.args.overwrite;
+        writer.native_bytes_max = self.value_bytes_max;
         let mut pass = self.saved.pass();
         while let Some(mut rows) = pass.next_rows().await? {
             rows.retain(|saved| !has_loaded || saved.expiry_ms.is_some());
@@ -260,30 +272,29 @@ impl<'a> CollectionRestore<'a> {
     fn unfinished(&self, failure: CommandError) -> CommandError {
         let flag = if self.args.overwrite { "--overwrite" } else { "--missing" };
         let state = format!(
-            "at least {} rows are restored; continue with {flag} --from {}",
+            "at least {} rows are restored; continue with {flag} from the same backup, {}",
             self.restored, self.saved.source,
         );
         with_state(failure, &state)
     }
 }
 
-/// Returns whether the target exists, and fails if the flags do not allow that.
+/// Returns the target's layout if it exists, and fails if the flags do not allow that.
 async fn check_target(
     client: &Client,
     name: &str,
     args: &RestoreArgs,
-) -> Result<bool, CommandError> {
+) -> Result<Option<Layout>, CommandError> {
     // A role that is limited to a prefix may list collections, but not describe one.
-    if client.collections().await.map_err(read_error)?.iter().all(|listed| listed.name != name) {
-        return Ok(false);
-    }
+    let all = client.collections().await.map_err(read_error)?;
+    let Some(listed) = all.iter().find(|listed| listed.name == name) else { return Ok(None) };
     if let Err(error) = client.entry(name, "-").await
         && error.code() == Some("loading")
     {
         return Err(BulkLoad::new(client, name, "restore").failure(error));
     }
     if args.missing || args.overwrite {
-        return Ok(true);
+        return Ok(Some(listed.layout));
     }
     Err(CommandError {
         exit: Exit::Conflict,

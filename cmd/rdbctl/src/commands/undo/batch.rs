@@ -21,33 +21,40 @@ const BYTES_MAX: usize = 1 << 20;
 /// value limit, so a transaction within that limit fits even if all its bytes are escaped.
 const OVERHEAD_BYTES: usize = 40;
 
-/// A transaction that reverts some keys, each only if its version has not changed (Y8).
-pub(super) struct Reverts {
-    pub(super) txn: Txn,
-    /// The key of each operation. Empty if no rows are left.
-    pub(super) keys: Vec<Bytes>,
+/// A request that reverts some keys, each only if its version has not changed (Y8).
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Reverts {
+    /// A transaction, and the key of each of its operations.
+    Txn { txn: Txn, keys: Vec<Bytes> },
+    /// A value that only etcd's API accepts.
+    Large { key: Bytes, value: Bytes, version: u64 },
 }
 
 impl Reverts {
-    /// Takes as many rows as fit, and drops those that the plan no longer writes.
+    /// Takes as many rows as fit, and drops those that the plan no longer writes. Returns `None`
+    /// if no rows are left.
     pub(super) fn take(
         rows: &mut Peekable<impl Iterator<Item = io::Result<OldRow>>>,
         plan: &mut UndoPlan,
-    ) -> io::Result<Self> {
+    ) -> io::Result<Option<Self>> {
         let mut txn = Txn::new();
         let mut keys = Vec::<Bytes>::new();
         let mut free_bytes = BYTES_MAX.min(plan.value_bytes_max);
         while keys.len() < KEYS_MAX {
             let fits = |row: &OldRow| keys.is_empty() || size(row) <= free_bytes;
             let next = rows.next_if(|row| row.as_ref().map_or(true, fits));
-            let Some(row) = next.transpose()? else { break };
+            let Some(mut row) = next.transpose()? else { break };
             if let Some(version) = plan.version_to_replace(&row) {
+                // Such a row never fits behind another, so the transaction is still empty.
+                if let Some(value) = row.value.take_if(|value| value.len() > plan.value_bytes_max) {
+                    return Ok(Some(Self::Large { key: row.key, value, version }));
+                }
                 free_bytes = free_bytes.saturating_sub(size(&row));
                 txn = txn.then(revert(&row, version));
                 keys.push(row.key);
             }
         }
-        Ok(Self { txn, keys })
+        Ok((!keys.is_empty()).then_some(Self::Txn { txn, keys }))
     }
 }
 

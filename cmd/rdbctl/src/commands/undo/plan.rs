@@ -11,6 +11,7 @@ use client::Entry;
 use client::watch::{Event, EventKind};
 
 use super::spool::OldRow;
+use crate::value_limit;
 
 /// How many keys of each fate are kept for messages.
 const EXAMPLES_MAX: usize = 10;
@@ -156,10 +157,13 @@ impl UndoPlan {
     }
 
     fn intended_fate(&self, old: Option<&Entry>) -> Fate {
+        let limit = |row: &Entry| {
+            value_limit::in_ordered(&row.key, row.ttl.is_some(), self.value_bytes_max)
+        };
         match old {
             None => Fate::Deleted,
             Some(row) if row.lease.is_some() || row.ttl == Some(Duration::ZERO) => Fate::Skipped,
-            Some(row) if row.value.len() > self.value_bytes_max => Fate::TooLarge,
+            Some(row) if row.value.len() > limit(row) => Fate::TooLarge,
             Some(_) => Fate::Restored,
         }
     }

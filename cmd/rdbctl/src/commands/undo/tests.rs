@@ -34,8 +34,7 @@ fn event(key: &str, version: u64, before: &str, after: &str) -> Event {
 
 fn batches(plan: &mut UndoPlan, rows: Vec<OldRow>) -> Vec<Reverts> {
     let mut rows = rows.into_iter().map(Ok).peekable();
-    let all = std::iter::repeat_with(|| Reverts::take(&mut rows, plan).unwrap());
-    all.take_while(|batch| !batch.keys.is_empty()).collect()
+    std::iter::from_fn(|| Reverts::take(&mut rows, plan).unwrap()).collect()
 }
 
 #[test]
@@ -59,8 +58,9 @@ fn the_fate_of_a_key_follows_from_its_states() {
         ("a+lease - b", 1, Fate::Skipped),
         ("a+expired -", 1, Fate::Skipped),
         ("- a+lease", 1, Fate::Skipped),
-        ("long -", 1, Fate::TooLarge),
-        ("long - long", 1, Fate::Unchanged),
+        ("long -", 1, Fate::Restored),
+        ("long+ttl -", 1, Fate::TooLarge),
+        ("long+ttl - long+ttl", 1, Fate::Unchanged),
     ] {
         let mut plan = UndoPlan::new(chosen, 1);
         let mut rows = Vec::new();
@@ -79,11 +79,13 @@ fn the_fate_of_a_key_follows_from_its_states() {
 #[test]
 fn every_write_of_an_undo_compares_the_version_that_the_mistake_left() {
     let mut plan = UndoPlan::new(7, LIMIT);
+    let large = "v".repeat(LIMIT + 1);
     let events = [
         event("deleted", 5, "a", "-"),
         event("replaced", 5, "a", "b"),
         event("created", 6, "-", "a"),
         event("replaced", 7, "b", "c"),
+        event("large", 7, &large, "b"),
     ];
     let rows = events.iter().filter_map(|event| plan.record(event)).collect();
     let guarded = |key: &str, version, write| {
@@ -94,7 +96,9 @@ fn every_write_of_an_undo_compares_the_version_that_the_mistake_left() {
         .then(guarded("deleted", 0, Op::put("deleted", "a")))
         .then(guarded("replaced", 7, Op::put("replaced", "a")))
         .then(guarded("created", 6, Op::delete(Keys::key("created"))));
-    assert_eq!(batches(&mut plan, rows)[0].txn, expected);
+    let keys = ["deleted", "replaced", "created"].map(Bytes::from).to_vec();
+    let large = Reverts::Large { key: "large".into(), value: large.into(), version: 7 };
+    assert!(batches(&mut plan, rows) == [Reverts::Txn { txn: expected, keys }, large]);
 }
 
 #[test]
@@ -113,7 +117,10 @@ fn transactions_stay_within_the_limits_on_operations_and_bytes() {
         plan.record(&event(&number.to_string(), 1, &"v".repeat(length), "-"))
     });
     let rows = rows.collect();
-    let sizes = Vec::from_iter(batches(&mut plan, rows).iter().map(|batch| batch.keys.len()));
+    let sizes = Vec::from_iter(batches(&mut plan, rows).iter().map(|batch| match batch {
+        Reverts::Txn { keys, .. } => keys.len(),
+        Reverts::Large { .. } => panic!("every value is within the limit"),
+    }));
     assert_eq!(sizes, [500, 1, 1, 2, 1]);
 }
 
