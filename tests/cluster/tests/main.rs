@@ -8,6 +8,8 @@ mod auth;
 #[cfg(test)]
 mod backup;
 #[cfg(test)]
+mod backups;
+#[cfg(test)]
 mod coordination;
 #[cfg(test)]
 mod crash;

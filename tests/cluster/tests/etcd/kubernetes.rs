@@ -11,6 +11,7 @@ use tests::deadline::until;
 use tests::etcd::{self, Background, Etcd};
 
 use super::{WAIT_MAX, number};
+use crate::backups::undo::delete_with_etcdctl;
 use crate::etcd_import::Store;
 use crate::etcd_snapshots::save;
 
@@ -157,6 +158,25 @@ async fn kube_apiserver_creates_lists_watches_updates_and_deletes() {
         (api.lists_from_cache().await > before).then_some(()).ok_or("it fell back".to_owned())
     })
     .await;
+
+    deleted_maps_come_back(&cluster, &api, &all[..24]).await;
+}
+
+/// Deletes all config maps behind kube-apiserver's back, and undoes that while it keeps running.
+async fn deleted_maps_come_back(cluster: &Cluster, api: &Apiserver, all: &[String]) {
+    let before = api.call(Method::GET, "/map-00", None, 200).await;
+    let mistake = delete_with_etcdctl(cluster, "/registry/configmaps/");
+    assert!(names(&api.call(Method::GET, "", None, 200).await).is_empty());
+
+    // kube-apiserver recreates its own config maps in kube-system, which the undo then keeps.
+    let undo = cluster.shell(&format!("rdbctl undo etcd --revision {mistake} --yes"));
+    assert!(matches!(undo.code, Some(0 | 6)), "{undo:?}");
+    assert_eq!(names(&api.call(Method::GET, "", None, 200).await), all);
+    let mut after = api.call(Method::GET, "/map-00", None, 200).await;
+    assert_eq!(after["metadata"]["uid"], before["metadata"]["uid"]);
+    assert_eq!(after["data"], before["data"]);
+    after["data"] = json!({"writer": "third"});
+    api.call(Method::PUT, "/map-00", Some(&after), 200).await;
 }
 
 /// Runs kube-apiserver on a store that must have the config maps `before`, with their resource

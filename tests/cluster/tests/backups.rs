@@ -1,0 +1,4 @@
+//! Tests scheduled backups, restores from their destinations, and the repair of mistakes.
+
+mod collection;
+pub(crate) mod undo;
