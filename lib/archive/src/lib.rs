@@ -1,1 +1,48 @@
 //! Stores, encrypts, lists and prunes backups in a directory or in S3.
+//!
+//! A [`Destination`] has one folder for each cluster. A backup in it is the file
+//! `rdb-TIME-ID.backup[.age]`, and a [`Record`] with the same name plus `.json`. The backup is
+//! *complete* while both exist. There is no index and no lock, so nodes may share a destination.
+//!
+//! [`NewBackup`] writes a backup, [`list`] finds the complete ones, [`Retention`] deletes old ones,
+//! and [`Source`] chooses and opens one for a restore.
+//!
+//! # Invariants
+//!
+//! * Y5: a complete backup was read back from its destination, and equals what was written.
+//! * Y6: retention only runs after a complete backup, and only deletes earlier scheduled backups
+//!   and leftovers of the same cluster.
+//! * Y7: with recipients, no key, value or token hash reaches the destination unencrypted.
+
+mod destination;
+mod directory;
+mod draft;
+mod encryption;
+mod error;
+mod identities;
+mod listing;
+mod location;
+mod record;
+mod retention;
+mod s3;
+mod secret_file;
+mod source;
+mod store;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+#[cfg(test)]
+mod tests;
+
+pub use destination::{Chunk, Destination, FileInfo, Folder, STALL_TIMEOUT, Upload};
+pub use draft::Draft;
+pub use encryption::{Encryptor, Recipient};
+pub use error::{Error, ErrorKind};
+pub use identities::{Identities, Input};
+pub use listing::{Damaged, Listing, list};
+pub use location::Location;
+pub use record::{Record, Stored};
+pub use retention::Retention;
+pub use s3::credentials::Credentials;
+pub use s3::options::{DEFAULT_REGION, Endpoint, S3Options};
+pub use source::{Source, SourceOptions, parse_time};
+pub use store::{NewBackup, StoreOptions};

@@ -45,7 +45,7 @@ pub fn verify(from: impl BufRead, mut progress: impl FnMut(u64)) -> Result<Summa
 impl<R: BufRead> Reader<R> {
     /// Reads the header and the manifest.
     pub fn open(mut from: R) -> Result<Self, Error> {
-        if !from.fill_buf().map_err(Error::Io)?.iter().zip(GZIP).all(|(byte, its)| *byte == its) {
+        if !from.fill_buf().map_err(unreadable)?.iter().zip(GZIP).all(|(byte, its)| *byte == its) {
             return Err(Error::Foreign);
         }
         let mut stream = Stream { packed: GzDecoder::new(from), hash: Sha256::new() };
@@ -83,7 +83,7 @@ impl<R: BufRead> Reader<R> {
         }
         let packed = &mut self.stream.packed;
         if packed.read(&mut [0]).map_err(unreadable)? > 0
-            || !packed.get_mut().fill_buf().map_err(Error::Io)?.is_empty()
+            || !packed.get_mut().fill_buf().map_err(unreadable)?.is_empty()
         {
             return Err(damaged("unexpected bytes after the end"));
         }

@@ -1,0 +1,145 @@
+//! The interface of the storage that holds backups, and the timeout of its operations.
+
+use std::fmt::Debug;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use tokio::time::{sleep, timeout};
+
+use crate::{Error, ErrorKind, Location};
+
+/// An operation on a destination fails after this long. Each transfers only a piece of a file.
+pub const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The size of the pieces in which files are read.
+pub(crate) const CHUNK_BYTES: u64 = 8 << 20;
+
+/// A download that has begun outlasts an outage of this many times [`RESUME_PAUSE`].
+const RESUMES_MAX: u32 = 10;
+const RESUME_PAUSE: Duration = Duration::from_secs(3);
+
+/// Storage for files. A key is `NAME` or `FOLDER/NAME`.
+///
+/// Errors give only the cause, and operations may hang: callers add the location and a timeout.
+#[async_trait]
+pub trait Destination: Send + Sync + Debug {
+    /// Returns where the files are.
+    fn location(&self) -> Location;
+
+    /// Lists a folder, or the top level for `""`. A missing folder is empty, but a missing
+    /// destination is an error.
+    async fn list(&self, folder: &str) -> Result<Folder, Error>;
+
+    /// Starts to write a file.
+    async fn create(&self, key: &str) -> Result<Box<dyn Upload>, Error>;
+
+    /// Reads a piece of a file. The offset must be 0 or less than the file's size.
+    async fn read(&self, key: &str, offset: u64) -> Result<Chunk, Error>;
+
+    /// Deletes a file if it exists.
+    async fn delete(&self, key: &str) -> Result<(), Error>;
+
+    /// Whether compression and hashing may run on other threads. A simulation has only one.
+    fn allows_threads(&self) -> bool {
+        true
+    }
+}
+
+/// A file that is being written. Dropping it before the commit aborts it in the background.
+#[async_trait]
+pub trait Upload: Send {
+    /// Appends bytes. After an error, the upload can only be aborted.
+    async fn write(&mut self, bytes: Bytes) -> Result<(), Error>;
+
+    /// Makes the file durable, and atomically gives it its name.
+    async fn commit(&mut self) -> Result<(), Error>;
+
+    /// Tries to free the space of an uncommitted file.
+    async fn abort(&mut self);
+}
+
+/// The direct children of a folder, in any order.
+#[derive(Clone, Debug, Default)]
+pub struct Folder {
+    /// The files.
+    pub files: Vec<FileInfo>,
+    /// The names of the folders.
+    pub folders: Vec<String>,
+}
+
+/// A file in a [`Folder`].
+#[derive(Clone, Debug)]
+pub struct FileInfo {
+    /// The name, without the folder.
+    pub name: String,
+    /// The size.
+    pub bytes: u64,
+    /// The time of the last write, in milliseconds since 1970.
+    pub modified_ms: u64,
+}
+
+/// A piece of a file.
+#[derive(Clone, Debug)]
+pub struct Chunk {
+    /// The content, which is empty only at the end of the file.
+    pub bytes: Bytes,
+    /// The size of the whole file.
+    pub file_bytes: u64,
+}
+
+/// Runs one operation within [`STALL_TIMEOUT`], and adds the action and the location to its error.
+pub(crate) async fn step<T>(
+    action: &str,
+    location: Location,
+    operation: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
+    let result = timeout(STALL_TIMEOUT, operation).await.unwrap_or_else(|_| {
+        let message = format!("no progress for {} s", STALL_TIMEOUT.as_secs());
+        Err(Error::new(ErrorKind::Stalled, message))
+    });
+    result.map_err(|error| error.during(action, location))
+}
+
+/// Joins two parts of a key, of which either may be empty.
+pub(crate) fn join_key(folder: &str, name: &str) -> String {
+    let separator = if folder.is_empty() || name.is_empty() { "" } else { "/" };
+    format!("{folder}{separator}{name}")
+}
+
+/// Reads a file with one request for each chunk, so that no connection has to last for long.
+pub(crate) struct Download<'a> {
+    from: &'a dyn Destination,
+    key: &'a str,
+    offset: u64,
+    is_done: bool,
+}
+
+impl<'a> Download<'a> {
+    pub(crate) fn new(from: &'a dyn Destination, key: &'a str) -> Self {
+        Self { from, key, offset: 0, is_done: false }
+    }
+
+    /// Returns the next bytes, or `None` at the end of the file.
+    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        if self.is_done {
+            return Ok(None);
+        }
+        let Chunk { bytes, file_bytes } = self.read().await?;
+        self.offset += bytes.len() as u64;
+        self.is_done = self.offset >= file_bytes;
+        Ok((!bytes.is_empty()).then_some(bytes))
+    }
+
+    async fn read(&self) -> Result<Chunk, Error> {
+        let mut resumes = if self.offset == 0 { 0 } else { RESUMES_MAX };
+        loop {
+            let location = self.from.location().join(self.key);
+            match step("read", location, self.from.read(self.key, self.offset)).await {
+                Err(error) if error.kind() == ErrorKind::Io && resumes > 0 => resumes -= 1,
+                result => return result,
+            }
+            sleep(RESUME_PAUSE).await;
+        }
+    }
+}

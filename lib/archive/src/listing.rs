@@ -1,0 +1,169 @@
+//! Finds the complete backups in a destination. Files with other names are ignored.
+
+use std::collections::BTreeMap;
+
+use api::ClusterId;
+use futures::future::join_all;
+
+use crate::destination::{Download, join_key, step};
+use crate::record::{RECORD_SUFFIX, backup_name, record_key, time_in_name};
+use crate::{Destination, Draft, Error, ErrorKind, FileInfo, Record, Stored};
+
+/// Records are small, so reading several at once hides the latency of an object store.
+const CONCURRENT_READS: usize = 16;
+
+/// A record has about 400 bytes. Later releases may add fields.
+const RECORD_BYTES_MAX: usize = 64 << 10;
+
+/// The backups in a destination.
+#[derive(Clone, Debug, Default)]
+pub struct Listing {
+    /// The complete backups, oldest first.
+    pub backups: Vec<Stored>,
+    /// The backups that do not match their record. Retention neither counts nor deletes them.
+    pub damaged: Vec<Damaged>,
+    pub(crate) leftovers: Vec<Leftover>,
+}
+
+/// A backup whose record is unreadable, or describes another file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Damaged {
+    /// The file's path within the destination.
+    pub key: String,
+    /// The time in the file's name, in milliseconds since 1970.
+    pub taken_ms: u64,
+    /// What is wrong.
+    pub reason: String,
+}
+
+/// A draft, or a record without a backup.
+#[derive(Clone, Debug)]
+pub(crate) struct Leftover {
+    pub(crate) key: String,
+    pub(crate) modified_ms: u64,
+}
+
+/// A backup file whose record has not been read yet.
+struct Candidate {
+    key: String,
+    taken_ms: u64,
+    file_bytes: u64,
+}
+
+/// Lists the backups of one cluster, or all backups. The latter include those at the top level, so
+/// that the folder of one cluster can be listed too.
+pub async fn list(from: &dyn Destination, cluster: Option<ClusterId>) -> Result<Listing, Error> {
+    let mut listing = Listing::default();
+    let mut folders = Vec::from_iter(cluster.map(|cluster| cluster.to_string()));
+    if cluster.is_none() {
+        folders = listing.add_folder(from, "").await?;
+        folders.retain(|name| name.parse::<ClusterId>().is_ok());
+        folders.sort();
+    }
+    for folder in folders {
+        listing.add_folder(from, &folder).await?;
+    }
+    listing.backups.sort_by(|a, b| a.order().cmp(&b.order()));
+    Ok(listing)
+}
+
+/// Returns the cluster whose folder holds the file.
+pub(crate) fn folder_cluster(key: &str) -> Option<ClusterId> {
+    key.split_once('/')?.0.parse().ok()
+}
+
+impl Listing {
+    /// Adds the files of a folder, and returns its subfolders.
+    async fn add_folder(
+        &mut self,
+        from: &dyn Destination,
+        folder: &str,
+    ) -> Result<Vec<String>, Error> {
+        let children = step("list", from.location().join(folder), from.list(folder)).await?;
+        let candidates = self.pair_files(folder, &children.files);
+        for batch in candidates.chunks(CONCURRENT_READS) {
+            let reads = join_all(Vec::from_iter(batch.iter().map(|file| file.read(from))));
+            let results = reads.await;
+            for (candidate, result) in batch.iter().zip(results) {
+                match result {
+                    Ok(stored) => self.backups.push(stored),
+                    Err(error) => self.add_failure(candidate, error)?,
+                }
+            }
+        }
+        Ok(children.folders)
+    }
+
+    /// Returns the backups that have a record, and adds the leftovers.
+    fn pair_files(&mut self, folder: &str, files: &[FileInfo]) -> Vec<Candidate> {
+        let files = BTreeMap::from_iter(files.iter().map(|file| (file.name.as_str(), file)));
+        let mut candidates = Vec::new();
+        for &FileInfo { ref name, modified_ms, .. } in files.values().copied() {
+            let key = join_key(folder, name);
+            if Draft::is_name(name) {
+                self.leftovers.push(Leftover { key, modified_ms });
+            } else if let Some(backup) = name.strip_suffix(RECORD_SUFFIX)
+                && let Some(taken_ms) = time_in_name(backup)
+            {
+                if let Some(file) = files.get(backup) {
+                    let key = join_key(folder, backup);
+                    candidates.push(Candidate { key, taken_ms, file_bytes: file.bytes });
+                } else {
+                    self.leftovers.push(Leftover { key, modified_ms: modified_ms.max(taken_ms) });
+                }
+            }
+        }
+        candidates
+    }
+
+    fn add_failure(&mut self, candidate: &Candidate, error: Error) -> Result<(), Error> {
+        match error.kind() {
+            // Another node has deleted the backup since it was listed.
+            ErrorKind::NotFound => {}
+            // One record of another user, or in cold storage, must not stop all new backups.
+            ErrorKind::Damaged | ErrorKind::Denied => self.damaged.push(Damaged {
+                key: candidate.key.clone(),
+                taken_ms: candidate.taken_ms,
+                reason: error.to_string(),
+            }),
+            _ => return Err(error),
+        }
+        Ok(())
+    }
+}
+
+impl Candidate {
+    async fn read(&self, from: &dyn Destination) -> Result<Stored, Error> {
+        let key = record_key(&self.key);
+        let mut download = Download::new(from, &key);
+        let mut json = Vec::new();
+        while let Some(bytes) = download.next().await? {
+            if json.len() + bytes.len() > RECORD_BYTES_MAX {
+                return Err(Error::new(ErrorKind::Damaged, "its .json file is too large"));
+            }
+            json.extend_from_slice(&bytes);
+        }
+        check_record(&self.key, self.file_bytes, &json)
+            .map_err(|reason| Error::new(ErrorKind::Damaged, reason))
+    }
+}
+
+/// Parses a record, and checks that it describes the file at `key`.
+pub(crate) fn check_record(key: &str, file_bytes: u64, json: &[u8]) -> Result<Stored, String> {
+    let record: Record = serde_json::from_slice(json)
+        .map_err(|error| format!("its .json file is invalid at line {}", error.line()))?;
+    let stored = Stored { key: key.to_owned(), record };
+    let name = backup_name(stored.taken_ms(), stored.record.summary.id, stored.is_encrypted());
+    if name != stored.name() {
+        return Err("its .json file describes another backup".to_owned());
+    }
+    if folder_cluster(key).is_some_and(|cluster| cluster != stored.cluster()) {
+        return Err(format!("it belongs in the folder of cluster {}", stored.cluster()));
+    }
+    let written = stored.record.file_bytes;
+    if file_bytes != written {
+        let fault = if file_bytes < written { "truncated" } else { "too long" };
+        return Err(format!("it is {fault}: it has {file_bytes} bytes instead of {written}"));
+    }
+    Ok(stored)
+}
