@@ -53,6 +53,9 @@ const ROLES_PER_ENTRY: usize = 8;
 const OUTDATED: &str = "a node of the new cluster runs an older release; upgrade all nodes, empty \
                         their data directories, and restore again";
 
+const NOT_AWAITED: &str = "the cluster is restoring another backup, or has finished its restore; \
+                           run `rdb restore` on one node only, and start this one with `rdb node`";
+
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// How often a warning is logged while a step keeps failing.
@@ -94,6 +97,10 @@ impl Control {
         // The version is lower if a node of an older release has bootstrapped the cluster.
         if meta_state(cluster)?.topology.cluster_version < version::TIME_OFFSETS {
             return Err(OUTDATED.to_owned());
+        }
+        // Several nodes may have been started with a backup, but the bootstrap adopts only one.
+        if meta_state(cluster)?.topology.restoring != Some(manifest.id) {
+            return Err(NOT_AWAITED.to_owned());
         }
         for step in meta_steps(manifest, extension) {
             self.restore_meta(cluster, step).await?;
