@@ -1,11 +1,13 @@
-//! Text formats that `rdb` and `rdbctl` share, so that both read and print them the same way.
+//! Formats and flags that `rdb` and `rdbctl` share, so that both programs treat them alike.
 //!
 //! * [`duration`] and [`size`] parse and format values such as `250ms` and `64MiB`.
+//! * [`backup`] has the flags that choose a backup.
 //! * [`table`] aligns columns.
 //! * [`progress`] reports the progress of a long operation.
 //!
-//! This crate does no I/O. Each program checks its own bounds and has its own error messages.
+//! Only [`backup`] does I/O. Each program checks its own bounds and has its own error messages.
 
+pub mod backup;
 pub mod duration;
 pub mod progress;
 pub mod size;

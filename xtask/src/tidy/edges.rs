@@ -27,7 +27,7 @@ const CRATES: [Crate; 30] = [
     Crate { name: "backup", uses: &["api", "bbolt"], tests_use: &["fuzz"] },
     Crate { name: "archive", uses: &["api", "backup"], tests_use: &["fuzz"] },
     Crate { name: "certificates", uses: &[], tests_use: &["fuzz", "pki"] },
-    Crate { name: "cli", uses: &["api"], tests_use: &[] },
+    Crate { name: "cli", uses: &["api", "archive"], tests_use: &[] },
     Crate { name: "linger", uses: &[], tests_use: &[] },
     Crate { name: "platform", uses: &[], tests_use: &[] },
     Crate { name: "disk", uses: &["api", "failpoints", "platform"], tests_use: &[] },
@@ -111,7 +111,11 @@ const CRATES: [Crate; 30] = [
         uses: &["api", "backup", "oracle", "failpoints", "tests"],
         tests_use: &[],
     },
-    Crate { name: "bench", uses: &["api", "load", "client", "disk", "tests"], tests_use: &[] },
+    Crate {
+        name: "bench",
+        uses: &["api", "archive", "load", "client", "disk", "tests"],
+        tests_use: &[],
+    },
     Crate { name: "xtask", uses: &[], tests_use: &[] },
 ];
 
