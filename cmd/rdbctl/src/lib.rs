@@ -14,9 +14,10 @@
 //! | running a program under a lock | `job` |
 //! | output | `output`, `table`, `escape`, `counts`, `size`, `error` |
 //! | many rows | `row_writer`, `bulk_load`, `value_limit`, `changes` (reads history) |
-//! | import and export files | [`records`] |
+//! | files | [`records`] (import and export), `backup_source` |
 
 mod admin;
+mod backup_source;
 mod bulk_load;
 mod changes;
 mod commands;

@@ -1,25 +1,30 @@
-//! `rdbctl backup`: downloads a consistent backup into one file, and verifies such a file.
+//! `rdbctl backup`: downloads a consistent backup into a file or S3, and verifies a backup.
 
 mod destination;
+mod s3;
 
-use std::io::{BufReader, BufWriter, Write};
+use std::fmt::Display;
+use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
 use api::auth::audit::time_text;
 use api::backup::{Backup, BackupId};
+use archive::{Encryptor, Identities, Input, Location, Recipient, S3Options};
 use backup::{Download, Summary, Writer};
 use bytes::Bytes;
 use clap::{Args, Subcommand};
+use cli::backup::{S3Args, SourceArgs, is_stream};
 use client::Client;
 use serde_json::json;
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use crate::backup_source::{BackupSource, unusable};
 use crate::context::{Connection, Context};
-use crate::error::{CommandError, failed, read_error};
+use crate::error::{CommandError, failed, read_error, usage};
 use crate::flags::OutputFormat;
 use crate::input;
 use crate::output::{self, Output};
@@ -35,15 +40,22 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
   rdbctl backup night.backup
   rdbctl backup /var/backups/rdb/
   rdbctl backup - | ssh vault 'cat > night.backup'
+  rdbctl backup s3://bucket/prod --recipient age1...
   rdbctl backup verify night.backup
 
-A backup contains every row and the access control data, so keep it private. `rdb restore`
-bootstraps a cluster from it.")]
+A backup contains every row and the access control data, so encrypt it or keep it private.
+`rdb restore` bootstraps a cluster from it. For scheduled backups, see `rdbctl backups`.")]
 #[command(subcommand_negates_reqs = true, disable_help_subcommand = true)]
 pub(super) struct BackupArgs {
-    /// Output file, a directory for a file named after the current time, or `-` for stdout.
+    /// Output file, a directory for a file named after the current time, `s3://BUCKET/PREFIX`, or
+    /// `-` for stdout.
     #[arg(value_name = "FILE", required = true)]
     to: Option<PathBuf>,
+    /// Encrypt the backup to this public age key. May be repeated.
+    #[arg(long, value_name = "KEY")]
+    recipient: Vec<String>,
+    #[command(flatten)]
+    s3: S3Args,
     /// The subcommand to run instead of taking a backup.
     #[command(subcommand)]
     command: Option<BackupCommand>,
@@ -52,24 +64,61 @@ pub(super) struct BackupArgs {
 /// The subcommands of `backup`.
 #[derive(Debug, Subcommand)]
 enum BackupCommand {
-    /// Check a whole backup file, and print a summary of it or the error.
-    #[command(after_help = "Examples:\n  rdbctl backup verify night.backup -o json")]
+    /// Check a whole backup, and print a summary of it or the error.
+    #[command(after_help = "Examples:
+  rdbctl backup verify night.backup -o json
+  rdbctl backup verify s3://bucket/prod --at 2027-01-05T10:00:00Z --identity key.txt")]
     Verify {
-        /// Backup file, or `-` for stdin.
-        file: PathBuf,
+        /// A backup file or S3 object, a directory or `s3://BUCKET/PREFIX`, or `-` for stdin.
+        source: PathBuf,
+        #[command(flatten)]
+        args: Box<SourceArgs>,
     },
 }
 
 pub(super) fn run(context: Context, args: BackupArgs) -> Result<Output, CommandError> {
-    match args.command {
-        Some(BackupCommand::Verify { file }) => verify(&context, &file),
-        None => block_on(take(&context.connect()?, &args.to.unwrap_or_default())),
+    if let Some(BackupCommand::Verify { source, args: mut flags }) = args.command {
+        // The S3 flags may also precede the subcommand.
+        flags.s3 = flags.s3.or(args.s3);
+        return verify(&context, &source, &flags);
+    }
+    // clap's error would repeat a private key that was given by mistake.
+    let recipients = args.recipient.iter().map(|key| key.parse::<Recipient>());
+    let recipients = recipients.collect::<Result<Vec<_>, _>>()?;
+    let to = args.to.unwrap_or_default();
+    match Location::from_path(&to)? {
+        Location::Path(_) => block_on(take(&context.connect()?, &to, recipients)),
+        bucket @ Location::S3 { .. } => {
+            let options = args.s3.apply_to(S3Options::default())?;
+            block_on(s3::take(&context.connect()?, &bucket, &options, recipients))
+        }
     }
 }
 
-async fn take(connection: &Connection, to: &Path) -> Result<Output, CommandError> {
-    let (client, format) = (&connection.client, connection.format());
+async fn take(
+    connection: &Connection,
+    to: &Path,
+    recipients: Vec<Recipient>,
+) -> Result<Output, CommandError> {
+    let format = connection.format();
+    let extension = if recipients.is_empty() { "backup" } else { "backup.age" };
     let (stream, draft) = interruptible(destination::open(to)).await?;
+    let save = async |cut| fetch(connection, cut, stream, to, recipients).await;
+    let summary = with_cut(&connection.client, save).await?;
+    let Some(draft) = draft else {
+        let note = shown(&summary, to.display(), format).trim_end().to_owned();
+        return Ok(Output { note: Some(note), ..Output::default() });
+    };
+    let file = destination::final_path(to, summary.taken_ms, extension);
+    interruptible(destination::keep(draft, &file)).await?;
+    Ok(Output::raw_if_plain(shown(&summary, file.display(), format), format))
+}
+
+/// Takes a cut and passes it to `save`. Releases the cut afterwards, also on an error or a signal.
+async fn with_cut<T>(
+    client: &Client,
+    save: impl AsyncFnOnce(Backup) -> Result<T, CommandError>,
+) -> Result<T, CommandError> {
     let mut cutting = pin!(async { client.start_backup().await.map_err(read_error) });
     let cut = match interruptible(async { Ok(cutting.as_mut().await) }).await {
         Ok(cut) => cut?,
@@ -81,15 +130,9 @@ async fn take(connection: &Connection, to: &Path) -> Result<Output, CommandError
         }
     };
     let id = cut.manifest.id;
-    let summary = interruptible(fetch(connection, cut, stream, to)).await;
+    let saved = interruptible(Box::pin(save(cut))).await;
     release(client, id).await;
-    let summary = summary?;
-    let Some(draft) = draft else {
-        let note = shown(&summary, to, format).trim_end().to_owned();
-        return Ok(Output { note: Some(note), ..Output::default() });
-    };
-    let file = interruptible(draft.keep(to, summary.taken_ms)).await?;
-    Ok(Output::raw_if_plain(shown(&summary, &file, format), format))
+    saved
 }
 
 async fn interruptible<T>(
@@ -111,13 +154,14 @@ async fn fetch(
     backup: Backup,
     to: impl Write + Send + 'static,
     name: &Path,
+    recipients: Vec<Recipient>,
 ) -> Result<Summary, CommandError> {
     let id = backup.manifest.id;
     let download =
         Download::new(&backup.spools, |spool, offset| connection.client.frames(id, spool, offset));
     let (chunks, received) = mpsc::channel(1);
     let (written, rows) = watch::channel(0);
-    let writer = spawn_blocking(move || write(to, &backup, received, &written));
+    let writer = spawn_blocking(move || write(to, &recipients, &backup, received, &written));
     let mut progress = output::progress(connection.verbosity);
     let copy = async {
         while let Some(frames) = download.next().await? {
@@ -136,39 +180,56 @@ async fn fetch(
 /// Writes the file. It runs on its own thread, because a pipe may stall.
 fn write(
     to: impl Write,
+    recipients: &[Recipient],
     backup: &Backup,
     mut chunks: mpsc::Receiver<Bytes>,
     rows: &watch::Sender<u64>,
 ) -> Result<Summary, backup::Error> {
-    let mut file = Writer::begin(BufWriter::new(to), &backup.manifest, backup.extension.as_ref())?;
+    let mut encryptor =
+        Encryptor::new(BufWriter::new(to), recipients).map_err(backup::Error::Io)?;
+    let mut file = Writer::begin(&mut encryptor, &backup.manifest, backup.extension.as_ref())?;
     while let Some(frames) = chunks.blocking_recv() {
         file.add(frames)?;
         rows.send_replace(file.rows());
     }
-    file.finish()
+    let summary = file.finish()?;
+    encryptor.finish().map_err(backup::Error::Io)?;
+    Ok(summary)
 }
 
-fn verify(context: &Context, file: &Path) -> Result<Output, CommandError> {
-    let mut progress = output::progress(context.global.verbosity());
+fn verify(context: &Context, source: &Path, args: &SourceArgs) -> Result<Output, CommandError> {
+    let verbosity = context.global.verbosity();
+    let (name, bytes) = if is_stream(source) {
+        (source.display().to_string(), open_stream(source, args)?)
+    } else {
+        let source = BackupSource::resolve(source, args, verbosity)?;
+        (source.to_string(), source.input()?)
+    };
+    let mut progress = output::progress(verbosity);
     let report = |rows| progress.count(|| format!("checked {rows} rows"));
-    let summary = backup::verify(BufReader::new(input::open(file)?), report).map_err(|error| {
-        failed(&format!("{} cannot be restored: {error}", file.display()), "take another backup")
-    })?;
+    let summary = backup::verify(bytes, report).map_err(|error| unusable(&name, &error))?;
     let format = context.format();
-    Ok(Output::raw_if_plain(shown(&summary, file, format), format))
+    Ok(Output::raw_if_plain(shown(&summary, name, format), format))
 }
 
-fn shown(summary: &Summary, file: &Path, format: OutputFormat) -> String {
+fn open_stream(stream: &Path, args: &SourceArgs) -> Result<Input, CommandError> {
+    if args.has_selection() {
+        let message = "--at and --cluster choose among the backups of a destination".to_owned();
+        return Err(usage(message, "leave them out when the backup comes from a pipe"));
+    }
+    Ok(Identities::load(&args.identity)?.decrypt(input::open(stream)?)?)
+}
+
+fn shown(summary: &Summary, file: impl Display, format: OutputFormat) -> String {
     let Summary { cluster, taken_ms, collections, rows, bytes, auth_enabled, .. } = summary;
     match format {
         OutputFormat::Json | OutputFormat::Ndjson => {
-            format!("{}\n", json!({"file": file.to_string_lossy(), "backup": summary}))
+            format!("{}\n", json!({"file": file.to_string(), "backup": summary}))
         }
-        OutputFormat::Plain => format!("{}\n", file.display()),
+        OutputFormat::Plain => format!("{file}\n"),
         OutputFormat::Table => format!(
-            "{}: {rows} rows ({}) in {collections} collections, auth {}\n\
+            "{file}: {rows} rows ({}) in {collections} collections, auth {}\n\
              cluster {cluster} as of {}\n",
-            file.display(),
             cli::size::approximate(*bytes),
             if *auth_enabled { "on" } else { "off" },
             time_text(*taken_ms),

@@ -1,5 +1,6 @@
 //! `rdbctl backups`: shows the backups that a cluster takes by itself.
 
+mod list;
 mod status;
 
 use clap::Subcommand;
@@ -11,13 +12,17 @@ use crate::runtime::block_on;
 
 /// Inspect scheduled backups and their destinations.
 #[derive(Debug, Subcommand)]
-#[command(after_help = "Examples:\n  rdbctl backups status")]
+#[command(
+    after_help = "Examples:\n  rdbctl backups status\n  rdbctl backups list s3://bucket/prod"
+)]
 pub(super) enum BackupsCommand {
     Status(status::StatusArgs),
+    List(list::ListArgs),
 }
 
 pub(super) fn run(context: Context, command: &BackupsCommand) -> Result<Output, CommandError> {
     match command {
         BackupsCommand::Status(_) => block_on(status::run(&context.connect()?)),
+        BackupsCommand::List(args) => block_on(list::run(&context, args)),
     }
 }

@@ -1,0 +1,76 @@
+//! Finds and opens the backup that a command reads. All functions here block.
+
+use std::fmt::{self, Display};
+use std::path::Path;
+
+use archive::{ErrorKind, Input, S3Options, Source};
+use backup::Reader;
+use cli::backup::SourceArgs;
+
+use crate::error::{CommandError, failed, usage};
+use crate::flags::Verbosity;
+use crate::output;
+
+/// One backup, which can be read any number of times. It displays as its path or URL.
+#[derive(Clone, Debug)]
+pub(crate) struct BackupSource(Source);
+
+impl BackupSource {
+    /// Finds the backup that `source` and `args` select. Prints its choice within a destination.
+    pub(crate) fn resolve(
+        source: &Path,
+        args: &SourceArgs,
+        verbosity: Verbosity,
+    ) -> Result<Self, CommandError> {
+        let source = args.resolve(source, S3Options::default())?;
+        if source.chosen().is_some() {
+            output::progress(verbosity).note(&format!("using {source}"));
+        }
+        Ok(Self(source))
+    }
+
+    /// Returns the decrypted bytes of the backup.
+    pub(crate) fn input(&self) -> Result<Input, CommandError> {
+        Ok(self.0.open()?)
+    }
+
+    /// Starts a pass over the backup.
+    pub(crate) fn open(&self) -> Result<Reader<Input>, CommandError> {
+        Reader::open(self.input()?).map_err(|error| self.unusable(&error))
+    }
+
+    /// Converts an error from reading this backup.
+    pub(crate) fn unusable(&self, error: &backup::Error) -> CommandError {
+        unusable(self, error)
+    }
+}
+
+impl Display for BackupSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// Converts an error from reading the backup `name`.
+pub(crate) fn unusable(name: impl Display, error: &backup::Error) -> CommandError {
+    match error {
+        backup::Error::Io(error) => {
+            failed(&format!("cannot read {name}: {error}"), "the backup may be intact; try again")
+        }
+        _ => failed(
+            &format!("{name} cannot be restored: {error}"),
+            "take another backup, or use an older one",
+        ),
+    }
+}
+
+impl From<archive::Error> for CommandError {
+    fn from(error: archive::Error) -> Self {
+        match error.kind() {
+            ErrorKind::Invalid | ErrorKind::NotFound | ErrorKind::Ambiguous => {
+                usage(error.to_string(), error.advice())
+            }
+            _ => failed(&error.to_string(), error.advice()),
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! `rdbctl backups list`: shows the complete backups in a destination.
+
+use std::path::PathBuf;
+
+use api::ClusterId;
+use api::auth::audit::time_text;
+use archive::{Location, S3Options, Stored};
+use clap::Args;
+use cli::backup::{S3Args, parse_cluster};
+use serde_json::{Value, json};
+
+use crate::context::Context;
+use crate::error::CommandError;
+use crate::output::{self, Output};
+use crate::table::Table;
+
+/// List the backups in a directory or in S3, oldest first. This needs no cluster and no key.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  rdbctl backups list /var/backups/rdb
+  rdbctl backups list s3://bucket/prod --s3-region eu-west-1 -o json
+
+To restore one of them, pass its time to --at.")]
+pub(crate) struct ListArgs {
+    /// A directory or `s3://BUCKET/PREFIX`, as in the setting `backup.to`.
+    destination: PathBuf,
+    /// List only the backups of this cluster.
+    #[arg(long, value_name = "ID", value_parser = parse_cluster)]
+    cluster: Option<ClusterId>,
+    #[command(flatten)]
+    s3: S3Args,
+}
+
+pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<Output, CommandError> {
+    let location = Location::from_path(&args.destination)?;
+    let destination = location.connect(&args.s3.apply_to(S3Options::default())?)?;
+    let listing = archive::list(&*destination, args.cluster).await?;
+    for damaged in &listing.damaged {
+        let file = location.join(&damaged.key);
+        output::note(format_args!("warning: {file} is not listed: {}", damaged.reason));
+    }
+    let mut table = Table::new(["CLUSTER", "TAKEN", "ROWS", "SIZE", "KIND", "ENCRYPTED"]);
+    for backup in &listing.backups {
+        table.add(cells(backup));
+    }
+    let objects = || listing.backups.iter().map(|backup| object(&location, backup)).collect();
+    let note = table.is_empty().then(|| format!("no complete backup was found in {location}"));
+    Ok(Output { note, ..table.render(context.format(), objects).into() })
+}
+
+fn cells(backup: &Stored) -> [String; 6] {
+    [
+        backup.cluster().to_string(),
+        time_text(backup.taken_ms()),
+        backup.record.summary.rows.to_string(),
+        cli::size::approximate(backup.record.file_bytes),
+        if backup.record.scheduled { "scheduled" } else { "manual" }.to_owned(),
+        if backup.is_encrypted() { "yes" } else { "no" }.to_owned(),
+    ]
+}
+
+/// `file` and `backup` are the same as in the output of `rdbctl backup`.
+fn object(location: &Location, backup: &Stored) -> Value {
+    json!({
+        "file": location.join(&backup.key).to_string(),
+        "backup": backup.record.summary,
+        "file_bytes": backup.record.file_bytes,
+        "sha256": backup.record.sha256,
+        "scheduled": backup.record.scheduled,
+        "encrypted": backup.is_encrypted(),
+    })
+}
