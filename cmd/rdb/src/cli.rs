@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::{fs, io};
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
+use cli::backup::SourceArgs;
 use tokio::signal::unix::SignalKind;
 
 use crate::config::{self, Config, Flags, Problems};
@@ -47,6 +48,7 @@ enum Command {
   rdb dev --etcd-port 2479 --set etcd.listen=events=http://127.0.0.1:2481
   rdb dev --data-dir /tmp/cluster --fresh
   rdb dev --data-dir /tmp/copy --restore night.backup
+  rdb dev --data-dir /tmp/copy --restore s3://bucket/prod --identity key.txt
   rdb dev --https-port 9443 --peer-port 9420 --set storage.snapshot_log_bytes=64KiB
 
 When run in the directory that contains rdb-dev, rdbctl finds the nodes and the CA automatically.")]
@@ -77,14 +79,14 @@ When run in the directory that contains rdb-dev, rdbctl finds the nodes and the 
     )]
     Config(ConfigCommand),
     /// Create a new cluster from a backup, and exit when the restore is complete.
-    #[command(
-        after_help = "Example, while the other initial members run `rdb node` on empty directories:
+    #[command(after_help = "Examples, while all other members run `rdb node` on empty directories:
   rdb restore night.backup --config /etc/rdb/node.toml && systemctl start rdb
+  rdb restore s3://bucket/prod --at 2027-01-05T10:00:00Z --identity key.txt --config node.toml
 
+The S3 flags default to the node's settings backup.s3_*.
 The cluster responds with not_ready until the restore is complete.
 If the restore is interrupted, run the same command again to resume it.
-If the backup has auth enabled, a new administrator token is printed to stdout."
-    )]
+If the backup has auth enabled, a new administrator token is printed to stdout.")]
     Restore(RestoreArgs),
     /// Create a new cluster from the surviving nodes, after a majority is permanently lost.
     #[command(after_help = "Examples:
@@ -173,9 +175,14 @@ struct ShowArgs {
 }
 
 #[derive(Debug, Args)]
+// The configuration reads the variables of the S3 flags, with the precedence of all settings.
+#[command(mut_args = |arg| arg.env(None))]
 struct RestoreArgs {
-    /// A backup file written by `rdbctl backup`.
+    /// A backup file or S3 object, or a destination: a directory or `s3://BUCKET/PREFIX`.
+    #[arg(value_name = "SOURCE")]
     backup: PathBuf,
+    #[command(flatten)]
+    source: SourceArgs,
     /// Keep the backup's tokens valid, including those revoked after the backup was taken.
     #[arg(long)]
     keep_tokens: bool,
@@ -228,7 +235,9 @@ fn execute(command: Command) -> Result<Exit, Failure> {
             dev::certs(&args.data_dir, &names)
         }
         Command::Restore(args) => {
-            restore::run(configure(args.flags)?, &args.backup, args.keep_tokens)
+            let config = configure(args.flags)?;
+            let source = restore::resolve(&args.backup, &args.source, config.s3.clone())?;
+            restore::run(config, source, args.keep_tokens)
         }
         Command::Recover { args, flags } => {
             recover::run(&args, args.bootstraps().then(|| configure(flags)).transpose()?)

@@ -53,6 +53,8 @@ pub struct Config {
     pub peer: Peer,
     /// The scheduled backups, if the node takes any.
     pub backup: Option<backup::Backup>,
+    /// How `rdb restore` reaches S3, even if the node takes no backups.
+    pub s3: archive::S3Options,
     /// The number of threads that serve requests.
     pub workers: usize,
     /// The log format and level.

@@ -8,6 +8,7 @@
 //! * [`add`] adds a node to the marker, and [`roster`] tracks which nodes were removed.
 //! * [`ca`] generates the certificates, and [`settings`] the nodes' configuration files.
 //! * `etcd` chooses the port for etcd's clients.
+//! * `restore` chooses and verifies the backup of `--restore`.
 //! * [`supervisor`] starts, watches and stops the nodes.
 //! * [`process`] finds the process that holds a data directory, even if it was started by hand.
 //! * [`status`] polls the nodes until the cluster is up, and [`report`] prints how to reach it.
@@ -20,6 +21,7 @@ pub mod plan;
 pub mod port;
 pub mod process;
 pub mod report;
+mod restore;
 pub mod roster;
 pub mod settings;
 pub mod status;
@@ -29,7 +31,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
+use cli::backup::SourceArgs;
 use disk::lock::LockError;
 use disk::{DirectoryLock, Fault};
 
@@ -40,11 +43,15 @@ use crate::dev::plan::Plan;
 use crate::dev::roster::Roster;
 use crate::dev::supervisor::Supervisor;
 use crate::exit::{Exit, Failure};
-use crate::{output, restore, runtime};
+use crate::{output, runtime};
 
 /// The arguments of `rdb dev`. Omitted cluster options keep their values from the previous run in
 /// the same directory.
 #[derive(Clone, Debug, Args)]
+#[command(group = ArgGroup::new("backup")
+    .args(["at", "cluster", "identity"])
+    .multiple(true)
+    .requires("restore"))]
 pub struct DevArgs {
     /// Directory for the certificates, configuration files, logs and data.
     #[arg(long, value_name = "DIR", default_value = "rdb-dev", global = true)]
@@ -71,9 +78,13 @@ pub struct DevArgs {
     /// Delete the previous cluster in the directory and start a new one. Certificates are kept.
     #[arg(long)]
     pub fresh: bool,
-    /// Create the cluster from this backup. The directory must not contain another cluster.
-    #[arg(long, value_name = "FILE")]
+    /// Create the cluster from a backup file, or from a backup in a directory or in S3. The data
+    /// directory must not contain another cluster.
+    #[arg(long, value_name = "SOURCE")]
     pub restore: Option<PathBuf>,
+    /// Which backup to restore, and how to read it.
+    #[command(flatten)]
+    pub source: SourceArgs,
     /// Keep the backup's tokens valid.
     #[arg(long, requires = "restore")]
     pub keep_tokens: bool,
@@ -113,7 +124,7 @@ impl From<rcgen::Error> for Failure {
 /// Runs the cluster until a stop signal arrives.
 pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
     // Verify the backup before --fresh wipes anything.
-    args.restore.as_deref().map(restore::verify).transpose()?;
+    let restore = restore::prepare(args)?;
     let root = directory(&args.data_dir)?;
     let _lock = DirectoryLock::take(&root).map_err(|error| supervised(&root, error))?;
     let marker_lock = marker::lock(&root)?;
@@ -150,7 +161,11 @@ pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
     settings::write(&plan, &roster, changed)?;
     drop(marker_lock);
     let supervisor = Supervisor::new(plan, roster);
-    runtime::current_thread()?.block_on(supervisor.run(earlier.is_none(), args))
+    runtime::current_thread()?.block_on(supervisor.run(
+        earlier.is_none(),
+        restore.as_deref(),
+        args.timeout,
+    ))
 }
 
 /// `rdb dev certs`: generates certificates for these nodes, as for a dev cluster in `data_dir`.

@@ -12,6 +12,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use api::backup::BackupId;
+use archive::{Location, Source, SourceOptions};
 use clap::Args;
 use control::recovery::{RecoveredGroup, RecoveryError, RecoveryLog, Remains, Salvage, Survivor};
 use disk::fault::OrFault;
@@ -109,7 +110,9 @@ pub(crate) fn run(args: &RecoverArgs, config: Option<Config>) -> Result<Exit, Fa
     write(&salvage, &scratch.path.join("backup"), &args.file)?;
     drop((salvage, scratch));
     output::progress(format_args!("wrote {file}"));
-    config.map_or(Ok(Exit::Success), |config| restore::run(config, &args.file, args.keep_tokens))
+    let Some(config) = config else { return Ok(Exit::Success) };
+    let source = Source::resolve(&Location::Path(args.file.clone()), SourceOptions::default())?;
+    restore::run(config, source, args.keep_tokens)
 }
 
 /// Opens a survivor's directory, unless a node is using it.

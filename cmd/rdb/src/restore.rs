@@ -1,17 +1,18 @@
 //! `rdb restore`: verifies a backup, then runs a node that bootstraps a cluster from it. The node
 //! stops when the restore is complete.
 
-use std::fs::File;
-use std::io::BufReader;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use api::auth::audit::time_text;
 use api::auth::{ADMIN, Token, TokenHash};
+use api::backup::BackupId;
 use api::moves::Part;
+use archive::{ErrorKind, Input, S3Options, Source};
 use backup::{Reader, Summary};
+use cli::backup::SourceArgs;
 use control::Control;
 use raft::host::clock::{Clock, SystemClock};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use crate::config::Config;
 use crate::exit::{Exit, Failure};
@@ -23,58 +24,83 @@ pub(crate) const UNFINISHED: &str = "the restore is incomplete; rerun the comman
 /// A verified backup that is ready to be restored.
 #[derive(Debug)]
 pub(crate) struct Restore {
-    file: PathBuf,
+    source: Source,
     summary: Summary,
     keep_tokens: bool,
 }
 
-/// Bootstraps a cluster from the backup file, using the node that `config` describes.
-pub(crate) fn run(mut config: Config, file: &Path, keep_tokens: bool) -> Result<Exit, Failure> {
+/// Finds the backup that `source` and `args` select, and prints its choice within a destination.
+/// `s3` has the defaults of the S3 flags.
+pub(crate) fn resolve(source: &Path, args: &SourceArgs, s3: S3Options) -> Result<Source, Failure> {
+    let source = args.resolve(source, s3)?;
+    if source.chosen().is_some() {
+        output::progress(format_args!("using {source}"));
+    }
+    Ok(source)
+}
+
+/// Bootstraps a cluster from the backup, using the node that `config` describes.
+pub(crate) fn run(mut config: Config, source: Source, keep_tokens: bool) -> Result<Exit, Failure> {
     if config.node.groups == 0 {
         return Err(Failure::usage("cluster.groups is 0, but a restore needs at least one group"));
     }
-    let summary = verify(file)?;
+    let summary = verify(&source)?;
     let Summary { id, cluster, taken_ms, rows, .. } = summary;
     let taken = time_text(taken_ms);
     output::progress(format_args!("restoring {rows} rows of cluster {cluster} as of {taken}"));
-    (config.node.restoring, config.stay_down) = (Some(id), false);
-    Ok(node::run(config, Some(Restore { file: file.to_owned(), summary, keep_tokens })))
+    config.node.restoring = Some(id);
+    config.stay_down = false;
+    Ok(node::run(config, Some(Restore { source, summary, keep_tokens })))
 }
 
-/// Reads and verifies the whole backup file. Call this before writing anything.
-pub(crate) fn verify(file: &Path) -> Result<Summary, Failure> {
+/// Reads and verifies the whole backup. Call this before writing anything.
+pub(crate) fn verify(source: &Source) -> Result<Summary, Failure> {
     let mut progress = output::progress_lines();
     let report = |rows| progress.count(|| format!("verified {rows} rows"));
-    backup::verify(open(file)?, report).map_err(|error| invalid_backup(file, &error))
+    backup::verify(source.open()?, report).map_err(|error| unusable(source, &error))
 }
 
-fn open(file: &Path) -> Result<BufReader<File>, Failure> {
-    let shown = file.display();
-    if file.exists() && !file.is_file() || file == Path::new("-") {
-        return Err(Failure::usage(format!(
-            "{shown} must be a regular file, because it is read twice"
-        )));
+fn unusable(source: &Source, error: &backup::Error) -> Failure {
+    let advice = match error {
+        backup::Error::Io(_) => "the backup may be intact, so try again",
+        _ if source.chosen().is_some() => "choose an older backup with --at",
+        _ => "use another backup",
+    };
+    Failure::refused(format!("cannot restore {source}: {error}; {advice}"))
+}
+
+impl From<archive::Error> for Failure {
+    fn from(error: archive::Error) -> Self {
+        let exit = match error.kind() {
+            ErrorKind::Invalid | ErrorKind::NotFound | ErrorKind::Ambiguous | ErrorKind::Denied => {
+                Exit::Usage
+            }
+            ErrorKind::Identity | ErrorKind::Damaged => Exit::Refused,
+            ErrorKind::Full | ErrorKind::Stalled | ErrorKind::Io => Exit::Failure,
+        };
+        Self::new(exit, format!("{error}\nhint: {}", error.advice()))
     }
-    let opened = File::open(file).map(BufReader::new);
-    opened.map_err(|error| Failure::usage(format!("cannot open {shown}: {error}")))
 }
 
-fn invalid_backup(file: &Path, error: &backup::Error) -> Failure {
-    Failure::refused(format!("cannot restore {}: {error}; use another backup", file.display()))
+/// Opens the verified backup `id` for its second pass.
+fn reopen(source: &Source, id: BackupId) -> Result<Reader<Input>, Failure> {
+    let reader = Reader::open(source.open()?).map_err(|error| unusable(source, &error))?;
+    if reader.manifest.id != id {
+        return Err(Failure::refused(format!("{source} changed after it was verified")));
+    }
+    Ok(reader)
 }
 
 impl Restore {
     /// Streams the backup into this node's cluster.
     pub(crate) async fn execute(self, control: &Control) -> Result<(), Failure> {
-        let Self { file, summary: Summary { id, rows, .. }, keep_tokens } = self;
-        let reader = Reader::open(open(&file)?).map_err(|error| invalid_backup(&file, &error))?;
-        let (mut manifest, extension) = (reader.manifest.clone(), reader.extension.clone());
-        if manifest.id != id {
-            return Err(Failure::refused(format!(
-                "{} changed after it was verified",
-                file.display()
-            )));
-        }
+        let Self { source, summary: Summary { id, rows, .. }, keep_tokens } = self;
+        // Unlike a blocking task, a thread that waits for a stalled store does not delay the exit.
+        let (opened, reader) = oneshot::channel();
+        std::thread::spawn(move || drop(opened.send(reopen(&source, id))));
+        let reader = reader.await.map_err(Failure::cannot("open the backup"))??;
+        let mut manifest = reader.manifest.clone();
+        let extension = reader.extension.clone();
         let secret = manifest.switch.map(|_| Token::secret(rand::random()));
         manifest.tokens.retain(|_| keep_tokens);
         manifest.tokens.extend(secret.as_deref().map(admin_token));
@@ -92,15 +118,13 @@ impl Restore {
     }
 }
 
-fn read_parts(
-    mut reader: Reader<BufReader<File>>,
-    all: u64,
-    to: &mpsc::Sender<Result<Part, String>>,
-) {
+fn read_parts(mut reader: Reader<Input>, all: u64, to: &mpsc::Sender<Result<Part, String>>) {
     let mut progress = output::progress_lines();
     while let Some(part) = reader.part().transpose() {
         let has_failed = part.is_err();
-        if to.blocking_send(part.map_err(|error| error.to_string())).is_err() || has_failed {
+        if to.blocking_send(part.map_err(|error| format!("{error}; {UNFINISHED}"))).is_err()
+            || has_failed
+        {
             return;
         }
         progress.count(|| format!("restored {} of {all} rows", reader.rows()));

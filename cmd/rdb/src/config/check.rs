@@ -101,9 +101,15 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         memory,
     };
     let stay_down = check.is_on(&setting::NODE_STAY_DOWN);
-    let config = Config { node, server, stay_down, https, etcd, peer, backup, workers, log };
+    let s3 = s3_options(merged);
+    let config = Config { node, server, stay_down, https, etcd, peer, backup, s3, workers, log };
     let warnings = warnings(&config, merged);
     Ok((config, warnings))
+}
+
+/// Returns the settings `backup.s3_*`, which depend on no others.
+pub(crate) fn s3_options(merged: &Merged) -> archive::S3Options {
+    backup::s3(&Checker { merged, problems: Vec::new() })
 }
 
 /// Checks that the certificate and key files can be opened, and that no key is world-readable.

@@ -242,6 +242,7 @@ mod tests {
             set: Vec::new(),
             fresh: false,
             restore: None,
+            source: cli::backup::SourceArgs::default(),
             keep_tokens: false,
             timeout: Duration::ZERO,
             program: Some("/bin/rdb".into()),

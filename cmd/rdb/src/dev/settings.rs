@@ -37,6 +37,17 @@ pub fn check(plan: &Plan, roster: &Roster) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Returns the S3 settings among the `--set` arguments.
+pub(super) fn s3_options(set: &[String]) -> Result<archive::S3Options, Failure> {
+    let mut sources = Sources::default();
+    for given in set {
+        let (setting, _) = parse(given).map_err(Failure::usage)?;
+        let (_, text) = given.split_once('=').unwrap_or_default();
+        sources.flags.insert(setting.flag(), text.to_owned());
+    }
+    Ok(config::check::s3_options(&Merged::from_sources(&sources).map_err(Failure::usage)?))
+}
+
 /// Returns a warning for each new `--set` of a setting that is only read at bootstrap.
 pub fn ignored_set_warnings<'a>(
     set: &'a [String],
@@ -206,6 +217,7 @@ mod tests {
             set: set.iter().map(|&text| text.to_owned()).collect(),
             fresh: false,
             restore: None,
+            source: cli::backup::SourceArgs::default(),
             keep_tokens: false,
             timeout: Duration::ZERO,
             program: Some("/bin/rdb".into()),

@@ -6,6 +6,7 @@
 //! node, but still watches it, because the user may wipe it and start it again.
 
 use std::collections::BTreeSet;
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::process::CommandExt;
@@ -23,7 +24,7 @@ use crate::dev::plan::{NodePlan, Plan, report_file};
 use crate::dev::report::{self, NodeReport, Report};
 use crate::dev::roster::Roster;
 use crate::dev::status::{self, Readiness, StatusClient};
-use crate::dev::{DevArgs, etcd, port, process, settings};
+use crate::dev::{etcd, port, process, settings};
 use crate::exit::{self, Exit, Failure};
 use crate::output;
 use crate::restore;
@@ -37,8 +38,8 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 const LOG_TAIL_BYTES: u64 = 8 << 10;
 const LOG_TAIL_LINES: usize = 8;
 
-/// A backup, and whether its tokens stay valid.
-type RestoreRequest<'a> = (&'a Path, bool);
+/// The arguments for `rdb restore`, other than the node's configuration.
+type RestoreRequest<'a> = &'a [OsString];
 
 /// Owns the processes of the nodes in a plan.
 #[derive(Debug)]
@@ -78,9 +79,13 @@ impl Supervisor {
 
     /// Starts the nodes that are not running, and supervises all nodes until a stop signal arrives.
     /// `is_new` means that no node of this cluster has ever run.
-    pub async fn run(mut self, is_new: bool, args: &DevArgs) -> Result<Exit, Failure> {
+    pub async fn run(
+        mut self,
+        is_new: bool,
+        mut restore: Option<RestoreRequest<'_>>,
+        timeout: Duration,
+    ) -> Result<Exit, Failure> {
         let mut signals = StopSignals::listen();
-        let mut restore = args.restore.as_deref().map(|file| (file, args.keep_tokens));
         self.adopt_and_check_ports().await?;
         let up = async {
             self.start(is_new, restore)?;
@@ -88,7 +93,7 @@ impl Supervisor {
                 self.finish_restore().await?;
                 restore = None;
             }
-            self.wait_until_up(args.timeout).await
+            self.wait_until_up(timeout).await
         };
         let up = tokio::select! {
             up = up => up,
@@ -413,10 +418,10 @@ fn spawn(
     let mut command = Command::new(program);
     match restore {
         // A restore inherits stdout and stderr, so that the user sees its progress and its token.
-        Some((file, keep_tokens)) => command
+        Some(arguments) => command
             .args(["restore", "--log-level", "error", "--config"])
-            .args([&plan.config, file])
-            .args(keep_tokens.then_some("--keep-tokens")),
+            .arg(&plan.config)
+            .args(arguments),
         None => command.args(args).stdout(log).stderr(errors),
     };
     command.stdin(Stdio::null()).process_group(0);

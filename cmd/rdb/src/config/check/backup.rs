@@ -62,7 +62,7 @@ fn kept(check: &mut Checker<'_>, setting: &Setting, min: u64) -> usize {
     usize::try_from(check.within(setting, min..=KEPT_MAX)).unwrap_or(usize::MAX)
 }
 
-fn s3(check: &Checker<'_>) -> S3Options {
+pub(super) fn s3(check: &Checker<'_>) -> S3Options {
     let file = check.optional(&setting::BACKUP_S3_CREDENTIALS, path).map(Credentials::File);
     let word = check.optional(&setting::BACKUP_S3_CREDENTIALS, text).map(|word| parsed(&word));
     S3Options {

@@ -1,0 +1,31 @@
+//! Prepares the `rdb restore` that the first node of `rdb dev --restore` runs.
+
+use std::ffi::OsString;
+
+use cli::backup::is_stream;
+
+use crate::dev::{DevArgs, settings};
+use crate::exit::Failure;
+use crate::restore;
+
+/// Chooses and verifies the backup, if `--restore` is given, and returns the arguments for
+/// `rdb restore`. They name that backup, because a destination may get a newer one meanwhile.
+pub(super) fn prepare(args: &DevArgs) -> Result<Option<Vec<OsString>>, Failure> {
+    let Some(named) = &args.restore else { return Ok(None) };
+    if let Some(pipe) = args.source.identity.iter().find(|file| is_stream(file)) {
+        let pipe = pipe.display();
+        return Err(Failure::usage(format!(
+            "--identity {pipe} is read twice, so it must be a file"
+        )));
+    }
+    let source = restore::resolve(named, &args.source, settings::s3_options(&args.set)?)?;
+    restore::verify(&source)?;
+    let mut arguments = args.source.access_flags();
+    arguments.extend(args.keep_tokens.then(|| OsString::from("--keep-tokens")));
+    arguments.push("--".into());
+    arguments.push(match source.chosen() {
+        Some(_) => source.to_string().into(),
+        None => named.into(),
+    });
+    Ok(Some(arguments))
+}
