@@ -11,7 +11,7 @@
 //! * [`capacity`] projects how capacity grows with the nodes.
 //! * Nodes have the default [`settings`]. A [`launcher`] changes their ports or their machines.
 //! * [`against`] compares two clusters of rdb that differ in build, size or age.
-//! * [`alone`] measures one cluster as it grows.
+//! * [`alone`] measures one cluster as it grows, and [`backup`] a backup and its restore.
 //! * [`heal`] measures how soon a wiped node is back and [`grow`] how fast shards move; [`phases`]
 //!   reports the effect of either on clients.
 //! * [`idle`] measures the cost of an idle group.
@@ -30,6 +30,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 mod against;
 mod alone;
+mod backup;
 mod call;
 mod capacity;
 mod cell;
@@ -122,6 +123,8 @@ enum Benchmark {
     Against(Against),
     /// Measure one rdb cluster with more rows, other value sizes, a long run or a node failure.
     Alone(alone::Alone),
+    /// Measure a scheduled, encrypted backup under load, and its restore.
+    Backup(backup::Backup),
     /// Wipe a node under load, and measure its recovery and the effect on clients.
     Heal(phases::Setup),
     /// Add a group under load, and measure how fast shards move and how long calls wait.
@@ -181,6 +184,7 @@ fn main() -> ExitCode {
             Benchmark::ScaleOut(capacity) => Box::pin(capacity.run()).await,
             Benchmark::Against(against) => against.run().await,
             Benchmark::Alone(alone) => alone.run().await,
+            Benchmark::Backup(backup) => Box::pin(backup.run()).await,
             Benchmark::Heal(setup) => heal::run(&setup).await,
             Benchmark::Grow(grow) => grow.run().await,
             Benchmark::Idle(idle) => idle.run().await,

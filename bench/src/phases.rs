@@ -29,16 +29,16 @@ pub(crate) struct Setup {
     pub(crate) keys: u32,
     /// Bytes of each value.
     #[arg(long, default_value_t = 100)]
-    value_bytes: usize,
+    pub(crate) value_bytes: usize,
     /// Data groups.
     #[arg(long, default_value_t = 2)]
-    groups: u32,
+    pub(crate) groups: u32,
     /// Clients, each with one call at a time.
     #[arg(long, default_value_t = 64)]
-    clients: u32,
+    pub(crate) clients: u32,
     /// Seconds to measure before the change, after a warmup of the same length.
     #[arg(long, default_value_t = 10)]
-    seconds: u64,
+    pub(crate) seconds: u64,
 }
 
 impl Setup {

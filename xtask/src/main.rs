@@ -63,6 +63,8 @@ const USAGE: &str = "usage: cargo xtask <command>
          project how capacity grows with the number of nodes
   bench against [OTHER] [--other-groups N] [--other-keys N] [--other-age S,...] [--only PATH/OP,...]
          compare this rdb with another build, size or age, in alternating runs
+  bench backup [--megabytes N]
+         measure a scheduled backup, its effect on clients, and its restore
   bench heal [--keys N]
          measure how long a wiped node takes to recover, and the effect on clients
   bench grow [--keys N] [--rounds N] [--kill]
