@@ -1,0 +1,156 @@
+//! Tests how the commands choose a backup in a directory, and that they reject an unusable one.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use api::auth::audit::time_text;
+use archive::testing::KeyPair;
+use serde_json::Value;
+use tests::deadline::{until, until_blocking};
+use tests::process::Process;
+use tests::{Cluster, Node, Options, shell};
+
+use crate::backup::fill;
+
+const WAIT_MAX: Duration = Duration::from_secs(90);
+
+/// While no node runs, the test's shell has an empty list of endpoints, which `rdbctl` rejects.
+const LIST: &str = "env -u RDBCTL_ENDPOINTS rdbctl backups list";
+
+/// Writes a new private key to `file`, and returns its public key.
+fn generate_key(file: &Path) -> String {
+    let key = KeyPair::generate();
+    fs::write(file, key.identity).unwrap();
+    key.recipient.to_string()
+}
+
+fn list(cluster: &Cluster, destination: &str) -> Vec<Value> {
+    cluster.shell(&format!("{LIST} {destination} -o json")).json()
+}
+
+/// Waits for a backup whose summary is `wanted`, and returns its entry in the list.
+async fn wait_for_backup(cluster: &Cluster, to: &str, wanted: impl Fn(&Value) -> bool) -> Value {
+    until("a scheduled backup", WAIT_MAX, async || {
+        let listed = list(cluster, to);
+        let found = listed.iter().find(|entry| wanted(&entry["backup"]));
+        found.cloned().ok_or_else(|| format!("{listed:?}"))
+    })
+    .await
+}
+
+/// Asserts that both restore commands fail on `source` without creating their data directory.
+#[track_caller]
+fn assert_not_restored(cluster: &Cluster, source: &str, code: i32, cause: &str) {
+    for command in [
+        "rdb restore --config cluster/node-0.toml --node-data-dir new",
+        "rdb dev --data-dir new --restore",
+    ] {
+        cluster.shell(&format!("{command} {source}")).fails(code, cause);
+        assert!(!cluster.root().join("new").exists());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wiped_cluster_keeps_the_old_backups_and_a_restore_requires_the_cluster_id() {
+    let folder = tempfile::tempdir().unwrap();
+    let to = folder.path().to_str().unwrap();
+    let keys = tempfile::tempdir().unwrap();
+    let key = keys.path().join("key.txt");
+    let identity = format!("--identity={}", key.display());
+    let options = Options::default()
+        .nodes(1)
+        .set("backup.to", to)
+        .set("backup.every", "5s")
+        .set("backup.keep_last", "1")
+        .set("backup.keep_daily", "0")
+        .set("backup.recipients", &generate_key(&key));
+    let mut cluster = Cluster::start_with(options).await;
+    let old_id = cluster.cluster_id.clone();
+    let old_source = format!("{to} --cluster {old_id}");
+    fill(&cluster, 100);
+    let rows = cluster.shell("rdbctl export").ok();
+    wait_for_backup(&cluster, to, |backup| backup["rows"] == 100).await;
+    cluster.kill_all();
+    let old_backups = list(&cluster, to);
+
+    // Once the new cluster has a second backup, it has applied retention at least once.
+    cluster.resume(&["--fresh"]).await;
+    let is_new = |backup: &Value| backup["cluster"] == cluster.cluster_id;
+    let first = wait_for_backup(&cluster, to, is_new).await;
+    wait_for_backup(&cluster, to, |backup| is_new(backup) && *backup != first["backup"]).await;
+    cluster.kill_all();
+    assert_eq!(list(&cluster, &old_source), old_backups);
+    for cause in ["--cluster", old_id.as_str(), cluster.cluster_id.as_str()] {
+        assert_not_restored(&cluster, &format!("{to} {identity}"), 2, cause);
+    }
+    let too_early = format!("{old_source} {identity} --at 2020-01-01T01:00:00+01:00");
+    assert_not_restored(&cluster, &too_early, 2, "2020-01-01T00:00:00");
+
+    let newest = old_backups.last().unwrap();
+    let at = time_text(newest["backup"]["taken_ms"].as_u64().unwrap());
+    assert!(cluster.shell(&format!("{LIST} {to}")).ok().contains(&at));
+    let flags = ["--fresh", "--restore", to, "--cluster", &old_id, "--at", &at, &identity];
+    cluster.resume(&flags).await;
+    assert!(cluster.dev_output().contains(newest["file"].as_str().unwrap()));
+    assert_eq!(cluster.shell("rdbctl export").ok(), rows);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_key_or_a_damaged_encrypted_backup_is_rejected_before_anything_is_written() {
+    let cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    // The file must be longer than one of age's chunks, so that its start can still be decrypted.
+    let rows = "head -c 300000 /dev/urandom | base64 -w 4000 | nl -w1 -s,";
+    cluster.shell(&format!("(echo key,value; {rows}) | rdbctl import -c big")).ok();
+    let recipient = generate_key(&cluster.root().join("key.txt"));
+    generate_key(&cluster.root().join("other.txt"));
+    let backup = format!("rdbctl backup --recipient {recipient}");
+    let verify = "rdbctl backup verify - --identity other.txt --identity key.txt";
+    assert!(cluster.shell(&format!("{backup} - | {verify}")).ok().contains("100 rows"));
+    let file = cluster.shell(&format!("{backup} kept/ -o plain")).ok();
+    assert!(file.starts_with("kept/rdb-20") && file.ends_with("Z.backup.age\n"), "{file}");
+
+    let whole = fs::read(cluster.root().join(file.trim())).unwrap();
+    let mut flipped = whole.clone();
+    flipped[whole.len() - 100] ^= 1;
+    for (bytes, flags, cause) in [
+        (&whole[..], "", "--identity"),
+        (&whole[..], "--identity other.txt", "--identity"),
+        (&whole[..whole.len() - 100], "--identity key.txt", "truncated"),
+        (&flipped[..], "--identity key.txt", "damaged"),
+    ] {
+        fs::write(cluster.root().join("bad"), bytes).unwrap();
+        cluster.shell(&format!("rdbctl backup verify bad {flags}")).fails(1, cause);
+        assert_not_restored(&cluster, &format!("bad {flags}"), 22, cause);
+    }
+
+    let secret = cluster.shell("grep AGE-SECRET-KEY key.txt").ok();
+    let mistaken = cluster.shell(&format!("rdbctl backup never --recipient {secret}"));
+    assert!(!mistaken.err.contains(secret.trim()), "{mistaken:?}");
+    assert_eq!(mistaken.code, Some(2));
+    assert!(!cluster.root().join("never").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_node_that_restores_another_backup_fails_and_loads_nothing() {
+    let mut cluster = Cluster::start_with(Options::default().nodes(3).replicas(3)).await;
+    cluster.shell("rdbctl put users alice first && rdbctl backup first").ok();
+    let rows = cluster.shell("rdbctl export").ok();
+    cluster.shell("rdbctl put users bob second && rdbctl backup second").ok();
+    cluster.kill_all();
+    cluster.nodes.iter().for_each(Node::wipe);
+    cluster.node(2).start();
+    // The first node bootstraps the cluster, so its backup is the one that counts.
+    let mut first = shell::program(cluster.root(), "rdb");
+    first.args(["restore", "first", "--config=cluster/node-0.toml"]);
+    first.args(["--cluster-founding-delay=0s", "--log-level=error"]);
+    let mut first = Process::start(&mut first).unwrap();
+    let second = cluster.shell("rdb restore second --config cluster/node-1.toml");
+    second.fails(1, "on one node only");
+    cluster.node(1).start();
+    until_blocking("the end of the restore", WAIT_MAX, || {
+        if first.is_running() { Err("it is running".to_owned()) } else { Ok(()) }
+    });
+    cluster.node(0).start_ready(WAIT_MAX).await;
+    assert_eq!(cluster.shell("rdbctl export").ok(), rows);
+}

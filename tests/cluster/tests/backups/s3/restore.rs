@@ -1,0 +1,73 @@
+//! Tests backups and restores with an S3 server and the `age` program, and runs the manual's drill.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+
+use serde_json::Value;
+use tests::s3::{self, S3Server};
+use tests::{Cluster, Options, readme, shell};
+
+use crate::backup::fill;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_drill_restores_every_row_from_the_bucket_alone() {
+    let server = S3Server::start().await;
+    let cluster = Cluster::start_with(Options::default().replicas(5)).await;
+    // The cluster ends the nodes that the shell starts only if they work inside its directory.
+    let place = cluster.directory().join("place");
+    fs::create_dir(&place).unwrap();
+    symlink(cluster.directory(), place.join("rdb-dev")).unwrap();
+    let page = readme::page("docs/operations/install.md");
+    let functions = Vec::from_iter(page.lines().filter(|line| line.contains("() { "))).join("\n");
+    let replacements = [
+        ("s3://my-bucket/drill".to_owned(), server.url("drill")),
+        ("age-keygen".to_owned(), s3::program("age-keygen").display().to_string()),
+    ];
+    let lines = readme::manual("```sh drill", &replacements);
+    assert!(lines.len() > 10, "{lines:?}");
+    let mut shell = shell::program(&place, "timeout");
+    shell.args(["300", "bash", "-o", "pipefail"]);
+    shell.envs(server.env()).env("RDB_BACKUP_S3_ENDPOINT", server.endpoint());
+    shell.env("RDB_CLUSTER_FOUNDING_DELAY", "0s");
+    tokio::task::block_in_place(|| readme::check(&lines, &mut shell, cluster.root(), &functions));
+    assert_ne!(cluster.node(0).status().await.unwrap().cluster_id, cluster.cluster_id);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn manual_backups_in_s3_are_chosen_by_time_and_age_decrypts_a_backup() {
+    let server = S3Server::start().await;
+    let mut cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    let age = s3::program("age").display().to_string();
+    let keygen = s3::program("age-keygen").display().to_string();
+    let recipient = cluster.shell(&format!("{keygen} -o key.txt && {keygen} -y key.txt")).ok();
+    let backup = format!("rdbctl backup --recipient {}", recipient.trim());
+    fill(&cluster, 100);
+    let rows = cluster.shell("rdbctl export").ok();
+    let decrypt = format!("{backup} - | {age} -d -i key.txt | rdbctl backup verify -");
+    assert!(cluster.shell(&decrypt).ok().contains("100 rows"));
+
+    let url = server.url("prod");
+    let credentials = format!("--s3-credentials={}", server.credentials_file().display());
+    let access = format!("--s3-endpoint={} {credentials}", server.endpoint());
+    let older: Value = cluster.shell(&format!("{backup} {url} {access} -o json")).json();
+    fill(&cluster, 200);
+    let newer: Value = cluster.shell(&format!("{backup} {url} {access} -o json")).json();
+    let listed = cluster.shell(&format!("rdbctl backups list {url} {access} -o plain")).ok();
+    assert_eq!(listed.matches("\tmanual\tyes\n").count(), 2, "{listed}");
+    let at = listed.split('\t').nth(1).unwrap();
+    let verify = |source: &str| -> Value {
+        let line = format!("rdbctl backup verify {source} {access} --identity key.txt -o json");
+        cluster.shell(&line).json()
+    };
+    assert_eq!(verify(&url), newer);
+    assert_eq!(verify(&format!("{url} --at {at}")), older);
+    assert_eq!(verify(older["file"].as_str().unwrap()), older);
+
+    // The endpoint is a setting of the nodes, and the credentials are a flag.
+    let endpoint = format!("--set=backup.s3_endpoint={}", server.endpoint());
+    let identity = format!("--identity={}", cluster.root().join("key.txt").display());
+    cluster.kill_all();
+    let flags = ["--fresh", "--restore", &url, "--at", at, &identity, &endpoint, &credentials];
+    cluster.resume(&flags).await;
+    assert_eq!(cluster.shell("rdbctl export").ok(), rows);
+}
