@@ -2,4 +2,5 @@
 
 mod collection;
 mod restore;
+mod schedule;
 pub(crate) mod undo;

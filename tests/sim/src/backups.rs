@@ -56,7 +56,8 @@ impl Backups {
     }
 }
 
-async fn take(control: Arc<Control>) -> Taken {
+/// Takes a backup as `rdbctl backup` does, and discards its bytes.
+pub(crate) async fn take(control: Arc<Control>) -> Taken {
     let cut = control.start_backup(Call::within(CUT_TIMEOUT), FORMAT).await?;
     let taken = read(&control, &cut).await;
     control.release_backup(cut.manifest.id).await;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use api::GroupId;
 use api::cluster::{self, AdminOp, Overview};
+use api::schedule::NodeBackups;
 use api::service::{Admin, Call, Monitor, RequestError};
 use api::status::Status;
 use parking_lot::Mutex;
@@ -226,6 +227,12 @@ impl SimNode {
     pub fn status(&self) -> Option<Status> {
         let control = self.running.lock().clone();
         control.map(|control| control.status())
+    }
+
+    /// The state of the node's scheduled backups, while it takes any.
+    pub fn backups(&self) -> Option<NodeBackups> {
+        let control = self.running.lock().clone();
+        control?.diagnostics().backups
     }
 
     /// The node's view of nodes and replicas, while it serves.

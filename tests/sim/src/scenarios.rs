@@ -25,6 +25,7 @@ pub mod members;
 pub mod move_failures;
 pub mod moves;
 pub mod reshuffles;
+pub mod schedules;
 pub mod snapshots;
 pub mod store;
 pub mod stress;
@@ -33,7 +34,7 @@ pub mod swaps;
 use crate::scenario::Scenario;
 
 /// All scenarios, by topic.
-pub static ALL: [&[Scenario]; 26] = [
+pub static ALL: [&[Scenario]; 27] = [
     &elections::ALL,
     &agreement::ALL,
     &backlog::ALL,
@@ -60,4 +61,5 @@ pub static ALL: [&[Scenario]; 26] = [
     &coordination::ALL,
     &cursors::ALL,
     &locks::ALL,
+    &schedules::ALL,
 ];
