@@ -1,4 +1,4 @@
-# The node image: only the binaries and the libraries that they need.
+# The node image: only the binaries, the libraries that they need, and root certificates.
 #
 # Build from the repository's root: docker build -f deploy/Dockerfile .
 # Without an image registry, deploy/offline/make-base-images.sh builds the base images.

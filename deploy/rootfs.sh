@@ -1,14 +1,26 @@
 #!/bin/sh
-# Lays out a container's root: programs under /usr/local/bin, and the shared
-# libraries they need where the loader looks for them.
+# Lays out a container's root: programs under /usr/local/bin, the shared libraries that they need,
+# this machine's root certificates, and the mount points for data and backups.
 # Usage: rootfs.sh DIRECTORY PROGRAM...
 set -eu
 
 root=$1
 shift
-mkdir -p "$root/usr/local/bin" "$root/var/lib/rdb" "$root/tmp" "$root/etc"
-# A new named volume copies this directory's permissions, and the container may run as any id.
-chmod 1777 "$root/tmp" "$root/var/lib/rdb"
+mkdir -p "$root/usr/local/bin" "$root/var/lib/rdb" "$root/var/backups/rdb" "$root/tmp" \
+    "$root/etc/ssl/certs"
+# A new named volume copies its mount point's permissions, and the container may run as any id.
+chmod 1777 "$root/tmp" "$root/var/lib/rdb" "$root/var/backups/rdb"
+# Backups to S3 verify the server with these.
+roots=$root/etc/ssl/certs/ca-certificates.crt
+for bundle in /etc/ssl/certs/ca-certificates.crt /etc/pki/tls/certs/ca-bundle.crt \
+    /etc/ssl/ca-bundle.pem; do
+    if [ -s "$bundle" ]; then
+        install -m 644 "$bundle" "$roots"
+        break
+    fi
+done
+[ -s "$roots" ] ||
+    echo "warning: the image has no root certificates for S3; install ca-certificates" >&2
 for program in "$@"; do
     copy="$root/usr/local/bin/$(basename "$program")"
     cp "$program" "$copy"
