@@ -16,10 +16,14 @@ cd "$(dirname "$0")"
 . deploy/resize.sh
 # shellcheck source=deploy/etcd.sh
 . deploy/etcd.sh
+# shellcheck source=deploy/backups.sh
+. deploy/backups.sh
+# shellcheck source=deploy/restore.sh
+. deploy/restore.sh
 
 usage() {
     cat <<'TEXT'
-Usage: ./startupDev.sh [--auth] [--binaries DIRECTORY]
+Usage: ./startupDev.sh [--auth] [--binaries DIRECTORY] [--restore SOURCE [OPTION]...]
 
 Creates any missing certificates, builds the images, starts the nodes and the proxy, waits until
 every group has a leader, and prints an example request. Running nodes whose image or settings
@@ -28,10 +32,19 @@ have changed are restarted one at a time, so that the cluster stays available.
   --auth                enable auth: requests need a token, and an admin token is saved
                         in $RDB_HOME/rdb/admin.token
   --binaries DIRECTORY  use rdb and rdbctl from DIRECTORY instead of building them
+  --restore SOURCE      create the cluster from a backup file, or from the newest backup in a
+                        directory or in s3://BUCKET/PREFIX; never overwrites data
+    --at TIME           use the newest backup at or before TIME, such as 2027-01-05T10:00:00Z
+    --cluster ID        use this cluster's backups, if SOURCE has those of several
+    --identity FILE     decrypt the backup with this age key
+    --keep-tokens       keep the backup's tokens valid
   --help                print this help
 
 Environment variables:
   RDB_NODES           number of nodes, 1 to 9; remembered         [default: 5]
+  RDB_BACKUP_TO       where hourly backups go: a directory,
+                      s3://BUCKET/PREFIX, or off; remembered      [default: off]
+  RDB_BACKUP_*        the other backup settings; remembered
   RDB_HOME            directory for data and certificates         [default: $HOME]
   RDB_HTTPS_PORT      the proxy's port on 127.0.0.1               [default: 443]
   RDB_ETCD_PORT       its port for etcd's API, or off             [default: 2379]
@@ -46,6 +59,8 @@ Put other node settings in $RDB_HOME/rdb/node.env. See docs/operations/container
 Examples:
   RDB_NODES=7 ./startupDev.sh    grows the running cluster
   RDB_NODES=5 ./startupDev.sh    drains and removes two nodes, and keeps their data
+  RDB_BACKUP_TO=~/rdb-backups ./startupDev.sh    turns backups on
+  ./startupDev.sh --restore ~/rdb-backups        creates the cluster from the newest one
 TEXT
 }
 
@@ -59,6 +74,12 @@ main() {
             binaries=$2
             shift
             ;;
+        --restore | --at | --cluster | --identity)
+            [ -n "${2:-}" ] || fail "$1 needs a value" "./startupDev.sh --help"
+            set_restore_option "$1" "$2"
+            shift
+            ;;
+        --keep-tokens) set_restore_option "$1" ;;
         --help | -h)
             usage
             return
@@ -71,32 +92,39 @@ main() {
     [[ ${RDB_NODES:-5} == [1-$nodes_max] ]] ||
         fail "RDB_NODES is '$RDB_NODES'" "set it to a number from 1 to $nodes_max"
     choose_home
-    [ -z "${RDB_NODES:-}" ] || keep_settings
+    [ -z "${RDB_NODES:-}$restore_source${!RDB_BACKUP_*}" ] || keep_settings
     choose_volumes
     choose_compose
     choose_owner
+    export COMPOSE_IGNORE_ORPHANS=true
     readonly port=${RDB_HTTPS_PORT:-443}
     readonly ca=$RDB_HOME/rdb/certs/ca.crt admin=$RDB_HOME/rdb/certs/clients/admin
     readonly token=$RDB_HOME/rdb/admin.token
     check_home
     check_port
     choose_etcd_ports
+    choose_backups
+    check_restore
     choose_nodes
     prepare_nodes >&2
     publish_etcd_ports
+    save_backups
     write_variables
     save_nodes
     build "$binaries"
+    check_backups
+    [ -z "$restore_source" ] || restore
     start
     wait_for_cluster
+    if [ -n "$restore_source" ] && auth_enabled; then auth=yes; fi
     [ -z "$auth" ] || enable_auth
     resize
     wait_for_members
     report
 }
 
-# Reuses the settings of the last run, so that a resize does not recreate containers just because a
-# variable was omitted.
+# Reuses the settings of the last run, so that a resize, a restore or a change to backups does not
+# change anything else just because a variable was omitted.
 keep_settings() {
     local name value
     [ -f "$RDB_HOME/rdb/compose.env" ] || return 0
@@ -123,10 +151,20 @@ choose_nodes() {
 
 is_bootstrapped() {
     if [ "${RDB_VOLUMES:-}" = named ]; then
-        grep -q "^${COMPOSE_PROJECT_NAME:-rdb}_rdb_replica_" <<<"$(docker volume ls --quiet)"
+        cluster_exists
     else
         ls "$RDB_HOME"/rdb_replica_*/identity >/dev/null 2>&1 || [ -n "$(running 'rdb_replica_.')" ]
     fi
+}
+
+# Succeeds if any node runs or has files.
+cluster_exists() {
+    local n
+    [ -z "$(running 'rdb_replica_.')" ] || return 0
+    for ((n = 0; n < nodes_max; n++)); do
+        if has_data "rdb_replica_$n"; then return; fi
+    done
+    return 1
 }
 
 # An existing cluster keeps its storage. A new cluster on Docker Desktop uses named volumes, because
@@ -155,39 +193,27 @@ is_listening() {
     (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null
 }
 
-running() {
-    docker ps --quiet --filter "name=^/${RDB_PREFIX:-}$1\$"
-}
-
 # Creates the certificates and the data directories.
 prepare_nodes() {
-    local names name volume
+    local names name
     names=$(nodes joining member leaving)
     RDB_NODES=$((${names##*_} + 1)) ./generateCerts.sh
     [ "${RDB_VOLUMES:-}" != named ] || return 0
-    for name in $names; do
-        volume=$RDB_HOME/$name
-        mkdir -p "$volume"
-        if [ "$(id -u)" -eq 0 ]; then chown "$RDB_UID:$RDB_GID" "$volume"; fi
-        chmod 700 "$volume"
-    done
+    for name in $names; do make_private_directory "$RDB_HOME/$name"; done
 }
 
 # Saves the variables for stopDev.sh and for later Compose commands.
 write_variables() {
-    local name
     RDB_SETTINGS=$RDB_HOME/rdb/node.env
     [ -e "$RDB_SETTINGS" ] || cp deploy/node.env "$RDB_SETTINGS"
     # Covers everything that defines the proxy, except the rdb binary.
     RDB_PROXY_CHECKSUM=$(cat - deploy/*haproxy* deploy/errors/* deploy/docker-compose.yml \
         "$RDB_HOME/rdb/etcd.yml" <<<"$port $RDB_UID:$RDB_GID" | cksum | tr ' ' -)
     export RDB_SETTINGS RDB_PROXY_CHECKSUM
-    for name in RDB_HOME RDB_UID RDB_GID RDB_PREFIX RDB_HTTPS_PORT RDB_GROUPS RDB_DISK_RESERVE \
+    assignments RDB_HOME RDB_UID RDB_GID RDB_PREFIX RDB_HTTPS_PORT RDB_GROUPS RDB_DISK_RESERVE \
         RDB_LOG_FORMAT RDB_NODE_MEMORY RDB_SETTINGS RDB_PROXY_CHECKSUM \
         RDB_ETCD_PORT RDB_ETCD_STORES RDB_ETCD_PLAINTEXT \
-        RDB_VOLUMES RDB_IMAGE RDB_PROXY_IMAGE COMPOSE_PROJECT_NAME; do
-        if [ -n "${!name:-}" ]; then printf '%s=%s\n' "$name" "${!name}"; fi
-    done >"$RDB_HOME/rdb/compose.env"
+        RDB_VOLUMES RDB_IMAGE RDB_PROXY_IMAGE COMPOSE_PROJECT_NAME >"$RDB_HOME/rdb/compose.env"
 }
 
 build() {
@@ -241,8 +267,7 @@ base_images() {
 
 start() {
     local name serving=''
-    export COMPOSE_IGNORE_ORPHANS=true
-    if [ -z "$(running 'rdb_replica_.')" ]; then
+    if [ -n "$restore_source" ] || [ -z "$(running 'rdb_replica_.')" ]; then
         say "starting"
         up
         return
@@ -322,7 +347,7 @@ enable_auth() {
     fi
     made=$(as_operator "$(first_serving member)" auth enable --quiet $closed) ||
         fail "cannot enable auth" "fix the error above, and rerun this script"
-    (umask 077 && printf '%s\n' "$made" >"$token")
+    printf '%s\n' "$made" | write_private "$token"
 }
 
 # eventually COMMAND...: retries the command for up to two minutes.
@@ -374,6 +399,7 @@ report() {
     fi
     cat <<TEXT
 rdb serves at $base ($size; data in $(data_place))
+$(backups_line)
 
 Try it:${pass:+$(token_line)}
   curl --cacert $(printf %q "$ca")$bearer $base/command -d '{"action":"put","payload":{"collection":"test","value":"test1"}}'$(etcdctl_line "$bearer")

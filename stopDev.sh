@@ -14,21 +14,23 @@ cd "$(dirname "$0")"
 
 usage() {
     cat <<'TEXT'
-Usage: ./stopDev.sh [--volumes [--yes]]
+Usage: ./stopDev.sh [--volumes [--yes] | --move-data]
 
 Stops the nodes, after they finish their requests, and the proxy.
 
-  --volumes  also delete the nodes' data, except the data saved from removed nodes
-  --yes      delete without asking for confirmation
-  --help     print this help
+  --volumes    also delete the nodes' data; backups and data that was moved aside are kept
+  --yes        delete without asking for confirmation
+  --move-data  move the nodes' data aside, to make room for ./startupDev.sh --restore
+  --help       print this help
 TEXT
 }
 
 main() {
-    local volumes=no yes=no n
+    local volumes=no move=no yes=no n
     while [ $# -gt 0 ]; do
         case $1 in
         --volumes) volumes=yes ;;
+        --move-data) move=yes ;;
         --yes) yes=yes ;;
         --help | -h)
             usage
@@ -38,6 +40,8 @@ main() {
         esac
         shift
     done
+    [ "$volumes" = no ] || [ "$move" = no ] ||
+        fail "--volumes deletes the data, and --move-data keeps it" "choose one of them"
     choose_home
     read_variables
     # Cover every node that may exist.
@@ -45,10 +49,21 @@ main() {
     choose_profiles
     choose_compose
     choose_owner
-    [ "$volumes" = no ] || check_home
+    if [ "$volumes" = yes ] || [ "$move" = yes ]; then check_home; fi
     "${compose[@]}" down --remove-orphans >&2
-    [ "$volumes" = yes ] && remove_volumes "$yes"
-    return 0
+    if [ "$volumes" = yes ]; then remove_volumes "$yes"; fi
+    if [ "$move" = yes ]; then move_data; fi
+}
+
+move_data() {
+    local name
+    for name in $(nodes member); do move_data_aside "$name"; done
+    forget_cluster
+}
+
+# Removes the files that are only valid with the nodes' data.
+forget_cluster() {
+    rm -f "$RDB_HOME"/rdb/{admin.token,restoring,restoring.backup,restoring.backup.new}
 }
 
 remove_volumes() {
@@ -62,7 +77,7 @@ remove_volumes() {
     for ((n = 0; n < nodes_max; n++)); do
         rm -rf "${RDB_HOME:?}/rdb_replica_$n"
     done
-    rm -f "$RDB_HOME/rdb/admin.token"
+    forget_cluster
     say "removed the nodes' data"
 }
 

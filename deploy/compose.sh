@@ -12,6 +12,9 @@ cd "$(dirname "$0")/.."
 # shellcheck source=deploy/lib.sh
 . deploy/lib.sh
 choose_home
+# Starting the first node could bootstrap an empty cluster.
+[[ ! -f $RDB_HOME/rdb/restoring || " $* " != *" up "* ]] ||
+    fail "a restore is incomplete" "./startupDev.sh says how to resume it"
 read_variables
 read_nodes
 choose_compose

@@ -5,6 +5,8 @@
 readonly deploy_dir=$PWD/deploy
 # shellcheck source=deploy/nodes.sh
 . "$deploy_dir/nodes.sh"
+# shellcheck source=deploy/files.sh
+. "$deploy_dir/files.sh"
 
 say() {
     printf '%s\n' "$*" >&2
@@ -17,11 +19,17 @@ fail() {
     exit 1
 }
 
-# Resolves a relative RDB_HOME against the caller's working directory.
 choose_home() {
-    RDB_HOME=${RDB_HOME:-$HOME}
-    [[ $RDB_HOME == /* ]] || RDB_HOME=$OLDPWD/$RDB_HOME
+    RDB_HOME=$(absolute "${RDB_HOME:-$HOME}")
     export RDB_HOME
+}
+
+# assignments NAME...: prints NAME=VALUE for each variable that has a value.
+assignments() {
+    local name
+    for name in "$@"; do
+        if [ -n "${!name:-}" ]; then printf '%s=%s\n' "$name" "${!name}"; fi
+    done
 }
 
 # Loads the variables that the cluster in RDB_HOME was started with, if there is one.
@@ -62,6 +70,18 @@ choose_compose() {
     compose+=(--project-name "${COMPOSE_PROJECT_NAME:-rdb}" --file "$deploy_dir/docker-compose.yml")
     if [ "${RDB_VOLUMES:-}" = named ]; then compose+=(--file "$deploy_dir/named-volumes.yml"); fi
     if [ -f "$RDB_HOME/rdb/etcd.yml" ]; then compose+=(--file "$RDB_HOME/rdb/etcd.yml"); fi
+    if [ -f "$RDB_HOME/rdb/backup.yml" ]; then compose+=(--file "$RDB_HOME/rdb/backup.yml"); fi
+}
+
+running() {
+    docker ps --quiet --filter "name=^/${RDB_PREFIX:-}$1\$"
+}
+
+# run_as_caller ARGUMENT...: `docker run`, with the caller's access to the mounted files.
+run_as_caller() {
+    local user=(--user "$RDB_UID:$RDB_GID")
+    [ "$(id -u)" -ne 0 ] || user=(--user 0:0 --cap-add DAC_OVERRIDE)
+    docker run --rm --read-only --cap-drop ALL "${user[@]}" "$@"
 }
 
 # inspect CONTAINER FORMAT: prints nothing if there is no such container.
@@ -84,12 +104,6 @@ check_home() {
             fail "there is a cluster already, with its files in $home" \
                 "stop it first: RDB_HOME=$(printf %q "$home") ./stopDev.sh"
     done
-}
-
-data_place() {
-    local before=$RDB_HOME/
-    [ "${RDB_VOLUMES:-}" != named ] || before="the volumes ${COMPOSE_PROJECT_NAME:-rdb}_"
-    printf '%srdb_replica_*' "$before"
 }
 
 # at_most SECONDS COMMAND...

@@ -130,30 +130,11 @@ clean_up_removed() {
     # shellcheck disable=SC2046
     "${compose[@]}" rm --stop --force $(nodes removed) >&2
     for name in $(nodes removed); do
+        say "$name is removed"
         move_data_aside "$name"
         unset "states[${name##*_}]"
         save_nodes
     done
-}
-
-# Keeps a removed node's data, but lets a later node of the same name start empty.
-move_data_aside() {
-    local volume=${COMPOSE_PROJECT_NAME:-rdb}_$1 aside
-    aside=$1-$(date -u +%Y%m%dT%H%M%SZ)
-    if [ "${RDB_VOLUMES:-}" != named ]; then
-        [ -e "$RDB_HOME/$1" ] || return 0
-        aside=$RDB_HOME/rdb/removed/$aside
-        mkdir -p "$RDB_HOME/rdb/removed"
-        mv "$RDB_HOME/$1" "$aside"
-    else
-        docker volume inspect "$volume" >/dev/null 2>&1 || return 0
-        # A volume cannot be renamed.
-        aside=${COMPOSE_PROJECT_NAME:-rdb}_removed_$aside
-        docker run --rm --network none -v "$volume:/from:ro" -v "$aside:/to" debian:bookworm-slim \
-            sh -c 'cp -a /from/. /to && sync -f /to'
-        docker volume rm "$volume" >/dev/null
-    fi
-    say "$1 is removed; its data is kept in $aside"
 }
 
 wait_for_proxy() {

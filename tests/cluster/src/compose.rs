@@ -75,14 +75,18 @@ impl Compose {
 
     /// Runs the start script with these flags.
     pub fn start_with(&self, flags: &[&str]) -> String {
+        printed(self.startup().args(flags))
+    }
+
+    /// The start script, for the binaries under test.
+    pub fn startup(&self) -> Command {
         let mut script = self.script("startupDev.sh");
-        script.args(flags);
         if env::var_os(FROM_SOURCE).is_none() {
             let binaries = binary::path();
             let binaries = binaries.parent().expect("a binary lies in a directory");
             script.arg("--binaries").arg(binaries);
         }
-        printed(&mut script)
+        script
     }
 
     /// One of the scripts at the repository's root, for this cluster.
@@ -108,6 +112,12 @@ impl Compose {
 
     fn beside(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new(program);
+        // The test must not send backups to the destination of the user's own cluster.
+        for (name, _) in env::vars_os() {
+            if name.to_string_lossy().starts_with("RDB_BACKUP_") {
+                command.env_remove(name);
+            }
+        }
         command
             .current_dir(root())
             .env("RDB_HOME", self.home())
@@ -254,6 +264,11 @@ impl Drop for Compose {
         if !stopped.status.success() {
             eprintln!("stopDev.sh: {}", String::from_utf8_lossy(&stopped.stderr));
         }
+        let volumes = output(Command::new("docker").args(["volume", "ls", "--quiet"]));
+        let volumes = String::from_utf8_lossy(&volumes.stdout);
+        for volume in volumes.lines().filter(|volume| volume.starts_with(PREFIX)) {
+            output(Command::new("docker").args(["volume", "rm", volume]));
+        }
     }
 }
 
@@ -269,6 +284,13 @@ pub fn printed(command: &mut Command) -> String {
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{command:?}: {}\n{error}", output.status);
     String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// Checks that the program fails, and prints `reason` to stderr.
+pub fn fails(command: &mut Command, reason: &str) {
+    let output = output(command);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && stderr.contains(reason), "{stderr}");
 }
 
 fn output(command: &mut Command) -> Output {

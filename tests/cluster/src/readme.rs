@@ -18,7 +18,7 @@ use crate::compose::root;
 ///
 /// The blocks of all pages run in one shell against one cluster, so a page depends on the
 /// variables, functions and cluster state that the pages before it leave behind.
-pub const MANUAL: [&str; 8] = [
+pub const MANUAL: [&str; 9] = [
     "docs/operations/install.md",
     "docs/operations/monitoring.md",
     "docs/operations/upgrade.md",
@@ -27,6 +27,7 @@ pub const MANUAL: [&str; 8] = [
     "docs/operations/troubleshooting.md",
     "docs/operations/backup.md",
     "docs/operations/tls.md",
+    "docs/operations/containers.md",
 ];
 
 /// Delimits each command's output within the output of the whole script.

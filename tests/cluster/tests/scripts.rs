@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use std::{env, fs};
 
 use tempfile::TempDir;
-use tests::compose::{printed, root};
+use tests::compose::{fails, printed, root};
 
 /// How far behind the verifier's clock is. Certificates are valid from an hour before creation.
 const BEHIND_SECONDS: u64 = 3_000;
@@ -41,12 +41,15 @@ const PROGRAMS: &str = "bash cat chmod chown cksum cp cut date dirname grep id l
                         openssl perl rm sleep tail touch tr uname";
 
 /// A fake `docker` that records its calls. It has no images, and prints `$INFO` for `docker info`.
+/// A restore chooses the backup `$CHOSEN`, and exits with `$RESTORE_EXIT`.
 const DOCKER: &str = r#"#!/bin/sh
 echo "$RDB_UID $*" >>"$RDB_HOME/calls"
 case "$*" in
 info*) echo "$INFO" ;;
 "image inspect "[dr]*) exit 1 ;;
 ps*rdbproxy*) echo running ;;
+*"backup verify"*) echo "$CHOSEN" ;;
+*"rdb_replica_0 restore"*) touch "$RDB_HOME/rdb_replica_0/identity"; exit "${RESTORE_EXIT:-0}" ;;
 port*) echo "2379/tcp -> 127.0.0.1:$PUBLISHED" ;;
 esac
 "#;
@@ -74,6 +77,17 @@ impl Machine {
         script.env_clear().env("PATH", self.0.path()).env("RDB_HOME", self.0.path());
         script.env("INFO", info).env("RDB_ETCD_PORT", "off");
         script
+    }
+
+    /// The start script, for one node, called from the home directory.
+    fn start(&self) -> Command {
+        let mut script = self.script("startupDev.sh", "");
+        script.current_dir(self.0.path()).env("RDB_NODES", "1");
+        script
+    }
+
+    fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.0.path().join(file)).unwrap()
     }
 
     /// Runs a script, and returns the user id and the arguments of its last call to Compose.
@@ -164,6 +178,70 @@ fn plaintext_at_the_proxy_is_off_by_default_and_remembered() {
         let file = fs::read_to_string(machine.0.path().join("rdb/etcd.yml")).unwrap();
         assert!(file.contains(&format!(r#"RDB_ETCD_PLAINTEXT: "{expected}""#)), "{file}");
     }
+}
+
+#[test]
+fn backups_stay_on_until_they_are_turned_off() {
+    let machine = Machine::new();
+    printed(machine.start().env("RDB_BACKUP_TO", "it's $5").env("RDB_BACKUP_RECIPIENTS", "age1a"));
+    let services = machine.read("rdb/backup.yml");
+    assert!(services.contains("/it''s $$5:/var/backups/rdb'"), "{services}");
+    printed(machine.script("stopDev.sh", "").args(["--volumes", "--yes"]));
+    assert!(printed(&mut machine.script("startupDev.sh", "")).contains("it's $5, encrypted"));
+    printed(machine.start().env("RDB_NODES", "2"));
+    fails(machine.start().env("RDB_BACKUP_RECIPIENT", "age1b"), "is not a setting");
+    fails(machine.start().env("RDB_BACKUP_RECIPIENTS", "AGE-SECRET-KEY-1A"), "private key");
+    fails(machine.start().env("RDB_BACKUP_TO", "rdb/../rdb_replica_3/b"), "inside a node's data");
+    fails(machine.start().env("RDB_BACKUP_TO", "s3://bucket/a"), "no credentials");
+    fs::remove_dir(machine.0.path().join("it's $5")).unwrap();
+    fails(&mut machine.start(), "is missing");
+    assert_eq!(machine.read("rdb/backup.yml"), services);
+    printed(machine.start().env("RDB_BACKUP_TO", "off"));
+    assert!(!machine.compose_of("startupDev.sh", "").contains("backup.yml"));
+}
+
+#[test]
+fn s3_keys_are_only_in_a_private_file() {
+    let machine = Machine::new();
+    let mut start = machine.start();
+    start.env("AWS_ACCESS_KEY_ID", "id").env("AWS_SECRET_ACCESS_KEY", "first-secret");
+    start.env("RDB_BACKUP_TO", "s3://bucket/a").env("CHOSEN", "s3://bucket/a/1");
+    let output = start.args(["--restore", "s3://bucket/a"]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let files = ["calls", "rdb/backup.env", "rdb/backup.yml", "rdb/compose.env"];
+    let visible = format!("{output:?} {:?}", files.map(|file| machine.read(file)));
+    assert!(!visible.contains("first-secret"), "{visible}");
+
+    printed(machine.start().env("AWS_ACCESS_KEY_ID", "id").env("AWS_SECRET_ACCESS_KEY", "other"));
+    assert!(machine.read("rdb/s3/credentials").contains("AWS_SECRET_ACCESS_KEY=first-secret\n"));
+    let file = fs::metadata(machine.0.path().join("rdb/s3/credentials")).unwrap();
+    assert_eq!(file.permissions().mode() & 0o777, 0o600);
+}
+
+#[test]
+fn a_restore_resumes_with_the_same_backup_and_overwrites_nothing() {
+    let machine = Machine::new();
+    let restore = |newest: &str| {
+        let file = machine.0.path().join(newest);
+        fs::write(&file, "").unwrap();
+        let mut start = machine.start();
+        start.args(["--restore", "."]).env("CHOSEN", format!("/host{}", file.display()));
+        start
+    };
+    fails(machine.start().args(["--cluster", "1"]), "need --restore");
+    fails(machine.start().args(["--restore", "missing"]), "no file or directory");
+    fails(restore("first.backup").env("RESTORE_EXIT", "1"), "repeat the command");
+    fails(&mut machine.start(), "first.backup is incomplete");
+    fails(restore("second.backup").args(["--cluster", "1"]), "first.backup is incomplete");
+    printed(&mut restore("second.backup"));
+    assert!(!machine.read("calls").contains("second.backup"));
+
+    fails(&mut restore("second.backup"), "never overwrites data");
+    printed(machine.script("stopDev.sh", "").arg("--move-data"));
+    printed(&mut restore("second.backup"));
+    assert!(machine.read("calls").contains("second.backup"));
+    let kept = fs::read_dir(machine.0.path().join("rdb/removed")).unwrap().flatten();
+    assert_eq!(kept.filter(|kept| kept.path().join("identity").exists()).count(), 1);
 }
 
 #[test]
