@@ -52,7 +52,8 @@ const USAGE: &str = "usage: cargo xtask <command>
   overload [--seconds N] [--memory LIMIT] [--short]
          overload three nodes in containers from one role, and check a second role
   soak [--rounds N]
-         run simulations, chaos, crashes and overload N times with new seeds (default: 20)
+         run the long container tests once, then simulations, chaos, crashes and overload N times
+         with new seeds (default: 20)
   bench compare [--quick] [--only PATH/OP,...] [--json FILE] [--chart FILE.svg]
          measure rdb, etcd (five members each) and the machine's limits in one run
   bench latency [--round-trips MS,...]

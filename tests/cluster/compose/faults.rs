@@ -12,6 +12,8 @@ use tests::halt::HaltWatch;
 use tests::workload::{Size, Workload};
 use tests::{Client, Command, NODES, Protocol, binary};
 
+use crate::Coverage;
+
 const PROGRESS_MAX: Duration = Duration::from_secs(30);
 /// A request with a value of this size is too large for the gateway to buffer for a retry.
 const LONG_BYTES: usize = 1 << 20;
@@ -21,7 +23,7 @@ const LOAD: Size = Size { writers: 6, put_writers: 32, readers: 4, keys: 24 };
 
 /// The sets of nodes to kill, as indexes into [`leaders_first`]. Nodes differ only in what they
 /// lead, so this covers a single leader, a single follower, and each kind of pair.
-const KILLED: [&[usize]; 6] = [&[0], &[2], &[4], &[0, 1], &[0, 4], &[3, 4]];
+const KILLED: [&[usize]; 6] = [&[0, 1], &[2], &[0], &[4], &[0, 4], &[3, 4]];
 
 /// Returns all nodes: the data groups' leaders, the meta group's leader, then the others.
 async fn leaders_first(compose: &Compose) -> Vec<usize> {
@@ -52,11 +54,13 @@ pub async fn verify_load(compose: &Compose, load: Workload, failures_max: usize)
 }
 
 /// Checks that no request fails when nodes, including leaders, are killed or stopped.
-pub async fn stops_and_kills_fail_no_request(compose: &Compose, round: u32) {
+pub async fn stops_and_kills_fail_no_request(compose: &Compose, coverage: Coverage, round: u32) {
+    let is_full = coverage == Coverage::Full;
+    let kills = if is_full { &KILLED[..] } else { &KILLED[..2] };
     let watch = Arc::new(HaltWatch::start());
     let load = load(compose, &format!("kills-{round}"));
     load.wait_acknowledged(200, PROGRESS_MAX).await;
-    for places in KILLED {
+    for places in kills {
         let nodes = leaders_first(compose).await;
         let killed: Vec<_> = places.iter().map(|place| compose.node(nodes[*place])).collect();
         printed(process::Command::new("docker").arg("kill").args(&killed));
@@ -68,7 +72,8 @@ pub async fn stops_and_kills_fail_no_request(compose: &Compose, round: u32) {
     let restarted = Arc::new(AtomicBool::new(false));
     let client = compose.client(Protocol::Http1);
     let long = tokio::spawn(put_long_values(client, Arc::clone(&restarted), Arc::clone(&watch)));
-    for n in 0..NODES {
+    let stopped = if is_full { (0..NODES).collect() } else { vec![compose.leader(1).await] };
+    for n in stopped {
         let start = Instant::now();
         compose.docker(&["stop", &compose.node(n)]);
         assert!(start.elapsed() < Duration::from_secs(10), "stopped in {:?}", start.elapsed());
@@ -81,7 +86,8 @@ pub async fn stops_and_kills_fail_no_request(compose: &Compose, round: u32) {
     eprintln!("       rolling restart: {:?}", load.write_log().single_puts().1.len());
     restarted.store(true, Ordering::Relaxed);
     let long = long.await.expect("a graceful stop must not fail requests that cannot be retried");
-    assert!(long > 20, "too little happened: {long} long values");
+    let too_few = if is_full { 20 } else { 1 };
+    assert!(long > too_few, "too little happened: {long} long values");
     verify_load(compose, load, (watch.halts() * LOAD.put_writers) as usize).await;
 }
 

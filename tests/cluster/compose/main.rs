@@ -1,7 +1,8 @@
 //! Tests the container deployment end to end, including the proxy and the start scripts.
 //!
-//! All checks share one cluster, because starting one takes longer than most checks.
-//! [`the_deployment_keeps_its_promises`] runs them in order.
+//! Most checks share one cluster, because starting one takes longer than they do. Those of backups
+//! destroy their cluster, and have their own. Tests whose names begin with `soak_` run in
+//! `cargo xtask soak` instead of CI.
 
 #![allow(
     clippy::indexing_slicing,
@@ -11,6 +12,8 @@
 )]
 #![allow(unreachable_pub, reason = "pub reads as 'for the test' here")]
 
+#[cfg(test)]
+mod backups;
 #[cfg(test)]
 mod containers;
 #[cfg(test)]
@@ -22,6 +25,16 @@ mod renewal;
 #[cfg(test)]
 mod resizing;
 
+/// How many cases a check covers.
+#[cfg(test)]
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Coverage {
+    /// The main cases, for CI.
+    Short,
+    /// All cases.
+    Full,
+}
+
 #[cfg(test)]
 mod tests {
     use std::env;
@@ -29,7 +42,7 @@ mod tests {
 
     use tests::compose::{Compose, has_engine};
 
-    use crate::{containers, faults, proxy, renewal, resizing};
+    use crate::{Coverage, containers, faults, proxy, renewal, resizing};
 
     /// The environment variable that sets how often the most timing-dependent check is repeated.
     const ROUNDS: &str = "RDB_TEST_ROUNDS";
@@ -40,6 +53,15 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn the_deployment_keeps_its_promises() {
+        check_deployment(Coverage::Short).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn soak_the_deployment_survives_all_faults() {
+        check_deployment(Coverage::Full).await;
+    }
+
+    async fn check_deployment(coverage: Coverage) {
         assert!(has_engine(), "`docker version` fails: this test needs a container engine");
         let start = Instant::now();
         let progress = |what: &str| eprintln!("{:6.1?} {what}", start.elapsed());
@@ -62,24 +84,28 @@ mod tests {
         let base = format!("https://localhost:{}", compose.port());
         let ca = compose.certificate("ca.crt");
         let idle = tokio::spawn(proxy::idle_connections_still_serve(base, ca));
-        resizing::five_become_seven_and_five(&compose).await;
+        resizing::five_become_seven_and_five(&compose, coverage).await;
         progress("resizing");
         for round in 0..rounds() {
-            faults::stops_and_kills_fail_no_request(&compose, round).await;
+            faults::stops_and_kills_fail_no_request(&compose, coverage, round).await;
             progress("stops and kills");
         }
         idle.await.unwrap();
         progress("idle");
-        faults::frozen_and_cut_off_nodes_are_left_behind(&compose).await;
-        progress("freezes and cuts");
-        renewal::certificates_change_under_load(&compose).await;
-        progress("renewal");
+        if coverage == Coverage::Full {
+            faults::frozen_and_cut_off_nodes_are_left_behind(&compose).await;
+            progress("freezes and cuts");
+            renewal::certificates_change_under_load(&compose).await;
+            progress("renewal");
+        }
         faults::all_die_and_come_back(&compose).await;
         progress("all killed");
-        faults::nodes_change_one_by_one_beside_one_that_stays_down(&compose).await;
-        progress("changes");
-        faults::full_disks_leave_reads_and_deletes(&compose).await;
-        progress("full disks");
+        if coverage == Coverage::Full {
+            faults::nodes_change_one_by_one_beside_one_that_stays_down(&compose).await;
+            progress("changes");
+            faults::full_disks_leave_reads_and_deletes(&compose).await;
+            progress("full disks");
+        }
         containers::the_proxy_stops_for_requests_only(&compose).await;
         proxy::auth_can_be_enabled(&compose).await;
         progress("auth");

@@ -10,15 +10,15 @@ use tests::deadline::until;
 use tests::workload::{Size, Workload};
 use tests::{Client, NODES, Protocol, readme};
 
-use crate::{faults, proxy};
+use crate::{Coverage, faults, proxy};
 
 const CHANGE_MAX: Duration = Duration::from_secs(120);
 /// A light load, which leaves CPU time for the start script.
 const LOAD: Size = Size { writers: 1, put_writers: 2, readers: 1, keys: 8 };
 
-/// Runs the manual's resizing block under load. Between growing and shrinking, one node is
-/// removed through the API and created again.
-pub async fn five_become_seven_and_five(compose: &Compose) {
+/// Runs the manual's resizing block under load. With full coverage, one node is removed through
+/// the API and created again between growing and shrinking.
+pub async fn five_become_seven_and_five(compose: &Compose, coverage: Coverage) {
     let lines = readme::manual(proxy::RESIZING, &proxy::replacements());
     let (grow, shrink) = lines.split_at(2);
     let run = |lines| {
@@ -32,10 +32,14 @@ pub async fn five_become_seven_and_five(compose: &Compose) {
 
     run(grow);
     has_nodes(compose, &client, 7).await;
-    let first = a_removed_node_stays_up(compose, &client).await;
-    run(grow);
-    let seven = has_nodes(compose, &client, 7).await;
-    assert!(seven.node("rdb_replica_6").unwrap().node_id > first, "{seven:?}");
+    let mut removed = 2;
+    if coverage == Coverage::Full {
+        let first = a_removed_node_stays_up(compose, &client).await;
+        run(grow);
+        let seven = has_nodes(compose, &client, 7).await;
+        assert!(seven.node("rdb_replica_6").unwrap().node_id > first, "{seven:?}");
+        removed += 1;
+    }
 
     run(shrink);
     has_nodes(compose, &client, NODES).await;
@@ -43,7 +47,7 @@ pub async fn five_become_seven_and_five(compose: &Compose) {
     faults::verify_load(compose, load, 0).await;
     assert_eq!(processes(compose), before);
     let kept = fs::read_dir(compose.home().join("rdb/removed")).unwrap().flatten();
-    assert_eq!(kept.filter(|kept| kept.path().join("identity").is_file()).count(), 3);
+    assert_eq!(kept.filter(|kept| kept.path().join("identity").is_file()).count(), removed);
 }
 
 /// Returns the id and start time of each original container, and HAProxy's count of worker starts.

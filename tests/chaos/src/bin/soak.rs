@@ -22,7 +22,7 @@ const COUNTED: [&str; 7] =
 /// The programs that each round runs.
 const PROGRAMS: [&str; 4] = ["sim", "chaos", "crashes", "overload"];
 
-/// Run the simulation, chaos, crash and overload tests repeatedly, with new seeds.
+/// Run the long container tests, then repeat the simulation, chaos, crash and overload tests.
 #[derive(Debug, Parser)]
 struct Args {
     /// How many times to run each program.
@@ -56,8 +56,10 @@ fn main() -> ExitCode {
     }
     let start = Instant::now();
     let mut sums: Vec<_> = PROGRAMS.map(|name| (name, Totals::default())).into();
-    if !tests::compose::has_engine() {
-        println!("NOT TESTED: overload, which needs a container engine");
+    let has_engine = tests::compose::has_engine();
+    let containers_failed = has_engine && !test_containers(&args);
+    if !has_engine {
+        println!("NOT TESTED: containers and overload, which need a container engine");
         sums.retain(|(name, _)| *name != "overload");
     }
     for round in 1..=args.rounds {
@@ -66,8 +68,26 @@ fn main() -> ExitCode {
         }
         print_totals(&sums, round, start);
     }
-    let failed = sums.iter().any(|(_, totals)| totals.failed > 0);
+    if containers_failed {
+        println!("soak: the container tests FAILED");
+    }
+    let failed = containers_failed || sums.iter().any(|(_, totals)| totals.failed > 0);
     if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+}
+
+/// Runs the long container tests, and returns whether they passed. They have no seed, so one run
+/// is enough.
+fn test_containers(args: &Args) -> bool {
+    let output = args.keep.join("containers.out");
+    eprintln!("soak: containers; output in {}", output.display());
+    let mut run = Command::new("cargo");
+    run.args(["xtask", "test", "--profile", "containers-soak", "--no-capture"]);
+    run.current_dir(tests::compose::root()).env_remove(tests::binary::VARIABLE);
+    let ended =
+        run_to_end(run, &output).inspect_err(|error| eprintln!("soak: containers: {error}"));
+    let passed = ended.is_ok_and(|(passed, _)| passed);
+    println!("containers: {}", if passed { "ok" } else { "FAILED" });
+    passed
 }
 
 /// Prints the totals of the rounds so far.
