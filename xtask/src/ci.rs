@@ -25,6 +25,12 @@ const EXAMPLES: Step = Step::new("examples", "cargo xtask test --profile example
     "PATH=target/tools/grpcurl/bin:$PATH; which grpcurl && dpkg -s golang-etcd-server-dev",
 );
 
+/// Its server is also installed only if this step is chosen.
+const S3: Step = Step::new("s3", "cargo xtask test --profile s3", 15).needing(
+    "age, and minio or micromamba to install it",
+    "PATH=target/tools/minio/bin:$PATH; which minio age",
+);
+
 /// The first two lanes run real clusters, and mostly wait. The others only compute, and fill the
 /// idle CPU time without disturbing the clusters.
 ///
@@ -37,6 +43,7 @@ const LANES: [&[Step]; 4] = [
             .needing("a container engine", "docker version"),
         Step::new("namespaces", "cargo xtask test --profile namespaces", 20)
             .needing("user namespaces", "unshare -rm true"),
+        S3,
         Step::new("chaos", "cargo xtask chaos --seconds 120 --seed $SEED", 15),
     ],
     &[
@@ -121,6 +128,9 @@ impl CiPlan {
         }
         if self.names.contains(&EXAMPLES.name) {
             setup::examples::install(root);
+        }
+        if self.names.contains(&S3.name) {
+            setup::s3::install(root);
         }
         Built::all(root)?;
         run_lane(&[TEST]);

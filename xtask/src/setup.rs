@@ -7,6 +7,7 @@
 mod console;
 mod etcd;
 pub(crate) mod examples;
+pub(crate) mod s3;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -55,6 +56,8 @@ enum Need {
     Browser,
     /// CI runs the examples in Python and Go.
     Examples,
+    /// CI tests encrypted backups in S3.
+    S3,
 }
 
 const FAKETIME: [&str; 2] = [
@@ -63,7 +66,7 @@ const FAKETIME: [&str; 2] = [
 ];
 
 /// Each dependency: when it is needed, how to detect it, and its Debian package.
-const NEEDED: [(Need, Sign, &str); 26] = [
+const NEEDED: [(Need, Sign, &str); 27] = [
     (Need::Always, Sign::Program("curl"), "curl"),
     (Need::Always, Sign::Program("git"), "git"),
     (Need::Always, Sign::Program("haproxy"), "haproxy"),
@@ -106,6 +109,7 @@ const NEEDED: [(Need, Sign, &str); 26] = [
         Sign::Works("/usr/bin/python3", &["-c", "import requests"]),
         "python3-requests",
     ),
+    (Need::S3, Sign::Program("age"), "age"),
 ];
 
 /// Installs what the tests need, and returns whether everything is there.

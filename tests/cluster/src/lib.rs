@@ -71,6 +71,7 @@ pub mod readme;
 pub mod released;
 pub mod replicas;
 pub mod response;
+pub mod s3;
 pub mod scrape;
 pub mod shell;
 pub mod slot;

@@ -2,5 +2,6 @@
 
 mod collection;
 mod restore;
+mod s3;
 mod schedule;
 pub(crate) mod undo;
