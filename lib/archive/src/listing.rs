@@ -6,7 +6,7 @@ use api::ClusterId;
 use futures::future::join_all;
 
 use crate::destination::{Download, join_key, step};
-use crate::record::{RECORD_SUFFIX, backup_name, record_key, time_in_name};
+use crate::record::{MARKER_SUFFIX, RECORD_SUFFIX, backup_name, record_key, time_in_name};
 use crate::{Destination, Draft, Error, ErrorKind, FileInfo, Record, Stored};
 
 /// Records are small, so reading several at once hides the latency of an object store.
@@ -36,7 +36,7 @@ pub struct Damaged {
     pub reason: String,
 }
 
-/// A draft, or a record without a backup.
+/// A draft, a record without a backup, or an unfinished scheduled backup or its marker.
 #[derive(Clone, Debug)]
 pub(crate) struct Leftover {
     pub(crate) key: String,
@@ -101,6 +101,14 @@ impl Listing {
         for &FileInfo { ref name, modified_ms, .. } in files.values().copied() {
             let key = join_key(folder, name);
             if Draft::is_name(name) {
+                self.leftovers.push(Leftover { key, modified_ms });
+            } else if let Some(backup) = name.strip_suffix(MARKER_SUFFIX)
+                && let Some(taken_ms) = time_in_name(backup)
+                && !files.contains_key(record_key(backup).as_str())
+            {
+                // The marker is deleted last, because the backup would stay forever without it.
+                let modified_ms = modified_ms.max(taken_ms);
+                self.leftovers.push(Leftover { key: join_key(folder, backup), modified_ms });
                 self.leftovers.push(Leftover { key, modified_ms });
             } else if let Some(backup) = name.strip_suffix(RECORD_SUFFIX)
                 && let Some(taken_ms) = time_in_name(backup)

@@ -11,6 +11,10 @@ pub(crate) const BACKUP_SUFFIX: &str = ".backup";
 pub(crate) const ENCRYPTED_SUFFIX: &str = ".age";
 pub(crate) const RECORD_SUFFIX: &str = ".json";
 
+/// An empty `NAME.pending` marks a scheduled backup until it has its record. Retention can thus
+/// tell the file of a killed node from one that an operator has copied there.
+pub(crate) const MARKER_SUFFIX: &str = ".pending";
+
 /// The content of `NAME.json`. It is never encrypted, so it has no names, keys or values (Y7).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {

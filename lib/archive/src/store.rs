@@ -13,8 +13,8 @@ use sha2::{Digest, Sha256};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::destination::{Download, step};
-use crate::record::{backup_name, record_key};
+use crate::destination::{Download, STALL_TIMEOUT, step};
+use crate::record::{MARKER_SUFFIX, backup_name, record_key};
 use crate::{Destination, Encryptor, Error, ErrorKind, Recipient, Record, Stored, Upload};
 
 /// How long a failed or stopped backup waits for its file to be removed.
@@ -100,11 +100,15 @@ impl NewBackup {
     }
 
     /// Completes the backup, calling `progress` with the number of bytes read back so far.
-    /// After a failure it tries to delete the file, because retention never would.
+    /// After a failure it tries to delete the file.
     pub async fn finish(mut self, mut progress: impl FnMut(u64) + Send) -> Result<Stored, Error> {
         let result = self.complete(&mut progress).await;
         if result.is_err() {
-            let _best_effort = timeout(CLEANUP_TIMEOUT, self.to.delete(&self.key)).await;
+            let deleted = timeout(CLEANUP_TIMEOUT, self.to.delete(&self.key)).await;
+            let marker = self.marker();
+            if let (Ok(Ok(())), Some(marker)) = (deleted, marker) {
+                let _best_effort = timeout(CLEANUP_TIMEOUT, self.to.delete(&marker)).await;
+            }
             self.abort().await;
         }
         result
@@ -119,12 +123,24 @@ impl NewBackup {
         let encoder = self.take_encoder()?;
         let Ending { bytes, summary, sha256 } = compute(&*self.to, || encoder.finish()).await?;
         self.write(bytes).await?;
+        let marker = self.marker();
+        if let Some(marker) = &marker {
+            put(&*self.to, marker, Bytes::new()).await?;
+        }
         step("write", self.to.location().join(&self.key), self.upload.commit()).await?;
         let file_bytes = read_back(&*self.to, &self.key, &sha256, progress).await?;
         let record = Record { summary, file_bytes, sha256, scheduled: self.scheduled };
         let json = serde_json::to_string_pretty(&record).expect("a record is valid JSON") + "\n";
         put(&*self.to, &record_key(&self.key), json.into()).await?;
+        if let Some(marker) = &marker {
+            let _else_left_to_retention = timeout(STALL_TIMEOUT, self.to.delete(marker)).await;
+        }
         Ok(Stored { key: self.key.clone(), record })
+    }
+
+    /// Returns the key of the marker. A manual backup has none, because retention must leave it.
+    fn marker(&self) -> Option<String> {
+        self.scheduled.then(|| format!("{}{MARKER_SUFFIX}", self.key))
     }
 
     fn take_encoder(&mut self) -> Result<Box<Encoder>, Error> {

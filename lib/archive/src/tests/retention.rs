@@ -100,6 +100,27 @@ async fn the_next_backup_finishes_denied_or_interrupted_deletes() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_interrupted_backup_is_deleted_after_a_day_unless_it_is_complete() {
+    let all = Retention { keep_last: 100, keep_daily: 0 };
+    for operations in 0..100 {
+        let to = Arc::<Memory>::default();
+        to.set_fault(Some(Fault::HangAfter(operations)));
+        let result = store_empty(to.clone(), CLUSTER, DAY, &SCHEDULED).await;
+        to.set_fault(None);
+        let left = to.keys();
+        run(&to, all, &[DAY + HOUR]).await;
+        assert!(left.iter().all(|key| to.get(key).is_some()), "{left:?}");
+        assert_eq!(run(&to, all, &[3 * DAY]).await.contains(&DAY), result.is_ok());
+        run(&to, ONE, &[4 * DAY, 5 * DAY]).await;
+        assert_eq!(to.keys().len(), 2, "{left:?}");
+        if result.is_ok() {
+            return;
+        }
+    }
+    panic!("no backup was completed");
+}
+
 #[tokio::test]
 async fn drafts_and_lone_records_are_deleted_after_a_day() {
     let folder = tempfile::tempdir().unwrap();
