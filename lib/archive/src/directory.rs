@@ -56,7 +56,10 @@ impl Destination for Directory {
         let upload = detached(move || {
             let opened_root = File::open(&root)?;
             let folder = path.parent().unwrap_or(&root);
-            fs::create_dir_all(folder)?;
+            match fs::create_dir(folder) {
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+                result => result?,
+            }
             opened_root.sync_all()?;
             let draft = Some(Draft::create(folder)?);
             Ok(FileUpload { draft, path, unsynced_bytes: 0 })
