@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use api::backup::LAST_FRAME;
+use disk::bulk::SyncPacer;
 use raft::transport::peers::MESSAGE_BYTES_MAX;
 use state::Store;
 
@@ -71,6 +72,7 @@ fn copy(
     progress: &watch::Sender<Written>,
 ) -> Result<(), String> {
     let mut end = 0;
+    let mut pacer = SyncPacer::default();
     loop {
         let chunk = encoder.next_chunk()?;
         let file = file.upgrade().filter(|_| !store.waits_for_views());
@@ -80,6 +82,10 @@ fn copy(
         progress.send_modify(|written| *written = Ok(end));
         if chunk.is_last {
             return Ok(());
+        }
+        // The file need not be durable, but one large write-back would stall the log's syncs.
+        if pacer.add(chunk.frames.len()) {
+            file.sync_data().map_err(|error| error.to_string())?;
         }
     }
 }
