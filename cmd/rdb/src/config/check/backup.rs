@@ -4,7 +4,7 @@ use std::path::{Component, Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
-use archive::{Credentials, Location, Retention, S3Options};
+use archive::{Credentials, Encryptor, Location, Recipient, Retention, S3Options};
 use control::Periods;
 
 use super::{Checker, list, path, text};
@@ -25,7 +25,10 @@ pub(super) fn settings(check: &mut Checker<'_>, data: &Path) -> Option<Backup> {
         keep_daily: kept(check, &setting::BACKUP_KEEP_DAILY, 0),
     };
     let keys = check.optional(&setting::BACKUP_RECIPIENTS, list).unwrap_or_default();
-    let recipients = Vec::from_iter(keys.iter().map(|key| parsed(key)));
+    let recipients = Vec::from_iter(keys.iter().map(|key| parsed::<Recipient>(key)));
+    if let Err(error) = Encryptor::new(std::io::sink(), &recipients) {
+        check.reject(&setting::BACKUP_RECIPIENTS, &error.to_string());
+    }
     let s3 = s3(check);
     let to = match check.optional(&setting::BACKUP_TO, path) {
         Some(directory) => Location::Path(directory),
