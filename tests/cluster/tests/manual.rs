@@ -71,11 +71,14 @@ async fn every_block_for_machines_works() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_blocks_that_bootstrap_a_new_cluster_work() {
     let cluster = Cluster::start_with(Options::default().replicas(5)).await;
-    symlink(cluster.directory(), cluster.root().join("rdb-dev")).unwrap();
+    // The cluster ends the nodes that the shell starts only if they work inside its directory.
+    let place = cluster.directory().join("place");
+    fs::create_dir(&place).unwrap();
+    symlink(cluster.directory(), place.join("rdb-dev")).unwrap();
     let page = readme::page("docs/operations/install.md");
     let functions = Vec::from_iter(page.lines().filter(|line| line.contains("() { "))).join("\n");
     let lines = readme::manual("```sh new-cluster", &[]);
     assert!(lines.len() > 10, "{lines:?}");
-    let mut shell = shell::program(cluster.root(), "bash");
+    let mut shell = shell::program(&place, "bash");
     tokio::task::block_in_place(|| readme::check(&lines, &mut shell, cluster.root(), &functions));
 }
