@@ -4,11 +4,11 @@
 //! [`files`] reads the disk, and everything else is pure.
 
 mod backup;
+mod checker;
 mod memory;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -23,9 +23,10 @@ use tracing_subscriber::EnvFilter;
 use crate::config::etcd::{self, Etcd};
 use crate::config::merge::Origin;
 use crate::config::seeds::{SeedSources, Seeds};
-use crate::config::setting::{self, Setting};
+use crate::config::setting;
 use crate::config::value::{self, Value};
 use crate::config::{Config, Https, Log, LogFormat, Merged, Peer, Problems, suggestion};
+use checker::Checker;
 
 // Draining must end before a service manager gives up and sends SIGKILL.
 const DRAIN_NOTICE_MAX: Duration = Duration::from_secs(10);
@@ -432,72 +433,6 @@ fn path(value: &Value) -> Option<PathBuf> {
 
 fn list(value: &Value) -> Option<Vec<String>> {
     if let Value::List(items) = value { Some(items.clone()) } else { None }
-}
-
-/// Reads typed values from the merged settings, and collects validation errors.
-struct Checker<'a> {
-    merged: &'a Merged,
-    problems: Vec<String>,
-}
-
-impl Checker<'_> {
-    fn reject(&mut self, setting: &Setting, reason: &str) {
-        self.problems.push(format!("{}: {reason}", setting.name()));
-    }
-
-    fn optional<T>(&self, setting: &Setting, read: fn(&Value) -> Option<T>) -> Option<T> {
-        self.merged.value(setting).and_then(read)
-    }
-
-    fn required<T>(&mut self, setting: &Setting, read: fn(&Value) -> Option<T>) -> Option<T> {
-        let value = self.optional(setting, read);
-        if value.is_none() {
-            let (flag, variable) = (setting.flag(), setting.variable());
-            let hint = format!("set it in the configuration file, with --{flag} or {variable}");
-            self.problems.push(format!("{} is not set: {hint}", setting.name()));
-        }
-        value
-    }
-
-    fn is_on(&self, setting: &Setting) -> bool {
-        self.merged.value(setting) == Some(&Value::Switch(true))
-    }
-
-    fn address(&self, setting: &Setting) -> SocketAddr {
-        match self.merged.value(setting) {
-            Some(Value::Address(address)) => *address,
-            other => unreachable!("{} has a default address, found {other:?}", setting.name()),
-        }
-    }
-
-    fn duration(&self, setting: &Setting) -> Duration {
-        match self.merged.value(setting) {
-            Some(Value::Duration(duration)) => *duration,
-            other => unreachable!("{} has a default duration, found {other:?}", setting.name()),
-        }
-    }
-
-    /// Reads a size in bytes, a count, or a fraction in millionths.
-    fn number(&self, setting: &Setting) -> u64 {
-        match self.merged.value(setting) {
-            Some(Value::Size(number) | Value::Count(number)) => *number,
-            Some(Value::Fraction(fraction)) => fraction.of(1_000_000),
-            other => unreachable!("{} has a default number, found {other:?}", setting.name()),
-        }
-    }
-
-    fn within(&mut self, setting: &Setting, range: RangeInclusive<u64>) -> u64 {
-        let number = self.number(setting);
-        if !range.contains(&number) {
-            let written = |number| match self.merged.value(setting) {
-                Some(Value::Size(_)) => Value::Size(number).to_string().replace('"', ""),
-                _ => number.to_string(),
-            };
-            let [given, min, max] = [number, *range.start(), *range.end()].map(written);
-            self.reject(setting, &format!("{given} must be between {min} and {max}"));
-        }
-        number
-    }
 }
 
 #[cfg(test)]
