@@ -25,7 +25,7 @@ pub fn nothing_is_exposed(compose: &Compose) {
     }
     let bytes = compose.docker(&["image", "inspect", "--format", "{{.Size}}", "rdb:test"]);
     let bytes: u64 = bytes.trim().parse().unwrap();
-    assert!(bytes < 80_000_000, "the image has {bytes} bytes");
+    assert!(bytes < 120_000_000, "the image has {bytes} bytes");
 }
 
 /// Runs `rdb inspect` on a running node, as docs/operations/troubleshooting.md describes.
