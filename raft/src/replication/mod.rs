@@ -9,7 +9,7 @@
 //! A message holds at most [`APPEND_BYTES_MAX`](api::limits::APPEND_BYTES_MAX) of entries, which
 //! the log's reader enforces, and at most openraft's `max_payload_entries`. The connection's pings
 //! close a stream whose peer has stopped responding. A follower stops reading a stream while
-//! [`UNACKNOWLEDGED_BYTES_MAX`] of its entries wait for the disk.
+//! `UNACKNOWLEDGED_BYTES_MAX` of its entries wait for the disk.
 
 pub mod heartbeat;
 mod reversion;
