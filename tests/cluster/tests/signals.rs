@@ -77,10 +77,11 @@ fn command(cluster: &Cluster, line: &str) -> Command {
     command
 }
 
-/// A cluster whose rows do not compress, so that a backup fills all buffers.
+/// A cluster whose rows do not compress, so that a backup fills all buffers. A stalled `rdbctl`
+/// holds three reads of 1 MiB, which must not reach the end of either group's spool.
 async fn filled(options: Options) -> Cluster {
     let cluster = Cluster::start_with(options).await;
-    let rows = "head -c 600000 /dev/urandom | base64 -w 4000 | nl -w1 -s,";
+    let rows = "head -c 12000000 /dev/urandom | base64 -w 4000 | nl -w1 -s,";
     cluster.shell(&format!("(echo key,value; {rows}) | rdbctl import -c big")).ok();
     cluster
 }
@@ -119,7 +120,7 @@ async fn a_stalled_backup_keeps_its_slot_and_a_killed_one_gives_it_up() {
     let cluster = filled(Options::default().nodes(1)).await;
     let [first, _second] =
         [(); 2].map(|()| Stalled::stdout(&mut command(&cluster, "rdbctl backup -")));
-    wait("the spools", || spools(&cluster) >= 3);
+    wait("the spools", || spools(&cluster) >= 4);
     cluster.shell("rdbctl backup third --timeout 7s").fails(5, "2 other backups are running");
     first.end(SIGKILL);
     cluster.shell("rdbctl backup third --timeout 40s").ok();
