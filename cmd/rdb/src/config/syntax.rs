@@ -1,20 +1,22 @@
 //! Parses the TOML of a configuration file, and points out characters that an editor hides.
 
-/// Parses a file. Text that was pasted from a web page often has no-break or zero-width spaces,
-/// which the parser's own message does not mention.
+/// Parses a file. An error gives its position but does not quote the line, which may hold a secret.
+///
+/// Text that was pasted from a web page often has no-break or zero-width spaces, which the parser's
+/// own message does not mention.
 pub(super) fn parse(text: &str) -> Result<toml::Table, String> {
     text.parse().map_err(|error: toml::de::Error| {
-        let line = error.span().and_then(|span| line_at(text, span.start));
-        match line.and_then(|line| line.chars().find_map(invisible)) {
-            Some(name) => format!("{error}this line contains {name}; TOML needs ordinary spaces"),
-            None => error.to_string(),
+        let Some(before) = error.span().and_then(|span| text.get(..span.start)) else {
+            return error.message().to_owned();
+        };
+        let index = before.matches('\n').count();
+        let column = before.chars().rev().take_while(|character| *character != '\n').count();
+        let error = format!("line {}, column {}: {}", index + 1, column + 1, error.message());
+        match text.lines().nth(index).and_then(|line| line.chars().find_map(invisible)) {
+            Some(name) => format!("{error}\nthis line contains {name}; TOML needs ordinary spaces"),
+            None => error,
         }
     })
-}
-
-fn line_at(text: &str, offset: usize) -> Option<&str> {
-    let start = text.get(..offset)?.rfind('\n').map_or(0, |end| end + 1);
-    text.get(start..)?.lines().next()
 }
 
 /// Names a character that looks like a space or like nothing, but is no whitespace in TOML.
@@ -31,6 +33,13 @@ fn invisible(character: char) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_error_gives_its_position_without_quoting_the_line() {
+        let error = parse("[backup]\nrecipients = [AGE-SECRET-KEY-1HUSH]\n").unwrap_err();
+        assert!(error.starts_with("line 2, column 15: "), "{error}");
+        assert!(!error.contains("HUSH"), "{error}");
+    }
 
     #[test]
     fn a_no_break_space_is_named_only_on_the_line_of_the_error() {
