@@ -133,6 +133,8 @@ pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
         marker::reject_foreign(&root)?;
     }
     if let Some(marker) = earlier.take_if(|_| args.fresh) {
+        // A mistyped option must not cost the old cluster.
+        settings::check(&Plan::resolve(root.clone(), args, None)?, &Roster::default())?;
         marker.wipe(&root)?;
     }
     let plan = Plan::resolve(root, args, earlier.as_ref())?;

@@ -76,6 +76,10 @@ async fn dev_reports_a_death_restarts_nothing_and_stops_restarted_nodes() {
         assert!(!node.log().contains("panicked"), "{}", node.log());
     }
 
+    let mistyped =
+        format!("rdb dev --fresh --data-dir {} --set backup.to=/no", directory.display());
+    cluster.shell(&mistyped).fails(2, "/no is not a directory");
+
     let id = cluster.cluster_id.clone();
     cluster.resume(&[]).await;
     assert_eq!(cluster.cluster_id, id);
