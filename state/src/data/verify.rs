@@ -25,7 +25,6 @@ use crate::format::key::{self, KeyBounds, Partition};
 use crate::format::row::Row;
 use crate::format::seal::{self, Record};
 use crate::format::shards::{Ownership, Shard};
-use crate::format::tables::Table;
 use crate::read::view::View;
 use crate::rows::table::FoundRow;
 
@@ -361,18 +360,17 @@ fn verify_counts(
 
 /// Checks the seals of the small tables, and decodes the records that are rarely read.
 pub(crate) fn verify_sealed(view: &View, report: &mut VerifyReport) -> Result<(), Fault> {
-    let sealed: [(&str, Table); 6] = [
-        ("recent", view.tables.recent),
-        ("indexed", view.tables.indexed),
-        ("shard", view.tables.shards),
-        ("fence", view.tables.fences),
-        ("meta", view.tables.meta),
-        ("system", view.tables.system),
-    ];
-    for (name, table) in sealed {
+    let all = (Bound::Unbounded, Bound::Unbounded);
+    let sealed = [
+        ("recent", view.tables.recent, all),
+        ("indexed", view.tables.indexed, all),
+        ("shard", view.tables.shards, all),
+        ("fence", view.tables.fences, all),
         // Blobs are checked with their rows.
-        let keys =
-            if name == "meta" { blob::OTHER_RECORDS } else { (Bound::Unbounded, Bound::Unbounded) };
+        ("meta", view.tables.meta, blob::OTHER_RECORDS),
+        ("system", view.tables.system, all),
+    ];
+    for (name, table, keys) in sealed {
         for found in table.range(&view.txn, &keys).or_fault("verify sealed rows", view.path())? {
             let (key, value) = found.or_fault("verify sealed rows", view.path())?;
             report.rows_read += 1;
