@@ -16,9 +16,6 @@ const ARM64_COMPILER: &str = "aarch64-linux-gnu-gcc";
 const PROFILE: &str = "platforms";
 const DEBIAN_PACKAGES: &str = "gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user";
 
-/// The page sizes of ARM64 kernels. qemu always supports the first.
-const PAGE_KIB: [usize; 3] = [4, 16, 64];
-
 /// Checks the named platform, or both. Returns whether they passed, or `None` for an unknown name.
 pub(crate) fn run(root: &Path, platform: Option<&str>) -> Option<bool> {
     let result = match platform {
@@ -48,17 +45,10 @@ fn test_arm64(root: &Path) -> Result<(), String> {
     let linker = [("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", ARM64_COMPILER)];
     compile(root, "build", ARM64, &linker)?;
     let binaries = metadata::target_directory(root)?.join(ARM64).join(PROFILE);
-    for kib in PAGE_KIB {
-        let directory = binaries.join(format!("node-{kib}k"));
-        let emulator = Emulator { binaries: binaries.clone(), directory, page_bytes: kib << 10 };
-        if kib != PAGE_KIB[0] && !emulator.has_page_size()? {
-            println!("arm64, {kib} KiB pages: NOT RUN, because this qemu cannot emulate them");
-            continue;
-        }
-        let directory = emulator.directory.display();
-        emulator.put_kill_get().map_err(|why| format!("{why}\nthe node's files: {directory}"))?;
-        println!("arm64, {kib} KiB pages: put, kill and get passed");
-    }
+    let emulator = Emulator { directory: binaries.join("node"), binaries };
+    let directory = emulator.directory.display();
+    emulator.put_kill_get().map_err(|why| format!("{why}\nthe node's files: {directory}"))?;
+    println!("arm64: put, kill and get passed");
     Ok(())
 }
 

@@ -1,4 +1,7 @@
 //! Runs ARM64 programs under qemu, and checks that a node keeps a write when it is killed.
+//!
+//! Pages have the host's size. With larger ones, qemu maps a file only up to its current end, so
+//! any program crashes once its LMDB file grows.
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener};
@@ -27,7 +30,6 @@ pub(super) struct Emulator {
     pub(super) binaries: PathBuf,
     /// The directory for the node's files, which the test replaces.
     pub(super) directory: PathBuf,
-    pub(super) page_bytes: usize,
 }
 
 /// A running node, which gets SIGKILL when it is dropped.
@@ -40,15 +42,6 @@ impl Drop for NodeProcess {
 }
 
 impl Emulator {
-    /// Whether programs see the requested page size. Not every version of qemu can change it.
-    pub(super) fn has_page_size(&self) -> Result<bool, String> {
-        let mut rdbctl = self.command("rdbctl");
-        rdbctl.current_dir(&self.binaries).env("QEMU_SET_ENV", "LD_SHOW_AUXV=1");
-        let vector = output(rdbctl.arg("--version"))?;
-        let size = vector.lines().find_map(|line| line.strip_prefix("AT_PAGESZ:"));
-        Ok(size.is_some_and(|size| size.trim().parse() == Ok(self.page_bytes)))
-    }
-
     /// Writes a row to a new node, kills the node, starts it again, and reads the row.
     pub(super) fn put_kill_get(&self) -> Result<(), String> {
         let port = self.configure()?;
@@ -124,7 +117,7 @@ peer.key = "certs/arm.key"
     fn command(&self, program: &str) -> Command {
         let mut qemu = Command::new(QEMU);
         qemu.arg(self.binaries.join(program)).current_dir(&self.directory).env_clear();
-        qemu.env("QEMU_LD_PREFIX", LIBRARIES).env("QEMU_PAGESIZE", self.page_bytes.to_string());
+        qemu.env("QEMU_LD_PREFIX", LIBRARIES);
         qemu.envs(env::vars_os().filter(|(name, _)| name == "PATH" || name == "QEMU_LD_PREFIX"));
         qemu
     }
