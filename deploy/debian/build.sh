@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# build.sh BINARIES OUT: packs rdb and rdbctl from the directory BINARIES into a Debian package in
-# the directory OUT. The script runs both, so they must be built for this machine. It needs no root.
+# build.sh BINARIES OUT: packs rdb and rdbctl from the directory BINARIES into a Debian package and
+# a tarball, and writes them and their checksums to the directory OUT. It runs both programs,
+# so they must be built for this machine. It needs no root.
 set -euo pipefail
 umask 022
 
@@ -66,4 +67,10 @@ sed -e "s/@VERSION@/$version/" -e "s/@GLIBC@/${glibc:-0}/" \
     -e "s/@SIZE@/$(du -sk "$tree" | cut -f 1)/" "$here/control" >"$tree/DEBIAN/control"
 
 mkdir -p "$out"
-dpkg-deb --root-owner-group --build "$tree" "$out"
+package=rdb_${version}_$(dpkg --print-architecture).deb
+dpkg-deb --root-owner-group --build "$tree" "$out/$package"
+
+release=rdb-${version//\~/-}-linux-$(uname -m)
+tar -czf "$out/$release.tar.gz" --sort=name --owner=root:0 --group=root:0 --mtime="@$built" \
+    --transform "s|^usr|$release|;s|^etc|$release/etc|" -C "$tree" usr etc
+(cd "$out" && sha256sum "$package" "$release.tar.gz" | tee SHA256SUMS)

@@ -39,7 +39,8 @@ const USAGE: &str = "usage: cargo xtask <command>
   fix    format, and apply clippy's own fixes
   tidy   check the house rules
   package [--binaries DIR] [--out DIR]
-         make a Debian package (in target/debian); builds rdb and rdbctl unless given
+         make a Debian package, a tarball and their checksums (in target/debian);
+         builds rdb and rdbctl unless given
   platforms [macos|arm64]
          type-check rdb and rdbctl for macOS; build them for ARM64 Linux, and run them under qemu
   sim    run simulated clusters: --seed S, or --seeds N for N new ones

@@ -1,4 +1,4 @@
-//! The `package` command: builds the Debian package with `deploy/debian/build.sh`.
+//! The `package` command: builds the Debian package and the tarball with `deploy/debian/build.sh`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,7 +13,7 @@ const BUILD: [&str; 8] =
 pub(crate) struct PackagePlan {
     /// A folder with `rdb` and `rdbctl`; without one they are built.
     binaries: Option<PathBuf>,
-    /// Where the package goes, if not to `target/debian`.
+    /// Where the packages go, if not to `target/debian`.
     out: Option<PathBuf>,
 }
 
@@ -31,7 +31,7 @@ impl PackagePlan {
         Some(plan)
     }
 
-    /// Builds the package, and returns whether that succeeded.
+    /// Builds the packages, and returns whether that succeeded.
     pub(crate) fn run(self, root: &Path) -> bool {
         if self.binaries.is_none() && !cargo::run(root, &BUILD, &[]) {
             return false;
