@@ -38,7 +38,10 @@ done
 gzip -9n "$share"/man/man1/*
 
 install -D -m 644 -t "$tree/etc/rdb" "$here/node.toml"
-install -D -m 644 -t "$tree/usr/lib/systemd/system" "$here/rdb.service"
+install -D -m 644 -t "$tree/usr/lib/systemd/system" "$here"/{rdb,rdb-gateway}.service
+install -D -t "$share/rdb" "$here/haproxy-config"
+install -D -m 644 -t "$share/rdb" "$here"/../haproxy.{cfg,lua}
+install -D -m 644 -t "$share/rdb/errors" "$here"/../errors/*.http
 install -D -m 644 -t "$share/doc/rdb" "$here/README.Debian"
 for section in operations reference; do
     install -D -m 644 -t "$share/doc/rdb/$section" "$here/../../docs/$section"/*.md
