@@ -58,6 +58,8 @@ enum Need {
     Examples,
     /// CI tests encrypted backups in S3.
     S3,
+    /// CI installs the package on three servers when it runs as root.
+    Servers,
 }
 
 const FAKETIME: [&str; 2] = [
@@ -66,7 +68,7 @@ const FAKETIME: [&str; 2] = [
 ];
 
 /// Each dependency: when it is needed, how to detect it, and its Debian package.
-const NEEDED: [(Need, Sign, &str); 27] = [
+const NEEDED: [(Need, Sign, &str); 29] = [
     (Need::Always, Sign::Program("curl"), "curl"),
     (Need::Always, Sign::Program("git"), "git"),
     (Need::Always, Sign::Program("haproxy"), "haproxy"),
@@ -110,6 +112,8 @@ const NEEDED: [(Need, Sign, &str); 27] = [
         "python3-requests",
     ),
     (Need::S3, Sign::Program("age"), "age"),
+    (Need::Servers, Sign::File(&["/usr/bin/age-keygen"]), "age"),
+    (Need::Servers, Sign::Program("systemd-analyze"), "systemd"),
 ];
 
 /// Installs what the tests need, and returns whether everything is there.
@@ -124,6 +128,7 @@ pub(crate) fn for_ci(root: &Path) -> bool {
     console::install_linters(root);
     for_tests(root)
         && packages(&[Need::Browser])
+        && (!is_root() || packages(&[Need::Servers]))
         && (!works("docker", &["version"]) || packages(&[Need::Engine]))
         && DENY.install(root)
 }

@@ -1,0 +1,56 @@
+# The commands of docs/operations/servers.md that check-servers replaces, as exported functions.
+# A server is the network namespace NAME with the root directory /run/servers/NAME.
+
+# ssh [root@]NAME COMMAND...
+ssh() {
+    local host=${1#root@}
+    ip netns exec "$host" chroot "/run/servers/$host" bash -c "umask 022; cd /root; ${*:2}"
+}
+
+scp() {
+    local word words=()
+    for word; do
+        if [[ $word =~ ^root@([^:]+):(/?)(.*) ]]; then
+            word=/run/servers/${BASH_REMATCH[1]}${BASH_REMATCH[2]:-/root/}${BASH_REMATCH[3]}
+        fi
+        words+=("$word")
+    done
+    cp "${words[@]}"
+}
+
+# Installs package files, with their maintainer scripts. Other packages must be installed already.
+apt-get() {
+    local word
+    for word; do
+        case $word in
+        update | install | -y) ;;
+        ./*.deb) dpkg --install --no-triggers --force-confmiss "$word" ;;
+        *) dpkg --status "$word" >/dev/null ;;
+        esac || return
+    done
+}
+
+# Verifies a stopped unit, and runs its ExecStart with its user and environment, but no sandbox.
+systemctl() {
+    local name=${*: -1} unit warnings user
+    [[ $* == "enable --now $name" || $* == "restart $name" ]] || return
+    unit=/lib/systemd/system/$name.service
+    # An unknown setting is only a warning.
+    if ! warnings=$(systemd-analyze verify --man=no "$unit" 2>&1) ||
+        [[ $warnings == *"$name.service"* ]]; then
+        echo "$warnings" >&2
+        return 1
+    fi
+    user=$(unit_setting "$unit" User)
+    unit_setting "$unit" ExecStart | sed 's/^/exec /' >"/run/$name.sh"
+    eval "exec setpriv --reuid ${user:-root} --regid ${user:-root} --init-groups \
+        env -i -C / $(unit_setting "$unit" Environment) sh /run/$name.sh" >>"/run/$name.log" 2>&1 &
+    echo $! >"/run/$name.pid"
+}
+
+# unit_setting FILE NAME: prints the value, with its continuation lines joined.
+unit_setting() {
+    sed -z 's/\\\n//g' "$1" | sed -n "s/^$2=//p"
+}
+
+export -f ssh scp apt-get systemctl unit_setting
