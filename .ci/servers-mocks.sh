@@ -32,7 +32,7 @@ apt-get() {
 
 # Verifies a stopped unit, and runs its ExecStart with its user and environment, but no sandbox.
 systemctl() {
-    local name=${*: -1} unit warnings user
+    local name=${*: -1} unit warnings user group mask directory
     [[ $* == "enable --now $name" || $* == "restart $name" ]] || return
     unit=/lib/systemd/system/$name.service
     # An unknown setting is only a warning.
@@ -42,8 +42,12 @@ systemctl() {
         return 1
     fi
     user=$(unit_setting "$unit" User)
-    unit_setting "$unit" ExecStart | sed 's/^/exec /' >"/run/$name.sh"
-    eval "exec setpriv --reuid ${user:-root} --regid ${user:-root} --init-groups \
+    group=$(unit_setting "$unit" Group)
+    mask=$(unit_setting "$unit" UMask)
+    directory=$(unit_setting "$unit" RuntimeDirectory)
+    [ -z "$directory" ] || install -d -o "${user:-root}" -g "${group:-root}" "/run/$directory"
+    unit_setting "$unit" ExecStart | sed "s/^/umask ${mask:-022}; exec /" >"/run/$name.sh"
+    eval "exec setpriv --reuid ${user:-root} --regid ${group:-root} --init-groups \
         env -i -C / $(unit_setting "$unit" Environment) sh /run/$name.sh" >>"/run/$name.log" 2>&1 &
     echo $! >"/run/$name.pid"
 }

@@ -1,13 +1,14 @@
 //! `rdb gateway`: runs the gateway next to the proxy, and reloads its list of nodes.
 
 use std::convert::Infallible;
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
-use std::{fs, future};
+use std::{fs, future, io};
 
 use certificates::{Files, Reloading};
 use clap::Args;
 use gateway::Node;
-use tokio::net::UnixListener;
+use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 
 use crate::config::check::named_address;
@@ -30,8 +31,12 @@ const ABSTRACT_BYTES: usize = 107;
 pub struct GatewayArgs {
     /// Abstract socket (abns@NAME in HAProxy) on which to accept plain HTTP/1.1 from the proxy.
     /// Any process in the same network namespace can connect to it and act as the proxy.
-    #[arg(long, value_name = "NAME")]
-    pub listen: String,
+    #[arg(long, value_name = "NAME", required_unless_present = "socket")]
+    pub listen: Option<String>,
+    /// Socket file (unix@FILE in HAProxy) to use instead of --listen. The umask and the directory's
+    /// permissions decide who can connect to it.
+    #[arg(long, value_name = "FILE", conflicts_with = "listen")]
+    pub socket: Option<PathBuf>,
     /// Names and client addresses of the nodes.
     #[arg(long, value_name = "NAME=HOST:PORT,...", required_unless_present = "nodes_file")]
     #[arg(value_delimiter = ',', value_parser = node)]
@@ -57,7 +62,7 @@ pub struct GatewayArgs {
 /// Runs until SIGTERM or SIGINT, then exits without draining. Stop the proxy first.
 pub fn run(args: GatewayArgs) -> Result<Exit, Failure> {
     telemetry::start(&Log { format: LogFormat::Text, level: "info".to_owned() });
-    let GatewayArgs { listen, nodes, nodes_file, cert, key, ca, threads } = args;
+    let GatewayArgs { listen, socket, nodes, nodes_file, cert, key, ca, threads } = args;
     let nodes = nodes_file.as_deref().map_or(Ok(nodes), read);
     let (listed, nodes) = watch::channel(nodes.map_err(Failure::usage)?);
     let files = Files { chain: cert, key, ca_bundle: Some(ca), client_only_ca: None };
@@ -66,8 +71,12 @@ pub fn run(args: GatewayArgs) -> Result<Exit, Failure> {
     let threads = threads.map_or_else(half_the_cpus, usize::from);
     runtime::start(threads)?.block_on(async {
         let mut signals = StopSignals::listen();
-        let listener = UnixListener::bind(path(&listen));
-        let listener = listener.map_err(Failure::cannot(format!("listen on abns@{listen}")))?;
+        let name = listen.unwrap_or_default();
+        let (listen, listener) = match socket {
+            Some(file) => (format!("unix@{}", file.display()), bind_file(&file).await),
+            None => (format!("abns@{name}"), UnixListener::bind(path(&name))),
+        };
+        let listener = listener.map_err(Failure::cannot(format!("listen on {listen}")))?;
         tracing::info!(listen, "gateway is up");
         tokio::select! {
             never = gateway::serve(&listener, nodes, tls) => match never {},
@@ -75,6 +84,17 @@ pub fn run(args: GatewayArgs) -> Result<Exit, Failure> {
             () = signals.recv() => Ok(Exit::Success),
         }
     })
+}
+
+/// Listens on a socket file, and replaces one that an earlier process has left behind.
+async fn bind_file(file: &Path) -> io::Result<UnixListener> {
+    if fs::symlink_metadata(file).is_ok_and(|metadata| metadata.file_type().is_socket())
+        && let Err(error) = UnixStream::connect(file).await
+        && error.kind() == io::ErrorKind::ConnectionRefused
+    {
+        fs::remove_file(file)?;
+    }
+    UnixListener::bind(file)
 }
 
 /// Publishes the node list whenever the file changes. An invalid file is logged and ignored.
@@ -129,6 +149,22 @@ mod tests {
         assert_eq!(listed, ["a=a:1", "b=b:2", "c=c:3"].map(|entry| node(entry).unwrap()));
         assert_eq!(nodes("a=a:1\nb=b").unwrap_err(), "`b=b`: expected name=host:port");
         assert_eq!(nodes("# a=a:1\n").unwrap_err(), "no nodes are listed");
+    }
+
+    #[tokio::test]
+    async fn only_an_abandoned_socket_file_is_replaced() {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("socket");
+        let first = bind_file(&socket).await.unwrap();
+        assert_eq!(bind_file(&socket).await.unwrap_err().kind(), io::ErrorKind::AddrInUse);
+        drop(first);
+        let _second = bind_file(&socket).await.unwrap();
+        UnixStream::connect(&socket).await.unwrap();
+
+        let notes = directory.path().join("notes");
+        fs::write(&notes, "text").unwrap();
+        bind_file(&notes).await.unwrap_err();
+        assert_eq!(fs::read_to_string(&notes).unwrap(), "text");
     }
 
     #[test]
