@@ -117,6 +117,8 @@ pub struct Options {
     pub allowed_origins: Vec<String>,
     /// The client address of each node, by name, for dkv's status and etcd's member list.
     pub advertised: BTreeMap<String, String>,
+    /// Whether only monitoring and the operator are served while auth is disabled.
+    pub require_auth: bool,
     /// The file for the one-time admin code, if no certificate can identify the operator.
     pub admin_code_file: Option<PathBuf>,
     /// How long a stopping node lets requests finish, after `drain_notice`.
@@ -198,6 +200,7 @@ impl Options {
             drain_notice: Duration::ZERO,
             allowed_origins: Vec::new(),
             advertised: BTreeMap::new(),
+            require_auth: false,
             admin_code_file: None,
             drain_time: DRAIN_TIME_DEFAULT,
             timeouts: Timeouts::default(),

@@ -13,7 +13,7 @@ use api::service::Consistency;
 use axum::http::StatusCode;
 
 use super::credentials::Credentials;
-use super::principal::Principal;
+use super::principal::{Need, Principal};
 use crate::backend::Backend;
 use crate::clock::now_ms;
 use crate::http::error::HttpError;
@@ -42,6 +42,18 @@ impl Identity {
         let Some(auth) = auth else { return Ok(None) };
         let principal = Principal::of(&self.credentials, &auth, now_ms())?;
         Ok(Some(&self.admitted.insert((auth, principal)).1))
+    }
+
+    /// Checks a request to a node that requires auth, but has no auth store to enforce. The error
+    /// is retryable, because the node may only be lagging behind the change that enabled auth.
+    pub(crate) fn admit_before_auth(&self, need: Need) -> Result<(), HttpError> {
+        if matches!(need, Need::Nothing | Need::Monitor) || self.credentials.operator().is_some() {
+            return Ok(());
+        }
+        let reason = "node.require_auth is set, and auth is not enabled on this node yet; \
+                      in a new cluster, run `rdbctl auth enable --closed`";
+        let error = Unavailable::NotReady { reason: reason.to_owned() };
+        Err(HttpError::from_service(&error.into(), false))
     }
 
     /// Returns the principal under the current auth store (Z2), or `None` if auth is disabled.

@@ -101,6 +101,9 @@ impl Guard {
             principal.use_to_record.into_iter().for_each(|token| state.service.record_use(token));
             principal.meets(need)?;
             allowance = Allowance::begin(state.quotas.of(principal, pool))?;
+        } else if state.options.require_auth {
+            // Auth cannot be disabled again, so later calls of the request need no such check.
+            identity.admit_before_auth(need)?;
         }
         Ok(Self {
             state: Arc::clone(state),

@@ -16,7 +16,7 @@ impl ServerState {
     /// Returns the state of access control on the client port.
     pub(crate) fn auth_status(&self) -> AuthStatus {
         let (enabled, is_open, may_be_old) = match self.service.enforcement() {
-            Enforcement::Off => (false, true, false),
+            Enforcement::Off => (false, !self.options.require_auth, false),
             Enforcement::Unknown => (false, false, false),
             Enforcement::Pending => (true, false, false),
             Enforcement::On { auth, may_be_old } => {

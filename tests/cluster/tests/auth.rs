@@ -196,3 +196,26 @@ async fn a_retried_lock_request_that_leaves_the_queue_keeps_the_other_rows_of_it
     assert_eq!(contend(false)["code"], "locked");
     assert_eq!(client.lease_details("c", lease).await.unwrap().keys, ["row"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_requires_auth_serves_only_the_operator_until_it_is_enabled() {
+    let options = Options::default().nodes(1).set("node.require_auth", "true");
+    let cluster = Cluster::start_with(options).await;
+    let node = cluster.node(0);
+    for client in [&node.client, &at(&cluster, node, "rdb_guess")] {
+        for path in [ROW, "/v1/collections", "/v1/auth/tokens"] {
+            let response = client.page(path).await.unwrap();
+            assert_eq!(response.header("rdb-error"), "not_ready", "{path}");
+            assert!(response.text().contains("rdbctl auth enable"), "{path}");
+        }
+    }
+    for path in ["/readyz", "/metrics", "/v1/status"] {
+        assert_eq!(status(&node.client, path).await, 200, "{path}");
+    }
+    let operator = cluster.operator();
+    operator.kv("c").put("hidden-key", "v").await.unwrap();
+
+    let admin = operator.enable_auth(true, None).await.unwrap().token;
+    wait_unauthorized(&node.client).await;
+    assert_eq!(status(&at(&cluster, node, &admin), ROW).await, 200);
+}

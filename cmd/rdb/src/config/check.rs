@@ -71,6 +71,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         watches_max: memory::watches_max(check, &memory),
         drain_notice,
         allowed_origins,
+        require_auth: check.is_on(&setting::NODE_REQUIRE_AUTH),
         advertised,
         etcd_txn_ops_max: etcd_txn_ops_max(check),
         etcd_serializable: match check.optional(&setting::ETCD_SERIALIZABLE, text).as_deref() {

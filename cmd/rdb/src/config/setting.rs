@@ -49,6 +49,9 @@ settings! {
         "Name of this node. It must match the peer certificate and be listed in peer.seeds.";
     NODE_DATA_DIR: "node" "data_dir", Kind::Path, Some("rdb-data"), "",
         "Directory for the log, state and snapshots. Each node needs its own.";
+    NODE_REQUIRE_AUTH: "node" "require_auth", Kind::Switch, Some("false"), "",
+        "Until auth is enabled, serve only probes, monitoring and the operator's certificate. This \
+         keeps a new or restored cluster closed from its start.";
     NODE_STAY_DOWN: "node" "stay_down", Kind::Switch, Some("false"), "",
         "Instead of exiting with code 20 to 23, keep running without serving until stopped. This \
          prevents restart loops in containers, which are restarted whatever the exit code.";
