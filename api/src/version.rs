@@ -58,5 +58,11 @@ pub const SCOPED_REVOKE: u32 = 5;
 /// Keeping TTLs and the lifetimes of tokens correct in groups whose time is ahead of the clocks.
 pub const TIME_OFFSETS: u32 = 5;
 
+/// Zones of nodes, and the settings `leader_zone` and `auto_groups`.
+pub const ZONES: u32 = 5;
+
+/// Groups that are reserved for one collection.
+pub const DEDICATED_GROUPS: u32 = 5;
+
 /// The highest version that this build supports.
 pub const LATEST: u32 = 5;

@@ -129,6 +129,11 @@ pub fn of_auth(change: &Change) -> (&'static str, Value) {
 fn of_nodes(change: &topology::TopologyChange, topology: &Topology) -> (&'static str, Value) {
     match change {
         topology::TopologyChange::Set(settings) => ("set_cluster", json!({"settings": settings})),
+        topology::TopologyChange::Configure { settings, placement } => {
+            let mut all = Vec::from_iter(settings.iter().map(|setting| json!(setting)));
+            all.extend(placement.iter().map(|setting| json!(setting)));
+            ("set_cluster", json!({"settings": all}))
+        }
         topology::TopologyChange::Register { member, .. } => ("join_node", named(&member.name)),
         topology::TopologyChange::Shrink(node) => of_nodes(
             &topology::TopologyChange::Mark { node: *node, state: State::Draining },

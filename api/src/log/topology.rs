@@ -13,6 +13,7 @@
 //!   deleted the previous one.
 
 mod change;
+mod zone;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +21,8 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-pub use change::{Move, TopologyChange};
+pub use change::{Move, PlacementSetting, TopologyChange};
+pub use zone::{InvalidZone, Zone};
 
 use crate::backup::BackupId;
 use crate::cluster::Settings;
@@ -57,6 +59,12 @@ pub struct Topology {
     /// The backup that is being restored. The cluster serves nothing until the restore finishes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restoring: Option<BackupId>,
+    /// The zone in which leaders are preferred.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_zone: Option<Zone>,
+    /// Whether the cluster adds groups as nodes join, and spreads ordered collections over them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub auto_groups: bool,
 }
 
 /// The topology's record of a node.
@@ -70,6 +78,9 @@ pub struct NodeRecord {
     /// Whether the node is a controller, which holds only the meta group.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub controller: bool,
+    /// The zone that the node last reported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<Zone>,
 }
 
 /// The administrative state of a node. It does not say whether the node is reachable.
@@ -106,6 +117,9 @@ pub struct Placement {
     /// The group's lifecycle state.
     #[serde(rename = "life", default, skip_serializing_if = "GroupState::is_active")]
     pub state: GroupState,
+    /// Whether the group is reserved for the shards that are pinned to it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dedicated: bool,
 }
 
 /// The lifecycle states of a group, in order. A group that has ended is not in the topology.
@@ -176,6 +190,8 @@ impl Default for Topology {
             last_ended: None,
             auth_enabled: false,
             restoring: None,
+            leader_zone: None,
+            auto_groups: false,
         }
     }
 }
@@ -186,8 +202,9 @@ impl Topology {
     #[must_use]
     pub fn bootstrapped(self, members: BTreeMap<NodeId, Member>, groups: u32) -> Self {
         let placement = Placement::bootstrapped(members.keys().copied().collect(), 0);
-        let node =
-            |(id, member)| (id, NodeRecord { member, state: State::Active, controller: false });
+        let node = |(id, member)| {
+            (id, NodeRecord { member, state: State::Active, controller: false, zone: None })
+        };
         Self {
             nodes: members.into_iter().map(node).collect(),
             groups: (0..=groups.min(GROUPS_MAX))
@@ -250,6 +267,17 @@ impl Topology {
     /// Returns the administrative state of a node, or `None` if the id was never assigned.
     pub fn state(&self, node: NodeId) -> Option<State> {
         self.nodes.get(&node).map(|node| node.state)
+    }
+
+    /// Returns the recorded zone of a node, if it has one.
+    pub fn zone(&self, node: NodeId) -> Option<&Zone> {
+        self.nodes.get(&node)?.zone.as_ref()
+    }
+
+    /// Returns whether some active nodes have a zone, and others have none.
+    pub fn has_partial_zones(&self) -> bool {
+        self.active().any(|id| self.zone(id).is_some())
+            && self.active().any(|id| self.zone(id).is_none())
     }
 
     /// Returns the replica of `group` on `node`, if there is one.

@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{GroupState, NodeRecord, Phase, Placement, ReplicaRecord, State, Topology, VOTERS_MIN};
+use super::{
+    GroupState, NodeRecord, Phase, Placement, ReplicaRecord, State, Topology, VOTERS_MIN, Zone,
+};
 use crate::cluster::{Setting, Settings};
 use crate::limits::{CONTROLLERS_MAX, NODES_MAX};
 use crate::{GroupId, Member, NodeId, Verdict, version};
@@ -18,6 +20,13 @@ use crate::{GroupId, Member, NodeId, Verdict, version};
 pub enum TopologyChange {
     /// Changes cluster settings.
     Set(Vec<Setting>),
+    /// Changes cluster settings of both kinds atomically. Requires cluster version 5.
+    Configure {
+        /// The settings that [`Set`](Self::Set) can also change.
+        settings: Vec<Setting>,
+        /// The other settings.
+        placement: Vec<PlacementSetting>,
+    },
     /// Assigns the next id to a node, unless its incarnation already has one.
     Register {
         /// The node to register.
@@ -43,6 +52,13 @@ pub enum TopologyChange {
         /// The new value of [`NodeRecord::controller`].
         controller: bool,
     },
+    /// Records the zone that a node reports. Requires cluster version 5.
+    Zone {
+        /// The node.
+        node: NodeId,
+        /// The new value of [`NodeRecord::zone`].
+        zone: Option<Zone>,
+    },
     /// Changes the desired replicas and voters of a group.
     Place(Move),
     /// Reports that a group's committed membership matches its placement.
@@ -67,6 +83,16 @@ pub enum TopologyChange {
     /// Raises the [cluster version](crate::version).
     #[serde(untagged, with = "raise")]
     RaiseTo(u32),
+}
+
+/// A cluster setting that requires cluster version 5, with its new value.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PlacementSetting {
+    /// Sets [`Topology::leader_zone`].
+    LeaderZone(Option<Zone>),
+    /// Sets [`Topology::auto_groups`].
+    AutoGroups(bool),
 }
 
 /// Encodes [`TopologyChange::RaiseTo`]. Versions up to 3 use the fixed names that older releases
@@ -136,7 +162,7 @@ impl Topology {
     /// Applies the change, and returns `Done`. Any other verdict leaves the topology unchanged:
     ///
     /// * `Already`: the change has no effect.
-    /// * `Mismatch` or `NotFound`: the change is out of date.
+    /// * `Mismatch` or `NotFound`: the change is out of date, or needs a higher cluster version.
     /// * `Conflict`: it would leave too few voters.
     /// * `TooLarge`: it would exceed the limit on nodes or controllers.
     pub fn apply(&mut self, change: &TopologyChange) -> Verdict {
@@ -153,10 +179,14 @@ impl Topology {
             TopologyChange::Set(settings) => {
                 settings.iter().try_for_each(|setting| next.set(*setting))
             }
+            TopologyChange::Configure { settings, placement } => {
+                next.configure(settings, placement)
+            }
             TopologyChange::Register { member, replaces } => next.register(member, *replaces),
             TopologyChange::Mark { node, state } => next.mark(*node, *state, self.nodes_min()),
             TopologyChange::Shrink(node) => next.mark(*node, State::Draining, 1),
             TopologyChange::Control { node, controller } => next.control(*node, *controller),
+            TopologyChange::Zone { node, zone } => next.set_zone(*node, zone.clone()),
             TopologyChange::Place(step) => next.place(step),
             TopologyChange::Settled { group, version } => next.settle(*group, *version),
             TopologyChange::Advance { group, node, id, to } => {
@@ -167,7 +197,8 @@ impl Topology {
             return verdict;
         }
         next.remove_departed_nodes();
-        if next.nodes != self.nodes {
+        // A cluster of release 0.1.0 must not drop replicas when only its first zone is known.
+        if next.nodes != self.nodes && !matches!(change, TopologyChange::Zone { .. }) {
             next.settings.replicas = next.settings.replicas.or(Settings::default().replicas);
         }
         next.version = self.version;
@@ -193,6 +224,23 @@ impl Topology {
         require(self.settings.replicas != Some(0))
     }
 
+    fn configure(&mut self, settings: &[Setting], placement: &[PlacementSetting]) -> Checked {
+        require(self.cluster_version >= version::ZONES)?;
+        for setting in placement {
+            match setting {
+                PlacementSetting::LeaderZone(zone) => self.leader_zone.clone_from(zone),
+                PlacementSetting::AutoGroups(is_on) => self.auto_groups = *is_on,
+            }
+        }
+        settings.iter().try_for_each(|setting| self.set(*setting))
+    }
+
+    fn set_zone(&mut self, id: NodeId, zone: Option<Zone>) -> Checked {
+        require(self.cluster_version >= version::ZONES)?;
+        self.nodes.get_mut(&id).ok_or(Verdict::NotFound)?.zone = zone;
+        Ok(())
+    }
+
     fn register(&mut self, member: &Member, replaces: Option<NodeId>) -> Checked {
         if self.nodes.values().any(|node| node.member.is_same(member)) {
             return Ok(());
@@ -204,7 +252,7 @@ impl Topology {
         let controller = old.as_ref().is_some_and(|old| old.controller);
         let inherited = old.map(|old| std::mem::replace(&mut old.state, State::Leaving));
         let state = inherited.unwrap_or(State::Active);
-        self.nodes.insert(id, NodeRecord { member: member.clone(), state, controller });
+        self.nodes.insert(id, NodeRecord { member: member.clone(), state, controller, zone: None });
         self.check_capacity()?;
         let (version, replaces) =
             (self.version, replaces.filter(|_| inherited == Some(State::Active)));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api::NodeId;
 use api::cluster::Setting;
-use api::topology::{Move, Topology, TopologyChange};
+use api::topology::{Move, PlacementSetting, Topology, TopologyChange};
 use serde::Serialize;
 use serde_json::json;
 
@@ -13,14 +13,18 @@ use crate::inspect::table::{Findings, Table};
 
 /// Adds the cluster version and settings, and one row per node, group and replica.
 pub fn show(topology: &Topology, directory: &Directory, findings: &mut Findings) {
-    let mut cluster = Table::new("topology", &["version", "level", "replicas", "replace_after_ms"]);
+    let columns =
+        &["version", "level", "replicas", "replace_after_ms", "leader_zone", "auto_groups"];
+    let mut cluster = Table::new("topology", columns);
     cluster.add([
         topology.version.into(),
         topology.cluster_version.into(),
         topology.settings.replicas.into(),
         topology.settings.replace_after_ms.into(),
+        json!(topology.leader_zone),
+        topology.auto_groups.into(),
     ]);
-    let mut nodes = Table::new("nodes", &["id", "name", "peer", "state", "incarnation"]);
+    let mut nodes = Table::new("nodes", &["id", "name", "peer", "state", "incarnation", "zone"]);
     for (id, node) in &topology.nodes {
         nodes.add([
             id.0.into(),
@@ -28,13 +32,19 @@ pub fn show(topology: &Topology, directory: &Directory, findings: &mut Findings)
             node.member.peer.as_str().into(),
             json!(node.state),
             node.member.incarnation.to_string().into(),
+            json!(node.zone),
         ]);
     }
-    let mut groups = Table::new("groups", &["group", "life", "size"]);
+    let mut groups = Table::new("groups", &["group", "life", "size", "dedicated"]);
     let columns = &["group", "node", "phase", "stay", "votes", "shall_vote"];
     let mut replicas = Table::new("replicas", columns);
     for (gid, placement) in topology.groups.iter().filter(|(gid, _)| directory.selects(**gid)) {
-        groups.add([gid.0.into(), json!(placement.state), placement.size.into()]);
+        groups.add([
+            gid.0.into(),
+            json!(placement.state),
+            placement.size.into(),
+            placement.dedicated.into(),
+        ]);
         for (id, replica) in &placement.replicas {
             replicas.add([
                 gid.0.into(),
@@ -56,6 +66,11 @@ pub fn describe(change: &TopologyChange) -> String {
         TopologyChange::Set(settings) => {
             format!("set {}", settings.iter().map(setting).collect::<Vec<_>>().join(" "))
         }
+        TopologyChange::Configure { settings, placement } => {
+            let all = settings.iter().map(setting).chain(placement.iter().map(placement_setting));
+            format!("set {}", all.collect::<Vec<_>>().join(" "))
+        }
+        TopologyChange::Zone { node, zone } => format!("set node {node} zone={}", word(zone)),
         TopologyChange::Register { member, replaces } => {
             let old = replaces.map(|old| format!(" in place of node {old}")).unwrap_or_default();
             format!("register {} at {}{old}", member.name, member.peer)
@@ -86,6 +101,13 @@ fn setting(setting: &Setting) -> String {
         Setting::Replicas(replicas) => format!("replicas={replicas}"),
         Setting::ReplaceAfterMs(Some(ms)) => format!("replace_after={ms}ms"),
         Setting::ReplaceAfterMs(None) => "replace_after=never".to_owned(),
+    }
+}
+
+fn placement_setting(setting: &PlacementSetting) -> String {
+    match setting {
+        PlacementSetting::LeaderZone(zone) => format!("leader_zone={}", word(zone)),
+        PlacementSetting::AutoGroups(is_on) => format!("auto_groups={is_on}"),
     }
 }
 
