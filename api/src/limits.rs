@@ -37,7 +37,14 @@ pub const ETCD_SNAPSHOTS_MAX: usize = 4;
 pub const ETCD_SNAPSHOTS_PER_STORE_MAX: usize = 2;
 
 /// The maximum number of nodes in a cluster, not counting controllers.
-pub const NODES_MAX: usize = 9;
+pub const NODES_MAX: usize = 32;
+
+/// [`NODES_MAX`] up to cluster version 4.
+pub const NODES_MAX_V4: usize = 9;
+
+/// The maximum number of replicas of a data group. It also bounds a cluster's initial members,
+/// because they all vote in every group.
+pub const REPLICAS_MAX: usize = 9;
 
 /// The maximum number of controllers, which are nodes that hold no data. A controller joins as an
 /// ordinary node, so the cluster must be below [`NODES_MAX`] at that time.

@@ -64,5 +64,8 @@ pub const ZONES: u32 = 5;
 /// Groups that are reserved for one collection.
 pub const DEDICATED_GROUPS: u32 = 5;
 
+/// More than [`NODES_MAX_V4`](crate::limits::NODES_MAX_V4) nodes.
+pub const LARGE_CLUSTERS: u32 = 5;
+
 /// The highest version that this build supports.
 pub const LATEST: u32 = 5;

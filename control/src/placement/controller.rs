@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::limits::{CONTROLLERS_MAX, NODES_MAX};
+use api::limits::CONTROLLERS_MAX;
 use api::topology::TopologyChange;
 use api::version;
 
@@ -25,7 +25,8 @@ pub(crate) async fn run(router: &Router, cluster: &Cluster) {
             tracing::warn!(
                 "node.controller has not taken effect yet: it needs a meta group majority, enough \
                  other nodes for the data, and a cluster within the limits of {CONTROLLERS_MAX} \
-                 controllers and {NODES_MAX} nodes"
+                 controllers and {} nodes",
+                cluster.topology().nodes_max()
             );
             tokio::time::sleep(RETRY_PAUSE).await;
         }

@@ -11,7 +11,7 @@ use super::{
     GroupState, NodeRecord, Phase, Placement, ReplicaRecord, State, Topology, VOTERS_MIN, Zone,
 };
 use crate::cluster::{Setting, Settings};
-use crate::limits::{CONTROLLERS_MAX, NODES_MAX};
+use crate::limits::{CONTROLLERS_MAX, NODES_MAX, NODES_MAX_V4};
 use crate::{GroupId, Member, NodeId, Verdict, version};
 
 /// One change of the topology. Each one raises the cluster version to at least 1.
@@ -301,10 +301,17 @@ impl Topology {
         self.check_capacity()
     }
 
+    /// Returns the most nodes that the cluster may have, not counting controllers. The limit
+    /// follows the cluster version, so that a replay rejects the same registrations.
+    pub fn nodes_max(&self) -> usize {
+        if self.cluster_version >= version::LARGE_CLUSTERS { NODES_MAX } else { NODES_MAX_V4 }
+    }
+
     fn check_capacity(&self) -> Checked {
         let remaining = || self.nodes.values().filter(|node| node.state < State::Leaving);
         let controllers = remaining().filter(|node| node.controller).count();
-        let fits = controllers <= CONTROLLERS_MAX && remaining().count() - controllers <= NODES_MAX;
+        let fits =
+            controllers <= CONTROLLERS_MAX && remaining().count() - controllers <= self.nodes_max();
         fits.then_some(()).ok_or(Verdict::TooLarge)
     }
 

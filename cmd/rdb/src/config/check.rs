@@ -254,7 +254,7 @@ fn seeds(check: &mut Checker<'_>, sources: &SeedSources) -> Seeds {
 }
 
 fn cluster_settings(check: &mut Checker<'_>) -> Settings {
-    let replicas = check.within(&setting::CLUSTER_REPLICAS, 1..=limits::NODES_MAX as u64);
+    let replicas = check.within(&setting::CLUSTER_REPLICAS, 1..=limits::REPLICAS_MAX as u64);
     let after = check.optional(&setting::CLUSTER_REPLACE_AFTER, text).unwrap_or_default();
     let min = Duration::from_millis(limits::REPLACE_AFTER_MIN_MS);
     let duration = value::duration(&after).ok().filter(|duration| *duration >= min);
