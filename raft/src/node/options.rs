@@ -9,6 +9,7 @@ use api::GroupId;
 use api::backup::BackupId;
 use api::cluster::Settings;
 use api::memory::NodeMemory;
+use api::topology::Zone;
 use disk::Fault;
 
 use crate::consensus::Timers;
@@ -37,6 +38,8 @@ pub struct Options {
     pub restoring: Option<BackupId>,
     /// Whether the node is a controller, which holds no replicas of data groups.
     pub controller: bool,
+    /// The node's failure domain.
+    pub zone: Option<Zone>,
     /// The collections that the node's etcd ports serve.
     pub etcd_stores: Vec<String>,
     /// The heartbeat interval and the election timeouts.

@@ -110,6 +110,7 @@ impl Fixture {
             memory: api::memory::NodeMemory::default(),
             restoring: None,
             controller: false,
+            zone: None,
             timers: TIMERS,
             storage: STORAGE,
         };

@@ -291,6 +291,7 @@ impl SimNode {
             founding_delay: if incarnation == 0 { Duration::ZERO } else { BOOTSTRAP_DELAY },
             restoring: None,
             controller: false,
+            zone: None,
             groups: settings.groups,
             timers: settings.timers,
             memory: api::memory::NodeMemory::default(),

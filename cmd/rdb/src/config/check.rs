@@ -17,6 +17,7 @@ use std::time::Duration;
 use api::cluster::Settings;
 use api::limits;
 use api::service::Consistency;
+use api::topology::Zone;
 use certificates::Files;
 use tracing_subscriber::EnvFilter;
 
@@ -55,6 +56,7 @@ const EPHEMERAL_PORTS_START: u16 = 32_768;
 pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
     let check = &mut Checker { merged, problems: Vec::new() };
     let name = name(check);
+    let zone = zone(check);
     let data = check.required(&setting::NODE_DATA_DIR, path).unwrap_or_default();
     let peer = peer(check, &name);
     let seeds = seeds(check, &peer.seeds);
@@ -97,6 +99,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         founding_delay,
         restoring,
         controller,
+        zone,
         etcd_stores: etcd.listeners.iter().map(|listener| listener.collection.clone()).collect(),
         timers,
         storage,
@@ -151,6 +154,12 @@ fn name(check: &mut Checker<'_>) -> String {
         check.reject(&setting::NODE_NAME, &reason);
     }
     name
+}
+
+fn zone(check: &mut Checker<'_>) -> Option<Zone> {
+    let name = check.optional(&setting::NODE_ZONE, text).filter(|name| !name.is_empty())?;
+    let zone = name.parse::<Zone>();
+    zone.map_err(|error| check.reject(&setting::NODE_ZONE, &error.to_string())).ok()
 }
 
 fn drain_notice(check: &mut Checker<'_>) -> Duration {

@@ -58,6 +58,9 @@ settings! {
     NODE_CONTROLLER: "node" "controller", Kind::Switch, Some("false"), "",
         "Store no data groups on this node. It only serves clients and takes part in the meta \
          group.";
+    NODE_ZONE: "node" "zone", Kind::Text, None, "eu-1a",
+        "Failure domain of this node, such as an availability zone or a rack. Each group is spread \
+         over the zones. Set it on all nodes or on none.";
 
     HTTPS_LISTEN: "https" "listen", Kind::Address, Some("127.0.0.1:8080"), "",
         "Address to listen on for clients. Until you run `rdbctl auth enable`, anyone who can \
