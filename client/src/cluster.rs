@@ -20,9 +20,10 @@
 #[doc(hidden)]
 pub use api::cluster::Order;
 pub use api::cluster::{
-    Action, AdminOp, Group, GroupState, Handover, Map, MapGroup, Moves, Node, NodeState, Overview,
-    Plan, Progress, Removed, Replica, Role, Setting, Settings, Stage, Step, Transfer, Warning,
-    WarningCode, freshness,
+    Action, AdminOp, AdminRequest, AdminResponse, FullOverview, Group, GroupState, Handover, Map,
+    MapGroup, Moves, Node, NodeState, Overview, PlacementChange, PlacementSettings,
+    PlacementStatus, Plan, Progress, Removed, Replica, Role, Setting, Settings, Stage, Step,
+    Transfer, Warning, WarningCode, freshness,
 };
 pub use api::reshard::Size;
 pub use api::shard::BadShards;
@@ -41,8 +42,13 @@ impl Client {
     /// endpoints, and returns the newest overview by [`freshness`]. It waits only briefly for the
     /// others once one has responded. The call works without a majority, and is not linearizable.
     pub async fn overview(&self) -> Result<Overview, Error> {
-        let overviews = self.poll_endpoints(&["cluster"]).await;
-        if let Some(newest) = overviews.into_iter().max_by_key(freshness) {
+        Ok(self.full_overview().await?.overview)
+    }
+
+    /// Returns the [overview](Self::overview) together with the zones and dedicated groups.
+    pub async fn full_overview(&self) -> Result<FullOverview, Error> {
+        let overviews: Vec<FullOverview> = self.poll_endpoints(&["cluster"]).await;
+        if let Some(newest) = overviews.into_iter().max_by_key(|full| freshness(&full.overview)) {
             return Ok(newest);
         }
         self.manage(RestRequest::new("overview", Method::GET, &["cluster"])).await
@@ -67,6 +73,22 @@ impl Client {
     ///   also fail this way.
     /// * `upgrade_pending` if a node may run a release that does not support the operation.
     pub async fn order(&self, op: &AdminOp, dry_run: bool) -> Result<Plan, Error> {
+        Ok(self.administer(&op.clone().into(), dry_run).await?.plan)
+    }
+
+    /// Submits an admin operation like [`Self::order`], and returns its plan with any warnings.
+    ///
+    /// It can also change `leader_zone` and `auto_groups`, and add a dedicated group.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Self::order`].
+    pub async fn administer(
+        &self,
+        request: &AdminRequest,
+        dry_run: bool,
+    ) -> Result<AdminResponse, Error> {
+        let op = request.op();
         let mut query = Vec::from_iter(dry_run.then_some(("dry_run", "true")));
         if let AdminOp::RemoveGroup { last: Some(id), .. } = op {
             query.extend([("last", "true"), ("confirm", id)]);
@@ -91,7 +113,7 @@ impl Client {
             AdminOp::BalanceLeaders => ("balance", Method::POST, &["leaders", "balance"]),
         };
         self.manage(RestRequest {
-            body: body(op),
+            body: body(request),
             query: &query,
             ..RestRequest::new(what, method, path)
         })
@@ -122,14 +144,23 @@ impl Client {
     }
 }
 
-fn body(op: &AdminOp) -> Value {
+fn body(request: &AdminRequest) -> Value {
     let field = |setting: &Setting| match setting {
         Setting::Replicas(replicas) => ("replicas", json!(replicas)),
         Setting::ReplaceAfterMs(millis) => ("replace_after_ms", json!(millis)),
     };
-    match op {
-        AdminOp::Set(settings) => settings.iter().map(field).collect(),
-        AdminOp::AddGroup { replicas } => json!({"replicas": replicas}),
+    match request.op() {
+        AdminOp::Set(settings) => {
+            let placement = request.placement();
+            let leader_zone =
+                placement.leader_zone.as_ref().map(|zone| ("leader_zone", json!(zone)));
+            let auto_groups = placement.auto_groups.map(|enabled| ("auto_groups", json!(enabled)));
+            settings.iter().map(field).chain(leader_zone).chain(auto_groups).collect()
+        }
+        AdminOp::AddGroup { replicas } => match request.collection() {
+            Some(collection) => json!({"replicas": replicas, "for": collection}),
+            None => json!({"replicas": replicas}),
+        },
         AdminOp::Pin { shards, to } => json!({"shards": shards, "to": to}),
         AdminOp::Unpin(shards) => json!({"shards": shards}),
         _ => Value::Null,

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use api::auth::audit::{Record, Start};
 use api::auth::{self, AuthStore, Changed, Enforcement, TokenId};
 use api::backup::{Backup, BackupId, Spool};
-use api::cluster::{AdminOp, Map, Moves, Plan};
+use api::cluster::{AdminRequest, AdminResponse, Map, Moves};
 use api::metrics::Metrics;
 use api::service::{
     Admin, Auth, Call, Check, Count, Counted, Found, Get, Kv, LocalStore, Monitor, Page,
@@ -50,10 +50,10 @@ impl Admin for Control {
     async fn administer(
         &self,
         call: Call,
-        op: AdminOp,
+        request: AdminRequest,
         dry_run: bool,
-    ) -> Result<Plan, RequestError> {
-        placement::admin::execute(&self.router, call, &op, dry_run).await
+    ) -> Result<AdminResponse, RequestError> {
+        placement::admin::execute(&self.router, call, &request, dry_run).await
     }
 
     fn map(&self, call: Call, number: Option<u64>) -> impl Response<Map> {

@@ -10,7 +10,7 @@ use api::action::Scope;
 use api::auth::audit::{Record, Start};
 use api::auth::{AuthStore, Change, Changed, Enforcement, TokenId};
 use api::backup::{Backup, BackupId, Spool};
-use api::cluster::{AdminOp, Map, Moves, Plan};
+use api::cluster::{AdminRequest, AdminResponse, Map, Moves};
 use api::collection::{History, Layout, Settings};
 use api::load::Load;
 use api::metrics::Metrics;
@@ -89,7 +89,7 @@ backend! {
         fn withdraw(ticket: Ticket) -> Served<()>;
         fn election_leader(call: Call, lock: LockName) -> Served<Leader>;
         fn observe_election(call: Call, lock: LockName) -> Served<Leaders>;
-        fn administer(call: Call, op: AdminOp, dry_run: bool) -> Served<Plan>;
+        fn administer(call: Call, request: AdminRequest, dry_run: bool) -> Served<AdminResponse>;
         fn map(call: Call, number: Option<u64>) -> Served<Map>;
         fn moves(call: Call) -> Served<Moves>;
         fn start_backup(call: Call, format_max: u8) -> Served<Backup>;

@@ -3,12 +3,16 @@
 //! These types are the JSON of `/v1/cluster` and `/v1/nodes`. A later release may add fields and
 //! enum values. A reader ignores unknown fields, and reads unknown values as `unknown`.
 
+mod placement;
+mod request;
 mod shards;
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use placement::{ClusterSettings, FullOverview, PlacementSettings, PlacementStatus};
+pub use request::{AdminRequest, AdminResponse, PlacementChange};
 pub use shards::{Map, MapGroup, Moves, Progress, Transfer};
 
 use crate::ShardSet;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::Overview;
+use crate::cluster::{Overview, PlacementStatus};
 use crate::quota::QuotaUsage;
 use crate::schedule::NodeBackups;
 
@@ -96,6 +96,8 @@ pub struct Diagnostics {
     /// The node's scheduled backups, if it has `backup.to`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backups: Option<NodeBackups>,
+    /// The cluster's zones and dedicated groups.
+    pub placement: PlacementStatus,
 }
 
 /// The period that [`Diagnostics::recent_elections`] covers.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{Call, RequestError, Response};
 use crate::backup::{Backup, BackupId, Spool};
-use crate::cluster::{AdminOp, Map, Moves, Plan};
+use crate::cluster::{AdminRequest, AdminResponse, Map, Moves};
 use crate::snapshot::SnapshotRequested;
 
 /// Changes the cluster's layout, and takes snapshots and backups.
@@ -12,7 +12,12 @@ pub trait Admin {
     /// Commits an operation in the meta group or, for a dry run, only reports what it would do.
     /// The work continues after this returns, even if nodes fail, and
     /// [`Status::cluster`](crate::status::Status::cluster) shows its progress.
-    fn administer(&self, call: Call, op: AdminOp, dry_run: bool) -> impl Response<Plan>;
+    fn administer(
+        &self,
+        call: Call,
+        request: AdminRequest,
+        dry_run: bool,
+    ) -> impl Response<AdminResponse>;
 
     /// Returns the shard map with this number. Without a number, or with one that has not been
     /// reached yet, it reads the latest map linearizably.

@@ -6,7 +6,7 @@
 use failpoints::CrashPoint;
 use tokio::time::Instant;
 
-use api::cluster::{AdminOp, Plan, Setting};
+use api::cluster::{AdminOp, AdminRequest, AdminResponse, Plan, Setting};
 use api::limits::{NODES_MAX, REPLACE_AFTER_MIN_MS};
 use api::service::{Call, RequestError};
 use api::topology::{GroupState, State, Topology, TopologyChange, VOTERS_MIN};
@@ -24,9 +24,10 @@ use raft::request::router::Router;
 pub(crate) async fn execute(
     router: &Router,
     call: Call,
-    op: &AdminOp,
+    request: &AdminRequest,
     dry_run: bool,
-) -> Result<Plan, RequestError> {
+) -> Result<AdminResponse, RequestError> {
+    let op = request.op();
     let (cluster, begun) = (router.node.cluster()?, Instant::now());
     let mut topology = Topology::clone(&*router.topology(&cluster, call.clone()).await?);
     // Refresh the nodes' health, so that a node that was just killed counts as unreachable.
@@ -45,9 +46,12 @@ pub(crate) async fn execute(
             settings.iter().try_for_each(|setting| check(*setting))?;
             (TopologyChange::Set(settings.clone()), None)
         }
-        AdminOp::BalanceLeaders => return balance(&cluster, &topology, &health, dry_run).await,
+        AdminOp::BalanceLeaders => {
+            return balance(&cluster, &topology, &health, dry_run).await.map(Into::into);
+        }
         _ => {
-            return Box::pin(sharding::admin::execute(router, &cluster, call, op, dry_run)).await;
+            return Box::pin(sharding::admin::execute(router, &cluster, call, request, dry_run))
+                .await;
         }
     };
     let name = node.map(|id| cluster.name(id)).unwrap_or_default();
@@ -73,7 +77,7 @@ pub(crate) async fn execute(
         CrashPoint::AdminOpAccepted.reached();
         version = outcome.topology_version;
     }
-    Ok(Plan { version, dry_run, node_id: node.map(|id| id.0), steps, ..Plan::default() })
+    Ok(Plan { version, dry_run, node_id: node.map(|id| id.0), steps, ..Plan::default() }.into())
 }
 
 async fn balance(

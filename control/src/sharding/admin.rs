@@ -8,7 +8,7 @@ use std::sync::Arc;
 use failpoints::CrashPoint;
 use tokio::time::Instant;
 
-use api::cluster::{AdminOp, Plan};
+use api::cluster::{AdminOp, AdminRequest, AdminResponse, Plan};
 use api::limits::{GROUPS_MAX, NODES_MAX};
 use api::meta::ReshardResult;
 use api::reshard::Reshard;
@@ -31,9 +31,10 @@ pub(crate) async fn execute(
     router: &Router,
     cluster: &Cluster,
     call: Call,
-    op: &AdminOp,
+    request: &AdminRequest,
     dry_run: bool,
-) -> Result<Plan, RequestError> {
+) -> Result<AdminResponse, RequestError> {
+    let op = request.op();
     cluster.check_supported(version::RESHARDING)?;
     let begun = Instant::now();
     let left = || call.timeout.saturating_sub(begun.elapsed());
@@ -76,7 +77,8 @@ pub(crate) async fn execute(
         CrashPoint::AdminOpAccepted.reached();
     }
     let (version, transfers) = (cluster.topology().version, progress::transfers(&meta, &health));
-    Ok(Plan { version, dry_run, config: outcome.config.0, group, transfers, ..Plan::default() })
+    Ok(Plan { version, dry_run, config: outcome.config.0, group, transfers, ..Plan::default() }
+        .into())
 }
 
 /// Returns whether this process has the address space for the LMDB maps of the log, of all groups,

@@ -196,7 +196,10 @@ async fn change(
     let service = Arc::clone(&request.state().service);
     let draining = request.state().draining.clone();
     let executed = async move {
-        let taken = service.administer(call, op.clone(), dry_run).await;
+        let taken = service
+            .administer(call, op.clone().into(), dry_run)
+            .await
+            .map(|response| response.plan);
         let plan =
             taken.map_err(|failure| match (HttpError::from_service(&failure, !dry_run), &op) {
                 // The group is in the body, and the path exists.

@@ -172,7 +172,7 @@ impl SimNode {
     /// Sends an admin operation to the node.
     pub fn administer(&self, op: AdminOp) -> oneshot::Receiver<AdminResult> {
         let call = Call::within(ADMIN_TIMEOUT);
-        self.call(async move |control| control.administer(call, op, false).await)
+        self.call(async move |control| Ok(control.administer(call, op.into(), false).await?.plan))
     }
 
     /// Runs a task against the node's router, bypassing the front end and the history. The receiver

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use api::auth::audit::{Record, Start};
 use api::auth::{self, AuthStore, Changed, Enforcement, TokenId};
-use api::cluster::{AdminOp, Map, Moves, Overview, Plan};
+use api::cluster::{AdminOp, AdminRequest, AdminResponse, Map, Moves, Overview, Plan};
 use api::metrics::Metrics;
 use api::service::{
     Admin, Auth, Call, Check, LocalStore, Monitor, PeerReport, Reporter, RequestError, Topic,
@@ -22,9 +22,10 @@ impl Admin for Fake {
     async fn administer(
         &self,
         call: Call,
-        op: AdminOp,
+        request: AdminRequest,
         dry_run: bool,
-    ) -> Result<Plan, RequestError> {
+    ) -> Result<AdminResponse, RequestError> {
+        let op = request.op().clone();
         let after = self.fault(call).await?;
         let overview = self.status().cluster.unwrap_or_default();
         let node_id = match &op {
@@ -47,7 +48,7 @@ impl Admin for Fake {
         self.admin_ops.lock().push((op, dry_run));
         let Overview { version, steps, config, transfers, handovers, .. } = overview;
         let plan = Plan { version, dry_run, node_id, steps, config, group, transfers, handovers };
-        after.map_or(Ok(plan), Err)
+        after.map_or(Ok(plan.into()), Err)
     }
 
     async fn map(&self, call: Call, number: Option<u64>) -> Result<Map, RequestError> {
