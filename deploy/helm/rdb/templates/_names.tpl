@@ -1,0 +1,26 @@
+{{/* The name of the StatefulSet and its Service, and the prefix of all other names. */}}
+{{- define "rdb.name" -}}
+{{- $derived := ternary .Release.Name (print .Release.Name "-rdb") (contains "rdb" .Release.Name) }}
+{{- .Values.fullnameOverride | default $derived }}
+{{- end }}
+
+{{/* The host name that clients use. */}}
+{{- define "rdb.host" -}}
+{{ include "rdb.name" . }}.{{ .Release.Namespace }}.svc
+{{- end }}
+
+{{/* The domain in which each pod has its host name. */}}
+{{- define "rdb.peerDomain" -}}
+{{ include "rdb.name" . }}-peer.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{- define "rdb.labels" -}}
+app.kubernetes.io/name: rdb
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{/* Selects the nodes, but not the pods of hooks and tests. */}}
+{{- define "rdb.nodeLabels" -}}
+{{ include "rdb.labels" . }}
+app.kubernetes.io/component: node
+{{- end }}

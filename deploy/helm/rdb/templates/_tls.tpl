@@ -1,0 +1,88 @@
+{{/*
+Whatever their source, certificates are in the volume `tls`: ca.crt, admin.crt and admin.key, and in
+a node's pod also node.crt and node.key. The next two templates take {root, isNode}.
+*/}}
+{{- define "rdb.tlsVolumes" -}}
+{{- $tls := .root.Values.tls }}
+{{- if $tls.existingSecret -}}
+- name: tls
+  projected:
+    defaultMode: 0440
+    sources:
+      - secret:
+          name: {{ $tls.existingSecret | quote }}
+          items:
+            - {key: ca.crt, path: ca.crt}
+            {{- if .isNode }}
+            - {key: tls.crt, path: node.crt}
+            - {key: tls.key, path: node.key}
+            {{- end }}
+      {{- with $tls.adminSecret }}
+      - secret:
+          name: {{ quote . }}
+          items:
+            - {key: tls.crt, path: admin.crt}
+            - {key: tls.key, path: admin.key}
+      {{- end }}
+{{- else -}}
+- name: tls
+  emptyDir: {medium: Memory, sizeLimit: 1Mi}
+- name: ca
+  secret: {secretName: {{ include "rdb.caSecret" .root | quote }}, defaultMode: 0440}
+{{- end }}
+{{- end }}
+
+{{/* The init container that fills that volume. No other container mounts the CA's key. */}}
+{{- define "rdb.certsContainer" -}}
+{{- $isNode := .isNode }}
+{{- with .root }}
+{{- if not .Values.tls.existingSecret -}}
+- name: certs
+  command: [rdb, certs]
+  args:
+    - --ca-cert=/etc/rdb/ca/tls.crt
+    - --ca-key=/etc/rdb/ca/tls.key
+    - --out=/etc/rdb/tls
+    - --admin=$(POD)
+    {{- if $isNode }}
+    - --node=$(POD)
+    - --host=$(POD).{{ include "rdb.peerDomain" . }}
+    - --host={{ include "rdb.name" . }}
+    - --host={{ include "rdb.name" . }}.{{ .Release.Namespace }}
+    - --host={{ include "rdb.host" . }}
+    - --host={{ include "rdb.host" . }}.{{ .Values.clusterDomain }}
+    {{- range .Values.tls.extraHosts }}
+    - "--host={{ . }}"
+    {{- end }}
+  {{- /* Smaller values would save nothing, and could lower the pod's QoS class. */}}
+  resources: {{ toJson .Values.resources }}
+  {{- else }}
+  {{- include "rdb.hookResources" . | nindent 2 }}
+  {{- end }}
+  {{- include "rdb.container" . | nindent 2 }}
+  env:
+    - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+  volumeMounts:
+    - {name: ca, mountPath: /etc/rdb/ca, readOnly: true}
+    - {name: tls, mountPath: /etc/rdb/tls}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The Secret that has the CA's certificate. */}}
+{{- define "rdb.caSecret" -}}
+{{ coalesce .Values.tls.existingSecret .Values.tls.caSecret (print (include "rdb.name" .) "-ca") }}
+{{- end }}
+
+{{/* The entry of that Secret with the certificate. */}}
+{{- define "rdb.caEntry" -}}
+{{ if .Values.tls.existingSecret }}ca.crt{{ else }}tls.crt{{ end }}
+{{- end }}
+
+{{- define "rdb.rdbctlTlsEnv" -}}
+- {name: RDBCTL_CACERT, value: /etc/rdb/tls/ca.crt}
+{{- if or .Values.tls.adminSecret (not .Values.tls.existingSecret) }}
+- {name: RDBCTL_CERT, value: /etc/rdb/tls/admin.crt}
+- {name: RDBCTL_KEY, value: /etc/rdb/tls/admin.key}
+{{- end }}
+{{- end }}

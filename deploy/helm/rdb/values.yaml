@@ -1,0 +1,136 @@
+# docs/operations/kubernetes.md explains these values with examples.
+
+image:
+  # Required. deploy/Dockerfile builds the image.
+  repository: ""
+  # The default is the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# The number of nodes, from 3 to 32. Change it with `helm upgrade`, not with `kubectl scale`.
+replicaCount: 3
+
+# Kubernetes does not let an upgrade change these.
+persistence:
+  size: 10Gi
+  # Empty means the default storage class.
+  storageClass: ""
+
+# A node derives its memory budgets from the memory limit.
+resources:
+  requests: {cpu: 100m, memory: 1Gi}
+  limits: {cpu: 2, memory: 1Gi}
+
+# By default, the chart generates a CA, and each pod issues its own certificate when it starts.
+tls:
+  # A Secret with your own CA in tls.crt and tls.key. Tools that run `helm template`, such as
+  # Argo CD, need this or existingSecret: they would generate another CA each time.
+  caSecret: ""
+  # Further DNS names and IP addresses for the certificates that the pods issue.
+  extraHosts: []
+  # A Secret with one certificate for all pods, in tls.crt, tls.key and ca.crt.
+  existingSecret: ""
+  # Required with existingSecret, to accept that any pod can then act as any other node.
+  sharedCert: false
+  # With existingSecret: a Secret with an OU=admin certificate of the same CA. Auth requires it.
+  adminSecret: ""
+
+auth:
+  # Rejects requests without credentials. Auth cannot be disabled again.
+  enabled: false
+
+etcd:
+  # Ports that serve etcd's API, each for the collection `name`. A store may also have
+  # `dedicated: true` for a Raft group of its own, and `plaintext: true` to serve without TLS.
+  stores:
+    - {name: etcd, port: 2379}
+
+zones:
+  # Requires an even spread of the pods over the zones, and tells each node its zone.
+  enabled: false
+  # The pod's field that has its zone. Kubernetes sets this label by default from 1.35 on.
+  fieldPath: metadata.labels['topology.kubernetes.io/zone']
+  # Instead of fieldPath: the zone of every Kubernetes node that may run a pod, as {worker-1: a}.
+  byNode: {}
+
+backup:
+  # s3://BUCKET/PREFIX, or a directory in extraVolumeMounts. Empty means no scheduled backups.
+  to: ""
+  every: 1h
+  keepLast: 24
+  keepDaily: 14
+  # Public age keys to encrypt to.
+  recipients: []
+
+# Applies only while no cluster exists, so it may stay set afterwards.
+restore:
+  # A destination such as s3://BUCKET/PREFIX, or one backup in it.
+  from: ""
+  # Use the newest backup at or before this time, such as "2027-01-05T10:00:00Z".
+  at: ""
+  # The id of the cluster that took the backup, if the destination has several.
+  cluster: ""
+  # A Secret with the private age key in key.txt. You can delete it after the restore.
+  identitySecret: ""
+  # Keeps the backup's tokens valid, including those that were revoked after it was taken.
+  keepTokens: false
+
+# How backups and restores reach the bucket.
+s3:
+  # Empty means Amazon S3.
+  endpoint: ""
+  region: us-east-1
+  # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  credentialsSecret: ""
+  # A Secret with the endpoint's CA in ca.crt.
+  caSecret: ""
+
+# A PodMonitor for the Prometheus Operator.
+podMonitor:
+  enabled: false
+  interval: 15s
+  labels: {}
+  # Required with auth: a Secret whose key `token` is a token with the permission `monitor`.
+  tokenSecret: ""
+
+# Any other setting of docs/reference/configuration.md, as {log: {format: json}}.
+settings: {}
+
+# Passed to `rdbctl cluster set` after each install and upgrade: replicas, replace_after,
+# leader_zone and auto_groups. A setting that you remove here keeps its value in the cluster.
+clusterSettings: {}
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+# The name of the StatefulSet and the Service. The default derives from the release's name.
+fullnameOverride: ""
+clusterDomain: cluster.local
+# Use "[::]" if pods have IPv6 addresses.
+listenAddress: 0.0.0.0
+
+# These apply to the nodes, the hooks and the test.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podLabels: {}
+
+# These apply only to the nodes.
+podAnnotations: {}
+serviceAccountName: ""
+# A podAntiAffinity replaces the default, which prefers one pod per machine.
+affinity: {}
+# Replaces the default, which spreads the pods over the zones.
+topologySpreadConstraints: []
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
