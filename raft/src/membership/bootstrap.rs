@@ -6,6 +6,9 @@
 //! that has adopted the cluster keeps inviting those that have not, so any of them can finish an
 //! interrupted bootstrap.
 //!
+//! All initial members vote in every group, so a node with more than [`REPLICAS_MAX`] seeds never
+//! generates a cluster.
+//!
 //! # Invariants
 //!
 //! * F1: a cluster is bootstrapped only when every expected node has responded and is empty. A
@@ -25,6 +28,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use api::backup::BackupId;
+use api::limits::REPLICAS_MAX;
 use api::topology::Topology;
 use api::wire::peer;
 use api::wire::peer::founding_client::FoundingClient;
@@ -92,6 +96,14 @@ pub fn decide(
         responses.values().flatten().filter(|it| it.state() != State::Empty).collect();
     if !members.is_empty() {
         return choose_cluster(me, &members);
+    }
+    if addresses.len() > REPLICAS_MAX {
+        return Next::Wait(format!(
+            "waiting for a cluster to join: this node has {} seeds, but at most {REPLICAS_MAX} \
+             nodes can bootstrap or restore a cluster. To create one, list only its initial \
+             members in their peer.seeds; the other nodes then join it",
+            addresses.len()
+        ));
     }
     let silent: Vec<&str> = addresses
         .keys()

@@ -13,13 +13,15 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use api::limits::NODES_MAX;
 use tempfile::TempDir;
 
 use crate::NODES;
 use crate::binary;
 use crate::client::{Client, Protocol};
 use crate::deadline::until;
+
+/// The number of nodes that the Compose file lists.
+const NODES_MAX: usize = 9;
 
 /// The prefix of every container's name.
 pub const PREFIX: &str = "rdbtest_";

@@ -7,12 +7,15 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use api::limits::NODES_MAX;
+use api::limits::{CONTROLLERS_MAX, NODES_MAX};
 
 use crate::config::Problems;
 use crate::config::check::named_address;
 use crate::config::setting::PEER_SEEDS;
 use crate::config::value::Value;
+
+/// The seeds may list every member of a full cluster.
+pub(crate) const SEEDS_MAX: usize = NODES_MAX + CONTROLLERS_MAX;
 
 /// Peer addresses by node name.
 pub type Seeds = BTreeMap<String, String>;
@@ -68,9 +71,9 @@ impl SeedSources {
                 problems.push(format!("{source}: `{name}={address}` repeats {other}'s address"));
             }
         }
-        if seeds.len() > NODES_MAX {
+        if seeds.len() > SEEDS_MAX {
             problems
-                .push(format!("{source}: {} nodes exceed the limit of {NODES_MAX}", seeds.len()));
+                .push(format!("{source}: {} nodes exceed the limit of {SEEDS_MAX}", seeds.len()));
         }
         if problems.is_empty() { Ok(seeds) } else { Err(Problems(problems)) }
     }
@@ -148,14 +151,14 @@ mod tests {
 
     #[test]
     fn a_broken_file_is_named_with_its_fault() {
-        let ten: Vec<_> = (1..=10).map(|n| format!("n{n}=h:{n}")).collect();
+        let too_many: Vec<_> = (1..=36).map(|n| format!("n{n}=h:{n}")).collect();
         for (text, fault) in [
             ("# empty", "no nodes are listed"),
             ("a=h:1\nb=h", "`b=h` is not name=host:port"),
             ("a=h:1\na=h:2", "repeats a name"),
             ("a=h:1\nb=h:1", "repeats a's address"),
             ("b=h:2", "`a` is not in"),
-            (&ten.join("\n"), "10 nodes exceed the limit of 9"),
+            (&too_many.join("\n"), "36 nodes exceed the limit of 35"),
         ] {
             let message = node_a().merge(&[], text).unwrap_err().to_string();
             assert!(

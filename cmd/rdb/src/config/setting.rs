@@ -131,7 +131,7 @@ settings! {
         "rdb_replica_0=node0.example:7402,rdb_replica_1=node1.example:7402,\
          rdb_replica_2=node2.example:7402",
         "Nodes to contact, as name=host:port, including this node. To bootstrap a cluster, list \
-         all initial members, identically on every node. To join a cluster, list any of its \
+         all initial members, at most 9, identically on each. To join a cluster, list any of its \
          members. The list is reloaded when the configuration file changes.";
     PEER_SEEDS_FILE: "peer" "seeds_file", Kind::Path, None, "seeds.txt",
         "File with seeds, used instead of or in addition to peer.seeds. Entries are separated by \

@@ -75,6 +75,22 @@ fn the_others_leave_the_bootstrap_to_the_first() {
 }
 
 #[test]
+fn nine_seeds_bootstrap_and_ten_only_join() {
+    let names = Vec::from_iter((0..9).map(|number| format!("n{number}")));
+    let mut seeds = BTreeMap::from_iter(names.iter().map(|name| (name.clone(), name.clone())));
+    let mut responses = HelloResponses::from_iter(names.iter().skip(1).map(|name| empty(name)));
+    let first = identity("n0");
+    assert!(matches!(decide(&first, &seeds, &responses), Next::Bootstrap(all) if all.len() == 9));
+
+    seeds.insert("n9".to_owned(), "n9".to_owned());
+    responses.extend([empty("n9")]);
+    assert!(wait_of(decide(&first, &seeds, &responses)).contains("10 seeds, but at most 9"));
+
+    responses.extend([member_of_cluster("n2", State::Founded)]);
+    assert!(matches!(decide(&first, &seeds, &responses), Next::Join(_)));
+}
+
+#[test]
 fn no_node_bootstraps_while_one_is_silent() {
     let responses = [empty("n1"), ("n2".to_owned(), None)].into();
     assert!(
