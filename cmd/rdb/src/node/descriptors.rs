@@ -4,17 +4,20 @@
 //! Clients could then stop a node just by connecting to it. To prevent that, the node raises its
 //! soft limit to the hard limit, reserves what it needs, and gives clients only the remainder.
 
+use api::limits::{CONTROLLERS_MAX, GROUPS_MAX, NODES_MAX};
 use platform::current::raise_open_file_limit;
 
 use crate::exit::Failure;
 
-/// Descriptors reserved for the node itself: the log, the states, snapshot transfers, peer
-/// connections and listeners.
+/// Descriptors reserved for the node itself: the log, the states, snapshot transfers, listeners,
+/// and the peer connections of a small cluster.
 const RESERVED: u64 = 256;
 
-/// Descriptors reserved for the states of groups that are added while the node runs. Under a low
-/// limit, groups get half of the spare descriptors instead.
-const RESERVED_FOR_GROUPS: u64 = 3 * api::limits::GROUPS_MAX as u64;
+/// Descriptors reserved for the states of groups that are added while the node runs.
+const RESERVED_FOR_GROUPS: u64 = 3 * GROUPS_MAX as u64;
+
+/// Descriptors reserved for nodes that join while this one runs. Each takes up to ten sockets.
+const RESERVED_FOR_PEERS: u64 = 10 * (NODES_MAX + CONTROLLERS_MAX - 1) as u64;
 
 /// The node does not start unless it can accept at least this many client connections.
 const CONNECTIONS_MIN: u64 = 16;
@@ -51,8 +54,10 @@ fn clients(limit: u64, wanted: usize) -> Result<usize, Failure> {
              LimitNOFILE= in systemd)"
         ))),
         available => {
-            let groups = RESERVED_FOR_GROUPS.min((available - CONNECTIONS_MIN) / 2);
-            Ok(usize::try_from(available - groups).unwrap_or(usize::MAX).min(wanted))
+            // Under a low limit, groups and peers get only half of the spare descriptors.
+            let spare = available - CONNECTIONS_MIN;
+            let growth = (RESERVED_FOR_GROUPS + RESERVED_FOR_PEERS).min(spare / 2);
+            Ok(usize::try_from(available - growth).unwrap_or(usize::MAX).min(wanted))
         }
     }
 }
@@ -64,7 +69,8 @@ mod tests {
     #[test]
     fn clients_get_what_the_node_does_not_need() {
         assert_eq!(clients(RESERVED + 5000, 4096).unwrap(), 4096);
-        assert_eq!(clients(1024, 4096).unwrap(), 576);
+        assert_eq!(clients(4096, 4096).unwrap(), 4096 - 256 - 192 - 340);
+        assert_eq!(clients(1024, 4096).unwrap(), 392);
         assert_eq!(clients(RESERVED + 36, 4096).unwrap(), 26);
         assert_eq!(clients(RESERVED + CONNECTIONS_MIN, 4096).unwrap(), 16);
         assert_eq!(clients(u64::MAX, 7).unwrap(), 7);
