@@ -24,7 +24,8 @@ const IDLE: u64 = 0;
 /// The number of a node that is drawing. It is below every drawn one, so the other nodes wait.
 const DRAWING: u64 = 1;
 
-/// Nine nodes can pass the turn on within the shortest period.
+/// If the nodes take longer than a period to pass the turn on, the one that has it when the next
+/// period begins takes that period's backup.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// This node's ticket, which the other nodes read.
@@ -53,8 +54,11 @@ impl Ticket {
         let highest = queue(node, cluster).await.iter().map(|other| other.number).max();
         let own = Position { number: highest.unwrap_or(DRAWING) + 1, node: cluster.me };
         self.0.store(own.number, Ordering::SeqCst);
-        while queue(node, cluster).await.iter().any(|other| *other < own) {
-            sleep(POLL_INTERVAL).await;
+        // Poll one node at a time. A node that draws later gets a higher number.
+        for ahead in queue(node, cluster).await.into_iter().filter(|other| *other < own) {
+            while position_of(node, cluster, ahead.node).await.is_some_and(|other| other < own) {
+                sleep(POLL_INTERVAL).await;
+            }
         }
         turn
     }
