@@ -132,13 +132,14 @@ pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
     if earlier.is_none() {
         marker::reject_foreign(&root)?;
     }
-    if let Some(marker) = earlier.take_if(|_| args.fresh) {
-        // A mistyped option must not cost the old cluster.
-        settings::check(&Plan::resolve(root.clone(), args, None)?, &Roster::default())?;
-        marker.wipe(&root)?;
-    }
+    let to_wipe = earlier.take_if(|_| args.fresh);
     let plan = Plan::resolve(root, args, earlier.as_ref())?;
-    let roster = Roster::read(&plan);
+    let roster = if args.fresh { Roster::default() } else { Roster::read(&plan) };
+    // Check before wiping, so that a mistyped option does not cost the old cluster.
+    settings::check(&plan, &roster)?;
+    if let Some(marker) = to_wipe {
+        marker.wipe(&plan.root)?;
+    }
     let count = roster.present(&plan).count();
     if count == 0 {
         let root = plan.root.display();
@@ -153,7 +154,6 @@ pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
         marker::reject_running(&plan, "options cannot change while nodes are running")?;
     }
     disk::file::remove_if_present(&plan::report_file(&plan.root))?;
-    settings::check(&plan, &roster)?;
     if let Some(earlier) = earlier.as_ref().filter(|_| roster.is_bootstrapped()) {
         settings::ignored_set_warnings(&plan.marker.set, &earlier.set).for_each(output::warning);
     }
