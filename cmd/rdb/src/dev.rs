@@ -56,8 +56,8 @@ pub struct DevArgs {
     /// Directory for the certificates, configuration files, logs and data.
     #[arg(long, value_name = "DIR", default_value = "rdb-dev", global = true)]
     pub data_dir: PathBuf,
-    /// Number of nodes in a new cluster, from 1 to 9 [default: 5].
-    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=9))]
+    /// Number of nodes in a new cluster, from 1 to 32 [default: 5].
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=32))]
     pub nodes: Option<u16>,
     /// First client port. Node N listens on this port + N [default: 8443].
     #[arg(long, value_name = "PORT")]

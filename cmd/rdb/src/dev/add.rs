@@ -12,8 +12,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use api::cluster::{Node, WarningCode};
-use api::limits::NODES_MAX;
+use api::limits::{NODES_MAX, NODES_MAX_V4};
 use api::status::Status;
+use api::version;
 use clap::Args;
 use disk::fault::OrFault;
 use nix::fcntl::{Flock, FlockArg};
@@ -184,7 +185,10 @@ fn choose(root: &Path, dry_run: bool) -> Result<Choice, Failure> {
 
 /// Picks a node number that was never used, and ports that no running or stopped node has.
 fn next(plan: &Plan, roster: &Roster) -> Result<Added, Failure> {
-    let seeds = roster.seeds(plan);
+    let seeds = roster.addresses(plan);
+    if seeds.len() >= NODES_MAX_V4 && roster.is_below(version::LARGE_CLUSTERS) {
+        return Err(needs_upgrade(&format!("more than {NODES_MAX_V4} nodes")));
+    }
     if seeds.len() >= NODES_MAX {
         return Err(Failure::usage(format!(
             "the cluster is full: it can have at most {NODES_MAX} nodes, including dead ones; \
@@ -205,6 +209,13 @@ fn next(plan: &Plan, roster: &Roster) -> Result<Added, Failure> {
         Some(Added { number, https_port, peer_port })
     });
     added.ok_or_else(|| Failure::refused("cannot find two free ports; free some and try again"))
+}
+
+fn needs_upgrade(feature: &str) -> Failure {
+    Failure::usage(format!(
+        "the cluster cannot have {feature} until all of its nodes are upgraded; restart `rdb dev` \
+         with this release"
+    ))
 }
 
 /// Waits for the node's entry in `dev.json` and returns it. Fails if the node has exited.
@@ -298,17 +309,17 @@ mod tests {
 
     #[test]
     fn two_runs_at_once_get_two_nodes_and_a_repeated_one_gets_the_same() {
-        let dir = folder(7);
+        let dir = folder(30);
         let [first, second] = [(); 2].map(|()| choose(dir.path(), false).unwrap());
-        assert_eq!([&first.node.name, &second.node.name], ["rdb_replica_7", "rdb_replica_8"]);
+        assert_eq!([&first.node.name, &second.node.name], ["rdb_replica_30", "rdb_replica_31"]);
         let plan = load(dir.path()).unwrap();
         let ports = plan.nodes.iter().flat_map(NodePlan::ports);
-        assert_eq!(ports.collect::<std::collections::BTreeSet<_>>().len(), 18);
+        assert_eq!(ports.collect::<std::collections::BTreeSet<_>>().len(), 64);
         let full = choose(dir.path(), false).err().unwrap().to_string();
-        assert!(full.contains("at most 9 nodes"), "{full}");
+        assert!(full.contains("at most 32 nodes"), "{full}");
         drop(second);
         let again = choose(dir.path(), false).unwrap();
-        assert_eq!((&*again.node.name, again.resumed), ("rdb_replica_8", true));
+        assert_eq!((&*again.node.name, again.resumed), ("rdb_replica_31", true));
     }
 
     #[test]

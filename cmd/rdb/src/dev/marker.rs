@@ -29,7 +29,7 @@ const MARKER: &str = "made-by-rdb-dev.json";
 pub struct Marker {
     /// The format version: [`FORMAT`] or [`FORMAT_GROWN`].
     pub format: u32,
-    /// The number of initial members.
+    /// The number of nodes that the cluster was created with.
     pub nodes: u16,
     /// The client port of node 0.
     pub https_port: u16,
@@ -48,7 +48,7 @@ pub struct Marker {
     pub added: Vec<Added>,
 }
 
-/// A node that was added after bootstrap.
+/// A node that was added by `rdb dev add-node`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Added {
     /// The number in the node's name.

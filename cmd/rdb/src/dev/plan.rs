@@ -25,7 +25,7 @@ pub(super) const DEFAULT: Marker = Marker {
 pub struct Plan {
     /// The absolute path of the directory that holds all of the cluster's files.
     pub root: PathBuf,
-    /// The initial members, followed by the added nodes. Includes removed nodes.
+    /// The original nodes, followed by the added nodes. Includes removed nodes.
     pub nodes: Vec<NodePlan>,
     /// The options that a later run inherits.
     pub marker: Marker,
@@ -118,7 +118,7 @@ impl Plan {
         self.nodes.last().expect("a node was just pushed")
     }
 
-    /// Rejects a `--nodes` that matches neither the number of initial members nor `present`.
+    /// Rejects a `--nodes` that matches neither the original number of nodes nor `present`.
     pub fn reject_other_count(&self, given: Option<u16>, present: usize) -> Result<(), Failure> {
         let given = given.filter(|given| usize::from(*given) != present);
         reject_changed(&self.root, "nodes", given, self.marker.nodes).map_err(|error| {

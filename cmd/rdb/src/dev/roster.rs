@@ -11,6 +11,7 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use api::ClusterId;
+use api::limits::REPLICAS_MAX;
 use api::topology::{State, Topology};
 use raft::identity::{Adopted, Identity};
 
@@ -61,6 +62,11 @@ impl Roster {
         self.cluster.is_some()
     }
 
+    /// Whether the cluster exists, and has not reached this cluster version.
+    pub fn is_below(&self, version: u32) -> bool {
+        self.is_bootstrapped() && self.newest.cluster_version < version
+    }
+
     /// Returns the node id recorded in the node's data directory.
     pub fn id(&self, name: &str) -> Option<u64> {
         self.identities.get(name).map(|adopted| adopted.node_id.0)
@@ -82,8 +88,17 @@ impl Roster {
         plan.nodes.iter().filter(|node| !self.is_removed(&node.name))
     }
 
-    /// Returns the addresses of the present nodes, and of members that `rdb dev` did not start.
+    /// Returns the nodes that every node lists beside itself. Until the bootstrap, these are the
+    /// initial members, so any further node has too many seeds to bootstrap, and waits to join.
     pub fn seeds(&self, plan: &Plan) -> Seeds {
+        if self.is_bootstrapped() {
+            return self.addresses(plan);
+        }
+        plan.nodes.iter().take(REPLICAS_MAX).map(|node| (node.name.clone(), node.peer())).collect()
+    }
+
+    /// Returns the addresses of the present nodes, and of members that `rdb dev` did not start.
+    pub fn addresses(&self, plan: &Plan) -> Seeds {
         let members = self.newest.members().filter(|(_, member)| !self.is_removed(&member.name));
         let members = members.map(|(_, member)| (member.name.clone(), member.peer.clone()));
         members.chain(self.present(plan).map(|node| (node.name.clone(), node.peer()))).collect()

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use api::limits::NODES_MAX;
 use disk::fault::OrFault;
 use toml::Spanned;
 
 use crate::config::check::named_address;
+use crate::config::seeds::SEEDS_MAX;
 use crate::config::setting::{self, Setting};
 use crate::config::value::Value;
 use crate::config::{self, Merged, Sources};
@@ -112,7 +112,7 @@ fn seeds(plan: &Plan, roster: &Roster, mut listed: Vec<String>) -> Vec<String> {
     listed.retain(|entry| named_address(entry).is_none_or(|(name, _)| !roster.is_removed(name)));
     for (name, address) in roster.seeds(plan) {
         let mut known = listed.iter().filter_map(|entry| named_address(entry));
-        if listed.len() < NODES_MAX && !known.any(|it| it.0 == name || it.1 == address) {
+        if listed.len() < SEEDS_MAX && !known.any(|it| it.0 == name || it.1 == address) {
             listed.push(format!("{name}={address}"));
         }
     }
@@ -205,6 +205,8 @@ mod tests {
 
     use super::*;
     use crate::dev::DevArgs;
+    use crate::dev::marker::Marker;
+    use crate::dev::plan::DEFAULT;
 
     fn plan(set: &[&str]) -> Plan {
         let args = DevArgs {
@@ -240,6 +242,19 @@ mod tests {
         assert_eq!(config.node.groups, 3);
         assert_eq!(config.node.timers.heartbeat, Duration::from_millis(50));
         assert_eq!(config.workers, 2);
+    }
+
+    #[test]
+    fn only_the_first_nine_nodes_get_seeds_that_can_bootstrap() {
+        let plan = Plan::new("/dev".into(), Marker { nodes: 12, ..DEFAULT }, String::new());
+        let seeds_of = |node| {
+            let mut values = values(&plan, &Roster::default(), node).unwrap();
+            let Some(Value::List(seeds)) = values.remove("peer.seeds") else { panic!("no seeds") };
+            seeds
+        };
+        let seeds = Vec::from_iter(plan.nodes.iter().map(seeds_of));
+        assert!(seeds[..9].iter().all(|list| list.len() == 9 && *list == seeds[0]), "{seeds:?}");
+        assert!(seeds[9..].iter().all(|list| list.len() == 10), "{seeds:?}");
     }
 
     #[test]
