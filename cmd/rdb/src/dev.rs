@@ -31,6 +31,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use api::topology::Zone;
 use clap::{ArgGroup, Args};
 use cli::backup::SourceArgs;
 use disk::lock::LockError;
@@ -59,6 +60,9 @@ pub struct DevArgs {
     /// Number of nodes in a new cluster, from 1 to 32 [default: 5].
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=32))]
     pub nodes: Option<u16>,
+    /// Zones to assign to the nodes in turn, including nodes that are added later.
+    #[arg(long, value_name = "ZONE,...", value_delimiter = ',')]
+    pub zones: Vec<Zone>,
     /// First client port. Node N listens on this port + N [default: 8443].
     #[arg(long, value_name = "PORT")]
     pub https_port: Option<u16>,
@@ -105,6 +109,7 @@ impl DevArgs {
             || self.fresh
             || self.restore.is_some()
             || !self.set.is_empty()
+            || !self.zones.is_empty()
     }
 }
 

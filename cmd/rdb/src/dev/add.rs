@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use api::cluster::{Node, WarningCode};
 use api::limits::{NODES_MAX, NODES_MAX_V4};
 use api::status::Status;
+use api::topology::Zone;
 use api::version;
 use clap::Args;
 use disk::fault::OrFault;
@@ -42,6 +43,9 @@ const GOSSIP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The arguments of `rdb dev add-node`.
 #[derive(Clone, Debug, Args)]
 pub struct AddArgs {
+    /// Zone of the new node [default: the next one of `rdb dev --zones`].
+    #[arg(long, value_name = "ZONE")]
+    pub zone: Option<Zone>,
     /// Return as soon as the node has started, without waiting for it to join.
     #[arg(long)]
     pub no_wait: bool,
@@ -91,7 +95,7 @@ async fn add(root: &Path, args: &AddArgs) -> Result<(), Failure> {
     let plan = load(root)?;
     let client = StatusClient::new(&plan.ca())?;
     reject_old_nodes(&plan, &client).await?;
-    let choice = choose(root, args.dry_run)?;
+    let choice = choose(root, args.zone.as_ref(), args.dry_run)?;
     let node = &choice.node;
     if args.dry_run {
         show(&choice, None, None, args);
@@ -161,17 +165,21 @@ async fn reject_old_nodes(plan: &Plan, client: &StatusClient) -> Result<(), Fail
 }
 
 /// Resumes with the node of an interrupted run if there is one, and otherwise records a new node.
-fn choose(root: &Path, dry_run: bool) -> Result<Choice, Failure> {
+/// If a `zone` is given, only a node in that zone is resumed.
+fn choose(root: &Path, zone: Option<&Zone>, dry_run: bool) -> Result<Choice, Failure> {
     let _marker = marker::lock(root)?;
     let mut plan = load(root)?;
     let roster = Roster::read(&plan);
+    if zone.is_some() && roster.is_below(version::ZONES) {
+        return Err(needs_upgrade("zones"));
+    }
     let lock = |file| Flock::lock(file, FlockArg::LockExclusiveNonblock).ok();
-    for node in roster.present(&plan) {
+    for node in roster.present(&plan).filter(|node| zone.is_none() || node.zone.as_ref() == zone) {
         if let Some(held) = File::open(node.adding()).ok().and_then(lock) {
             return Ok(Choice { node: node.clone(), resumed: true, _lock: Some(held) });
         }
     }
-    let added = next(&plan, &roster)?;
+    let added = next(&plan, &roster, zone)?;
     let node = plan.add(added).clone();
     let ca = ca::open(&plan.certificates())?;
     if dry_run {
@@ -184,7 +192,7 @@ fn choose(root: &Path, dry_run: bool) -> Result<Choice, Failure> {
 }
 
 /// Picks a node number that was never used, and ports that no running or stopped node has.
-fn next(plan: &Plan, roster: &Roster) -> Result<Added, Failure> {
+fn next(plan: &Plan, roster: &Roster, zone: Option<&Zone>) -> Result<Added, Failure> {
     let seeds = roster.addresses(plan);
     if seeds.len() >= NODES_MAX_V4 && roster.is_below(version::LARGE_CLUSTERS) {
         return Err(needs_upgrade(&format!("more than {NODES_MAX_V4} nodes")));
@@ -206,7 +214,7 @@ fn next(plan: &Plan, roster: &Roster) -> Result<Added, Failure> {
         let https_port = port::free_from(plan.marker.https_port.saturating_add(number), &taken)?;
         taken.push(https_port);
         let peer_port = port::free_from(plan.marker.peer_port.saturating_add(number), &taken)?;
-        Some(Added { number, https_port, peer_port })
+        Some(Added { number, https_port, peer_port, zone: zone.cloned() })
     });
     added.ok_or_else(|| Failure::refused("cannot find two free ports; free some and try again"))
 }
@@ -271,6 +279,7 @@ fn show(choice: &Choice, started: Option<&NodeReport>, member: Option<&Node>, ar
     if args.output == OutputFormat::Json {
         let shown = json!({
             "name": name,
+            "zone": node.zone,
             "node_id": member.map(|member| member.node_id),
             "pid": started.map(|started| started.pid),
             "https": https,
@@ -290,7 +299,8 @@ fn show(choice: &Choice, started: Option<&NodeReport>, member: Option<&Node>, ar
         None if choice.resumed => format!("would wait for {name}, whose add-node was interrupted"),
         None => format!("would add {name}"),
     };
-    output::data(format_args!("{what}: {https}, peer {peer}, data in {data}"));
+    let zone = node.zone.as_ref().map(|zone| format!(", zone {zone}")).unwrap_or_default();
+    output::data(format_args!("{what}: {https}, peer {peer}{zone}, data in {data}"));
 }
 
 #[cfg(test)]
@@ -310,23 +320,33 @@ mod tests {
     #[test]
     fn two_runs_at_once_get_two_nodes_and_a_repeated_one_gets_the_same() {
         let dir = folder(30);
-        let [first, second] = [(); 2].map(|()| choose(dir.path(), false).unwrap());
+        let [first, second] = [(); 2].map(|()| choose(dir.path(), None, false).unwrap());
         assert_eq!([&first.node.name, &second.node.name], ["rdb_replica_30", "rdb_replica_31"]);
         let plan = load(dir.path()).unwrap();
         let ports = plan.nodes.iter().flat_map(NodePlan::ports);
         assert_eq!(ports.collect::<std::collections::BTreeSet<_>>().len(), 64);
-        let full = choose(dir.path(), false).err().unwrap().to_string();
+        let full = choose(dir.path(), None, false).err().unwrap().to_string();
         assert!(full.contains("at most 32 nodes"), "{full}");
         drop(second);
-        let again = choose(dir.path(), false).unwrap();
+        let again = choose(dir.path(), None, false).unwrap();
         assert_eq!((&*again.node.name, again.resumed), ("rdb_replica_31", true));
+    }
+
+    #[test]
+    fn an_interrupted_node_is_not_resumed_for_another_zone() {
+        let dir = folder(1);
+        let names = [Some("a"), Some("b"), Some("b"), None].map(|zone| {
+            let zone = zone.map(|name| name.parse::<Zone>().unwrap());
+            choose(dir.path(), zone.as_ref(), false).unwrap().node.name
+        });
+        assert_eq!(names, [1, 2, 2, 1].map(node_name));
     }
 
     #[test]
     fn a_directory_that_dev_did_not_make_is_not_taken() {
         let dir = folder(1);
         fs::create_dir(dir.path().join("rdb_replica_1")).unwrap();
-        assert_eq!(choose(dir.path(), false).unwrap().node.name, "rdb_replica_2");
+        assert_eq!(choose(dir.path(), None, false).unwrap().node.name, "rdb_replica_2");
     }
 
     #[test]
@@ -335,7 +355,7 @@ mod tests {
         let plan = load(dir.path()).unwrap();
         let trusted = fs::read(plan.ca()).unwrap();
         fs::remove_file(plan.certificates().join("ca.key")).unwrap();
-        let error = choose(dir.path(), false).err().unwrap().to_string();
+        let error = choose(dir.path(), None, false).err().unwrap().to_string();
         assert!(error.contains("ca.key") && error.contains("restart `rdb dev`"), "{error}");
         assert_eq!(fs::read(plan.ca()).unwrap(), trusted);
         assert_eq!(load(dir.path()).unwrap(), plan);

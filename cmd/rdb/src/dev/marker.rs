@@ -7,6 +7,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+use api::topology::Zone;
 use disk::fault::OrFault;
 use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
@@ -31,6 +32,9 @@ pub struct Marker {
     pub format: u32,
     /// The number of nodes that the cluster was created with.
     pub nodes: u16,
+    /// The zones, which the nodes get in turn by their numbers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub zones: Vec<Zone>,
     /// The client port of node 0.
     pub https_port: u16,
     /// The peer port of node 0.
@@ -49,7 +53,7 @@ pub struct Marker {
 }
 
 /// A node that was added by `rdb dev add-node`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Added {
     /// The number in the node's name.
     pub number: u16,
@@ -57,6 +61,9 @@ pub struct Added {
     pub https_port: u16,
     /// The node's peer port.
     pub peer_port: u16,
+    /// The node's `--zone`, which overrides [`Marker::zones`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<Zone>,
 }
 
 impl Marker {

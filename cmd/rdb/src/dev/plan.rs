@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use api::topology::Zone;
+
 use crate::dev::marker::{self, Added, Marker};
 use crate::dev::port::PORTS_END;
 use crate::dev::{DevArgs, etcd};
@@ -12,6 +14,7 @@ use crate::exit::Failure;
 pub(super) const DEFAULT: Marker = Marker {
     format: marker::FORMAT,
     nodes: 5,
+    zones: Vec::new(),
     https_port: 8443,
     peer_port: 7420,
     etcd_port: None,
@@ -39,6 +42,8 @@ pub struct Plan {
 pub struct NodePlan {
     /// The node's name.
     pub name: String,
+    /// The node's zone, if it has one.
+    pub zone: Option<Zone>,
     /// The port for clients.
     pub https_port: u16,
     /// The port for other nodes.
@@ -76,6 +81,7 @@ impl Plan {
             etcd_port: etcd::recorded(args, earlier.etcd_port),
             groups: args.groups.unwrap_or(earlier.groups),
             set: if args.set.is_empty() { earlier.set } else { args.set.clone() },
+            zones: if args.zones.is_empty() { earlier.zones } else { args.zones.clone() },
             ..earlier
         };
         check_ports(marker.https_port, marker.peer_port, marker.nodes)?;
@@ -99,9 +105,10 @@ impl Plan {
             number,
             https_port: marker.https_port.saturating_add(number),
             peer_port: marker.peer_port.saturating_add(number),
+            zone: None,
         });
-        let all = initial.chain(marker.added.iter().copied());
-        let nodes = all.map(|node| NodePlan::new(&root, node, &program)).collect();
+        let all = initial.chain(marker.added.iter().cloned());
+        let nodes = all.map(|node| NodePlan::new(&root, node, &marker.zones, &program)).collect();
         Self { root, nodes, marker, has_other_program: false, program }
     }
 
@@ -113,8 +120,8 @@ impl Plan {
     /// Adds a node to the plan. The caller must store the updated marker.
     pub fn add(&mut self, added: Added) -> &NodePlan {
         self.marker.format = marker::FORMAT_GROWN;
-        self.marker.added.push(added);
-        self.nodes.push(NodePlan::new(&self.root, added, &self.program));
+        self.marker.added.push(added.clone());
+        self.nodes.push(NodePlan::new(&self.root, added, &self.marker.zones, &self.program));
         self.nodes.last().expect("a node was just pushed")
     }
 
@@ -140,11 +147,13 @@ impl Plan {
 }
 
 impl NodePlan {
-    fn new(root: &Path, Added { number, https_port, peer_port }: Added, program: &str) -> Self {
+    fn new(root: &Path, node: Added, zones: &[Zone], program: &str) -> Self {
+        let Added { number, https_port, peer_port, zone } = node;
         let config = root.join(format!("node-{number}.toml"));
         let command = [program, "node", "--config", &config.display().to_string()];
         Self {
             name: node_name(number),
+            zone: zone.or_else(|| zones.iter().cycle().nth(number.into()).cloned()),
             https_port,
             peer_port,
             data: root.join(node_name(number)),
@@ -235,6 +244,7 @@ mod tests {
         DevArgs {
             data_dir: "d".into(),
             nodes: None,
+            zones: Vec::new(),
             https_port: None,
             peer_port: None,
             etcd_port: None,
@@ -276,12 +286,30 @@ mod tests {
     fn a_later_run_has_the_added_nodes_on_their_ports() {
         let one = DevArgs { nodes: Some(1), ..args() };
         let mut grown = Plan::resolve("/dev".into(), &one, None).unwrap();
-        grown.add(Added { number: 1, https_port: 9000, peer_port: 9001 });
+        grown.add(Added { number: 1, https_port: 9000, peer_port: 9001, zone: None });
         assert_eq!(Plan::resolve("/dev".into(), &one, Some(&grown.marker)).unwrap(), grown);
         let accepted = [1, 2, 3].map(|nodes| grown.reject_other_count(Some(nodes), 2).is_ok());
         assert_eq!(accepted, [true, true, false]);
         let onto_it = DevArgs { https_port: Some(9001), ..args() };
         assert!(Plan::resolve("/dev".into(), &onto_it, Some(&grown.marker)).is_err());
+    }
+
+    #[test]
+    fn zones_are_assigned_in_turn_and_kept_until_others_are_given() {
+        let zone = |name: &str| name.parse::<Zone>().unwrap();
+        let zones_of = |plan: &Plan| {
+            String::from_iter(plan.nodes.iter().flat_map(|node| &node.zone).map(Zone::as_str))
+        };
+        let first = DevArgs { nodes: Some(3), zones: vec![zone("a"), zone("b")], ..args() };
+        let mut plan = Plan::resolve("/dev".into(), &first, None).unwrap();
+        plan.add(Added { number: 3, https_port: 9000, peer_port: 9001, zone: None });
+        plan.add(Added { number: 4, https_port: 9002, peer_port: 9003, zone: Some(zone("x")) });
+        assert_eq!(zones_of(&plan), "ababx");
+        assert_eq!(Plan::resolve("/dev".into(), &args(), Some(&plan.marker)).unwrap(), plan);
+
+        let other = DevArgs { zones: vec![zone("c")], ..args() };
+        let changed = Plan::resolve("/dev".into(), &other, Some(&plan.marker)).unwrap();
+        assert_eq!(zones_of(&changed), "ccccx");
     }
 
     #[test]

@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::{env, fs};
 
+use api::topology::Zone;
 use serde::{Deserialize, Serialize};
 
 use crate::dev::plan::{NodePlan, Plan, report_file};
@@ -31,6 +32,8 @@ pub struct NodeReport {
     pub node_id: u64,
     /// The pid of the node's current or most recent process.
     pub pid: u32,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    zone: Option<Zone>,
     https: String,
     peer: String,
     data: String,
@@ -61,6 +64,7 @@ impl NodeReport {
             name: node.name.clone(),
             node_id,
             pid,
+            zone: node.zone.clone(),
             https: node.url(),
             peer: node.peer(),
             data: node.data.display().to_string(),

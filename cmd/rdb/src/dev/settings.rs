@@ -155,6 +155,9 @@ fn values(
     ]
     .map(|(setting, value)| (setting.name(), value))
     .into();
+    if let Some(zone) = &node.zone {
+        values.insert(setting::NODE_ZONE.name(), Value::Text(zone.to_string()));
+    }
     if !plan.has_other_program {
         let named =
             roster.present(plan).map(|it| format!("{}=localhost:{}", it.name, it.https_port));
@@ -185,6 +188,9 @@ fn parse(given: &str) -> Result<(&'static Setting, Value), String> {
     let named = given.split_once('=').and_then(|(name, text)| Some((name.split_once('.')?, text)));
     let ((group, key), text) =
         named.ok_or_else(|| format!("--set {given}: expected GROUP.KEY=VALUE"))?;
+    if Setting::find(group, key) == Some(&setting::NODE_ZONE) {
+        return Err(format!("--set {given}: use --zones instead"));
+    }
     let is_exempt = Setting::find(group, key) == Some(&setting::HTTPS_CLIENT_ONLY_CA);
     if MANAGED.contains(&group) && !is_exempt {
         return Err(format!("--set {given}: `rdb dev` manages the [{group}] settings itself"));
@@ -212,6 +218,7 @@ mod tests {
         let args = DevArgs {
             data_dir: "d".into(),
             nodes: None,
+            zones: Vec::new(),
             https_port: None,
             peer_port: None,
             etcd_port: None,
@@ -301,6 +308,7 @@ mod tests {
             ("raft.heartbeat=1s", "three heartbeats"),
             ("cluster.groups=3", "use --groups"),
             ("cluster.replicas=0", "0 must be between 1 and 9"),
+            ("node.zone=a", "use --zones"),
             ("node.name=x", "manages the [node] settings"),
             ("backup.to=/no/such/directory", "is not a directory"),
         ] {

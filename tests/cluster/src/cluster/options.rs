@@ -55,6 +55,13 @@ impl Options {
         self
     }
 
+    /// Assigns these comma-separated zones to the nodes in turn.
+    #[must_use]
+    pub fn zones(mut self, zones: &str) -> Self {
+        self.bootstrap_flags.push(format!("--zones={zones}"));
+        self
+    }
+
     /// Sets the number of data groups.
     #[must_use]
     pub fn groups(mut self, groups: u32) -> Self {
@@ -78,7 +85,7 @@ impl Options {
     /// Bootstraps the cluster from a backup, with these additional flags.
     #[must_use]
     pub fn restored(mut self, file: &Path, flags: &[&str]) -> Self {
-        self.bootstrap_flags = vec![format!("--restore={}", file.display())];
+        self.bootstrap_flags.push(format!("--restore={}", file.display()));
         self.bootstrap_flags.extend(flags.iter().map(|flag| (*flag).to_owned()));
         self
     }
