@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::Change;
 use crate::collection;
-use crate::reshard::Reshard;
+use crate::reshard::{NewGroup, Reshard};
 use crate::topology::{self, State, Topology};
 use crate::{GroupId, MetaOperation};
 
@@ -154,7 +154,12 @@ fn of_nodes(change: &topology::TopologyChange, topology: &Topology) -> (&'static
 
 fn of_groups(change: &Reshard, made: GroupId) -> (&'static str, Value) {
     match change {
-        Reshard::AddGroup { size, .. } => ("add_group", json!({"group": made, "replicas": size})),
+        Reshard::AddGroup(NewGroup { size, collection: None, .. }) => {
+            ("add_group", json!({"group": made, "replicas": size}))
+        }
+        Reshard::AddGroup(NewGroup { size, collection: Some(name), .. }) => {
+            ("add_group", json!({"group": made, "replicas": size, "for": name}))
+        }
         Reshard::RemoveGroup { group, last } => {
             ("remove_group", json!({"group": group, "last": last}))
         }

@@ -11,8 +11,10 @@ use crate::{
     Outcome, Payload, ShardId, ShardSet, Verdict,
 };
 
-const DECISIONS: [&str; 12] = [
+const DECISIONS: [&str; 14] = [
     r#"{"add_group":{"voters":[1,2,3],"size":3,"replaces":null}}"#,
+    r#"{"add_group":{"voters":[1],"size":null,"replaces":null,"after":2}}"#,
+    r#"{"add_group":{"voters":[1],"size":null,"replaces":null,"for":"events"}}"#,
     r#"{"open_group":3}"#,
     r#"{"remove_group":{"group":3,"last":false}}"#,
     r#"{"keep_group":3}"#,
@@ -33,7 +35,7 @@ const LAST_PART: &str = "03 0000000000000001 0000000172 0000000169 0000000163 00
     01 0000000000000005 0000000000000006 00000001 0007 0000000000000008 \
     00000001 00000009 000000000000000a 000000000000000b 0000000000000000000000000000000c";
 
-pub(super) fn decisions() -> [MetaOperation; 12] {
+pub(super) fn decisions() -> [MetaOperation; 14] {
     DECISIONS.map(|json| MetaOperation::Reshard(topology::decode(json.as_bytes()).expect(json)))
 }
 

@@ -183,8 +183,8 @@ impl MetaOperation {
         let mut buf = BytesMut::new();
         let mut operation = self.clone();
         // The proposer chooses the voters, and may choose different ones for a retry.
-        if let Self::Reshard(Reshard::AddGroup { voters, .. }) = &mut operation {
-            voters.clear();
+        if let Self::Reshard(Reshard::AddGroup(group)) = &mut operation {
+            group.voters.clear();
         }
         operation.encode(&mut buf);
         Fingerprint(xxh3_64(&buf))

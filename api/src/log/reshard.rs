@@ -16,14 +16,7 @@ pub use crate::version::RESHARDING as LEVEL;
 #[serde(rename_all = "snake_case")]
 pub enum Reshard {
     /// Creates a group with the next id. The result reports that id.
-    AddGroup {
-        /// The group's initial members.
-        voters: BTreeSet<NodeId>,
-        /// The number of replicas, or `None` to follow `cluster.replicas`.
-        size: Option<usize>,
-        /// A group that never formed, which this one replaces.
-        replaces: Option<GroupId>,
-    },
+    AddGroup(NewGroup),
     /// Reports that a new group has a leader, so that it may own shards.
     OpenGroup(GroupId),
     /// Starts removing a group, which then moves its shards to the other groups.
@@ -81,6 +74,25 @@ pub enum Reshard {
         /// The source or the target of the move.
         group: GroupId,
     },
+}
+
+/// A group to create.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewGroup {
+    /// The group's initial members.
+    pub voters: BTreeSet<NodeId>,
+    /// The number of replicas, or `None` to follow `cluster.replicas`.
+    pub size: Option<usize>,
+    /// A group that never formed, which this one replaces.
+    pub replaces: Option<GroupId>,
+    /// For a group that `auto_groups` adds: the highest group id that the proposer saw. The change
+    /// is a `Mismatch` if there is a higher one, or if the setting is off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<GroupId>,
+    /// The ordered collection whose shard is pinned to the group, which is then dedicated. Requires
+    /// cluster version 5.
+    #[serde(rename = "for", default, skip_serializing_if = "Option::is_none")]
+    pub collection: Option<String>,
 }
 
 /// The highest row version and time that closed groups reached before their rows were deleted.

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use api::cluster::{AdminOp, AdminRequest, AdminResponse, Plan};
 use api::limits::{GROUPS_MAX, NODES_MAX};
 use api::meta::ReshardResult;
-use api::reshard::Reshard;
+use api::reshard::{NewGroup, Reshard};
 use api::service::{Call, RequestError};
 use api::topology::{GroupState, Topology, TopologyChange};
 use api::version;
@@ -105,11 +105,9 @@ fn change_of(
             // Propose it even without voters. The meta group then rejects it, or replays the result
             // of an earlier attempt that had voters.
             let voters = policy::initial_voters(topology, health, size)
-                .filter(|_| can_map(router, topology));
-            Ok((
-                Reshard::AddGroup { voters: voters.unwrap_or_default(), size, replaces: None },
-                None,
-            ))
+                .filter(|_| can_map(router, topology))
+                .unwrap_or_default();
+            Ok((Reshard::AddGroup(NewGroup { voters, size, ..NewGroup::default() }), None))
         }
         AdminOp::RemoveGroup { last: Some(ref id), .. } if id.trim().parse() != Ok(cluster.id) => {
             reject(format!("{id:.64} is not the id of this cluster; `rdbctl status` shows it"))

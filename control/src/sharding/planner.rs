@@ -8,7 +8,7 @@ use failpoints::CrashPoint;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use api::reshard::Reshard;
+use api::reshard::{NewGroup, Reshard};
 use api::topology::GroupState;
 use api::version;
 use api::{GroupId, MoveId};
@@ -59,7 +59,12 @@ impl Mover<'_> {
                     let Some(voters) = placement::initial_voters(topology, &health, it.size) else {
                         continue;
                     };
-                    Reshard::AddGroup { voters, size: it.size, replaces: Some(group) }
+                    Reshard::AddGroup(NewGroup {
+                        voters,
+                        size: it.size,
+                        replaces: Some(group),
+                        ..NewGroup::default()
+                    })
                 }
                 _ => continue,
             };

@@ -9,7 +9,7 @@ use rand::{RngExt, SeedableRng};
 
 use api::collection::{Layout, Settings};
 use api::limits::SHARDS;
-use api::reshard::{Reshard, Size};
+use api::reshard::{NewGroup, Reshard, Size};
 use api::topology::{GroupState, Topology};
 use api::version;
 use api::{ClusterId, Epoch, GroupId, Member, NodeId, ShardId, ShardSet, Verdict};
@@ -20,6 +20,10 @@ use super::policy::{self, MOVES_MAX, SHARDS_MAX};
 
 fn shards(text: &str) -> ShardSet {
     text.parse().unwrap()
+}
+
+fn new_group() -> NewGroup {
+    NewGroup { voters: [NodeId(1)].into(), ..NewGroup::default() }
 }
 
 struct Model {
@@ -58,11 +62,7 @@ impl Model {
     /// Adds `joins` groups, and starts removing the groups in `leaves`.
     fn resize(&mut self, joins: usize, leaves: &[u32]) {
         for _ in 0..joins {
-            self.make(&Reshard::AddGroup {
-                voters: [NodeId(1)].into(),
-                size: None,
-                replaces: None,
-            });
+            self.make(&Reshard::AddGroup(new_group()));
         }
         for &gid in leaves {
             self.make(&Reshard::RemoveGroup { group: GroupId(gid), last: false });

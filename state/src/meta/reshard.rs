@@ -6,15 +6,15 @@
 //!
 //! * O4: a move is committed or aborted, never both, and a shard is in at most one undecided move.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use api::collection::Layout;
 use api::limits::GROUPS_MAX;
 use api::meta::ReshardResult;
-use api::reshard::{Reshard, Size, Watermark};
+use api::reshard::{NewGroup, Reshard, Size, Watermark};
 use api::topology::{GroupState, Placement, State};
 use api::version;
-use api::{Epoch, GroupId, MoveId, NodeId, ShardSet, Verdict};
+use api::{Epoch, GroupId, MoveId, ShardSet, Verdict};
 
 use super::sharding::{Abort, Move, Sharding};
 use super::state::{MetaState, ShardOwner};
@@ -29,9 +29,9 @@ impl MetaState {
     /// Applies `change` and returns `Done`, or leaves the state unchanged and returns:
     ///
     /// * `Already` if the change is already in effect.
-    /// * `NotFound` if its group or move is unknown.
+    /// * `NotFound` if its group, move or collection is unknown.
     /// * `Mismatch` if its group or move is in the wrong state.
-    /// * `Conflict` if it would remove the last group.
+    /// * `Conflict` if it would remove the last group, or dedicate one to a hashed collection.
     /// * `TooLarge` if it would create too many groups.
     pub fn reshard(&mut self, change: &Reshard, now_ms: u64) -> ReshardResult {
         let mut next = self.clone();
@@ -39,7 +39,13 @@ impl MetaState {
             self.topology.cluster_version >= version::RESHARDING && self.bootstrap.is_some();
         let checked = require(is_open).and_then(|()| next.take(change, now_ms));
         if let Some(verdict) = checked.err().or((next == *self).then_some(Verdict::Already)) {
-            return ReshardResult { verdict, config: self.config, added: None };
+            let added = match (change, verdict) {
+                (Reshard::AddGroup(NewGroup { collection: Some(name), .. }), Verdict::Already) => {
+                    self.dedicated_group(name)
+                }
+                _ => None,
+            };
+            return ReshardResult { verdict, config: self.config, added };
         }
         next.assign_unowned();
         next.config.0 += 1;
@@ -47,15 +53,13 @@ impl MetaState {
             Arc::make_mut(&mut next.topology).version += 1;
         }
         *self = next;
-        let added = matches!(change, Reshard::AddGroup { .. }).then(|| self.topology.last_group());
+        let added = matches!(change, Reshard::AddGroup(_)).then(|| self.topology.last_group());
         ReshardResult { verdict: Verdict::Done, config: self.config, added }
     }
 
     fn take(&mut self, change: &Reshard, now_ms: u64) -> Checked {
         match change {
-            Reshard::AddGroup { voters, size, replaces } => {
-                self.add_group(voters, *size, *replaces)
-            }
+            Reshard::AddGroup(group) => self.add_group(group),
             Reshard::OpenGroup(group) => self.open_group(*group),
             Reshard::RemoveGroup { group, last } => self.remove_group(*group, *last),
             Reshard::KeepGroup(group) => self.keep_group(*group),
@@ -68,15 +72,21 @@ impl MetaState {
         }
     }
 
-    fn add_group(
-        &mut self,
-        voters: &BTreeSet<NodeId>,
-        size: Option<usize>,
-        replaces: Option<GroupId>,
-    ) -> Checked {
-        let pinned = replaces.and_then(|old| self.sharding.pins.get(&old).copied());
+    fn add_group(&mut self, group: &NewGroup) -> Checked {
+        let NewGroup { ref voters, size, replaces, after, ref collection } = *group;
+        if let Some(last) = after {
+            require(self.topology.auto_groups && last == self.topology.last_group())?;
+        }
+        let mut dedicated = collection.is_some();
+        let mut pinned = ShardSet::default();
+        if let Some(name) = collection {
+            self.check_dedication(name)?;
+            pinned = Layout::Ordered.shards(name);
+        }
         if let Some(old) = replaces {
             require(self.group_state(old)? == GroupState::Forming)?;
+            dedicated |= self.is_dedicated(old);
+            pinned = pinned | self.sharding.pinned_to(old);
             self.forget_group(old);
         }
         let topology = Arc::make_mut(&mut self.topology);
@@ -86,9 +96,31 @@ impl MetaState {
         require(voters.iter().all(|id| topology.state(*id) == Some(State::Active)))?;
         require(!voters.is_empty() && size != Some(0))?;
         let placement = Placement::bootstrapped(voters.clone(), topology.version + 1);
-        topology.groups.insert(gid, Placement { size, state: GroupState::Forming, ..placement });
-        self.sharding_mut().pins.extend(pinned.map(|shards| (gid, shards)));
-        Ok(())
+        let state = GroupState::Forming;
+        topology.groups.insert(gid, Placement { size, state, dedicated, ..placement });
+        self.pin(pinned, Some(gid))
+    }
+
+    /// Fails unless this is a live ordered collection that has no dedicated group yet.
+    fn check_dedication(&self, name: &str) -> Checked {
+        require(self.topology.cluster_version >= version::DEDICATED_GROUPS)?;
+        let live = self.collection(name).filter(|collection| !collection.dropping);
+        match live.ok_or(Verdict::NotFound)?.settings.layout {
+            Layout::Hashed => Err(Verdict::Conflict),
+            Layout::Ordered if self.dedicated_group(name).is_some() => Err(Verdict::Already),
+            Layout::Ordered => Ok(()),
+        }
+    }
+
+    /// Returns the dedicated group to which the shard of this ordered collection is pinned.
+    fn dedicated_group(&self, name: &str) -> Option<GroupId> {
+        let shards = Layout::Ordered.shards(name);
+        let (&group, _) = self.sharding.pins.iter().find(|(_, pinned)| pinned.overlaps(shards))?;
+        self.is_dedicated(group).then_some(group)
+    }
+
+    fn is_dedicated(&self, group: GroupId) -> bool {
+        self.topology.groups.get(&group).is_some_and(|placement| placement.dedicated)
     }
 
     fn open_group(&mut self, group: GroupId) -> Checked {

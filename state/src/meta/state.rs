@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api::auth::AuthStore;
-use api::collection::Settings;
+use api::collection::{Layout, Settings};
 use api::topology::Topology;
 use api::{ClusterId, CollectionId, ConfigVersion, Epoch, GroupId, ShardId, ShardSet};
 
@@ -113,6 +113,15 @@ impl MetaState {
     /// The collection that has this name now, whether it is being dropped or not.
     pub fn collection(&self, name: &str) -> Option<Collection> {
         self.collections.get(name).copied()
+    }
+
+    /// The names of the live ordered collections that lie in one of `shards`.
+    pub fn ordered_in(&self, shards: ShardSet) -> impl Iterator<Item = &str> {
+        self.collections
+            .iter()
+            .filter(|(_, found)| found.settings.layout == Layout::Ordered && !found.dropping)
+            .map(|(name, _)| &**name)
+            .filter(move |name| shards.overlaps(Layout::Ordered.shards(name)))
     }
 
     /// The names and quotas of the collections that have one.

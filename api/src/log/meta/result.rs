@@ -45,7 +45,7 @@ pub struct ReshardResult {
     pub verdict: Verdict,
     /// The config version after the operation.
     pub config: ConfigVersion,
-    /// The group that was added, if one was.
+    /// The group that was added, or the dedicated group that the collection already has.
     pub added: Option<GroupId>,
 }
 

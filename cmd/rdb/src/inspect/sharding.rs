@@ -3,7 +3,7 @@
 use api::MoveId;
 use api::moves::MoveOp;
 use api::payload::Prepare;
-use api::reshard::Reshard;
+use api::reshard::{NewGroup, Reshard};
 use state::MetaState;
 
 use crate::inspect::table::{Findings, Table};
@@ -38,10 +38,12 @@ pub fn show(meta: &MetaState, findings: &mut Findings) {
 /// Describes a sharding change in the meta group's log.
 pub(super) fn decision(reshard: &Reshard) -> String {
     match reshard {
-        Reshard::AddGroup { voters, size, replaces } => {
+        Reshard::AddGroup(NewGroup { voters, size, replaces, after, collection }) => {
             let size = size.map(|size| format!(" of {size} replicas")).unwrap_or_default();
             let old = replaces.map(|old| format!(" in place of group {old}")).unwrap_or_default();
-            format!("add a group{size}{old}{}", ids("voters", voters))
+            let after = after.map(|last| format!(" after group {last}")).unwrap_or_default();
+            let name = collection.as_ref().map(|name| format!(" for {name:?}")).unwrap_or_default();
+            format!("add a group{size}{old}{after}{name}{}", ids("voters", voters))
         }
         Reshard::OpenGroup(group) => format!("open group {group}"),
         Reshard::RemoveGroup { group, last: false } => format!("remove group {group}"),

@@ -2,7 +2,7 @@
 
 use api::auth::audit::Actor;
 use api::limits::SHARDS;
-use api::reshard::Reshard;
+use api::reshard::{NewGroup, Reshard};
 use api::topology::TopologyChange;
 use api::{
     ClusterId, CommandResult, CommandResults, Content, GroupId, Header, Incarnation, Member,
@@ -180,5 +180,10 @@ pub(super) fn bootstrap(groups: u32) -> MetaOperation {
 }
 
 pub(super) fn add(replaces: Option<GroupId>) -> Reshard {
-    Reshard::AddGroup { voters: [NodeId(2)].into(), size: Some(1), replaces }
+    Reshard::AddGroup(NewGroup {
+        voters: [NodeId(2)].into(),
+        size: Some(1),
+        replaces,
+        ..NewGroup::default()
+    })
 }

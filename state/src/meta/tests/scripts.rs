@@ -3,11 +3,13 @@
 //! The commands are:
 //!
 //! * `bootstrap cluster groups [shards]`, `create name`, `drop name`, `fence cid group`,
-//!   `sweep cid group`, `index cid`, `change json`, `auth json`: a command in its own entry.
+//!   `sweep cid group`, `index cid`, `change json`, `auth json`, `reshard json`,
+//!   `ordered name` (which creates an ordered collection): a command in its own entry.
 //!   `HASH` stands for a token's hash, and `name*times` repeats a name. `@number` after a command
 //!   sets its request id, to cause a retry or a collision
 //! * `time MS`: the time of the entries that follow
 //! * `state`: prints the whole state; `worker group`: prints that group's pending work
+//! * `groups`: prints the data groups with their pins, and the undecided moves
 //! * `as principal`: the actor of the commands that follow; `keep n`: the audit log's length;
 //!   `audit`: prints the audit log
 //! * `reopen`
@@ -15,7 +17,9 @@
 use std::fmt::Write;
 
 use api::auth::audit::Actor;
+use api::collection::{CatalogChange, Settings};
 use api::limits::SHARDS;
+use api::meta::ReshardResult;
 use api::{ClusterId, CollectionId, CommandResult, GroupId, MetaOperation, ShardId};
 
 use super::harness::{Harness, member, payload_by};
@@ -63,6 +67,7 @@ impl Run {
                 }
             }
             "state" => self.show_state(output),
+            "groups" => self.show_groups(output),
             "worker" => self.show_worker(GroupId(words[1].parse().unwrap()), output),
             _ => self.run(&words, output),
         }
@@ -84,7 +89,9 @@ impl Run {
                 let again = if *replay { " again" } else { "" };
                 let (verdict, version) = (outcome.verdict, outcome.number);
                 let config = self.harness.state().config;
-                writeln!(output, "{verdict:?} {version}{again}, config {config}").unwrap();
+                let added = ReshardResult::from(outcome.clone()).added;
+                let group = added.map(|gid| format!(", group {gid}")).unwrap_or_default();
+                writeln!(output, "{verdict:?} {version}{again}, config {config}{group}").unwrap();
             }
             [CommandResult::Rejected(rejection)] => writeln!(output, "{rejection:?}").unwrap(),
             other => panic!("{other:?}"),
@@ -123,6 +130,20 @@ impl Run {
         }
     }
 
+    fn show_groups(&self, output: &mut String) {
+        let state = self.harness.state();
+        for (gid, placement) in state.topology.data_groups() {
+            let kind = if placement.dedicated { "dedicated" } else { "shared" };
+            let pinned = state.sharding.pinned_to(gid);
+            let names = Vec::from_iter(state.ordered_in(pinned));
+            writeln!(output, "group {gid} {:?} {kind} pins [{pinned}] {names:?}", placement.state)
+                .unwrap();
+        }
+        for (id, undecided) in state.sharding.undecided() {
+            writeln!(output, "move {id} of [{}]", undecided.shards).unwrap();
+        }
+    }
+
     fn show_worker(&self, group: GroupId, output: &mut String) {
         let state = self.harness.state();
         for (id, config) in state.unfenced(group) {
@@ -155,6 +176,8 @@ fn parse(words: &[&str]) -> MetaOperation {
             let json = words[1].replace("HASH", &"07".repeat(32));
             MetaOperation::Auth(serde_json::from_str(&json).unwrap())
         }
+        "reshard" => MetaOperation::Reshard(api::topology::decode(words[1].as_bytes()).unwrap()),
+        "ordered" => CatalogChange::Create { name: name(), settings: Settings::ORDERED }.into(),
         "create" => MetaOperation::CreateCollection { name: name() },
         "drop" => MetaOperation::BeginDrop { name: name() },
         "fence" => MetaOperation::AckFence {
