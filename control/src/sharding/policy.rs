@@ -1,17 +1,21 @@
 //! Pure functions that decide which shards should move, and which move begins next.
 //!
-//! A pinned shard goes to its group. The other shards are spread over the groups that are not
-//! leaving, with as few moves as possible, until the groups' shard counts differ by at most one.
-//! The shard of an ordered collection may be far larger than the others, so it moves last and
-//! alone.
+//! A pinned shard goes to its group. The other shards are spread over the shared groups that are
+//! not leaving, with as few moves as possible, until the groups' shard counts differ by at most
+//! one. The shard of an ordered collection may be far larger than the others, so it moves last and
+//! alone. With `auto_groups`, the numbers of these shards are evened out too.
+//!
+//! # Invariants
+//!
+//! * O7: no move of unpinned shards to a dedicated group is planned while a shared group stays.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use api::collection::Layout;
 use api::reshard::Reshard;
-use api::topology::GroupState;
-use api::{GroupId, ShardSet};
+use api::topology::{GroupState, Topology};
+use api::{CollectionId, GroupId, ShardId, ShardSet};
 use state::MetaState;
 
 /// The maximum number of moves that copy concurrently in a cluster. Each group sends at most one,
@@ -28,6 +32,16 @@ const MOVE_BYTES: u64 = 64 << 20;
 
 /// The shards that should move, by source and target.
 pub(super) type Wanted = BTreeMap<(GroupId, GroupId), ShardSet>;
+
+/// The unpinned shards of each group.
+type Held = BTreeMap<GroupId, ShardSet>;
+
+/// One shard that should move.
+struct Reassignment {
+    shard: ShardId,
+    from: GroupId,
+    to: GroupId,
+}
 
 /// Computes the shards that are left to move, assuming that the undecided moves are committed.
 pub(super) fn wanted(meta: &MetaState) -> Wanted {
@@ -47,27 +61,81 @@ pub(super) fn wanted(meta: &MetaState) -> Wanted {
             *shards = *shards - pinned;
         }
     }
-    let count = |gid: &GroupId| held.get(gid).map_or(0, ShardSet::len);
-    let staying = meta.topology.data_groups().filter(|(_, it)| it.state <= GroupState::Active);
-    let mut staying = Vec::from_iter(staying.map(|(gid, _)| gid));
-    // The groups with the most shards keep the remainder of the division.
-    staying.sort_by_key(|gid| Reverse(count(gid)));
-    let (free, groups) = (held.keys().map(count).sum::<usize>(), staying.len());
-    let share = |(rank, gid)| (gid, free / groups + usize::from(rank < free % groups));
-    let shares = BTreeMap::from_iter(staying.into_iter().enumerate().map(share));
+    let receivers = receivers(&meta.topology);
     let ordered = ordered_shards(meta);
-    let surplus = held.iter().flat_map(|(&from, &shards)| {
-        let kept_first = Vec::from_iter((shards & ordered).iter().chain((shards - ordered).iter()));
-        kept_first
-            .into_iter()
-            .skip(shares.get(&from).copied().unwrap_or(0))
-            .map(move |shard| (from, shard))
-    });
-    let vacant = shares.iter().flat_map(|(to, share)| (count(to)..*share).map(|_| *to));
-    for ((from, shard), to) in surplus.zip(vacant) {
+    let spread = if meta.topology.auto_groups { ordered } else { ShardSet::default() };
+    let mut moves = even_out_ordered(meta, &held, &receivers, spread);
+    for &Reassignment { shard, from, to } in &moves {
+        held.entry(from).and_modify(|shards| *shards = *shards - ShardSet::from_iter([shard]));
+        held.entry(to).or_default().insert(shard);
+    }
+    // The groups with the most shards keep the remainder of the division. Before them come those
+    // that would otherwise lose an ordered shard, which the step above would move back forever.
+    let claim = |shards: ShardSet, share| ((shards & spread).len() > share, shards.len());
+    moves.extend(even_out(&held, &receivers, claim, |shard| !ordered.contains(shard)));
+    for Reassignment { shard, from, to } in moves {
         wanted.entry((from, to)).or_default().insert(shard);
     }
     wanted
+}
+
+/// Returns the groups that take unpinned shards: the shared groups that are not leaving or, if
+/// there are none, the dedicated ones.
+fn receivers(topology: &Topology) -> Vec<GroupId> {
+    let staying = || topology.data_groups().filter(|(_, group)| group.state <= GroupState::Active);
+    let has_shared = staying().any(|(_, group)| !group.dedicated);
+    staying().filter(|(_, group)| !has_shared || !group.dedicated).map(|(gid, _)| gid).collect()
+}
+
+/// Evens out the `ordered` shards alone. The newest collections move, because they tend to be the
+/// smallest. A shard is as old as its oldest collection.
+fn even_out_ordered(
+    meta: &MetaState,
+    held: &Held,
+    receivers: &[GroupId],
+    ordered: ShardSet,
+) -> Vec<Reassignment> {
+    if ordered.is_empty() {
+        return Vec::new();
+    }
+    let mut oldest = BTreeMap::new();
+    for (shard, id) in ordered_collections(meta) {
+        let known = oldest.entry(shard).or_insert(id);
+        *known = id.min(*known);
+    }
+    let held = Held::from_iter(held.iter().map(|(gid, shards)| (*gid, *shards & ordered)));
+    // This claim does not change the ranking as shards move, so neither does the rest of the plan.
+    let claim = |shards: ShardSet, share| shards.len() > share;
+    even_out(&held, receivers, claim, |shard| oldest.get(&shard).copied())
+}
+
+/// Returns the moves that divide the `held` shards equally among the `receivers`.
+///
+/// `claim` receives a group's shards and the share, rounded down. The groups with the highest claim
+/// get one shard more. A group keeps the shards that come first in `keep_order`.
+fn even_out<C: Ord, K: Ord>(
+    held: &Held,
+    receivers: &[GroupId],
+    claim: impl Fn(ShardSet, usize) -> C,
+    keep_order: impl Fn(ShardId) -> K,
+) -> Vec<Reassignment> {
+    let total: usize = held.values().map(ShardSet::len).sum();
+    let Some(share) = total.checked_div(receivers.len()) else { return Vec::new() };
+    let remainder = total % receivers.len();
+    let shards_of = |gid: &GroupId| held.get(gid).copied().unwrap_or_default();
+    let mut ranked = receivers.to_vec();
+    ranked.sort_by_cached_key(|gid| Reverse(claim(shards_of(gid), share)));
+    let ranked = ranked.into_iter().enumerate();
+    let shares =
+        BTreeMap::from_iter(ranked.map(|(rank, gid)| (gid, share + usize::from(rank < remainder))));
+    let surplus = held.iter().flat_map(|(&from, shards)| {
+        let mut shards = Vec::from_iter(shards.iter());
+        shards.sort_by_key(|shard| keep_order(*shard));
+        let kept = shares.get(&from).copied().unwrap_or(0);
+        shards.into_iter().skip(kept).map(move |shard| (from, shard))
+    });
+    let vacant = shares.iter().flat_map(|(to, share)| (shards_of(to).len()..*share).map(|_| *to));
+    surplus.zip(vacant).map(|((from, shard), to)| Reassignment { shard, from, to }).collect()
 }
 
 /// Chooses the next move between two groups that `can` accepts as source and target. `bytes` holds
@@ -90,9 +158,9 @@ pub(super) fn next(
     let is = |gid, state| meta.topology.group_state(gid) == Some(state);
     let held_up =
         wanted.iter().filter(|((from, to), _)| is(*from, GroupState::Leaving) && !can(*from, *to));
+    let receivers = receivers(&meta.topology);
     let detours = Vec::from_iter(held_up.filter_map(|&((from, _), shards)| {
-        let others =
-            meta.groups.iter().filter(|to| is(**to, GroupState::Active) && can(from, **to));
+        let others = receivers.iter().filter(|to| is(**to, GroupState::Active) && can(from, **to));
         Some(((from, *others.min_by_key(|to| meta.owned_by(**to).len())?), shards - pinned))
     }));
     let ordered = ordered_shards(meta);
@@ -119,6 +187,11 @@ pub(super) fn next(
 
 /// The shards that hold an ordered collection.
 fn ordered_shards(meta: &MetaState) -> ShardSet {
+    ordered_collections(meta).map(|(shard, _)| shard).collect()
+}
+
+/// The shard and the id of each ordered collection.
+fn ordered_collections(meta: &MetaState) -> impl Iterator<Item = (ShardId, CollectionId)> {
     let ordered = meta.collections.iter().filter(|(_, it)| it.settings.layout == Layout::Ordered);
-    ordered.map(|(name, _)| Layout::Ordered.shard(name, b"")).collect()
+    ordered.map(|(name, collection)| (Layout::Ordered.shard(name, b""), collection.id))
 }
