@@ -9,7 +9,8 @@ use failpoints::CrashPoint;
 use tokio::time::Instant;
 
 use api::cluster::{AdminOp, AdminRequest, AdminResponse, Plan};
-use api::limits::{GROUPS_MAX, NODES_MAX};
+use api::collection::Layout;
+use api::limits::{GROUPS_MAX, REPLICAS_MAX};
 use api::meta::ReshardResult;
 use api::reshard::{NewGroup, Reshard};
 use api::service::{Call, RequestError};
@@ -35,18 +36,20 @@ pub(crate) async fn execute(
     dry_run: bool,
 ) -> Result<AdminResponse, RequestError> {
     let op = request.op();
-    cluster.check_supported(version::RESHARDING)?;
+    let collection = request.collection();
+    let required = collection.map_or(version::RESHARDING, |_| version::DEDICATED_GROUPS);
+    cluster.check_supported(required)?;
     let begun = Instant::now();
     let left = || call.timeout.saturating_sub(begun.elapsed());
     let mut meta = MetaState::clone(&*cluster.meta()?);
     let health = Health::observe(&router.node, cluster, &meta.topology);
-    let (change, named) = change_of(router, cluster, &meta.topology, &health, op)?;
-    let raise =
-        Arc::make_mut(&mut meta.topology).apply(&TopologyChange::RaiseTo(version::RESHARDING));
+    let (change, named) = change_of(router, cluster, &meta.topology, &health, request)?;
+    let raise = Arc::make_mut(&mut meta.topology).apply(&TopologyChange::RaiseTo(required));
     let mut outcome = meta.reshard(&change, 0);
     if matches!(change, Reshard::RemoveGroup { .. }) && outcome.verdict == Verdict::Done {
         can_close(&meta.topology, &health)?;
     }
+    check_dedication(&meta.topology, request, &outcome)?;
     // A pin to an unknown group fails here, without a log entry.
     let is_unknown_group =
         matches!(op, AdminOp::Pin { .. }) && outcome.verdict == Verdict::NotFound;
@@ -54,11 +57,7 @@ pub(crate) async fn execute(
         if raise == Verdict::Done {
             let call = Call::within(left());
             router
-                .meta_write(
-                    cluster,
-                    call,
-                    MetaOperation::Change(TopologyChange::RaiseTo(version::RESHARDING)),
-                )
+                .meta_write(cluster, call, MetaOperation::Change(TopologyChange::RaiseTo(required)))
                 .await?;
         }
         let call = Call { timeout: left(), ..call };
@@ -66,6 +65,8 @@ pub(crate) async fn execute(
         // If this node lags, the local copy is a good estimate of the remaining work.
         let applied = cluster.meta_from(outcome.config.0, left() / 2).await;
         meta = applied.map_or(meta, Arc::unwrap_or_clone);
+        // The collection may have been dropped since the first check.
+        check_dedication(&meta.topology, request, &outcome)?;
     }
     if named.is_none() && outcome.verdict == Verdict::Mismatch && !can_map(router, &meta.topology) {
         let why = "a node has too little address space for another group; lower storage.map_size";
@@ -73,12 +74,48 @@ pub(crate) async fn execute(
     }
     let group = check_outcome(&meta.topology, op, named, &outcome)?;
     if !dry_run {
-        tracing::info!(?op, group, "accepted an admin operation");
+        tracing::info!(?op, collection, group, "accepted an admin operation");
         CrashPoint::AdminOpAccepted.reached();
     }
-    let (version, transfers) = (cluster.topology().version, progress::transfers(&meta, &health));
-    Ok(Plan { version, dry_run, config: outcome.config.0, group, transfers, ..Plan::default() }
-        .into())
+    let mut response = AdminResponse::from(Plan {
+        version: cluster.topology().version,
+        dry_run,
+        config: outcome.config.0,
+        group,
+        transfers: progress::transfers(&meta, &health),
+        ..Plan::default()
+    });
+    if let Some(name) = collection {
+        let others = meta.ordered_in(Layout::Ordered.shards(name)).filter(|other| *other != name);
+        response.shared_with = others.map(str::to_owned).collect();
+    }
+    Ok(response)
+}
+
+/// Fails if the request asks for a dedicated group that its collection cannot have.
+fn check_dedication(
+    topology: &Topology,
+    request: &AdminRequest,
+    outcome: &ReshardResult,
+) -> Result<(), RequestError> {
+    let Some(name) = request.collection() else { return Ok(()) };
+    let size = |gid| topology.groups.get(&gid)?.size.or(topology.settings.replicas);
+    match (outcome.verdict, outcome.added, request.op()) {
+        (Verdict::NotFound, ..) => Err(RequestError::NoSuchCollection { name: name.to_owned() }),
+        (Verdict::Conflict, ..) => Err(RequestError::ChangeRefused(format!(
+            "{name:?} is a hashed collection, whose rows are spread over all groups; only an \
+             ordered one can have its own group, so add a shared one with `rdbctl group add`"
+        ))),
+        (Verdict::Already, Some(gid), &AdminOp::AddGroup { replicas: Some(wanted) })
+            if size(gid).is_some_and(|size| size != wanted) =>
+        {
+            Err(RequestError::ChangeRefused(format!(
+                "{name:?} already has group {gid}, with another number of replicas; to change \
+                 that, run `rdbctl group remove {gid}` first"
+            )))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Returns whether this process has the address space for the LMDB maps of the log, of all groups,
@@ -94,12 +131,12 @@ fn change_of(
     cluster: &Cluster,
     topology: &Topology,
     health: &Health,
-    op: &AdminOp,
+    request: &AdminRequest,
 ) -> Result<(Reshard, Option<u32>), RequestError> {
     let reject = |why| Err(RequestError::ChangeRefused(why));
-    match *op {
-        AdminOp::AddGroup { replicas: Some(size) } if !(1..=NODES_MAX).contains(&size) => {
-            reject(format!("a group must have from 1 to {NODES_MAX} replicas, not {size}"))
+    match *request.op() {
+        AdminOp::AddGroup { replicas: Some(size) } if !(1..=REPLICAS_MAX).contains(&size) => {
+            reject(format!("a group must have from 1 to {REPLICAS_MAX} replicas, not {size}"))
         }
         AdminOp::AddGroup { replicas: size } => {
             // Propose it even without voters. The meta group then rejects it, or replays the result
@@ -107,7 +144,9 @@ fn change_of(
             let voters = policy::initial_voters(topology, health, size)
                 .filter(|_| can_map(router, topology))
                 .unwrap_or_default();
-            Ok((Reshard::AddGroup(NewGroup { voters, size, ..NewGroup::default() }), None))
+            let collection = request.collection().map(str::to_owned);
+            let group = NewGroup { voters, size, collection, ..NewGroup::default() };
+            Ok((Reshard::AddGroup(group), None))
         }
         AdminOp::RemoveGroup { last: Some(ref id), .. } if id.trim().parse() != Ok(cluster.id) => {
             reject(format!("{id:.64} is not the id of this cluster; `rdbctl status` shows it"))
