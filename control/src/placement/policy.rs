@@ -57,7 +57,7 @@ fn size(topology: &Topology, group: GroupId, own: Option<usize>) -> Option<usize
 
 /// Returns the next placement change of any group. The meta group comes last, because its voters
 /// are chosen by where the data is.
-pub(super) fn next(topology: &Topology, health: &Health) -> Option<Move> {
+pub(crate) fn next(topology: &Topology, health: &Health) -> Option<Move> {
     let loads = loads(topology);
     let choices = choices(topology, health, &loads);
     choices.iter().find_map(Choice::step).or_else(|| {

@@ -19,12 +19,20 @@ use api::version;
 use api::{GroupId, MetaOperation, Verdict};
 use state::MetaState;
 
-use super::progress;
+use super::{growth, progress};
 use crate::placement::health::Health;
 use crate::placement::policy;
 use raft::group::view::Cluster;
 use raft::host::maps;
 use raft::request::router::Router;
+
+/// Why no group can be added if [`can_map`] is false.
+pub(super) const NO_ADDRESS_SPACE: &str =
+    "a node has too little address space for another group; lower storage.map_size";
+
+/// Why no group can be added if it would have no initial voters.
+pub(super) const NO_VOTERS: &str =
+    "too few nodes are reachable and have free space; see `rdbctl status`";
 
 /// Executes an operation on groups or shards, or only plans it. The caller must have caught up with
 /// the meta group since the call began.
@@ -45,8 +53,12 @@ pub(crate) async fn execute(
     let health = Health::observe(&router.node, cluster, &meta.topology);
     let (change, named) = change_of(router, cluster, &meta.topology, &health, request)?;
     let raise = Arc::make_mut(&mut meta.topology).apply(&TopologyChange::RaiseTo(required));
+    let before = Arc::clone(&meta.topology);
     let mut outcome = meta.reshard(&change, 0);
-    if matches!(change, Reshard::RemoveGroup { .. }) && outcome.verdict == Verdict::Done {
+    if let Reshard::RemoveGroup { group, .. } = change
+        && outcome.verdict == Verdict::Done
+    {
+        stays_removed(group, &before, &meta.topology)?;
         can_close(&meta.topology, &health)?;
     }
     check_dedication(&meta.topology, request, &outcome)?;
@@ -69,8 +81,7 @@ pub(crate) async fn execute(
         check_dedication(&meta.topology, request, &outcome)?;
     }
     if named.is_none() && outcome.verdict == Verdict::Mismatch && !can_map(router, &meta.topology) {
-        let why = "a node has too little address space for another group; lower storage.map_size";
-        return Err(RequestError::ChangeRefused(why.to_owned()));
+        return Err(RequestError::ChangeRefused(NO_ADDRESS_SPACE.to_owned()));
     }
     let group = check_outcome(&meta.topology, op, named, &outcome)?;
     if !dry_run {
@@ -120,7 +131,7 @@ fn check_dedication(
 
 /// Returns whether this process has the address space for the LMDB maps of the log, of all groups,
 /// and of one more group.
-fn can_map(router: &Router, topology: &Topology) -> bool {
+pub(super) fn can_map(router: &Router, topology: &Topology) -> bool {
     let bound = router.node.options.storage.map_bytes;
     maps::fit(bound, topology.groups.len() + 2, disk::machine::addresses())
 }
@@ -161,6 +172,17 @@ fn change_of(
         AdminOp::Unpin(shards) => Ok((Reshard::Pin { shards, to: None }, None)),
         _ => unreachable!("placement handles the operations on nodes"),
     }
+}
+
+/// Fails if `auto_groups` would undo the removal of the group.
+fn stays_removed(group: GroupId, before: &Topology, after: &Topology) -> Result<(), RequestError> {
+    if !growth::would_replace(group, before, after) {
+        return Ok(());
+    }
+    Err(RequestError::ChangeRefused(format!(
+        "auto_groups would add a group in place of group {group}; add another group first, or run \
+         `rdbctl cluster set auto_groups=false`"
+    )))
 }
 
 /// Fails if a closing group has no majority. Such a group could not report its watermark, and no
@@ -205,6 +227,6 @@ fn check_outcome(
         (Verdict::Mismatch, AdminOp::KeepGroup(_)) => {
             format!("group {gid} is closing, and its rows are being deleted; add a group instead")
         }
-        _ => "too few nodes are reachable and have free space; see `rdbctl status`".to_owned(),
+        _ => NO_VOTERS.to_owned(),
     }))
 }

@@ -4,7 +4,8 @@
 //! entries. The meta group begins the move, and commits or aborts it. The leaders of the two groups
 //! do everything else.
 //!
-//! * `planner` runs on the meta group's leader, and begins the moves that `policy` computes.
+//! * `planner` runs on the meta group's leader, and begins the moves that `policy` computes. It
+//!   also adds the groups that `growth` asks for.
 //! * `target` pulls the shards from `source` while the source still serves them. It then has the
 //!   source freeze them, pulls the rest, and asks the meta group to commit. The source's in-memory
 //!   state is in [`raft::group::outbound`].
@@ -15,6 +16,7 @@
 
 pub(crate) mod admin;
 mod conclusion;
+pub(crate) mod growth;
 pub(crate) mod lifecycle;
 mod planner;
 mod policy;
@@ -60,8 +62,8 @@ impl Mover<'_> {
         let Self { cluster, group, .. } = self;
         let on_leader = || ControlLoop::on_leader(cluster, group);
         if group.gid == GroupId::META {
-            let backoff = planner::Backoff::default();
-            return on_leader().run(|| self.plan(&backoff)).await;
+            let state = planner::PlannerState::default();
+            return on_leader().run(|| self.plan(&state)).await;
         }
         let (term, pause) = (AtomicU64::new(0), Pause::default());
         let decide =
@@ -75,12 +77,16 @@ impl Mover<'_> {
     }
 
     /// Proposes a change to the meta group, and waits until this node has applied it. If the change
-    /// took effect, this reaches the crash point and returns [`Step::Again`].
-    async fn propose_meta(&self, change: Reshard, point: CrashPoint) -> StepResult {
+    /// took effect, this reaches the crash point, if any, and returns [`Step::Again`].
+    async fn propose_meta(
+        &self,
+        change: Reshard,
+        point: impl Into<Option<CrashPoint>>,
+    ) -> StepResult {
         let Self { router, cluster, .. } = *self;
         let (outcome, _) = router.meta_write(cluster, INTERNAL_CALL, change).await?;
         let is_made = outcome.verdict == Verdict::Done;
-        if is_made {
+        if is_made && let Some(point) = point.into() {
             point.reached();
         }
         cluster.meta_from(outcome.config.0, INTERNAL_CALL.timeout).await?;
