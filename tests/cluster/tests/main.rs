@@ -84,6 +84,8 @@ mod package;
 #[cfg(test)]
 mod pause;
 #[cfg(test)]
+mod placement;
+#[cfg(test)]
 mod principals;
 #[cfg(test)]
 mod proxy;
