@@ -4,6 +4,7 @@
 
 mod archived;
 mod from_0_3;
+mod placement;
 
 use std::time::Duration;
 
