@@ -19,7 +19,7 @@ const FEW: u32 = 2;
 const FEW_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// The pause before a measurement. It is longer than the runtime keeps an idle thread.
-const SETTLE_TIME: Duration = Duration::from_secs(15);
+pub(crate) const SETTLE_TIME: Duration = Duration::from_secs(15);
 
 /// The arguments of `bench idle`.
 #[derive(Debug, Args)]

@@ -14,7 +14,7 @@
 //! * [`alone`] measures one cluster as it grows, and [`backup`] a backup and its restore.
 //! * [`heal`] measures how soon a wiped node is back and [`grow`] how fast shards move; [`phases`]
 //!   reports the effect of either on clients.
-//! * [`idle`] measures the cost of an idle group.
+//! * [`idle`] measures the cost of an idle group, and [`idle_nodes`] that of an idle node.
 //! * [`scale`] measures watchers, leases, expiry and history. It calls [`three_nodes`] over a
 //!   [`pool`] of connections, and prints a Markdown [`table`].
 //! * [`etcd_api`] measures the etcd API and its [`disk_usage`], also within a [`cgroup`], and draws
@@ -48,6 +48,7 @@ mod grpc;
 mod heal;
 mod https;
 mod idle;
+mod idle_nodes;
 mod latency;
 mod launcher;
 mod limits;
@@ -131,6 +132,8 @@ enum Benchmark {
     Grow(grow::Grow),
     /// Add groups without load, and measure what each costs a node.
     Idle(idle::Idle),
+    /// Measure what an idle node costs in clusters of different sizes.
+    IdleNodes(idle_nodes::IdleNodes),
     /// Measure watchers, leases, expiry or history, at a tenth of the size and at the full size.
     Scale(scale::Scale),
     /// Measure the etcd API: against etcd, with a large store, or under constant overwrites.
@@ -188,6 +191,7 @@ fn main() -> ExitCode {
             Benchmark::Heal(setup) => heal::run(&setup).await,
             Benchmark::Grow(grow) => grow.run().await,
             Benchmark::Idle(idle) => idle.run().await,
+            Benchmark::IdleNodes(idle) => Box::pin(idle.run()).await,
             Benchmark::Scale(scale) => Box::pin(scale.run()).await,
             Benchmark::Etcd(etcd) => Box::pin(etcd.run()).await,
             Benchmark::Echo(args) => echo::serve(&args).await,

@@ -73,6 +73,8 @@ const USAGE: &str = "usage: cargo xtask <command>
          measure how fast rows move to a new group, and the effect on clients
   bench idle
          measure the cost of idle groups
+  bench idle-nodes [--nodes N,...]
+         measure the cost of an idle node in clusters of different sizes
   bench scale watchers|leases|lease-expiry|locks|expiry|history [--rounds N] [--set NAME=VALUE]
          measure how the cost grows from a tenth of the size to the full size
   bench etcd compare|large|churn
