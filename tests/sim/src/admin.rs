@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use api::cluster::{AdminOp, Plan};
+use api::cluster::{AdminRequest, Plan};
 use api::service::RequestError;
 use rand::seq::IndexedRandom;
 use tokio::sync::oneshot::Receiver;
@@ -17,7 +17,7 @@ const AGAIN: Duration = Duration::from_millis(300);
 
 /// An admin operation in progress.
 pub struct PendingOp {
-    op: AdminOp,
+    request: AdminRequest,
     again: Duration,
     response: Option<Receiver<AdminResult>>,
     plan: Option<Plan>,
@@ -26,8 +26,8 @@ pub struct PendingOp {
 
 impl PendingOp {
     /// Creates an operation that has not been sent yet.
-    pub fn new(op: AdminOp) -> Self {
-        Self { op, again: Duration::ZERO, response: None, plan: None, failure: None }
+    pub fn new(request: AdminRequest) -> Self {
+        Self { request, again: Duration::ZERO, response: None, plan: None, failure: None }
     }
 
     /// Sends the operation to one of `nodes` if an attempt is due. Returns whether the cluster has
@@ -49,7 +49,7 @@ impl PendingOp {
             && let Some(n) = nodes.choose(&mut testbed.rng)
             && testbed.node(*n).overview().is_some()
         {
-            self.response = Some(testbed.node(*n).administer(self.op.clone()));
+            self.response = Some(testbed.node(*n).administer(self.request.clone()));
         }
         self.plan.is_some()
     }
@@ -57,15 +57,17 @@ impl PendingOp {
     /// Whether any node reports the operation as complete.
     pub fn is_done(&self, testbed: &Testbed<'_>) -> bool {
         let mut overviews = testbed.nodes.iter().filter_map(|node| node.overview());
-        self.plan.as_ref().is_some_and(|plan| overviews.any(|it| it.has_done(&self.op, plan)))
+        self.plan
+            .as_ref()
+            .is_some_and(|plan| overviews.any(|it| it.has_done(self.request.op(), plan)))
     }
 }
 
 impl fmt::Display for PendingOp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.plan {
-            Some(plan) => write!(f, "{:?} is not carried out: {plan:?}", self.op),
-            None => write!(f, "{:?} is not taken: {:?}", self.op, self.failure),
+            Some(plan) => write!(f, "{:?} is not carried out: {plan:?}", self.request),
+            None => write!(f, "{:?} is not taken: {:?}", self.request, self.failure),
         }
     }
 }

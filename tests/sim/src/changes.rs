@@ -98,8 +98,8 @@ impl Operator {
                 return true;
             }
             if let Some(act) = change.acts.split_off_first() {
-                *pending =
-                    begin(testbed, *act, change.node.unwrap_or_default()).map(PendingOp::new);
+                *pending = begin(testbed, *act, change.node.unwrap_or_default())
+                    .map(|op| PendingOp::new(op.into()));
                 return true;
             }
             testbed.stage.record(Line::Fault(Fault {

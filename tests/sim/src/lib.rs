@@ -11,7 +11,7 @@
 //!   generates load. [`watch`] checks invariants at every tick, and [`replicas`] checks the final
 //!   state.
 //! * [`changes`] adds and removes nodes, groups and pins through [`admin`] operations. In the end
-//!   the cluster must reach [`quiescence`].
+//!   the cluster must reach [`quiescence`], with its groups spread over the [`zones`].
 //! * Some seeds also run the [`coordination`] workload, and take [`backups`].
 //! * [`one`] runs a seed and prints the result, and [`trace`] compares two runs. [`many`] runs new
 //!   seeds and the regression [`seeds`], and prints a summary.
@@ -45,3 +45,4 @@ pub mod testbed;
 pub mod trace;
 pub mod watch;
 pub mod wire;
+pub mod zones;

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use api::GroupId;
-use api::cluster::{self, AdminOp, Overview};
+use api::cluster::{self, AdminRequest, Overview};
 use api::schedule::NodeBackups;
 use api::service::{Admin, Call, Monitor, RequestError};
-use api::status::Status;
+use api::status::{Diagnostics, Status};
 use parking_lot::Mutex;
 use raft::group::Group;
 use raft::host::clock::{Clock, Entropy};
@@ -95,6 +95,7 @@ pub struct SimNode {
     wire: Wire,
     settings: Settings,
     seeds: Mutex<Vec<String>>,
+    zone: Mutex<Option<&'static str>>,
     data: PathBuf,
     seed: u64,
     incarnations: AtomicU64,
@@ -123,6 +124,7 @@ impl SimNode {
             wire,
             settings,
             seeds: Mutex::new(names.to_vec()),
+            zone: Mutex::default(),
             data,
             seed,
             incarnations: AtomicU64::new(0),
@@ -170,9 +172,10 @@ impl SimNode {
     }
 
     /// Sends an admin operation to the node.
-    pub fn administer(&self, op: AdminOp) -> oneshot::Receiver<AdminResult> {
+    pub fn administer(&self, request: impl Into<AdminRequest>) -> oneshot::Receiver<AdminResult> {
+        let request = request.into();
         let call = Call::within(ADMIN_TIMEOUT);
-        self.call(async move |control| Ok(control.administer(call, op.into(), false).await?.plan))
+        self.call(async move |control| Ok(control.administer(call, request, false).await?.plan))
     }
 
     /// Runs a task against the node's router, bypassing the front end and the history. The receiver
@@ -196,6 +199,16 @@ impl SimNode {
     /// Sets the seed nodes, other than this node, for the next start.
     pub fn set_seeds(&self, names: Vec<String>) {
         *self.seeds.lock() = names;
+    }
+
+    /// Sets `node.zone` for the next start.
+    pub fn set_zone(&self, zone: Option<&'static str>) {
+        *self.zone.lock() = zone;
+    }
+
+    /// Returns the configured zone, which the cluster may not have recorded yet.
+    pub fn zone(&self) -> Option<&'static str> {
+        *self.zone.lock()
     }
 
     /// Copies the directory of the node, which is down.
@@ -231,8 +244,13 @@ impl SimNode {
 
     /// The state of the node's scheduled backups, while it takes any.
     pub fn backups(&self) -> Option<NodeBackups> {
+        self.diagnostics()?.backups
+    }
+
+    /// The node's diagnostics, while it runs.
+    pub fn diagnostics(&self) -> Option<Diagnostics> {
         let control = self.running.lock().clone();
-        control?.diagnostics().backups
+        control.map(|control| control.diagnostics())
     }
 
     /// The node's view of nodes and replicas, while it serves.
@@ -291,7 +309,7 @@ impl SimNode {
             founding_delay: if incarnation == 0 { Duration::ZERO } else { BOOTSTRAP_DELAY },
             restoring: None,
             controller: false,
-            zone: None,
+            zone: self.zone().map(|zone| zone.parse().expect("plans have valid zones")),
             groups: settings.groups,
             timers: settings.timers,
             memory: api::memory::NodeMemory::default(),

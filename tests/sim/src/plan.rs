@@ -58,6 +58,8 @@ pub struct Plan {
     pub initial_members: usize,
     /// The number of machines, to which nodes are assigned round-robin.
     pub machines: usize,
+    /// The zone of each node. It is empty in a run without zones.
+    pub zones: Vec<&'static str>,
     /// Which nodes and groups come and go.
     pub changes: Vec<Change>,
     /// The faults to inject.
@@ -103,6 +105,7 @@ impl Plan {
             initial_members: NODES,
             // Each node has its own, because each may lose its power alone.
             machines: usize::MAX,
+            zones: Vec::new(),
             changes: Vec::new(),
             seed,
             run,

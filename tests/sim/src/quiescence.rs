@@ -13,6 +13,7 @@ use state::MetaState;
 
 use crate::node::SimNode;
 use crate::testbed::Testbed;
+use crate::zones;
 
 /// Returns an error that says why these nodes are not quiescent yet, if they are not.
 pub fn check(testbed: &Testbed<'_>, nodes: &[usize]) -> Result<(), String> {
@@ -21,7 +22,8 @@ pub fn check(testbed: &Testbed<'_>, nodes: &[usize]) -> Result<(), String> {
         check_node(testbed, node, &mut version)
             .map_err(|what| format!("{} is not quiescent: {what}", node.name))?;
     }
-    Ok(())
+    // While a node is down, repairs may exceed the cap of a zone.
+    if nodes == testbed.present() { zones::check_placement(testbed) } else { Ok(()) }
 }
 
 fn check_node(
@@ -39,7 +41,9 @@ fn check_node(
     same("version and map", own, *version.get_or_insert(own))?;
     let mut names: Vec<_> = overview.nodes.iter().map(|node| &node.name).collect();
     names.sort();
-    same("nodes", names, testbed.present().iter().map(|n| &testbed.node(*n).name).collect())?;
+    let mut present = Vec::from_iter(testbed.present().iter().map(|n| &testbed.node(*n).name));
+    present.sort();
+    same("nodes", names, present)?;
     let is_dead = overview.node(&node.name).is_some_and(|it| it.state == NodeState::Dead);
     same("marked as dead", is_dead, false)?;
     let meta = node.meta().ok_or("it has no map")?;
@@ -49,9 +53,7 @@ fn check_node(
         owned,
         if meta.groups.is_empty() { 0 } else { usize::from(SHARDS) },
     )?;
-    let free =
-        || meta.groups.iter().map(|gid| (meta.owned_by(*gid) - meta.sharding.pinned()).len());
-    same("balanced", free().max() <= free().min().map(|least| least + 1), true)?;
+    check_balance(&meta)?;
     (0..=meta.topology.last_group().0).map(GroupId).try_for_each(|gid| {
         match meta.topology.groups.get(&gid) {
             Some(placement) => check_group(node, NodeId(status.node_id), &overview, gid, placement),
@@ -60,6 +62,22 @@ fn check_node(
         .and_then(|()| check_shards(node, &meta, gid).map_err(|what| what.to_string()))
         .map_err(|what| format!("group {gid}: {what}"))
     })
+}
+
+/// Unpinned shards are spread evenly over the shared groups, or over all groups if none is shared.
+fn check_balance(meta: &MetaState) -> Result<(), String> {
+    let has_shared = meta.topology.data_groups().any(|(_, group)| !group.dedicated);
+    let mut counts = Vec::new();
+    for (gid, group) in meta.topology.data_groups() {
+        let unpinned = (meta.owned_by(gid) - meta.sharding.pinned()).len();
+        if group.dedicated && has_shared {
+            same("unpinned shards of a dedicated group", unpinned, 0)?;
+        } else {
+            counts.push(unpinned);
+        }
+    }
+    let allowed = counts.iter().min().map(|least| least + 1);
+    same("balanced", counts.into_iter().max() <= allowed, true)
 }
 
 /// A replica serves exactly the shards that the map gives its group, and holds nothing else.

@@ -47,7 +47,9 @@ pub struct Scenario {
     pub disk_reserve_bytes: u64,
     /// How many machines its nodes are on.
     pub machines: usize,
-    /// Which of them are far from the others.
+    /// The zones, which are assigned to the nodes in turn.
+    pub zones: &'static [&'static str],
+    /// Which nodes are far from the others.
     pub distance: Distance,
     /// Whether the script starts before the cluster is bootstrapped.
     pub before_bootstrap: bool,
@@ -82,6 +84,7 @@ impl Scenario {
             snapshots: false,
             disk_reserve_bytes: 1 << 20,
             machines: 1,
+            zones: &[],
             distance: Distance::NONE,
             before_bootstrap: false,
             play,
@@ -138,6 +141,12 @@ impl Scenario {
     #[must_use]
     pub const fn with_machines(self, machines: usize) -> Self {
         Self { machines, ..self }
+    }
+
+    /// Assigns these zones to the nodes in turn.
+    #[must_use]
+    pub const fn with_zones(self, zones: &'static [&'static str]) -> Self {
+        Self { zones, ..self }
     }
 
     /// Puts the first `nodes` nodes `round_trip` away from all others.
@@ -206,6 +215,7 @@ impl Scenario {
             syncs: (0..self.nodes + self.joiners).map(|_| ms(rng.random_range(0..=4))).collect(),
             initial_members: self.nodes,
             machines: self.machines,
+            zones: self.zones.iter().copied().cycle().take(self.nodes + self.joiners).collect(),
             changes: Vec::new(),
             faults: Vec::new(),
             skews_ms: Vec::new(),

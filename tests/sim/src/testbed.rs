@@ -8,6 +8,7 @@ use std::time::Duration;
 use oracle::{Exit, Line};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
+use state::MetaState;
 use turmoil::Sim;
 
 use crate::client::{Client, Stage};
@@ -83,6 +84,7 @@ impl<'a> Testbed<'a> {
             ));
             node.disk.set_sync(*sync);
             node.disk.set_machine(nodes.len() % plan.machines);
+            node.set_zone(plan.zones.get(nodes.len()).copied());
             let hosted = Arc::clone(&node);
             sim.host(name.as_str(), move || Arc::clone(&hosted).run());
             nodes.push(node);
@@ -213,6 +215,12 @@ impl<'a> Testbed<'a> {
     /// The node of this number.
     pub fn node(&self, n: usize) -> &SimNode {
         self.nodes.get(n).expect("plans and scenarios name only their own nodes")
+    }
+
+    /// The newest view of the meta group that any node has.
+    pub fn meta(&self) -> Arc<MetaState> {
+        let views = self.nodes.iter().filter_map(|node| node.meta());
+        views.max_by_key(|meta| (meta.config, meta.topology.version)).unwrap_or_default()
     }
 
     /// Whether expensive checks should run in this tick.

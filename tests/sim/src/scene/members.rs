@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::GroupId;
-use api::cluster::{AdminOp, NodeState, WarningCode};
+use api::cluster::{AdminOp, AdminRequest, NodeState, WarningCode};
 use oracle::workload::{self, Action};
 use raft::consensus::StoredMembership;
 
@@ -52,8 +52,9 @@ impl Scene<'_, '_> {
     }
 
     /// Sends an admin operation, and returns in the tick in which it is accepted.
-    pub fn administer(&mut self, op: AdminOp) -> Checked<PendingOp> {
-        let (mut pending, nodes) = (PendingOp::new(op), self.connected());
+    pub fn administer(&mut self, request: impl Into<AdminRequest>) -> Checked<PendingOp> {
+        let mut pending = PendingOp::new(request.into());
+        let nodes = self.connected();
         let deadline = self.testbed.sim.elapsed() + CHANGE_MAX;
         while !pending.poll(self.testbed, &nodes) {
             ensure(self.testbed.sim.elapsed() < deadline, || pending.to_string())?;
@@ -63,8 +64,8 @@ impl Scene<'_, '_> {
     }
 
     /// Sends an admin operation, and waits until it is complete.
-    pub fn execute(&mut self, op: AdminOp) -> Checked {
-        let pending = self.administer(op)?;
+    pub fn execute(&mut self, request: impl Into<AdminRequest>) -> Checked {
+        let pending = self.administer(request)?;
         self.poll(|testbed| {
             pending.is_done(testbed).then_some(()).ok_or_else(|| pending.to_string())
         })
@@ -108,7 +109,8 @@ impl Scene<'_, '_> {
         })
     }
 
-    fn poll(&mut self, check: impl FnMut(&mut Testbed<'_>) -> Result<(), String>) -> Checked {
+    /// Waits until `check` succeeds. It runs only every few ticks, so it may be expensive.
+    pub fn poll(&mut self, check: impl FnMut(&mut Testbed<'_>) -> Result<(), String>) -> Checked {
         run::poll(self.testbed, check);
         ensure(!self.testbed.ended, || "the simulation ended".to_owned())
     }

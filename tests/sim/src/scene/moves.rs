@@ -67,8 +67,7 @@ pub fn moving_row() -> String {
 impl Scene<'_, '_> {
     /// The newest view of the meta group that any node has.
     pub fn meta(&self) -> Arc<MetaState> {
-        let views = self.testbed.nodes.iter().filter_map(|node| node.meta());
-        views.max_by_key(|meta| meta.config).unwrap_or_default()
+        self.testbed.meta()
     }
 
     /// A row of the group that is not in [`shard`].
