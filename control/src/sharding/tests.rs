@@ -1,5 +1,8 @@
 //! Tests the sharding policy in a model that applies its moves with the meta group's real rules.
 
+mod placement;
+mod release_0_3;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -95,12 +98,26 @@ impl Model {
             }
         }
         let Some(step) = steps.into_iter().choose(&mut self.rng) else { return false };
+        if let Reshard::Begin { to, shards, .. } = step
+            && self.is_reserved(to)
+        {
+            assert_eq!(shards & self.meta.sharding.pinned_to(to), shards, "O7");
+        }
         self.make(&step);
         if let Reshard::Commit { id, .. } = step {
             self.moved += self.meta.sharding.moves[&id].shards.len();
         }
         self.check();
         true
+    }
+
+    /// Whether the group may take only the shards that are pinned to it.
+    fn is_reserved(&self, gid: GroupId) -> bool {
+        let topology = &self.meta.topology;
+        topology.groups[&gid].dedicated
+            && topology
+                .data_groups()
+                .any(|(_, other)| !other.dedicated && other.state <= GroupState::Active)
     }
 
     fn check(&self) {
@@ -131,10 +148,11 @@ impl Model {
         let meta = &self.meta;
         assert!(policy::wanted(meta).is_empty() && meta.sharding.moves.is_empty());
         assert!(meta.shards.iter().all(|it| meta.groups.contains(&it.group.unwrap())));
-        let counts = BTreeSet::from_iter(meta.topology.data_groups().map(|(gid, it)| {
+        let counts = BTreeSet::from_iter(meta.topology.data_groups().filter_map(|(gid, it)| {
             let (owned, pinned) = (meta.owned_by(gid), meta.sharding.pinned_to(gid));
             assert_eq!((it.state, owned & pinned), (GroupState::Active, pinned));
-            (owned - pinned).len()
+            assert!(!self.is_reserved(gid) || owned == pinned);
+            (!self.is_reserved(gid)).then(|| (owned - pinned).len())
         }));
         assert!(counts.last().unwrap() - counts.first().unwrap() <= 1, "{counts:?}");
         std::mem::take(&mut self.moved)

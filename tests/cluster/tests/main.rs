@@ -45,6 +45,7 @@ mod examples;
 mod flips;
 #[cfg(test)]
 mod groups;
+mod growth;
 #[cfg(test)]
 mod grpc_coordination;
 #[cfg(test)]

@@ -16,6 +16,7 @@ pub mod disks;
 pub mod distances;
 pub mod elections;
 pub mod groups;
+pub mod growth;
 pub mod joins;
 pub mod leaders;
 pub mod locks;
@@ -34,7 +35,7 @@ pub mod swaps;
 use crate::scenario::Scenario;
 
 /// All scenarios, by topic.
-pub static ALL: [&[Scenario]; 27] = [
+pub static ALL: [&[Scenario]; 28] = [
     &elections::ALL,
     &agreement::ALL,
     &backlog::ALL,
@@ -53,6 +54,7 @@ pub static ALL: [&[Scenario]; 27] = [
     &stress::ALL,
     &collections::ALL,
     &groups::ALL,
+    &growth::ALL,
     &leaders::ALL,
     &moves::ALL,
     &reshuffles::ALL,
