@@ -1,10 +1,10 @@
-//! This node's observations of which nodes are reachable, have free space, and share a machine.
+//! This node's observations of which nodes are reachable and have free space, and where they run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use api::topology::{State, Topology};
-use api::{GroupId, NodeId, majority};
+use api::topology::{State, Topology, TopologyChange, Zone};
+use api::{GroupId, NodeId, majority, version};
 use raft::Node;
 use raft::group::view::Cluster;
 use raft::host::disks;
@@ -25,6 +25,8 @@ pub(crate) struct Health {
     pub(crate) bytes: BTreeMap<GroupId, u64>,
     /// The last known boot id of each node's machine.
     pub(super) machines: BTreeMap<NodeId, String>,
+    /// The reachable nodes, each with the zone that it reports.
+    pub(super) zones: BTreeMap<NodeId, Option<Zone>>,
     /// The reachable nodes whose disks are neither nearly full nor slow.
     pub(super) fit_to_lead: BTreeSet<NodeId>,
 }
@@ -40,6 +42,7 @@ impl Health {
         let own = node.space.metrics();
         health.usable_bytes.insert(cluster.me, own.free_bytes.saturating_sub(own.reserve_bytes));
         health.machines.insert(cluster.me, node.machine.clone());
+        health.zones.insert(cluster.me, node.options.zone.clone());
         let is_fit = !node.has_slow_disk() && !disks::with_margin(own).is_short();
         health.fit_to_lead.extend(is_fit.then_some(cluster.me));
         let replace_after = topology.settings.replace_after_ms.map(Duration::from_millis);
@@ -48,6 +51,7 @@ impl Health {
             let machine = peer.contact.last_response().map(|hello| hello.machine.clone());
             health.machines.extend(machine.filter(|it| !it.is_empty()).map(|it| (id, it)));
             if let Some(hello) = view.hello_response(id) {
+                health.zones.insert(id, hello.zone.parse().ok());
                 let is_fit = !hello.slow_disk && node.space.disks.has_headroom(id);
                 health.fit_to_lead.extend(is_fit.then_some(id));
                 health
@@ -66,6 +70,11 @@ impl Health {
         self.usable_bytes.contains_key(&node)
     }
 
+    /// Returns whether the node is away or dead.
+    pub(super) fn is_gone(&self, node: NodeId) -> bool {
+        self.away.contains(&node) || self.dead.contains(&node)
+    }
+
     pub(super) fn has_majority(&self, voters: &BTreeSet<NodeId>) -> bool {
         majority::agrees(std::slice::from_ref(voters), |id| self.is_reachable(id))
     }
@@ -82,36 +91,13 @@ impl Health {
         !majority::agrees(std::slice::from_ref(voters), |id| self.is_reachable(id) || remains(id))
     }
 
-    /// Counts the nodes among `others` that run on the same machine as `node`. A node whose machine
-    /// is unknown shares it with no other node.
-    pub(super) fn colocated(
-        &self,
-        node: NodeId,
-        others: impl IntoIterator<Item = NodeId>,
-    ) -> usize {
-        let machine = self.machines.get(&node);
-        let is_colocated =
-            |id: &NodeId| *id == node || machine.is_some() && self.machines.get(id) == machine;
-        others.into_iter().filter(is_colocated).count()
-    }
-
-    /// Greedily picks the `count` nodes with the lowest rank. `rank` receives a node, and the
-    /// number of nodes already picked on its machine.
-    pub(super) fn choose<R: Ord>(
-        &self,
-        mut nodes: Vec<NodeId>,
-        count: usize,
-        rank: impl Fn(NodeId, usize) -> R,
-    ) -> Vec<NodeId> {
-        let mut chosen = Vec::new();
-        while chosen.len() < count {
-            let best = nodes
-                .iter()
-                .min_by_key(|id| rank(**id, self.colocated(**id, chosen.iter().copied())));
-            let Some(&best) = best else { break };
-            nodes.retain(|id| *id != best);
-            chosen.push(best);
+    /// Returns the changes that would record the zones that the nodes report. A node that is
+    /// unreachable keeps its recorded zone.
+    pub(super) fn zone_changes(&self, topology: &Topology) -> Vec<TopologyChange> {
+        if topology.cluster_version < version::ZONES {
+            return Vec::new();
         }
-        chosen
+        let changed = self.zones.iter().filter(|(id, zone)| topology.zone(**id) != zone.as_ref());
+        changed.map(|(id, zone)| TopologyChange::Zone { node: *id, zone: zone.clone() }).collect()
     }
 }

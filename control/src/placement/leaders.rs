@@ -20,6 +20,7 @@ use api::version;
 use api::{GroupId, NodeId};
 
 use super::health::Health;
+use super::layout::Layout;
 use crate::control_loop::{ControlLoop, Step};
 use parking_lot::Mutex;
 use raft::campaign::transfer;
@@ -54,8 +55,11 @@ pub(super) fn spread(
     health: &Health,
     now: &BTreeMap<GroupId, NodeId>,
 ) -> BTreeMap<GroupId, NodeId> {
+    let layout = Layout::of(topology, health);
     let mut leaders = now.clone();
-    while let Some(chain) = shortest_useful_chain(&single_transfers(topology, health, &leaders)) {
+    while let Some(chain) =
+        shortest_useful_chain(&single_transfers(topology, health, &layout, &leaders))
+    {
         leaders.extend(chain.transfers);
     }
     leaders.retain(|gid, leader| now.get(gid) != Some(leader));
@@ -66,12 +70,12 @@ pub(super) fn spread(
 fn single_transfers(
     topology: &Topology,
     health: &Health,
+    layout: &Layout,
     leaders: &BTreeMap<GroupId, NodeId>,
 ) -> Vec<Chain> {
-    let members = || topology.members().map(|(id, _)| id);
-    let nodes = BTreeMap::from_iter(members().map(|id| {
-        let first_node = members().find(|first| health.colocated(id, [*first]) > 0).unwrap_or(id);
-        let leads = health.colocated(id, leaders.values().copied());
+    let nodes = BTreeMap::from_iter(topology.members().map(|(id, _)| {
+        let first_node = layout.site(id).machine;
+        let leads = layout.colocated(id, leaders.values().copied());
         let own = leaders.values().filter(|leader| **leader == id).count();
         (id, (Machine { first_node, leads }, own))
     }));

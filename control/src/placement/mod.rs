@@ -5,7 +5,7 @@
 //! node can continue from there.
 //!
 //! * `planner` runs on the meta group's leader. It decides where replicas belong, from the rules in
-//!   `policy` and the nodes' `health`.
+//!   `policy`, the nodes' `health`, and their `layout` in zones and machines.
 //! * `driver` runs on each group's leader. It changes the group's membership to match.
 //! * `replica` runs on every node. It opens, closes and deletes that node's replicas.
 //!
@@ -18,6 +18,7 @@ pub(crate) mod controller;
 pub(crate) mod driver;
 pub(crate) mod health;
 pub(crate) mod joining;
+mod layout;
 pub(crate) mod leaders;
 pub(crate) mod overview;
 pub(crate) mod planner;

@@ -1,10 +1,10 @@
-//! The meta leader's loop that raises the cluster version, and proposes the placement changes that
-//! the policy computes.
+//! The meta leader's loop that raises the cluster version, records the nodes' zones, and proposes
+//! the placement changes that the policy computes.
 
 use failpoints::CrashPoint;
 
 use api::GroupId;
-use api::topology::TopologyChange;
+use api::topology::{TopologyChange, Zone};
 use api::version;
 
 use super::health::Health;
@@ -32,6 +32,15 @@ async fn step(router: &Router, cluster: &Cluster) -> StepResult {
         return Ok(Step::Idle);
     }
     let health = Health::observe(&router.node, cluster, &topology);
+    // Zones come first, so that no replica is placed by a zone that is known to be outdated.
+    if let Some(change) = health.zone_changes(&topology).pop() {
+        let recorded = router.change(cluster, change.clone()).await?;
+        if recorded && let TopologyChange::Zone { node, zone } = change {
+            let zone = zone.as_ref().map_or("", Zone::as_str);
+            tracing::info!(name = cluster.name(node), zone, "recorded a node's zone");
+        }
+        return Ok(Step::after(recorded));
+    }
     let Some(step) = policy::next(&topology, &health) else { return Ok(Step::Idle) };
     let [voters, add, drop] = [&step.voters, &step.add, &step.drop].map(|ids| cluster.names(ids));
     let group = step.group;

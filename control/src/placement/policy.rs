@@ -2,9 +2,9 @@
 //!
 //! A group has `cluster.replicas` replicas, or one on every active node if there are fewer nodes.
 //! The largest odd number of them vote. A replica moves if its node is drained, removed or dead.
-//! Replicas also move for balance: first to spread each group over the machines, and then until the
-//! nodes' replica counts differ by at most one. A replica that moves keeps its vote until its
-//! replacement has caught up.
+//! Replicas also move for balance: first to spread each group over the zones, then over the
+//! machines, and then to even out the nodes' replica counts. A replica that moves keeps its vote
+//! until its replacement has caught up.
 //!
 //! The meta group has a replica on every node, and its number of voters also follows
 //! `cluster.replicas`. A controller holds no other group.
@@ -18,6 +18,7 @@ use api::topology::{
 use api::{GroupId, NodeId, majority};
 
 use super::health::Health;
+use super::layout::{Layout, Site, zone_cap};
 
 /// A new replica needs this multiple of its state's size, because a snapshot is stored beside it.
 const SPACE_FACTOR: u64 = 2;
@@ -59,7 +60,8 @@ fn size(topology: &Topology, group: GroupId, own: Option<usize>) -> Option<usize
 /// are chosen by where the data is.
 pub(crate) fn next(topology: &Topology, health: &Health) -> Option<Move> {
     let loads = loads(topology);
-    let choices = choices(topology, health, &loads);
+    let layout = Layout::of(topology, health);
+    let choices = choices(topology, health, &layout, &loads);
     choices.iter().find_map(Choice::step).or_else(|| {
         let (&Choice { group, placement, .. }, to) = spread(&choices)?;
         let (version, voters) = (placement.version, placement.voters.clone());
@@ -67,43 +69,83 @@ pub(crate) fn next(topology: &Topology, health: &Health) -> Option<Move> {
     })
 }
 
-fn choices<'a>(topology: &'a Topology, health: &'a Health, loads: &'a Loads) -> Vec<Choice<'a>> {
+fn choices<'a>(
+    topology: &'a Topology,
+    health: &'a Health,
+    layout: &'a Layout,
+    loads: &'a Loads,
+) -> Vec<Choice<'a>> {
     let groups = topology.groups.keys().rev();
-    groups.filter_map(|group| Choice::of(topology, health, loads, *group)).collect()
+    groups.filter_map(|group| Choice::of(topology, health, layout, loads, *group)).collect()
 }
 
-/// Finds the group and the node for which moving one replica improves the balance most. Fewer of
-/// the group's replicas on one machine rank first, and fewer replicas on one node second.
+/// A reachable node that may hold data.
+#[derive(Clone, Copy)]
+struct Host {
+    id: NodeId,
+    site: Site,
+    load: isize,
+}
+
+/// How much moving a replica improves the balance. An earlier field outweighs the later ones.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Gain {
+    zone: isize,
+    machine: isize,
+    load: isize,
+}
+
+/// Finds the group and the node for which moving one replica has the highest [`Gain`].
 /// [`Choice::step`] later drops the replica that has become surplus.
 fn spread<'a>(choices: &'a [Choice<'a>]) -> Option<(&'a Choice<'a>, NodeId)> {
-    // Balancing waits for all other changes, so that it works with stable loads.
-    if choices.iter().any(Choice::is_changing) {
+    let &Choice { topology, health, layout, loads, .. } = choices.first()?;
+    // Balancing waits for all other changes, so that it works with stable loads. It waits for all
+    // zones, so that a rolling restart that sets them moves data only once.
+    if choices.iter().any(Choice::is_changing) || topology.has_partial_zones() {
         return None;
     }
-    let &Choice { topology, health, loads, .. } = choices.first()?;
-    let nodes =
-        Vec::from_iter(topology.hosts(DATA).filter(|id| health.is_reachable(*id)).map(|id| {
-            let machine = topology.active().find(|first| health.colocated(id, [*first]) > 0);
-            (id, machine, loads.get(&id).map_or(0, |load| load.cast_signed()))
-        }));
-    let (mut most, mut best) = ((0, 0), None);
+    let reachable = topology.hosts(DATA).filter(|id| health.is_reachable(*id));
+    let hosts = Vec::from_iter(reachable.map(|id| {
+        let load = loads.get(&id).map_or(0, |load| load.cast_signed());
+        Host { id, site: layout.site(id), load }
+    }));
+    let mut most = Gain::default();
+    let mut best = None;
     for choice in
         choices.iter().filter(|it| it.placement.state == GroupState::Active && it.is_complete())
     {
-        let (holders, others): (Vec<_>, Vec<_>) =
-            nodes.iter().copied().partition(|(id, ..)| choice.holds(*id));
-        let on =
-            |machine| holders.iter().filter(|(_, its, _)| *its == machine).count().cast_signed();
-        for (to, there, its_load) in others {
-            let gains = holders.iter().map(|&(_, here, load)| {
-                (on(here) - on(there) - isize::from(here != there), load - its_load - 1)
+        let (holders, others): (Vec<Host>, Vec<Host>) =
+            hosts.iter().copied().partition(|host| choice.holds(host.id));
+        let cap = choice.zone_cap();
+        let sites = Vec::from_iter(holders.iter().map(|holder| holder.site));
+        let own_cost = |site: &Site| site.cost_instead_of(*site, site.neighbours(&sites), cap);
+        let costs = Vec::from_iter(sites.iter().map(own_cost));
+        for to in others {
+            let neighbours = to.site.neighbours(&sites);
+            let gains = holders.iter().zip(&costs).map(|(from, before)| {
+                let after = to.site.cost_instead_of(from.site, neighbours, cap);
+                Gain {
+                    zone: before.zone as isize - after.zone as isize,
+                    machine: before.colocated.cast_signed() - after.colocated.cast_signed(),
+                    load: from.load - to.load - 1,
+                }
             });
-            if let Some(gain) = gains.max().filter(|gain| *gain > most && choice.can_take(to)) {
-                (most, best) = (gain, Some((choice, to)));
+            if let Some(gain) = gains.max().filter(|gain| *gain > most && choice.can_take(to.id)) {
+                most = gain;
+                best = Some((choice, to.id));
             }
         }
     }
     best
+}
+
+/// Returns the topology as it will be once the planner has recorded the reported zones.
+fn with_reported_zones(topology: &Topology, health: &Health) -> Topology {
+    let mut future = topology.clone();
+    for change in health.zone_changes(topology) {
+        future.apply(&change);
+    }
+    future
 }
 
 /// Chooses the initial voters of a new group. Returns `None` unless a majority of them is reachable
@@ -116,8 +158,9 @@ pub(crate) fn initial_voters(
     let (loads, nodes) = (loads(topology), Vec::from_iter(topology.hosts(DATA)));
     let count = odd(size(topology, DATA, own_size).unwrap_or(nodes.len()));
     let is_fit = |id| health.usable_bytes.get(&id).is_some_and(|free| *free > 0);
-    let rank = |id, colocated| (health.dead.contains(&id), !is_fit(id), colocated, loads.get(&id));
-    let voters = BTreeSet::from_iter(health.choose(nodes, count, rank));
+    let rank = |id, cost| (health.dead.contains(&id), !is_fit(id), cost, loads.get(&id));
+    let layout = Layout::of(&with_reported_zones(topology, health), health);
+    let voters = BTreeSet::from_iter(layout.choose(nodes, count, zone_cap(count), rank));
     majority::agrees(std::slice::from_ref(&voters), is_fit).then_some(voters)
 }
 
@@ -126,13 +169,14 @@ pub(crate) fn initial_voters(
 ///
 /// Every status request calls this, so each round advances all groups to keep it cheap.
 pub(super) fn forecast(topology: &Topology, health: &Health) -> Topology {
-    let mut future = topology.clone();
+    let mut future = with_reported_zones(topology, health);
+    let layout = Layout::of(&future, health);
     future.groups.values_mut().for_each(|it| it.state = it.state.max(GroupState::Active));
     for _ in 0..ROUNDS_MAX {
         let (version, mut loaded) = (future.version, loads(&future));
         for &group in topology.groups.keys().rev() {
-            if let Some(step) = Choice::of(&future, health, &loaded, group).and_then(|it| it.step())
-            {
+            let choice = Choice::of(&future, health, &layout, &loaded, group);
+            if let Some(step) = choice.and_then(|choice| choice.step()) {
                 future.apply(&TopologyChange::Place(step));
                 loaded = loads(&future);
             }
@@ -141,7 +185,7 @@ pub(super) fn forecast(topology: &Topology, health: &Health) -> Topology {
             future.apply(&report);
         }
         if future.version == version {
-            while spread_at_once(&mut future, health).is_some() {}
+            while spread_at_once(&mut future, health, &layout).is_some() {}
         }
         if future.version == version {
             break;
@@ -151,14 +195,14 @@ pub(super) fn forecast(topology: &Topology, health: &Health) -> Topology {
 }
 
 /// Moves one replica in a single update, with the same result as `spread` and the steps after it.
-fn spread_at_once(future: &mut Topology, health: &Health) -> Option<()> {
+fn spread_at_once(future: &mut Topology, health: &Health, layout: &Layout) -> Option<()> {
     let (group, to) =
-        spread(&choices(future, health, &loads(future))).map(|(it, to)| (it.group, to))?;
+        spread(&choices(future, health, layout, &loads(future))).map(|(it, to)| (it.group, to))?;
     future.version += 1;
     let replica = ReplicaRecord { id: future.version, phase: Phase::Ready };
     future.groups.get_mut(&group)?.replicas.insert(to, replica);
     let loads = loads(future);
-    let choice = Choice::of(future, health, &loads, group)?;
+    let choice = Choice::of(future, health, layout, &loads, group)?;
     let chosen = choice.chosen();
     let voters = choice.voters(&chosen);
     let placement = future.groups.get_mut(&group)?;
@@ -207,6 +251,7 @@ fn votes(placement: &Placement, node: NodeId) -> bool {
 struct Choice<'a> {
     topology: &'a Topology,
     health: &'a Health,
+    layout: &'a Layout,
     loads: &'a Loads,
     group: GroupId,
     placement: &'a Placement,
@@ -219,6 +264,7 @@ impl<'a> Choice<'a> {
     fn of(
         topology: &'a Topology,
         health: &'a Health,
+        layout: &'a Layout,
         loads: &'a Loads,
         group: GroupId,
     ) -> Option<Self> {
@@ -226,6 +272,7 @@ impl<'a> Choice<'a> {
         Some(Self {
             topology,
             health,
+            layout,
             loads,
             group,
             placement,
@@ -255,7 +302,7 @@ impl<'a> Choice<'a> {
     }
 
     /// Returns whether this is a data group with the desired replicas and voters, all caught up and
-    /// on nodes that are reachable and may keep them.
+    /// on nodes that are reachable and may keep them. Its learner must not be a better voter.
     fn is_complete(&self) -> bool {
         let Self { topology, health, placement, .. } = *self;
         let is_healthy = |id| {
@@ -266,6 +313,8 @@ impl<'a> Choice<'a> {
         self.group != GroupId::META
             && (self.holders().count(), placement.voters.len()) == (self.size, odd(self.size))
             && self.holders().all(is_healthy)
+            && (self.size == odd(self.size)
+                || self.voters(&Vec::from_iter(self.holders())) == placement.voters)
     }
 
     /// Returns whether the group is in the middle of a change that can make progress.
@@ -297,15 +346,16 @@ impl<'a> Choice<'a> {
         let Self { topology, health, placement, .. } = *self;
         let fit =
             Vec::from_iter(topology.hosts(DATA).filter(|id| self.holds(*id) || self.can_take(*id)));
-        health.choose(fit, self.size, |id, colocated| {
+        self.layout.choose(fit, self.size, self.zone_cap(), |id, cost| {
             let (dead, silent) = (health.dead.contains(&id), !health.is_reachable(id));
             let (phase, learns) = (placement.phase(id), !placement.voters.contains(&id));
             let stuck = health.away.contains(&id) && phase < Some(Phase::Ready);
             // The first tuple decides whether a replica is replaced. The second one ranks the
-            // candidates, and decides which replicas stay if there are too many.
+            // candidates, and decides which replicas stay if there are too many. The zone leads
+            // it, so that a group keeps its only replica in a zone while that node restarts.
             (
                 (dead, stuck, !self.holds(id)),
-                (silent, colocated, self.load(id), learns, Reverse(phase)),
+                (cost.zone, silent, cost.colocated, self.load(id), learns, Reverse(phase)),
             )
         })
     }
@@ -313,13 +363,12 @@ impl<'a> Choice<'a> {
     /// Returns the active nodes that should vote in the meta group, best first.
     fn best_for_meta(&self) -> Vec<NodeId> {
         let Self { topology, health, placement, .. } = *self;
-        let is_gone = |id| health.away.contains(&id) || health.dead.contains(&id);
-        let fit =
-            Vec::from_iter(topology.active().filter(|id| votes(placement, *id) || !is_gone(*id)));
-        health.choose(fit, self.size, |id, colocated| {
+        let is_fit = |id: &NodeId| votes(placement, *id) || !health.is_gone(*id);
+        let fit = Vec::from_iter(topology.active().filter(is_fit));
+        self.layout.choose(fit, self.size, self.zone_cap(), |id, cost| {
             let (dead, silent) = (health.dead.contains(&id), !health.is_reachable(id));
             let learns = !placement.voters.contains(&id);
-            (dead, learns && silent, colocated, learns, silent, Reverse(self.load(id)))
+            (dead, learns && silent, cost, learns, silent, Reverse(self.load(id)))
         })
     }
 
@@ -328,15 +377,33 @@ impl<'a> Choice<'a> {
         let Self { health, placement, .. } = *self;
         let is_fit =
             |id: &NodeId| votes(placement, *id) || chosen.contains(id) && health.is_reachable(*id);
-        let mut fit: Vec<_> = placement.nodes(|it| it == Phase::Ready).filter(is_fit).collect();
+        let fit: Vec<_> = placement.nodes(|it| it == Phase::Ready).filter(is_fit).collect();
         let arrived = fit.iter().filter(|id| chosen.contains(id)).count();
-        fit.sort_by_key(|id| {
-            let (goes, learns) = (!chosen.contains(id), !placement.voters.contains(id));
-            (goes, health.dead.contains(id), learns, !health.is_reachable(*id))
+        let count = odd(chosen.len()).min(odd(arrived).max(placement.voters.len()));
+        let voters = self.layout.choose(fit, count, self.zone_cap(), |id, cost| {
+            let goes = !chosen.contains(&id);
+            let learns = !placement.voters.contains(&id);
+            (goes, health.dead.contains(&id), cost.zone, learns, !health.is_reachable(id))
         });
-        fit.truncate(odd(chosen.len()).min(odd(arrived).max(placement.voters.len())));
-        let voters = fit.into_iter().collect();
-        if health.has_majority(&voters) { voters } else { placement.voters.clone() }
+        let voters = BTreeSet::from_iter(voters);
+        let is_safe = health.has_majority(&voters) && !self.is_premature(&voters, chosen);
+        if is_safe { voters } else { placement.voters.clone() }
+    }
+
+    /// Returns whether a reachable voter would pass its vote to a learner in a worse zone, although
+    /// its replacement is on the way (ZONE-2).
+    fn is_premature(&self, voters: &BTreeSet<NodeId>, chosen: &[NodeId]) -> bool {
+        let Self { health, layout, placement, .. } = *self;
+        let is_coming = |id| placement.phase(id) < Some(Phase::Ready) && !health.is_gone(id);
+        let cap = self.zone_cap();
+        chosen.iter().copied().any(is_coming)
+            && voters.len() == placement.voters.len()
+            && placement.voters.difference(voters).all(|id| health.is_reachable(*id))
+            && layout.zone_cost(voters, cap) > layout.zone_cost(&placement.voters, cap)
+    }
+
+    fn zone_cap(&self) -> usize {
+        zone_cap(odd(self.size))
     }
 
     fn holders(&self) -> impl Iterator<Item = NodeId> {

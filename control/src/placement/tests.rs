@@ -16,7 +16,7 @@ use super::admin::simulate;
 use super::driver::{self, Next};
 use super::health::Health;
 use super::overview::steps;
-use super::policy;
+use super::{leaders, policy};
 
 const GROUP: GroupId = GroupId(1);
 

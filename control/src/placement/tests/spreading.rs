@@ -3,7 +3,7 @@
 use api::topology::{GroupState, Placement};
 
 use super::*;
-use crate::placement::leaders;
+use crate::placement::layout::Layout;
 
 fn rng(seed: u64) -> SmallRng {
     SmallRng::seed_from_u64(seed)
@@ -61,13 +61,14 @@ impl Model {
     /// differ by at most one.
     fn is_spread(&self) -> bool {
         let Self { topology, health } = self;
+        let layout = Layout::of(topology, health);
         let is_apart = |it: &Placement| {
-            let colocated = |id| health.colocated(id, it.nodes(Phase::is_member));
+            let colocated = |id| layout.colocated(id, it.nodes(Phase::is_member));
             let most = it.nodes(Phase::is_member).map(colocated).max().unwrap();
             topology.active().all(|id| it.phase(id).is_some() || colocated(id) + 1 >= most)
         };
         let is_even = |node| {
-            let neighbours = topology.active().filter(|id| health.colocated(node, [*id]) > 0);
+            let neighbours = topology.active().filter(|id| layout.colocated(node, [*id]) > 0);
             differ_by(neighbours.map(|id| self.load(id))) <= 1
         };
         topology.data_groups().all(|(_, it)| is_apart(it)) && topology.active().all(is_even)
