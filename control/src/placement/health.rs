@@ -27,6 +27,8 @@ pub(crate) struct Health {
     pub(super) machines: BTreeMap<NodeId, String>,
     /// The reachable nodes, each with the zone that it reports.
     pub(super) zones: BTreeMap<NodeId, Option<Zone>>,
+    /// The reachable peers, each with a number that changes when it restarts.
+    pub(super) processes: BTreeMap<NodeId, u64>,
     /// The reachable nodes whose disks are neither nearly full nor slow.
     pub(super) fit_to_lead: BTreeSet<NodeId>,
 }
@@ -52,6 +54,7 @@ impl Health {
             health.machines.extend(machine.filter(|it| !it.is_empty()).map(|it| (id, it)));
             if let Some(hello) = view.hello_response(id) {
                 health.zones.insert(id, hello.zone.parse().ok());
+                health.processes.insert(id, hello.process);
                 let is_fit = !hello.slow_disk && node.space.disks.has_headroom(id);
                 health.fit_to_lead.extend(is_fit.then_some(id));
                 health

@@ -1,4 +1,4 @@
-//! Balances the leaders of the data groups across machines.
+//! Balances the leaders of the data groups across machines, and moves leaders to `leader_zone`.
 //!
 //! Leaders move until the machines' leader counts differ by at most one. They do not move between
 //! the nodes of one machine. A leader that moves to a machine prefers the node that already leads
@@ -6,6 +6,9 @@
 //!
 //! A busy machine may share no group with an idle one. Balancing then takes a chain of transfers,
 //! in which each machine between the two receives one group and hands on another.
+//!
+//! A group with a fit voter in `leader_zone` is led from there, and balancing never moves a leader
+//! out of that zone. This also holds for the meta group, which does not count for the balance.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +18,7 @@ use futures::future::join_all;
 use tokio::time::Instant;
 
 use api::cluster::Handover;
-use api::topology::{State, Topology};
+use api::topology::{Placement, State, Topology};
 use api::version;
 use api::{GroupId, NodeId};
 
@@ -30,6 +33,10 @@ use raft::node::Node;
 /// How long leaders must have been unbalanced before they move, because a leadership transfer
 /// briefly pauses the group.
 const BALANCE_AFTER: Duration = Duration::from_secs(30);
+
+/// How long a node in `leader_zone` must have been fit before leaders move to it by themselves.
+/// Otherwise a node that keeps crashing would attract all leaders after each start.
+const FIT_FOR: Duration = Duration::from_secs(30);
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -57,13 +64,47 @@ pub(super) fn spread(
 ) -> BTreeMap<GroupId, NodeId> {
     let layout = Layout::of(topology, health);
     let mut leaders = now.clone();
+    let meta_leader = leaders.remove(&GroupId::META);
+    let in_zone = |id: &NodeId| layout.site(*id).in_leader_zone;
+    let successor_in_zone = |gid: GroupId, leaders: &BTreeMap<GroupId, NodeId>| {
+        let voters = candidates(topology, health, topology.groups.get(&gid)?);
+        voters.filter(in_zone).min_by_key(|id| {
+            let own = leaders.values().filter(|leader| *leader == id).count();
+            (layout.colocated(*id, leaders.values().copied()), Reverse(own))
+        })
+    };
+    for (&gid, leader) in now.range(GroupId(1)..) {
+        if !in_zone(leader)
+            && let Some(successor) = successor_in_zone(gid, &leaders)
+        {
+            leaders.insert(gid, successor);
+        }
+    }
     while let Some(chain) =
         shortest_useful_chain(&single_transfers(topology, health, &layout, &leaders))
     {
         leaders.extend(chain.transfers);
     }
+    if meta_leader.is_some_and(|leader| !in_zone(&leader))
+        && let Some(successor) = successor_in_zone(GroupId::META, &leaders)
+    {
+        leaders.insert(GroupId::META, successor);
+    }
     leaders.retain(|gid, leader| now.get(gid) != Some(leader));
     leaders
+}
+
+/// Returns the voters that may take over a group. There are none while its membership changes.
+fn candidates(
+    topology: &Topology,
+    health: &Health,
+    placement: &Placement,
+) -> impl Iterator<Item = NodeId> {
+    placement.voters.iter().copied().filter(move |id| {
+        placement.settled
+            && health.fit_to_lead.contains(id)
+            && topology.state(*id) == Some(State::Active)
+    })
 }
 
 /// Returns the best transfer from each machine to each other one that can take a group from it.
@@ -79,11 +120,13 @@ fn single_transfers(
         let own = leaders.values().filter(|leader| **leader == id).count();
         (id, (Machine { first_node, leads }, own))
     }));
-    let is_fit = |id| health.fit_to_lead.contains(&id) && topology.state(id) == Some(State::Active);
     let mut best = BTreeMap::new();
-    for (gid, placement) in topology.data_groups().filter(|(_, it)| it.settled) {
-        let Some(&(from, _)) = leaders.get(&gid).and_then(|id| nodes.get(id)) else { continue };
-        for &voter in placement.voters.iter().filter(|id| is_fit(**id)) {
+    for (gid, placement) in topology.data_groups() {
+        let Some(leader) = leaders.get(&gid) else { continue };
+        let Some(&(from, _)) = nodes.get(leader) else { continue };
+        let is_in_zone = layout.site(*leader).in_leader_zone;
+        let may_lead = |id: &NodeId| !is_in_zone || layout.site(*id).in_leader_zone;
+        for voter in candidates(topology, health, placement).filter(may_lead) {
             if let Some(&(to, own)) = nodes.get(&voter).filter(|(to, _)| *to != from) {
                 let rank = (own, gid, Reverse(voter));
                 let kept = best.entry((from, to)).or_insert(rank);
@@ -126,10 +169,20 @@ pub(super) fn wanted(
     topology: &Topology,
     health: &Health,
 ) -> Vec<(GroupId, NodeId, NodeId)> {
-    let groups = topology.data_groups().filter(|_| topology.cluster_version >= version::NODE_ROLES);
-    let now = groups.filter_map(|(gid, _)| Some((gid, cluster.leader(gid)?))).collect();
-    let changes = spread(topology, health, &now).into_iter();
-    changes.filter_map(|(gid, to)| Some((gid, *now.get(&gid)?, to))).collect()
+    let now = known_leaders(cluster, topology);
+    with_sources(spread(topology, health, &now), &now)
+}
+
+fn known_leaders(cluster: &Cluster, topology: &Topology) -> BTreeMap<GroupId, NodeId> {
+    let groups = topology.groups.keys().filter(|_| topology.cluster_version >= version::NODE_ROLES);
+    groups.filter_map(|gid| Some((*gid, cluster.leader(*gid)?))).collect()
+}
+
+fn with_sources(
+    changes: BTreeMap<GroupId, NodeId>,
+    now: &BTreeMap<GroupId, NodeId>,
+) -> Vec<(GroupId, NodeId, NodeId)> {
+    changes.into_iter().filter_map(|(gid, to)| Some((gid, *now.get(&gid)?, to))).collect()
 }
 
 /// Converts transfers to their API type, which has node names instead of ids.
@@ -150,19 +203,60 @@ pub(super) async fn balance(cluster: &Cluster, wanted: &[(GroupId, NodeId, NodeI
     .await;
 }
 
-/// Balances leaders that stay unbalanced for `BALANCE_AFTER`, while this node leads the meta group.
-pub(crate) async fn run(node: &Node, cluster: &Cluster) {
-    let balanced_at = Mutex::new(Instant::now());
-    let step = || async {
-        let (topology, leads) =
-            (cluster.topology(), cluster.leader(GroupId::META) == Some(cluster.me));
-        let wanted =
-            leads.then(|| wanted(cluster, &topology, &Health::observe(node, cluster, &topology)));
-        let wanted = wanted.unwrap_or_default();
-        if wanted.is_empty() || balanced_at.lock().elapsed() >= BALANCE_AFTER {
-            balance(cluster, &wanted).await;
-            *balanced_at.lock() = Instant::now();
+/// Decides when leaders move without an operator's request.
+#[derive(Default)]
+pub(super) struct Balancer {
+    unbalanced_since: Option<Instant>,
+    /// Since when each node has been fit to lead, by node and process.
+    fit_since: BTreeMap<(NodeId, Option<u64>), Instant>,
+}
+
+impl Balancer {
+    /// Takes an observation, and returns the groups whose leader should change now.
+    pub(super) fn due(
+        &mut self,
+        topology: &Topology,
+        mut health: Health,
+        leaders: &BTreeMap<GroupId, NodeId>,
+        now: Instant,
+    ) -> BTreeMap<GroupId, NodeId> {
+        let fit = health.fit_to_lead.iter().map(|id| (*id, health.processes.get(id).copied()));
+        self.fit_since = fit.map(|key| (key, *self.fit_since.get(&key).unwrap_or(&now))).collect();
+        if spread(topology, &health, leaders).is_empty() {
+            self.unbalanced_since = None;
+            return BTreeMap::new();
         }
+        if now - *self.unbalanced_since.get_or_insert(now) < BALANCE_AFTER {
+            return BTreeMap::new();
+        }
+        let layout = Layout::of(topology, &health);
+        for (&(id, _), &since) in &self.fit_since {
+            if layout.site(id).in_leader_zone && now - since < FIT_FOR {
+                health.fit_to_lead.remove(&id);
+            }
+        }
+        let changes = spread(topology, &health, leaders);
+        if !changes.is_empty() {
+            self.unbalanced_since = None;
+        }
+        changes
+    }
+}
+
+/// Makes the transfers that a [`Balancer`] finds due, while this node leads the meta group.
+pub(crate) async fn run(node: &Node, cluster: &Cluster) {
+    // The lock only lets the steps share the balancer; they never overlap.
+    let balancer = Mutex::new(Balancer::default());
+    let step = || async {
+        if cluster.leader(GroupId::META) != Some(cluster.me) {
+            *balancer.lock() = Balancer::default();
+            return Ok(Step::Idle);
+        }
+        let topology = cluster.topology();
+        let health = Health::observe(node, cluster, &topology);
+        let leaders = known_leaders(cluster, &topology);
+        let due = balancer.lock().due(&topology, health, &leaders, Instant::now());
+        balance(cluster, &with_sources(due, &leaders)).await;
         Ok(Step::Idle)
     };
     ControlLoop::every(POLL_INTERVAL).run(step).await;

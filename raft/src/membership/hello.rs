@@ -76,6 +76,7 @@ impl Founding for MembershipService {
         hello.round_trip_ms = u32::try_from(round_trip.as_millis()).unwrap_or(u32::MAX);
         hello.machine.clone_from(&node.machine);
         hello.zone = node.options.zone.as_ref().map(ToString::to_string).unwrap_or_default();
+        hello.process = node.registry.generation().process;
         hello.etcd_stores.clone_from(&node.options.etcd_stores);
         let meta = node.member.get().and_then(|cluster| cluster.meta().ok());
         hello.rights_version = meta.map_or(0, |meta| meta.auth.version());
