@@ -13,6 +13,8 @@
 //!   deleted the previous one.
 
 mod change;
+#[cfg(test)]
+mod tests;
 mod zone;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,10 @@
 //! Tests the topology's rules, the placement policy and the driver together, without a network.
 
 mod joining;
+mod leader_zone;
+mod release_0_3;
 mod spreading;
+mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 

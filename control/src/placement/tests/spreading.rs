@@ -19,7 +19,7 @@ impl Model {
         self.topology.data_groups().filter(|(_, it)| it.phase(node) == Some(Phase::Ready)).count()
     }
 
-    fn loads(&self) -> Vec<usize> {
+    pub(super) fn loads(&self) -> Vec<usize> {
         self.topology.active().map(|id| self.load(id)).collect()
     }
 
@@ -33,7 +33,16 @@ impl Model {
     }
 
     /// Converges by single steps and reports in random order. Returns the number of copies made.
-    fn walk(&mut self, rng: &mut SmallRng) -> usize {
+    pub(super) fn walk(&mut self, rng: &mut SmallRng) -> usize {
+        self.walk_checking(rng, |_, _| {})
+    }
+
+    /// Like `walk`, but shows each step to `check_step` before it is applied.
+    pub(super) fn walk_checking(
+        &mut self,
+        rng: &mut SmallRng,
+        check_step: impl Fn(&Topology, &Move),
+    ) -> usize {
         let Self { topology, health } = self;
         let mut copies = 0;
         for _ in 0..10_000 {
@@ -44,6 +53,7 @@ impl Model {
                 let size = it.size.or(topology.settings.replicas).unwrap();
                 let wanted = (size.min(topology.active().count()) - 1) | 1;
                 assert!(step.voters.len() >= it.voters.len().min(wanted), "{step:?} of {it:?}");
+                check_step(topology, &step);
                 copies += step.add.len();
                 assert_eq!(topology.apply(&TopologyChange::Place(step)), Verdict::Done);
             } else if reports.is_empty() {
