@@ -8,6 +8,15 @@
 //!
 //! The meta group has a replica on every node, and its number of voters also follows
 //! `cluster.replicas`. A controller holds no other group.
+//!
+//! # Invariants
+//!
+//! * ZONE-1: in a healthy, settled cluster, each group has as few nodes above their zone's cap as
+//!   the nodes and their free space allow.
+//! * ZONE-2: while all nodes are reachable, no step of balancing puts more of a group's voters
+//!   above their zone's cap.
+//! * ZONE-3: zones and `leader_zone` never prevent a repair or an election.
+//! * ZONE-4: without zones, replicas and leaders are placed as in release 0.3.0.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
