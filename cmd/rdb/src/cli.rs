@@ -7,6 +7,7 @@ use clap::{Args, CommandFactory, Parser, Subcommand};
 use cli::backup::SourceArgs;
 use tokio::signal::unix::SignalKind;
 
+use crate::certs::{self, CertsArgs};
 use crate::config::{self, Config, Flags, Problems};
 use crate::dev::add::AddArgs;
 use crate::dev::{self, DevArgs};
@@ -78,6 +79,13 @@ When run in the directory that contains rdb-dev, rdbctl finds the nodes and the 
   rdb config show --config node.toml --origin"
     )]
     Config(ConfigCommand),
+    /// Issue certificates for a node and an operator from an existing CA.
+    #[command(after_help = "Examples:
+  rdb certs --ca-cert ca.crt --ca-key ca.key --out db1 --node db1 --host db1.example.com
+  rdb certs --ca-cert ca.crt --ca-key ca.key --out alice --admin alice
+
+The certificates are valid until the CA expires.")]
+    Certs(CertsArgs),
     /// Create a new cluster from a backup, and exit when the restore is complete.
     #[command(after_help = "Examples, while all other members run `rdb node` on empty directories:
   rdb restore night.backup --config /etc/rdb/node.toml && systemctl start rdb
@@ -242,6 +250,7 @@ fn execute(command: Command) -> Result<Exit, Failure> {
         Command::Recover { args, flags } => {
             recover::run(&args, args.bootstraps().then(|| configure(flags)).transpose()?)
         }
+        Command::Certs(args) => certs::run(&args),
         Command::Gateway(args) => gateway::run(args),
         Command::Inspect(args) => inspect::run(&args),
         Command::Config(ConfigCommand::Check(flags)) => check(flags),

@@ -10,10 +10,12 @@
 //! * [`gateway`] forwards the proxy's requests, and retries them until a node responds.
 //! * [`inspect`] shows the contents of a data directory.
 //! * `restore` bootstraps a cluster from a backup, and `recover` from the surviving nodes.
+//! * `certs` issues certificates from an existing CA.
 //! * `reload` polls the files that may change while a node or gateway runs.
 //! * `signals` stops any subcommand on SIGTERM or SIGINT.
 //! * [`exit`] lists the exit codes, which scripts rely on.
 
+mod certs;
 pub mod cli;
 pub mod config;
 pub mod dev;

@@ -200,3 +200,59 @@ fn manual_pages_and_completions_are_written() {
     assert!(dir.join("rdb-node.1").exists() && !dir.join("rdb-down.1").exists());
     assert_eq!(code(&["man", text(&dir.join("rdb.1"))]), Some(1));
 }
+
+/// Runs a shell line in `folder`, with the binary under test as `$RDB`.
+fn shell(folder: &Path, line: &str) -> Output {
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", line]).current_dir(folder).env("RDB", env!("CARGO_BIN_EXE_rdb"));
+    shell.output().expect("sh is installed")
+}
+
+#[test]
+fn certs_signs_with_every_key_format_until_the_ca_expires() {
+    let folder = tempfile::tempdir().unwrap();
+    for generate in [
+        "genrsa -traditional 2048",
+        "ecparam -genkey -noout -name prime256v1",
+        "ecparam -genkey -noout -name secp384r1",
+        "genpkey -algorithm ed25519",
+    ] {
+        let script = format!(
+            "openssl {generate} >ca.key
+             openssl req -x509 -key ca.key -subj /O=example/CN=ca -days 36500 -out ca.crt
+             $RDB certs --ca-cert ca.crt --ca-key ca.key --out out --admin alice \
+                 --node db1 --host db.example.com --host 192.0.2.1
+             cd out
+             openssl verify -CAfile ca.crt -purpose sslserver -verify_hostname db.example.com \
+                 -verify_ip 192.0.2.1 node.crt
+             openssl verify -CAfile ca.crt -purpose sslclient admin.crt
+             openssl x509 -in admin.crt -noout -subject -nameopt RFC2253 | grep OU=admin,CN=alice
+             openssl x509 -in ca.crt -noout -enddate >expiry
+             openssl x509 -in node.crt -noout -enddate | cmp - expiry
+             $RDB config check --node-name db1 --https-plain --peer-seeds db1=127.0.0.1:1 \
+                 --peer-ca ca.crt --peer-cert node.crt --peer-key node.key"
+        );
+        let output = shell(folder.path(), &script);
+        assert!(output.status.success(), "{generate}: {output:?}");
+    }
+}
+
+#[test]
+fn certs_writes_nothing_with_an_unusable_ca() {
+    let folder = tempfile::tempdir().unwrap();
+    let setup = "$RDB dev certs db1 --data-dir dev; cp dev/certs/* .; cat ca.crt ca.key >both";
+    assert!(shell(folder.path(), setup).status.success());
+    for (cert, key, cause) in [
+        ("ca.crt", "db1.key", "--ca-key must belong to"),
+        ("db1.crt", "db1.key", "is not a CA"),
+        ("ca.crt", "ca.crt", "expected an RSA"),
+        ("both", "both", "has a private key"),
+        ("missing", "ca.key", "cannot use missing"),
+    ] {
+        let line = format!("$RDB certs --ca-cert {cert} --ca-key {key} --out out --node db2");
+        let output = shell(folder.path(), &line);
+        assert_eq!(output.status.code(), Some(2), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains(cause), "{output:?}");
+        assert!(!folder.path().join("out/node.crt").exists());
+    }
+}

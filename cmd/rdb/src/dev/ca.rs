@@ -6,22 +6,17 @@
 
 use std::fmt;
 use std::fs;
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use certificates::Expiry;
-use certificates::subject::{ROLE_ADMIN, ROLE_CLIENT};
-use disk::Fault;
+use certificates::subject::{ROLE_ADMIN, ROLE_CLIENT, ROLE_NODE};
 use disk::fault::OrFault;
-use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
-};
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
+use crate::certs::leaf::{self, BACKDATED, store};
 use crate::exit::Failure;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -29,13 +24,10 @@ const CA_DAYS: u32 = 3_650;
 // Some TLS clients reject server certificates with a longer lifetime.
 const LEAF_DAYS: u32 = 820;
 const RENEW_DAYS: u32 = 30;
-// Clocks of containers and their host may differ a little.
-const BACKDATED: Duration = DAY;
 
 const CA_FILE_STEM: &str = "ca";
 // Must not change: new certificates name it as their issuer, also under an existing CA.
 const CA_NAME: &str = "rdb dev authority";
-const NODE_ROLE: &str = "node";
 
 /// A CA whose key is loaded, ready to sign certificates.
 pub struct Ca {
@@ -46,12 +38,14 @@ pub struct Ca {
 impl Ca {
     /// Generates a key and a certificate for the node.
     pub fn certify_node(&self, name: &str) -> Result<(), Failure> {
-        self.certify(name, NODE_ROLE)
+        self.certify(name, ROLE_NODE)
     }
 
     fn certify(&self, name: &str, role: &str) -> Result<(), Failure> {
-        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
-        let certificate = leaf(name, role)?.signed_by(&key, &self.issuer)?;
+        let key = leaf::generate_key()?;
+        let mut params = leaf::params(name, role, &[])?;
+        params.not_after = (SystemTime::now() + DAY * LEAF_DAYS).into();
+        let certificate = params.signed_by(&key, &self.issuer)?;
         Ok(store(&self.directory, name, &key.serialize_pem(), &certificate.pem())?)
     }
 }
@@ -72,12 +66,12 @@ pub fn ensure<'a>(
     // A new CA invalidates all existing certificates.
     let fresh = !is_valid(directory, CA_FILE_STEM, LEAF_DAYS);
     if fresh {
-        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        let key = leaf::generate_key()?;
         let certificate = root()?.self_signed(&key)?;
         store(directory, CA_FILE_STEM, &key.serialize_pem(), &certificate.pem())?;
     }
     let ca = open(directory)?;
-    let nodes = nodes.map(|name| (name, NODE_ROLE));
+    let nodes = nodes.map(|name| (name, ROLE_NODE));
     let mut ensured = Ensured { created: 0, reused: 0 };
     for (name, role) in nodes.chain([("client", ROLE_CLIENT), ("admin", ROLE_ADMIN)]) {
         if !fresh && is_valid(directory, name, RENEW_DAYS) {
@@ -113,25 +107,6 @@ fn root() -> Result<CertificateParams, rcgen::Error> {
     Ok(params)
 }
 
-fn leaf(name: &str, role: &str) -> Result<CertificateParams, rcgen::Error> {
-    let mut hosts = vec![name.to_owned()];
-    let mut usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-    if role == NODE_ROLE {
-        hosts.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
-        usages.insert(0, ExtendedKeyUsagePurpose::ServerAuth);
-    }
-    let mut params = CertificateParams::new(hosts)?;
-    params.distinguished_name.push(DnType::CommonName, name);
-    params.distinguished_name.push(DnType::OrganizationalUnitName, role);
-    params.is_ca = IsCa::ExplicitNoCa;
-    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    params.extended_key_usages = usages;
-    params.use_authority_key_identifier_extension = true;
-    params.not_before = (SystemTime::now() - BACKDATED).into();
-    params.not_after = (SystemTime::now() + DAY * LEAF_DAYS).into();
-    Ok(params)
-}
-
 /// Whether the certificate and its key exist, and the certificate is valid for `days` more days.
 fn is_valid(directory: &Path, name: &str, days: u32) -> bool {
     let certificate = CertificateDer::from_pem_file(directory.join(format!("{name}.crt")));
@@ -139,27 +114,6 @@ fn is_valid(directory: &Path, name: &str, days: u32) -> bool {
     let Ok(expiry) = Expiry::of(&certificate) else { return false };
     directory.join(format!("{name}.key")).exists()
         && !expiry.has_passed(SystemTime::now() + DAY * days)
-}
-
-/// Writes the key before the certificate, so that a certificate never exists without its key.
-fn store(directory: &Path, name: &str, key: &str, certificate: &str) -> Result<(), Fault> {
-    let path = directory.join(format!("{name}.crt"));
-    disk::file::remove_if_present(&path)?;
-    store_key(&directory.join(format!("{name}.key")), key)?;
-    disk::file::write_durably(&path, certificate.as_bytes())
-}
-
-/// Writes a private key. The file is readable only by its owner from the moment it is created.
-fn store_key(path: &Path, key: &str) -> Result<(), Fault> {
-    disk::file::remove_if_present(path)?;
-    let mut file = fs::File::options()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)
-        .or_fault("create key file", path)?;
-    file.write_all(key.as_bytes()).or_fault("write key file", path)?;
-    file.sync_all().or_fault("sync key file", path)
 }
 
 impl fmt::Display for Ensured {

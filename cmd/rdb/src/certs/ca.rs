@@ -1,0 +1,135 @@
+//! Signs certificates with a CA that another tool has created.
+
+use std::fmt::Display;
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+
+use rcgen::{Certificate, CertificateParams, Issuer, KeyPair, SignatureAlgorithm};
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::sign::Signer;
+use rustls::{RootCertStore, SignatureScheme};
+use x509_parser::time::ASN1Time;
+
+use crate::exit::Failure;
+
+/// A CA whose key is loaded.
+pub(super) struct Ca {
+    bundle: Vec<u8>,
+    roots: Arc<RootCertStore>,
+    expiry: ASN1Time,
+    issuer: Issuer<'static, CaKey>,
+}
+
+/// A private key that signs through rustls. rcgen itself reads only PKCS #8, but Helm and
+/// cert-manager write PKCS #1 and SEC 1.
+struct CaKey {
+    signer: Box<dyn Signer>,
+    algorithm: &'static SignatureAlgorithm,
+    public: Vec<u8>,
+}
+
+impl Ca {
+    /// Loads the first certificate in `cert_file`, and its key.
+    pub(super) fn load(cert_file: &Path, key_file: &Path) -> Result<Self, Failure> {
+        let bundle = fs::read(cert_file).map_err(|error| unusable(cert_file, error))?;
+        if PrivateKeyDer::from_pem_slice(&bundle).is_ok() {
+            return Err(unusable(cert_file, "it has a private key, which ca.crt would expose"));
+        }
+        let der = CertificateDer::from_pem_slice(&bundle)
+            .map_err(|_| unusable(cert_file, "it has no certificate in PEM format"))?;
+        let (_, certificate) = x509_parser::parse_x509_certificate(&der)
+            .map_err(|error| unusable(cert_file, error))?;
+        if !certificate.is_ca() {
+            return Err(unusable(cert_file, "its first certificate is not a CA"));
+        }
+        let expiry = certificate.validity().not_after;
+        if expiry < ASN1Time::now() {
+            return Err(unusable(cert_file, format!("it expired on {expiry}; renew the CA")));
+        }
+        let key_pem = fs::read(key_file).map_err(|error| unusable(key_file, error))?;
+        let public = certificate.public_key().subject_public_key.data.to_vec();
+        let key = CaKey::parse(&key_pem, public).ok_or_else(|| {
+            unusable(key_file, "expected an RSA, P-256, P-384 or Ed25519 key without a passphrase")
+        })?;
+        let issuer =
+            Issuer::from_ca_cert_der(&der, key).map_err(|error| unusable(cert_file, error))?;
+        let mut roots = RootCertStore::empty();
+        roots.add(der.clone()).map_err(|error| unusable(cert_file, error))?;
+        Ok(Self { bundle, roots: Arc::new(roots), expiry, issuer })
+    }
+
+    /// Returns the contents of the certificate file.
+    pub(super) fn bundle(&self) -> &[u8] {
+        &self.bundle
+    }
+
+    /// Issues a certificate, and verifies it as a node would. It is valid for as long as the CA,
+    /// because nothing renews it while its node runs.
+    pub(super) fn sign(
+        &self,
+        mut params: CertificateParams,
+        key: &KeyPair,
+    ) -> Result<Certificate, Failure> {
+        params.not_after = self.expiry.to_datetime();
+        let certificate = params.signed_by(key, &self.issuer)?;
+        let verifier =
+            WebPkiClientVerifier::builder_with_provider(Arc::clone(&self.roots), provider().into())
+                .build()
+                .map_err(Failure::cannot("verify the certificate"))?;
+        verifier.verify_client_cert(certificate.der(), &[], UnixTime::now()).map_err(|error| {
+            Failure::usage(format!(
+                "nodes would reject the certificate: {error}\n\
+                 hint: --ca-key must belong to the first certificate in --ca-cert"
+            ))
+        })?;
+        Ok(certificate)
+    }
+}
+
+impl CaKey {
+    fn parse(pem: &[u8], public: Vec<u8>) -> Option<Self> {
+        let der = PrivateKeyDer::from_pem_slice(pem).ok()?;
+        let key = provider().key_provider.load_private_key(der).ok()?;
+        let algorithms = [
+            (SignatureScheme::RSA_PKCS1_SHA256, &rcgen::PKCS_RSA_SHA256),
+            (SignatureScheme::ECDSA_NISTP256_SHA256, &rcgen::PKCS_ECDSA_P256_SHA256),
+            (SignatureScheme::ECDSA_NISTP384_SHA384, &rcgen::PKCS_ECDSA_P384_SHA384),
+            (SignatureScheme::ED25519, &rcgen::PKCS_ED25519),
+        ];
+        for (scheme, algorithm) in algorithms {
+            if let Some(signer) = key.choose_scheme(&[scheme]) {
+                return Some(Self { signer, algorithm, public });
+            }
+        }
+        None
+    }
+}
+
+impl rcgen::PublicKeyData for CaKey {
+    fn der_bytes(&self) -> &[u8] {
+        &self.public
+    }
+
+    fn algorithm(&self) -> &'static SignatureAlgorithm {
+        self.algorithm
+    }
+}
+
+impl rcgen::SigningKey for CaKey {
+    fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rcgen::Error> {
+        self.signer.sign(message).map_err(|_| rcgen::Error::RemoteKeyError)
+    }
+}
+
+#[expect(deprecated, reason = "rdb uses ring; the root Cargo.toml says why")]
+fn provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
+fn unusable(file: &Path, reason: impl Display) -> Failure {
+    Failure::usage(format!("cannot use {}: {reason}", file.display()))
+}
