@@ -194,6 +194,11 @@ struct RestoreArgs {
     /// Keep the backup's tokens valid, including those revoked after the backup was taken.
     #[arg(long)]
     keep_tokens: bool,
+    /// Succeed without reading SOURCE if the cluster exists, or if another node bootstraps it. The
+    /// command can then run before every start of every node. It creates no administrator token,
+    /// which would end up in a log.
+    #[arg(long)]
+    if_needed: bool,
     #[command(flatten)]
     flags: Flags,
 }
@@ -244,8 +249,12 @@ fn execute(command: Command) -> Result<Exit, Failure> {
         }
         Command::Restore(args) => {
             let config = configure(args.flags)?;
+            let tokens = restore::Tokens { keep: args.keep_tokens, new_admin: !args.if_needed };
+            if args.if_needed {
+                return restore::if_needed::run(config, &args.backup, args.source, tokens);
+            }
             let source = restore::resolve(&args.backup, &args.source, config.s3.clone())?;
-            restore::run(config, source, args.keep_tokens)
+            restore::run(config, source, tokens)
         }
         Command::Recover { args, flags } => {
             recover::run(&args, args.bootstraps().then(|| configure(flags)).transpose()?)

@@ -93,14 +93,9 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
     let tls = client_tls(&config.https)?;
     let peer_tls = peer_tls(&config)?;
     let stay_down = config.stay_down;
-    let world = World {
-        transport: Arc::new(TlsTransport::new(peers, Arc::clone(&peer_tls))),
-        clock: Arc::new(SystemClock),
-        entropy: Arc::new(SystemEntropy),
-        disk: Arc::new(MachineStorage),
-        on_fatal: Arc::new(move |fatal| exit_on_fatal(fatal, stay_down)),
-    };
-    let node = raft::Node::open(claim, world)?;
+    let transport = Arc::new(TlsTransport::new(peers, Arc::clone(&peer_tls)));
+    let node = raft::Node::open(claim, world(transport, stay_down))?;
+    follow_seeds(&node, &config);
     let control = Control::new(Arc::clone(&node), SystemEntropy.number());
     let mut options = server::Options { console: CONSOLE, ..config.server };
     options.connections_max = descriptors::connections(options.connections_max)?;
@@ -125,9 +120,6 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
     tokio::spawn(stop_on_signal(signals, stop.clone()));
     tokio::spawn(retire(Arc::clone(&node), stop.clone()));
     tokio::spawn(renewal::follow(tls.clone(), peer_tls, server.expiries()));
-    let seeded = Arc::clone(&node);
-    let take = move |seeds| seeded.set_seeds(seeds);
-    tokio::spawn(seeds::follow(config.peer.seeds, config.node.seeds, take));
     let listeners =
         join_all(clients.into_iter().map(|it| server.run(it, tls.clone(), stop.clone())));
     let stores = join_all(stores.into_iter().map(|(socket, store)| {
@@ -149,6 +141,24 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
     node.stop().await;
     tracing::info!("stopped");
     restored
+}
+
+/// Returns the real machine, as a node sees it.
+pub(crate) fn world(transport: Arc<TlsTransport>, stay_down: bool) -> World {
+    World {
+        transport,
+        clock: Arc::new(SystemClock),
+        entropy: Arc::new(SystemEntropy),
+        disk: Arc::new(MachineStorage),
+        on_fatal: Arc::new(move |fatal| exit_on_fatal(fatal, stay_down)),
+    }
+}
+
+/// Passes changed seeds to the node until the runtime ends.
+pub(crate) fn follow_seeds(node: &Arc<raft::Node>, config: &Config) {
+    let node = Arc::clone(node);
+    let take = move |seeds| node.set_seeds(seeds);
+    tokio::spawn(seeds::follow(config.peer.seeds.clone(), config.node.seeds.clone(), take));
 }
 
 /// Takes scheduled backups, if there is a destination, until `stop` fires.

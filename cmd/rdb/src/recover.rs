@@ -112,7 +112,7 @@ pub(crate) fn run(args: &RecoverArgs, config: Option<Config>) -> Result<Exit, Fa
     output::progress(format_args!("wrote {file}"));
     let Some(config) = config else { return Ok(Exit::Success) };
     let source = Source::resolve(&Location::Path(args.file.clone()), SourceOptions::default())?;
-    restore::run(config, source, args.keep_tokens)
+    restore::run(config, source, restore::Tokens { keep: args.keep_tokens, new_admin: true })
 }
 
 /// Opens a survivor's directory, unless a node is using it.

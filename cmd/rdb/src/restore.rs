@@ -1,6 +1,8 @@
 //! `rdb restore`: verifies a backup, then runs a node that bootstraps a cluster from it. The node
 //! stops when the restore is complete.
 
+pub(crate) mod if_needed;
+
 use std::path::Path;
 
 use api::auth::audit::time_text;
@@ -26,7 +28,16 @@ pub(crate) const UNFINISHED: &str = "the restore is incomplete; rerun the comman
 pub(crate) struct Restore {
     source: Source,
     summary: Summary,
-    keep_tokens: bool,
+    tokens: Tokens,
+}
+
+/// Which tokens a restored cluster with auth accepts.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Tokens {
+    /// Whether the backup's tokens stay valid.
+    pub(crate) keep: bool,
+    /// Whether an administrator token is created and printed.
+    pub(crate) new_admin: bool,
 }
 
 /// Finds the backup that `source` and `args` select, and prints its choice within a destination.
@@ -40,7 +51,7 @@ pub(crate) fn resolve(source: &Path, args: &SourceArgs, s3: S3Options) -> Result
 }
 
 /// Bootstraps a cluster from the backup, using the node that `config` describes.
-pub(crate) fn run(mut config: Config, source: Source, keep_tokens: bool) -> Result<Exit, Failure> {
+pub(crate) fn run(mut config: Config, source: Source, tokens: Tokens) -> Result<Exit, Failure> {
     if config.node.groups == 0 {
         return Err(Failure::usage("cluster.groups is 0, but a restore needs at least one group"));
     }
@@ -50,7 +61,7 @@ pub(crate) fn run(mut config: Config, source: Source, keep_tokens: bool) -> Resu
     output::progress(format_args!("restoring {rows} rows of cluster {cluster} as of {taken}"));
     config.node.restoring = Some(id);
     config.stay_down = false;
-    Ok(node::run(config, Some(Restore { source, summary, keep_tokens })))
+    Ok(node::run(config, Some(Restore { source, summary, tokens })))
 }
 
 /// Reads and verifies the whole backup. Call this before writing anything.
@@ -94,15 +105,16 @@ fn reopen(source: &Source, id: BackupId) -> Result<Reader<Input>, Failure> {
 impl Restore {
     /// Streams the backup into this node's cluster.
     pub(crate) async fn execute(self, control: &Control) -> Result<(), Failure> {
-        let Self { source, summary: Summary { id, rows, .. }, keep_tokens } = self;
+        let Self { source, summary: Summary { id, rows, .. }, tokens } = self;
         // Unlike a blocking task, a thread that waits for a stalled store does not delay the exit.
         let (opened, reader) = oneshot::channel();
         std::thread::spawn(move || drop(opened.send(reopen(&source, id))));
         let reader = reader.await.map_err(Failure::cannot("open the backup"))??;
         let mut manifest = reader.manifest.clone();
         let extension = reader.extension.clone();
-        let secret = manifest.switch.map(|_| Token::secret(rand::random()));
-        manifest.tokens.retain(|_| keep_tokens);
+        let secret =
+            manifest.switch.filter(|_| tokens.new_admin).map(|_| Token::secret(rand::random()));
+        manifest.tokens.retain(|_| tokens.keep);
         manifest.tokens.extend(secret.as_deref().map(admin_token));
         let (sender, parts) = mpsc::channel(2);
         std::thread::spawn(move || read_parts(reader, rows, &sender));

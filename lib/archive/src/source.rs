@@ -8,6 +8,7 @@ use std::fs::{self, File};
 use std::path::Path;
 
 use api::ClusterId;
+use api::backup::BackupId;
 use chrono::DateTime;
 
 use crate::destination::Download;
@@ -24,6 +25,8 @@ pub struct SourceOptions {
     pub now_ms: u64,
     /// Choose a backup of this cluster. It is required if the destination has several.
     pub cluster: Option<ClusterId>,
+    /// Choose this backup of a destination whatever its time, because its restore has begun.
+    pub resumed: Option<BackupId>,
     /// The keys for an encrypted backup.
     pub identities: Identities,
     /// How to reach S3.

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use api::ClusterId;
+use api::backup::BackupId;
 use archive::{Error, Identities, Location, S3Options, Source, SourceOptions};
 use clap::Args;
 
@@ -50,6 +51,9 @@ pub struct SourceArgs {
     /// File with the private age key of an encrypted backup. May be repeated.
     #[arg(long, value_name = "FILE", help_heading = SOURCE_HEADING)]
     pub identity: Vec<PathBuf>,
+    /// The backup of an interrupted restore, which overrides `at`. It is not a flag.
+    #[arg(skip)]
+    pub resumed: Option<BackupId>,
     /// How to reach a source in S3.
     #[command(flatten)]
     pub s3: S3Args,
@@ -100,6 +104,7 @@ impl SourceArgs {
             at_ms: self.at,
             now_ms: now.as_millis().try_into().unwrap_or(u64::MAX),
             cluster: self.cluster,
+            resumed: self.resumed,
             identities: Identities::load(&self.identity)?,
             s3: self.s3.apply_to(s3)?,
         };

@@ -7,3 +7,4 @@ pub mod bootstrap;
 pub(crate) mod gossip;
 pub mod hello;
 mod joining;
+pub mod probe;

@@ -27,6 +27,16 @@ pub(super) async fn choose(
             return Err(Error::new(ErrorKind::NotFound, message));
         }
     }
+    if let Some(id) = options.resumed {
+        let found = listing.backups.into_iter().find(|backup| backup.record.summary.id == id);
+        return found.ok_or_else(|| {
+            let message = format!(
+                "{location} lacks backup {id}, whose restore has begun; to restore another one, \
+                 empty the data directories of all nodes"
+            );
+            Error::new(ErrorKind::NotFound, message)
+        });
+    }
     require_one_cluster(&listing, &location)?;
     newest(&listing, &location, options.at_ms.unwrap_or(options.now_ms)).cloned()
 }

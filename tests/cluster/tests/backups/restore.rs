@@ -154,3 +154,54 @@ async fn a_second_node_that_restores_another_backup_fails_and_loads_nothing() {
     cluster.node(0).start_ready(WAIT_MAX).await;
     assert_eq!(cluster.shell("rdbctl export").ok(), rows);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn if_needed_resumes_its_backup_and_never_restores_into_an_existing_cluster() {
+    let folder = tempfile::tempdir().unwrap();
+    let to = folder.path().to_str().unwrap();
+    let options = Options::default().nodes(3).set("backup.to", to).set("backup.every", "5s");
+    let mut cluster = Cluster::start_with(options).await;
+    cluster.shell("rdbctl put users alice first").ok();
+    let older = wait_for_backup(&cluster, to, |backup| backup["rows"] == 1).await;
+    cluster.shell("rdbctl put users bob second").ok();
+    wait_for_backup(&cluster, to, |backup| backup["rows"] == 2).await;
+    cluster.kill_all();
+    cluster.nodes.iter().for_each(Node::wipe);
+    let restore = |node: usize, source: &str| {
+        let config = format!("--config cluster/node-{node}.toml");
+        cluster.shell(&format!("rdb restore --if-needed {source} {config}"))
+    };
+
+    // Without free space on the other nodes, the restore begins but cannot finish.
+    let full_disk = ["env".to_owned(), "RDB_STORAGE_DISK_RESERVE=1000000GiB".to_owned()];
+    for node in [1, 2] {
+        restore(node, "missing").ok();
+        cluster.node(node).start_through(&full_disk);
+    }
+    restore(0, "missing").fails(2, "missing");
+    let at = time_text(older["backup"]["taken_ms"].as_u64().unwrap());
+    let mut interrupted = shell::program(cluster.root(), "rdb");
+    interrupted.args(["restore", "--if-needed", to, "--at", &at, "--config=cluster/node-0.toml"]);
+    let interrupted = Process::start(&mut interrupted).unwrap();
+    for node in &cluster.nodes {
+        node.wait_reason(&["is being restored"], WAIT_MAX).await;
+    }
+    drop(interrupted);
+    for node in &cluster.nodes[1..] {
+        node.kill();
+        node.start();
+    }
+    fs::create_dir(cluster.root().join("empty")).unwrap();
+    restore(0, "empty").fails(2, "whose restore has begun");
+    restore(0, to).ok();
+    cluster.node(0).start_ready(WAIT_MAX).await;
+    assert_eq!(cluster.shell("rdbctl count users").ok().trim(), "1");
+
+    cluster.shell("rdbctl put users alice later").ok();
+    cluster.node(0).terminate();
+    restore(0, "missing").ok();
+    cluster.node(0).wipe();
+    restore(0, "missing").ok();
+    cluster.node(0).start_ready(WAIT_MAX).await;
+    assert_eq!(cluster.shell("rdbctl get users alice").ok().trim(), "later");
+}

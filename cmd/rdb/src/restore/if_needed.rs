@@ -1,0 +1,56 @@
+//! `rdb restore --if-needed`: a restore that can run before every start of every node.
+//!
+//! Only the node that bootstraps the cluster restores, so nodes cannot choose different backups.
+//! It reads the source only once it knows that it needs the backup: later, the source may be gone,
+//! or also have backups of the new cluster.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use cli::backup::SourceArgs;
+use raft::Claim;
+use raft::host::clock::SystemEntropy;
+use raft::membership::probe::{self, ClusterState};
+use raft::transport::tls::TlsTransport;
+use tokio::net::TcpListener;
+
+use super::Tokens;
+use crate::config::Config;
+use crate::exit::{Exit, Failure};
+use crate::{node, output, runtime};
+
+/// Begins or resumes the restore, unless that is another node's job or the cluster exists.
+pub(crate) fn run(
+    config: Config,
+    source: &Path,
+    mut args: SourceArgs,
+    tokens: Tokens,
+) -> Result<Exit, Failure> {
+    let first = config.node.seeds.keys().next();
+    if let Some(first) = first.filter(|first| **first != config.node.name) {
+        output::progress(format_args!("nothing to restore: only {first} restores the backup"));
+        return Ok(Exit::Success);
+    }
+    let state = runtime::current_thread()?.block_on(cluster_state(&config))?;
+    match state {
+        ClusterState::Exists => {
+            output::progress("nothing to restore: the cluster exists");
+            return Ok(Exit::Success);
+        }
+        ClusterState::Restoring(backup) => args.resumed = Some(backup),
+        ClusterState::Missing => {}
+    }
+    let source = super::resolve(source, &args, config.s3.clone())?;
+    super::run(config, source, tokens)
+}
+
+async fn cluster_state(config: &Config) -> Result<ClusterState, Failure> {
+    let claim = Claim::take(config.node.clone(), &SystemEntropy)?;
+    // The transport needs a listener, but the probe only makes calls.
+    let listener =
+        TcpListener::bind("127.0.0.1:0").await.map_err(Failure::cannot("open a socket"))?;
+    let transport = Arc::new(TlsTransport::new(listener, node::peer_tls(config)?));
+    let node = raft::Node::open(claim, node::world(transport, false))?;
+    node::follow_seeds(&node, config);
+    Ok(probe::cluster_state(&node).await)
+}
