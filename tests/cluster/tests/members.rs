@@ -215,3 +215,28 @@ async fn a_node_that_joined_rebuilds_a_state_and_gives_its_replicas_back() {
     assert_eq!(state(&cluster.wait_idle().await, seed), NodeState::Active);
     write_log.verify(&cluster.clients()).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scaling_drains_first_and_removes_only_stopped_nodes() {
+    let cluster = Cluster::start_with(Options::default().nodes(5).groups(1)).await;
+    let scale =
+        |args: &str| cluster.shell(&format!("rdbctl node scale {args} --prefix rdb_replica_"));
+    cluster.shell("rdbctl put users alice 1").ok();
+    scale("prepare --from 5 --to 3").ok();
+    assert_eq!(state(&cluster.overview().await, cluster.node(3)), NodeState::Drained);
+    scale("finish --to 3 --for 1s").fails(8, "is still running");
+
+    cluster.node(4).kill();
+    let stopped = format!("-e {} --timeout 1s", cluster.node(4).client.base());
+    scale(&format!("prepare --from 5 --to 5 {stopped}")).ok();
+    scale(&format!("prepare --to 5 {stopped}")).ok();
+    scale(&format!("prepare --from 5 --to 3 {stopped}")).fails(4, "--endpoints");
+
+    for _ in 0..2 {
+        scale("finish --to 4").ok();
+    }
+    let overview = cluster.wait_idle().await;
+    assert_eq!(overview.nodes.len(), 4);
+    assert_eq!(state(&overview, cluster.node(3)), NodeState::Active);
+    assert_eq!(cluster.shell("rdbctl get users alice").ok().trim(), "1");
+}

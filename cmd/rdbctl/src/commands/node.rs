@@ -1,5 +1,7 @@
 //! `rdbctl node`: lists, drains, undrains and removes nodes.
 
+mod scale;
+
 use clap::{Args, Subcommand};
 use client::cluster::{AdminOp, Node, NodeState, Overview, Plan, Role};
 use serde::Serialize;
@@ -56,6 +58,8 @@ at most one.")]
 The node's data directory is not deleted. With an empty one, the node can rejoin under a new id."
     )]
     Remove(RemoveNodeArgs),
+    #[command(subcommand)]
+    Scale(scale::ScaleCommand),
 }
 
 /// The arguments of `node drain`.
@@ -94,6 +98,7 @@ pub(super) async fn run(
 ) -> Result<Output, CommandError> {
     match command {
         NodeCommand::List => admin::list(connection, render_list).await,
+        NodeCommand::Scale(command) => scale::run(connection, command).await,
         NodeCommand::Drain(args) => admin::execute(connection, args, &args.flags).await,
         NodeCommand::Undrain(args) => admin::execute(connection, args, &args.flags).await,
         NodeCommand::Remove(args) => admin::execute(connection, args, &args.flags).await,
