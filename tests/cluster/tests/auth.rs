@@ -219,3 +219,16 @@ async fn a_node_that_requires_auth_serves_only_the_operator_until_it_is_enabled(
     wait_unauthorized(&node.client).await;
     assert_eq!(status(&at(&cluster, node, &admin), ROW).await, 200);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn enabling_auth_if_needed_leaves_no_token_and_keeps_later_changes() {
+    let cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    let auth = "rdbctl --cert cluster/certs/admin.crt --key cluster/certs/admin.key auth";
+    let enable = format!("{auth} enable --closed --if-needed");
+    assert_eq!(cluster.shell(&enable).ok(), "");
+    assert_eq!(cluster.shell("rdbctl node list").code, Some(7));
+    cluster.shell(&format!("{auth} role put anonymous --allow monitor")).ok();
+    assert_eq!(cluster.shell(&enable).ok(), "");
+    cluster.shell("rdbctl node list").ok();
+    assert!(cluster.operator().tokens().await.unwrap().is_empty());
+}

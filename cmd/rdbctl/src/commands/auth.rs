@@ -10,8 +10,8 @@ mod user;
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use client::Error;
 use client::auth::{Changed, NewToken};
+use client::{Client, Error};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -46,6 +46,10 @@ token, which is how to replace a lost one.")]
         /// does not verify client certificates.
         #[arg(long, value_name = "FILE")]
         code_file: Option<PathBuf>,
+        /// Change nothing if auth is already enabled, and leave no token behind. This suits
+        /// deployment scripts that have the operator's certificate.
+        #[arg(long, conflicts_with = "code_file")]
+        if_needed: bool,
     },
     #[command(subcommand)]
     Role(role::RoleCommand),
@@ -64,7 +68,11 @@ pub(super) async fn run(
 ) -> Result<Output, CommandError> {
     let (client, format) = (&connection.client, connection.format());
     match command {
-        AuthCommand::Enable { closed, code_file } => {
+        AuthCommand::Enable { closed, if_needed: true, .. } => {
+            let note = enable_if_needed(client, *closed).await.map_err(change_error)?;
+            Ok(Output { note: Some(note.to_owned()), ..Output::default() })
+        }
+        AuthCommand::Enable { closed, code_file, .. } => {
             let hint = "set --code-file to the admin-code file in an endpoint's data directory";
             let code = code_file.as_deref().map(|path| secret(path, hint)).transpose()?;
             let made = client.enable_auth(*closed, code.as_deref()).await.map_err(change_error)?;
@@ -81,6 +89,19 @@ pub(super) async fn run(
         AuthCommand::Audit(args) => {
             audit::run(client, args, connection.format_or(OutputFormat::Ndjson)).await
         }
+    }
+}
+
+/// Enables auth unless it is enabled, and returns a note that says which was the case.
+async fn enable_if_needed(client: &Client, closed: bool) -> Result<&'static str, Error> {
+    match client.roles().await {
+        Ok(_) => Ok("auth is already enabled"),
+        Err(error) if error.code() == Some("rights_off") => {
+            let unused = client.enable_auth(closed, None).await?;
+            client.revoke_token(unused.id).await?;
+            Ok("auth is enabled")
+        }
+        Err(error) => Err(error),
     }
 }
 
