@@ -81,6 +81,8 @@ pub struct Peer {
     pub seeds: seeds::SeedSources,
     /// The certificate, key and CA, used for both incoming and outgoing connections.
     pub tls: Files,
+    /// Whether nodes may share a certificate.
+    pub shared_cert: bool,
 }
 
 /// The logging settings.

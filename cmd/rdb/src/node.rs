@@ -237,7 +237,12 @@ fn client_tls(https: &Https) -> Result<Option<Arc<Tls>>, CertificateError> {
 
 /// Loads the TLS configuration for incoming and outgoing connections between nodes.
 pub(crate) fn peer_tls(config: &Config) -> Result<Arc<Reloading<PeerTls>>, CertificateError> {
-    raft::transport::tls::load(config.peer.tls.clone(), &config.node.name)
+    let files = config.peer.tls.clone();
+    let name = &config.node.name;
+    if !config.peer.shared_cert {
+        return raft::transport::tls::load(files, name);
+    }
+    raft::transport::tls::load_shared(files, name, config.node.address())
 }
 
 /// Starts a graceful shutdown on the first signal, and exits immediately on the second.

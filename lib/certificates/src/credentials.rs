@@ -16,6 +16,7 @@ use rustls::{
 
 use crate::expiry::Expiry;
 use crate::files::{CertificateError, Files};
+use crate::shared::{self, ChainVerifier};
 use crate::subject::{ROLE_NODE, subject};
 
 /// The client authentication policy of a server.
@@ -51,14 +52,20 @@ impl Credentials {
 
     /// Checks that other nodes would accept the certificate as that of the node `name`.
     pub fn check_node(&self, name: &str) -> Result<(), CertificateError> {
-        let own = self.chain.first().expect("an empty chain is rejected when it is read");
-        fits_node(own, name).map_err(|problem| {
+        fits_node(self.leaf(), name).map_err(|problem| {
             let problem = format!(
                 "is not the certificate of {name}: {problem}; it must have {name} as common name \
-                 (CN) and as alternative name, and node as organizational unit (OU)"
+                 (CN) and as alternative name, and node as organizational unit (OU). If the \
+                 nodes share it, set peer.shared_cert"
             );
             CertificateError::of(&self.files.chain, problem)
         })
+    }
+
+    /// Like [`Self::check_node`], for a shared certificate and the node's `host:port`.
+    pub fn check_shared(&self, name: &str, address: &str) -> Result<(), CertificateError> {
+        shared::check_node(self.leaf(), name, address)
+            .map_err(|problem| CertificateError::of(&self.files.chain, problem))
     }
 
     /// Builds a server configuration that offers these ALPN protocols, in order of preference.
@@ -87,6 +94,19 @@ impl Credentials {
         let mut config = config.map_err(|source| self.unusable(source))?;
         config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
         Ok(config)
+    }
+
+    /// Like [`Self::client`], but the handshake accepts any server name. The caller must pass the
+    /// server's certificate to [`shared::check_node`].
+    pub fn client_for_shared(&self, protocols: &[&[u8]]) -> Result<ClientConfig, CertificateError> {
+        let mut config = self.client(protocols)?;
+        let verifier = ChainVerifier::new(Arc::clone(&self.roots));
+        config.dangerous().set_certificate_verifier(Arc::new(verifier));
+        Ok(config)
+    }
+
+    fn leaf(&self) -> &CertificateDer<'static> {
+        self.chain.first().expect("an empty chain is rejected when it is read")
     }
 
     fn verifier(&self, clients: Clients) -> Result<Arc<dyn ClientCertVerifier>, CertificateError> {

@@ -6,6 +6,7 @@
 //! * [`handshake`] explains why a handshake failed, and how to fix it.
 //! * [`mod@subject`] reads the name and role of a certificate's holder.
 //! * [`trust`] limits that role by the certificate's CA.
+//! * [`shared`] checks a certificate that several nodes share.
 //! * [`expiry`] reads when a certificate expires.
 //!
 //! This crate opens no sockets: the client listeners and the peer transport do.
@@ -15,6 +16,7 @@ pub mod expiry;
 pub mod files;
 pub mod handshake;
 pub mod reloading;
+pub mod shared;
 pub mod subject;
 pub mod trust;
 

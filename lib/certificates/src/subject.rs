@@ -57,6 +57,12 @@ pub fn subject(certificate: &CertificateDer<'_>) -> Result<Subject, SubjectError
     })
 }
 
+/// Reads only the role, for a certificate that need not have a name.
+pub(crate) fn role(certificate: &CertificateDer<'_>) -> Result<String, SubjectError> {
+    let certificate = x509::parse(certificate)?;
+    single(certificate.subject().iter_organizational_unit(), "organizational unit (OU)")
+}
+
 /// Reads the subject of a verified certificate as that of an ordinary client, whatever its OU is.
 pub(crate) fn client(certificate: &CertificateDer<'_>) -> Result<Subject, SubjectError> {
     let certificate = x509::parse(certificate)?;

@@ -50,6 +50,13 @@ pub struct Options {
     pub memory: NodeMemory,
 }
 
+impl Options {
+    /// Returns the address at which other nodes reach this one, as of its start.
+    pub fn address(&self) -> &str {
+        self.seeds.get(&self.name).map_or("", String::as_str)
+    }
+}
+
 /// The meta group gets this fraction of the memory budget. Its state is small, and rarely changes.
 const META_PARTS: usize = 32;
 

@@ -10,6 +10,7 @@
 
 pub mod contact;
 pub mod exchange;
+mod introduction;
 pub mod latency;
 pub mod listener;
 pub mod peers;
@@ -62,7 +63,7 @@ pub trait Incoming: Send {
 
 /// An incoming connection from an authenticated node.
 pub struct Accepted {
-    /// The name in the certificate.
+    /// The name in the certificate or, if that is shared, the one that the node has stated.
     pub name: String,
     /// The byte stream.
     pub stream: BoxStream,
@@ -73,6 +74,6 @@ pub(crate) fn is_rejection(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::PermissionDenied)
 }
 
-/// The node name in a peer's certificate.
+/// The name of the node at the other end of a connection, as in [`Accepted`].
 #[derive(Clone, Debug)]
 pub struct PeerName(pub String);

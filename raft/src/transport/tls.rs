@@ -12,16 +12,18 @@ use std::time::Duration;
 
 use certificates::handshake::{self, Opening, PLAIN_HTTP, is_plain_http};
 use certificates::subject::ROLE_NODE;
-use certificates::{CertificateError, Clients, Files, Reloading, subject};
+use certificates::{CertificateError, Clients, Files, Reloading, shared, subject};
 use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, ServerConfig};
+use rustls::{ClientConfig, CommonState, ServerConfig};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use crate::transport::{Accepted, BoxFuture, BoxStream, Incoming, Transport, is_rejection};
+use crate::transport::{
+    Accepted, BoxFuture, BoxStream, Incoming, Transport, introduction, is_rejection,
+};
 
 /// How long connecting, or one side of a handshake, may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -31,6 +33,10 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The ALPN protocols of peer connections.
 const PROTOCOLS: [&[u8]; 1] = [b"h2"];
+
+/// The protocols with `peer.shared_cert`. The second serves nodes that lack the setting, so that a
+/// rolling restart can change it.
+const SHARED_PROTOCOLS: [&[u8]; 2] = [introduction::PROTOCOL, b"h2"];
 
 /// The setting that names the CA of the nodes.
 const TRUSTED: &str = "peer.ca";
@@ -42,6 +48,9 @@ const PLAIN_BYTES: usize = 4096;
 pub struct PeerTls {
     dial: Arc<ClientConfig>,
     accept: Arc<ServerConfig>,
+    own_name: String,
+    /// Whether nodes may share a certificate.
+    is_shared: bool,
 }
 
 /// Loads the certificate of the node called `name` and the nodes' CA, and reloads them when the
@@ -54,6 +63,27 @@ pub fn load(files: Files, name: &str) -> Result<Arc<Reloading<PeerTls>>, Certifi
         Ok(PeerTls {
             dial: read.client(&PROTOCOLS)?.into(),
             accept: read.server(Clients::Certified, &PROTOCOLS)?.into(),
+            own_name: name.clone(),
+            is_shared: false,
+        })
+    })
+}
+
+/// Like [`load`], for a certificate that nodes may share. `address` is where they reach this node.
+pub fn load_shared(
+    files: Files,
+    name: &str,
+    address: &str,
+) -> Result<Arc<Reloading<PeerTls>>, CertificateError> {
+    let name = name.to_owned();
+    let address = address.to_owned();
+    Reloading::new(files, move |read| {
+        read.check_shared(&name, &address)?;
+        Ok(PeerTls {
+            dial: read.client_for_shared(&SHARED_PROTOCOLS)?.into(),
+            accept: read.server(Clients::Certified, &SHARED_PROTOCOLS)?.into(),
+            own_name: name.clone(),
+            is_shared: true,
         })
     })
 }
@@ -72,13 +102,26 @@ impl TlsTransport {
         Self { listener, tls, errors: Mutex::default() }
     }
 
-    /// Performs the client handshake, and verifies that the peer is the node called `name`.
-    async fn client_handshake(&self, tcp: TcpStream, name: &str) -> io::Result<BoxStream> {
+    /// Performs the client handshake, and verifies that the peer is the node called `name`, which
+    /// is listed at `address`.
+    async fn client_handshake(
+        &self,
+        tcp: TcpStream,
+        name: &str,
+        address: &str,
+    ) -> io::Result<BoxStream> {
+        tcp.set_nodelay(true)?;
+        let tls = self.tls.get();
         let server = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
-        let connector = TlsConnector::from(Arc::clone(&self.tls.get().dial));
-        let stream = connector.connect(server, tcp).await?;
+        let mut stream = TlsConnector::from(Arc::clone(&tls.dial)).connect(server, tcp).await?;
         let (_, session) = stream.get_ref();
-        let actual = node_name(session.peer_certificates())?;
+        if tls.is_shared {
+            shared::check_node(leaf(session)?, name, address).map_err(shared_rejection)?;
+        }
+        let actual = match certified_name(session)? {
+            Some(name) => name,
+            None => introduction::exchange(&mut stream, &tls.own_name).await?,
+        };
         if actual != name {
             let text = format!("the remote end is {actual}; check the addresses in peer.seeds");
             return Err(rejection(text));
@@ -108,8 +151,7 @@ impl Transport for TlsTransport {
             let resolved = resolved.inspect_err(|error| self.record(name, address, Some(error)))?;
             let connect = async {
                 let tcp = TcpStream::connect(resolved.as_slice()).await?;
-                tcp.set_nodelay(true)?;
-                self.client_handshake(tcp, name).await.map_err(with_reason)
+                self.client_handshake(tcp, name, address).await.map_err(with_reason)
             };
             let result = timeout_at(deadline, connect).await;
             let result = result.unwrap_or_else(|elapsed| Err(elapsed.into()));
@@ -127,7 +169,7 @@ impl Transport for TlsTransport {
             loop {
                 match self.listener.accept().await {
                     Ok((tcp, remote)) => {
-                        let tls = TlsAcceptor::from(Arc::clone(&self.tls.get().accept));
+                        let tls = self.tls.get();
                         return Ok(Box::new(TlsIncoming { tcp, remote, tls }) as Box<dyn Incoming>);
                     }
                     Err(error) => {
@@ -153,7 +195,7 @@ async fn resolve(address: &str, deadline: Instant) -> io::Result<Vec<SocketAddr>
 struct TlsIncoming {
     tcp: TcpStream,
     remote: SocketAddr,
-    tls: TlsAcceptor,
+    tls: Arc<PeerTls>,
 }
 
 impl Incoming for TlsIncoming {
@@ -170,7 +212,7 @@ impl Incoming for TlsIncoming {
 }
 
 /// Performs the server handshake, and returns the caller's name and stream.
-async fn identify(mut tcp: TcpStream, tls: TlsAcceptor) -> io::Result<Accepted> {
+async fn identify(mut tcp: TcpStream, tls: Arc<PeerTls>) -> io::Result<Accepted> {
     tcp.set_nodelay(true)?;
     let mut opening = Opening::default();
     tcp.peek(&mut opening).await?;
@@ -179,17 +221,28 @@ async fn identify(mut tcp: TcpStream, tls: TlsAcceptor) -> io::Result<Accepted> 
         let _count = tcp.read(&mut [0; PLAIN_BYTES]).await?;
         return Err(rejection(PLAIN_HTTP.to_owned()));
     }
-    let stream = tls.accept(tcp).await?;
+    let mut stream = TlsAcceptor::from(Arc::clone(&tls.accept)).accept(tcp).await?;
     let (_, session) = stream.get_ref();
-    let name = node_name(session.peer_certificates())?;
+    let name = match certified_name(session)? {
+        Some(name) => name,
+        None => introduction::exchange(&mut stream, &tls.own_name).await?,
+    };
     Ok(Accepted { name, stream: Box::new(stream) })
 }
 
-/// Returns the name in the leaf certificate, which must have the node role.
-fn node_name(chain: Option<&[CertificateDer<'_>]>) -> io::Result<String> {
-    let leaf = chain
-        .and_then(<[_]>::first)
-        .ok_or_else(|| rejection("the peer presented no certificate".to_owned()))?;
+fn leaf(session: &CommonState) -> io::Result<&CertificateDer<'static>> {
+    let leaf = session.peer_certificates().and_then(<[_]>::first);
+    leaf.ok_or_else(|| rejection("the peer presented no certificate".to_owned()))
+}
+
+/// Checks that the peer's certificate has the node role, and returns the name in it. Returns `None`
+/// if both ends have agreed to state their names instead.
+fn certified_name(session: &CommonState) -> io::Result<Option<String>> {
+    let leaf = leaf(session)?;
+    if session.alpn_protocol() == Some(introduction::PROTOCOL) {
+        shared::check_role(leaf).map_err(shared_rejection)?;
+        return Ok(None);
+    }
     let subject = subject(leaf).map_err(|error| {
         rejection(format!("its {error}: a node certificate needs the node name as CN, and OU=node"))
     })?;
@@ -200,7 +253,11 @@ fn node_name(chain: Option<&[CertificateDer<'_>]>) -> io::Result<String> {
             subject.name, subject.role
         )));
     }
-    Ok(subject.name)
+    Ok(Some(subject.name))
+}
+
+fn shared_rejection(problem: String) -> io::Error {
+    rejection(format!("the remote certificate {problem}"))
 }
 
 fn rejection(text: String) -> io::Error {
@@ -210,3 +267,6 @@ fn rejection(text: String) -> io::Error {
 fn with_reason(error: io::Error) -> io::Error {
     io::Error::new(error.kind(), handshake::reason(&error, TRUSTED))
 }
+
+#[cfg(test)]
+mod tests;

@@ -36,7 +36,7 @@ const CRATES: [Crate; 30] = [
     Crate {
         name: "raft",
         uses: &["api", "certificates", "disk", "failpoints", "state", "wal"],
-        tests_use: &["fuzz"],
+        tests_use: &["fuzz", "pki"],
     },
     Crate {
         name: "control",

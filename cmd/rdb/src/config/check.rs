@@ -244,7 +244,12 @@ fn peer(check: &mut Checker<'_>, name: &str) -> Peer {
         file: check.optional(&setting::PEER_SEEDS_FILE, path),
         advertise,
     };
-    Peer { listen: check.address(&setting::PEER_LISTEN), seeds, tls }
+    Peer {
+        listen: check.address(&setting::PEER_LISTEN),
+        seeds,
+        tls,
+        shared_cert: check.is_on(&setting::PEER_SHARED_CERT),
+    }
 }
 
 /// Splits `name=host:port` into name and address. Returns `None` if either is invalid.

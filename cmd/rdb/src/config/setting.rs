@@ -127,6 +127,9 @@ settings! {
          server and client authentication.";
     PEER_KEY: "peer" "key", Kind::Path, None, "certs/rdb_replica_0.key",
         "PEM file with the private key of peer.cert. It must not be world-readable.";
+    PEER_SHARED_CERT: "peer" "shared_cert", Kind::Switch, Some("false"), "",
+        "Let nodes share one certificate. It needs OU=node, and alternative names that cover each \
+         node's name or host. Any holder of a node certificate can then act as any node.";
     PEER_SEEDS: "peer" "seeds", Kind::List, None,
         "rdb_replica_0=node0.example:7402,rdb_replica_1=node1.example:7402,\
          rdb_replica_2=node2.example:7402",
