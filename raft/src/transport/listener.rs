@@ -121,7 +121,8 @@ async fn admit(
     match incoming.handshake().await {
         Ok(accepted) => {
             let stream = peers.traffic(&accepted.name).count(accepted.stream);
-            let stream = PeerStream { stream, name: PeerName(accepted.name), peers };
+            let stream =
+                PeerStream { stream, name: PeerName(accepted.name), peers, was_used: false };
             let _closing = connections.send(Ok(stream)).await;
         }
         Err(error) => {
@@ -139,11 +140,16 @@ struct PeerStream {
     name: PeerName,
     /// Notified when the connection closes.
     peers: Arc<Peers>,
+    /// Whether the peer has sent anything. Probes and abandoned dials have not, and if their end
+    /// caused a probe in return, two leaders would keep probing each other.
+    was_used: bool,
 }
 
 impl Drop for PeerStream {
     fn drop(&mut self) {
-        if let Some(peer) = self.peers.named(&self.name.0) {
+        if self.was_used
+            && let Some(peer) = self.peers.named(&self.name.0)
+        {
             peer.notify_hung_up();
         }
     }
@@ -163,7 +169,10 @@ impl AsyncRead for PeerStream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(context, buffer)
+        let filled = buffer.filled().len();
+        let polled = Pin::new(&mut self.stream).poll_read(context, buffer);
+        self.was_used |= buffer.filled().len() > filled;
+        polled
     }
 }
 
@@ -194,5 +203,40 @@ impl AsyncWrite for PeerStream {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use tokio::io::AsyncReadExt;
+
+    use super::*;
+    use crate::transport::BoxFuture;
+
+    struct Offline;
+
+    impl Transport for Offline {
+        fn dial<'a>(&'a self, _: &'a str, _: &'a str) -> BoxFuture<'a, io::Result<BoxStream>> {
+            Box::pin(std::future::pending())
+        }
+
+        fn accept(&self) -> BoxFuture<'_, io::Result<Box<dyn Incoming>>> {
+            Box::pin(std::future::pending())
+        }
+    }
+
+    #[tokio::test]
+    async fn only_the_end_of_a_used_connection_counts_as_hanging_up() {
+        for received in ["", "PRI"] {
+            let peers = Arc::new(Peers::new(Arc::new(Offline), "n0", [].into()));
+            let peer = peers.register("n1");
+            let stream = Box::new(tokio::io::join(received.as_bytes(), tokio::io::sink()));
+            let name = PeerName("n1".to_owned());
+            let mut stream = PeerStream { stream, name, peers, was_used: false };
+            stream.read_to_end(&mut Vec::new()).await.unwrap();
+            drop(stream);
+            assert_eq!(peer.hung_up().now_or_never().is_some(), !received.is_empty());
+        }
     }
 }
