@@ -17,6 +17,7 @@ use futures::future::{join, join_all};
 use raft::host::clock::{Entropy, SystemClock, SystemEntropy};
 use raft::host::storage::MachineStorage;
 use raft::identity::IdentityError;
+use raft::transport::known_ips::KnownIps;
 use raft::transport::tls::{PeerTls, TlsTransport};
 use raft::{Claim, Fatal, StartError, World};
 use server::{Server, Tls};
@@ -93,7 +94,7 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
     let tls = client_tls(&config.https)?;
     let peer_tls = peer_tls(&config)?;
     let stay_down = config.stay_down;
-    let transport = Arc::new(TlsTransport::new(peers, Arc::clone(&peer_tls)));
+    let transport = Arc::new(transport(&config, peers, Arc::clone(&peer_tls)));
     let node = raft::Node::open(claim, world(transport, stay_down))?;
     follow_seeds(&node, &config);
     let control = Control::new(Arc::clone(&node), SystemEntropy.number());
@@ -141,6 +142,14 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
     node.stop().await;
     tracing::info!("stopped");
     restored
+}
+
+fn transport(config: &Config, listener: TcpListener, tls: Arc<Reloading<PeerTls>>) -> TlsTransport {
+    let transport = TlsTransport::new(listener, tls);
+    if !config.peer.learn_addresses {
+        return transport;
+    }
+    transport.with_known_ips(KnownIps::load(&config.node.data, config.node.address()))
 }
 
 /// Returns the real machine, as a node sees it.

@@ -78,6 +78,7 @@ impl Founding for MembershipService {
         hello.zone = node.options.zone.as_ref().map(ToString::to_string).unwrap_or_default();
         hello.process = node.registry.generation().process;
         hello.etcd_stores.clone_from(&node.options.etcd_stores);
+        hello.ips = node.peers.report_ips(&caller.wanted_ips);
         let meta = node.member.get().and_then(|cluster| cluster.meta().ok());
         hello.rights_version = meta.map_or(0, |meta| meta.auth.version());
         // Only members have a generation. Release 0.1.0 does not send its cluster id.
@@ -255,6 +256,7 @@ impl Node {
             level: version::LATEST,
             claims_receiver: cluster.is_some_and(|cluster| claims(cluster, &peer.name)),
             etcd_stores: self.options.etcd_stores.clone(),
+            wanted_ips: self.peers.wanted_ips(),
         };
         let mut client = FoundingClient::new(peer.control.clone());
         let response = tokio::time::timeout(hello_timeout(peer), client.hello(request)).await;
@@ -266,6 +268,8 @@ impl Node {
             peer.contact.measured(Latency::of_hello(sent_ms, sent.elapsed(), hello.wall_ms));
             if let Some(other) = cluster.and_then(|own| other_cluster(own, &hello.cluster)) {
                 self.foreign.record(&peer.name, other);
+            } else {
+                self.peers.learn_ips(&hello.ips);
             }
         } else {
             traffic.failed_hellos.add();

@@ -47,6 +47,9 @@ impl Node {
         let services = services::add_to(services, router);
         self.tasks.spawn(listener::serve(transport, peers, services, self.stop.clone()));
         self.spawn(Arc::clone(self).watch_space());
+        if let Some(known_ips) = self.world.transport.known_ips().cloned() {
+            self.spawn(async move { known_ips.keep_saved().await });
+        }
         self.spawn(Arc::clone(self).run(on_open));
     }
 

@@ -11,6 +11,7 @@
 pub mod contact;
 pub mod exchange;
 mod introduction;
+pub mod known_ips;
 pub mod latency;
 pub mod listener;
 pub mod peers;
@@ -21,8 +22,11 @@ pub(crate) mod upgrade;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 
 use tokio::io::{AsyncRead, AsyncWrite};
+
+use self::known_ips::KnownIps;
 
 /// A connection's byte stream.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -43,6 +47,11 @@ pub trait Transport: Send + Sync + 'static {
     /// Returns why the last dial of this node and address failed, if the cause was name resolution
     /// or TLS. A node that is merely down has no such error.
     fn dial_error(&self, _name: &str, _address: &str) -> Option<String> {
+        None
+    }
+
+    /// Returns the IP addresses that dials fall back on, if this transport learns them.
+    fn known_ips(&self) -> Option<&Arc<KnownIps>> {
         None
     }
 

@@ -16,6 +16,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
 
 use api::limits::{APPEND_BYTES_MAX, ENTRY_BYTES_MAX, RESULT_VALUES_BYTES_MAX};
+use api::wire::peer::NodeIp;
 
 use crate::transport::contact::Contact;
 use crate::transport::traffic::Traffic;
@@ -299,6 +300,35 @@ impl Peers {
     /// node since.
     pub(crate) fn knows_member(&self) -> bool {
         self.known.lock().values().any(|peer| peer.contact.version().is_some())
+    }
+
+    /// Returns the names of the peers that do not respond, if this node learns addresses.
+    pub(crate) fn wanted_ips(&self) -> Vec<String> {
+        if self.transport.known_ips().is_none() {
+            return Vec::new();
+        }
+        let silent = self.all().into_iter().filter(|peer| peer.contact.response().is_none());
+        silent.map(|peer| peer.name.clone()).collect()
+    }
+
+    /// Returns the IP addresses of those of the `wanted` nodes that respond to this one.
+    pub(crate) fn report_ips(&self, wanted: &[String]) -> Vec<NodeIp> {
+        let report = |name: &String| {
+            self.named(name)?.contact.response()?;
+            let ip = self.transport.known_ips()?.seen(name)?;
+            Some(NodeIp { name: name.clone(), ip: ip.to_string() })
+        };
+        wanted.iter().filter_map(report).collect()
+    }
+
+    /// Records the IP addresses that another node has reported.
+    pub(crate) fn learn_ips(&self, reports: &[NodeIp]) {
+        let Some(known) = self.transport.known_ips() else { return };
+        for report in reports {
+            if let Ok(ip) = report.ip.parse() {
+                known.record_reported(&report.name, ip);
+            }
+        }
     }
 
     /// Returns the meters of the traffic with the node of this name.

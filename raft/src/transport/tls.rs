@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use certificates::handshake::{self, Opening, PLAIN_HTTP, is_plain_http};
@@ -21,12 +21,20 @@ use tokio::net::{TcpListener, TcpStream, lookup_host};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
+use crate::transport::known_ips::KnownIps;
 use crate::transport::{
     Accepted, BoxFuture, BoxStream, Incoming, Transport, introduction, is_rejection,
 };
 
 /// How long connecting, or one side of a handshake, may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a dial waits for the listed address before each attempt at the node's known IPs.
+const FALLBACK_DELAY: Duration = Duration::from_millis(50);
+
+/// How long a known IP may take to accept a connection. It is short, because the address of a NAT
+/// or of a deleted pod drops packets.
+const FALLBACK_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The pause after a failed `accept`, for example when no file descriptor is left.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
@@ -94,22 +102,93 @@ pub struct TlsTransport {
     tls: Arc<Reloading<PeerTls>>,
     /// The current lookup or TLS error, by node name and address. Each is logged once.
     errors: Mutex<BTreeMap<(String, String), String>>,
+    known_ips: Option<Arc<KnownIps>>,
+}
+
+/// One attempt to connect to a node.
+struct Dial<'a> {
+    name: &'a str,
+    /// The `host:port` that the node is listed at.
+    address: &'a str,
+    /// What that resolves to, once the lookup has succeeded.
+    resolved: OnceLock<Vec<SocketAddr>>,
 }
 
 impl TlsTransport {
     /// Creates a transport on a bound listener.
     pub fn new(listener: TcpListener, tls: Arc<Reloading<PeerTls>>) -> Self {
-        Self { listener, tls, errors: Mutex::default() }
+        Self { listener, tls, errors: Mutex::default(), known_ips: None }
     }
 
-    /// Performs the client handshake, and verifies that the peer is the node called `name`, which
-    /// is listed at `address`.
-    async fn client_handshake(
-        &self,
-        tcp: TcpStream,
-        name: &str,
-        address: &str,
-    ) -> io::Result<BoxStream> {
+    /// Makes the transport learn the IP addresses of other nodes, and fall back on them.
+    #[must_use]
+    pub fn with_known_ips(self, known_ips: KnownIps) -> Self {
+        Self { known_ips: Some(Arc::new(known_ips)), ..self }
+    }
+
+    /// Connects to the address that the node is listed at.
+    async fn dial_listed(&self, dial: &Dial<'_>) -> io::Result<BoxStream> {
+        let deadline = Instant::now() + CONNECT_TIMEOUT;
+        let resolved = resolve(dial.address, deadline).await?;
+        let resolved = dial.resolved.get_or_init(|| resolved);
+        let connect = async {
+            let tcp = TcpStream::connect(resolved.as_slice()).await?;
+            self.client_handshake(tcp, dial).await.map_err(with_reason)
+        };
+        timeout_at(deadline, connect).await?
+    }
+
+    /// Tries the node's known IPs while its listed address hangs, and once more if that fails. The
+    /// error is always that of the listed address, because a known IP may be a NAT's or a proxy's.
+    async fn dial_with_fallback(&self, dial: &Dial<'_>, known: &KnownIps) -> io::Result<BoxStream> {
+        let fallback = async {
+            loop {
+                tokio::time::sleep(FALLBACK_DELAY).await;
+                if let Some(stream) = self.dial_known(dial, known).await {
+                    return stream;
+                }
+            }
+        };
+        let result = tokio::select! {
+            biased;
+            result = self.dial_listed(dial) => result,
+            stream = fallback => Ok(stream),
+        };
+        match result {
+            Ok(stream) => Ok(stream),
+            Err(error) => self.dial_known(dial, known).await.ok_or(error),
+        }
+    }
+
+    /// Tries the listed port at each known IP that the listed host does not resolve to.
+    async fn dial_known(&self, dial: &Dial<'_>, known: &KnownIps) -> Option<BoxStream> {
+        let (_, port) = dial.address.rsplit_once(':')?;
+        let port = port.parse().ok()?;
+        for ip in known.candidates(dial.name) {
+            let socket = SocketAddr::new(ip, port);
+            if dial.resolved.get().is_some_and(|resolved| resolved.contains(&socket)) {
+                continue;
+            }
+            let Ok(Ok(tcp)) = timeout(FALLBACK_TIMEOUT, TcpStream::connect(socket)).await else {
+                continue;
+            };
+            match timeout(CONNECT_TIMEOUT, self.client_handshake(tcp, dial)).await {
+                Ok(Ok(stream)) => {
+                    let Dial { name, address, .. } = *dial;
+                    tracing::info!(node = name, address, %ip, "reached a node at a learned IP");
+                    return Some(stream);
+                }
+                Ok(Err(error)) if is_rejection(&error) => known.forget(dial.name, ip),
+                Ok(Err(_)) | Err(_) => {}
+            }
+        }
+        None
+    }
+
+    /// Performs the client handshake, and verifies that the peer is the node that was dialed.
+    async fn client_handshake(&self, tcp: TcpStream, dial: &Dial<'_>) -> io::Result<BoxStream> {
+        let Dial { name, address, .. } = *dial;
+        let remote = tcp.peer_addr()?;
         tcp.set_nodelay(true)?;
         let tls = self.tls.get();
         let server = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
@@ -125,6 +204,9 @@ impl TlsTransport {
         if actual != name {
             let text = format!("the remote end is {actual}; check the addresses in peer.seeds");
             return Err(rejection(text));
+        }
+        if let Some(known) = &self.known_ips {
+            known.record_seen(name, remote.ip());
         }
         Ok(Box::new(stream))
     }
@@ -146,16 +228,14 @@ impl TlsTransport {
 impl Transport for TlsTransport {
     fn dial<'a>(&'a self, name: &'a str, address: &'a str) -> BoxFuture<'a, io::Result<BoxStream>> {
         Box::pin(async move {
-            let deadline = Instant::now() + CONNECT_TIMEOUT;
-            let resolved = resolve(address, deadline).await;
-            let resolved = resolved.inspect_err(|error| self.record(name, address, Some(error)))?;
-            let connect = async {
-                let tcp = TcpStream::connect(resolved.as_slice()).await?;
-                self.client_handshake(tcp, name, address).await.map_err(with_reason)
+            let dial = Dial { name, address, resolved: OnceLock::new() };
+            let result = match &self.known_ips {
+                Some(known) => self.dial_with_fallback(&dial, known).await,
+                None => self.dial_listed(&dial).await,
             };
-            let result = timeout_at(deadline, connect).await;
-            let result = result.unwrap_or_else(|elapsed| Err(elapsed.into()));
-            self.record(name, address, result.as_ref().err().filter(|error| is_rejection(error)));
+            let lookup_failed = dial.resolved.get().is_none();
+            let error = result.as_ref().err().filter(|error| lookup_failed || is_rejection(error));
+            self.record(name, address, error);
             result
         })
     }
@@ -164,13 +244,19 @@ impl Transport for TlsTransport {
         self.errors.lock().get(&(name.to_owned(), address.to_owned())).cloned()
     }
 
+    fn known_ips(&self) -> Option<&Arc<KnownIps>> {
+        self.known_ips.as_ref()
+    }
+
     fn accept(&self) -> BoxFuture<'_, io::Result<Box<dyn Incoming>>> {
         Box::pin(async move {
             loop {
                 match self.listener.accept().await {
                     Ok((tcp, remote)) => {
                         let tls = self.tls.get();
-                        return Ok(Box::new(TlsIncoming { tcp, remote, tls }) as Box<dyn Incoming>);
+                        let known_ips = self.known_ips.clone();
+                        let incoming = TlsIncoming { tcp, remote, tls, known_ips };
+                        return Ok(Box::new(incoming) as Box<dyn Incoming>);
                     }
                     Err(error) => {
                         tracing::warn!(%error, "cannot accept a peer connection; trying again");
@@ -196,13 +282,19 @@ struct TlsIncoming {
     tcp: TcpStream,
     remote: SocketAddr,
     tls: Arc<PeerTls>,
+    known_ips: Option<Arc<KnownIps>>,
 }
 
 impl Incoming for TlsIncoming {
     fn handshake(self: Box<Self>) -> BoxFuture<'static, io::Result<Accepted>> {
         Box::pin(async move {
             let result = timeout(CONNECT_TIMEOUT, identify(self.tcp, self.tls)).await;
-            result.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(with_reason)
+            let result = result.unwrap_or_else(|elapsed| Err(elapsed.into()));
+            let accepted = result.map_err(with_reason)?;
+            if let Some(known) = &self.known_ips {
+                known.record_seen(&accepted.name, self.remote.ip());
+            }
+            Ok(accepted)
         })
     }
 

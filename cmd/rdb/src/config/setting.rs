@@ -120,6 +120,9 @@ settings! {
     PEER_ADVERTISE: "peer" "advertise", Kind::Text, None, "node0.example:7402",
         "Address at which other nodes reach this node, as host:port. It overrides this node's \
          entry in the seeds.";
+    PEER_LEARN_ADDRESSES: "peer" "learn_addresses", Kind::Switch, Some("false"), "",
+        "If a node does not respond at its address, also try the IP address at which this node or \
+         another one last saw it. A node that moves then need not wait for DNS caches.";
     PEER_CA: "peer" "ca", Kind::Path, None, "certs/ca.crt",
         "PEM file with the CA that signs the nodes' certificates.";
     PEER_CERT: "peer" "cert", Kind::Path, None, "certs/rdb_replica_0.crt",

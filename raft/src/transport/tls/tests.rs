@@ -46,6 +46,10 @@ impl Fixture {
         listen(load(self.files(&self.ca, &Leaf::node(name)), name).unwrap()).await
     }
 
+    async fn learning(&self, name: &str) -> TlsTransport {
+        self.not_sharing(name).await.with_known_ips(KnownIps::load(self.folder.path(), name))
+    }
+
     /// A node `n1` that skips the check of its own certificate.
     async fn unchecked(&self, issuer: &Ca, leaf: &Leaf<'_>) -> TlsTransport {
         let tls = Reloading::new(self.files(issuer, leaf), |read| {
@@ -147,4 +151,66 @@ fn a_node_does_not_load_a_shared_certificate_that_leaves_it_out() {
     assert!(error.contains("tls.crt is valid for neither n0 nor n0.rdb"), "{error}");
     let error = load(files, "n0").unwrap_err().to_string();
     assert!(error.contains("set peer.shared_cert"), "{error}");
+}
+
+/// Returns the node's port at an IP address that it does not listen on.
+fn stale_address(node: &TlsTransport) -> SocketAddr {
+    SocketAddr::from(([127, 0, 0, 2], node.listener.local_addr().unwrap().port()))
+}
+
+#[tokio::test]
+async fn only_a_node_that_learns_addresses_connects_back_to_a_caller() {
+    let fixture = Fixture::new();
+    let moved = fixture.not_sharing("n1").await;
+    let stale = stale_address(&moved);
+    let plain = fixture.not_sharing("n0").await;
+    connect(&moved, "n0", &plain).await.caller.unwrap();
+    assert!(plain.dial("n1", &stale.to_string()).await.is_err());
+
+    let learning = fixture.learning("n0").await;
+    assert!(learning.dial("n1", &stale.to_string()).await.is_err());
+    connect(&moved, "n0", &learning).await.caller.unwrap();
+    assert_eq!(connect_at(&learning, "n1", stale, &moved).await.dialed, Ok(()));
+}
+
+#[tokio::test]
+async fn a_dial_that_hangs_at_a_stale_address_uses_an_ip_that_is_learned_meanwhile() {
+    let fixture = Fixture::new();
+    let n0 = fixture.learning("n0").await;
+    let moved = fixture.not_sharing("n1").await;
+    let address = stale_address(&moved).to_string();
+    let silent = TcpListener::bind(&address).await.unwrap();
+    let call_and_accept = async {
+        let (mut hanging, _) = silent.accept().await.unwrap();
+        connect(&moved, "n0", &n0).await.caller.unwrap();
+        let mut received = Vec::new();
+        let incoming = tokio::select! {
+            biased;
+            _ = hanging.read_to_end(&mut received) => panic!("the dial waited for its timeout"),
+            incoming = moved.accept() => incoming.unwrap(),
+        };
+        (incoming.handshake().await.unwrap(), hanging)
+    };
+    let (dialed, (accepted, _hanging)) = tokio::join!(n0.dial("n1", &address), call_and_accept);
+    assert!(dialed.is_ok());
+    assert_eq!(accepted.name, "n0");
+}
+
+#[tokio::test]
+async fn the_ip_of_a_nat_neither_hides_the_listed_address_nor_passes_for_the_node() {
+    let fixture = Fixture::new();
+    let n0 = fixture.learning("n0").await;
+    let n1 = fixture.not_sharing("n1").await;
+    let known = n0.known_ips().unwrap();
+    let _silent = TcpListener::bind(stale_address(&n1)).await.unwrap();
+    known.record_seen("n1", stale_address(&n1).ip());
+    assert_eq!(connect(&n0, "n1", &n1).await.dialed, Ok(()));
+
+    // n2 is down, and its connections came from the IP at which n1 listens.
+    let down = SocketAddr::from(([127, 0, 0, 3], stale_address(&n1).port()));
+    known.record_seen("n2", n1.listener.local_addr().unwrap().ip());
+    let error = connect_at(&n0, "n2", down, &n1).await.dialed.unwrap_err();
+    assert!(error.contains("refused"), "{error}");
+    assert_eq!(n0.dial_error("n2", &down.to_string()), None);
+    assert_eq!(known.seen("n2"), None);
 }
