@@ -14,7 +14,6 @@ use bytes::Bytes;
 use failpoints::CrashPoint;
 
 use api::auth::audit::Actor;
-use api::limits::NODES_MAX;
 use api::service::{Call, RequestError};
 use api::topology::{self, State, Topology, TopologyChange};
 use api::wire::peer;
@@ -135,7 +134,15 @@ async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result
     let change =
         TopologyChange::Register { member: member.clone(), replaces: known.map(|(id, _)| id) };
     if Topology::clone(&topology).apply(&change) == Verdict::TooLarge {
-        return Err(format!("a cluster has at most {NODES_MAX} nodes; remove one first"));
+        let nodes_max = topology.nodes_max();
+        let outdated = cluster.outdated(api::version::LARGE_CLUSTERS).join(", ");
+        if !outdated.is_empty() {
+            return Err(format!(
+                "a cluster has at most {nodes_max} nodes until all of its nodes are upgraded; \
+                 upgrade or start {outdated}"
+            ));
+        }
+        return Err(format!("a cluster has at most {nodes_max} nodes; remove one first"));
     }
     let joiner = node.peers.unregistered(name, &member.peer);
     let hello = node.greet(&joiner).await;
@@ -145,8 +152,8 @@ async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result
     if hello.is_none_or(|hello| *hello.incarnation != member.incarnation.0) {
         let cause = joiner.dial_error().map(|error| format!(" ({error})")).unwrap_or_default();
         return Err(format!(
-            "the cluster cannot reach this node at {}{cause}; a new DNS record may take a while, \
-             otherwise correct peer.advertise or the node's own entry in peer.seeds",
+            "the cluster does not reach this node at {} yet{cause}; if that is its address, a new \
+             DNS record may still be missing from caches",
             member.peer
         ));
     }
