@@ -138,7 +138,10 @@ pub fn files(config: &Config) -> Result<(), Problems> {
         }
         let is_key = [setting::PEER_KEY, setting::HTTPS_KEY].contains(&setting);
         if is_key && fs::metadata(path).is_ok_and(|file| file.mode() & 0o007 != 0) {
-            problems.push(format!("{name}: {shown} is world-readable; run `chmod 600 {shown}`"));
+            problems.push(format!(
+                "{name}: {shown} is world-readable; run `chmod 600 {shown}`, or for a Kubernetes \
+                 Secret, set the volume's `defaultMode: 0440` and the pod's `fsGroup`"
+            ));
         }
     }
     if problems.is_empty() { Ok(()) } else { Err(Problems(problems)) }

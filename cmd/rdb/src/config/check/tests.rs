@@ -139,6 +139,7 @@ fn world_readable_keys_are_rejected() {
     fs::set_permissions(key, fs::Permissions::from_mode(0o604)).unwrap();
     let problems = files(&config).unwrap_err().to_string();
     assert!(problems.contains("peer.key") && problems.contains("chmod 600"), "{problems}");
+    assert!(problems.contains("defaultMode: 0440"), "{problems}");
     fs::remove_file(key).unwrap();
     assert!(files(&config).unwrap_err().to_string().contains("https.key: cannot open"));
 }
