@@ -37,9 +37,18 @@ pub(crate) fn unknown_group(path: &Path, group: &str) -> String {
 
 /// Returns the known environment variable that `variable` is probably a misspelling of.
 pub(crate) fn near_variable(variable: &str) -> Option<String> {
+    if is_service_link(variable) {
+        return None;
+    }
     let variables: Vec<_> = setting::ALL.iter().map(setting::Setting::variable).collect();
     let near = nearest(variable, variables.iter().map(String::as_str))?;
     Some(near.to_owned())
+}
+
+/// Whether the name is like those that Kubernetes sets for a Service such as `rdb-peer`:
+/// `RDB_PEER_PORT`, `RDB_PEER_PORT_7402_TCP` or `RDB_PEER_SERVICE_HOST`.
+fn is_service_link(variable: &str) -> bool {
+    variable.ends_with("_SERVICE_HOST") || variable.split('_').any(|word| word == "PORT")
 }
 
 /// Returns the log level that `word` probably means, if `word` is a near miss such as `warning`.
@@ -86,6 +95,16 @@ mod tests {
         assert_eq!(nearest("snapshot", words.into_iter()), None);
         assert_eq!(near_variable("RDB_RAFT_HEARBEAT").as_deref(), Some("RDB_RAFT_HEARTBEAT"));
         assert_eq!(near_variable("RDB_HOME"), None);
+    }
+
+    #[test]
+    fn service_links_of_kubernetes_are_not_misspelled_settings() {
+        for service in ["RDB", "RDB_PEER", "RDB_HTTPS", "RDB_ETCD", "RDB_BACKUP"] {
+            for link in ["PORT", "PORT_7402_TCP_ADDR", "SERVICE_HOST", "SERVICE_PORT_PEER"] {
+                assert_eq!(near_variable(&format!("{service}_{link}")), None);
+            }
+        }
+        assert!(!setting::ALL.iter().any(|setting| is_service_link(&setting.variable())));
     }
 
     #[test]
