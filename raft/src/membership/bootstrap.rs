@@ -6,15 +6,15 @@
 //! that has adopted the cluster keeps inviting those that have not, so any of them can finish an
 //! interrupted bootstrap.
 //!
-//! All initial members vote in every group, so a node with more than [`REPLICAS_MAX`] seeds never
-//! generates a cluster.
+//! `cluster.initial_members` may limit the initial members to some of the seeds, and the others
+//! then join. All initial members vote in every group, so there can be at most [`REPLICAS_MAX`].
 //!
 //! # Invariants
 //!
 //! * F1: a cluster is bootstrapped only when every expected node has responded and is empty. A
 //!   majority is not enough: with three of five volumes lost, it would bootstrap a second cluster
 //!   beside the survivors' data.
-//! * F2: only the first node by name generates a cluster, and only once per incarnation.
+//! * F2: only the first initial member by name generates a cluster, and only once per incarnation.
 //! * F3: a node adopts at most one cluster per incarnation, and only as the incarnation that the
 //!   cluster knows.
 //! * F5: no node bootstraps while an empty node knows of a member, or before members have had
@@ -86,10 +86,23 @@ pub enum Next {
     Wait(String),
 }
 
+/// Returns the seeds that `cluster.initial_members` selects. The first one bootstraps the cluster.
+pub fn initial_seeds(
+    seeds: &BTreeMap<String, String>,
+    initial_names: &[String],
+) -> BTreeMap<String, String> {
+    let mut initial = seeds.clone();
+    initial.retain(|name, _| initial_names.is_empty() || initial_names.contains(name));
+    initial
+}
+
 /// Decides what an empty node does next, given the hello responses. Has no side effects.
+///
+/// `addresses` are the seeds, and `initial_names` is the setting `cluster.initial_members`.
 pub fn decide(
     me: &Identity,
     addresses: &BTreeMap<String, String>,
+    initial_names: &[String],
     responses: &HelloResponses,
 ) -> Next {
     let members: Vec<_> =
@@ -97,11 +110,12 @@ pub fn decide(
     if !members.is_empty() {
         return choose_cluster(me, &members);
     }
-    if addresses.len() > REPLICAS_MAX {
+    let initial = initial_seeds(addresses, initial_names);
+    if initial.len() > REPLICAS_MAX {
         return Next::Wait(format!(
             "waiting for a cluster to join: this node has {} seeds, but at most {REPLICAS_MAX} \
-             nodes can bootstrap or restore a cluster. To create one, list only its initial \
-             members in their peer.seeds; the other nodes then join it",
+             nodes can bootstrap or restore a cluster. To create one, name at most that many in \
+             cluster.initial_members; the other nodes then join it",
             addresses.len()
         ));
     }
@@ -126,14 +140,15 @@ pub fn decide(
              empty nodes"
         ));
     }
-    match addresses.keys().next() {
+    match initial.keys().next() {
         Some(first) if *first == me.name => {
-            Next::Bootstrap(initial_members(me, addresses, responses))
+            Next::Bootstrap(initial_members(me, &initial, responses))
         }
-        first => {
-            let first = first.map_or("", String::as_str);
-            Next::Wait(format!("all nodes are empty; {first} bootstraps the cluster"))
-        }
+        Some(first) => Next::Wait(format!("all nodes are empty; {first} bootstraps the cluster")),
+        None => Next::Wait(
+            "waiting for a cluster to join: cluster.initial_members names none of the seeds"
+                .to_owned(),
+        ),
     }
 }
 
@@ -181,6 +196,12 @@ fn initial_members(
     (1..).map(NodeId).zip(named).collect()
 }
 
+/// Decides what this node does next, with its current identity and settings.
+pub(super) fn next_step(node: &Node, responses: &HelloResponses) -> Next {
+    let me = node.registry.identity();
+    decide(&me, &node.peers.seeds(), &node.options.initial_members, responses)
+}
+
 /// Joins or bootstraps a cluster. Returns as soon as this node belongs to one.
 pub(crate) async fn search(node: &Node) {
     let mut adopted = node.registry.adopted.subscribe();
@@ -190,7 +211,7 @@ pub(crate) async fn search(node: &Node) {
             return;
         }
         let responses = node.greet_all().await;
-        let next = decide(&node.registry.identity(), &node.peers.seeds(), &responses);
+        let next = next_step(node, &responses);
         let all_empty = matches!(next, Next::Bootstrap(_)) && !node.peers.knows_member();
         empty_since = empty_since.or(Some(Instant::now())).filter(|_| all_empty);
         let delay = node.options.founding_delay;

@@ -25,7 +25,7 @@ pub async fn cluster_state(node: &Node) -> ClusterState {
     }
     loop {
         let responses = node.greet_all().await;
-        match bootstrap::decide(&identity, &node.peers.seeds(), &responses) {
+        match bootstrap::next_step(node, &responses) {
             Next::Bootstrap(_) => return ClusterState::Missing,
             Next::Join(_) => return ClusterState::Exists,
             Next::Wait(why) => node.waits_for(why),

@@ -34,6 +34,8 @@ pub struct Options {
     /// How long the node listens for members of an existing cluster before it bootstraps one, or
     /// starts alone.
     pub founding_delay: Duration,
+    /// The names of the seeds that bootstrap the cluster. If it is empty, all of them do.
+    pub initial_members: Vec<String>,
     /// The backup to bootstrap the cluster from. This node has the backup file.
     pub restoring: Option<BackupId>,
     /// Whether the node is a controller, which holds no replicas of data groups.

@@ -307,6 +307,7 @@ impl SimNode {
             settings: settings.cluster,
             etcd_stores: Vec::new(),
             founding_delay: if incarnation == 0 { Duration::ZERO } else { BOOTSTRAP_DELAY },
+            initial_members: Vec::new(),
             restoring: None,
             controller: false,
             zone: self.zone().map(|zone| zone.parse().expect("plans have valid zones")),

@@ -86,6 +86,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
     let settings = cluster_settings(check);
     let backup = backup::settings(check, &data);
     let founding_delay = check.duration(&setting::CLUSTER_FOUNDING_DELAY);
+    let initial_members = initial_members(check);
     if !check.problems.is_empty() {
         return Err(Problems(std::mem::take(&mut check.problems)));
     }
@@ -97,6 +98,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         groups,
         settings,
         founding_delay,
+        initial_members,
         restoring,
         controller,
         zone,
@@ -269,6 +271,14 @@ fn seeds(check: &mut Checker<'_>, sources: &SeedSources) -> Seeds {
         check.problems.extend(problems);
         Seeds::new()
     })
+}
+
+fn initial_members(check: &mut Checker<'_>) -> Vec<String> {
+    let names = check.optional(&setting::CLUSTER_INITIAL_MEMBERS, list).unwrap_or_default();
+    for name in names.iter().filter(|name| !is_name(name)) {
+        check.reject(&setting::CLUSTER_INITIAL_MEMBERS, &format!("`{name}` is not a node name"));
+    }
+    names
 }
 
 fn cluster_settings(check: &mut Checker<'_>) -> Settings {

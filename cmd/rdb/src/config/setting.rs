@@ -152,6 +152,10 @@ settings! {
     CLUSTER_REPLACE_AFTER: "cluster" "replace_after", Kind::Text, Some("10m"), "",
         "How long a node may be unreachable before its replicas move to other nodes: 1s or more, \
          or `never`. Read only at bootstrap; use `rdbctl cluster set` to change it later.";
+    CLUSTER_INITIAL_MEMBERS: "cluster" "initial_members", Kind::List, None,
+        "rdb_replica_0,rdb_replica_1,rdb_replica_2",
+        "Names of the seeds that bootstrap a new cluster, the same on every node. The default is \
+         all seeds. The other seeds must also respond as empty first, and then join.";
     CLUSTER_FOUNDING_DELAY: "cluster" "founding_delay", Kind::Duration, Some("3s"), "",
         "How long an empty node waits to be contacted by an existing cluster before it bootstraps \
          a new one. If this is too short, a wiped node may bootstrap a second cluster.";

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use cli::backup::SourceArgs;
 use raft::Claim;
 use raft::host::clock::SystemEntropy;
+use raft::membership::bootstrap;
 use raft::membership::probe::{self, ClusterState};
 use raft::transport::tls::TlsTransport;
 use tokio::net::TcpListener;
@@ -26,8 +27,9 @@ pub(crate) fn run(
     mut args: SourceArgs,
     tokens: Tokens,
 ) -> Result<Exit, Failure> {
-    let first = config.node.seeds.keys().next();
-    if let Some(first) = first.filter(|first| **first != config.node.name) {
+    let initial = bootstrap::initial_seeds(&config.node.seeds, &config.node.initial_members);
+    let first = initial.keys().next().map_or("an initial member", String::as_str);
+    if first != config.node.name {
         output::progress(format_args!("nothing to restore: only {first} restores the backup"));
         return Ok(Exit::Success);
     }

@@ -60,7 +60,7 @@ fn wait_of(next: Next) -> String {
 #[test]
 fn the_first_by_name_bootstraps_when_all_are_empty() {
     let responses = [empty("n1"), empty("n2")].into();
-    let Next::Bootstrap(members) = decide(&identity("n0"), &addresses(), &responses) else {
+    let Next::Bootstrap(members) = decide(&identity("n0"), &addresses(), &[], &responses) else {
         panic!()
     };
     let names: Vec<_> = members.iter().map(|(id, m)| (id.0, m.name.as_str())).collect();
@@ -71,7 +71,9 @@ fn the_first_by_name_bootstraps_when_all_are_empty() {
 #[test]
 fn the_others_leave_the_bootstrap_to_the_first() {
     let responses = [empty("n0"), empty("n2")].into();
-    assert!(wait_of(decide(&identity("n1"), &addresses(), &responses)).contains("n0 bootstraps"));
+    assert!(
+        wait_of(decide(&identity("n1"), &addresses(), &[], &responses)).contains("n0 bootstraps")
+    );
 }
 
 #[test]
@@ -80,21 +82,43 @@ fn nine_seeds_bootstrap_and_ten_only_join() {
     let mut seeds = BTreeMap::from_iter(names.iter().map(|name| (name.clone(), name.clone())));
     let mut responses = HelloResponses::from_iter(names.iter().skip(1).map(|name| empty(name)));
     let first = identity("n0");
-    assert!(matches!(decide(&first, &seeds, &responses), Next::Bootstrap(all) if all.len() == 9));
+    assert!(
+        matches!(decide(&first, &seeds, &[], &responses), Next::Bootstrap(all) if all.len() == 9)
+    );
 
     seeds.insert("n9".to_owned(), "n9".to_owned());
     responses.extend([empty("n9")]);
-    assert!(wait_of(decide(&first, &seeds, &responses)).contains("10 seeds, but at most 9"));
+    assert!(wait_of(decide(&first, &seeds, &[], &responses)).contains("10 seeds, but at most 9"));
 
     responses.extend([member_of_cluster("n2", State::Founded)]);
-    assert!(matches!(decide(&first, &seeds, &responses), Next::Join(_)));
+    assert!(matches!(decide(&first, &seeds, &[], &responses), Next::Join(_)));
+}
+
+#[test]
+fn seeds_beyond_the_initial_members_must_be_empty_but_do_not_bootstrap() {
+    let names = Vec::from_iter((0..12).map(|number| format!("n{number}")));
+    let seeds = BTreeMap::from_iter(names.iter().map(|name| (name.clone(), name.clone())));
+    let initial = ["n1", "n2", "unlisted"].map(str::to_owned);
+    let next =
+        |name, responses: &HelloResponses| decide(&identity(name), &seeds, &initial, responses);
+    let mut responses = HelloResponses::from_iter(names.iter().map(|name| empty(name)));
+    let Next::Bootstrap(members) = next("n1", &responses) else { panic!() };
+    assert!(members.iter().map(|(_, member)| &member.name).eq(["n1", "n2"]));
+    assert!(wait_of(next("n0", &responses)).contains("n1 bootstraps"));
+    let without_initial = decide(&identity("n0"), &seeds, &initial[2..], &responses);
+    assert!(wait_of(without_initial).contains("names none of the seeds"));
+
+    responses.insert("n11".to_owned(), None);
+    assert!(wait_of(next("n1", &responses)).contains("no response yet from n11"));
+    responses.extend([member_of_cluster("n11", State::Founded)]);
+    assert!(matches!(next("n1", &responses), Next::Join(_)));
 }
 
 #[test]
 fn no_node_bootstraps_while_one_is_silent() {
     let responses = [empty("n1"), ("n2".to_owned(), None)].into();
     assert!(
-        wait_of(decide(&identity("n0"), &addresses(), &responses))
+        wait_of(decide(&identity("n0"), &addresses(), &[], &responses))
             .contains("no response yet from n2")
     );
 }
@@ -102,19 +126,23 @@ fn no_node_bootstraps_while_one_is_silent() {
 #[test]
 fn no_node_bootstraps_beside_a_node_that_has_a_cluster() {
     let responses = [empty("n1"), member_of_cluster("n2", State::Adopted)].into();
-    assert!(wait_of(decide(&identity("n0"), &addresses(), &responses)).contains("waiting for n2"));
+    assert!(
+        wait_of(decide(&identity("n0"), &addresses(), &[], &responses)).contains("waiting for n2")
+    );
     let responses = [empty("n1"), member_of_cluster("n2", State::Founded)].into();
-    assert!(matches!(decide(&identity("n0"), &addresses(), &responses), Next::Join(_)));
+    assert!(matches!(decide(&identity("n0"), &addresses(), &[], &responses), Next::Join(_)));
 }
 
 #[test]
 fn no_node_bootstraps_after_a_member_beyond_the_seeds_has_called() {
     let called = [empty("n1"), empty("n2"), ("n3".to_owned(), None)].into();
-    assert!(wait_of(decide(&identity("n0"), &addresses(), &called)).starts_with("n3 belongs"));
+    assert!(wait_of(decide(&identity("n0"), &addresses(), &[], &called)).starts_with("n3 belongs"));
     let mut other = empty("n2");
     other.1.as_mut().unwrap().knows_member = true;
     let responses = [empty("n1"), other].into();
-    assert!(wait_of(decide(&identity("n0"), &addresses(), &responses)).starts_with("n2 belongs"));
+    assert!(
+        wait_of(decide(&identity("n0"), &addresses(), &[], &responses)).starts_with("n2 belongs")
+    );
 }
 
 #[test]
@@ -124,9 +152,9 @@ fn a_wiped_node_joins_the_cluster_that_most_members_have() {
     let mut stray = member_of_cluster("n1", State::Founded);
     stray.1.as_mut().unwrap().cluster = vec![7; 16].into();
     let mut responses: HelloResponses = [stray, member_of_cluster("n2", State::Founded)].into();
-    assert!(wait_of(decide(&wiped, &addresses(), &responses)).contains("different clusters"));
+    assert!(wait_of(decide(&wiped, &addresses(), &[], &responses)).contains("different clusters"));
     responses.extend([member_of_cluster("n3", State::Founded)]);
-    let Next::Join(members) = decide(&wiped, &addresses(), &responses) else { panic!() };
+    let Next::Join(members) = decide(&wiped, &addresses(), &[], &responses) else { panic!() };
     assert!(members.iter().map(|hello| &hello.name).eq(["n2", "n3"]));
 }
 

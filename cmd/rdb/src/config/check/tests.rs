@@ -237,3 +237,11 @@ fn backup_settings_that_would_lose_or_expose_data_are_rejected() {
     let recipient = archive::testing::KeyPair::generate().recipient;
     with(&format!("[backup]\n{plain}\nrecipients = ['{recipient}']")).unwrap();
 }
+
+#[test]
+fn initial_members_are_names_without_addresses() {
+    let (config, _) = with("[cluster]\ninitial_members = ['a', 'c']").unwrap();
+    assert_eq!(config.node.initial_members, ["a", "c"]);
+    let error = error_for("[cluster]\ninitial_members = ['a=localhost:7420']");
+    assert!(error.contains("is not a node name"), "{error}");
+}
