@@ -3,6 +3,7 @@
 mod descriptors;
 pub(crate) mod down;
 mod renewal;
+mod restart;
 mod seeds;
 
 use std::net::SocketAddr;
@@ -43,6 +44,14 @@ const CONSOLE: server::options::ConsoleFiles = include!(concat!(env!("OUT_DIR"),
 /// network file system never returns.
 const THREADS_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// How a node has stopped without an error.
+enum Stopped {
+    /// It received a signal, or has finished its restore.
+    Finally,
+    /// It was removed, and joins again at its next start.
+    ToRejoin,
+}
+
 /// Runs the node until SIGTERM or SIGINT, a fatal error, its removal, or the end of `restore`.
 pub(crate) fn run(config: Config, restore: Option<Restore>) -> Exit {
     let runtime = match runtime::start(config.workers) {
@@ -54,7 +63,12 @@ pub(crate) fn run(config: Config, restore: Option<Restore>) -> Exit {
     };
     let stay_down = config.stay_down;
     let exit = match runtime.block_on(serve(config, restore)) {
-        Ok(()) => Exit::Success,
+        Ok(Stopped::Finally) => Exit::Success,
+        Ok(Stopped::ToRejoin) => {
+            // This closes LMDB's files, which would stay open across `exec` and keep their space.
+            runtime.shutdown_timeout(THREADS_TIMEOUT);
+            return restart::exec();
+        }
         Err(error) => {
             tracing::error!("{error}");
             if stay_down {
@@ -83,7 +97,7 @@ pub(crate) fn exit_of_start(error: &StartError) -> Exit {
     }
 }
 
-async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> {
+async fn serve(config: Config, restore: Option<Restore>) -> Result<Stopped, Failure> {
     let signals = StopSignals::listen();
     let claim = Claim::take(config.node.clone(), &SystemEntropy)?;
     let addresses = [config.https.listen].into_iter().chain(config.https.also_listen);
@@ -136,12 +150,12 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<(), Failure> 
     for drained in drained.iter().chain(&stores).filter(|it| it.cut > 0 || it.abandoned > 0) {
         tracing::warn!(?drained, "draining timed out; some connections or writes were cut off");
     }
-    if let Some(why) = removed {
-        return Err(Failure::new(Exit::Removed, why));
+    if let Some(stopped) = removed {
+        return stopped;
     }
     node.stop().await;
     tracing::info!("stopped");
-    restored
+    restored.map(|()| Stopped::Finally)
 }
 
 fn transport(config: &Config, listener: TcpListener, tls: Arc<Reloading<PeerTls>>) -> TlsTransport {
@@ -189,13 +203,19 @@ async fn stop_after(
     done.unwrap_or_else(|| Err(Failure::new(Exit::Interrupted, restore::UNFINISHED)))
 }
 
-/// Stops the node if it is removed from its cluster before `stop` fires, and returns the reason.
-/// With `node.stay_down`, the server keeps running and returns that reason to clients.
+/// Stops the node if it is removed from its cluster before `stop` fires, and returns the result
+/// of its run. With `node.stay_down`, the server keeps running and tells clients the reason.
 async fn stop_if_removed(
     node: &Arc<raft::Node>,
     stop: &CancellationToken,
     stay_down: bool,
-) -> Option<String> {
+) -> Option<Result<Stopped, Failure>> {
+    if node.options.rejoin {
+        let prepared = stop.run_until_cancelled(node.prepare_rejoin()).await?;
+        node.stop().await;
+        stop.cancel();
+        return Some(prepared.map(|()| Stopped::ToRejoin).map_err(Failure::cannot("rejoin")));
+    }
     let why = stop.run_until_cancelled(node.removed()).await?;
     node.stop().await;
     if stay_down {
@@ -203,7 +223,7 @@ async fn stop_if_removed(
     } else {
         stop.cancel();
     }
-    Some(why)
+    Some(Err(Failure::new(Exit::Removed, why)))
 }
 
 fn listen(address: SocketAddr, who: &str) -> Result<TcpListener, Failure> {

@@ -35,7 +35,7 @@ use disk::{Fault, sealed};
 pub const RAISE_INTERVAL: Duration = Duration::from_secs(600);
 
 const FORMAT: u32 = 1;
-const FILE: &str = "editions";
+pub(super) const FILE: &str = "editions";
 const ADVICE: &str = "put this file back as it was, or move the directory away and start with an \
                       empty one";
 

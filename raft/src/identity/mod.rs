@@ -15,6 +15,7 @@
 
 pub mod generations;
 pub mod registry;
+pub(crate) mod rejoin;
 
 use std::fs;
 use std::io;
@@ -147,6 +148,13 @@ impl Identity {
 
     /// Loads the directory's identity, if it has one.
     pub fn load(data: &Path, name: &str) -> Result<Option<Self>, IdentityError> {
+        let Some(identity) = Self::read(data, name)? else { return Ok(None) };
+        identity.check_log(data)?;
+        Ok(Some(identity))
+    }
+
+    /// Like [`Self::load`], but does not require the log.
+    fn read(data: &Path, name: &str) -> Result<Option<Self>, IdentityError> {
         let path = data.join(FILE);
         let read = sealed::read(&path).map_err(|fault| fault.advise(ADVICE))?;
         let Some(text) = read else { return check_empty(data).map(|()| None) };
@@ -161,7 +169,6 @@ impl Identity {
             let (found, configured) = (identity.name, name.to_owned());
             return Err(IdentityError::OtherNode { path: data.to_owned(), found, configured });
         }
-        identity.check_log(data)?;
         Ok(Some(identity))
     }
 
@@ -252,7 +259,7 @@ mod tests {
         Identity::load_or_create(data, name, || Incarnation([3; 16]))
     }
 
-    fn adopted(started: bool) -> Adopted {
+    pub(super) fn adopted(started: bool) -> Adopted {
         let member = Member { name: "n0".into(), ..Member::default() };
         Adopted {
             cluster_id: ClusterId([1; 16]),

@@ -10,11 +10,12 @@ use failpoints::{CrashPoint, InjectedBug};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use api::Incarnation;
+use api::{ClusterId, Incarnation};
 use disk::Fault;
 use disk::fault::OrFault;
 
 use crate::identity::generations::{Generation, GenerationCheck, Generations};
+use crate::identity::rejoin::{self, Rejoin};
 use crate::identity::{Adopted, Identity};
 
 /// An empty file that exists from before a node joins a running cluster until it has its replicas.
@@ -111,6 +112,12 @@ impl Registry {
         self.replace(identity)
     }
 
+    /// Records durably that the next start deletes this node's data, and joins that cluster again.
+    pub(crate) fn begin_rejoin(&self, cluster_id: ClusterId) -> Result<(), String> {
+        let rejoin = Rejoin { cluster_id, removed: self.identity().incarnation };
+        self.or_report(rejoin.store(&self.data))
+    }
+
     /// Records durably that this node joins a running cluster.
     pub(crate) fn begin_join(&self) -> Result<(), String> {
         self.or_report(disk::file::write_durably(&self.data.join(JOINING_FILE), &[]))
@@ -124,6 +131,7 @@ impl Registry {
 
     /// Records that the join has finished. If a crash undoes that, the next start checks again.
     pub(crate) fn finish_join(&self) -> Result<(), String> {
+        self.or_report(disk::file::remove_if_present(&self.data.join(rejoin::FILE)))?;
         self.or_report(disk::file::remove_if_present(&self.data.join(JOINING_FILE)))
     }
 

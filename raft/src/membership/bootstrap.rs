@@ -19,6 +19,7 @@
 //!   cluster knows.
 //! * F5: no node bootstraps while an empty node knows of a member, or before members have had
 //!   `cluster.founding_delay` to send a hello. The seeds may list only wiped nodes.
+//! * F7: a node that has deleted its data to rejoin a cluster bootstraps none, and joins no other.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -152,6 +153,19 @@ pub fn decide(
     }
 }
 
+/// Decides what a node does that has deleted its data to join `cluster` again (F7).
+fn decide_after_removal(cluster: ClusterId, responses: &HelloResponses) -> Next {
+    let members = responses.values().flatten().filter(|hello| *hello.cluster == cluster.0);
+    let members = Vec::from_iter(members.cloned());
+    if members.is_empty() {
+        return Next::Wait(format!(
+            "waiting for a member of cluster {cluster}, to join it again. If that cluster is \
+             permanently gone, start this node on an empty directory"
+        ));
+    }
+    Next::Join(members)
+}
+
 /// Decides what to do when some seeds belong to a cluster. Follows the majority of them, because
 /// one may run on a stray directory.
 fn choose_cluster(me: &Identity, members: &[&peer::HelloResponse]) -> Next {
@@ -198,6 +212,9 @@ fn initial_members(
 
 /// Decides what this node does next, with its current identity and settings.
 pub(super) fn next_step(node: &Node, responses: &HelloResponses) -> Next {
+    if let Some(cluster) = node.former_cluster {
+        return decide_after_removal(cluster, responses);
+    }
     let me = node.registry.identity();
     decide(&me, &node.peers.seeds(), &node.options.initial_members, responses)
 }

@@ -26,7 +26,7 @@ use crate::membership::hello::HelloResponses;
 use crate::node::Node;
 
 /// How often members send hellos to each other.
-const HELLO_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const HELLO_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Exchanges hellos with the members, and sets `may_start` once Raft may start (I6).
 ///
@@ -50,11 +50,7 @@ pub(crate) async fn run(
             }
         }
         let responses = node.greet_all().await;
-        let ours = responses.values().flatten().filter(|hello| *hello.cluster == cluster.id.0);
-        let received = ours.filter_map(|hello| topology::decode::<Topology>(&hello.topology).ok());
-        if let Some(newest) = received.max_by_key(|topology| topology.version) {
-            let _fault_is_reported = node.learn(cluster, Arc::new(newest)).await;
-        }
+        learn_topology(node, cluster, &responses).await;
         if cluster.topology().state(cluster.me) == Some(State::Removed) {
             return std::future::pending().await;
         }
@@ -84,6 +80,15 @@ pub(crate) async fn run(
         let pause = if *may_start.borrow() { HELLO_INTERVAL } else { SEARCH_INTERVAL };
         let others = views.wait_for(|view| view.nodes != nodes);
         drop(tokio::time::timeout_at(begun + pause, others).await);
+    }
+}
+
+/// Adopts the newest topology in the responses of this cluster's nodes.
+pub(super) async fn learn_topology(node: &Node, cluster: &Cluster, responses: &HelloResponses) {
+    let ours = responses.values().flatten().filter(|hello| *hello.cluster == cluster.id.0);
+    let received = ours.filter_map(|hello| topology::decode::<Topology>(&hello.topology).ok());
+    if let Some(newest) = received.max_by_key(|topology| topology.version) {
+        let _fault_is_reported = node.learn(cluster, Arc::new(newest)).await;
     }
 }
 

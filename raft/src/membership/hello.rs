@@ -102,7 +102,7 @@ impl Founding for MembershipService {
                     peer.contact.called(incarnation, caller.topology_version);
                     peer.set_address(&caller.address);
                 }
-                hello.knows_member = node.peers.knows_member();
+                hello.knows_member = node.peers.knows_member() || node.former_cluster.is_some();
             }
         }
         Ok(Response::new(hello))
@@ -115,6 +115,10 @@ impl Founding for MembershipService {
         let (node, shown) = (&self.router.node, peer_name(&request)?.0);
         if !node.peers.seeds().contains_key(&shown) {
             return Err(Status::permission_denied(format!("{shown} is not in peer.seeds")));
+        }
+        if let Some(cluster) = node.former_cluster {
+            let why_not = format!("this node joins only cluster {cluster}, which removed it");
+            return Ok(Response::new(peer::AdoptResponse { adopted: false, why_not }));
         }
         let adopted = bootstrap::read_adopt(request.into_inner())?;
         let done = node.registry.write(move |registry| registry.adopt(adopted)).await;

@@ -8,3 +8,4 @@ pub(crate) mod gossip;
 pub mod hello;
 mod joining;
 pub mod probe;
+mod removal;

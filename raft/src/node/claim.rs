@@ -1,12 +1,13 @@
 //! Locks a data directory and checks that this node may use it.
 
+use api::{ClusterId, Incarnation};
 use disk::fault::OrFault;
 use disk::lock::LockError;
 use disk::{DirectoryLock, Fault};
 
 use crate::host::clock::Entropy;
 use crate::identity::generations::Generations;
-use crate::identity::{Identity, IdentityError};
+use crate::identity::{Identity, IdentityError, rejoin};
 use crate::node::Options;
 
 /// Exclusive ownership of a data directory. It is taken before anything else, so that a second
@@ -15,6 +16,7 @@ pub struct Claim {
     pub(crate) options: Options,
     pub(crate) identity: Identity,
     pub(crate) generations: Generations,
+    pub(crate) former_cluster: Option<ClusterId>,
     pub(crate) lock: DirectoryLock,
 }
 
@@ -23,15 +25,17 @@ impl Claim {
     pub fn take(options: Options, entropy: &dyn Entropy) -> Result<Self, StartError> {
         std::fs::create_dir_all(&options.data).or_fault("create data directory", &options.data)?;
         let lock = DirectoryLock::take(&options.data)?;
-        let identity = Identity::load_or_create(&options.data, &options.name, || {
-            api::Incarnation(entropy.id())
-        })?;
+        let new_incarnation = || Incarnation(entropy.id());
+        let former_cluster = rejoin::resume(&options.data, &options.name, new_incarnation)?;
+        let identity = Identity::load_or_create(&options.data, &options.name, new_incarnation)?;
         let restoring = identity.adopted.as_ref().map(|adopted| adopted.topology().restoring);
-        if options.restoring.is_some() && restoring.is_some_and(|it| it != options.restoring) {
+        let is_occupied =
+            former_cluster.is_some() || restoring.is_some_and(|it| it != options.restoring);
+        if options.restoring.is_some() && is_occupied {
             return Err(StartError::Occupied(options.data));
         }
         let generations = Generations::load(&options.data, entropy.number())?;
-        Ok(Self { options, identity, generations, lock })
+        Ok(Self { options, identity, generations, former_cluster, lock })
     }
 }
 

@@ -30,7 +30,7 @@ use api::metrics::ScrubMetrics;
 use api::service::Check;
 use api::snapshot::SnapshotRequested;
 use api::topology::{State, Topology};
-use api::{GroupId, Unavailable};
+use api::{ClusterId, GroupId, Unavailable};
 use disk::{DirectoryLock, Fault};
 use state::MetaView;
 
@@ -63,6 +63,8 @@ pub struct Node {
     /// before the groups are open.
     pub member: SetOnce<Arc<Cluster>>,
     pub(crate) registry: Arc<Registry>,
+    /// The cluster that removed this node, if the node has deleted its data to join it again.
+    pub(crate) former_cluster: Option<ClusterId>,
     /// The connections to other nodes.
     pub peers: Arc<Peers>,
     pub(crate) foreign: ForeignNodes,
@@ -97,7 +99,7 @@ pub struct Node {
 impl Node {
     /// Creates a node on its claimed directory. Starts no tasks.
     pub fn open(claim: Claim, world: World) -> Result<Arc<Self>, StartError> {
-        let Claim { options, identity, generations, lock } = claim;
+        let Claim { options, identity, generations, former_cluster, lock } = claim;
         let data = options.data.clone();
         let space = Space::measure(Arc::clone(&world.disk), data.clone(), &options.storage)?;
         let peers = Peers::new(Arc::clone(&world.transport), &options.name, options.seeds.clone());
@@ -109,6 +111,7 @@ impl Node {
             options,
             world,
             registry,
+            former_cluster,
             peers: Arc::new(peers),
             foreign: ForeignNodes::default(),
             space: Arc::new(space),
@@ -170,9 +173,13 @@ impl Node {
             State::Leaving => "is being removed",
             State::Removed => "was removed",
         };
+        let next = if self.options.rejoin {
+            "It deletes its data and joins again once it reaches a majority of every group"
+        } else {
+            "Its data directory is left as it is; to join again, start it on an empty one"
+        };
         Some(format!(
-            "{} (node {}) {verb} from cluster {}. Its data directory is left as it is; to join \
-             again, start it on an empty one",
+            "{} (node {}) {verb} from cluster {}. {next}",
             self.options.name, cluster.me, cluster.id
         ))
     }

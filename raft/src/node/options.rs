@@ -34,6 +34,8 @@ pub struct Options {
     /// How long the node listens for members of an existing cluster before it bootstraps one, or
     /// starts alone.
     pub founding_delay: Duration,
+    /// Whether the node joins its cluster again after it was removed.
+    pub rejoin: bool,
     /// The names of the seeds that bootstrap the cluster. If it is empty, all of them do.
     pub initial_members: Vec<String>,
     /// The backup to bootstrap the cluster from. This node has the backup file.

@@ -107,6 +107,7 @@ impl Fixture {
             settings: api::cluster::Settings::default(),
             etcd_stores: Vec::new(),
             founding_delay: Duration::ZERO,
+            rejoin: false,
             initial_members: Vec::new(),
             memory: api::memory::NodeMemory::default(),
             restoring: None,

@@ -307,6 +307,7 @@ impl SimNode {
             settings: settings.cluster,
             etcd_stores: Vec::new(),
             founding_delay: if incarnation == 0 { Duration::ZERO } else { BOOTSTRAP_DELAY },
+            rejoin: false,
             initial_members: Vec::new(),
             restoring: None,
             controller: false,

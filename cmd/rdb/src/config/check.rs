@@ -98,6 +98,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         groups,
         settings,
         founding_delay,
+        rejoin: check.is_on(&setting::NODE_REJOIN),
         initial_members,
         restoring,
         controller,

@@ -55,6 +55,10 @@ settings! {
     NODE_STAY_DOWN: "node" "stay_down", Kind::Switch, Some("false"), "",
         "Instead of exiting with code 20 to 23, keep running without serving until stopped. This \
          prevents restart loops in containers, which are restarted whatever the exit code.";
+    NODE_REJOIN: "node" "rejoin", Kind::Switch, Some("false"), "",
+        "If this node was removed from its cluster, delete its data and join that cluster again as \
+         a new node, instead of exiting with code 23. It first waits for a majority of every \
+         group.";
     NODE_CONTROLLER: "node" "controller", Kind::Switch, Some("false"), "",
         "Store no data groups on this node. It only serves clients and takes part in the meta \
          group.";

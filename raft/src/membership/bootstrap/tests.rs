@@ -159,6 +159,16 @@ fn a_wiped_node_joins_the_cluster_that_most_members_have() {
 }
 
 #[test]
+fn a_removed_node_joins_only_its_former_cluster() {
+    let former = ClusterId([9; 16]);
+    let all_empty = [empty("n1"), empty("n2")].into();
+    assert!(wait_of(decide_after_removal(former, &all_empty)).contains(&former.to_string()));
+    let responses = [empty("n1"), member_of_cluster("n2", State::Founded)].into();
+    assert!(matches!(decide_after_removal(former, &responses), Next::Join(_)));
+    assert!(matches!(decide_after_removal(ClusterId([7; 16]), &responses), Next::Wait(_)));
+}
+
+#[test]
 fn a_directory_that_is_a_majority_alone_first_listens_for_a_grown_cluster() {
     let (alone, me) = (invitation(1, incarnation_of("n1")).topology(), NodeId(2));
     assert!(reason_to_wait(&alone, me, &HelloResponses::new(), false).is_some());
