@@ -87,6 +87,8 @@ mod pause;
 #[cfg(test)]
 mod placement;
 #[cfg(test)]
+mod pods;
+#[cfg(test)]
 mod principals;
 #[cfg(test)]
 mod proxy;
