@@ -5,6 +5,7 @@ use std::time::Duration;
 use api::health::{NodeHealth, Report};
 use api::limits::SHARDS;
 use clap::Args;
+use client::Client;
 use client::cluster::{GroupState, NodeState, WarningCode};
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -60,7 +61,12 @@ pub(super) async fn run(connection: &Connection, args: &WaitArgs) -> Result<Outp
             None if is_early && report.may_miss_a_failure() => {
                 reason = "an endpoint is not responding; its node may have just failed".to_owned();
             }
-            None => return Ok(render(&report, started.elapsed().as_millis(), format).into()),
+            None => {
+                // A partition that lasts does not fail the wait, because the cluster serves.
+                let limit = deadline.min(Instant::now() + FAILURE_DETECTION_TIME);
+                timeout_at(limit, until_connected(&connection.client)).await.ok();
+                return Ok(render(&report, started.elapsed().as_millis(), format).into());
+            }
             Some(still) => reason = still,
         }
         progress.update(&reason);
@@ -74,6 +80,18 @@ pub(super) async fn run(connection: &Connection, args: &WaitArgs) -> Result<Outp
         hint: "`rdbctl status` shows details; --for waits longer, and --nodes accepts fewer nodes"
             .to_owned(),
     })
+}
+
+/// Returns once all running nodes reach each other. A restarted node can be ready before its peers
+/// have greeted it again, which `rdbctl status` would report as a problem.
+async fn until_connected(client: &Client) {
+    loop {
+        let report = report::of_cluster(client, client.diagnose().await).await;
+        if report.nodes.iter().all(|node| !node.reachable || node.unreachable_from.is_empty()) {
+            return;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// Describes what the wait is still missing, or returns `None` if it is over.

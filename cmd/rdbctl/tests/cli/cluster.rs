@@ -188,3 +188,19 @@ fn status_without_any_node_says_unavailable_and_what_to_start() {
     assert!(code == 4 && err.starts_with("error: unavailable: "), "{err}");
     assert!(err.contains(&address) && err.contains("hint: start the node there"), "{err}");
 }
+
+#[test]
+fn a_wait_gives_nodes_time_to_reach_each_other_but_does_not_require_it() {
+    let both = [Servers::open(1), Servers::open(1)];
+    let mut unaware = whole();
+    unaware.nodes[1].reachable = false;
+    both[0].knows(unaware);
+    let mut restarted = whole();
+    restarted.node = "n1".to_owned();
+    both[1].knows(restarted);
+    let endpoints = format!("{},{}", both[0].endpoints, both[1].endpoints);
+    let (code, out, err) = ran(&["wait", "-o", "json", "-e", &endpoints], b"");
+    assert_eq!(code, 0, "{err}");
+    let json: Value = serde_json::from_str(&out).unwrap();
+    assert!(json["waited_ms"].as_u64() >= Some(2_000), "{out}");
+}

@@ -24,7 +24,7 @@ pub(crate) fn diagnosed(responses: Vec<(Seen, Diagnostics)>) -> Report {
 }
 
 /// Merges the endpoints' responses, and fetches the statuses of the other nodes through them.
-pub(super) async fn of_cluster(client: &Client, responses: Vec<(Seen, Diagnostics)>) -> Report {
+pub(crate) async fn of_cluster(client: &Client, responses: Vec<(Seen, Diagnostics)>) -> Report {
     let direct = diagnosed(responses.clone());
     if direct.nodes.iter().all(|node| node.ready.is_some() || !node.reachable) {
         return direct;
