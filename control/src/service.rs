@@ -116,6 +116,9 @@ impl Monitor for Control {
         diagnostics.low_space_histories = self.history_warnings.low_space.names();
         diagnostics.quotas = quotas::usages(&self.router);
         diagnostics.backups = self.scheduler.get().map(|scheduler| scheduler.status(&self.node));
+        if let Some(cluster) = self.node.member.get() {
+            diagnostics.placement = placement::overview::placement(cluster);
+        }
         diagnostics
     }
 

@@ -38,7 +38,7 @@ impl Default for Settings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Setting {
-    /// Sets [`Settings::replicas`], from 1 to [`NODES_MAX`](crate::limits::NODES_MAX).
+    /// Sets [`Settings::replicas`], from 1 to [`REPLICAS_MAX`](crate::limits::REPLICAS_MAX).
     Replicas(usize),
     /// Sets [`Settings::replace_after_ms`], to `None` or at least
     /// [`REPLACE_AFTER_MIN_MS`](crate::limits::REPLACE_AFTER_MIN_MS).

@@ -7,9 +7,13 @@
 //! entries is normal.
 
 mod diagnostics;
+mod placement;
 mod plaintext;
 mod problem;
 mod report;
+#[cfg(test)]
+mod tests;
+mod zones;
 
 use serde::Serialize;
 
@@ -18,6 +22,7 @@ pub use problem::{
     UNAPPLIED_ENTRIES_MAX, backup_problems, problems,
 };
 pub use report::{Endpoint, EndpointResponse, GroupHealth, NodeHealth, ReplicaHealth, Report};
+pub use zones::{ZoneHealth, zone_risk};
 
 use crate::cluster::{GroupState, WarningCode};
 
@@ -25,7 +30,8 @@ use crate::cluster::{GroupState, WarningCode};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Notice {
-    /// The code of a cluster's warning, or `auth`, `history` or `quota`.
+    /// The code of a cluster's warning, or `auth`, `history`, `quota`, `too_few_zones`,
+    /// `zones_pending`, `leader_zone_empty`, `spare_nodes` or `unused_group`.
     pub code: String,
     /// What the operator should know.
     pub message: String,
@@ -42,6 +48,7 @@ pub fn notices(report: &Report) -> Vec<Notice> {
         .chain(report.auth_warnings.iter().map(|message| notice("auth", message)))
         .chain(report.history_warnings.iter().map(|message| notice("history", message)))
         .chain(nearly_full.map(|(name, usage)| notice("quota", &usage.describe(name))))
+        .chain(placement::notices(report))
         .collect()
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::NodeId;
 use crate::cluster::{Overview, PlacementStatus};
 use crate::quota::QuotaUsage;
 use crate::schedule::NodeBackups;
@@ -98,6 +99,14 @@ pub struct Diagnostics {
     pub backups: Option<NodeBackups>,
     /// The cluster's zones and dedicated groups.
     pub placement: PlacementStatus,
+    /// The node's `node.zone`, whether or not the cluster has recorded it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
+    /// The node ids of the effective voters, by group id, for each group with a ready replica on
+    /// this node. A joint membership has two sets.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, Vec<BTreeSet<u64>>>"))]
+    pub voters: BTreeMap<u32, Vec<BTreeSet<NodeId>>>,
 }
 
 /// The period that [`Diagnostics::recent_elections`] covers.

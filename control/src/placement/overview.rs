@@ -1,8 +1,11 @@
 //! Builds the cluster overview from this node's state: nodes, replicas, pending work and warnings.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use api::cluster::{self, Action, NodeState, Overview, Role, Step, Transfer, Warning, WarningCode};
+use api::cluster::{
+    self, Action, NodeState, Overview, PlacementStatus, Role, Step, Transfer, Warning, WarningCode,
+};
 use api::service::RequestError;
 use api::topology::{GroupState, Phase, Placement, State, Topology};
 use api::version;
@@ -12,15 +15,14 @@ use state::MetaState;
 use super::health::Health;
 use super::leaders;
 use super::policy;
-use crate::sharding::progress;
+use crate::sharding::{growth, progress};
 use raft::group::view::Cluster;
 use raft::node::Node;
 
 /// Builds the overview without contacting other nodes or touching the disk.
 pub(crate) fn of(node: &Node, cluster: &Cluster) -> Overview {
-    let (meta, known) = (&*cluster.meta().unwrap_or_default(), cluster.topology());
-    let is_newer = meta.bootstrap.is_some() && meta.topology.version > known.version;
-    let topology = if is_newer { &*meta.topology } else { &*known };
+    let meta = &*cluster.meta().unwrap_or_default();
+    let topology = &*newest_topology(cluster, meta);
     let health = Health::observe(node, cluster, topology);
     let future = policy::forecast(topology, &health);
     let (transfers, owners) = (progress::transfers(meta, &health), meta.owners());
@@ -61,6 +63,39 @@ pub(crate) fn of(node: &Node, cluster: &Cluster) -> Overview {
         transfers: inputs.transfers,
         handovers,
     }
+}
+
+/// Describes the zones and dedicated groups. The result is at least as new as an earlier overview.
+pub(crate) fn placement(cluster: &Cluster) -> PlacementStatus {
+    let meta = cluster.meta().unwrap_or_default();
+    let topology = newest_topology(cluster, &meta);
+    let mut status = PlacementStatus::default();
+    status.settings.leader_zone = topology.leader_zone.as_ref().map(ToString::to_string);
+    status.settings.auto_groups = topology.auto_groups;
+    status.missing_groups = growth::missing(&topology);
+    // A wiped node has two ids for a while, and the later one counts.
+    for (id, member) in topology.members() {
+        match topology.zone(id) {
+            Some(zone) => status.node_zones.insert(member.name.clone(), zone.to_string()),
+            None => status.node_zones.remove(&member.name),
+        };
+    }
+    for (gid, _) in topology.data_groups().filter(|(_, group)| group.dedicated) {
+        status.dedicated_groups.insert(gid.0);
+        // The pins may be older than `topology`, so the group's state must come from `meta` too.
+        let is_active = meta.topology.group_state(gid) == Some(GroupState::Active);
+        if is_active && meta.ordered_in(meta.sharding.pinned_to(gid)).next().is_none() {
+            status.unused_groups.insert(gid.0);
+        }
+    }
+    status
+}
+
+/// Returns the topology of the view or that of the meta state, since either may be ahead.
+fn newest_topology(cluster: &Cluster, meta: &MetaState) -> Arc<Topology> {
+    let known = cluster.topology();
+    let is_newer = meta.bootstrap.is_some() && meta.topology.version > known.version;
+    if is_newer { Arc::clone(&meta.topology) } else { known }
 }
 
 /// Lists the replica changes that lead from the topology `now` to the topology `future`.

@@ -59,6 +59,7 @@ impl Node {
         let mut diagnostics = Diagnostics::default();
         diagnostics.dial_errors = self.dial_errors();
         diagnostics.foreign_nodes = self.foreign.clusters();
+        diagnostics.zone = self.options.zone.as_ref().map(ToString::to_string);
         let Some(cluster) = self.member.get() else { return diagnostics };
         let view = cluster.view();
         for (id, member) in view.topology.members() {
@@ -72,6 +73,9 @@ impl Node {
         }
         let elections = view.groups.values().map(|it| (it.gid.0, it.leader_changes.recent()));
         diagnostics.recent_elections = elections.collect();
+        let ready = view.groups.values().filter(|group| group.has_caught_up());
+        let voters = ready.map(|group| (group.gid.0, view.voters(group.gid).to_vec()));
+        diagnostics.voters = voters.filter(|(_, sets)| !sets.is_empty()).collect();
         diagnostics.hashed_etcd_stores = self.hashed_etcd_stores(cluster);
         diagnostics
     }

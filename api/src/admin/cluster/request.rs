@@ -34,7 +34,7 @@ pub struct AdminResponse {
     /// The work that the cluster has left to do.
     #[serde(flatten)]
     pub plan: Plan,
-    /// One sentence for each zone whose loss more groups would not survive after the operation.
+    /// Consequences that the operator may not expect, such as a zone that can no longer be lost.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     /// The other ordered collections that move to a dedicated group, because they are in the same
@@ -55,7 +55,7 @@ impl AdminRequest {
         Self { collection: Some(collection.into()), ..AdminOp::AddGroup { replicas }.into() }
     }
 
-    /// Returns the operation, which [`Overview::has_done`](super::Overview::has_done) takes.
+    /// Returns the operation without the other arguments.
     pub fn op(&self) -> &AdminOp {
         &self.op
     }

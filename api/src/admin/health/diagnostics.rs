@@ -25,6 +25,7 @@ impl Report {
                 if endpoint.node.as_ref() == Some(&node.name) {
                     plaintext.add(&node.name, &diagnostics);
                     node.release = diagnostics.release.take();
+                    node.configured_zone = diagnostics.zone.take();
                     node.peers = std::mem::take(&mut diagnostics.peers);
                     node.etcd_ports = std::mem::take(&mut diagnostics.etcd_ports);
                 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::placement;
 use super::report::{GroupHealth, NodeHealth, ReplicaHealth, Report};
 use crate::auth::audit::time_text;
 use crate::cluster::{GroupState, NodeState, Role, Warning, WarningCode};
@@ -49,7 +50,7 @@ pub struct ClusterProblem {
 }
 
 impl ClusterProblem {
-    fn new(what: impl Into<String>, hint: impl Into<String>) -> Self {
+    pub(super) fn new(what: impl Into<String>, hint: impl Into<String>) -> Self {
         Self { what: what.into(), hint: hint.into() }
     }
 }
@@ -65,6 +66,7 @@ pub fn problems(report: &Report) -> Vec<ClusterProblem> {
     problems.extend(report.hashed_etcd_stores.iter().map(|name| hashed_etcd_store(name)));
     etcd_ports(report, &mut problems);
     nodes(report, &mut problems);
+    problems.extend(placement::problems(report));
     for group in &report.groups {
         problems.extend(frequent_elections(group));
         lag(group, &mut problems);

@@ -9,8 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
+use super::zones::ZoneHealth;
 use crate::cluster::{
-    self, GroupState, NodeState, Overview, Role, Settings, Step, Transfer, Warning,
+    self, ClusterSettings, GroupState, NodeState, Overview, PlacementStatus, Role, Step, Transfer,
+    Warning,
 };
 use crate::quota::QuotaUsage;
 use crate::schedule::Backups;
@@ -44,8 +46,17 @@ pub struct Report {
     pub nodes: Vec<NodeHealth>,
     /// All groups, sorted by id.
     pub groups: Vec<GroupHealth>,
+    /// The zones, sorted by name. Absent if no node has one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub zones: Vec<ZoneHealth>,
+    /// The zones and dedicated groups that come with the newest overview.
+    #[serde(skip)]
+    pub placement: PlacementStatus,
+    /// The cluster version in the newest overview.
+    #[serde(skip)]
+    pub cluster_version: u32,
     /// The cluster's settings, if a node reports them.
-    pub settings: Option<Settings>,
+    pub settings: Option<ClusterSettings>,
     /// The steps that remain until every replica is placed correctly.
     pub steps: Vec<Step>,
     /// The shards that are moving or will move.
@@ -96,6 +107,11 @@ pub struct NodeHealth {
     pub node_id: u64,
     /// The node's membership state, if an overview reports it.
     pub state: Option<NodeState>,
+    /// The zone that the cluster has recorded for the node, if any.
+    pub zone: Option<String>,
+    /// The node's `node.zone`, if it was queried.
+    #[serde(skip)]
+    pub configured_zone: Option<String>,
     /// The release that the node runs. `None` if it was not queried, or runs 0.3.0 or earlier.
     pub release: Option<String>,
     /// Whether the node accepts requests. `None` if it was not queried.
@@ -129,6 +145,8 @@ pub struct GroupHealth {
     pub gid: u32,
     /// Whether the group is forming, active or being removed.
     pub state: GroupState,
+    /// Whether the group takes only the shards that are pinned to it.
+    pub dedicated: bool,
     /// The name of the leader, if known.
     pub leader: Option<String>,
     /// The current term. `None` if no node with a replica was queried.
@@ -175,6 +193,7 @@ impl Report {
     /// Removed nodes and nodes of other clusters appear only in the list of endpoints.
     pub fn of(responses: Vec<EndpointResponse>) -> Self {
         let mut report = Self::of_statuses(&responses);
+        report.add_placement(&responses);
         report.add_diagnostics(responses.into_iter().map(|response| response.diagnostics));
         report
     }
@@ -203,16 +222,12 @@ impl Report {
             endpoints,
             groups: groups(&statuses, &nodes, overview),
             nodes,
-            settings: newest.map(|overview| overview.settings),
+            cluster_version: overview.level,
             steps: overview.steps.clone(),
             transfers: overview.transfers.clone(),
             warnings: overview.warnings.clone(),
             auth_warnings: auth_warnings(&statuses),
-            history_warnings: Vec::new(),
-            quotas: BTreeMap::new(),
-            hashed_etcd_stores: BTreeSet::new(),
-            foreign_nodes: BTreeMap::new(),
-            backups: Backups::default(),
+            ..Self::default()
         }
     }
 

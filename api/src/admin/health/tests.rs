@@ -1,0 +1,217 @@
+//! Tests what a report says about zones, spare nodes and dedicated groups.
+
+use std::collections::BTreeSet;
+
+use serde_json::json;
+
+use super::*;
+use crate::cluster::{Group, Node, NodeState, Overview, Replica, Role};
+use crate::status::{Diagnostics, GroupStatus, NodeStatus, Status};
+use crate::{NodeId, version};
+
+/// A cluster as node `n0` sees it, which leads the groups 0 and 1.
+#[derive(Clone)]
+struct Fixture {
+    overview: Overview,
+    diagnostics: Diagnostics,
+}
+
+impl Fixture {
+    /// `zones` has a letter for each node, or `-` for no zone. Both groups have these `voters`.
+    fn new(zones: &str, voters: &[u64]) -> Self {
+        let mut overview = Overview { level: version::ZONES, ..Overview::default() };
+        let mut diagnostics = Diagnostics::default();
+        for (node_id, zone) in (0..).zip(zones.chars()) {
+            let name = format!("n{node_id}");
+            if zone != '-' {
+                diagnostics.placement.node_zones.insert(name.clone(), zone.into());
+            }
+            let role = if voters.contains(&node_id) { Role::Voter } else { Role::Learner };
+            let replicas = vec![Replica { gid: 0, role }, Replica { gid: 1, role }];
+            let state = NodeState::Active;
+            overview.nodes.push(Node {
+                name,
+                node_id,
+                state,
+                reachable: true,
+                replicas,
+                ..Node::default()
+            });
+        }
+        overview.groups = [0, 1].map(|gid| Group { gid, ..Group::default() }).into();
+        Self { overview, diagnostics }
+    }
+
+    fn response(&self, node_id: u64) -> EndpointResponse {
+        let group = |gid| GroupStatus { gid, leader: Some("n0".into()), ..GroupStatus::default() };
+        let nodes = self.overview.nodes.iter().map(|node| NodeStatus {
+            name: node.name.clone(),
+            node_id: node.node_id,
+            reachable: node.reachable,
+        });
+        let status = Status {
+            cluster_id: "c1".to_owned(),
+            node: format!("n{node_id}"),
+            node_id,
+            ready: true,
+            nodes: nodes.collect(),
+            groups: vec![group(0), group(1)],
+            cluster: Some(self.overview.clone()),
+            ..Status::default()
+        };
+        // The diagnostics take the same way as those of a peer.
+        let diagnostics = serde_json::from_value(json!(self.diagnostics)).unwrap();
+        EndpointResponse { endpoint: status.node.clone(), status: Ok(status), diagnostics }
+    }
+
+    fn report(&self) -> Report {
+        Report::of(vec![self.response(0)])
+    }
+
+    /// The names of the zones that cannot be lost.
+    fn at_risk(&self) -> String {
+        let zones = self.report().zones.into_iter();
+        zones.filter(|zone| !zone.survives_loss).map(|zone| zone.name).collect()
+    }
+
+    fn problems(&self) -> Vec<String> {
+        problems(&self.report()).into_iter().map(|problem| problem.what).collect()
+    }
+
+    fn notices(&self) -> Vec<String> {
+        notices(&self.report()).into_iter().map(|notice| notice.code).collect()
+    }
+
+    #[track_caller]
+    fn assert_quiet(&self) {
+        assert_eq!([self.problems(), self.notices()].concat(), [""; 0]);
+    }
+}
+
+fn ids(ids: [u64; 3]) -> BTreeSet<NodeId> {
+    ids.map(NodeId).into()
+}
+
+#[test]
+fn a_cluster_without_zones_reports_none() {
+    let cluster = Fixture::new("---", &[0, 1, 2]);
+    cluster.assert_quiet();
+    assert_eq!(json!(cluster.report()).get("zones"), None);
+}
+
+#[test]
+fn zones_of_four_one_and_one_nodes_are_safe_with_three_voters_but_not_with_five() {
+    let three = Fixture::new("aaaabc", &[0, 4, 5]);
+    assert_eq!(three.at_risk(), "");
+    three.assert_quiet();
+
+    let five = Fixture::new("aaaabc", &[0, 1, 2, 4, 5]);
+    let expected = json!({
+        "name": "a", "nodes": 4, "leaders": 2, "survives_loss": false, "groups_at_risk": [0, 1],
+    });
+    assert_eq!(json!(five.report())["zones"][0], expected);
+    assert_eq!(five.problems(), ["losing zone a would leave groups 0, 1 without a majority"]);
+    assert!(problems(&five.report())[0].hint.contains("add nodes"));
+}
+
+#[test]
+fn a_voter_that_is_down_puts_the_other_zones_at_risk() {
+    let mut cluster = Fixture::new("aabbcc", &[0, 2, 4]);
+    cluster.overview.nodes[5].reachable = false;
+    assert_eq!(cluster.at_risk(), "");
+    cluster.overview.nodes[4].reachable = false;
+    assert_eq!(cluster.at_risk(), "ab");
+    assert!(problems(&cluster.report()).last().unwrap().hint.starts_with("start or replace"));
+}
+
+#[test]
+fn the_vote_of_a_wiped_node_counts_as_lost() {
+    let mut cluster = Fixture::new("abcc", &[0, 1, 2]);
+    cluster.overview.nodes[3].name = "n2".to_owned();
+    assert_eq!(cluster.at_risk(), "ab");
+}
+
+#[test]
+fn both_halves_of_a_joint_membership_need_a_majority() {
+    let mut cluster = Fixture::new("aabbcc", &[0, 2, 4]);
+    for (old, new, expected) in [
+        ([0, 2, 4], [1, 2, 4], ""),
+        ([0, 2, 4], [0, 1, 4], "a"),
+        ([0, 2, 3], [0, 2, 4], "b"),
+        ([0, 2, 3], [0, 4, 5], "bc"),
+    ] {
+        cluster.diagnostics.voters.insert(1, vec![ids(old), ids(new)]);
+        assert_eq!(cluster.at_risk(), expected, "{old:?} to {new:?}");
+    }
+}
+
+#[test]
+fn the_leaders_membership_overrides_a_followers() {
+    let mut leader = Fixture::new("aabbcc", &[0, 2, 4]);
+    let mut follower = leader.clone();
+    leader.diagnostics.voters.insert(1, vec![ids([0, 1, 4])]);
+    follower.diagnostics.voters.insert(1, vec![ids([0, 2, 4])]);
+    let report = Report::of(vec![follower.response(2), leader.response(0), follower.response(4)]);
+    assert_eq!(report.zones[0].groups_at_risk, [1]);
+}
+
+#[test]
+fn a_risk_is_only_a_notice_unless_three_zones_have_data_nodes() {
+    let mut controller = Fixture::new("aabc", &[0, 1, 2]);
+    assert_eq!(controller.problems().len(), 1);
+    let mut drained = controller.clone();
+    controller.diagnostics.controllers.insert("n3".to_owned());
+    drained.overview.nodes[3].state = NodeState::Drained;
+    for cluster in [Fixture::new("aab", &[0, 1, 2]), controller, drained] {
+        assert_eq!(cluster.at_risk(), "a");
+        assert_eq!(cluster.problems(), [""; 0]);
+        assert_eq!(cluster.notices(), ["too_few_zones"]);
+    }
+}
+
+#[test]
+fn a_node_without_a_zone_is_a_problem_until_it_reports_one() {
+    let mut cluster = Fixture::new("-bc", &[0, 1, 2]);
+    assert!(cluster.problems()[0].ends_with("none is set on n0"));
+    cluster.diagnostics.zone = Some("a".to_owned());
+    cluster.assert_quiet();
+}
+
+#[test]
+fn a_zone_is_a_notice_until_the_upgrade_is_complete() {
+    let mut cluster = Fixture::new("---", &[0, 1, 2]);
+    cluster.diagnostics.zone = Some("a".to_owned());
+    cluster.assert_quiet();
+    cluster.overview.level = version::ZONES - 1;
+    assert_eq!(cluster.notices(), ["zones_pending"]);
+}
+
+#[test]
+fn a_leader_zone_without_active_nodes_is_a_notice() {
+    let mut cluster = Fixture::new("abcd", &[0, 1, 2]);
+    cluster.diagnostics.placement.settings.leader_zone = Some("d".to_owned());
+    cluster.assert_quiet();
+    cluster.overview.nodes[3].state = NodeState::Drained;
+    assert_eq!(cluster.notices(), ["leader_zone_empty"]);
+}
+
+#[test]
+fn a_spare_suggests_auto_groups_only_if_that_would_add_a_group() {
+    let mut cluster = Fixture::new("----", &[0, 1, 2]);
+    cluster.overview.nodes[3].state = NodeState::Spare;
+    cluster.assert_quiet();
+    cluster.diagnostics.placement.missing_groups = 3;
+    assert_eq!(cluster.notices(), ["spare_nodes"]);
+    cluster.diagnostics.placement.settings.auto_groups = true;
+    cluster.assert_quiet();
+}
+
+#[test]
+fn a_dedicated_group_is_a_notice_once_it_is_unused() {
+    let mut cluster = Fixture::new("---", &[0, 1, 2]);
+    cluster.diagnostics.placement.dedicated_groups.insert(1);
+    assert!(cluster.report().groups[1].dedicated);
+    cluster.assert_quiet();
+    cluster.diagnostics.placement.unused_groups.insert(1);
+    assert_eq!(cluster.notices(), ["unused_group"]);
+}
