@@ -3,15 +3,19 @@
 //! A change is first applied to a copy of the topology, to check it and to forecast its effect. A
 //! dry run stops there. Operations on groups and shards are passed on to `sharding::admin`.
 
+mod risk;
+mod settings;
+#[cfg(test)]
+mod tests;
+
 use failpoints::CrashPoint;
 use tokio::time::Instant;
 
-use api::cluster::{AdminOp, AdminRequest, AdminResponse, Plan, Setting};
-use api::limits::{NODES_MAX, REPLACE_AFTER_MIN_MS};
+use api::cluster::{AdminOp, AdminRequest, AdminResponse, Handover, Plan};
 use api::service::{Call, RequestError};
 use api::topology::{GroupState, State, Topology, TopologyChange, VOTERS_MIN};
 use api::version;
-use api::{NodeId, Verdict};
+use api::{GroupId, NodeId, Verdict};
 
 use super::health::Health;
 use super::policy;
@@ -42,21 +46,21 @@ pub(crate) async fn execute(
         }
         AdminOp::Undrain(name) => mark(&topology, name, State::Active)?,
         AdminOp::Remove(name) => mark(&topology, name, State::Leaving)?,
-        AdminOp::Set(settings) => {
-            settings.iter().try_for_each(|setting| check(*setting))?;
-            (TopologyChange::Set(settings.clone()), None)
-        }
+        AdminOp::Set(values) => (settings::change(values, request.placement())?, None),
         AdminOp::BalanceLeaders => {
             return balance(&cluster, &topology, &health, dry_run).await.map(Into::into);
         }
         _ => {
-            return Box::pin(sharding::admin::execute(router, &cluster, call, request, dry_run))
-                .await;
+            let resharded = sharding::admin::execute(router, &cluster, call, request, dry_run);
+            let mut response = Box::pin(resharded).await?;
+            if let (&AdminOp::AddGroup { replicas }, Some(gid)) = (op, response.plan.group) {
+                response.warnings = risk::of_new_group(&topology, &health, GroupId(gid), replicas);
+            }
+            return Ok(response);
         }
     };
     let name = node.map(|id| cluster.name(id)).unwrap_or_default();
-    let is_shrink = matches!(op, AdminOp::Shrink(_));
-    let required = if is_shrink { version::NODE_ROLES } else { version::NODE_CHANGES };
+    let required = required_version(&change);
     let mut nodes = cluster.outdated(required);
     if matches!(op, AdminOp::Remove(_)) && node.is_some_and(|id| !health.is_reachable(id)) {
         nodes.retain(|other| *other != name);
@@ -64,20 +68,56 @@ pub(crate) async fn execute(
     if !nodes.is_empty() {
         return Err(RequestError::UpgradePending { nodes });
     }
+    // Every change raises the version to `NODE_CHANGES` by itself.
+    let needs_raise = required > version::NODE_CHANGES;
+    if needs_raise {
+        topology.apply(&TopologyChange::RaiseTo(required));
+    }
     let future = simulate(&mut topology, &health, &change, &name)?;
-    let steps = overview::steps(&topology, &future);
-    let mut version = topology.version;
+    let mut response = describe(&topology, &future, node, dry_run);
+    if request.placement().auto_groups.is_some() {
+        settings::describe_auto_groups(&*cluster.meta()?, &topology, &health, &mut response);
+    }
     if !dry_run {
-        if is_shrink {
+        if needs_raise {
             router.require_version(&cluster, required, call.timeout).await?;
         }
         let (outcome, _) = router.meta_write(&cluster, call, change).await?;
         check_verdict(outcome.verdict, &name)?;
-        tracing::info!(?op, "accepted an admin operation");
+        tracing::info!(?op, placement = ?request.placement(), "accepted an admin operation");
         CrashPoint::AdminOpAccepted.reached();
-        version = outcome.topology_version;
+        response.plan.version = outcome.topology_version;
     }
-    Ok(Plan { version, dry_run, node_id: node.map(|id| id.0), steps, ..Plan::default() }.into())
+    if matches!(request.placement().leader_zone, Some(Some(_))) {
+        response.plan.handovers = move_leaders(&cluster, &topology, &health, dry_run).await;
+    }
+    Ok(response)
+}
+
+fn required_version(change: &TopologyChange) -> u32 {
+    match change {
+        TopologyChange::Configure { .. } => version::ZONES,
+        TopologyChange::Shrink(_) => version::NODE_ROLES,
+        _ => version::NODE_CHANGES,
+    }
+}
+
+/// Describes the replica changes that lead from `now` to `future`, and their risks.
+fn describe(
+    now: &Topology,
+    future: &Topology,
+    node: Option<NodeId>,
+    dry_run: bool,
+) -> AdminResponse {
+    let mut response = AdminResponse::from(Plan {
+        version: now.version,
+        dry_run,
+        node_id: node.map(|id| id.0),
+        steps: overview::steps(now, future),
+        ..Plan::default()
+    });
+    response.warnings = risk::warnings(now, future);
+    response
 }
 
 async fn balance(
@@ -87,12 +127,22 @@ async fn balance(
     dry_run: bool,
 ) -> Result<Plan, RequestError> {
     cluster.check_supported(version::RESHARDING)?;
+    let handovers = move_leaders(cluster, topology, health, dry_run).await;
+    Ok(Plan { version: topology.version, dry_run, handovers, ..Plan::default() })
+}
+
+/// Starts the leadership transfers that the policy wants, or only lists them.
+async fn move_leaders(
+    cluster: &Cluster,
+    topology: &Topology,
+    health: &Health,
+    dry_run: bool,
+) -> Vec<Handover> {
     let wanted = leaders::wanted(cluster, topology, health);
     if !dry_run {
         leaders::balance(cluster, &wanted).await;
     }
-    let handovers = leaders::named(cluster, &wanted);
-    Ok(Plan { version: topology.version, dry_run, handovers, ..Plan::default() })
+    leaders::named(cluster, &wanted)
 }
 
 /// Returns the change that sets the state of the named node, and the node's id.
@@ -112,18 +162,6 @@ fn named(topology: &Topology, name: &str) -> Result<NodeId, RequestError> {
     })
 }
 
-fn check(setting: Setting) -> Result<(), RequestError> {
-    Err(RequestError::ChangeRefused(match setting {
-        Setting::Replicas(replicas) if !(1..=NODES_MAX).contains(&replicas) => {
-            format!("cluster.replicas must be from 1 to {NODES_MAX}, not {replicas}")
-        }
-        Setting::ReplaceAfterMs(Some(ms)) if ms < REPLACE_AFTER_MIN_MS => format!(
-            "cluster.replace_after must be at least {REPLACE_AFTER_MIN_MS} ms or never, not {ms} ms"
-        ),
-        _ => return Ok(()),
-    }))
-}
-
 /// Applies the change to `topology`, and checks that the cluster can complete it. Returns the
 /// topology that it would converge to. `name` is the affected node, if any, for error messages.
 pub(super) fn simulate(
@@ -138,6 +176,9 @@ pub(super) fn simulate(
     let (node, state) = match *change {
         TopologyChange::Mark { node, state } => (node, state),
         TopologyChange::Shrink(node) => (node, State::Draining),
+        TopologyChange::Configure { ref placement, .. } => {
+            return settings::check_leader_zone(topology, placement).map(|()| future);
+        }
         _ => return Ok(future),
     };
     if state == State::Active || before.state(node) >= Some(state) {
