@@ -163,6 +163,22 @@ groups:
   # These rules use only nodes with the newest topology, because an isolated node reports stale data.
   - name: rdb-membership
     rules:
+      - alert: RdbZoneAtRisk
+        # The minimum ignores a node that is cut off. With fewer than three zones, some zone is
+        # always at risk.
+        expr: |
+          min by (zone) (rdb_zone_groups_at_risk) > 0
+            and on () min(rdb_cluster_data_zones) >= 3
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The cluster would not survive the loss of zone {{ $labels.zone }}"
+          description: >-
+            For 15 minutes, some groups have needed this zone for their majority. Run rdbctl status
+            to see which ones, and what to do.
+          runbook: docs/operations/zones.md#a-zone-is-at-risk
+
       - alert: RdbNoSpareNode
         # Ignore isolated nodes, which consider all other nodes dead.
         expr: |

@@ -628,3 +628,29 @@ tests:
                 Its size limit or a lack of space trims its history early, so watches may fail to
                 resume. Run rdbctl status to see which collection it is.
               runbook: docs/operations/troubleshooting.md#a-watch-is-compacted
+
+  - name: zone a is needed before and after a third zone is added, and n1 is cut off
+    interval: 1m
+    input_series:
+      - series: 'rdb_cluster_data_zones{instance="n0"}'
+        values: '2x19 3x30'
+      - series: 'rdb_zone_groups_at_risk{zone="a", instance="n0"}'
+        values: '2x39 0x10'
+      - series: 'rdb_zone_groups_at_risk{zone="b", instance="n0"}'
+        values: '0x50'
+      - series: 'rdb_zone_groups_at_risk{zone="b", instance="n1"}'
+        values: '3x50'
+    alert_rule_test:
+      - { eval_time: 19m, alertname: RdbZoneAtRisk }
+      - { eval_time: 30m, alertname: RdbZoneAtRisk }
+      - eval_time: 39m
+        alertname: RdbZoneAtRisk
+        exp_alerts:
+          - exp_labels: { severity: ticket, zone: a }
+            exp_annotations:
+              summary: "The cluster would not survive the loss of zone a"
+              description: >-
+                For 15 minutes, some groups have needed this zone for their majority. Run rdbctl
+                status to see which ones, and what to do.
+              runbook: docs/operations/zones.md#a-zone-is-at-risk
+      - { eval_time: 41m, alertname: RdbZoneAtRisk }

@@ -150,6 +150,10 @@ metrics! {
         "Shards that are moving to another group, or waiting to move.";
     WARNINGS: Gauge "rdb_cluster_warnings" ["code"],
         "Conditions that need an operator, by code; rdbctl status shows the messages.";
+    DATA_ZONES: Gauge "rdb_cluster_data_zones" [],
+        "Zones with a node that may hold data, whether or not it is reachable.";
+    ZONE_GROUPS_AT_RISK: Gauge "rdb_zone_groups_at_risk" ["zone"],
+        "Groups that would have no majority of reachable voters without the zone.";
 
     PEER_REACHABLE: Gauge "rdb_peer_reachable" ["peer"],
         "1 if the other node responded to this node's last hello message, else 0.";

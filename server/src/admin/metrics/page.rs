@@ -1,6 +1,7 @@
 //! Maps the node's measurements to the metrics of the catalogue.
 
 use api::cluster::{GroupState, NodeState, Overview, WarningCode};
+use api::health::{EndpointResponse, Report};
 use api::memory::NodeMemory;
 use api::meter::Distribution;
 use api::metrics::{GroupMetrics, Metrics};
@@ -30,7 +31,9 @@ pub(super) fn write(state: &ServerState, format: Format) -> String {
     of_auth(&mut page, state);
     of_connections(&mut page, &state.counters);
     of_certificates(&mut page, state);
-    of_cluster(&mut page, &state.service.status());
+    let status = state.service.status();
+    of_cluster(&mut page, &status);
+    of_zones(&mut page, status, diagnostics.clone());
     of_peers(&mut page, &metrics, &diagnostics);
     of_consensus(&mut page, &metrics);
     of_storage(&mut page, &metrics);
@@ -173,6 +176,17 @@ fn of_cluster(page: &mut Exposition, status: &Status) {
             let count = overview.warnings.iter().filter(|warning| warning.code == *code).count();
             warnings.sample(&[&code.to_string()], count);
         }
+    }
+}
+
+/// Assesses the zones like `/v1/health`, but from this node's view alone.
+fn of_zones(page: &mut Exposition, status: Status, diagnostics: Diagnostics) {
+    let own = EndpointResponse { endpoint: String::new(), status: Ok(status), diagnostics };
+    let report = Report::of(vec![own]);
+    page.optional(&metric::DATA_ZONES, (!report.zones.is_empty()).then(|| report.data_zones()));
+    let mut at_risk = page.family(&metric::ZONE_GROUPS_AT_RISK);
+    for zone in &report.zones {
+        at_risk.sample(&[&zone.name], zone.groups_at_risk.len());
     }
 }
 
