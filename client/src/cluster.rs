@@ -33,7 +33,7 @@ use serde_json::{Value, json};
 
 use crate::calls::Client;
 use crate::error::Error;
-use crate::manage::RestRequest;
+use crate::manage::{RestRequest, UPGRADE_PENDING};
 
 impl Client {
     /// Returns the cluster's nodes, groups, settings and pending work.
@@ -78,7 +78,8 @@ impl Client {
 
     /// Submits an admin operation like [`Self::order`], and returns its plan with any warnings.
     ///
-    /// It can also change `leader_zone` and `auto_groups`, and add a dedicated group.
+    /// It can also change `leader_zone` and `auto_groups`, and add a dedicated group. To wait for
+    /// the work, poll [`Self::full_overview`] until [`FullOverview::has_done`] returns true.
     ///
     /// # Errors
     ///
@@ -118,6 +119,7 @@ impl Client {
             ..RestRequest::new(what, method, path)
         })
         .await
+        .map_err(explain_older_release)
     }
 
     /// Returns a version of the shard map, which assigns each shard to a group.
@@ -141,6 +143,17 @@ impl Client {
     /// Returns the running and waiting shard moves with their progress, as one node sees them.
     pub async fn moves(&self) -> Result<Moves, Error> {
         self.manage(RestRequest::new("moves", Method::GET, &["moves"])).await
+    }
+}
+
+/// Reports a field that the node does not know as `upgrade_pending`, as an upgraded node would.
+fn explain_older_release(error: Error) -> Error {
+    match error {
+        Error::Rejected { status: 400, message, .. } if message.contains("unknown field") => {
+            let message = "a node runs an older release that lacks this option: upgrade every node";
+            Error::Rejected { status: 409, code: UPGRADE_PENDING.into(), message: message.into() }
+        }
+        other => other,
     }
 }
 

@@ -29,7 +29,7 @@ const OLD_NODE_ATTEMPTS_MAX: u32 = 3;
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The error code that newer nodes also use to reject changes while an older node remains.
-const UPGRADE_PENDING: &str = "upgrade_pending";
+pub(crate) const UPGRADE_PENDING: &str = "upgrade_pending";
 
 /// The bytes that are percent-encoded in a path segment: all but RFC 3986's unreserved ones.
 pub(crate) const RESERVED: &AsciiSet =

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::Unavailable;
-use api::cluster::{AdminOp, Overview, Plan};
+use api::cluster::{AdminOp, AdminRequest, AdminResponse, ClusterSettings, FullOverview};
 use api::service::{Call, Response};
 use axum::http::StatusCode;
 use bytes::Bytes;
@@ -41,8 +41,8 @@ struct ChangeInput<'r> {
 
 impl ChangeInput<'_> {
     /// Returns an operation that the path and the query fully specify, unless there is a body.
-    fn bare(&self, op: AdminOp) -> Result<AdminOp, HttpError> {
-        bodies::nothing(&self.body).map(|()| op)
+    fn bare(&self, op: AdminOp) -> Result<AdminRequest, HttpError> {
+        bodies::nothing(&self.body).map(|()| op.into())
     }
 
     fn gid(&self) -> Result<u32, HttpError> {
@@ -58,17 +58,17 @@ pub(crate) async fn show(request: Request<'_>) -> Result<Reply, HttpError> {
 
 /// Handles `GET /v1/cluster/settings`.
 pub(crate) async fn settings(request: Request<'_>) -> Result<Reply, HttpError> {
-    Ok(Reply::json(&overview(&request)?.settings))
+    Ok(Reply::json(&ClusterSettings::from(overview(&request)?)))
 }
 
 /// Handles `GET /v1/nodes`.
 pub(crate) async fn nodes(request: Request<'_>) -> Result<Reply, HttpError> {
-    Ok(Reply::json(&bodies::NodeList { nodes: overview(&request)?.nodes }))
+    Ok(Reply::json(&bodies::NodeList::of(overview(&request)?)))
 }
 
 /// Handles `GET /v1/groups`.
 pub(crate) async fn groups(request: Request<'_>) -> Result<Reply, HttpError> {
-    Ok(Reply::json(&bodies::GroupList { groups: overview(&request)?.groups }))
+    Ok(Reply::json(&bodies::GroupList::of(overview(&request)?)))
 }
 
 /// Handles `GET /v1/map`.
@@ -155,13 +155,18 @@ fn consent(query: &Query<'_>) -> Result<Option<String>, HttpError> {
 }
 
 /// Returns this node's own view of the cluster, for a request without parameters.
-fn overview(request: &Request<'_>) -> Result<Overview, HttpError> {
+fn overview(request: &Request<'_>) -> Result<FullOverview, HttpError> {
     request.query(&[])?;
-    let status = request.state().service.status();
-    status.cluster.ok_or_else(|| {
+    full_overview(&*request.state().service)
+}
+
+fn full_overview(service: &dyn Backend) -> Result<FullOverview, HttpError> {
+    let status = service.status();
+    let overview = status.cluster.ok_or_else(|| {
         let reason = status.reason.unwrap_or_else(|| "it belongs to no cluster yet".to_owned());
         HttpError::from_service(&Unavailable::NotReady { reason }.into(), false)
-    })
+    })?;
+    Ok(FullOverview::new(overview, service.diagnostics().placement))
 }
 
 /// Runs a read that may contact other nodes, and so takes a permit.
@@ -183,37 +188,35 @@ async fn look_up<T: Serialize, F: Response<T> + 'static>(
 async fn change(
     mut request: Request<'_>,
     parameters: &[&str],
-    parse: fn(ChangeInput<'_>) -> Result<AdminOp, HttpError>,
+    parse: fn(ChangeInput<'_>) -> Result<AdminRequest, HttpError>,
 ) -> Result<Reply, HttpError> {
     let query = request.query(parameters)?;
     let dry_run = query.flag("dry_run")?;
     let wait = query.flag("wait")?;
     let body = request.body(body::Kind::Json).await?;
-    let op = parse(ChangeInput { name: request.segment(2), query, body })?;
+    let change = parse(ChangeInput { name: request.segment(2), query, body })?;
     let call = request.guard.authorize(request.call()?, Need::Admin)?;
     let timeout = call.timeout;
     let until = Instant::now() + if wait { timeout } else { Duration::ZERO };
     let service = Arc::clone(&request.state().service);
     let draining = request.state().draining.clone();
     let executed = async move {
-        let taken = service
-            .administer(call, op.clone().into(), dry_run)
-            .await
-            .map(|response| response.plan);
-        let plan =
-            taken.map_err(|failure| match (HttpError::from_service(&failure, !dry_run), &op) {
+        let taken = service.administer(call, change.clone(), dry_run).await;
+        let response = taken.map_err(|failure| {
+            match (HttpError::from_service(&failure, !dry_run), change.op()) {
                 // The group is in the body, and the path exists.
                 (error, AdminOp::Pin { .. }) if error.status == StatusCode::NOT_FOUND => {
                     HttpError { status: StatusCode::BAD_REQUEST, ..error }
                 }
                 (error, _) => error,
-            })?;
+            }
+        })?;
         if dry_run {
-            return Ok(Reply::json(&plan));
+            return Ok(Reply::json(&response));
         }
         loop {
             let is_last = draining.is_cancelled() || Instant::now() + POLL_INTERVAL > until;
-            let (status, left) = progress(service.status().cluster, &op, &plan);
+            let (status, left) = progress(full_overview(&*service).ok(), &change, &response);
             if status == StatusCode::OK || is_last {
                 return Ok(Reply::json(&left).status(status));
             }
@@ -224,16 +227,24 @@ async fn change(
 }
 
 /// Returns 200 if the operation is complete and 202 if not, and the plan with the remaining work.
-fn progress(overview: Option<Overview>, op: &AdminOp, plan: &Plan) -> (StatusCode, Plan) {
+fn progress(
+    full: Option<FullOverview>,
+    change: &AdminRequest,
+    response: &AdminResponse,
+) -> (StatusCode, AdminResponse) {
+    let plan = &response.plan;
     let status = |is_done| if is_done { StatusCode::OK } else { StatusCode::ACCEPTED };
-    let Some(overview) = overview.filter(|overview| overview.knows(plan)) else {
+    let Some(full) = full.filter(|full| full.overview.knows(plan)) else {
         // A group may have to form or end even if nothing moves.
         let is_done = plan.group.is_none()
             && plan.steps.is_empty()
             && plan.transfers.is_empty()
             && plan.handovers.is_empty();
-        return (status(is_done), plan.clone());
+        return (status(is_done), response.clone());
     };
-    let status = status(overview.has_done(op, plan));
-    (status, Plan { steps: overview.steps, transfers: overview.transfers, ..plan.clone() })
+    let status = status(full.has_done(change, plan));
+    let mut left = response.clone();
+    left.plan.steps = full.overview.steps;
+    left.plan.transfers = full.overview.transfers;
+    (status, left)
 }

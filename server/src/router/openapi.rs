@@ -75,7 +75,8 @@ fn responses(schemas: &mut SchemaGenerator) {
     schemas.subschema_for::<api::snapshot::SnapshotRequested>();
     schemas.subschema_for::<api::backup::Backup>();
     schemas.subschema_for::<api::schedule::Backups>();
-    schemas.subschema_for::<api::cluster::Plan>();
+    schemas.subschema_for::<api::cluster::AdminResponse>();
+    schemas.subschema_for::<api::cluster::FullOverview>();
     schemas.subschema_for::<api::cluster::Map>();
     schemas.subschema_for::<api::cluster::Moves>();
     schemas.subschema_for::<cluster::NodeList>();

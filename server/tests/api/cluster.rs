@@ -28,8 +28,11 @@ async fn a_member_shows_nodes_and_settings() {
     let node = start().await;
     assert_eq!(node.get("/v1/cluster").await.header("rdb-error"), Some("not_ready"));
     node.fake.becomes(NodeState::Spare);
-    let all = node.get("/v1/cluster").await.json();
+    let mut all = node.get("/v1/cluster").await.json();
     assert_eq!(all["nodes"][0]["state"], "spare");
+    all["nodes"][0]["zone"] = json!(null);
+    all["settings"]["leader_zone"] = json!(null);
+    all["settings"]["auto_groups"] = json!(false);
     assert_eq!(node.get("/v1/nodes").await.json(), json!({"nodes": all["nodes"]}));
     assert_eq!(node.get("/v1/cluster/settings").await.json(), all["settings"]);
 }
@@ -67,6 +70,8 @@ async fn a_mistyped_or_foreign_request_never_reaches_the_node() {
         (SET, r#"{"replicas":3,"dry_run":true}"#, 400),
         (SET, r#"{"replicas":3,"replicas":5}"#, 400),
         (SET, r#"{"replicas":null}"#, 400),
+        (SET, r#"{"auto_groups":null}"#, 400),
+        (SET, r#"{"leader_zone":1}"#, 400),
         (SET, "[3]", 400),
         (SET, "{}", 400),
         ("GET /v1/nodes/n1/drain", "", 405),
@@ -161,6 +166,27 @@ async fn a_group_is_added_once_it_has_formed_and_has_its_shards() {
         let response = send(&node, "POST /v1/groups", "", &[]).await;
         assert_eq!((response.status, &response.json()["group"]), (status, &json!(3)));
         assert_eq!(response.json()["transfers"], json!(transfers));
-        assert_eq!(node.get("/v1/groups").await.json(), json!({"groups": groups}));
+        let mut expected = json!({"groups": groups});
+        expected["groups"][0]["dedicated"] = json!(false);
+        assert_eq!(node.get("/v1/groups").await.json(), expected);
     }
+}
+
+#[tokio::test]
+async fn zones_and_dedicated_groups_appear_in_lists_health_and_metrics() {
+    let node = start().await;
+    node.fake.becomes(NodeState::Active);
+    let group = Group { gid: 3, ..Group::default() };
+    node.fake.known.lock().as_mut().unwrap().cluster.as_mut().unwrap().groups.push(group);
+    node.fake.diagnostics.lock().placement.node_zones.insert("n1".into(), "a".into());
+    node.fake.diagnostics.lock().placement.dedicated_groups.insert(3);
+    for path in ["/v1/nodes", "/v1/health"] {
+        assert_eq!(node.get(path).await.json()["nodes"][0]["zone"], "a", "{path}");
+    }
+    for path in ["/v1/groups", "/v1/health"] {
+        assert_eq!(node.get(path).await.json()["groups"][0]["dedicated"], true, "{path}");
+    }
+    let metrics = node.get("/metrics").await.text;
+    assert!(metrics.contains("rdb_zone_groups_at_risk{zone=\"a\"} 1\n"), "{metrics}");
+    assert!(metrics.contains("rdb_cluster_data_zones 1\n"), "{metrics}");
 }

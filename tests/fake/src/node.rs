@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use api::auth::audit::Record;
 use api::auth::{self, AuthStore, Enforcement};
-use api::cluster::{self, AdminOp, Map, Moves, Overview, Step};
+use api::cluster::{self, AdminOp, AdminRequest, Map, Moves, Overview, Step};
 use api::collection::{History, Layout, Settings};
 use api::limits::{RANGE_BYTES_MAX, REPLAY_RESULT_BYTES_MAX};
 use api::load::Load;
@@ -53,6 +53,8 @@ pub struct Fake {
     pub snapshot_error: Mutex<Option<RequestError>>,
     /// The admin operations received, and whether each was a dry run.
     pub admin_ops: Mutex<Vec<(AdminOp, bool)>>,
+    /// The last of those operations, with all of its arguments.
+    pub last_admin_request: Mutex<Option<AdminRequest>>,
     /// The only shard map that the node has.
     pub map: Mutex<Map>,
     /// The shard moves that it reports.

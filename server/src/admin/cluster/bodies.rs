@@ -1,7 +1,7 @@
 //! The JSON bodies of the cluster routes, and their conversion to admin operations.
 
 use api::ShardSet;
-use api::cluster::{AdminOp, Group, Node, Setting};
+use api::cluster::{AdminOp, AdminRequest, FullOverview, Group, Node, PlacementChange, Setting};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -13,7 +13,25 @@ use crate::http::json::{object, object_or_none, wrong};
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct NodeList {
     /// The nodes, ordered by id.
-    pub(super) nodes: Vec<Node>,
+    nodes: Vec<ListedNode>,
+}
+
+/// A node of the cluster, with its zone.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct ListedNode {
+    #[serde(flatten)]
+    node: Node,
+    /// The zone that the cluster has recorded for the node, if any.
+    zone: Option<String>,
+}
+
+impl NodeList {
+    pub(super) fn of(full: FullOverview) -> Self {
+        let zones = full.placement.node_zones;
+        let listed = |node: Node| ListedNode { zone: zones.get(&node.name).cloned(), node };
+        Self { nodes: full.overview.nodes.into_iter().map(listed).collect() }
+    }
 }
 
 /// All groups of the cluster.
@@ -21,13 +39,32 @@ pub(crate) struct NodeList {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct GroupList {
     /// The meta group and the data groups.
-    pub(super) groups: Vec<Group>,
+    groups: Vec<ListedGroup>,
+}
+
+/// A group of the cluster, and whether it is dedicated.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct ListedGroup {
+    #[serde(flatten)]
+    group: Group,
+    /// Whether the group takes only the shards that are pinned to it.
+    dedicated: bool,
+}
+
+impl GroupList {
+    pub(super) fn of(full: FullOverview) -> Self {
+        let dedicated = full.placement.dedicated_groups;
+        let listed =
+            |group: Group| ListedGroup { dedicated: dedicated.contains(&group.gid), group };
+        Self { groups: full.overview.groups.into_iter().map(listed).collect() }
+    }
 }
 
 /// The number of replicas of a group.
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-struct Replicas(#[cfg_attr(test, schemars(range(min = 1, max = api::limits::NODES_MAX)))] usize);
+struct Replicas(#[cfg_attr(test, schemars(range(min = 1, max = api::limits::REPLICAS_MAX)))] usize);
 
 /// A change of the cluster settings. A setting that is absent keeps its value.
 #[derive(Deserialize)]
@@ -42,6 +79,13 @@ pub(crate) struct SettingsChange {
     #[serde(default, deserialize_with = "present")]
     #[cfg_attr(test, schemars(range(min = api::limits::REPLACE_AFTER_MIN_MS)))]
     replace_after_ms: Option<Option<u64>>,
+    /// The zone in which leaders are preferred. `null` or an empty string clears it.
+    #[serde(default, deserialize_with = "present")]
+    leader_zone: Option<Option<String>>,
+    /// Whether the cluster adds groups as nodes join, and spreads ordered collections over them.
+    #[serde(default, deserialize_with = "present")]
+    #[cfg_attr(test, schemars(with = "bool"))]
+    auto_groups: Option<bool>,
 }
 
 /// Distinguishes `null` from an absent field.
@@ -56,6 +100,9 @@ fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(json: D) -> Result<Op
 pub(crate) struct NewGroup {
     /// The number of replicas. The default is `cluster.replicas`.
     replicas: Option<Replicas>,
+    /// An ordered collection that gets the group to itself. Such a request is safe to repeat.
+    #[serde(rename = "for")]
+    collection: Option<String>,
 }
 
 /// A request to move shards to a group, and to keep them there.
@@ -105,29 +152,36 @@ fn shards<'de, D: Deserializer<'de>>(json: D) -> Result<ShardSet, D::Error> {
     if shards.is_empty() { Err(Error::custom("the body names no shard")) } else { Ok(shards) }
 }
 
-pub(super) fn settings(body: &[u8]) -> Result<AdminOp, HttpError> {
+pub(super) fn settings(body: &[u8]) -> Result<AdminRequest, HttpError> {
     let example = r#"{"replicas":3,"replace_after_ms":null}"#;
     let patch: SettingsChange = object(body, example)?;
     let mut settings = Vec::from_iter(patch.replicas.map(|it| Setting::Replicas(it.0)));
     settings.extend(patch.replace_after_ms.map(Setting::ReplaceAfterMs));
-    if settings.is_empty() {
+    let mut placement = PlacementChange::default();
+    placement.leader_zone = patch.leader_zone.map(|zone| zone.filter(|name| !name.is_empty()));
+    placement.auto_groups = patch.auto_groups;
+    if settings.is_empty() && placement.is_empty() {
         return Err(wrong("the body names no setting", example));
     }
-    Ok(AdminOp::Set(settings))
+    Ok(AdminRequest::set(settings, placement))
 }
 
-pub(super) fn new_group(body: &[u8]) -> Result<AdminOp, HttpError> {
-    object_or_none(body, r#"{"replicas":3}"#)
-        .map(|NewGroup { replicas }| AdminOp::AddGroup { replicas: replicas.map(|it| it.0) })
+pub(super) fn new_group(body: &[u8]) -> Result<AdminRequest, HttpError> {
+    let group: NewGroup = object_or_none(body, r#"{"replicas":3}"#)?;
+    let replicas = group.replicas.map(|replicas| replicas.0);
+    Ok(match group.collection {
+        Some(collection) => AdminRequest::dedicate(collection, replicas),
+        None => AdminOp::AddGroup { replicas }.into(),
+    })
 }
 
-pub(super) fn pin(body: &[u8]) -> Result<AdminOp, HttpError> {
+pub(super) fn pin(body: &[u8]) -> Result<AdminRequest, HttpError> {
     let Pin { shards, to } = object(body, r#"{"shards":"17,40-63","to":3}"#)?;
-    Ok(AdminOp::Pin { shards, to })
+    Ok(AdminOp::Pin { shards, to }.into())
 }
 
-pub(super) fn unpin(body: &[u8]) -> Result<AdminOp, HttpError> {
-    object(body, r#"{"shards":"17,40-63"}"#).map(|Unpin { shards }| AdminOp::Unpin(shards))
+pub(super) fn unpin(body: &[u8]) -> Result<AdminRequest, HttpError> {
+    object(body, r#"{"shards":"17,40-63"}"#).map(|Unpin { shards }| AdminOp::Unpin(shards).into())
 }
 
 /// Checks that the body is empty, for an operation that the path and query fully specify.
@@ -150,6 +204,8 @@ mod tests {
             r#"{"replicas":3,"replace_after_ms":null}"#,
             r#"{"shards":"17,40-63","to":3}"#,
             r#"{"shards":[1,2]}"#,
+            r#"{"leader_zone":"a","auto_groups":true}"#,
+            r#"{"for":"events"}"#,
         ];
         let long = "x".repeat(2000);
         let words = ["{", "}", "[", "]", ":", ",", "\"", "\\", "{},", "0,", "null", "-1", &long];

@@ -46,6 +46,7 @@ impl Admin for Fake {
             _ => None,
         };
         self.admin_ops.lock().push((op, dry_run));
+        *self.last_admin_request.lock() = Some(request);
         let Overview { version, steps, config, transfers, handovers, .. } = overview;
         let plan = Plan { version, dry_run, node_id, steps, config, group, transfers, handovers };
         after.map_or(Ok(plan.into()), Err)
