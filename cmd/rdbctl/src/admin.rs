@@ -12,7 +12,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use clap::Args;
-use client::cluster::{AdminOp, Overview, Plan};
+use client::cluster::{AdminOp, AdminRequest, AdminResponse, FullOverview, Overview, Plan};
 use client::status::Seen;
 use client::{Client, Error};
 use tokio::time::{Instant, sleep, timeout};
@@ -42,31 +42,38 @@ const NEW_GROUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The flags that all admin operations share.
 #[derive(Debug, Args)]
 pub(crate) struct ChangeFlags {
+    #[command(flatten)]
+    pub(crate) mode: ChangeMode,
+    /// Stop waiting after this long, with exit code 8; the change continues [default: no limit].
+    #[arg(long = "for", value_name = "TIME", value_parser = duration, conflicts_with = "no_wait")]
+    pub(crate) max_wait: Option<Duration>,
+}
+
+/// The flags that keep a command from making its change, or from waiting for it.
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct ChangeMode {
     /// Show what would be done, without changing anything.
     #[arg(long)]
     dry_run: bool,
     /// Return as soon as the cluster has accepted the change.
     #[arg(long)]
-    no_wait: bool,
-    /// Stop waiting after this long, with exit code 8; the change continues [default: no limit].
-    #[arg(long = "for", value_name = "TIME", value_parser = duration, conflicts_with = "no_wait")]
-    max_wait: Option<Duration>,
+    pub(crate) no_wait: bool,
 }
 
 /// A command that submits an admin operation. It describes the operation and checks its result.
 pub(crate) trait AdminCommand {
-    /// What the cluster moves to complete the change.
-    const WORK: Work;
+    /// What the cluster moves to complete the change, the main kind first.
+    const WORK: &[Work];
 
     /// The operation to submit.
-    fn op(&self) -> AdminOp;
+    fn request(&self) -> AdminRequest;
 
     /// Describes the change for the command's output.
     fn describe(&self, plan: &Plan) -> Description;
 
     /// Returns an error if a later change has undone this one, so that waiting is pointless.
-    /// `overview` is at least as new as `plan`.
-    fn superseded(&self, _overview: &Overview, _plan: &Plan) -> Option<CommandError> {
+    /// The overview is at least as new as the plan.
+    fn superseded(&self, _full: &FullOverview, _plan: &Plan) -> Option<CommandError> {
         None
     }
 
@@ -77,7 +84,7 @@ pub(crate) trait AdminCommand {
 
     /// Returns the state of the change for a command that does not wait for it.
     async fn outcome_now(&self, _client: &Client, plan: &Plan) -> Outcome {
-        Outcome { is_done: Self::WORK.table(plan).is_empty(), note: None }
+        Outcome { is_done: Self::WORK.iter().all(|work| work.table(plan).is_empty()), note: None }
     }
 }
 
@@ -93,21 +100,24 @@ pub(crate) async fn execute(
     command: &impl AdminCommand,
     flags: &ChangeFlags,
 ) -> Result<Output, CommandError> {
-    let (op, format) = (&command.op(), connection.format());
-    let is_new_group = matches!(op, AdminOp::AddGroup { .. });
+    let request = command.request();
+    let op = request.op();
+    let format = connection.format();
+    let ChangeMode { dry_run, no_wait } = flags.mode;
+    let is_new_group = adds_another_group(&request);
     let kind = if is_new_group { RequestKind::NewGroup } else { RequestKind::Admin };
-    let waits = !flags.dry_run && !flags.no_wait;
+    let waits = !dry_run && !no_wait;
     let mut interrupt = pin!(interrupt());
     let mut submit = pin!(async {
         let is_own_removal = waits && removes_only_endpoint(connection, op).await;
-        match connection.client.order(op, flags.dry_run).await {
-            Ok(plan) => Ok((plan, is_own_removal)),
+        match connection.client.administer(&request, dry_run).await {
+            Ok(response) => Ok((response, is_own_removal)),
             Err(error) => Err(CommandError::from_client(&error, kind)),
         }
     });
-    let (plan, is_own_removal) = tokio::select! {
+    let (response, is_own_removal) = tokio::select! {
         biased;
-        () = &mut interrupt, if !flags.dry_run => {
+        () = &mut interrupt, if !dry_run => {
             let max_wait = if is_new_group { NEW_GROUP_TIMEOUT } else { Duration::ZERO };
             let error = unfinished("interrupted");
             return Err(match timeout(max_wait, submit).await {
@@ -117,37 +127,56 @@ pub(crate) async fn execute(
         }
         accepted = &mut submit => accepted?,
     };
-    if let Some(gid) = plan.group.filter(|_| is_new_group && !flags.dry_run) {
+    let plan = &response.plan;
+    print_warnings(connection, &response);
+    if let Some(gid) = plan.group.filter(|_| is_new_group && !dry_run) {
         output::progress(connection.verbosity).note(&format!("created group {gid}"));
     }
     let outcome = async {
         if !waits || *op == AdminOp::BalanceLeaders && plan.handovers.is_empty() {
-            return Ok(command.outcome_now(&connection.client, &plan).await);
+            return Ok(command.outcome_now(&connection.client, plan).await);
         }
         let max_wait = flags.max_wait.unwrap_or(Duration::MAX);
-        let followed = timeout(max_wait, follow(connection, command, &plan, is_own_removal)).await;
+        let followed = timeout(max_wait, follow(connection, command, plan, is_own_removal)).await;
         let note = followed.map_err(|_| unfinished(&format!("not done after {max_wait:?}")))??;
         until_unlisted(connection, op).await;
         Ok(Outcome { is_done: true, note })
     };
     let outcome = tokio::select! {
         biased;
-        () = interrupt, if !flags.dry_run => Err(unfinished("interrupted")),
+        () = interrupt, if !dry_run => Err(unfinished("interrupted")),
         outcome = outcome => outcome,
     };
     let Outcome { is_done, note } =
-        outcome.map_err(|error| with_new_group(error, command, &plan, format))?;
-    Ok(Output { note, ..render(command, &plan, is_done && !plan.dry_run, format).into() })
+        outcome.map_err(|error| with_new_group(error, command, &response, format))?;
+    Ok(Output { note, ..render(command, &response, is_done && !plan.dry_run, format).into() })
+}
+
+/// Whether repeating the request would add one more group.
+fn adds_another_group(request: &AdminRequest) -> bool {
+    matches!(request.op(), AdminOp::AddGroup { .. }) && request.collection().is_none()
+}
+
+/// Prints the side effects of a change before the wait, while the user can still reverse it.
+fn print_warnings(connection: &Connection, response: &AdminResponse) {
+    let mut progress = output::progress(connection.verbosity);
+    for warning in &response.warnings {
+        progress.note(&format!("warning: {}", escape_field(warning)));
+    }
+    if !response.shared_with.is_empty() {
+        let names = escape_field(&response.shared_with.join(", "));
+        progress.note(&format!("note: ordered collections in the same shard move along: {names}"));
+    }
 }
 
 /// Shows a part of the cluster's overview, with a note on what may hold up changes.
 pub(crate) async fn list(
     connection: &Connection,
-    render: fn(&Overview, OutputFormat) -> String,
+    render: fn(&FullOverview, OutputFormat) -> String,
 ) -> Result<Output, CommandError> {
-    let overview = connection.client.overview().await.map_err(read_error)?;
-    let note = Some(obstacles(&overview).join("\n")).filter(|note| !note.is_empty());
-    Ok(Output { note, ..render(&overview, connection.format()).into() })
+    let full = connection.client.full_overview().await.map_err(read_error)?;
+    let note = Some(obstacles(&full.overview).join("\n")).filter(|note| !note.is_empty());
+    Ok(Output { note, ..render(&full, connection.format()).into() })
 }
 
 /// Waits until `rdb dev` has dropped a removed node from `dev.json`. Otherwise the next command
@@ -177,12 +206,13 @@ async fn follow<C: AdminCommand>(
 ) -> Result<Option<String>, CommandError> {
     let mut progress = output::progress(connection.verbosity);
     progress.update(&escape_field(&steps_left(&plan.steps).unwrap_or_default()));
-    let (client, op) = (&connection.client, &command.op());
+    let client = &connection.client;
+    let request = command.request();
     let mut warned = BTreeSet::new();
     let mut last_response = Instant::now();
     loop {
         let overview = tokio::select! {
-            overview = client.overview() => overview,
+            overview = client.full_overview() => overview,
             () = exited(connection), if is_own_removal => {
                 let note = "note: the node accepted its own removal and has exited; \
                             run `rdbctl node list` against another node to confirm";
@@ -190,21 +220,22 @@ async fn follow<C: AdminCommand>(
             }
         };
         match overview {
-            Ok(overview) if !overview.knows(plan) => last_response = Instant::now(),
-            Ok(overview) => {
+            Ok(full) if !full.overview.knows(plan) => last_response = Instant::now(),
+            Ok(full) => {
+                let overview = &full.overview;
                 last_response = Instant::now();
-                if let Some(error) = command.superseded(&overview, plan) {
+                if let Some(error) = command.superseded(&full, plan) {
                     return Err(error);
                 }
-                for warning in obstacles(&overview) {
+                for warning in obstacles(overview) {
                     if warned.insert(warning.clone()) {
                         progress.note(&warning);
                     }
                 }
-                if overview.has_done(op, plan) && command.verify(client, &overview).await? {
+                if full.has_done(&request, plan) && command.verify(client, overview).await? {
                     return Ok(None);
                 }
-                let left = C::WORK.remaining(&overview);
+                let left = C::WORK.iter().find_map(|work| work.remaining(overview));
                 let left = left.as_deref().unwrap_or("waiting for the cluster");
                 progress.update(&escape_field(left));
             }
@@ -254,16 +285,16 @@ pub(crate) fn unfinished(why: &str) -> CommandError {
 fn with_new_group(
     error: CommandError,
     command: &impl AdminCommand,
-    plan: &Plan,
+    response: &AdminResponse,
     format: OutputFormat,
 ) -> CommandError {
-    let (AdminOp::AddGroup { .. }, Some(gid), Exit::Unknown) =
-        (command.op(), plan.group, error.exit)
+    let (true, Some(gid), Exit::Unknown) =
+        (adds_another_group(&command.request()), response.plan.group, error.exit)
     else {
         return error;
     };
     if matches!(format, OutputFormat::Json | OutputFormat::Ndjson) {
-        let _also_in_the_message = output::text(&render(command, plan, false, format));
+        let _also_in_the_message = output::text(&render(command, response, false, format));
     }
     CommandError {
         message: format!("{}; group {gid} was created", error.message),

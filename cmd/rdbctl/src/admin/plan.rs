@@ -1,6 +1,6 @@
 //! Formats the plan of a cluster change: what was done, is being done, or would be done.
 
-use client::cluster::{Handover, Overview, Plan, Step, Transfer};
+use client::cluster::{AdminResponse, Handover, Overview, Plan, Step, Transfer};
 use serde::Serialize;
 use serde_json::json;
 
@@ -33,7 +33,7 @@ struct PlanReport<'p> {
     node: Option<String>,
     done: bool,
     #[serde(flatten)]
-    plan: &'p Plan,
+    response: &'p AdminResponse,
 }
 
 impl Description {
@@ -109,26 +109,33 @@ impl Work {
 /// Formats what was done, is being done, or would be done.
 pub(super) fn render<C: AdminCommand>(
     command: &C,
-    plan: &Plan,
+    response: &AdminResponse,
     done: bool,
     format: OutputFormat,
 ) -> String {
+    let plan = &response.plan;
     let Description { verb, participle, subject, node, warning } = command.describe(plan);
-    let (noun, table) = (C::WORK.noun(), C::WORK.table(plan));
+    let noun = C::WORK.first().map_or("", |work| work.noun());
+    let tables = C::WORK.iter().map(|work| work.table(plan));
+    let tables = Vec::from_iter(tables.filter(|table| !table.is_empty()));
     match format {
         OutputFormat::Json | OutputFormat::Ndjson => {
-            format!("{}\n", json!(PlanReport { action: verb, node, done, plan }))
+            format!("{}\n", json!(PlanReport { action: verb, node, done, response }))
         }
-        OutputFormat::Plain => table.plain(),
-        OutputFormat::Table if C::WORK == Work::Leaders && table.is_empty() => {
+        // Every line must have the same fields.
+        OutputFormat::Plain => {
+            C::WORK.iter().take(1).map(|work| work.table(plan).plain()).collect()
+        }
+        OutputFormat::Table if C::WORK == [Work::Leaders] && tables.is_empty() => {
             "no leader moves\n".to_owned()
         }
         OutputFormat::Table if done => format!("{participle} {subject}\n"),
         OutputFormat::Table => {
             let when = if plan.dry_run { "dry run: would" } else { "the cluster will" };
-            match table.is_empty() {
+            let tables = Vec::from_iter(tables.iter().map(Table::aligned)).join("\n");
+            match tables.is_empty() {
                 true => format!("{when} {verb} {subject}{warning}; no {noun} moves\n"),
-                false => format!("{when} {verb} {subject}{warning}\n\n{}", table.aligned()),
+                false => format!("{when} {verb} {subject}{warning}\n\n{tables}"),
             }
         }
     }

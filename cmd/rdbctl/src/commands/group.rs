@@ -1,20 +1,25 @@
 //! `rdbctl group`: lists, adds, removes and keeps data groups.
 
-use api::limits::NODES_MAX;
+use std::time::Duration;
+
+use api::limits::REPLICAS_MAX;
 use clap::builder::RangedU64ValueParser;
 use clap::{Args, Subcommand};
 use client::Client;
-use client::cluster::{AdminOp, Group, GroupState, Node, Overview, Plan};
+use client::cluster::{
+    AdminOp, AdminRequest, FullOverview, Group, GroupState, Node, Overview, Plan,
+};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::admin::{self, AdminCommand, ChangeFlags, Description, Outcome, Work};
+use crate::admin::{self, AdminCommand, ChangeFlags, ChangeMode, Description, Outcome, Work};
 use crate::context::Connection;
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::flags::OutputFormat;
 use crate::output::Output;
 use crate::table::{Table, comma_list, or_dash};
+use crate::value::duration;
 
 /// List, add, remove or keep data groups.
 #[derive(Debug, Subcommand)]
@@ -38,10 +43,14 @@ Group 0 is the meta group, which has no shards and cannot be removed."
     #[command(after_help = "Examples:
   rdbctl group add --dry-run
   rdbctl group add --replicas 3
+  rdbctl group add --for events            give this ordered collection a group of its own
   rdbctl group add --no-wait -o json       the field \"group\" has the new id
 
 Every run adds another group. If the command is interrupted, it prints the id of the new group
-and the shards keep moving. `rdbctl wait` waits for them.")]
+and the shards keep moving. `rdbctl wait` waits for them.
+
+A group for a collection gets only that collection's shard, and repeating the command returns the
+same group. `rdbctl group remove` reverses it.")]
     Add(AddArgs),
     /// Move a group's shards to the other groups, then remove it. Its id is never reused.
     #[command(
@@ -70,8 +79,25 @@ pub(super) struct AddArgs {
     #[arg(long, value_name = "NUMBER", value_parser = replicas())]
     replicas: Option<usize>,
     #[command(flatten)]
-    flags: ChangeFlags,
+    mode: ChangeMode,
+    /// Dedicate the group to this ordered collection. A duration such as 30s instead limits the
+    /// wait, with exit code 8. Repeat the flag to give both.
+    #[arg(long = "for", value_name = "COLLECTION|TIME", value_parser = for_value)]
+    for_values: Vec<ForValue>,
+    /// Like --for, for a collection whose name looks like a duration.
+    #[arg(long, value_name = "COLLECTION")]
+    for_collection: Option<String>,
 }
+
+/// A value of `group add --for`. All admin commands take a time limit under that name.
+#[derive(Clone, Debug)]
+enum ForValue {
+    Collection(String),
+    MaxWait(Duration),
+}
+
+/// The addition of a shared or a dedicated group.
+struct Addition(AdminRequest);
 
 /// The arguments of `group remove`.
 #[derive(Debug, Args)]
@@ -103,25 +129,64 @@ pub(super) async fn run(
 ) -> Result<Output, CommandError> {
     match command {
         GroupCommand::List => admin::list(connection, render_list).await,
-        GroupCommand::Add(args) => admin::execute(connection, args, &args.flags).await,
+        GroupCommand::Add(args) => add(connection, args).await,
         GroupCommand::Remove(args) => admin::execute(connection, args, &args.flags).await,
         GroupCommand::Keep(args) => admin::execute(connection, args, &args.flags).await,
     }
 }
 
-impl AdminCommand for AddArgs {
-    const WORK: Work = Work::Shards;
+async fn add(connection: &Connection, args: &AddArgs) -> Result<Output, CommandError> {
+    let usage = |message: &str| CommandError {
+        exit: Exit::Usage,
+        message: message.to_owned(),
+        hint: "for example: `rdbctl group add --for events --for 5m`".to_owned(),
+    };
+    let mut collection = args.for_collection.as_ref();
+    let mut flags = ChangeFlags { mode: args.mode, max_wait: None };
+    for value in &args.for_values {
+        let is_repeated = match value {
+            ForValue::Collection(name) => collection.replace(name).is_some(),
+            ForValue::MaxWait(time) => flags.max_wait.replace(*time).is_some(),
+        };
+        if is_repeated {
+            return Err(usage("--for takes at most one collection and one duration"));
+        }
+    }
+    if flags.mode.no_wait && flags.max_wait.is_some() {
+        return Err(usage("--for with a duration cannot be used with --no-wait"));
+    }
+    let request = match collection {
+        Some(name) => AdminRequest::dedicate(name, args.replicas),
+        None => AdminOp::AddGroup { replicas: args.replicas }.into(),
+    };
+    admin::execute(connection, &Addition(request), &flags).await
+}
 
-    fn op(&self) -> AdminOp {
-        AdminOp::AddGroup { replicas: self.replicas }
+fn for_value(text: &str) -> Result<ForValue, String> {
+    match cli::duration::parse(text) {
+        Some(_) => duration(text).map(ForValue::MaxWait),
+        None => Ok(ForValue::Collection(text.to_owned())),
+    }
+}
+
+impl AdminCommand for Addition {
+    const WORK: &[Work] = &[Work::Shards];
+
+    fn request(&self) -> AdminRequest {
+        self.0.clone()
     }
 
     fn describe(&self, plan: &Plan) -> Description {
-        Description::new("add", "added", subject(plan))
+        match self.0.collection() {
+            Some(name) => {
+                Description::new("dedicate", "dedicated", format!("{} to {name:?}", subject(plan)))
+            }
+            None => Description::new("add", "added", subject(plan)),
+        }
     }
 
-    fn superseded(&self, overview: &Overview, plan: &Plan) -> Option<CommandError> {
-        removed(overview, plan.group?)
+    fn superseded(&self, full: &FullOverview, plan: &Plan) -> Option<CommandError> {
+        removed(&full.overview, plan.group?)
     }
 
     /// A new group has to form even if no shard moves.
@@ -131,10 +196,11 @@ impl AdminCommand for AddArgs {
 }
 
 impl AdminCommand for RemoveGroupArgs {
-    const WORK: Work = Work::Shards;
+    const WORK: &[Work] = &[Work::Shards];
 
-    fn op(&self) -> AdminOp {
+    fn request(&self) -> AdminRequest {
         AdminOp::RemoveGroup { gid: self.group, last: self.confirm.clone().filter(|_| self.last) }
+            .into()
     }
 
     fn describe(&self, plan: &Plan) -> Description {
@@ -142,32 +208,32 @@ impl AdminCommand for RemoveGroupArgs {
         Description::new("remove", "removed", subject(plan)).with_warning(warning)
     }
 
-    fn superseded(&self, overview: &Overview, plan: &Plan) -> Option<CommandError> {
+    fn superseded(&self, full: &FullOverview, plan: &Plan) -> Option<CommandError> {
         let gid = plan.group?;
-        let is_kept = state(overview, gid) == Some(GroupState::Active);
+        let is_kept = state(&full.overview, gid) == Some(GroupState::Active);
         is_kept.then(|| conflict(gid, "was not removed: a later operation cancelled the removal"))
     }
 
     /// A group may still exist although it has no shards to move, so this queries the cluster.
     async fn outcome_now(&self, client: &Client, plan: &Plan) -> Outcome {
-        let is_gone = |overview: Overview| overview.has_done(&self.op(), plan);
+        let is_gone = |overview: Overview| overview.has_done(self.request().op(), plan);
         Outcome { is_done: !plan.dry_run && client.overview().await.is_ok_and(is_gone), note: None }
     }
 }
 
 impl AdminCommand for KeepArgs {
-    const WORK: Work = Work::Shards;
+    const WORK: &[Work] = &[Work::Shards];
 
-    fn op(&self) -> AdminOp {
-        AdminOp::KeepGroup(self.group)
+    fn request(&self) -> AdminRequest {
+        AdminOp::KeepGroup(self.group).into()
     }
 
     fn describe(&self, plan: &Plan) -> Description {
         Description::new("keep", "kept", subject(plan))
     }
 
-    fn superseded(&self, overview: &Overview, plan: &Plan) -> Option<CommandError> {
-        removed(overview, plan.group?)
+    fn superseded(&self, full: &FullOverview, plan: &Plan) -> Option<CommandError> {
+        removed(&full.overview, plan.group?)
     }
 }
 
@@ -199,27 +265,31 @@ fn conflict(gid: u32, fate: &str) -> CommandError {
 }
 
 fn replicas() -> RangedU64ValueParser<usize> {
-    (1..=NODES_MAX as u64).into()
+    (1..=REPLICAS_MAX as u64).into()
 }
 
 #[derive(Serialize)]
 struct Placed<'o> {
     #[serde(flatten)]
     group: &'o Group,
+    dedicated: bool,
     /// The nodes that have a replica, or are getting one.
     nodes: Vec<&'o str>,
 }
 
 /// Formats the groups, sorted by id.
-fn render_list(overview: &Overview, format: OutputFormat) -> String {
+fn render_list(full: &FullOverview, format: OutputFormat) -> String {
+    let overview = &full.overview;
     let mut table = Table::new(["GROUP", "STATE", "SHARDS", "LEADER", "NODES"]);
     let mut objects = Vec::new();
     for group in &overview.groups {
         let holds = |node: &&Node| node.replicas.iter().any(|it| it.gid == group.gid);
         let nodes = Vec::from_iter(overview.nodes.iter().filter(holds).map(|it| &*it.name));
+        let dedicated = full.placement.dedicated_groups.contains(&group.gid);
         table.add([
             match (group.gid, format) {
                 (0, OutputFormat::Table) => "0 (meta)".to_owned(),
+                (gid, OutputFormat::Table) if dedicated => format!("{gid} (dedicated)"),
                 (gid, _) => gid.to_string(),
             },
             group.state.to_string(),
@@ -227,7 +297,7 @@ fn render_list(overview: &Overview, format: OutputFormat) -> String {
             or_dash(group.leader.as_ref()),
             comma_list(nodes.iter()),
         ]);
-        objects.push(json!(Placed { group, nodes }));
+        objects.push(json!(Placed { group, dedicated, nodes }));
     }
     table.render(format, || objects)
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
 use client::Client;
-use client::cluster::{AdminOp, Overview, Plan};
+use client::cluster::{AdminOp, AdminRequest, FullOverview, Plan};
 
 use crate::admin::{self, AdminCommand, ChangeFlags, Description, Outcome, Work};
 use crate::context::Connection;
@@ -22,7 +22,8 @@ pub(super) enum LeadersCommand {
   rdbctl leaders balance
 
 The cluster does this automatically once the leaders have been unbalanced for 30 seconds. Nodes
-on the same machine count as one.")]
+on the same machine and in the same zone count as one. If cluster.leader_zone is set, leaders
+move to that zone first.")]
     Balance(BalanceArgs),
 }
 
@@ -43,10 +44,10 @@ pub(super) async fn run(
 }
 
 impl AdminCommand for BalanceArgs {
-    const WORK: Work = Work::Leaders;
+    const WORK: &[Work] = &[Work::Leaders];
 
-    fn op(&self) -> AdminOp {
-        AdminOp::BalanceLeaders
+    fn request(&self) -> AdminRequest {
+        AdminOp::BalanceLeaders.into()
     }
 
     fn describe(&self, _plan: &Plan) -> Description {
@@ -57,18 +58,22 @@ impl AdminCommand for BalanceArgs {
         if !plan.handovers.is_empty() {
             return Outcome { is_done: false, note: None };
         }
-        let overview = client.overview().await.ok();
+        let overview = client.full_overview().await.ok();
         let note = overview.map(|overview| format!("note: {}", why_leaders_stay(&overview)));
         Outcome { is_done: true, note }
     }
 }
 
 /// Explains why `leaders balance` does not move any leader.
-fn why_leaders_stay(overview: &Overview) -> &'static str {
+fn why_leaders_stay(full: &FullOverview) -> &'static str {
+    let overview = &full.overview;
     let machines = BTreeSet::from_iter(overview.nodes.iter().map(|node| &node.machine));
     if overview.level < api::version::RESHARDING {
         "leaders are balanced only once every node is upgraded"
-    } else if machines.len() == 1 && !machines.contains(&None) {
+    } else if machines.len() == 1
+        && !machines.contains(&None)
+        && full.placement.node_zones.is_empty()
+    {
         "all nodes run on one machine, so moving leaders gains nothing"
     } else {
         "no transfer to an eligible voter would improve the balance"

@@ -3,7 +3,7 @@
 mod scale;
 
 use clap::{Args, Subcommand};
-use client::cluster::{AdminOp, Node, NodeState, Overview, Plan, Role};
+use client::cluster::{AdminOp, AdminRequest, FullOverview, Node, NodeState, Overview, Plan, Role};
 use serde::Serialize;
 use serde_json::json;
 
@@ -106,46 +106,47 @@ pub(super) async fn run(
 }
 
 impl AdminCommand for DrainArgs {
-    const WORK: Work = Work::Replicas;
+    const WORK: &[Work] = &[Work::Replicas];
 
-    fn op(&self) -> AdminOp {
+    fn request(&self) -> AdminRequest {
         let name = self.name.clone();
-        if self.shrink { AdminOp::Shrink(name) } else { AdminOp::Drain(name) }
+        let op = if self.shrink { AdminOp::Shrink(name) } else { AdminOp::Drain(name) };
+        op.into()
     }
 
     fn describe(&self, _plan: &Plan) -> Description {
         Description::of_node("drain", "drained", &self.name)
     }
 
-    fn superseded(&self, overview: &Overview, plan: &Plan) -> Option<CommandError> {
+    fn superseded(&self, full: &FullOverview, plan: &Plan) -> Option<CommandError> {
         use NodeState::{Active, Joining, Spare};
-        matches!(state(overview, plan), Some(Active | Joining | Spare)).then(admin::reverted)
+        matches!(state(&full.overview, plan), Some(Active | Joining | Spare)).then(admin::reverted)
     }
 }
 
 impl AdminCommand for UndrainArgs {
-    const WORK: Work = Work::Replicas;
+    const WORK: &[Work] = &[Work::Replicas];
 
-    fn op(&self) -> AdminOp {
-        AdminOp::Undrain(self.name.clone())
+    fn request(&self) -> AdminRequest {
+        AdminOp::Undrain(self.name.clone()).into()
     }
 
     fn describe(&self, _plan: &Plan) -> Description {
         Description::of_node("undrain", "undrained", &self.name)
     }
 
-    fn superseded(&self, overview: &Overview, plan: &Plan) -> Option<CommandError> {
+    fn superseded(&self, full: &FullOverview, plan: &Plan) -> Option<CommandError> {
         use NodeState::{Drained, Draining, Leaving};
-        matches!(state(overview, plan), Some(Draining | Drained | Leaving) | None)
+        matches!(state(&full.overview, plan), Some(Draining | Drained | Leaving) | None)
             .then(admin::reverted)
     }
 }
 
 impl AdminCommand for RemoveNodeArgs {
-    const WORK: Work = Work::Replicas;
+    const WORK: &[Work] = &[Work::Replicas];
 
-    fn op(&self) -> AdminOp {
-        AdminOp::Remove(self.name.clone())
+    fn request(&self) -> AdminRequest {
+        AdminOp::Remove(self.name.clone()).into()
     }
 
     fn describe(&self, _plan: &Plan) -> Description {
@@ -165,19 +166,27 @@ const MACHINE_CHARS: usize = 8;
 struct Member<'o> {
     #[serde(flatten)]
     node: &'o Node,
+    zone: Option<&'o String>,
     /// The groups that the node leads.
     leads: Vec<u32>,
 }
 
 /// Formats the nodes, sorted by name and id.
-fn render_list(overview: &Overview, format: OutputFormat) -> String {
-    let members = overview.nodes.iter().map(|node| Member { node, leads: leads(overview, node) });
+fn render_list(full: &FullOverview, format: OutputFormat) -> String {
+    let overview = &full.overview;
+    let zones = &full.placement.node_zones;
+    let members = overview.nodes.iter().map(|node| Member {
+        node,
+        zone: zones.get(&node.name),
+        leads: leads(overview, node),
+    });
     let mut members: Vec<_> = members.collect();
     members.sort_by_key(|member| (&member.node.name, member.node.node_id));
     let identity = ["NODE", "ID", "MACHINE", "STATE", "REACHABLE"];
-    let mut table =
-        Table::new(identity.into_iter().chain(["LEADS", "VOTER", "LEARNER", "COPYING"]));
-    for Member { node, leads } in &members {
+    let has_zones = !zones.is_empty();
+    let columns = identity.into_iter().chain(["LEADS", "VOTER", "LEARNER", "COPYING"]);
+    let mut table = Table::new(columns.chain(has_zones.then_some("ZONE")));
+    for Member { node, zone, leads } in &members {
         let held = |roles: &[Role]| {
             comma_list(node.replicas.iter().filter(|it| roles.contains(&it.role)).map(|it| it.gid))
         };
@@ -185,7 +194,7 @@ fn render_list(overview: &Overview, format: OutputFormat) -> String {
             OutputFormat::Table => id.chars().take(MACHINE_CHARS).collect(),
             _ => id.clone(),
         });
-        table.add([
+        let cells = [
             node.name.clone(),
             node.node_id.to_string(),
             or_dash(machine),
@@ -195,7 +204,8 @@ fn render_list(overview: &Overview, format: OutputFormat) -> String {
             held(&[Role::Voter]),
             held(&[Role::Learner]),
             held(&[Role::Copying, Role::Waiting]),
-        ]);
+        ];
+        table.add(cells.into_iter().chain(has_zones.then(|| or_dash(*zone))));
     }
     table.render(format, || members.iter().map(|member| json!(member)).collect())
 }

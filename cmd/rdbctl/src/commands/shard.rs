@@ -1,7 +1,7 @@
 //! `rdbctl shard`: pins shards to a group, and unpins them.
 
 use clap::{Args, Subcommand};
-use client::cluster::{AdminOp, Map, Overview, Plan, ShardSet, Stage};
+use client::cluster::{AdminOp, AdminRequest, FullOverview, Map, Overview, Plan, ShardSet, Stage};
 use client::{Client, Error};
 
 use super::group;
@@ -69,10 +69,10 @@ pub(super) async fn run(
 }
 
 impl AdminCommand for MoveArgs {
-    const WORK: Work = Work::Shards;
+    const WORK: &[Work] = &[Work::Shards];
 
-    fn op(&self) -> AdminOp {
-        AdminOp::Pin { shards: self.shards, to: self.to }
+    fn request(&self) -> AdminRequest {
+        AdminOp::Pin { shards: self.shards, to: self.to }.into()
     }
 
     fn describe(&self, plan: &Plan) -> Description {
@@ -80,10 +80,10 @@ impl AdminCommand for MoveArgs {
         Description::new("pin", "pinned", subject)
     }
 
-    fn superseded(&self, overview: &Overview, plan: &Plan) -> Option<CommandError> {
+    fn superseded(&self, full: &FullOverview, plan: &Plan) -> Option<CommandError> {
         let gid = plan.group?;
-        group::removed(overview, gid).or_else(|| {
-            let open = overview.transfers.iter().filter(|it| it.stage != Stage::Clearing);
+        group::removed(&full.overview, gid).or_else(|| {
+            let open = full.overview.transfers.iter().filter(|it| it.stage != Stage::Clearing);
             open.filter(|it| it.to != gid).find_map(|it| repinned(it.shards & self.shards))
         })
     }
@@ -94,10 +94,10 @@ impl AdminCommand for MoveArgs {
 }
 
 impl AdminCommand for UnpinArgs {
-    const WORK: Work = Work::Shards;
+    const WORK: &[Work] = &[Work::Shards];
 
-    fn op(&self) -> AdminOp {
-        AdminOp::Unpin(self.shards)
+    fn request(&self) -> AdminRequest {
+        AdminOp::Unpin(self.shards).into()
     }
 
     fn describe(&self, _plan: &Plan) -> Description {

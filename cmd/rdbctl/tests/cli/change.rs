@@ -63,7 +63,8 @@ n1    1   -        spare  no         -      -      0        -
     assert_eq!(run(&servers, "node list").1, expected);
     let nodes: Value = serde_json::from_str(&run(&servers, "node list -o json").1).unwrap();
     assert_eq!(nodes[0]["replicas"], json!([{"gid": 0, "role": "learner"}]));
-    let expected = "cluster.replicas\t5\ncluster.replace_after\t10m\n";
+    let expected = "cluster.replicas\t5\ncluster.replace_after\t10m\n\
+                    cluster.leader_zone\t-\ncluster.auto_groups\tfalse\n";
     assert_eq!(run(&servers, "cluster show -o plain").1, expected);
 }
 

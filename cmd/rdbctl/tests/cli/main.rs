@@ -14,6 +14,7 @@ mod cluster;
 mod dev;
 mod grammar;
 mod import;
+mod placement;
 mod process;
 mod reference;
 mod results;

@@ -64,7 +64,8 @@ fn nodes(report: &Report, format: OutputFormat) -> String {
     // Scripts rely on the positions of the plain format's fields.
     let is_table = format == OutputFormat::Table;
     let columns = state.into_iter().chain(is_table.then_some("RELEASE"));
-    let mut table = Table::new(columns.chain(["REASON"]));
+    let has_zones = is_table && !report.zones.is_empty();
+    let mut table = Table::new(columns.chain(has_zones.then_some("ZONE")).chain(["REASON"]));
     for NodeSummary { node, leads, lag } in &members {
         let leads: Vec<_> = leads.iter().map(ToString::to_string).collect();
         let lag = lag.filter(|_| node.reachable || !is_table);
@@ -79,6 +80,7 @@ fn nodes(report: &Report, format: OutputFormat) -> String {
             free_size(node, format),
         ];
         cells.extend(is_table.then(|| release(node)));
+        cells.extend(has_zones.then(|| or_dash(node.zone.as_ref())));
         cells.push(node.reason.clone().unwrap_or_default());
         table.add(cells);
     }

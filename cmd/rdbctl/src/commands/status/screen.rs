@@ -1,7 +1,7 @@
 //! Formats a status report and its problems.
 //!
 //! The table format fits about 100 columns. It has a table of nodes with one lag column per group,
-//! a table of groups, and a table of round trips. The JSON formats have the whole report.
+//! and tables of zones, groups and round trips. The JSON formats have the whole report.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use super::report::resharding;
 use crate::admin::progress::steps_left;
 use crate::flags::OutputFormat;
 use crate::size::shown;
-use crate::table::{Table, escape_field, or_dash, plain_line};
+use crate::table::{Table, comma_list, escape_field, or_dash, plain_line};
 
 /// The number of groups that get a lag column. More would not fit on a screen.
 const LAG_COLUMNS_MAX: usize = 4;
@@ -61,6 +61,9 @@ fn screen(report: &Report, problems: &[ClusterProblem]) -> String {
     text.extend(report.backups.destinations().into_iter().map(backup_line));
     if !report.nodes.is_empty() {
         text += &format!("\n{}", node_table(report).aligned());
+    }
+    if !report.zones.is_empty() {
+        text += &format!("\n{}", zone_table(report).aligned());
     }
     if !report.groups.is_empty() {
         text += &format!("\n{}", group_table(report, OutputFormat::Table).aligned());
@@ -113,7 +116,9 @@ fn node_table(report: &Report) -> Table {
     let lags = lagging().map(|group| format!("LAG {}", group.gid));
     let has_states = report.nodes.iter().any(|node| node.state.is_some());
     let state = has_states.then(|| "STATE".to_owned());
-    let mut table = Table::new(columns.into_iter().chain(lags).chain(state));
+    let has_zones = !report.zones.is_empty();
+    let zone = has_zones.then(|| "ZONE".to_owned());
+    let mut table = Table::new(columns.into_iter().chain(lags).chain(state).chain(zone));
     for node in &report.nodes {
         let cells = [
             node.name.clone(),
@@ -126,7 +131,24 @@ fn node_table(report: &Report) -> Table {
         ];
         let role = if node.controller { ", controller" } else { "" };
         let state = has_states.then(|| or_dash(node.state) + role);
-        table.add(cells.into_iter().chain(lagging().map(|group| lag(group, node))).chain(state));
+        let zone = has_zones.then(|| or_dash(node.zone.as_ref()));
+        let lags = lagging().map(|group| lag(group, node));
+        table.add(cells.into_iter().chain(lags).chain(state).chain(zone));
+    }
+    table
+}
+
+fn zone_table(report: &Report) -> Table {
+    let mut table = Table::new(["ZONE", "NODES", "LEADERS", "SAFE TO LOSE"]);
+    for zone in &report.zones {
+        let is_preferred = report.placement.settings.leader_zone.as_ref() == Some(&zone.name);
+        let leaders = zone.leaders.to_string() + if is_preferred { " (preferred)" } else { "" };
+        let verdict = match zone.groups_at_risk.as_slice() {
+            [] => "yes".to_owned(),
+            [gid] => format!("no, needed by group {gid}"),
+            gids => format!("no, needed by groups {}", comma_list(gids.iter())),
+        };
+        table.add([zone.name.clone(), zone.nodes.to_string(), leaders, verdict]);
     }
     table
 }
@@ -202,6 +224,7 @@ pub(super) fn group_table(report: &Report, format: OutputFormat) -> Table {
         let gid = match group.gid {
             0 => "0 (meta)".to_owned(),
             gid if !stays && format == OutputFormat::Table => format!("{gid} ({})", group.state),
+            gid if group.dedicated && format == OutputFormat::Table => format!("{gid} (dedicated)"),
             gid => gid.to_string(),
         };
         let (up, voters) = group.voters_up();
@@ -282,6 +305,7 @@ fn plain(report: &Report, problems: &[ClusterProblem]) -> String {
             ]);
         }
     }
+    lines.extend(placement_lines(report));
     for Step { gid, node, action, .. } in &report.steps {
         lines.push(vec!["step".to_owned(), gid.to_string(), action.to_string(), node.clone()]);
     }
@@ -300,4 +324,26 @@ fn plain(report: &Report, problems: &[ClusterProblem]) -> String {
         lines.push(vec!["problem".to_owned(), problem.what.clone(), problem.hint.clone()]);
     }
     lines.iter().map(|line| plain_line(line)).collect()
+}
+
+/// Returns the fields of the plain format's lines about zones and dedicated groups.
+fn placement_lines(report: &Report) -> Vec<Vec<String>> {
+    let mut lines = Vec::new();
+    for zone in &report.zones {
+        lines.push(vec![
+            "zone".to_owned(),
+            zone.name.clone(),
+            zone.nodes.to_string(),
+            zone.leaders.to_string(),
+            if zone.survives_loss { "yes" } else { "no" }.to_owned(),
+            comma_list(zone.groups_at_risk.iter()),
+        ]);
+    }
+    for (node, zone) in &report.placement.node_zones {
+        lines.push(vec!["located".to_owned(), node.clone(), zone.clone()]);
+    }
+    for gid in &report.placement.dedicated_groups {
+        lines.push(vec!["dedicated".to_owned(), gid.to_string()]);
+    }
+    lines
 }

@@ -614,3 +614,29 @@ fn a_hashed_etcd_store_is_one_problem() {
     let [problem] = &problems(&report::diagnosed(seen.into()))[..] else { panic!() };
     assert!(problem.what.contains(r#""etcd", because it is hashed"#), "{problem:?}");
 }
+
+#[test]
+fn the_status_says_which_zones_can_be_lost_and_a_wait_ignores_that() {
+    let mut diagnostics = Diagnostics::default();
+    for (node, zone) in [("a", "x"), ("b", "x"), ("c", "y"), ("d", "z")] {
+        diagnostics.placement.node_zones.insert(node.to_owned(), zone.to_owned());
+    }
+    diagnostics.placement.settings.leader_zone = Some("x".to_owned());
+    diagnostics.placement.dedicated_groups.insert(1);
+    let report = report::diagnosed(vec![(knowing("a", &overview()), diagnostics)]);
+    let zones = "\
+ZONE  NODES  LEADERS        SAFE TO LOSE
+x     2      2 (preferred)  no, needed by groups 0,1
+y     1      0              yes
+z     1      0              yes
+";
+    let table = render(&report, &problems(&report), OutputFormat::Table);
+    for part in [zones, "spare   z\n", "\n1 (dedicated)", "problem: losing zone x"] {
+        assert!(table.contains(part), "{part} is not in\n{table}");
+    }
+    let plain = render(&report, &[], OutputFormat::Plain);
+    for line in ["zone\tx\t2\t2\tno\t0,1", "located\td\tz", "dedicated\t1"] {
+        assert!(plain.lines().any(|shown| shown == line), "{line} is not in\n{plain}");
+    }
+    assert_eq!(missing(&report, None), None);
+}
