@@ -5,7 +5,13 @@ import { json, once } from "./http.js";
 /** @import { Step, Transfer } from "./cluster.js" */
 /** @import { Request } from "./http.js" */
 
-/** @typedef {{group?: number | null, steps: Step[], transfers?: Transfer[]}} Plan */
+/**
+ * @typedef {object} Plan
+ * @property {number | null} [group]
+ * @property {Step[]} steps
+ * @property {Transfer[]} [transfers]
+ * @property {string[]} [warnings]
+ */
 
 /** @param {string} name */
 const node = (name) => `/v1/nodes/${encodeURIComponent(name)}`;

@@ -20,6 +20,7 @@ import { json } from "./http.js";
  * @property {number | null} state_bytes
  * @property {number | null} spare How many more voters it may lose; `null` without a majority.
  * @property {Replica[]} replicas
+ * @property {boolean} [dedicated]
  */
 
 /**
@@ -31,6 +32,16 @@ import { json } from "./http.js";
  * @property {boolean | null} ready
  * @property {{free_bytes: number} | null} storage
  * @property {string | null} [release] Unknown if the node is down, or runs 0.3.0 or earlier.
+ * @property {string | null} [zone]
+ */
+
+/**
+ * @typedef {object} ZoneHealth
+ * @property {string} name
+ * @property {number} nodes
+ * @property {number} leaders
+ * @property {boolean} survives_loss
+ * @property {number[]} groups_at_risk
  */
 
 /**
@@ -52,6 +63,8 @@ import { json } from "./http.js";
  * @property {{message: string}[]} notices
  * @property {NodeHealth[]} nodes
  * @property {GroupHealth[]} groups
+ * @property {ZoneHealth[]} [zones] Absent if no node has a zone.
+ * @property {{leader_zone?: string | null} | null} settings
  * @property {{nodes: NodeBackups[]}} [backups] Absent if no reachable node takes backups.
  */
 
@@ -94,6 +107,7 @@ import { json } from "./http.js";
  * @property {Group[]} groups
  * @property {Step[]} steps
  * @property {Transfer[]} transfers
+ * @property {{node_zones: Record<string, string>, dedicated_groups: number[]}} [placement]
  */
 
 /**

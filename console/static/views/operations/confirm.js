@@ -3,9 +3,10 @@
 import { dryRun } from "../../api/changes.js";
 import { openDialog } from "../../components/dialog.js";
 import { writeFailure } from "../../components/failure.js";
-import { toast } from "../../components/messages.js";
+import { notice, toast } from "../../components/messages.js";
 import { resource } from "../../components/resource.js";
 import { h } from "../../lib/dom.js";
+import { sentence } from "../../lib/format.js";
 import { stepList } from "./steps.js";
 
 /** @import { Request } from "../../api/http.js" */
@@ -48,7 +49,10 @@ export function confirmChange({ verb, subject, effect, request, danger = false }
       apply = result.apply;
       submit.disabled = false;
       const steps = stepList(result.plan) ?? h("p", "muted", "No replica or shard has to move.");
-      return [h("h3", {}, "Dry run: nothing has changed yet"), steps];
+      const warnings = (result.plan.warnings ?? []).map((text) =>
+        notice("warning", sentence(text)),
+      );
+      return [h("h3", {}, "Dry run: nothing has changed yet"), ...warnings, steps];
     },
   });
 }

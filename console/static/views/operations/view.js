@@ -4,7 +4,7 @@ import * as changes from "../../api/changes.js";
 import { getCluster } from "../../api/cluster.js";
 import { groupLabel, groupState, nodeState } from "../../components/cluster-labels.js";
 import { button } from "../../components/controls.js";
-import { emptyState } from "../../components/messages.js";
+import { badge, emptyState } from "../../components/messages.js";
 import { card, pageTitle, table } from "../../components/page.js";
 import { resource } from "../../components/resource.js";
 import { h } from "../../lib/dom.js";
@@ -55,7 +55,6 @@ export function openOperations(context) {
  * @param {Offer} offer
  */
 function cards(cluster, offer) {
-  const groups = cluster.groups.filter((group) => group.gid !== 0);
   const add = offer({
     verb: "Add",
     subject: "a group",
@@ -66,19 +65,23 @@ function cards(cluster, offer) {
   const pending = stepList(cluster);
   return [
     pending && card({ id: "pending", title: "In progress" }, pending),
-    card({ id: "nodes", title: "Nodes" }, nodeTable(cluster.nodes, offer)),
-    card({ id: "groups", title: "Data groups", actions: add }, groupTable(groups, offer)),
+    card({ id: "nodes", title: "Nodes" }, nodeTable(cluster, offer)),
+    card({ id: "groups", title: "Data groups", actions: add }, groupTable(cluster, offer)),
   ];
 }
 
 /**
- * @param {Member[]} nodes
+ * @param {Cluster} cluster
  * @param {Offer} offer
  */
-function nodeTable(nodes, offer) {
+function nodeTable({ nodes, placement }, offer) {
+  const zones = new Map(Object.entries(placement?.node_zones ?? {}));
+  /** @param {Member} node */
+  const zone = (node) => zones.get(node.name) ?? NONE;
   return table(nodes, (node) => node.node_id, [
     { title: "Node", cell: (node) => h("strong", {}, node.name) },
     { title: "State", cell: nodeState },
+    ...(zones.size > 0 ? [{ title: "Zone", cell: zone }] : []),
     { title: "Address", class: "wide", cell: (node) => h("span", "name", node.address) },
     { title: "Replicas", class: "number wide", cell: (node) => node.replicas.length },
     { title: "Actions", class: "buttons", cell: (node) => nodeChanges(node).map(offer) },
@@ -113,14 +116,20 @@ function nodeChanges({ name: subject, state }) {
 }
 
 /**
- * @param {Group[]} groups
+ * @param {Cluster} cluster
  * @param {Offer} offer
  */
-function groupTable(groups, offer) {
+function groupTable(cluster, offer) {
+  const groups = cluster.groups.filter((group) => group.gid !== 0);
+  const dedicated = new Set(cluster.placement?.dedicated_groups);
   if (groups.length === 0) return emptyState("There is no data group", "Add one to accept writes.");
   return table(groups, (group) => group.gid, [
     { title: "Group", cell: (group) => groupLabel(group.gid) },
-    { title: "State", cell: (group) => groupState(group.state) },
+    {
+      title: "State",
+      cell: ({ gid, state }) =>
+        h("div", {}, groupState(state), " ", dedicated.has(gid) && badge("dedicated")),
+    },
     { title: "Leader", class: "wide", cell: (group) => group.leader ?? NONE },
     { title: "Shards", class: "number", cell: (group) => number(group.shards) },
     { title: "Actions", class: "buttons", cell: (group) => groupChanges(group).map(offer) },

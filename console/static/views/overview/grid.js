@@ -13,6 +13,7 @@ import { count, NONE, number, size } from "../../lib/format.js";
 export function replicaGrid({ nodes, groups }) {
   // A wiped node appears twice while its old id is leaving, but replicas name only the node.
   const named = [...new Map(nodes.map((node) => [node.name, node])).values()];
+  named.sort((a, b) => (a.zone ?? "").localeCompare(b.zone ?? ""));
   const nodeColumns = named.map((node) => ({
     title: nodeHeading(node),
     class: "replica-column",
@@ -30,7 +31,8 @@ function nodeHeading(node) {
   const free = node.storage && h("small", {}, `${size(node.storage.free_bytes)} free`);
   const release = node.release && h("small", "release", `rdb ${node.release}`);
   const title = h("div", {}, h("strong", {}, node.name), release);
-  return h("div", "node-heading", title, h("div", {}, nodeState(node), free));
+  const zone = node.zone && h("small", "zone", `zone ${node.zone}`);
+  return h("div", "node-heading", title, zone, h("div", {}, nodeState(node), free));
 }
 
 /** @param {GroupHealth} group */
@@ -44,6 +46,7 @@ function groupHeading(group) {
     "group-heading",
     groupLabel(group.gid),
     h("small", {}, contents.filter(Boolean).join(" · ")),
+    group.dedicated === true && badge("dedicated"),
     group.state !== "active" && groupState(group.state),
     group.spare === null && badge("no majority", "error"),
   );

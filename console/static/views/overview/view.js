@@ -1,4 +1,4 @@
-// The overview: health, problems, charts, the newest backup, and which node holds which replica.
+// The overview: health, problems, zones, charts, the newest backup, and the replicas of each node.
 
 import { getHealth, getStats } from "../../api/cluster.js";
 import { failedWith } from "../../api/http.js";
@@ -11,6 +11,7 @@ import { charts } from "./charts.js";
 import { replicaGrid } from "./grid.js";
 import { healthBanner, problemList } from "./health.js";
 import { record } from "./samples.js";
+import { zoneList } from "./zones.js";
 
 /** @import { Context } from "../../lib/route.js" */
 
@@ -29,6 +30,7 @@ export function openOverview({ signal }) {
     render: ({ health, samples }) => [
       healthBanner(health),
       problemList(health),
+      zoneList(health),
       charts(samples),
       newestBackup(health),
       health.groups.length > 0 && card({ id: "replicas", title: "Replicas" }, replicaGrid(health)),
