@@ -18,6 +18,7 @@ pub mod elections;
 pub mod groups;
 pub mod growth;
 pub mod joins;
+pub mod leader_zone;
 pub mod leaders;
 pub mod locks;
 pub mod losses;
@@ -31,11 +32,12 @@ pub mod snapshots;
 pub mod store;
 pub mod stress;
 pub mod swaps;
+pub mod zones;
 
 use crate::scenario::Scenario;
 
 /// All scenarios, by topic.
-pub static ALL: [&[Scenario]; 28] = [
+pub static ALL: [&[Scenario]; 30] = [
     &elections::ALL,
     &agreement::ALL,
     &backlog::ALL,
@@ -64,4 +66,6 @@ pub static ALL: [&[Scenario]; 28] = [
     &cursors::ALL,
     &locks::ALL,
     &schedules::ALL,
+    &zones::ALL,
+    &leader_zone::ALL,
 ];

@@ -10,6 +10,7 @@ pub mod moves;
 pub mod network;
 pub mod probe;
 pub mod writing;
+pub mod zones;
 
 use std::collections::BTreeSet;
 use std::fmt;
