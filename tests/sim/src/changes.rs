@@ -7,14 +7,18 @@ use std::ops::Range;
 use std::time::Duration;
 
 use api::ShardId;
-use api::cluster::AdminOp;
+use api::cluster::{AdminOp, AdminRequest, PlacementChange};
 use api::limits::SHARDS;
+use api::service::Collections;
+use oracle::coordination::workload::ORDERED;
 use oracle::{Fault, Line};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use crate::admin::PendingOp;
+use crate::coordination::adapter;
 use crate::faults::{self, Planned};
+use crate::scene::calls::SHORT_CALL;
 use crate::testbed::{Testbed, nanos};
 
 /// A change to one node, or to the groups.
@@ -22,7 +26,7 @@ use crate::testbed::{Testbed, nanos};
 pub struct Change {
     /// The name of the change in histories.
     pub kind: &'static str,
-    /// The node that changes, or `None` if groups or pins do.
+    /// The node that changes or whose zone is to lead, or `None` if groups or pins change.
     pub node: Option<usize>,
     begin: Duration,
     /// The remaining steps. Each starts when the previous one is done.
@@ -41,6 +45,11 @@ enum Act {
     RemoveGroup,
     Pin,
     Unpin,
+    SetLeaderZone,
+    ClearLeaderZone,
+    AutoGroups(bool),
+    Dedicate,
+    RemoveDedicated,
 }
 
 impl Change {
@@ -75,6 +84,32 @@ pub fn plan_groups(rng: &mut SmallRng, span: Range<Duration>) -> [Change; 2] {
         .map(|(kind, acts)| Change { kind, node: None, begin: early(rng, &span), acts })
 }
 
+/// Plans to prefer leaders in the zones of two nodes, in either order. One of the changes clears
+/// the setting again, so about half of the runs end without a leader zone.
+pub fn plan_leader_zones(
+    rng: &mut SmallRng,
+    nodes: [usize; 2],
+    span: &Range<Duration>,
+) -> Vec<Change> {
+    let acts: [&[Act]; 2] = [&[Act::SetLeaderZone], &[Act::SetLeaderZone, Act::ClearLeaderZone]];
+    let change =
+        |(n, acts)| Change { kind: "leader-zone", node: Some(n), begin: early(rng, span), acts };
+    nodes.into_iter().zip(acts).map(change).collect()
+}
+
+/// Plans to turn `auto_groups` on until it has added a group.
+pub fn plan_auto_groups(rng: &mut SmallRng, span: &Range<Duration>) -> Change {
+    let acts = &[Act::AutoGroups(true), Act::AutoGroups(false)];
+    Change { kind: "auto-groups", node: None, begin: early(rng, span), acts }
+}
+
+/// Plans to give an ordered collection a group of its own, and perhaps to remove that group again.
+pub fn plan_dedicated_group(rng: &mut SmallRng, span: &Range<Duration>) -> Change {
+    let acts: &[Act] =
+        if rng.random() { &[Act::Dedicate] } else { &[Act::Dedicate, Act::RemoveDedicated] };
+    Change { kind: "dedicated-group", node: None, begin: early(rng, span), acts }
+}
+
 fn early(rng: &mut SmallRng, span: &Range<Duration>) -> Duration {
     rng.random_range(span.start..=(span.start + span.end) / 2)
 }
@@ -97,9 +132,13 @@ impl Operator {
             if now < change.begin || pending.as_mut().is_some_and(&mut is_open) {
                 return true;
             }
-            if let Some(act) = change.acts.split_off_first() {
-                *pending = begin(testbed, *act, change.node.unwrap_or_default())
-                    .map(|op| PendingOp::new(op.into()));
+            if let Some((&act, rest)) = change.acts.split_first() {
+                *pending = None;
+                if prepare(testbed, act) {
+                    change.acts = rest;
+                    *pending =
+                        begin(testbed, act, change.node.unwrap_or_default()).map(PendingOp::new);
+                }
                 return true;
             }
             testbed.stage.record(Line::Fault(Fault {
@@ -123,21 +162,55 @@ impl Operator {
     }
 }
 
-/// Performs a step directly, or returns the admin operation that performs it.
-fn begin(testbed: &mut Testbed<'_>, act: Act, n: usize) -> Option<AdminOp> {
+/// Returns whether a step can begin, and works towards that if it cannot.
+fn prepare(testbed: &mut Testbed<'_>, act: Act) -> bool {
+    match act {
+        Act::Dedicate if testbed.meta().collection(ORDERED).is_none() => {
+            let n = testbed.rng.random_range(0..testbed.nodes.len());
+            let settings = Some(adapter::settings(true));
+            testbed.node(n).call(async move |control| {
+                control.create_collection(SHORT_CALL, ORDERED.to_owned(), settings).await
+            });
+            false
+        }
+        // The setting stays on until it has added a group.
+        Act::AutoGroups(false) => {
+            let meta = testbed.meta();
+            let shared = meta.topology.data_groups().filter(|(_, group)| !group.dedicated);
+            shared.count() > testbed.plan.settings.groups as usize
+        }
+        _ => true,
+    }
+}
+
+/// Performs a step directly, or returns the admin request that performs it.
+fn begin(testbed: &mut Testbed<'_>, act: Act, n: usize) -> Option<AdminRequest> {
     let name = testbed.node(n).name.clone();
     let shards = (0..SHARDS).step_by(8).map(ShardId).collect();
+    let placement = PlacementChange::default();
     match act {
         Act::Add => testbed.add(n, &testbed.present()),
         Act::Discard => testbed.discard(n),
         Act::Wipe => testbed.wipe(n),
-        Act::Drain => return Some(AdminOp::Drain(name)),
-        Act::Undrain => return Some(AdminOp::Undrain(name)),
-        Act::Remove => return Some(AdminOp::Remove(name)),
-        Act::AddGroup => return Some(AdminOp::AddGroup { replicas: None }),
-        Act::RemoveGroup => return Some(AdminOp::RemoveGroup { gid: 2, last: None }),
-        Act::Pin => return Some(AdminOp::Pin { shards, to: 1 }),
-        Act::Unpin => return Some(AdminOp::Unpin(shards)),
+        Act::Drain => return Some(AdminOp::Drain(name).into()),
+        Act::Undrain => return Some(AdminOp::Undrain(name).into()),
+        Act::Remove => return Some(AdminOp::Remove(name).into()),
+        Act::AddGroup => return Some(AdminOp::AddGroup { replicas: None }.into()),
+        Act::RemoveGroup => return Some(AdminOp::RemoveGroup { gid: 2, last: None }.into()),
+        Act::Pin => return Some(AdminOp::Pin { shards, to: 1 }.into()),
+        Act::Unpin => return Some(AdminOp::Unpin(shards).into()),
+        Act::SetLeaderZone => {
+            return Some(placement.with_leader_zone(testbed.node(n).zone()).into());
+        }
+        Act::ClearLeaderZone => return Some(placement.with_leader_zone(None).into()),
+        Act::AutoGroups(enabled) => return Some(placement.with_auto_groups(enabled).into()),
+        Act::Dedicate => return Some(AdminRequest::dedicate(ORDERED, None)),
+        Act::RemoveDedicated => {
+            // If it was group 2, another change may have removed it.
+            let meta = testbed.meta();
+            let (gid, _) = meta.topology.data_groups().find(|(_, group)| group.dedicated)?;
+            return Some(AdminOp::RemoveGroup { gid: gid.0, last: None }.into());
+        }
     }
     None
 }

@@ -2,7 +2,7 @@
 //!
 //! Faults run one after the other in each of three lanes: one for links and two for nodes. A node
 //! has at most one fault at a time, so every fault ends as planned and the run can be required to
-//! meet its plan.
+//! meet its plan. The loss of a zone replaces the faults that it would overlap with.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -52,6 +52,8 @@ pub enum Fault {
     FullDisk(usize),
     /// The node's wall clock jumps, by milliseconds.
     Clock(usize, i64),
+    /// All nodes of one zone are killed, lose their power, or are partitioned from the others.
+    ZoneLoss(Box<Fault>),
 }
 
 /// A fault and when it is active, measured from the start of the run.
@@ -65,8 +67,11 @@ pub struct Planned {
     pub end: Duration,
 }
 
-/// What faults are called in histories.
-pub const KINDS: [&str; 22] = [
+/// What the losses of a zone are called in histories.
+pub const ZONE_LOSSES: [&str; 3] = ["zone-kill", "zone-power-loss", "zone-partition"];
+
+/// What the other faults are called in histories.
+pub const KINDS: [&str; 25] = [
     "kill",
     "kill-all",
     "power-loss",
@@ -89,6 +94,9 @@ pub const KINDS: [&str; 22] = [
     "remove",
     "remove-dead",
     "wipe",
+    "leader-zone",
+    "auto-groups",
+    "dedicated-group",
 ];
 
 impl Fault {
@@ -112,6 +120,11 @@ impl Fault {
             Self::BrokenState(..) => "broken-state",
             Self::FullDisk(_) => "full-disk",
             Self::Clock(..) => "clock",
+            Self::ZoneLoss(fault) => match **fault {
+                Self::Kill(_) => "zone-kill",
+                Self::PowerLoss(_) => "zone-power-loss",
+                _ => "zone-partition",
+            },
         }
     }
 
@@ -125,6 +138,7 @@ impl Fault {
     pub fn nodes(&self) -> &[usize] {
         match self {
             Self::Kill(nodes) | Self::PowerLoss(nodes) => nodes,
+            Self::ZoneLoss(fault) => fault.nodes(),
             Self::Stop(node)
             | Self::SlowDisk(node, _)
             | Self::BrokenLog(node, ..)
@@ -151,6 +165,36 @@ pub fn plan(rng: &mut SmallRng, nodes: usize, span: Range<Duration>) -> Vec<Plan
     lane(rng, later, &mut planned, |rng| of_nodes(rng, nodes));
     planned.sort_by_key(|fault| fault.begin);
     planned
+}
+
+/// Adds the loss of the zone of `node` within `span`, and removes the faults that conflict with it.
+/// `zones` has the zone of each node.
+pub fn add_zone_loss(
+    rng: &mut SmallRng,
+    zones: &[&str],
+    node: usize,
+    span: Range<Duration>,
+    planned: &mut Vec<Planned>,
+) {
+    let (lost, others) = (0..zones.len()).partition(|n| zones.get(*n) == zones.get(node));
+    let fault = match rng.random_range(0..3) {
+        0 => Fault::Kill(lost),
+        1 => Fault::PowerLoss(lost),
+        _ => Fault::Partition(lost, others),
+    };
+    // Often longer than a short `replace_after`.
+    let length = between(rng, 1_000, 5_000).min(span.end - span.start);
+    let begin = rng.random_range(span.start..=span.end - length);
+    let end = begin + length;
+    planned.retain(|other| {
+        // The end of one link fault would heal a part of the other.
+        let both_on_links = fault.nodes().is_empty() && other.fault.nodes().is_empty();
+        let overlaps = other.begin <= end && begin <= other.end;
+        !(both_on_links && overlaps)
+            && are_free(fault.nodes(), begin..end, std::slice::from_ref(other))
+    });
+    planned.push(Planned { fault: Fault::ZoneLoss(Box::new(fault)), begin, end });
+    planned.sort_by_key(|fault| fault.begin);
 }
 
 /// Returns each node's constant wall clock skew. Up to `most` clocks are slow. A group that such a

@@ -83,6 +83,9 @@ fn begin(testbed: &mut Testbed<'_>, planned: &Planned) {
         }
         Fault::FullDisk(n) => testbed.fill_disk(*n),
         Fault::Clock(n, skew_ms) => testbed.with(*n, |node| node.set_skew_ms(*skew_ms)),
+        Fault::ZoneLoss(fault) => {
+            begin(testbed, &Planned { fault: Fault::clone(fault), ..*planned })
+        }
     }
 }
 
@@ -119,6 +122,7 @@ fn end(testbed: &mut Testbed<'_>, fault: &Fault) -> bool {
             testbed.with(*n, |node| node.disk.set_sync(sync));
         }
         Fault::BrokenLog(n, ..) | Fault::BrokenState(n, ..) => return repair(testbed, *n),
+        Fault::ZoneLoss(fault) => return end(testbed, fault),
         Fault::FullDisk(n) => testbed.empty_disk(*n),
         Fault::Clock(n, _) => {
             let skew_ms = testbed.plan.skews_ms.get(*n).copied().unwrap_or_default();

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use oracle::Tally;
 use parking_lot::Mutex;
 
-use crate::faults::KINDS;
+use crate::faults::{KINDS, ZONE_LOSSES};
 use crate::seeds::{self, Kept};
 
 /// A run that does not end is a finding too. The limit is long, because in CI a run gets no CPU
@@ -87,9 +87,10 @@ impl Many {
         println!("faults: {}", progress.kinds);
         let Progress { done, failed, counted, .. } = &progress;
         let [ticks, ops, faults] = ["ticks", "ops", "faults"].map(|name| counted.get(name));
+        let zone_losses = counted.get("zone_losses");
         let seconds = start.elapsed().as_secs();
         print!("sim: runs={done} failed={failed} seconds={seconds} ");
-        println!("ticks={ticks} ops={ops} faults={faults}");
+        println!("ticks={ticks} ops={ops} faults={faults} zone_losses={zone_losses}");
         *failed == 0 && missing.is_empty()
     }
 
@@ -179,7 +180,9 @@ impl Progress {
 
     /// Returns the fault kinds that never occurred, once there were enough runs to expect all.
     fn missing_kinds(&self) -> Vec<&'static str> {
-        let expected = if self.done < KINDS_AFTER { &[][..] } else { &KINDS };
-        expected.iter().copied().filter(|kind| self.kinds.get(kind) == 0).collect()
+        if self.done < KINDS_AFTER {
+            return Vec::new();
+        }
+        KINDS.into_iter().chain(ZONE_LOSSES).filter(|kind| self.kinds.get(kind) == 0).collect()
     }
 }

@@ -12,6 +12,7 @@ use oracle::{Limits, Tally, check_history};
 use tracing_subscriber::fmt::format;
 use tracing_subscriber::fmt::time::FormatTime;
 
+use crate::faults::ZONE_LOSSES;
 use crate::plan::Plan;
 use crate::run;
 use crate::scenario::Scenario;
@@ -67,7 +68,9 @@ impl One {
         for violation in &result.violations {
             println!("violation: {violation}");
         }
-        println!("installed: {}", Tally::of_faults(&result.history));
+        let installed = Tally::of_faults(&result.history);
+        println!("installed: {installed}");
+        let zone_losses: u64 = ZONE_LOSSES.iter().map(|kind| installed.get(kind)).sum();
         let ticks = result.simulated.as_millis();
         let per_second = ticks * 1000 / took.as_millis().max(1);
         let trace = trace::digest(&result.trace);
@@ -82,7 +85,7 @@ impl One {
         let what = self.scenario.map_or("sim:".to_owned(), |it| format!("scenario: {}", it.name));
         println!(
             "{what} seed={} ticks={ticks} per_second={per_second} {verdict} broken={broken} \
-             trace={trace:016x}",
+             zone_losses={zone_losses} trace={trace:016x}",
             self.seed
         );
         is_clean

@@ -5,6 +5,7 @@ use std::time::Duration;
 use api::cluster;
 use raft::Timers;
 use rand::rngs::SmallRng;
+use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
 use crate::changes::{self, Change};
@@ -23,14 +24,29 @@ const RESHARDING_SEED_STEP: u64 = 3;
 const DISTANT_SEED_STEP: u64 = 5;
 /// The coordination workload runs if the seed divided by the first number leaves the second.
 const COORDINATING_SEEDS: (u64, u64) = (7, 4);
-/// Seeds up to this have neither distant nodes nor the coordination workload: they need many
-/// requests to catch the injected bugs.
+/// Nodes have zones if the seed divided by this leaves one of [`ZONED_REMAINDERS`].
+const ZONED_SEED_STEP: u64 = 11;
+/// Any four consecutive seeds include one of these.
+const ZONED_REMAINDERS: [u64; 3] = [1, 4, 8];
+/// Seeds up to this have no distant nodes, coordination workload or zones: they need many requests
+/// to catch the injected bugs.
 const NEAR_UP_TO: u64 = 16;
 /// One tick of simulated time.
 pub const TICK: Duration = Duration::from_millis(1);
 
 /// The time for the cluster to bootstrap before the first fault.
 const BOOTSTRAP_TIME: Duration = Duration::from_secs(4);
+
+/// The zones of up to six nodes: three even ones, three uneven ones, four, and two.
+const ZONE_LAYOUTS: [[&str; NODES + 1]; 4] = [
+    ["a", "b", "c", "a", "b", "c"],
+    ["a", "b", "c", "a", "a", "a"],
+    ["a", "b", "c", "d", "a", "b"],
+    ["a", "b", "a", "b", "a", "b"],
+];
+
+/// A run with zones loses one in each period of this length.
+const ZONE_LOSS_PERIOD: Duration = Duration::from_secs(8);
 
 /// The minimum number of operations in a random run.
 const OPS_MIN: u64 = 100;
@@ -129,6 +145,11 @@ impl Plan {
         if seed > NEAR_UP_TO && seed % DISTANT_SEED_STEP == 1 {
             plan.add_distance(&mut rng);
         }
+        let is_zoned = seed > NEAR_UP_TO && ZONED_REMAINDERS.contains(&(seed % ZONED_SEED_STEP));
+        if is_zoned && run > BOOTSTRAP_TIME {
+            // A stream of its own, so that these choices and the others do not affect each other.
+            plan.add_zones(&mut SmallRng::seed_from_u64(seed ^ 0x20e5));
+        }
         if plan.coordinates {
             // Shards need a group to move to. Fewer clients make up for the workload's CPU time.
             plan.settings.groups = plan.settings.groups.max(2);
@@ -185,11 +206,80 @@ impl Plan {
         });
     }
 
+    /// Puts the nodes into zones, and plans zone losses and changes of the placement settings.
+    fn add_zones(&mut self, rng: &mut SmallRng) {
+        let nodes = self.syncs.len();
+        self.zones = ZONE_LAYOUTS.choose(rng).into_iter().flatten().copied().take(nodes).collect();
+        self.zones.shuffle(rng);
+        if nodes == NODES {
+            // Fewer replicas than nodes, so that the policy has a choice.
+            self.settings.cluster.replicas = Some(rng.random_range(3..NODES));
+            self.skews_ms = faults::skews(rng, nodes, 1);
+        }
+        let replace_after_ms = rng.random_bool(0.75).then(|| rng.random_range(1_000..=3_000));
+        self.settings.cluster.replace_after_ms = replace_after_ms;
+
+        // The zone of a node that never changes always has an active node.
+        let is_steady = |n: &usize| self.changes.iter().all(|change| change.node != Some(*n));
+        let steady = Vec::from_iter((0..nodes).filter(is_steady));
+        let pick = |rng: &mut SmallRng| *steady.choose(rng).expect("only three nodes change");
+        let mut start = BOOTSTRAP_TIME;
+        while start + ZONE_LOSS_PERIOD <= self.run {
+            let node = pick(rng);
+            let span = start..start + ZONE_LOSS_PERIOD - faults::RECOVERY_TIME;
+            faults::add_zone_loss(rng, &self.zones, node, span, &mut self.faults);
+            start += ZONE_LOSS_PERIOD;
+        }
+
+        let span = BOOTSTRAP_TIME..self.run;
+        let leaders = [pick(rng), pick(rng)];
+        self.changes.extend(changes::plan_leader_zones(rng, leaders, &span));
+        // `auto_groups` waits for `replace_after`, and forbids the removal of a group. Its moves
+        // would make a run with distant nodes minutes long.
+        if replace_after_ms.is_some() && !self.reshards() && self.distance == Distance::NONE {
+            self.changes.push(changes::plan_auto_groups(rng, &span));
+        }
+        if rng.random() {
+            self.changes.push(changes::plan_dedicated_group(rng, &span));
+        }
+    }
+
     /// What a run must reach to count.
     pub fn goal(&self) -> oracle::Plan {
         let certain = self.faults.iter().filter(|planned| planned.fault.is_certain());
         let kinds = certain.map(|planned| planned.fault.kind());
         let kinds = kinds.chain(self.changes.iter().map(|change| change.kind));
         oracle::Plan::requiring(self.ops_min, [oracle::Outcome::Ok], kinds)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seeds_that_found_bugs_without_zones_have_none() {
+        for seed in (1..=NEAR_UP_TO).chain([1_907_096_838, 1_842_269_255]) {
+            assert!(Plan::new(seed, 30_000).zones.is_empty(), "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn a_run_with_zones_loses_three_whole_zones() {
+        let plans = (100..210).map(|seed| Plan::new(seed, 30_000));
+        let zoned = Vec::from_iter(plans.filter(|plan| !plan.zones.is_empty()));
+        assert_eq!(zoned.len(), 30);
+        for plan in zoned {
+            let mut losses = 0;
+            for planned in &plan.faults {
+                let Fault::ZoneLoss(fault) = &planned.fault else { continue };
+                let lost =
+                    if let Fault::Partition(lost, _) = &**fault { lost } else { fault.nodes() };
+                let zone = (0..plan.zones.len()).filter(|n| plan.zones[*n] == plan.zones[lost[0]]);
+                assert_eq!(lost, Vec::from_iter(zone), "seed {}", plan.seed);
+                losses += 1;
+            }
+            assert_eq!(losses, 3, "seed {}", plan.seed);
+        }
     }
 }

@@ -20,7 +20,7 @@ use crate::client::Client;
 use crate::injection::inject_faults;
 use crate::plan::Plan;
 use crate::testbed::Testbed;
-use crate::{coordination, quiescence, replicas};
+use crate::{coordination, quiescence, replicas, zones};
 
 /// How long a healed cluster may take until it serves and its replicas are equal.
 const HEALING: Duration = Duration::from_secs(30);
@@ -85,6 +85,7 @@ fn heal(testbed: &mut Testbed<'_>, operator: &mut Operator, backups: &mut Backup
         wait_clients(testbed, READING, "the coordination workload ends");
     }
     wait_clients(testbed, HEALING, "the clients end");
+    wait(testbed, zones::LEADERS_MAX, "the leader zone leads", zones::leaders_are_placed);
     wait(testbed, HEALING, "the replicas become equal", |testbed| are_equal(testbed) == Some(true));
 }
 

@@ -19,6 +19,8 @@ const SCENARIO_SEED: &str = "1";
 const FIXED_SEEDS: std::ops::RangeInclusive<u64> = 1..=8;
 /// Runs with the coordination workload: with group changes, plain, and with node changes.
 const COORDINATING_SEEDS: [u64; 3] = [18, 25, 32];
+/// A run with zones, `auto_groups` and a dedicated group.
+const ZONED_SEED: u64 = 19;
 
 fn main() -> ExitCode {
     let scenarios = scenario::all().map(|scenario| {
@@ -27,7 +29,7 @@ fn main() -> ExitCode {
     });
     let kept = seeds::kept();
     let fixed = FIXED_SEEDS.filter(|seed| !kept.iter().any(|kept| kept.seed == *seed));
-    let fixed = fixed.chain(COORDINATING_SEEDS).map(|seed| {
+    let fixed = fixed.chain(COORDINATING_SEEDS).chain([ZONED_SEED]).map(|seed| {
         Trial::test(format!("seed::{seed}"), move || {
             run(IDLE, &["--seed", &seed.to_string()]).map(drop)
         })
