@@ -1,0 +1,19 @@
+"""A new user's first steps. CI runs them on a busy machine, so requests may fail and be retried."""
+
+import unittest
+
+from release import Release
+from writes import CheckedWrites
+
+
+class Install(unittest.TestCase):
+    def test_default_release_serves_and_survives_a_pod_restart(self):
+        with Release("install") as release:
+            release.install()
+            self.assertEqual(list(release.pods()), ["rdb-0", "rdb-1", "rdb-2"])
+            with CheckedWrites(release):
+                _put, get = release.run_notes()
+                self.assertEqual(get, "world")
+                release.helm_test()
+                release.restart("rdb-0")
+                release.wait_healthy()
