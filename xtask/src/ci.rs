@@ -31,6 +31,12 @@ const S3: Step = Step::new("s3", "cargo xtask test --profile s3", 15).needing(
     "PATH=target/tools/minio/bin:$PATH; which minio age",
 );
 
+/// Its Kubernetes is also installed only if this step is chosen. The soak run has the other tests.
+const HELM: Step = Step::new("helm", "tests/kubernetes/test test_install test_values", 20).needing(
+    "root on Debian with cgroup v1, and micromamba to install Kubernetes",
+    "tests/kubernetes/kubernetes.sh check && target/tools/helm/bin/kubelet --version",
+);
+
 /// The first two lanes run real clusters, and mostly wait. The others only compute, and fill the
 /// idle CPU time without disturbing the clusters.
 ///
@@ -45,6 +51,7 @@ const LANES: [&[Step]; 4] = [
             .needing("user namespaces", "unshare -rm true"),
         S3,
         Step::new("chaos", "cargo xtask chaos --seconds 120 --seed $SEED", 15),
+        HELM,
     ],
     &[
         Step::new("fmt", "cargo fmt --all --check", 5),
@@ -131,6 +138,11 @@ impl CiPlan {
         }
         if self.names.contains(&S3.name) {
             setup::s3::install(root);
+        }
+        if self.names.contains(&HELM.name)
+            && let Err(why) = setup::helm::install(root)
+        {
+            eprintln!("helm: {why}");
         }
         Built::all(root)?;
         run_lane(&[TEST]);

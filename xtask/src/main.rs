@@ -16,6 +16,7 @@ mod course;
 mod driver;
 mod finding;
 mod fuzz;
+mod helm;
 mod metadata;
 mod package;
 mod platforms;
@@ -52,9 +53,11 @@ const USAGE: &str = "usage: cargo xtask <command>
          kill nodes at every crash point, N times each (default: 1)
   overload [--seconds N] [--memory LIMIT] [--short]
          overload three nodes in containers from one role, and check a second role
+  helm [NAME...]
+         run all tests of the Helm chart on a real Kubernetes, or those with NAME in their name
   soak [--rounds N]
-         run the long container tests once, then simulations, chaos, crashes and overload N times
-         with new seeds (default: 20)
+         run the long container tests and the Helm tests once, then simulations, chaos, crashes and
+         overload N times with new seeds (default: 20)
   bench compare [--quick] [--only PATH/OP,...] [--json FILE] [--chart FILE.svg]
          measure rdb, etcd (five members each) and the machine's limits in one run
   bench latency [--round-trips MS,...]
@@ -115,6 +118,9 @@ fn main() -> ExitCode {
         },
         Some(name @ ("sim" | "chaos" | "crashes" | "overload" | "soak")) => {
             driver::run(&root, name, arguments)
+        }
+        Some("helm") => {
+            helm::run(&root, arguments).inspect_err(|why| eprintln!("helm: {why}")).unwrap_or(false)
         }
         Some("course") => match arguments.next() {
             Some(name) => course::run(&root, &name),

@@ -7,6 +7,7 @@
 mod console;
 mod etcd;
 pub(crate) mod examples;
+pub(crate) mod helm;
 pub(crate) mod s3;
 
 use std::fs;
@@ -60,6 +61,8 @@ enum Need {
     S3,
     /// CI installs the package on three servers when it runs as root.
     Servers,
+    /// The Helm chart is tested on a Kubernetes node.
+    Helm,
 }
 
 const FAKETIME: [&str; 2] = [
@@ -68,7 +71,7 @@ const FAKETIME: [&str; 2] = [
 ];
 
 /// Each dependency: when it is needed, how to detect it, and its Debian package.
-const NEEDED: [(Need, Sign, &str); 29] = [
+const NEEDED: [(Need, Sign, &str); 39] = [
     (Need::Always, Sign::Program("curl"), "curl"),
     (Need::Always, Sign::Program("git"), "git"),
     (Need::Always, Sign::Program("haproxy"), "haproxy"),
@@ -114,6 +117,16 @@ const NEEDED: [(Need, Sign, &str); 29] = [
     (Need::S3, Sign::Program("age"), "age"),
     (Need::Servers, Sign::File(&["/usr/bin/age-keygen"]), "age"),
     (Need::Servers, Sign::Program("systemd-analyze"), "systemd"),
+    (Need::Helm, Sign::Program("catatonit"), "catatonit"),
+    (Need::Helm, Sign::Program("containerd"), "containerd"),
+    (Need::Helm, Sign::Program("ip"), "iproute2"),
+    (Need::Helm, Sign::Program("iptables"), "iptables"),
+    (Need::Helm, Sign::Program("jq"), "jq"),
+    (Need::Helm, Sign::Program("openssl"), "openssl"),
+    (Need::Helm, Sign::Program("pgrep"), "procps"),
+    (Need::Helm, Sign::Program("runc"), "runc"),
+    (Need::Helm, Sign::File(&["/usr/lib/cni/bridge"]), "containernetworking-plugins"),
+    (Need::Helm, Sign::Works("dpkg", &["-s", "busybox-static"]), "busybox-static"),
 ];
 
 /// Installs what the tests need, and returns whether everything is there.

@@ -15,8 +15,8 @@ pub(crate) fn test_all(root: &Path) -> bool {
     let passed = nextest(root, &[])
         & cargo::run(root, &["test", "--workspace", "--locked", "--doc", "-q"], &[]);
     println!(
-        "\nNOT RUN: containers, namespaces, kube-apiserver, upgrades and examples.\n\
-         `cargo xtask ci containers namespaces kubernetes releases examples` runs them."
+        "\nNOT RUN: containers, namespaces, kube-apiserver, Helm, upgrades and examples.\n\
+         `cargo xtask ci containers namespaces kubernetes helm releases examples` runs them."
     );
     passed
 }

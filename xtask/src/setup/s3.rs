@@ -1,4 +1,4 @@
-//! Installs the S3 server and the `age` program, which only the CI step `s3` needs.
+//! Installs the S3 server and the `age` program, which only tests of backups in S3 need.
 
 use std::path::Path;
 

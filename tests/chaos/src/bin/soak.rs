@@ -22,7 +22,7 @@ const COUNTED: [&str; 7] =
 /// The programs that each round runs.
 const PROGRAMS: [&str; 4] = ["sim", "chaos", "crashes", "overload"];
 
-/// Run the long container tests, then repeat the simulation, chaos, crash and overload tests.
+/// Run the container and Helm tests, then repeat the simulation, chaos, crash and overload tests.
 #[derive(Debug, Parser)]
 struct Args {
     /// How many times to run each program.
@@ -56,37 +56,49 @@ fn main() -> ExitCode {
     }
     let start = Instant::now();
     let mut sums: Vec<_> = PROGRAMS.map(|name| (name, Totals::default())).into();
-    let has_engine = tests::compose::has_engine();
-    let containers_failed = has_engine && !test_containers(&args);
-    if !has_engine {
+    let mut suites: Vec<(&str, &[&str])> = Vec::new();
+    if tests::compose::has_engine() {
+        suites.push(("containers", &["test", "--profile", "containers-soak", "--no-capture"]));
+    } else {
         println!("NOT TESTED: containers and overload, which need a container engine");
         sums.retain(|(name, _)| *name != "overload");
     }
+    if can_run_kubernetes() {
+        suites.push(("helm", &["helm"]));
+    } else {
+        println!("NOT TESTED: the Helm chart, because this machine cannot run its Kubernetes");
+    }
+    let failed_suites: Vec<_> =
+        suites.into_iter().filter(|(name, xtask)| !run_suite(&args, name, xtask)).collect();
     for round in 1..=args.rounds {
         for (name, totals) in &mut sums {
             totals.run_round(&args, name, round);
         }
         print_totals(&sums, round, start);
     }
-    if containers_failed {
-        println!("soak: the container tests FAILED");
+    for (name, _) in &failed_suites {
+        println!("soak: {name} FAILED");
     }
-    let failed = containers_failed || sums.iter().any(|(_, totals)| totals.failed > 0);
+    let failed = !failed_suites.is_empty() || sums.iter().any(|(_, totals)| totals.failed > 0);
     if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }
 
-/// Runs the long container tests, and returns whether they passed. They have no seed, so one run
-/// is enough.
-fn test_containers(args: &Args) -> bool {
-    let output = args.keep.join("containers.out");
-    eprintln!("soak: containers; output in {}", output.display());
+fn can_run_kubernetes() -> bool {
+    let script = tests::compose::root().join("tests/kubernetes/kubernetes.sh");
+    Command::new(script).arg("check").status().is_ok_and(|status| status.success())
+}
+
+/// Runs a suite with these arguments of xtask, and returns whether it passed. A suite has no seed,
+/// so one run is enough.
+fn run_suite(args: &Args, name: &str, xtask: &[&str]) -> bool {
+    let output = args.keep.join(format!("{name}.out"));
+    eprintln!("soak: {name}; output in {}", output.display());
     let mut run = Command::new("cargo");
-    run.args(["xtask", "test", "--profile", "containers-soak", "--no-capture"]);
+    run.arg("xtask").args(xtask);
     run.current_dir(tests::compose::root()).env_remove(tests::binary::VARIABLE);
-    let ended =
-        run_to_end(run, &output).inspect_err(|error| eprintln!("soak: containers: {error}"));
+    let ended = run_to_end(run, &output).inspect_err(|error| eprintln!("soak: {name}: {error}"));
     let passed = ended.is_ok_and(|(passed, _)| passed);
-    println!("containers: {}", if passed { "ok" } else { "FAILED" });
+    println!("{name}: {}", if passed { "ok" } else { "FAILED" });
     passed
 }
 
