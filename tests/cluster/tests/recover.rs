@@ -1,10 +1,11 @@
 //! Tests what `rdb recover` salvages when a majority of the nodes is permanently lost.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tests::{Cluster, Options};
 
 use crate::backup::coordination::Written;
 use crate::backup::fill;
+use crate::placement::wait_until_any_zone_may_fail;
 
 const SUMS: &str = "find cluster/rdb_replica_* -type f | sort | xargs sha256sum";
 
@@ -69,4 +70,29 @@ async fn ttls_settings_and_leases_are_recovered() {
     let written = Written::to(&old).await;
     old.kill_all();
     written.assert_kept(&recovered(old, "cluster/rdb_replica_0").await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn zones_come_from_the_new_nodes_and_placement_settings_are_not_recovered() {
+    let mut old = Cluster::start_with(Options::default().nodes(1).groups(1).zones("old")).await;
+    fill(&old, 10);
+    old.shell("rdbctl collection create events --ordered && rdbctl group add --for events").ok();
+    old.shell("rdbctl cluster set leader_zone=old auto_groups=true").ok();
+    let rows = old.shell("rdbctl export still").ok();
+    old.kill_all();
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("saved");
+    let recover = "rdb recover cluster/rdb_replica_0 --only-file --yes --file";
+    old.shell(&format!("{recover} {}", file.display())).ok();
+    drop(old);
+
+    let options = Options::default().nodes(4).replicas(3).groups(2).zones("a,b,c");
+    let new = Cluster::start_with(options.restored(&file, &[])).await;
+    wait_until_any_zone_may_fail(&new).await;
+    let overview: Value = new.node(0).client.page("/v1/cluster").await.unwrap().json();
+    let placement = &overview["placement"];
+    assert_eq!(placement["node_zones"]["rdb_replica_0"], "a");
+    assert_eq!(placement["settings"], json!({"leader_zone": null, "auto_groups": false}));
+    assert_eq!(placement["dedicated_groups"], json!([]));
+    assert_eq!(new.shell("rdbctl export still").ok(), rows);
 }
