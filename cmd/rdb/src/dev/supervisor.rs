@@ -176,6 +176,7 @@ impl Supervisor {
         let mut progress = output::progress_lines();
         loop {
             self.report_changes();
+            let polled_at = Instant::now();
             let responses = client.query(self.present().map(|node| node.plan.https_port)).await;
             if let Some(status) = responses.iter().flatten().rfind(|it| !it.cluster_id.is_empty()) {
                 self.cluster_id.clone_from(&status.cluster_id);
@@ -193,7 +194,8 @@ impl Supervisor {
             }
             self.check_startup(&readiness, &running, start.elapsed() > timeout)?;
             progress.update(&format!("waiting: {}", readiness.text));
-            tokio::time::sleep(POLL_INTERVAL).await;
+            // Many nodes on few cores need most of the CPU time for their elections.
+            tokio::time::sleep(POLL_INTERVAL.max(3 * polled_at.elapsed())).await;
         }
     }
 
