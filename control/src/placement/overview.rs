@@ -219,6 +219,9 @@ impl Inputs<'_> {
         let old = Some(self.cluster.outdated(version::LATEST).join(", "))
             .filter(|old| !old.is_empty())?;
         let waits = match self.names(|id| !self.health.is_reachable(id)) {
+            _ if self.topology.cluster_version >= version::RESHARDING => {
+                "the features of this release are waiting".to_owned()
+            }
             _ if self.topology.cluster_version >= version::NODE_CHANGES => {
                 "every change of groups is waiting".to_owned()
             }
