@@ -62,7 +62,7 @@ fn loaded(topology: &Topology, placement: &Placement) -> impl Iterator<Item = No
 
 /// Returns the desired number of replicas of a group, or `None` to keep the number that it has.
 fn size(topology: &Topology, group: GroupId, own: Option<usize>) -> Option<usize> {
-    Some(own.or(topology.settings.replicas)?.min(topology.hosts(group).count()))
+    Some(topology.hosts(group).take(own.or(topology.settings.replicas)?).count())
 }
 
 /// Returns the next placement change of any group. The meta group comes last, because its voters
@@ -72,7 +72,7 @@ pub(crate) fn next(topology: &Topology, health: &Health) -> Option<Move> {
     let layout = Layout::of(topology, health);
     let choices = choices(topology, health, &layout, &loads);
     choices.iter().find_map(Choice::step).or_else(|| {
-        let (&Choice { group, placement, .. }, to) = spread(&choices)?;
+        let (&Choice { group, placement, .. }, to) = spread(&choices, &mut Swaps::new())?;
         let (version, voters) = (placement.version, placement.voters.clone());
         Some(Move { group, version, voters, add: [to].into(), drop: [].into() })
     })
@@ -88,13 +88,17 @@ fn choices<'a>(
     groups.filter_map(|group| Choice::of(topology, health, layout, loads, *group)).collect()
 }
 
-/// A reachable node that may hold data.
-#[derive(Clone, Copy)]
-struct Host {
-    id: NodeId,
-    site: Site,
-    load: isize,
+/// A possible move of one replica, between two positions in the list of reachable hosts.
+struct Swap {
+    from: usize,
+    to: usize,
+    /// An upper bound of the gain, which is exact except for the load.
+    bound: Gain,
 }
+
+/// The swaps of each group. They do not depend on other groups, so a forecast keeps them between
+/// moves.
+type Swaps = BTreeMap<GroupId, Vec<Swap>>;
 
 /// How much moving a replica improves the balance. An earlier field outweighs the later ones.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -106,42 +110,28 @@ struct Gain {
 
 /// Finds the group and the node for which moving one replica has the highest [`Gain`].
 /// [`Choice::step`] later drops the replica that has become surplus.
-fn spread<'a>(choices: &'a [Choice<'a>]) -> Option<(&'a Choice<'a>, NodeId)> {
-    let &Choice { topology, health, layout, loads, .. } = choices.first()?;
+fn spread<'a>(choices: &'a [Choice<'a>], swaps: &mut Swaps) -> Option<(&'a Choice<'a>, NodeId)> {
+    let &Choice { topology, health, loads, .. } = choices.first()?;
     // Balancing waits for all other changes, so that it works with stable loads. It waits for all
     // zones, so that a rolling restart that sets them moves data only once.
     if choices.iter().any(Choice::is_changing) || topology.has_partial_zones() {
         return None;
     }
-    let reachable = topology.hosts(DATA).filter(|id| health.is_reachable(*id));
-    let hosts = Vec::from_iter(reachable.map(|id| {
-        let load = loads.get(&id).map_or(0, |load| load.cast_signed());
-        Host { id, site: layout.site(id), load }
-    }));
+    let hosts = Vec::from_iter(topology.hosts(DATA).filter(|id| health.is_reachable(*id)));
+    let load = |id: &NodeId| loads.get(id).map_or(0, |load| load.cast_signed());
+    let loads = Vec::from_iter(hosts.iter().map(load));
     let mut most = Gain::default();
     let mut best = None;
-    for choice in
-        choices.iter().filter(|it| it.placement.state == GroupState::Active && it.is_complete())
-    {
-        let (holders, others): (Vec<Host>, Vec<Host>) =
-            hosts.iter().copied().partition(|host| choice.holds(host.id));
-        let cap = choice.zone_cap();
-        let sites = Vec::from_iter(holders.iter().map(|holder| holder.site));
-        let own_cost = |site: &Site| site.cost_instead_of(*site, site.neighbours(&sites), cap);
-        let costs = Vec::from_iter(sites.iter().map(own_cost));
-        for to in others {
-            let neighbours = to.site.neighbours(&sites);
-            let gains = holders.iter().zip(&costs).map(|(from, before)| {
-                let after = to.site.cost_instead_of(from.site, neighbours, cap);
-                Gain {
-                    zone: before.zone as isize - after.zone as isize,
-                    machine: before.colocated.cast_signed() - after.colocated.cast_signed(),
-                    load: from.load - to.load - 1,
-                }
-            });
-            if let Some(gain) = gains.max().filter(|gain| *gain > most && choice.can_take(to.id)) {
+    for choice in choices {
+        for swap in swaps.entry(choice.group).or_insert_with(|| choice.swaps(&hosts)).iter() {
+            if swap.bound <= most {
+                break;
+            }
+            let to = *hosts.get(swap.to)?;
+            let gain = Gain { load: loads.get(swap.from)? - loads.get(swap.to)? - 1, ..swap.bound };
+            if gain > most && choice.can_take(to) {
                 most = gain;
-                best = Some((choice, to.id));
+                best = Some((choice, to));
             }
         }
     }
@@ -194,7 +184,8 @@ pub(super) fn forecast(topology: &Topology, health: &Health) -> Topology {
             future.apply(&report);
         }
         if future.version == version {
-            while spread_at_once(&mut future, health, &layout).is_some() {}
+            let mut swaps = Swaps::new();
+            while spread_at_once(&mut future, health, &layout, &mut swaps).is_some() {}
         }
         if future.version == version {
             break;
@@ -204,9 +195,15 @@ pub(super) fn forecast(topology: &Topology, health: &Health) -> Topology {
 }
 
 /// Moves one replica in a single update, with the same result as `spread` and the steps after it.
-fn spread_at_once(future: &mut Topology, health: &Health, layout: &Layout) -> Option<()> {
-    let (group, to) =
-        spread(&choices(future, health, layout, &loads(future))).map(|(it, to)| (it.group, to))?;
+fn spread_at_once(
+    future: &mut Topology,
+    health: &Health,
+    layout: &Layout,
+    swaps: &mut Swaps,
+) -> Option<()> {
+    let (group, to) = spread(&choices(future, health, layout, &loads(future)), swaps)
+        .map(|(it, to)| (it.group, to))?;
+    swaps.remove(&group);
     future.version += 1;
     let replica = ReplicaRecord { id: future.version, phase: Phase::Ready };
     future.groups.get_mut(&group)?.replicas.insert(to, replica);
@@ -324,6 +321,36 @@ impl<'a> Choice<'a> {
             && self.holders().all(is_healthy)
             && (self.size == odd(self.size)
                 || self.voters(&Vec::from_iter(self.holders())) == placement.voters)
+    }
+
+    /// Returns the moves between `hosts` that do not make the group's zones or machines worse, with
+    /// the highest bound first. Only a complete, active group has any.
+    fn swaps(&self, hosts: &[NodeId]) -> Vec<Swap> {
+        if self.placement.state != GroupState::Active || !self.is_complete() {
+            return Vec::new();
+        }
+        let (holders, others): (Vec<_>, Vec<_>) =
+            hosts.iter().copied().enumerate().partition(|(_, id)| self.holds(*id));
+        let cap = self.zone_cap();
+        let sites = Vec::from_iter(holders.iter().map(|(_, id)| self.layout.site(*id)));
+        let own_cost = |site: &Site| site.cost_instead_of(*site, site.neighbours(&sites), cap);
+        let costs = Vec::from_iter(sites.iter().map(own_cost));
+        let mut swaps = Vec::new();
+        for (to, id) in others {
+            let target = self.layout.site(id);
+            let neighbours = target.neighbours(&sites);
+            for ((&(from, _), source), before) in holders.iter().zip(&sites).zip(&costs) {
+                let after = target.cost_instead_of(*source, neighbours, cap);
+                let bound = Gain {
+                    zone: before.zone as isize - after.zone as isize,
+                    machine: before.colocated.cast_signed() - after.colocated.cast_signed(),
+                    load: isize::MAX,
+                };
+                swaps.extend((after <= *before).then_some(Swap { from, to, bound }));
+            }
+        }
+        swaps.sort_by_key(|swap| Reverse(swap.bound));
+        swaps
     }
 
     /// Returns whether the group is in the middle of a change that can make progress.
