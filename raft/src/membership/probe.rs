@@ -1,5 +1,7 @@
 //! Finds out whether a node's cluster exists, without joining or bootstrapping it.
 
+use tokio::time::Instant;
+
 use api::backup::BackupId;
 
 use crate::membership::bootstrap::{self, Next, SEARCH_INTERVAL};
@@ -23,9 +25,15 @@ pub async fn cluster_state(node: &Node) -> ClusterState {
     if let Some(adopted) = &identity.adopted {
         return adopted.topology().restoring.map_or(ClusterState::Exists, ClusterState::Restoring);
     }
+    let mut empty_since = None;
     loop {
         let responses = node.greet_all().await;
+        let since = empty_since.take().unwrap_or_else(Instant::now);
         match bootstrap::next_step(node, &responses) {
+            // Members beyond the seeds get time to contact them (F5).
+            Next::Bootstrap(_) if since.elapsed() < node.options.founding_delay => {
+                empty_since = Some(since);
+            }
             Next::Bootstrap(_) => return ClusterState::Missing,
             Next::Join(_) => return ClusterState::Exists,
             Next::Wait(why) => node.waits_for(why),
