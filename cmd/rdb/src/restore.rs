@@ -55,6 +55,10 @@ pub(crate) fn run(mut config: Config, source: Source, tokens: Tokens) -> Result<
     if config.node.groups == 0 {
         return Err(Failure::usage("cluster.groups is 0, but a restore needs at least one group"));
     }
+    let initial = &config.node.initial_members;
+    if !initial.is_empty() && !initial.contains(&config.node.name) {
+        return Err(Failure::usage("run the restore on a node in cluster.initial_members"));
+    }
     let summary = verify(&source)?;
     let Summary { id, cluster, taken_ms, rows, .. } = summary;
     let taken = time_text(taken_ms);

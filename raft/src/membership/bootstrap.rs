@@ -111,6 +111,11 @@ pub fn decide(
     if !members.is_empty() {
         return choose_cluster(me, &members);
     }
+    if let Some(name) = initial_names.iter().find(|name| !addresses.contains_key(*name)) {
+        return Next::Wait(format!(
+            "waiting for a cluster to join: {name} is in cluster.initial_members, but is not a seed"
+        ));
+    }
     let initial = initial_seeds(addresses, initial_names);
     if initial.len() > REPLICAS_MAX {
         return Next::Wait(format!(
@@ -145,11 +150,10 @@ pub fn decide(
         Some(first) if *first == me.name => {
             Next::Bootstrap(initial_members(me, &initial, responses))
         }
-        Some(first) => Next::Wait(format!("all nodes are empty; {first} bootstraps the cluster")),
-        None => Next::Wait(
-            "waiting for a cluster to join: cluster.initial_members names none of the seeds"
-                .to_owned(),
-        ),
+        first => {
+            let first = first.map_or("", String::as_str);
+            Next::Wait(format!("all nodes are empty; {first} bootstraps the cluster"))
+        }
     }
 }
 

@@ -98,15 +98,16 @@ fn nine_seeds_bootstrap_and_ten_only_join() {
 fn seeds_beyond_the_initial_members_must_be_empty_but_do_not_bootstrap() {
     let names = Vec::from_iter((0..12).map(|number| format!("n{number}")));
     let seeds = BTreeMap::from_iter(names.iter().map(|name| (name.clone(), name.clone())));
-    let initial = ["n1", "n2", "unlisted"].map(str::to_owned);
+    let initial = ["n1", "n2"].map(str::to_owned);
     let next =
         |name, responses: &HelloResponses| decide(&identity(name), &seeds, &initial, responses);
     let mut responses = HelloResponses::from_iter(names.iter().map(|name| empty(name)));
     let Next::Bootstrap(members) = next("n1", &responses) else { panic!() };
     assert!(members.iter().map(|(_, member)| &member.name).eq(["n1", "n2"]));
     assert!(wait_of(next("n0", &responses)).contains("n1 bootstraps"));
-    let without_initial = decide(&identity("n0"), &seeds, &initial[2..], &responses);
-    assert!(wait_of(without_initial).contains("names none of the seeds"));
+    let misspelled = ["n1", "m2"].map(str::to_owned);
+    let incomplete = decide(&identity("n1"), &seeds, &misspelled, &responses);
+    assert!(wait_of(incomplete).contains("m2 is in cluster.initial_members"));
 
     responses.insert("n11".to_owned(), None);
     assert!(wait_of(next("n1", &responses)).contains("no response yet from n11"));

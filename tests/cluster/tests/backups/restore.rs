@@ -179,6 +179,8 @@ async fn if_needed_resumes_its_backup_and_never_restores_into_an_existing_cluste
         cluster.node(node).start_through(&full_disk);
     }
     restore(0, "missing").fails(2, "missing");
+    let flags = "--config cluster/node-0.toml --cluster-initial-members rdb_replica_1";
+    cluster.shell(&format!("rdb restore {to} {flags}")).fails(2, "cluster.initial_members");
     let at = time_text(older["backup"]["taken_ms"].as_u64().unwrap());
     let mut interrupted = shell::program(cluster.root(), "rdb");
     interrupted.args(["restore", "--if-needed", to, "--at", &at, "--config=cluster/node-0.toml"]);
