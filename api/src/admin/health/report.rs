@@ -428,13 +428,17 @@ fn connected_voters(group: &GroupHealth, nodes: &[NodeHealth]) -> usize {
     let is_live =
         |node: &&NodeHealth| group.voters().any(|voter| voter.up && voter.node == node.name);
     let live = Vec::from_iter(nodes.iter().filter(is_live));
-    let reaches = |from: &NodeHealth, to: &NodeHealth| match from.ready {
+    let counts = live.iter().map(|from| live.iter().filter(|to| reaches(from, to)).count());
+    counts.max().unwrap_or(0)
+}
+
+/// Returns whether one live node reaches another, as far as the responses show.
+pub(super) fn reaches(from: &NodeHealth, to: &NodeHealth) -> bool {
+    match from.ready {
         Some(_) => !to.unreachable_from.contains(&from.name),
         // The node was not queried, so only the opposite direction is known.
         None => !from.unreachable_from.contains(&to.name),
-    };
-    let counts = live.iter().map(|from| live.iter().filter(|to| reaches(from, to)).count());
-    counts.max().unwrap_or(0)
+    }
 }
 
 /// Describes the replica of `group` on the node with this name.

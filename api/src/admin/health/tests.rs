@@ -125,6 +125,19 @@ fn a_voter_that_is_down_puts_the_other_zones_at_risk() {
 }
 
 #[test]
+fn a_zone_is_at_risk_if_the_other_two_cannot_reach_each_other() {
+    let cluster = Fixture::new("abc", &[0, 1, 2]);
+    let cut_off = |from: u64, to: usize| {
+        let mut view = cluster.clone();
+        view.overview.nodes[to].reachable = false;
+        view.response(from)
+    };
+    let report = Report::of(vec![cut_off(1, 2), cut_off(2, 1), cluster.response(0)]);
+    let survives = Vec::from_iter(report.zones.iter().map(|zone| zone.survives_loss));
+    assert_eq!(survives, [false, true, true]);
+}
+
+#[test]
 fn the_vote_of_a_wiped_node_counts_as_lost() {
     let mut cluster = Fixture::new("abcc", &[0, 1, 2]);
     cluster.overview.nodes[3].name = "n2".to_owned();

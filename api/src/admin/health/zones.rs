@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
-use super::report::{EndpointResponse, GroupHealth, NodeHealth, Report};
+use super::report::{EndpointResponse, GroupHealth, NodeHealth, Report, reaches};
 use crate::cluster::{self, ClusterSettings, NodeState, Overview, Replica, Role};
 use crate::status::{Diagnostics, Status};
 use crate::{NodeId, majority};
@@ -90,9 +90,14 @@ impl Report {
                 group.replicas.iter().any(|replica| replica.up && replica.node == name)
             };
             // The old id of a wiped node matches no node, so its vote counts as lost.
-            let remains =
-                |id: NodeId| outside.iter().any(|node| node.node_id == id.0 && is_up(&node.name));
-            !majority::agrees(&voters(group.gid), remains)
+            let survivor = |id: NodeId| {
+                outside.iter().copied().find(|node| node.node_id == id.0 && is_up(&node.name))
+            };
+            let sets = voters(group.gid);
+            let can_lead = |from: &NodeHealth| {
+                majority::agrees(&sets, |id| survivor(id).is_some_and(|to| reaches(from, to)))
+            };
+            !sets.iter().flatten().copied().filter_map(survivor).any(can_lead)
         };
         let groups_at_risk =
             Vec::from_iter(self.groups.iter().filter(is_at_risk).map(|group| group.gid));
