@@ -31,6 +31,14 @@ const SCHEMAS_KEY: &str = "\n    \"schemas\": ";
 /// An object or array that does not fit in this many columns is split into lines.
 const WIDTH_MAX: usize = 160;
 
+/// The types that add fields to a public type of the client library, each with that type's name.
+const EXTENSIONS: [(&str, &str); 4] = [
+    ("ClusterSettings", "Settings"),
+    ("FullOverview", "Cluster"),
+    ("ListedGroup", "Group"),
+    ("ListedNode", "Node"),
+];
+
 /// Adds the request bodies. The types of their fields are added with them.
 fn requests(schemas: &mut SchemaGenerator) {
     schemas.subschema_for::<command::Command>();
@@ -120,7 +128,20 @@ fn schemas() -> Map<String, Value> {
     let numbered =
         all.keys().find(|it| it.strip_suffix('2').is_some_and(|it| all.contains_key(it)));
     assert_eq!(numbered, None, "two types have the same schema name");
-    all
+    merge_extensions(all)
+}
+
+/// Turns the [`EXTENSIONS`] into optional fields, so that generated clients keep their type names.
+fn merge_extensions(mut all: Map<String, Value>) -> Map<String, Value> {
+    for (extension, base) in EXTENSIONS {
+        let mut schema = all.remove(extension).unwrap();
+        all[base]["properties"] = schema["properties"].take();
+    }
+    let mut text = Value::Object(all).to_string();
+    for (extension, base) in EXTENSIONS {
+        text = text.replace(&format!("/schemas/{extension}\""), &format!("/schemas/{base}\""));
+    }
+    serde_json::from_str(&text).unwrap()
 }
 
 /// Adapts a derived schema to client generators, and its description to readers outside of Rust.
