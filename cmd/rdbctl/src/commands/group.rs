@@ -46,7 +46,7 @@ Group 0 is the meta group, which has no shards and cannot be removed."
   rdbctl group add --for events            give this ordered collection a group of its own
   rdbctl group add --no-wait -o json       the field \"group\" has the new id
 
-Every run adds another group. If the command is interrupted, it prints the id of the new group
+Every run adds another shared group. If the command is interrupted, it prints the new id
 and the shards keep moving. `rdbctl wait` waits for them.
 
 A group for a collection gets only that collection's shard, and repeating the command returns the

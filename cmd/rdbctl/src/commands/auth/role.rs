@@ -41,7 +41,7 @@ The role anonymous starts with full access. Its first rule replaces that access.
   rdbctl auth role list -o json"
     )]
     List,
-    /// Delete a role. No token or certificate may still have it.
+    /// Delete a role. No token, user or certificate may still have it.
     #[command(
         visible_alias = "rm",
         after_help = "Example:
