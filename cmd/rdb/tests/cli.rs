@@ -172,7 +172,7 @@ fn dev_checks_settings_before_anything_starts() {
     let dir = tempfile::tempdir().unwrap();
     let args = ["dev", "--data-dir", text(dir.path()), "--set", "raft.hartbeat=1s"];
     assert_eq!(code(&args), Some(2));
-    assert_eq!(code(&["dev", "--nodes", "10"]), Some(2));
+    assert_eq!(code(&["dev", "--data-dir", text(dir.path()), "--nodes", "33"]), Some(2));
 }
 
 #[test]
