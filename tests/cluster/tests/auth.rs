@@ -199,9 +199,11 @@ async fn a_retried_lock_request_that_leaves_the_queue_keeps_the_other_rows_of_it
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_requires_auth_serves_only_the_operator_until_it_is_enabled() {
-    let options = Options::default().nodes(1).set("node.require_auth", "true");
-    let cluster = Cluster::start_with(options).await;
+    let mut cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    cluster.kill_all();
+    cluster.nodes[0].command.push("--node-require-auth=true".to_owned());
     let node = cluster.node(0);
+    node.start_ready(WAIT_MAX).await;
     for client in [&node.client, &at(&cluster, node, "rdb_guess")] {
         for path in [ROW, "/v1/collections", "/v1/auth/tokens"] {
             let response = client.page(path).await.unwrap();
