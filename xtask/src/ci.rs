@@ -1,7 +1,7 @@
 //! The list of CI steps.
 //!
 //! [`TEST`] runs first and alone. Then all [`LANES`] run at once, each one step after the other.
-//! [`OVERLOAD`] runs last and alone.
+//! [`HELM`] and [`OVERLOAD`] run last, each alone.
 //! A failed step does not stop the others, so one run shows everything that needs repair.
 
 mod runner;
@@ -32,6 +32,7 @@ const S3: Step = Step::new("s3", "cargo xtask test --profile s3", 15).needing(
 );
 
 /// Its Kubernetes is also installed only if this step is chosen. The soak run has the other tests.
+/// Pods that start take so much CPU time that the clusters of other steps would time out.
 const HELM: Step = Step::new("helm", "tests/kubernetes/test test_install test_values", 20).needing(
     "root on Debian with cgroup v1, and micromamba to install Kubernetes",
     "tests/kubernetes/kubernetes.sh check && target/tools/helm/bin/kubelet --version",
@@ -51,7 +52,6 @@ const LANES: [&[Step]; 4] = [
             .needing("user namespaces", "unshare -rm true"),
         S3,
         Step::new("chaos", "cargo xtask chaos --seconds 120 --seed $SEED", 15),
-        HELM,
     ],
     &[
         Step::new("fmt", "cargo fmt --all --check", 5),
@@ -97,7 +97,7 @@ pub(crate) struct CiPlan {
 }
 
 fn steps() -> impl Iterator<Item = &'static Step> {
-    std::iter::once(&TEST).chain(LANES.into_iter().flatten()).chain([&OVERLOAD])
+    std::iter::once(&TEST).chain(LANES.into_iter().flatten()).chain([&HELM, &OVERLOAD])
 }
 
 impl CiPlan {
@@ -151,7 +151,7 @@ impl CiPlan {
                 scope.spawn(move || run_lane(lane));
             }
         });
-        run_lane(&[OVERLOAD]);
+        run_lane(&[HELM, OVERLOAD]);
         Ok(runner.summarize())
     }
 }
