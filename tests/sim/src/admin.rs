@@ -66,7 +66,7 @@ impl PendingOp {
 impl fmt::Display for PendingOp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.plan {
-            Some(plan) => write!(f, "{:?} is not carried out: {plan:?}", self.request),
+            Some(plan) => write!(f, "{:?} has not completed: {plan:?}", self.request),
             None => write!(f, "{:?} is not taken: {:?}", self.request, self.failure),
         }
     }

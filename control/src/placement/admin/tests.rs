@@ -60,8 +60,8 @@ fn the_leader_zone_must_have_an_active_node() {
         let change = settings::change(&[], &PlacementChange::default().with_leader_zone(zone))?;
         simulate(&mut topology, &health, &change, "").map(|future| future.leader_zone)
     };
-    let refusal = "zone c has no active node; choose one of a, b";
-    assert_eq!(set(Some("c")), Err(RequestError::ChangeRefused(refusal.to_owned())));
+    let message = "zone c has no active node; choose one of a, b";
+    assert_eq!(set(Some("c")), Err(RequestError::ChangeRefused(message.to_owned())));
     assert!(matches!(set(Some("a b")), Err(RequestError::ChangeRefused(_))));
     assert_eq!(set(Some("b")), Ok("b".parse().ok()));
     assert_eq!(set(None), Ok(None));
