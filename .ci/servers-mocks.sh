@@ -18,14 +18,18 @@ scp() {
     cp "${words[@]}"
 }
 
-# Installs package files, with their maintainer scripts. Other packages must be installed already.
+# Installs packages, with their maintainer scripts. A named package comes from the files that
+# `cargo xtask setup` downloaded, unless this machine has it installed.
 apt-get() {
     local word
     for word; do
         case $word in
         update | install | -y) ;;
         ./*.deb) dpkg --install --no-triggers --force-confmiss "$word" ;;
-        *) dpkg --status "$word" >/dev/null ;;
+        *)
+            [[ $(dpkg --status "$word" 2>/dev/null) == *" ok installed"* ]] ||
+                dpkg --install --no-triggers "/run/debs/$word"/*.deb
+            ;;
         esac || return
     done
 }

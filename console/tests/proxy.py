@@ -1,7 +1,9 @@
 """Runs HAProxy with the shipped configuration, and its gateway, in front of a cluster."""
 
 import contextlib
+import os
 import re
+import shutil
 import subprocess
 import urllib.request
 
@@ -34,12 +36,19 @@ def proxy(cluster):
 
     with contextlib.ExitStack() as cleanup:
         output = cleanup.enter_context(log.open("w"))
-        for command in (gateway, ["/usr/sbin/haproxy", "-db", "-f", config]):
+        for command in (gateway, [haproxy(), "-db", "-f", config]):
             process = subprocess.Popen(command, stdout=output, stderr=output)
             cleanup.enter_context(process)
             cleanup.callback(process.kill)
         until(log.read_text, is_ready)
         yield url
+
+
+def haproxy():
+    """Returns the path of HAProxy."""
+    found = shutil.which("haproxy", path=f"{ROOT}/target/tools/bin:{os.environ['PATH']}:/usr/sbin")
+    assert found, "haproxy is missing; run `cargo xtask setup`"
+    return found
 
 
 def certificate(folder):

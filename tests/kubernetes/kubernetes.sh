@@ -1,6 +1,6 @@
 #!/bin/bash
 # A real single-node Kubernetes 1.34 for tests. It needs root on Debian 12 with cgroup v1, and the
-# programs that `cargo xtask helm` installs. It needs no image registry.
+# programs that `cargo xtask setup` installs. It needs no image registry.
 #
 #   kubernetes.sh check                   fail, and say why, if this machine cannot run it
 #   kubernetes.sh up                      start it, and print how long that took
@@ -23,10 +23,14 @@ set -euo pipefail
 
 self=$(realpath "$0")
 state=${K8S_STATE:-/var/tmp/rdb-k8s}
-tools=$(realpath -m "${K8S_TOOLS:-${self%/*}/../../target/tools/helm}")
+unpacked=$(realpath -m "${self%/*}/../../target/tools")
+tools=$(realpath -m "${K8S_TOOLS:-$unpacked/helm}")
 namespaces=(--net --mount --pid --ipc --uts --cgroup --kill-child --mount-proc)
 node_ip=10.244.0.1
-path=$tools/bin:/usr/sbin:/usr/bin:/sbin:/bin
+# The node runs a copy of this script from outside the checkout, and inherits its PATH.
+[[ ${1:-} == _* ]] || PATH=$tools/bin:$unpacked/bin:$PATH:/usr/sbin:/sbin
+cni_plugins=/usr/lib/cni
+[[ -x $cni_plugins/bridge ]] || cni_plugins=$unpacked/containernetworking-plugins$cni_plugins
 
 die() { echo "kubernetes.sh: $*" >&2; exit 1; }
 
@@ -59,7 +63,7 @@ init_pid() {
 inside() {
     local pid
     pid=$(init_pid) || die "the cluster is not running"
-    nsenter -t "$pid" -m -n -p -i -u -C env -C "$PWD" PATH="$tools/bin:$PATH" no_proxy='*' NO_PROXY='*' \
+    nsenter -t "$pid" -m -n -p -i -u -C env -C "$PWD" no_proxy='*' NO_PROXY='*' \
         KUBECONFIG="$state/kubeconfig" KUBECACHEDIR="$state/cache" \
         CONTAINERD_ADDRESS="$state/containerd.sock" CONTAINERD_NAMESPACE=k8s.io "$@"
 }
@@ -100,7 +104,7 @@ sandbox_image = "localhost/pause:test"
 # Pods ask for no more protection from the OOM killer than the caller has.
 restrict_oom_score_adj = true
 [plugins."io.containerd.grpc.v1.cri".cni]
-bin_dir = "/usr/lib/cni"
+bin_dir = "$cni_plugins"
 conf_dir = "$state/cni"
 END
     cat >cni/pods.conflist <<END
@@ -249,7 +253,7 @@ import_image() {
 import_base_images() {
     local applet
     mkdir -p images/pause images/busybox/bin
-    cp -L /usr/bin/catatonit images/pause
+    cp -L "$(command -v catatonit)" images/pause
     import_image pause:test images/pause 65535:65535 /catatonit -P
     cp /bin/busybox images/busybox/bin
     for applet in $(busybox --list | grep -vx busybox); do ln -s busybox "images/busybox/bin/$applet"; done
@@ -289,7 +293,7 @@ has_started_or_died() { [[ -e started ]] || ! init_pid; }
 up() {
     local rdb
     check
-    [[ -x $tools/bin/kubelet ]] || die "$tools has no kubelet; \`cargo xtask helm\` installs it"
+    [[ -x $tools/bin/kubelet ]] || die "$tools has no kubelet; run \`cargo xtask setup\`"
     [[ ! -e $state ]] || die "$state exists; run \`down\` first"
     rdb=$(realpath -e "${RDB_BIN:?set it to the folder with the rdb binary}/rdb")
     mkdir -p "$state"/{cni,log,var-lib}
@@ -297,7 +301,7 @@ up() {
     touch cgroups
     write_configuration
     cp "$self" node.sh
-    setsid -f env -i PATH="$path" HOME="$state" K8S_STATE="$state" K8S_TOOLS="$tools" K8S_RDB="$rdb" \
+    setsid -f env -i PATH="$PATH" HOME="$state" K8S_STATE="$state" K8S_TOOLS="$tools" K8S_RDB="$rdb" \
         bash node.sh _unshare </dev/null >log/node.log 2>&1
     await "the namespaces" init_pid
     await "the control plane" has_started_or_died

@@ -13,7 +13,7 @@ use crate::sandbox;
 #[derive(Debug)]
 pub struct WallClock {
     file: PathBuf,
-    library: &'static str,
+    library: String,
 }
 
 impl WallClock {
@@ -23,7 +23,8 @@ impl WallClock {
     ///
     /// If the machine has no libfaketime.
     pub fn of(member: &Member) -> Result<Self, String> {
-        let library = sandbox::faketime().ok_or("libfaketime is not installed")?;
+        let library =
+            sandbox::faketime().ok_or("libfaketime is missing; run `cargo xtask setup`")?;
         Ok(Self { file: member.disk.with_extension("time"), library })
     }
 

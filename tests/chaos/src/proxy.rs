@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 use tests::binary;
 use tests::ca::{Pair, TestCa};
-use tests::proxy::{INSTALLED, Proxy, ProxyConfig, proxy_leaf};
+use tests::proxy::{Proxy, ProxyConfig, proxy_leaf};
 
 use crate::plan::NODES;
 use crate::shell;
@@ -38,7 +38,7 @@ pub struct ProxyProcess {
 impl ProxyProcess {
     /// Whether HAProxy is installed.
     pub fn is_offered() -> bool {
-        Path::new(INSTALLED).is_file() || shell::has("haproxy")
+        shell::has("haproxy")
     }
 
     /// Prepares a proxy for the nodes at these addresses, without starting it.

@@ -14,7 +14,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use nix::sys::signal::Signal;
-use tests::process;
+use tests::{process, tools};
 
 use crate::faults::{Kind, Need};
 use crate::plan::HOSTS;
@@ -27,10 +27,6 @@ const MARK: &str = "rdbchaos";
 /// Bytes of each node's file system.
 pub const DISK_BYTES: u64 = 768 << 20;
 const CGROUPS: &str = "/sys/fs/cgroup";
-const FAKETIME: [&str; 2] = [
-    "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1",
-    "/usr/lib/aarch64-linux-gnu/faketime/libfaketime.so.1",
-];
 
 /// The resources of one run.
 #[derive(Debug)]
@@ -68,8 +64,8 @@ pub fn kinds() -> Vec<Kind> {
 }
 
 /// Returns the path of libfaketime, if it is installed.
-pub fn faketime() -> Option<&'static str> {
-    FAKETIME.into_iter().find(|path| Path::new(path).is_file())
+pub fn faketime() -> Option<String> {
+    tools::faketime("libfaketime.so.1")
 }
 
 impl Sandbox {

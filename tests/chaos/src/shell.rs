@@ -3,6 +3,8 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
+use tests::tools;
+
 /// Runs a command and returns its standard output.
 ///
 /// # Errors
@@ -21,6 +23,7 @@ pub fn feed(words: &[&str], input: &str) -> Result<String, String> {
     let describe = || words.join(" ");
     let (program, args) = words.split_first().ok_or("no command")?;
     let mut command = Command::new(program);
+    command.env("PATH", tools::search_path());
     command.args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().map_err(|error| format!("{}: {error}", describe()))?;
     if let Some(mut stdin) = child.stdin.take() {
@@ -35,11 +38,7 @@ pub fn feed(words: &[&str], input: &str) -> Result<String, String> {
     Err(format!("{}: {}: {}", describe(), output.status, errors.trim()))
 }
 
-/// Whether `program` is in `PATH`.
+/// Whether `program` is installed.
 pub fn has(program: &str) -> bool {
-    let found = Command::new("sh")
-        .args(["-c", "command -v -- \"$0\"", program])
-        .stdout(Stdio::null())
-        .status();
-    found.is_ok_and(|status| status.success())
+    tools::find(program).is_some()
 }

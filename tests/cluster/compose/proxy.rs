@@ -9,7 +9,7 @@ use tests::dialect::{
     bad_requests, catalogue, conditions, ranges, rows_by_key, searches, sets_of_values,
 };
 use tests::raw::{Raw, request};
-use tests::{Client, Command as Request, Protocol, binary, etcd, readme};
+use tests::{Client, Command as Request, Protocol, binary, etcd, readme, tools};
 
 /// Longer than the 90 s for which common HTTP libraries keep an idle connection for reuse.
 const KEPT_IDLE: Duration = Duration::from_secs(91);
@@ -65,9 +65,12 @@ pub fn the_page_is_true(compose: &Compose) {
 /// Runs the manual's blocks for containers, except the resizing block.
 pub async fn the_manual_is_true(compose: &Compose) {
     // Build an image from the locally installed Prometheus, since there may be no registry.
-    let image = "deploy/rootfs.sh ~/image $(command -v prometheus) && tar -C ~/image -c . | docker \
+    // The image needs the binary itself, and not the script that setup starts it with.
+    let unpacked = tools::folder().join("prometheus/usr/bin/prometheus");
+    let prometheus = if unpacked.is_file() { unpacked } else { tools::program("prometheus") };
+    let image = "deploy/rootfs.sh ~/image \"$0\" && tar -C ~/image -c . | docker \
                  import -c 'ENTRYPOINT [\"prometheus\"]' - rdb-prometheus:test";
-    printed(compose.shell().args(["-c", image]));
+    printed(compose.shell().args(["-c", image]).arg(prometheus));
     let port = (compose.port() + 100).to_string();
     let mut replacements = replacements();
     replacements.push(("localhost:9090".to_owned(), format!("localhost:{port}")));

@@ -11,27 +11,10 @@ use tempfile::TempDir;
 
 use crate::deadline::until_blocking;
 use crate::process::Process;
+pub use crate::tools::program;
 use crate::{ports, shell};
 
-/// Where `xtask/src/setup/etcd.rs` installs the programs, relative to the repository.
-const INSTALLED: [&str; 2] = ["target/tools/etcd/usr/bin", "target/tools/kubernetes/bin"];
-
 const START_MAX: Duration = Duration::from_secs(60);
-
-/// The path of `etcd`, `etcdctl` or `kube-apiserver`: the one that xtask installed, or else the
-/// first in `PATH`.
-pub fn program(name: &str) -> PathBuf {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let installed = INSTALLED.map(|folder| root.join(folder));
-    let folders = installed.into_iter().chain(std::env::split_paths(&path));
-    folders.map(|folder| folder.join(name)).find(|path| path.is_file()).unwrap_or_else(|| {
-        panic!(
-            "`{name}` is missing; `cargo xtask test` installs etcd, and \
-             `cargo xtask ci kubernetes` installs kube-apiserver"
-        )
-    })
-}
 
 /// A loopback port that is free now, and that no test cluster uses.
 pub fn free_port() -> u16 {

@@ -2,9 +2,10 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::{fs, io};
+use std::{env, fs, io};
 
 use crate::compose::root;
+use crate::tools;
 
 /// Where Debian installs the sources of Go libraries.
 const GOPATH: &str = "/usr/share/gocode";
@@ -17,7 +18,10 @@ const OLD_ETCD_IMPORT: &str = "go.etcd.io/etcd/clientv3";
 /// Copies the Go files in the repository's folder `package` into `folder`, with the import path of
 /// the installed etcd client. Returns a `go` command without arguments that runs there.
 pub fn prepare(package: &str, folder: &Path) -> io::Result<Command> {
-    let is_old = Path::new(GOPATH).join("src").join(OLD_ETCD_IMPORT).is_dir();
+    // Setup unpacks only the libraries that the system lacks.
+    let gopath = format!("{}/golang-etcd-server-dev{GOPATH}:{GOPATH}", tools::folder().display());
+    let is_old =
+        env::split_paths(&gopath).any(|path| path.join("src").join(OLD_ETCD_IMPORT).is_dir());
     let import = if is_old { OLD_ETCD_IMPORT } else { ETCD_IMPORT };
     for entry in fs::read_dir(root().join(package))? {
         let entry = entry?;
@@ -26,8 +30,8 @@ pub fn prepare(package: &str, folder: &Path) -> io::Result<Command> {
             fs::write(folder.join(entry.file_name()), source.replace(ETCD_IMPORT, import))?;
         }
     }
-    let mut go = Command::new("/usr/bin/go");
-    go.env("GO111MODULE", "off").env("GOPATH", GOPATH).env_remove("GOFLAGS").env_remove("GOROOT");
+    let mut go = Command::new(tools::program("go"));
+    go.env("GO111MODULE", "off").env("GOPATH", gopath).env_remove("GOFLAGS").env_remove("GOROOT");
     go.current_dir(folder);
     Ok(go)
 }

@@ -18,6 +18,7 @@
 //! * [`scrape`] reads a node's metrics; [`prometheus`] runs a real Prometheus on them.
 //! * [`released`] provides an earlier release's `rdb`; [`replicas`] compares the nodes' data.
 //! * [`etcd`] runs a real etcd, `etcdctl` and kube-apiserver; [`go`] builds Go programs.
+//! * [`tools`] finds third-party programs.
 //! * [`damage`] changes bits of a node's files.
 //! * [`disk`] and [`halt`] detect stalls of the machine; [`connections`] reads TCP state from the
 //!   kernel.
@@ -77,6 +78,7 @@ pub mod shell;
 pub mod slot;
 pub mod small_disk;
 pub mod stock;
+pub mod tools;
 pub mod upstream;
 pub mod workload;
 pub mod write_log;

@@ -1,6 +1,4 @@
 //! Runs a real Prometheus and promtool against rdb's metrics and shipped configuration.
-//!
-//! Debian's package `prometheus` has both programs.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -11,6 +9,7 @@ use serde_json::Value;
 
 use crate::client::{Client, Protocol};
 use crate::cluster::Cluster;
+use crate::tools;
 
 /// A Prometheus that scrapes a cluster. Dropping it kills the process.
 #[derive(Debug)]
@@ -31,12 +30,12 @@ impl Prometheus {
         let [address, _] = cluster.spare_addresses();
         let log = folder.join("log");
         let output = File::create(&log).expect("the directory is ours");
-        let mut command = Command::new("prometheus");
+        let mut command = Command::new(tools::program("prometheus"));
         command.arg(format!("--config.file={}", config.display()));
         command.arg(format!("--storage.tsdb.path={}", folder.join("data").display()));
         command.arg(format!("--web.listen-address={address}"));
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(output);
-        let process = command.spawn().expect("Debian's package prometheus is installed");
+        let process = command.spawn().expect("the program was found");
         let client = Client::new(&format!("http://{address}"), &cluster.ca, Protocol::Http1);
         Self { process, client, log }
     }
@@ -88,10 +87,10 @@ pub fn deployed(path: &str) -> PathBuf {
 
 /// Runs promtool, which must succeed.
 pub fn promtool(args: &[&str], input: &str) {
-    let mut command = Command::new("promtool");
+    let mut command = Command::new(tools::program("promtool"));
     command.args(args).current_dir(deployed("prometheus"));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut process = command.spawn().expect("Debian's package prometheus is installed");
+    let mut process = command.spawn().expect("the program was found");
     let mut stdin = process.stdin.take().expect("stdin is piped");
     // It prints nothing before it has read everything.
     stdin.write_all(input.as_bytes()).expect("promtool reads its input");

@@ -22,9 +22,8 @@ use crate::cluster::Cluster;
 use crate::compose;
 use crate::deadline::until;
 use crate::scrape::Page;
+use crate::tools;
 
-/// HAProxy's path, which is not in every user's `PATH`.
-pub const INSTALLED: &str = "/usr/sbin/haproxy";
 const STARTS_MAX: Duration = Duration::from_secs(30);
 /// The timeout for idle clients, in seconds. The shipped configuration allows minutes.
 pub const CLIENT_TIMEOUT_SECONDS: u64 = 30;
@@ -167,9 +166,7 @@ impl Proxy {
         let start = |mut command: Command| {
             let output = || output.try_clone().expect("another handle on the log");
             command.stdin(Stdio::null()).stdout(output()).stderr(output());
-            command.spawn().unwrap_or_else(|error| {
-                panic!("start {command:?}: {error}; haproxy is in Debian's package of that name")
-            })
+            command.spawn().unwrap_or_else(|error| panic!("start {command:?}: {error}"))
         };
         let mut haproxy = program();
         haproxy.args(["-db", "-f"]).arg(&config).envs(variables.iter().copied());
@@ -278,8 +275,7 @@ pub fn proxy_leaf() -> Leaf<'static> {
 /// A command for HAProxy with OpenSSL's built-in defaults, as in the proxy's image. The machine's
 /// configuration may select a curve that makes each health check cost milliseconds on both ends.
 pub fn program() -> Command {
-    let installed = Path::new(INSTALLED).is_file();
-    let mut command = Command::new(if installed { INSTALLED } else { "haproxy" });
+    let mut command = Command::new(tools::program("haproxy"));
     command.env("OPENSSL_CONF", "/dev/null");
     command.env("RDB_PROXY_LUA", compose::root().join("deploy/haproxy.lua"));
     command

@@ -1,7 +1,7 @@
 //! Runs MinIO, a real S3 server, on loopback. Only the tests in `backups::s3` may use it.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use tokio::net::TcpStream;
 use crate::deadline::until;
 use crate::ports;
 use crate::process::Process;
+pub use crate::tools::program;
 
 /// The bucket that each server starts with.
 pub const BUCKET: &str = "backups";
@@ -33,15 +34,6 @@ pub struct S3Server {
     folder: TempDir,
     port: u16,
     ca: Option<PathBuf>,
-}
-
-/// Returns the path of `minio`, `age` or `age-keygen`.
-pub fn program(name: &str) -> PathBuf {
-    let installed = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/tools/minio/bin");
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let folders = [installed].into_iter().chain(std::env::split_paths(&path));
-    let found = folders.map(|folder| folder.join(name)).find(|path| path.is_file());
-    found.unwrap_or_else(|| panic!("`{name}` is missing; `cargo xtask ci s3` installs it"))
 }
 
 impl S3Server {

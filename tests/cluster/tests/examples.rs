@@ -1,6 +1,6 @@
 //! Runs the examples that need other languages' tools: Python, Go and grpcurl.
 //!
-//! `cargo xtask ci examples` installs those tools, and runs these tests.
+//! `cargo xtask setup` installs those tools, and `cargo xtask ci examples` runs these tests.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -35,7 +35,7 @@ fn run_go(package: &str, folder: &Path, arguments: &[&str]) {
 
 #[test]
 fn the_go_workloads_of_the_benchmark_pass_gofmt_and_vet() {
-    let mut gofmt = shell::program(&root(), "/usr/bin/gofmt");
+    let mut gofmt = shell::program(&root(), "gofmt");
     assert_eq!(ShellOutput::of(gofmt.args(["-d", "bench/workloads"])).ok(), "");
     let folder = tempfile::tempdir().unwrap();
     run_go("bench/workloads", folder.path(), &["vet"]);
@@ -71,6 +71,6 @@ async fn the_requests_of_the_grpc_page_work_as_pasted() {
     assert!(!lines.is_empty());
     let mut bash = shell::program(cluster.root(), "bash");
     bash.env("CA", &cluster.ca).env("TOOLS", root().join("target/tools"));
-    let prelude = "PATH=$TOOLS/grpcurl/bin:$PATH";
+    let prelude = "PATH=$TOOLS/bin:$PATH";
     tokio::task::block_in_place(|| readme::check(&lines, &mut bash, cluster.root(), prelude));
 }

@@ -121,7 +121,7 @@ fn debian_tools_read(node: &Node) -> String {
         for tool in [["mdb_stat", "-a"], ["mdb_dump", "-a"]] {
             let output = Process::new(tool[0]).arg(tool[1]).arg(&environment).output();
             let output = output
-                .unwrap_or_else(|error| panic!("{}: {error}; apt-get install lmdb-utils", tool[0]));
+                .unwrap_or_else(|error| panic!("{}: {error}; run `cargo xtask setup`", tool[0]));
             assert!(
                 output.status.success(),
                 "{tool:?} {}: {}",

@@ -9,7 +9,7 @@ use tests::{Cluster, Options};
 async fn schemathesis_finds_nothing() {
     let cluster = Cluster::start_with(Options::default().nodes(3)).await;
     cluster.operator().enable_auth(true, None).await.unwrap();
-    let mut run = Command::new(root().join("target/schemathesis/bin/schemathesis"));
+    let mut run = Command::new(root().join("target/tools/schemathesis/bin/schemathesis"));
     run.current_dir(cluster.root()).env("NO_PROXY", "*").env("no_proxy", "*");
     run.arg("--config-file").arg(root().join("tests/cluster/schemathesis/schemathesis.toml"));
     run.args(["run", &format!("{}/v1/openapi.json", cluster.node(0).client.base())]);

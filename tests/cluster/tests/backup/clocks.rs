@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use api::cluster::AdminOp;
 use client::Range;
-use tests::{Cluster, Options};
+use tests::{Cluster, Options, tools};
 
 use super::WAIT_MAX;
 
@@ -19,9 +19,8 @@ const EARLY_MAX: Duration = Duration::from_secs(3);
 /// Returns when it began to write them.
 pub(crate) async fn write_after_a_wrong_clock(cluster: &mut Cluster) -> Instant {
     cluster.library().put("other", "k", "v").await.unwrap();
-    let library =
-        format!("/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1", std::env::consts::ARCH);
-    assert!(Path::new(&library).exists(), "{library} is missing; apt-get install libfaketime");
+    let library = tools::faketime("libfaketimeMT.so.1")
+        .expect("libfaketime is missing; run `cargo xtask setup`");
     let preload = format!("LD_PRELOAD={library}");
     let faketime = ["env", &preload, "FAKETIME=+2h", "FAKETIME_DONT_FAKE_MONOTONIC=1"];
     let correct = cluster.node(0).command.clone();
