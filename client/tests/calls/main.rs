@@ -19,6 +19,7 @@ mod kv;
 mod names;
 mod release_0_2;
 mod release_0_3;
+mod release_0_4;
 mod retries;
 mod status;
 mod streams;
