@@ -18,12 +18,14 @@ pub const V0_1: &str = "ca7fa88";
 pub const V0_2: &str = "40f624d";
 /// The commit of release 0.3.0.
 pub const V0_3: &str = "3e2c094";
+/// The commit of release 0.4.0.
+pub const V0_4: &str = "4cd9ee1";
 
 /// An optional folder beside the checkout, with a subfolder for each release's commit:
 ///
 /// * `rdb.xz`: the released binary.
 /// * `data.tar.xz`: the folder of a five-node `rdb dev` cluster that the binary wrote.
-/// * `expected.json`: the rows in that cluster.
+/// * `expected.json`: the rows, credentials and quotas in that cluster.
 /// * `cluster.backup`: a backup of that cluster, from release 0.2.0 on.
 pub const ARCHIVE: &str = "../shared/released";
 

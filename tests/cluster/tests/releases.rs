@@ -4,7 +4,9 @@
 
 mod archived;
 mod from_0_3;
+mod from_0_4;
 mod placement;
+mod raft_with_0_4;
 
 use std::time::Duration;
 

@@ -5,11 +5,15 @@ use std::fs;
 use std::path::PathBuf;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use client::auth::Password;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tests::released::{self, V0_1, V0_2, V0_3};
+use tests::released::{self, V0_1, V0_2, V0_3, V0_4};
 use tests::replicas::compare;
 use tests::{Cluster, Options, binary};
+
+/// The zone of each node, in the data of 0.4.0.
+const ZONES: [&str; 5] = ["a", "b", "c", "a", "b"];
 
 /// Collection, key and value.
 type Row = (String, String, String);
@@ -26,6 +30,10 @@ struct Expected {
     bytes: Vec<Row>,
     /// Valid tokens, by description.
     tokens: BTreeMap<String, String>,
+    /// Quotas in bytes, by collection.
+    quotas: BTreeMap<String, u64>,
+    /// Passwords, by user.
+    users: BTreeMap<String, String>,
     etcd: Option<EtcdStore>,
 }
 
@@ -56,20 +64,42 @@ async fn the_archived_data_of_0_3_opens_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_archived_backups_restore_whole() {
-    for release in [V0_2, V0_3] {
-        let folder = tempfile::tempdir().unwrap();
-        let (file, expected) = if let Some(found) = archived(release, "cluster.backup") {
-            found
-        } else {
-            let (old, expected) = written_now_by(release).await;
-            let file = folder.path().join("backup");
-            old.shell(&format!("rdbctl backup {}", file.display())).ok();
-            (file, expected)
-        };
-        let options = Options::default().nodes(1).restored(&file, &["--keep-tokens"]);
-        assert_content(&Cluster::start_with(options).await, &expected).await;
-    }
+async fn the_archived_data_of_0_4_opens_whole() {
+    let cluster = opens_whole(V0_4).await;
+
+    let placement = cluster.operator().full_overview().await.unwrap().placement;
+    let zones: Vec<_> = placement.node_zones.into_values().collect();
+    assert_eq!(zones, ZONES);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_archived_backup_of_0_2_restores_whole() {
+    restores_whole(V0_2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_archived_backup_of_0_3_restores_whole() {
+    restores_whole(V0_3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_archived_backup_of_0_4_restores_whole() {
+    restores_whole(V0_4).await;
+}
+
+async fn restores_whole(release: &'static str) {
+    let folder = tempfile::tempdir().unwrap();
+    let (file, expected) = if let Some(found) = archived(release, "cluster.backup") {
+        found
+    } else {
+        let (old, expected) = written_now_by(release).await;
+        let file = folder.path().join("backup");
+        old.shell(&format!("rdbctl backup {}", file.display())).ok();
+        (file, expected)
+    };
+
+    let options = Options::default().nodes(1).restored(&file, &["--keep-tokens"]);
+    assert_content(&Cluster::start_with(options).await, &expected).await;
 }
 
 /// Returns an archived file of the release, and the content that it must have.
@@ -78,7 +108,7 @@ fn archived(release: &str, name: &str) -> Option<(PathBuf, Expected)> {
     Some((released::archived(release, name)?, serde_json::from_slice(&expected).unwrap()))
 }
 
-async fn opens_whole(release: &'static str) {
+async fn opens_whole(release: &'static str) -> Cluster {
     let (cluster, expected) = if let Some((data, expected)) = archived(release, "data.tar.xz") {
         (Cluster::start_with(Options::default().unpacked(&data)).await, expected)
     } else {
@@ -93,6 +123,7 @@ async fn opens_whole(release: &'static str) {
         assert!(etcd_keys(&cluster, &store.past_revision) == store.past_kvs, "history has changed");
     }
     compare(&cluster).await;
+    cluster
 }
 
 async fn assert_content(cluster: &Cluster, expected: &Expected) {
@@ -125,6 +156,8 @@ async fn assert_content(cluster: &Cluster, expected: &Expected) {
     }
     assert_eq!(found.keys().next(), None, "a deleted row is back");
 
+    assert_quotas(cluster, expected).await;
+    assert_users(cluster, expected).await;
     for token in expected.tokens.values() {
         cluster.shell(&format!("RDBCTL_TOKEN={token} rdbctl collections list")).ok();
     }
@@ -134,6 +167,31 @@ async fn assert_content(cluster: &Cluster, expected: &Expected) {
             etcd_call(cluster, "lease/timetolive", &json!({"ID": store.lease, "keys": true}));
         let bound = store.kvs.iter().filter(|kv| kv.get("lease").is_some());
         assert_eq!(lease["keys"], Value::from_iter(bound.map(|kv| kv["key"].clone())));
+    }
+}
+
+async fn assert_quotas(cluster: &Cluster, expected: &Expected) {
+    let client = cluster.operator();
+    for name in &expected.collections {
+        let quota = client.collection(name).await.unwrap().quota;
+        let max_bytes = quota.map(|quota| quota.max_bytes);
+        assert_eq!(max_bytes.as_ref(), expected.quotas.get(name), "the quota of {name}");
+    }
+}
+
+/// Asserts that each user can log in, and only with the right password.
+async fn assert_users(cluster: &Cluster, expected: &Expected) {
+    let client = &cluster.node(0).client;
+    for (name, password) in &expected.users {
+        let log_in = async |password: &str| {
+            let body = json!({"name": name, "password": password}).to_string();
+            client.request("POST", "/v3/auth/authenticate", body).await.unwrap().json()
+        };
+
+        let response = log_in(password).await;
+        let token = response["token"].as_str().unwrap_or_else(|| panic!("{response}"));
+        cluster.shell(&format!("RDBCTL_TOKEN={token} rdbctl collections list")).ok();
+        assert_eq!(log_in("wrong").await.get("token"), None);
     }
 }
 
@@ -152,7 +210,12 @@ fn etcd_call(cluster: &Cluster, path: &str, body: &Value) -> Value {
 /// Without an archive, the release writes the data now.
 async fn written_now_by(release: &'static str) -> (Cluster, Expected) {
     let old = released::binary(release).await;
-    let cluster = Cluster::start_with(Options::default().small_snapshots().binary(&old)).await;
+    let mut options = Options::default().small_snapshots().binary(&old);
+    if release == V0_4 {
+        options = options.zones("a,b,c");
+    }
+    let cluster = Cluster::start_with(options).await;
+
     let mut expected = Expected { collections: ["rows".to_owned()].into(), ..Expected::default() };
     let client = cluster.library();
     for n in 0..500 {
@@ -164,5 +227,25 @@ async fn written_now_by(release: &'static str) -> (Cluster, Expected) {
             expected.rows.push(("rows".to_owned(), key, value));
         }
     }
+
+    if release == V0_4 {
+        add_blob_quota_and_user(&cluster, &mut expected).await;
+    }
     (cluster, expected)
+}
+
+async fn add_blob_quota_and_user(cluster: &Cluster, expected: &mut Expected) {
+    let client = cluster.operator();
+    let blob = "blob".repeat(2048);
+    client.put("rows", "blob", &blob).await.unwrap();
+    expected.rows.push(("rows".to_owned(), "blob".to_owned(), blob));
+
+    let quota_bytes = 1 << 30;
+    client.set_quota("rows", Some(quota_bytes)).await.unwrap();
+    expected.quotas.insert("rows".to_owned(), quota_bytes);
+
+    // A login needs auth. The harness sends no credentials, so anonymous clients keep their access.
+    client.enable_auth(false, None).await.unwrap();
+    client.put_user("app", Some("admin"), Password::hash("secret")).await.unwrap();
+    expected.users.insert("app".to_owned(), "secret".to_owned());
 }
