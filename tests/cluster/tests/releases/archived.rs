@@ -94,7 +94,8 @@ async fn restores_whole(release: &'static str) {
     } else {
         let (old, expected) = written_now_by(release).await;
         let file = folder.path().join("backup");
-        old.shell(&format!("rdbctl backup {}", file.display())).ok();
+        let admin = "--cert cluster/certs/admin.crt --key cluster/certs/admin.key";
+        old.shell(&format!("rdbctl {admin} backup {}", file.display())).ok();
         (file, expected)
     };
 
