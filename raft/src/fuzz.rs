@@ -12,8 +12,8 @@ use bytes::{Bytes, BytesMut};
 use fuzz::{Input, Taken, Target};
 use openraft::entry::RaftEntry;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, TransferLeaderError, TransferLeaderRequest,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, TransferLeaderError, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 use prost::Message;
 
@@ -166,8 +166,8 @@ fn fuzz_append_responses() {
     let results: [AppendResult; 4] = [
         Ok(None),
         Ok(Some(id(4))),
-        Err(StreamAppendError::Conflict(id(5))),
-        Err(StreamAppendError::HigherVote(Vote::new_committed(9, NodeId(1)))),
+        Err(AppendError::Conflict { log_id: id(5), hint: None }),
+        Err(AppendError::HigherVote(Vote::new_committed(9, NodeId(1)))),
     ];
     let seeds = results.map(|result| message::append_result(&result).encode_to_vec());
     Target::new("append responses", seeds)
@@ -185,9 +185,10 @@ fn fuzz_vote_messages() {
         message::vote_response(&response).encode_to_vec(),
     ];
     Target::new("vote messages", seeds).memory(MESSAGE_MEMORY).run(|input| {
-        let request = converted(input, message::read_vote_request, |request| {
-            message::vote_request(route(), request, false)
-        });
+        let followed = Some(Vote::new_committed(8, NodeId(1)));
+        let read = |request| message::read_vote_request(request, followed);
+        let request =
+            converted(input, read, |request| message::vote_request(route(), request, false));
         let response = converted(input, message::read_vote_response, message::vote_response);
         if request == Taken::Read { request } else { response }
     });

@@ -17,7 +17,7 @@ use crate::data::batch::Batch;
 use crate::data::{indexing, lifecycle, moves, shard_time, sweep};
 use crate::dedup::Dedup;
 use crate::format::fences;
-use crate::format::membership::{LeaderId, StoredMembership};
+use crate::format::membership::{LeaderId, Membership, StoredMembership};
 use crate::format::system::AppliedPosition;
 use crate::format::tables::Tables;
 use crate::format::time::GroupTime;
@@ -25,7 +25,7 @@ use crate::meta::MetaMachine;
 use crate::rows::table::RowTable;
 
 /// One entry of a group's log.
-pub type Entry = openraft::Entry<LeaderId, EntryPayload<Payload, api::NodeId, api::Member>>;
+pub type Entry = openraft::Entry<LeaderId, EntryPayload<Payload, Membership>>;
 
 /// The state that a group keeps in memory besides its rows. It is invalid after an aborted
 /// transaction.

@@ -21,7 +21,7 @@ const ORDERLY_STOP: [&str; 6] = [
     " to RaftCore; when:",
     "failed to send apply complete event",
     // The worker outlives a stopped group. A running group logs the worker's error again.
-    " while execute state machine command",
+    "state machine worker failed",
     "sm::Worker may have shutdown",
 ];
 
@@ -86,7 +86,8 @@ mod tests {
             }
             tracing::error!(
                 target: "openraft::core::sm::worker",
-                "the store is closed while execute state machine command"
+                error = "the store is closed",
+                "state machine worker failed"
             );
             tracing::error!(target: "raft::node", "cannot open: raft stopped");
         });

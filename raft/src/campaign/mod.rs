@@ -80,7 +80,8 @@ impl Campaign for CampaignService {
         let group = caught_up(self.0.group(&request, |message| message.route.as_ref())?)?;
         let message = request.into_inner();
         let pre_vote = message.pre_vote;
-        let request = message::read_vote_request(message).map_err(|bad| reject(&bad))?;
+        let request = message::read_vote_request(message, group.log.vote());
+        let request = request.map_err(|bad| reject(&bad))?;
         let (candidate, last) = (request.vote.leader_id.node_id, request.last_log_id);
         let response = group.handle.vote(request, pre_vote).await;
         let response = response.map_err(|fatal| Status::unavailable(fatal.to_string()))?;

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use api::meter::DurationHistogram;
 use api::{CommandResults, GroupId, Member, NodeId, Payload, Unavailable};
 
+use crate::consensus::storage::StateMachine;
 use crate::consensus::{
     AppendResult, Callback, EntryContent, LeaderId, LogId, Membership, ProposalResult, Snapshot,
     StoredMembership, Types, Vote,
@@ -34,7 +35,7 @@ pub type LocalAppendResults =
 
 /// One group's openraft instance. Clones share it.
 #[derive(Clone)]
-pub struct Handle(pub Raft<Types, state::Store>);
+pub struct Handle(pub Raft<Types, StateMachine>);
 
 impl Handle {
     /// Appends one payload to the log and waits until it is applied. Records the commit latency in

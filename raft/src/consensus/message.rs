@@ -5,8 +5,8 @@
 
 use openraft::entry::RaftEntry;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, TransferLeaderError, TransferLeaderRequest,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, TransferLeaderError, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 
 use api::wire::{BadMessage, peer};
@@ -90,8 +90,10 @@ pub fn append_result(result: &AppendResult) -> peer::AppendResponse {
     use peer::append_response::Result as Kind;
     let (kind, id, higher) = match result {
         Ok(matched) => (Kind::Matched, matched.as_ref().map(log_id), None),
-        Err(StreamAppendError::Conflict(at)) => (Kind::Conflict, Some(log_id(at)), None),
-        Err(StreamAppendError::HigherVote(higher)) => (Kind::HigherVote, None, Some(vote(higher))),
+        Err(AppendError::Conflict { log_id: at, hint: _ }) => {
+            (Kind::Conflict, Some(log_id(at)), None)
+        }
+        Err(AppendError::HigherVote(higher)) => (Kind::HigherVote, None, Some(vote(higher))),
     };
     peer::AppendResponse { result: kind.into(), log_id: id, vote: higher, awaits_commit: false }
 }
@@ -103,9 +105,9 @@ pub fn read_append_result(message: peer::AppendResponse) -> Result<AppendResult,
         Kind::Matched => Ok(message.log_id.map(read_log_id)),
         Kind::Conflict => {
             let at = message.log_id.map(read_log_id).ok_or(missing("conflict"))?;
-            Err(StreamAppendError::Conflict(at))
+            Err(AppendError::Conflict { log_id: at, hint: None })
         }
-        Kind::HigherVote => Err(StreamAppendError::HigherVote(read_vote(message.vote)?)),
+        Kind::HigherVote => Err(AppendError::HigherVote(read_vote(message.vote)?)),
         Kind::Unspecified => return Err(missing("append result")),
     })
 }
@@ -120,16 +122,27 @@ pub fn vote_request(
         route: Some(route),
         vote: Some(vote(&request.vote)),
         last: request.last_log_id.as_ref().map(log_id),
-        transfer: request.leadership_transfer,
+        transfer: request.leadership_transfer_from.is_some(),
         pre_vote,
     }
 }
 
-/// Decodes a vote or pre-vote request.
-pub fn read_vote_request(message: peer::VoteRequest) -> Result<VoteRequest<Types>, BadMessage> {
+/// Decodes a vote or pre-vote request for a member whose last vote is `followed`.
+///
+/// A transfer ends the member's lease only if its own leader began the transfer. The message does
+/// not name that leader, but the candidate of a transfer always campaigns in the next term.
+pub fn read_vote_request(
+    message: peer::VoteRequest,
+    followed: Option<Vote>,
+) -> Result<VoteRequest<Types>, BadMessage> {
     let last = message.last.map(read_log_id);
-    let mut request = VoteRequest::new(read_vote(message.vote)?, last);
-    request.leadership_transfer = message.transfer;
+    let mut request = VoteRequest::<Types>::new(read_vote(message.vote)?, last);
+
+    if message.transfer {
+        let preceding_term = request.vote.leader_id.term.checked_sub(1);
+        request.leadership_transfer_from =
+            followed.filter(|vote| Some(vote.leader_id.term) == preceding_term);
+    }
     Ok(request)
 }
 
@@ -246,8 +259,8 @@ mod tests {
         let results: [AppendResult; 4] = [
             Ok(None),
             Ok(Some(id(4))),
-            Err(StreamAppendError::Conflict(id(5))),
-            Err(StreamAppendError::HigherVote(Vote::new_committed(9, NodeId(1)))),
+            Err(AppendError::Conflict { log_id: id(5), hint: None }),
+            Err(AppendError::HigherVote(Vote::new_committed(9, NodeId(1)))),
         ];
         for before in results {
             let after = read_append_result(append_result(&before)).unwrap();
@@ -256,9 +269,23 @@ mod tests {
     }
 
     #[test]
+    fn a_transfer_ends_only_the_lease_of_the_preceding_term() {
+        let followed = Vote::new_committed(7, NodeId(1));
+        let transfer_from = |term, transfer| {
+            let vote = Some(vote(&Vote::new(term, NodeId(2))));
+            let message = peer::VoteRequest { vote, transfer, ..Default::default() };
+            read_vote_request(message, Some(followed)).unwrap().leadership_transfer_from
+        };
+
+        assert_eq!(transfer_from(8, true), Some(followed));
+        assert_eq!(transfer_from(8, false), None);
+        assert_eq!(transfer_from(7, true), None, "an earlier leader began this transfer");
+    }
+
+    #[test]
     fn messages_without_a_vote_are_rejected() {
         assert!(read_append(peer::AppendRequest::default()).is_err());
-        assert!(read_vote_request(peer::VoteRequest::default()).is_err());
+        assert!(read_vote_request(peer::VoteRequest::default(), None).is_err());
         assert!(read_append_result(peer::AppendResponse::default()).is_err());
         assert!(read_entry(peer::Entry::default()).is_err());
     }

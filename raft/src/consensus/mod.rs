@@ -7,12 +7,13 @@ pub mod codec;
 pub mod handle;
 pub mod message;
 pub mod runtime;
+pub mod storage;
 
 use std::time::Duration;
 
 use openraft::alias::{EntryOf, SnapshotMetaOf, SnapshotOf, VoteOf};
+use openraft::raft::ClientWriteResult;
 use openraft::raft::responder::Responder;
-use openraft::raft::{ClientWriteResult, StreamAppendResult};
 use openraft::{EntryPayload, OptionalSend};
 
 use api::{CommandResults, Member, NodeId, Payload};
@@ -30,7 +31,7 @@ pub type Vote = VoteOf<Types>;
 /// A log entry.
 pub type Entry = EntryOf<Types>;
 /// The content of a log entry.
-pub type EntryContent = EntryPayload<Payload, NodeId, Member>;
+pub type EntryContent = EntryPayload<Payload, Membership>;
 /// The last log id and the membership that a snapshot covers.
 pub type SnapshotMeta = SnapshotMetaOf<Types>;
 /// A snapshot file with its metadata.
@@ -38,7 +39,7 @@ pub type Snapshot = SnapshotOf<Types, state::SnapshotFile>;
 /// The result of a proposal.
 pub type ProposalResult = ClientWriteResult<Types>;
 /// The result of one append request.
-pub type AppendResult = StreamAppendResult<Types>;
+pub type AppendResult = openraft::raft::AppendResult<Types>;
 
 // Written out because `openraft::declare_raft_types!` cannot set `Responder<T>`.
 impl openraft::RaftTypeConfig for Types {
@@ -46,14 +47,13 @@ impl openraft::RaftTypeConfig for Types {
     type R = CommandResults;
     type NodeId = NodeId;
     type Node = Member;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<NodeId, Member>;
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = openraft::impls::Vote<LeaderId>;
     type Payload = EntryContent;
-    type Entry = openraft::Entry<
-        <LeaderId as openraft::vote::RaftLeaderId>::Committed,
-        EntryPayload<Payload, NodeId, Member>,
-    >;
+    type Entry = openraft::Entry<LeaderId, EntryContent>;
     type AsyncRuntime = Runtime;
     type Responder<T>
         = Callback<T>

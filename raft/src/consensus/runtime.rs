@@ -1,8 +1,7 @@
 //! The async runtime and the random number generator that openraft uses.
 //!
-//! This is tokio's runtime with two changes. Timeouts have a lower bound. The generator, which
-//! randomizes election timeouts, can be seeded per thread, so that the single-threaded simulation
-//! of a cluster is deterministic.
+//! This is tokio's runtime with another generator. It randomizes election timeouts, and can be
+//! seeded per thread, so that the single-threaded simulation of a cluster is deterministic.
 
 use std::cell::RefCell;
 use std::convert::Infallible;
@@ -10,16 +9,10 @@ use std::future::Future;
 use std::io;
 use std::time::Duration;
 
-use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
+use openraft::{AsyncRuntime, OptionalSend};
+use openraft_rt_tokio::TokioRuntime as Tokio;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng, TryRng};
-
-type Tokio = TokioRuntime;
-
-/// openraft cancels a heartbeat after one heartbeat interval, which may be less than a round trip,
-/// and has no setting for that. So its timeouts are only a backstop, and each request to a peer
-/// enforces its own (`supervisor::network`). openraft's only other timeout already has this length.
-const TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 thread_local! {
     static SEEDED: RefCell<Option<SmallRng>> = const { RefCell::new(None) };
@@ -60,7 +53,7 @@ impl TryRng for Random {
     }
 }
 
-/// tokio's runtime, with [`Random`] as its generator and a lower bound on timeouts.
+/// tokio's runtime, with [`Random`] as its generator.
 #[derive(Debug)]
 pub struct Runtime(Tokio);
 
@@ -97,7 +90,7 @@ impl AsyncRuntime for Runtime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        Tokio::timeout(duration.max(TIMEOUT_MIN), future)
+        Tokio::timeout(duration, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(

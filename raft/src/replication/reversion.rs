@@ -8,7 +8,7 @@
 //! that accepts the leader and lacks that entry has lost it.
 
 use openraft::errors::RPCError;
-use openraft::raft::StreamAppendError;
+use openraft::raft::AppendError;
 
 use crate::consensus::{AppendResult, LogId, Types};
 use crate::group::Group;
@@ -48,7 +48,7 @@ pub(super) fn check_append(
 
 fn conflict(response: &AppendResult) -> Option<LogId> {
     match response {
-        Err(StreamAppendError::Conflict(id)) => Some(*id),
+        Err(AppendError::Conflict { log_id, .. }) => Some(*log_id),
         _ => None,
     }
 }

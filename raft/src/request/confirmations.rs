@@ -1,9 +1,8 @@
 //! Confirms with a majority that this node is still the group's leader.
 //!
-//! This is one half of ReadIndex (Raft thesis, 6.4). openraft would use heartbeats, but a follower
-//! responds to those only once all entries that it has accepted are on disk, so reads would wait
-//! for unrelated writes. Here a follower responds from its last vote alone: if it has not voted for
-//! a newer leader, it cannot have helped to elect one before the read.
+//! This is one half of ReadIndex (Raft thesis, 6.4). openraft would send heartbeats to all
+//! followers. Here a bare majority responds, each from its last vote alone: a follower that has not
+//! voted for a newer leader cannot have helped to elect one before the read.
 //!
 //! Each round gets the effective membership from openraft's core. One sample is enough, because the
 //! majorities of consecutive memberships share a member, which would reject a deposed leader.

@@ -15,9 +15,9 @@ use api::topology::{GroupState, Phase, Topology};
 use api::{ClusterId, GroupId, NodeId};
 use disk::Fault;
 
-use crate::consensus::Types;
 use crate::consensus::codec::Codec;
 use crate::consensus::handle::Handle;
+use crate::consensus::{Types, storage};
 use crate::group::commit_demand::CommitDemand;
 use crate::group::link::Network;
 use crate::group::view::Cluster;
@@ -191,7 +191,8 @@ impl Node {
             commit_demand: CommitDemand::default(),
             pacing: Arc::default(),
         };
-        let raft = Raft::new(cluster.me, config, network.clone(), log, store.clone()).await;
+        let (log, machine) = storage::connect(log, store.clone());
+        let raft = Raft::new(cluster.me, config, network.clone(), log, machine).await;
         let raft =
             raft.map_err(|why| OpenError::Consensus { group: gid, what: why.to_string() })?;
         let group =
@@ -328,7 +329,7 @@ fn config(options: &Options, cluster: ClusterId, gid: GroupId) -> Config {
         // Elections are enabled once the replica has caught up (C5).
         enable_elect: false,
         enable_pre_vote: Some(true),
-        // A restarted leader campaigns again instead of resuming its old term.
+        // A restarted leader would campaign without a pre-vote, and could depose its successor.
         enable_leader_restore: Some(false),
         // A leader that reaches only a minority pauses its heartbeats, so that the others can elect
         // a new one.

@@ -19,7 +19,7 @@ pub type LogId = openraft::LogId<LeaderId>;
 pub type Membership = openraft::Membership<NodeId, Member>;
 
 /// A membership and the log entry that holds it.
-pub type StoredMembership = openraft::StoredMembership<LeaderId, NodeId, Member>;
+pub type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
 
 /// Builds a log id from its term, leader and index.
 pub fn log_id(term: u64, node: NodeId, index: u64) -> LogId {

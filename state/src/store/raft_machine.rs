@@ -19,7 +19,7 @@ use openraft::{EntryPayload, OptionalSend, RaftTypeConfig};
 use super::backlog::payload_bytes;
 use super::snapshot;
 use super::{Entry, Store};
-use crate::format::membership::{LeaderId, LogId};
+use crate::format::membership::{LeaderId, LogId, Membership};
 use crate::snapshot::SnapshotFile;
 
 /// The most entries applied at once.
@@ -37,7 +37,8 @@ pub trait Binding:
         Node = Member,
         Term = u64,
         LeaderId = LeaderId,
-        Payload = EntryPayload<Payload, NodeId, Member>,
+        Membership = Membership,
+        Payload = EntryPayload<Payload, Membership>,
         Entry = Entry,
     >
 {
@@ -51,7 +52,8 @@ impl<C> Binding for C where
             Node = Member,
             Term = u64,
             LeaderId = LeaderId,
-            Payload = EntryPayload<Payload, NodeId, Member>,
+            Membership = Membership,
+            Payload = EntryPayload<Payload, Membership>,
             Entry = Entry,
         >
 {

@@ -1,11 +1,11 @@
-//! Tests ranges and watches that need more memory than their budgets have.
+//! Tests ranges, watches and logs that need more memory than their budgets have.
 
 use std::time::Duration;
 
 use futures::future::join_all;
 use serde_json::{Value, json};
 use tests::deadline::until;
-use tests::{Client, Cluster, Options};
+use tests::{Client, Cluster, Node, Options, process};
 
 const ROWS: usize = 24;
 const VALUE_BYTES: usize = 256 << 10;
@@ -114,4 +114,50 @@ async fn compaction_does_not_interrupt_a_large_range() {
         assert_ne!(range["kvs"][ROWS - 1]["mod_revision"], revision);
     }
     all_memory_is_released(&cluster).await;
+}
+
+/// Starts a node, and returns the most heap that it used until it had caught up.
+async fn peak_bytes_while_catching_up(cluster: &Cluster, node: &Node) -> u64 {
+    node.start();
+    let pid = node.started().unwrap();
+    let mut caught_up = std::pin::pin!(async {
+        node.wait_ready(WAIT_MAX).await;
+        cluster.wait_caught_up(WAIT_MAX).await;
+    });
+
+    let mut peak_bytes = 0;
+    while tokio::time::timeout(Duration::from_millis(5), &mut caught_up).await.is_err() {
+        peak_bytes = peak_bytes.max(process::anonymous_bytes(pid).unwrap_or_default());
+    }
+    peak_bytes
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn catching_up_on_large_values_stays_within_the_limit() {
+    const LIMIT_BYTES: u64 = 192 << 20;
+    const LARGE_BYTES: usize = 4 << 20;
+    const LARGE_ROWS: usize = 64;
+    let options = Options::default().nodes(3).replicas(3).groups(1).alone();
+    let options = options.set("limits.memory", &format!("{LIMIT_BYTES}B"));
+    let options = options.set("limits.value_bytes_max", &format!("{LARGE_BYTES}B"));
+    let cluster = Cluster::start_with(options.set("storage.snapshot_log_bytes", "1GiB")).await;
+    let leader = cluster.leader(1).await;
+    let follower = cluster.beside(leader);
+
+    follower.terminate();
+    for row in 0..LARGE_ROWS {
+        let path = format!("/v1/kv/large/{row}");
+        let response = leader.client.request("PUT", &path, "v".repeat(LARGE_BYTES)).await;
+        assert_eq!(response.unwrap().status, 204);
+    }
+    let from_leader = peak_bytes_while_catching_up(&cluster, follower).await;
+
+    follower.terminate();
+    assert!(follower.snapshots(1).is_empty(), "the follower must get the rows from the log");
+    assert!(follower.rebuild_state(1).status.success());
+    let from_own_log = peak_bytes_while_catching_up(&cluster, follower).await;
+
+    eprintln!("{} MiB from the leader, {} MiB from its log", from_leader >> 20, from_own_log >> 20);
+    assert!(from_leader.max(from_own_log) <= LIMIT_BYTES);
+    tests::replicas::compare(&cluster).await;
 }

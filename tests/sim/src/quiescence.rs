@@ -115,7 +115,7 @@ fn check_group(
     let Some(replica) = replica else { return Ok(()) };
     let stored = replica.handle.metrics().membership_config;
     same("voters in its log", stored.get_joint_config().clone(), vec![voters])?;
-    same("learners in its log", stored.membership().learner_ids().collect(), learners)
+    same("learners in its log", stored.membership().non_write_voter_ids().collect(), learners)
 }
 
 pub(crate) fn same<T: Debug + PartialEq>(what: &str, found: T, expected: T) -> Result<(), String> {

@@ -15,7 +15,7 @@ pub(crate) type LeaderId = openraft::alias::LeaderIdOf<Types>;
 pub(crate) type LogId = openraft::alias::LogIdOf<Types>;
 pub(crate) type Vote = openraft::alias::VoteOf<Types>;
 pub(crate) type Entry = openraft::alias::EntryOf<Types>;
-pub(crate) type Content = EntryPayload<String, NodeId, ()>;
+pub(crate) type Content = EntryPayload<String, openraft::Membership<NodeId, ()>>;
 pub(crate) type Log = wal::Log<Types, Plain>;
 
 pub(crate) fn log_id(term: u64, index: u64) -> LogId {

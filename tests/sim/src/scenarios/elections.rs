@@ -9,7 +9,7 @@ use crate::scene::writing::COMMIT_MAX;
 use crate::scene::{Checked, Scene, ensure};
 
 /// Elections.
-pub const ALL: [Scenario; 6] = [
+pub const ALL: [Scenario; 7] = [
     Scenario::new("initial_election", 3, initial_election)
         .about("A leader is elected and keeps its term while nothing fails"),
     Scenario::new("re_election", 3, re_election)
@@ -22,6 +22,8 @@ pub const ALL: [Scenario; 6] = [
         .about("Followers that lack the last entry do not delay a failover"),
     Scenario::new("rumour", 5, rumour)
         .about("A leader keeps its term when a minority wrongly believes that it crashed"),
+    Scenario::new("first_election_after_restart", 3, first_election_after_restart)
+        .about("After all nodes restart, the election does not wait for the old leader's lease"),
 ];
 
 /// A period without faults, in which the leader must not change.
@@ -31,6 +33,12 @@ const CALM: Duration = Duration::from_secs(2);
 const ELECTIONS: Duration = Duration::from_secs(2);
 
 const ROUNDS: usize = 9;
+
+/// The longest election timeout of a scenario, which is also the length of a leader's lease.
+const LEASE: Duration = Duration::from_millis(600);
+
+/// The longest time that restarted nodes may take to open their replicas.
+const OPEN_MAX: Duration = Duration::from_secs(10);
 
 /// The number of consecutive leader crashes.
 const DEATHS: usize = 20;
@@ -137,4 +145,25 @@ fn rumour(scene: &mut Scene<'_, '_>) -> Checked {
         ensure(first == later, || format!("{first:?} became {later:?} upon a rumour"))?;
     }
     Ok(())
+}
+
+/// Restarted followers vote at once. A split vote can delay any election, so most must be quick.
+fn first_election_after_restart(scene: &mut Scene<'_, '_>) -> Checked {
+    let all = scene.all_but(&[]);
+    let mut quick_elections = 0;
+    for _ in 0..ROUNDS {
+        scene.agree_all()?;
+        all.iter().for_each(|node| scene.crash(*node));
+        all.iter().for_each(|node| scene.start(*node));
+        scene.until(OPEN_MAX, "a majority is open", |scene| {
+            all.iter().filter_map(|node| scene.replica(*node)).count() > all.len() / 2
+        })?;
+
+        scene.pass(LEASE.mul_f64(0.9))?;
+        quick_elections += usize::from(all.iter().any(|node| scene.leads(*node).is_some()));
+    }
+
+    ensure(quick_elections > ROUNDS / 2, || {
+        format!("only {quick_elections} of {ROUNDS} elections ended before a lease would")
+    })
 }

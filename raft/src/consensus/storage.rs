@@ -1,0 +1,163 @@
+//! Connects a group's log and state to openraft, and keeps payloads out of openraft's buffers.
+//!
+//! openraft reads all entries of a batch before it applies the first, and bounds its batches by
+//! their number of entries, if at all. A replica that catches up on large values would exceed any
+//! memory limit. So openraft gets payloads only for replication. Its other reads return blank
+//! entries in their place, and [`StateMachine`] reads the real ones while it applies them.
+
+use std::fmt::Debug;
+use std::io;
+use std::ops::RangeBounds;
+use std::pin::pin;
+
+use futures::{Stream, StreamExt, TryStreamExt, stream};
+use openraft::OptionalSend;
+use openraft::storage::{
+    EntryResponder, IOFlushed, LogState, RaftLogReader, RaftLogStorage, RaftStateMachine,
+};
+
+use state::{SnapshotFile, Store};
+
+use crate::consensus::codec::Codec;
+use crate::consensus::{
+    Entry, EntryContent, LogId, Snapshot, SnapshotMeta, StoredMembership, Types, Vote,
+};
+
+/// Wraps a group's log and state. Each result works only together with the other.
+pub fn connect(log: wal::Log<Types, Codec>, store: Store) -> (Log, StateMachine) {
+    let machine = StateMachine { store, log: log.reader() };
+    (Log(log), machine)
+}
+
+/// openraft's reader of a group's log.
+pub struct Reader(wal::LogReader<Types, Codec>);
+
+impl RaftLogReader<Types> for Reader {
+    /// Reads entries for replication, with their payloads.
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        self.0.limited_get_log_entries(start, end).await
+    }
+
+    /// Reads only log ids and memberships.
+    async fn try_get_log_entries<RB>(&mut self, range: RB) -> io::Result<Vec<Entry>>
+    where
+        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        self.0.entries_stream(range).await.map_ok(without_payload).try_collect().await
+    }
+
+    /// Returns the vote as not committed, so that a restarted follower can vote at once.
+    ///
+    /// Otherwise openraft starts with a new lease for the old leader. That protects lease reads,
+    /// which rdb does not use, and would delay the first election after a full restart. The replica
+    /// still votes for no earlier candidate, and a live leader's next message commits the vote.
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(self.0.vote().map(|vote| Vote { committed: false, ..vote }))
+    }
+}
+
+fn without_payload(mut entry: Entry) -> Entry {
+    if let EntryContent::Normal(_) = entry.payload {
+        entry.payload = EntryContent::Blank;
+    }
+    entry
+}
+
+/// A group's state, which takes the entries to apply from the log.
+pub struct StateMachine {
+    store: Store,
+    log: wal::LogReader<Types, Codec>,
+}
+
+impl RaftStateMachine<Types> for StateMachine {
+    type SnapshotData = SnapshotFile;
+    type SnapshotBuilder = <Store as RaftStateMachine<Types>>::SnapshotBuilder;
+
+    /// The log still has the entries: committed ones are never truncated, and a purge waits for a
+    /// snapshot, which openraft builds or installs only after this call.
+    async fn apply<S>(&mut self, batch: S) -> io::Result<()>
+    where
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
+    {
+        let batch = batch.map_ok(|(entry, responder)| (entry.log_id, responder));
+        let batch: Vec<_> = batch.try_collect().await?;
+        let Some(((first, _), (last, _))) = batch.first().zip(batch.last()) else { return Ok(()) };
+
+        let stored = self.log.entries_stream(first.index..=last.index).await;
+        // A log that ends early must cause an error, and not a shorter batch.
+        let stored = stored.map_ok(Some).chain(stream::repeat_with(|| Ok(None)));
+        let entries = stream::iter(batch).zip(stored).map(|((id, responder), stored)| {
+            let entry = stored?.filter(|entry| entry.log_id == id);
+            let missing = || io::Error::other(format!("the log lacks the committed entry {id}"));
+            Ok((entry.ok_or_else(missing)?, responder))
+        });
+        RaftStateMachine::<Types>::apply(&mut self.store, pin!(entries)).await
+    }
+
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
+        RaftStateMachine::<Types>::applied_state(&mut self.store).await
+    }
+
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Self::SnapshotBuilder> {
+        RaftStateMachine::<Types>::try_create_snapshot_builder(&mut self.store, force).await
+    }
+
+    async fn get_snapshot_builder(&mut self) -> Self::SnapshotBuilder {
+        RaftStateMachine::<Types>::get_snapshot_builder(&mut self.store).await
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMeta,
+        file: SnapshotFile,
+    ) -> io::Result<()> {
+        RaftStateMachine::<Types>::install_snapshot(&mut self.store, meta, file).await
+    }
+
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        RaftStateMachine::<Types>::get_current_snapshot(&mut self.store).await
+    }
+}
+
+/// A group's log, which gives openraft a [`Reader`].
+pub struct Log(wal::Log<Types, Codec>);
+
+impl RaftLogStorage<Types> for Log {
+    type LogReader = Reader;
+
+    async fn get_log_reader(&mut self) -> Reader {
+        Reader(self.0.reader())
+    }
+
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
+        self.0.get_log_state().await
+    }
+
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        self.0.save_vote(vote).await
+    }
+
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        self.0.save_committed(committed).await
+    }
+
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
+        self.0.read_committed().await
+    }
+
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
+    where
+        I: IntoIterator<Item = Entry> + OptionalSend,
+        I::IntoIter: OptionalSend,
+    {
+        self.0.append(entries, callback).await
+    }
+
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        self.0.truncate_after(last).await
+    }
+
+    async fn purge(&mut self, upto: LogId) -> io::Result<()> {
+        self.0.purge(upto).await
+    }
+}
