@@ -1,9 +1,8 @@
-//! Drives all idle groups from one shared timer.
+//! Sends the heartbeats of all idle groups from one shared timer.
 //!
-//! openraft wakes every replica five times per heartbeat, each on its own schedule, and that is
-//! most of the cost of an idle group. So an idle group's timer is disabled. A leader's heartbeats
-//! are triggered from here, together with those of the other groups. A follower's timer is enabled
-//! again well before its election timeout could expire.
+//! openraft wakes each leader for every heartbeat, on its own schedule, and that is most of the
+//! cost of an idle group. So an idle leader's timer is disabled, and its heartbeats are triggered
+//! from here: less often, and together with those of the other groups.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,13 +29,11 @@ pub(crate) async fn run(cluster: Arc<Cluster>, timers: Timers) {
             let has_grown = std::mem::replace(bytes, group.appended_bytes()) != *bytes;
             *turns = if has_grown { 0 } else { IDLE_TURNS.min(*turns + 1) };
             let leads = group.leader() == Some(cluster.me);
-            let follows =
-                group.last_contact.lock().is_some_and(|at| at.elapsed() < timers.election_min);
-            let is_idle = *turns == IDLE_TURNS && (leads || follows);
+            let is_idle = *turns == IDLE_TURNS && leads;
             if std::mem::replace(was_idle, is_idle) != is_idle {
                 group.handle.0.runtime_config().tick(!is_idle);
             }
-            if is_idle && leads {
+            if is_idle {
                 // A group whose queue is full must not block the others.
                 let _queued = unconstrained(group.handle.0.trigger().heartbeat()).now_or_never();
             }

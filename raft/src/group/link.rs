@@ -11,7 +11,7 @@ use super::LogReader;
 use super::commit_demand::CommitDemand;
 use super::pacing::Pacing;
 use super::view::Cluster;
-use crate::consensus::{Timers, Types, Vote};
+use crate::consensus::{Timers, Types};
 use crate::host::space::Space;
 use crate::transport::exchange::Exchange;
 use crate::transport::peers::Peer;
@@ -55,11 +55,12 @@ impl Link {
         Ok(peer)
     }
 
-    /// Returns a check of whether this node is still the leader of `vote`, according to the last
-    /// vote in its log.
-    pub fn leads_by(&self, vote: &Vote) -> impl Fn() -> bool + Send + use<> {
-        let (log, leader) = (self.network.log.clone(), vote.leader_id);
-        move || log.vote().is_some_and(|vote| vote.leader_id == leader)
+    /// Returns a check of whether this node is still the leader, according to the last vote in its
+    /// log.
+    pub fn still_leads(&self) -> impl Fn() -> bool + Send + use<> {
+        let log = self.network.log.clone();
+        let me = self.network.cluster.me;
+        move || log.vote().is_some_and(|vote| vote.leader_id.node_id == me)
     }
 
     /// The index of the last entry that the member has acknowledged to this node as its leader.

@@ -68,16 +68,13 @@ pub type AppendResults<'a> = BoxStream<'a, Result<AppendResult, RPCError<Types>>
 /// Opens a stream to a follower and sends `requests` on it.
 pub async fn send_stream<'a, S>(
     link: &'a Link,
-    mut requests: S,
+    requests: S,
     ttl: Duration,
 ) -> Result<AppendResults<'a>, RPCError<Types>>
 where
     S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
 {
-    // After a failure, openraft backs off by delaying the first request. Opening the stream before
-    // that request arrives would redial a dead follower in a tight loop.
-    let Some(first) = requests.next().await else { return Ok(Box::pin(stream::empty())) };
-    let leads = link.leads_by(&first.vote);
+    let leads = link.still_leads();
     // The meta group's commit index is never held back, because clients of moving shards wait until
     // every node has it.
     let (Network { commit_demand, pacing, cluster, log, .. }, to) = (&link.network, link.to);
@@ -89,7 +86,6 @@ where
             paced(requests, Arc::clone(pacing), commit_demand.clone(), to).right_stream()
         }
     };
-    let requests = stream::once(ready(first)).chain(requests);
     let peer = link.peer()?;
     // Allow for connection setup.
     let ttl = ttl.max(OPEN_TIMEOUT_MIN) + 3 * peer.round_trip();
@@ -122,11 +118,8 @@ where
 
 /// Passes on a leader's requests, and ends the stream once it is no longer the leader.
 ///
-/// openraft does not check whether it was deposed before it builds the next request of a stream,
-/// and it does not cancel a stream that is waiting for its connection. It would notice in time and
-/// send nothing, but debug builds first assert that the log is still the one that it led with
-/// ("reversed range"). The vote for a new leader reaches the log before any of that leader's
-/// entries, so checking the vote first avoids the assertion.
+/// openraft closes the streams of a deposed leader only after it has saved the new vote, which
+/// takes long on a slow disk. The log has that vote before it is durable.
 fn while_leading<S: Stream + Unpin>(
     requests: S,
     leads: impl Fn() -> bool,
