@@ -73,12 +73,9 @@ pub(crate) async fn lock(name: &str) -> Flock<File> {
 
 fn try_lock(name: &str) -> Option<Flock<File>> {
     let path: PathBuf = std::env::temp_dir().join(format!("rdb-tests-slot-{name}"));
-    let file = File::options()
-        .create(true)
-        .truncate(false)
-        .write(true)
-        .open(&path)
-        .unwrap_or_else(|error| panic!("open {}: {error}", path.display()));
+    // Another user may own the file, and a lock needs only read access.
+    let file = File::open(&path).or_else(|_| File::create(&path));
+    let file = file.unwrap_or_else(|error| panic!("open {}: {error}", path.display()));
     Flock::lock(file, FlockArg::LockExclusiveNonblock).ok()
 }
 
