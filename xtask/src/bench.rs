@@ -3,26 +3,19 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::{cargo, metadata};
+use crate::{cargo, metadata, setup};
 
 const BUILD: [&str; 6] =
     ["build", "--profile=dist", "--locked", "--package=rdb", "--package=rdbctl", "--package=bench"];
 
 /// Builds the programs, runs `bench` with these arguments, and returns whether it succeeded.
-pub(crate) fn run(root: &Path, arguments: impl Iterator<Item = String>) -> bool {
+pub(crate) fn run(root: &Path, arguments: impl Iterator<Item = String>) -> Result<bool, String> {
     if !cargo::run(root, &BUILD, &[]) {
-        return false;
+        return Ok(false);
     }
-    let ran = metadata::target_directory(root).and_then(|target| {
-        let program = target.join("dist/bench");
-        let status = Command::new(&program).current_dir(root).args(arguments).status();
-        status.map_err(|error| format!("start {}: {error}", program.display()))
-    });
-    match ran {
-        Ok(status) => status.success(),
-        Err(why) => {
-            eprintln!("bench: {why}");
-            false
-        }
-    }
+
+    let program = metadata::target_directory(root)?.join("dist/bench");
+    let mut bench = Command::new(program);
+    bench.current_dir(root).args(arguments).env("PATH", setup::search_path(root));
+    cargo::succeeds(&mut bench)
 }

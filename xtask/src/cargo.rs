@@ -19,13 +19,19 @@ pub(crate) fn command(root: &Path, program: &str) -> Command {
     command
 }
 
+/// Runs a command to its end, and returns whether it succeeded.
+pub(crate) fn succeeds(command: &mut Command) -> Result<bool, String> {
+    let status = command.status();
+    let program = command.get_program().display();
+    Ok(status.map_err(|error| format!("cannot start {program}: {error}"))?.success())
+}
+
 /// Runs cargo at the workspace root, and returns whether it succeeded.
 pub(crate) fn run(root: &Path, arguments: &[&str], environment: &[(&str, &str)]) -> bool {
     println!("$ cargo {}", arguments.join(" "));
-    let status = command(root, "cargo").args(arguments).envs(environment.iter().copied()).status();
-    status
-        .inspect_err(|error| eprintln!("cannot start cargo: {error}"))
-        .is_ok_and(|it| it.success())
+    let mut cargo = command(root, "cargo");
+    cargo.args(arguments).envs(environment.iter().copied());
+    succeeds(&mut cargo).inspect_err(|why| eprintln!("{why}")).unwrap_or(false)
 }
 
 /// Applies clippy's automatic fixes, and formats the code.

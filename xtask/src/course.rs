@@ -6,7 +6,7 @@ use std::path::Path;
 use crate::{driver, suite};
 
 /// Runs the equivalent of every course test whose name contains `name`.
-pub(crate) fn run(root: &Path, name: &str) -> bool {
+pub(crate) fn run(root: &Path, name: &str) -> Result<bool, String> {
     let rows = include_str!("../../tests/course.txt").lines().filter(|row| !row.starts_with('#'));
     let ours = BTreeSet::from_iter(rows.filter_map(|row| {
         let mut words = row.split_whitespace();
@@ -14,11 +14,15 @@ pub(crate) fn run(root: &Path, name: &str) -> bool {
         ours.filter(|_| words.any(|theirs| theirs.contains(name)))
     }));
     if ours.is_empty() {
-        eprintln!("no name in tests/course.txt contains `{name}`");
-        return false;
+        return Err(format!("no name in tests/course.txt contains `{name}`"));
     }
-    ours.into_iter().all(|(kind, ours)| match kind {
-        "scenario" => driver::run(root, "sim", ["--scenario", ours].map(str::to_owned).into_iter()),
-        _ => suite::test(root, &[ours]),
-    })
+
+    let mut passed = true;
+    for (kind, ours) in ours {
+        passed &= match kind {
+            "scenario" => driver::run(root, "sim", &["--scenario", ours])?,
+            _ => suite::test(root, &[ours])?,
+        };
+    }
+    Ok(passed)
 }

@@ -1,22 +1,22 @@
 //! Builds and runs a fault-injection program, such as `sim` or `chaos`.
 
 use std::path::Path;
-use std::process::Command;
 
-use crate::built::Built;
+use crate::builds::Build;
+use crate::cargo;
+use crate::setup::{self, Toolset};
 
-/// Builds the workspace, runs `name` with these arguments, and returns whether it succeeded.
-pub(crate) fn run(root: &Path, name: &str, arguments: impl Iterator<Item = String>) -> bool {
-    let status = Built::all(root).and_then(|built| {
-        let mut program = Command::new(built.binary(name)?);
-        let status = program.current_dir(root).args(arguments).status();
-        status.map_err(|error| format!("cannot start: {error}"))
-    });
-    match status {
-        Ok(status) => status.success(),
-        Err(why) => {
-            eprintln!("{name}: {why}");
-            false
-        }
-    }
+/// Runs the program `name` with these arguments, and returns whether it succeeded.
+pub(crate) fn run(root: &Path, name: &str, arguments: &[&str]) -> Result<bool, String> {
+    let (programs, tools): (&[&str], &[Toolset]) = match name {
+        "sim" => (&[name], &[]),
+        "chaos" | "crashes" => (&[name, "rdb", "rdbctl"], &[Toolset::Faults]),
+        "overload" => (&[name, "rdb", "rdbctl"], &[Toolset::Containers]),
+        _ => (&[name, "rdb", "rdbctl", "sim", "chaos", "crashes", "overload"], &[Toolset::Faults]),
+    };
+    setup::require(root, tools)?;
+    let folder = Build::Optimized.compile(root, programs)?;
+
+    let mut program = cargo::command(root, &folder.join(name).to_string_lossy());
+    cargo::succeeds(program.args(arguments).env("PATH", setup::search_path(root)))
 }

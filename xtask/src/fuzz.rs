@@ -1,11 +1,13 @@
 //! The `fuzz` command: runs the decoders' fuzz targets for longer than CI does.
 //!
 //! The targets are tests whose names begin with `fuzz_`. The crate `fuzz` reads the duration from
-//! the environment. The dev profile is used because it checks for arithmetic overflow.
+//! the environment. The optimized test build tries many inputs, and checks for arithmetic overflow.
 
 use std::path::Path;
 
+use crate::builds::Build;
 use crate::cargo;
+use crate::suite::locate;
 
 const SECONDS_DEFAULT: u64 = 60;
 
@@ -36,13 +38,18 @@ impl Plan {
     }
 
     /// Runs the targets, and returns whether all passed.
-    pub(crate) fn run(&self, root: &Path) -> bool {
-        let seconds = self.seconds.to_string();
-        let arguments =
-            ["test", "--workspace", "--lib", "--locked", "--", &self.targets, "--nocapture"];
-        // Without the wrapper, the tests are optimized and try many more inputs.
-        let environment = [("RDB_FUZZ_SECONDS", &*seconds), ("RUSTC_WORKSPACE_WRAPPER", "")];
-        cargo::run(root, &arguments, &environment)
+    pub(crate) fn run(&self, root: &Path) -> Result<bool, String> {
+        let targets = locate::targets(root, &[&self.targets])?;
+        if targets.is_empty() {
+            return Err(format!("no test has `{}` in its name", self.targets));
+        }
+
+        let mut cargo = Build::Optimized.cargo(root, &["test", "--lib"])?;
+        for target in targets {
+            cargo.args(["--package", &target.package]);
+        }
+        cargo.args(["--", &self.targets, "--nocapture"]);
+        cargo::succeeds(cargo.env("RDB_FUZZ_SECONDS", self.seconds.to_string()))
     }
 }
 

@@ -2,16 +2,17 @@
 
 use std::path::Path;
 
-use crate::built::Built;
-use crate::{cargo, metadata, setup};
+use crate::builds::Build;
+use crate::cargo;
+use crate::setup::{self, Toolset};
 
 /// Runs all tests, or those that match one of the names, and returns whether they passed.
-pub(crate) fn run(root: &Path, names: impl Iterator<Item = String>) -> Result<bool, String> {
-    setup::helm::install(root)?;
-    setup::s3::install(root);
-    Built::all(root)?;
-    let mut tests = cargo::command(root, "tests/kubernetes/test");
-    tests.args(names).env("BIN", metadata::target_directory(root)?.join("debug"));
-    let status = tests.status().map_err(|error| format!("start the tests: {error}"))?;
-    Ok(status.success())
+pub(crate) fn run(root: &Path, names: &[&str]) -> Result<bool, String> {
+    if !cargo::succeeds(cargo::command(root, "tests/kubernetes/kubernetes.sh").arg("check"))? {
+        return Err("this machine cannot run the tests' Kubernetes".to_owned());
+    }
+    setup::require(root, &[Toolset::Helm])?;
+    let programs = Build::Optimized.compile(root, &["rdb", "rdbctl"])?;
+
+    cargo::succeeds(cargo::command(root, "tests/kubernetes/test").args(names).env("BIN", programs))
 }

@@ -9,7 +9,7 @@
 
 mod bench;
 mod bugs;
-mod built;
+mod builds;
 mod cargo;
 mod ci;
 mod course;
@@ -28,15 +28,25 @@ mod tree;
 use std::path::Path;
 use std::process::ExitCode;
 
+use builds::{Build, PRODUCT};
+
 const USAGE: &str = "usage: cargo xtask <command>
 
   check  format, house rules and the quick tests, for use while working
-  test   every test that needs neither a container engine nor an older release
+  test   the basic tests, which need only Rust and a C compiler
   test NAME... [FLAG...]
-         the tests and scenarios with NAME in their name; takes the flags of `cargo nextest run`
-  ci [STEP...] [--skip STEP]
-         all steps of CI, or the named ones, such as clippy, containers and releases
-  setup  install the programs that tests start, if any is missing
+         build and run only the tests and scenarios with NAME in their name; takes the flags of
+         Rust's test harness, such as --exact and --no-capture
+  test --profile SUITE [FLAG...]
+         run a suite of .config/nextest.toml, such as cluster; takes the flags of cargo-nextest
+  setup [STEP...]
+         install the tools of all steps of CI, or of the named ones; no other command installs any
+  ci [STEP...] [--all] [--skip STEP] [--since COMMIT] [--list]
+         run the steps of CI that are due, all of them, or the named ones, such as clippy
+  release-check [STEP...]
+         run all steps that have not yet passed on this commit, or the named ones; also builds the
+         shipped programs and image, and fails if a step is skipped
+  build  build the optimized programs that tests start, in target/optimized/debug
   fix    format, and apply clippy's own fixes
   tidy   check the house rules
   package [--binaries DIR] [--out DIR]
@@ -58,7 +68,7 @@ const USAGE: &str = "usage: cargo xtask <command>
   soak [--rounds N]
          run the long container tests and the Helm tests once, then simulations, chaos, crashes and
          overload N times with new seeds (default: 20)
-  bench compare [--quick] [--only PATH/OP,...] [--json FILE] [--chart FILE.svg]
+  bench compare [--quick] [--only PATH/OP,...] [--json FILE]
          measure rdb, etcd (five members each) and the machine's limits in one run
   bench latency [--round-trips MS,...]
          compare the latency of rdb and etcd with distant members
@@ -88,57 +98,50 @@ const USAGE: &str = "usage: cargo xtask <command>
          check that tests catch every injected bug, or the N bugs of turn T";
 
 fn main() -> ExitCode {
-    let root = tree::root();
-    let mut arguments = std::env::args().skip(1);
-    let command = arguments.next();
-    let done = match command.as_deref() {
-        Some("check") => suite::check(&root),
-        Some("test") => match Vec::from_iter(arguments).as_slice() {
-            [] => suite::test_all(&root),
-            chosen => suite::test(&root, &Vec::from_iter(chosen.iter().map(String::as_str))),
-        },
-        Some("ci") => {
-            let passed = ci::CiPlan::parse(arguments).and_then(|plan| plan.run(&root));
-            passed.inspect_err(|why| eprintln!("ci: {why}")).unwrap_or(false)
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    let (command, arguments) = arguments.split_first().unwrap_or((&"", &[]));
+
+    match run(&tree::root(), command, arguments) {
+        Some(Ok(true)) => ExitCode::SUCCESS,
+        Some(Ok(false)) => ExitCode::FAILURE,
+        Some(Err(why)) => {
+            eprintln!("{command}: {why}");
+            ExitCode::FAILURE
         }
-        Some("setup") => setup::for_tests(&root),
-        Some("fix") => cargo::fix(&root),
-        Some("tidy") => report("tidy", tidy::check(&root)),
-        Some("package") => match package::PackagePlan::parse(arguments) {
-            Some(plan) => plan.run(&root),
-            None => return misused(),
-        },
-        Some("platforms") => match platforms::run(&root, arguments.next().as_deref()) {
-            Some(passed) => passed,
-            None => return misused(),
-        },
-        Some("fuzz") => match fuzz::Plan::parse(arguments) {
-            Some(plan) => plan.run(&root),
-            None => return misused(),
-        },
-        Some(name @ ("sim" | "chaos" | "crashes" | "overload" | "soak")) => {
-            driver::run(&root, name, arguments)
+        None => {
+            eprintln!("{USAGE}");
+            ExitCode::from(2)
         }
-        Some("helm") => {
-            helm::run(&root, arguments).inspect_err(|why| eprintln!("helm: {why}")).unwrap_or(false)
-        }
-        Some("course") => match arguments.next() {
-            Some(name) => course::run(&root, &name),
-            None => return misused(),
-        },
-        Some("bench") => bench::run(&root, arguments),
-        Some("bugs") => match bugs::BugsPlan::parse(arguments) {
-            Some(plan) => plan.run(&root),
-            None => return misused(),
-        },
-        _ => return misused(),
-    };
-    if done { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    }
 }
 
-fn misused() -> ExitCode {
-    eprintln!("{USAGE}");
-    ExitCode::from(2)
+/// Runs a command. Returns whether it passed, why it could not run, or `None` to show the usage.
+fn run(root: &Path, command: &str, arguments: &[&str]) -> Option<Result<bool, String>> {
+    let owned = arguments.iter().map(ToString::to_string);
+    Some(match command {
+        "sim" | "chaos" | "crashes" | "overload" | "soak" => driver::run(root, command, arguments),
+        "bench" => bench::run(root, owned),
+        _ if arguments.contains(&"--help") => return None,
+        "check" => Ok(suite::check(root)),
+        "test" => suite::test(root, arguments),
+        "setup" => ci::install_tools(root, arguments).map(|()| true),
+        "ci" => ci::run(root, arguments),
+        "release-check" => ci::release::check(root, arguments),
+        "build" => {
+            let programs = [PRODUCT, &["sim", "chaos", "crashes"]].concat();
+            Build::Optimized.compile(root, &programs).map(|_| true)
+        }
+        "fix" => Ok(cargo::fix(root)),
+        "tidy" => Ok(report("tidy", tidy::check(root))),
+        "package" => Ok(package::PackagePlan::parse(owned)?.run(root)),
+        "platforms" => Ok(platforms::run(root, arguments.first().copied())?),
+        "fuzz" => fuzz::Plan::parse(owned)?.run(root),
+        "helm" => helm::run(root, arguments),
+        "course" => course::run(root, arguments.first()?),
+        "bugs" => Ok(bugs::BugsPlan::parse(owned)?.run(root)),
+        _ => return None,
+    })
 }
 
 /// Prints a check's findings, and returns whether there were none.

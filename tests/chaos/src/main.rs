@@ -62,6 +62,9 @@ fn main() -> ExitCode {
         kinds.iter().for_each(|kind| println!("{}", kind.name()));
         return ExitCode::SUCCESS;
     }
+    if args.only.is_empty() && kinds.len() < Kind::ALL.len() {
+        println!("NOT TESTED: the faults that `chaos --list` omits, which need root or cgroup v1");
+    }
     program::run("chaos", run_and_check(&args, &kinds))
 }
 

@@ -1,6 +1,7 @@
 //! Finds the programs under test.
 //!
-//! They are beside the test's executable, in `target/<profile>`. `cargo xtask test` builds them.
+//! They are in the folder `$BIN`, or else beside the test's executable, in `target/<profile>`.
+//! `cargo xtask test` builds them.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -18,8 +19,9 @@ pub fn path() -> PathBuf {
 /// One of the workspace's programs.
 pub fn built(name: &str) -> PathBuf {
     let this = std::env::current_exe().expect("a running program has a path");
-    let mut beside = this.ancestors().skip(1).take(2).map(|folder| folder.join(name));
-    beside.find(|path| path.is_file()).unwrap_or_else(|| {
+    let named = std::env::var_os("BIN").map(PathBuf::from);
+    let folders = named.as_deref().into_iter().chain(this.ancestors().skip(1).take(2));
+    folders.map(|folder| folder.join(name)).find(|path| path.is_file()).unwrap_or_else(|| {
         panic!("`{name}` is not built; run the tests with `cargo xtask test`, which builds it")
     })
 }

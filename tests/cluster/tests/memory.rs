@@ -1,7 +1,4 @@
 //! Tests a node's memory use, and its restart time with a large data set.
-//!
-//! The data set is small enough for every test run. `cargo run --release -p tests --bin fill`
-//! loads a million rows.
 
 use std::time::{Duration, Instant};
 

@@ -13,16 +13,16 @@ use tests::{Cluster, NODES, Options, binary};
 /// The first node's port in the pages.
 const PORT: usize = 8443;
 /// The end of the README's first code block, which starts the cluster.
-const START: &str = "target/quick/rdb dev\n```";
+const START: &str = "target/debug/rdb dev\n```";
 
 /// Checks `lines` against a new cluster, in a directory that looks like the reader's clone.
 async fn check(nodes: usize, lines: &[Line]) {
     let cluster = Cluster::start_with(Options::default().nodes(nodes).replicas(nodes)).await;
     let clone = cluster.directory().join("clone");
-    fs::create_dir_all(clone.join("target/quick")).unwrap();
+    fs::create_dir_all(clone.join("target/debug")).unwrap();
     symlink(cluster.directory(), clone.join("rdb-dev")).unwrap();
-    symlink(binary::path(), clone.join("target/quick/rdb")).unwrap();
-    symlink(binary::path().with_file_name("rdbctl"), clone.join("target/quick/rdbctl")).unwrap();
+    symlink(binary::path(), clone.join("target/debug/rdb")).unwrap();
+    symlink(binary::path().with_file_name("rdbctl"), clone.join("target/debug/rdbctl")).unwrap();
     let (_, first) = cluster.node(0).client.base().rsplit_once(':').unwrap();
     let first: usize = first.parse().unwrap();
     let mut curl = String::new();

@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use crate::built::UNITS;
+/// The target name that stands for a crate's unit tests.
+pub(crate) const UNITS: &str = "units";
 
 /// A bug and what is expected to notice it.
 #[derive(Debug)]

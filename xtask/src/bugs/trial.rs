@@ -6,8 +6,8 @@ use std::process::{Child, Command};
 use std::thread::{available_parallelism, sleep};
 use std::time::{Duration, Instant};
 
-use super::expected::{Expected, Layer, SCENARIO_SEEDS};
-use crate::built::Built;
+use super::expected::{Expected, Layer, SCENARIO_SEEDS, UNITS};
+use crate::builds::Build;
 
 /// The environment variable that activates a bug.
 const VARIABLE: &str = "RDB_INJECTED_BUG";
@@ -24,18 +24,16 @@ const SHOWN_CHARS: usize = 110;
 /// What every trial needs.
 pub(crate) struct Fixture {
     root: PathBuf,
-    built: Built,
     /// The folder for the output of the runs.
     kept: PathBuf,
 }
 
 impl Fixture {
-    /// Builds the tests and the simulator.
+    /// Creates the folder for the output.
     pub(crate) fn open(root: &Path) -> Result<Self, String> {
-        let built = Built::all(root)?;
         let kept = root.join("target/bugs");
         fs::create_dir_all(&kept).map_err(|error| format!("make {}: {error}", kept.display()))?;
-        Ok(Self { root: root.to_owned(), built, kept })
+        Ok(Self { root: root.to_owned(), kept })
     }
 }
 
@@ -69,9 +67,9 @@ fn simulate(
     seeds: u64,
     what: [&str; 2],
 ) -> Result<Result<Caught, String>, String> {
-    let program = fixture.built.binary("sim")?;
+    let program = Build::Optimized.compile(&fixture.root, &["sim"])?.join("sim");
     let start = |seed: u64, bug: Option<&str>| {
-        let mut command = Command::new(program);
+        let mut command = Command::new(&program);
         command.args(["--seed", &seed.to_string()]).args(what);
         Run::start(command, fixture, &format!("{}-{seed}", expected.bug), bug)
     };
@@ -109,9 +107,10 @@ fn test(
     name: &str,
 ) -> Result<Result<Caught, String>, String> {
     let folder = fixture.root.join(crate_folder);
-    let executable = fixture.built.test(&folder, target)?;
+    let flag = if target == UNITS { "--lib".to_owned() } else { format!("--test={target}") };
+    let executable = Build::Unoptimized.test_executable(&fixture.root, crate_folder, &flag)?;
     let run = |bug: Option<&str>| {
-        let mut command = Command::new(executable);
+        let mut command = Command::new(&executable);
         command.args([name, "--exact"]).current_dir(&folder);
         Run::start(command, fixture, expected.bug, bug)?.wait()
     };

@@ -18,7 +18,7 @@ struct Crate {
 }
 
 /// Every crate of the workspace, bottom up.
-const CRATES: [Crate; 30] = [
+const CRATES: [Crate; 32] = [
     Crate { name: "fuzz", uses: &[], tests_use: &[] },
     Crate { name: "pki", uses: &[], tests_use: &[] },
     Crate { name: "failpoints", uses: &[], tests_use: &[] },
@@ -114,6 +114,12 @@ const CRATES: [Crate; 30] = [
     Crate {
         name: "bench",
         uses: &["api", "archive", "load", "client", "disk", "tests"],
+        tests_use: &[],
+    },
+    Crate { name: "smoke", uses: &[], tests_use: &["tests"] },
+    Crate {
+        name: "features",
+        uses: &["api", "chaos", "failpoints", "fake", "fuzz", "legacy", "rdb", "rdbctl", "sim"],
         tests_use: &[],
     },
     Crate { name: "xtask", uses: &[], tests_use: &[] },

@@ -1,0 +1,138 @@
+//! The table of all steps of CI and of the release check.
+//!
+//! Commands run in `sh`, with these variables:
+//!
+//! * `BIN`: the folder with the optimized programs. A step that uses it runs after `build`.
+//! * `SEED`, `TURN`: numbers that follow from the commit, so that a failure can be repeated.
+
+use super::step::Lane::{Clusters, Containers, First, Last, Lints, Processes, Simulations};
+use super::step::{Need, Step};
+use crate::setup::Toolset::{self, Cluster, Faults, Nextest, Protoc};
+
+const ENGINE: Need = Need { what: "a container engine", probe: "docker version" };
+const DEBIAN: Need = Need { what: "Debian's packages", probe: "dpkg-deb --version" };
+const NAMESPACES: Need = Need { what: "user namespaces", probe: "unshare -rm true" };
+const KUBERNETES_NODE: Need =
+    Need { what: "root on Debian with cgroup v1", probe: "tests/kubernetes/kubernetes.sh check" };
+
+const CONTAINER_TOOLS: &[Toolset] = &[Nextest, Protoc, Toolset::Containers];
+const CLUSTER_TOOLS: &[Toolset] = &[Nextest, Protoc, Cluster];
+
+/// The steps of each lane run in this order. Each turn has about the same amount of work.
+pub(super) const STEPS: &[Step] = &[
+    Step::new(First, "test", "cargo xtask test").about("the basic tests"),
+    Step::new(First, "build", "cargo xtask build").about("the optimized programs"),
+    Step::new(Clusters, "cluster", "cargo xtask test --profile cluster")
+        .about("real clusters under faults, with HAProxy, etcd and Prometheus")
+        .tools(CLUSTER_TOOLS),
+    Step::new(Simulations, "scenarios", "cargo xtask test --profile scenarios")
+        .about("all simulated scenarios, and the fixed seeds")
+        .tools(&[Nextest]),
+    Step::new(Simulations, "sim", r#".ci/idle "$BIN/sim" --seeds 8 --ticks 15000 --base $SEED"#)
+        .about("simulations with new seeds"),
+    Step::new(Simulations, "bugs", ".ci/idle cargo xtask bugs --rotate 2 --turn $TURN")
+        .about("that the tests catch injected bugs"),
+    Step::new(Containers, "containers", "cargo xtask test --profile containers promises")
+        .about("the container deployment")
+        .tools(CONTAINER_TOOLS)
+        .needing(ENGINE),
+    Step::new(Containers, "container-backups", "cargo xtask test --profile containers backups::")
+        .about("backups and recovery in containers")
+        .tools(CONTAINER_TOOLS)
+        .needing(ENGINE)
+        .in_turn(0, &["deploy/backups.sh", "deploy/re", "tests/cluster/compose/backups.rs"]),
+    Step::new(Containers, "namespaces", "cargo xtask test --profile namespaces")
+        .about("full disks, and inspection from a sidecar")
+        .tools(CLUSTER_TOOLS)
+        .needing(NAMESPACES)
+        .in_turn(
+            1,
+            &["raft/src/host/space", "state/src/store/shrink", "tests/cluster/tests/space"],
+        ),
+    Step::new(Containers, "s3", "cargo xtask test --profile s3")
+        .about("encrypted backups in S3")
+        .tools(&[Nextest, Protoc, Toolset::S3])
+        .in_turn(1, &["lib/archive/", "tests/cluster/tests/backups/s3"]),
+    Step::new(Containers, "chaos", "cargo xtask chaos --seconds 120 --seed $SEED")
+        .about("random faults on real nodes")
+        .tools(&[Faults])
+        .in_turn(2, &["tests/chaos/", "raft/src/consensus/", "raft/src/replication/"]),
+    Step::new(Processes, "crashes", "cargo xtask crashes --seed $SEED")
+        .about("a kill at every crash point")
+        .tools(&[Faults]),
+    // The limits allow for building the releases from the repository's history.
+    Step::new(Processes, "upgrade", "cargo xtask test --profile upgrade")
+        .about("the upgrade from the last release")
+        .tools(CLUSTER_TOOLS)
+        .timeout_minutes(60),
+    Step::new(Processes, "releases", "cargo xtask test --profile releases")
+        .about("the upgrades from earlier releases")
+        .tools(CLUSTER_TOOLS)
+        .timeout_minutes(90)
+        .in_turn(0, &["api/src/version.rs", "state/src/format/", "tests/cluster/tests/releases"]),
+    // This basic test checks less if the tools are missing, as they may be before setup.
+    Step::new(Processes, "lmdb-tools", "cargo xtask test folder_is_read_by_the_systems_tools")
+        .about("that LMDB's tools read a state")
+        .tools(&[Cluster]),
+    Step::new(Processes, "package", r#".ci/check-package "$BIN""#)
+        .about("the Debian package, on three servers")
+        .tools(&[Toolset::Package])
+        .needing(DEBIAN)
+        .in_turn(0, &["deploy/debian/", "docs/operations/servers.md", ".ci/check-", ".ci/servers"]),
+    Step::new(Processes, "kubernetes", "cargo xtask test --profile kubernetes")
+        .about("kube-apiserver with rdb as its store")
+        .tools(&[Nextest, Protoc, Cluster, Toolset::Kubernetes])
+        .in_turn(2, &["server/src/etcd/", "tests/cluster/tests/etcd/kubernetes.rs"]),
+    Step::new(Processes, "console", r#"env BIN="$BIN" console/test"#)
+        .about("the web console in a browser")
+        .tools(&[Toolset::Console])
+        .in_turn(1, &["console/"]),
+    Step::new(Processes, "examples", "cargo xtask test --profile examples")
+        .about("the examples in Python and Go")
+        .tools(&[Nextest, Protoc, Toolset::Examples])
+        .needing(DEBIAN)
+        .in_turn(2, &["examples/", "bench/workloads/", "docs/reference/grpc-api.md"]),
+    Step::new(Last, "helm", "cargo xtask helm test_install test_values")
+        .about("the Helm chart on a real Kubernetes")
+        .tools(&[Toolset::Helm])
+        .needing(KUBERNETES_NODE)
+        .in_turn(1, &["deploy/helm/", "tests/kubernetes/"]),
+    Step::new(Last, "overload", "cargo xtask overload --short --seconds 40")
+        .about("that one role's overload spares another role")
+        .tools(&[Toolset::Containers])
+        .needing(ENGINE)
+        .in_turn(2, &["api/src/runtime/", "tests/chaos/src/bin/overload/"]),
+    Step::new(Lints, "fmt", ".ci/idle cargo fmt --all --check").about("formatting"),
+    Step::new(Lints, "tidy", "cargo xtask tidy").about("the house rules"),
+    Step::new(Lints, "deny", "cargo deny check --hide-inclusion-graph bans licenses sources")
+        .about("dependencies and their licenses")
+        .tools(&[Toolset::Deny]),
+    Step::new(Lints, "install", ".ci/check-install").about("that `cargo install` resolves"),
+    Step::new(Lints, "sharing", ".ci/check-sharing").about("that builds share their dependencies"),
+    Step::new(Lints, "shellcheck", "shellcheck .ci/check-dist .ci/check-sharing .ci/lint .ci/run")
+        .about("lints of CI's scripts")
+        .tools(&[Toolset::Shellcheck]),
+    Step::new(Lints, "clippy", ".ci/lint clippy --bins --tests --examples -- -D warnings")
+        .about("lints")
+        .tools(&[Protoc]),
+    Step::new(Lints, "doc", ".ci/lint doc --no-deps").about("doc comments").tools(&[Protoc]),
+    Step::new(Lints, "console-lint", ".ci/idle console/lint")
+        .about("lints and types of JavaScript and Python")
+        .tools(&[Toolset::ConsoleLint]),
+    Step::new(Last, "quick-start", "cargo build --locked --bin rdb --bin rdbctl")
+        .about("the README's build")
+        .for_release(),
+    Step::new(Last, "dist", ".ci/check-dist")
+        .about("the shipped profile, and its package")
+        .tools(&[Toolset::Package])
+        .needing(DEBIAN)
+        .for_release(),
+    Step::new(Last, "image", IMAGE_FROM_SOURCE)
+        .about("the shipped image, built from source")
+        .tools(CONTAINER_TOOLS)
+        .needing(ENGINE)
+        .for_release(),
+];
+
+const IMAGE_FROM_SOURCE: &str = "env RDB_TEST_IMAGE_FROM_SOURCE=1 RDB_PROFILE=dist \
+    cargo xtask test --profile containers promises";
