@@ -28,6 +28,7 @@ use openraft::errors::{NetworkError, RPCError};
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status, Streaming};
 
 use api::wire::peer;
@@ -74,15 +75,14 @@ pub async fn send_stream<'a, S>(
 where
     S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
 {
-    let leads = link.still_leads();
+    let requests = while_leading(finishing_reads(requests), link.still_leads());
     // The meta group's commit index is never held back, because clients of moving shards wait until
     // every node has it.
     let (Network { commit_demand, pacing, cluster, log, .. }, to) = (&link.network, link.to);
     let requests = match link.route().group == GroupId::META.0 {
-        true => while_leading(requests, leads).left_stream(),
+        true => requests.left_stream(),
         false => {
-            let requests =
-                holding_commits(while_leading(requests, leads), commit_demand.clone(), to);
+            let requests = holding_commits(requests, commit_demand.clone(), to);
             paced(requests, Arc::clone(pacing), commit_demand.clone(), to).right_stream()
         }
     };
@@ -114,6 +114,24 @@ where
         }
         Err(status) => Err(RPCError::Network(NetworkError::from_string(status))),
     })))
+}
+
+/// Passes on openraft's requests, and finishes building each one even if nobody polls for it again.
+///
+/// HTTP/2 stops polling while the follower does not read, which can be in the middle of a log read.
+/// openraft holds back the next purge, and all commands after it, until that read has ended. So a
+/// follower with a hung disk would stop this replica too.
+fn finishing_reads<S>(requests: S) -> impl Stream<Item = S::Item> + Send + Unpin
+where
+    S: Stream<Item: Send> + Send + Unpin + 'static,
+{
+    Box::pin(stream::unfold(requests, |mut requests| async move {
+        let (request, requests) = match requests.next().now_or_never() {
+            Some(ready) => (ready, requests),
+            None => AbortOnDropHandle::new(tokio::spawn(requests.into_future())).await.ok()?,
+        };
+        Some((request?, requests))
+    }))
 }
 
 /// Passes on a leader's requests, and ends the stream once it is no longer the leader.
@@ -353,6 +371,25 @@ mod tests {
         tokio::time::sleep(Duration::from_secs(1)).await;
         sender.try_send(request(0, 3)).unwrap();
         assert!(sent.next().now_or_never().is_none(), "the demand has ended");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_log_read_ends_although_the_connection_stops_polling() {
+        let (finished, mut reads) = mpsc::channel(8);
+        let slow_log = stream::iter(1..=2).zip(stream::repeat(finished));
+        let slow_log = slow_log.then(|(index, finished)| async move {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+            finished.try_send(index).unwrap();
+            index
+        });
+        let mut requests = finishing_reads(Box::pin(slow_log));
+
+        assert!(requests.next().now_or_never().is_none());
+        tokio::time::sleep(Duration::from_secs(1)).await;
+
+        assert_eq!(reads.try_recv(), Ok(1));
+        assert!(reads.is_empty(), "the next read waits for the connection");
+        assert_eq!(requests.collect::<Vec<_>>().await, [1, 2]);
     }
 
     #[tokio::test]
