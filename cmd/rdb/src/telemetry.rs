@@ -15,10 +15,11 @@ use crate::output::LogWriter;
 
 /// Fragments of the errors that openraft logs when a group is stopped with calls in flight. A group
 /// that stops because of a fault logs that fault in a different message.
-const ORDERLY_STOP: [&str; 6] = [
+const ORDERLY_STOP: [&str; 7] = [
     ": raft stopped",
     "failed to receive from RaftCore",
     " to RaftCore; when:",
+    "with_raft_state: rx recv error",
     "failed to send apply complete event",
     // The worker outlives a stopped group. A running group logs the worker's error again.
     "state machine worker failed",
