@@ -85,6 +85,8 @@ fn full_target(scene: &mut Scene<'_, '_>) -> Checked {
 /// Rows change faster than a slow target takes them. Their writer is slowed down, and the shard
 /// moves without a failed call.
 fn writers_outrun_a_copy(scene: &mut Scene<'_, '_>) -> Checked {
+    // The limit is for a local network. From a round trip of 5 ms, the throttle's cycles grow.
+    scene.testbed.set_delay(Some(Duration::from_millis(1)));
     let (trip, [_, source, target]) = scene.lone_trip()?;
     scene.testbed.node(target).disk.set_sync(Duration::from_millis(200));
     let mut rows = moving_rows(COLLECTION, "big", 32).into_iter().cycle();
