@@ -151,10 +151,10 @@ mod tests {
         tempfile::tempdir_in(program.parent().unwrap()).unwrap()
     }
 
-    /// Returns how many bytes this process has read from disk rather than from the page cache.
+    /// Returns how many bytes this thread has read from disk rather than from the page cache.
     #[cfg(target_os = "linux")]
     fn bytes_from_disks() -> usize {
-        let counts = std::fs::read_to_string("/proc/self/io").unwrap();
+        let counts = std::fs::read_to_string("/proc/thread-self/io").unwrap();
         let count = counts.lines().find_map(|line| line.strip_prefix("read_bytes: "));
         count.unwrap().parse().unwrap()
     }
