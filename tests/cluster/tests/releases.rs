@@ -1,6 +1,6 @@
 //! Tests upgrades: this build serves beside earlier releases, and opens the data they stored.
 //!
-//! These tests need the older binaries: `cargo xtask test --profile releases` runs them.
+//! These tests need the older binaries: `cargo xtask ci upgrade releases` runs them.
 
 mod archived;
 mod from_0_3;

@@ -21,7 +21,7 @@ pub(super) const FOR_EVERYONE: &[Tool] = &[
     Tool::new("golang-go", Apt, &["go", "gofmt"], &[Examples]),
     Tool::new("jq", Apt, &["jq"], &[Helm]),
     Tool::new("libfaketime", Apt, &[], &[Cluster, Faults]).checked_by(&[HAS_FAKETIME]),
-    Tool::new("lmdb-utils", Apt, &["mdb_stat"], &[Cluster]),
+    Tool::new("lmdb-utils", Apt, &["mdb_stat"], &[Cluster, Containers]),
     Tool::new("make", Apt, &["make"], &[Cluster]),
     Tool::new("openssl", Apt, &["openssl"], &[Cluster, Containers, Package, Console, Helm]),
     // These two compile the crate `etcd-client`, which only tests use.
