@@ -76,10 +76,7 @@ fn run_steps(runner: Runner, steps: &[&Step]) -> Vec<Finished> {
         scope.spawn(|| run_lane(Lane::Lints));
         scope.spawn(|| run_lane(Lane::Simulations));
         run_lane(Lane::Clusters);
-        scope.spawn(|| run_lane(Lane::Containers));
-        run_lane(Lane::Processes);
     });
-    run_lane(Lane::Last);
     runner.summarize()
 }
 

@@ -25,23 +25,18 @@ pub(super) struct Step {
     pub need: Option<Need>,
 }
 
-/// A sequence of steps. Lanes that mostly wait run beside lanes that only compute.
+/// A sequence of steps. After the first lane, the others run side by side.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lane {
-    /// Runs first and alone.
+    /// Runs alone.
     First,
-    /// Runs beside the next three lanes, on CPU time that they leave idle.
+    /// The steps with real processes. Their loads take all CPU time that they can get, so two of
+    /// them take longer side by side than one after the other.
+    Clusters,
+    /// Runs on CPU time that the clusters leave idle.
     Lints,
     /// Runs on idle CPU time too.
     Simulations,
-    /// Starts as many clusters as the machine can hold.
-    Clusters,
-    /// Runs after `Clusters`.
-    Containers,
-    /// Runs beside `Containers`.
-    Processes,
-    /// Runs last and alone, because the clusters of other steps would time out beside it.
-    Last,
 }
 
 /// Which runs include a step that is not named.
@@ -70,7 +65,7 @@ impl Step {
         // A step at idle priority may have to wait for all others.
         let timeout_minutes = match lane {
             Lane::First | Lane::Lints | Lane::Simulations => 90,
-            _ => 30,
+            Lane::Clusters => 30,
         };
         let when = When::Always;
         Self { name, about: "", lane, command, timeout_minutes, when, tools: &[], need: None }

@@ -5,7 +5,7 @@
 //! * `BIN`: the folder with the optimized programs. A step that uses it runs after `build`.
 //! * `SEED`, `TURN`: numbers that follow from the commit, so that a failure can be repeated.
 
-use super::step::Lane::{Clusters, Containers, First, Last, Lints, Processes, Simulations};
+use super::step::Lane::{Clusters, First, Lints, Simulations};
 use super::step::{Need, Step};
 use crate::setup::Toolset::{self, Cluster, Faults, Nextest, Protoc};
 
@@ -18,7 +18,7 @@ const KUBERNETES_NODE: Need =
 const CONTAINER_TOOLS: &[Toolset] = &[Nextest, Protoc, Toolset::Containers];
 const CLUSTER_TOOLS: &[Toolset] = &[Nextest, Protoc, Cluster];
 
-/// The steps of each lane run in this order. Each turn has about the same amount of work.
+/// The steps of each lane run in this order.
 pub(super) const STEPS: &[Step] = &[
     Step::new(First, "test", "cargo xtask test").about("the basic tests"),
     Step::new(First, "build", "cargo xtask build").about("the optimized programs"),
@@ -32,16 +32,20 @@ pub(super) const STEPS: &[Step] = &[
         .about("simulations with new seeds"),
     Step::new(Simulations, "bugs", ".ci/idle cargo xtask bugs --rotate 2 --turn $TURN")
         .about("that the tests catch injected bugs"),
-    Step::new(Containers, "containers", "cargo xtask test --profile containers promises")
-        .about("the container deployment")
-        .tools(CONTAINER_TOOLS)
-        .needing(ENGINE),
-    Step::new(Containers, "container-backups", "cargo xtask test --profile containers backups::")
+    Step::new(
+        Clusters,
+        "containers",
+        "cargo xtask test --profile containers promises --no-capture",
+    )
+    .about("the container deployment")
+    .tools(CONTAINER_TOOLS)
+    .needing(ENGINE),
+    Step::new(Clusters, "container-backups", "cargo xtask test --profile containers backups::")
         .about("backups and recovery in containers")
         .tools(CONTAINER_TOOLS)
         .needing(ENGINE)
-        .in_turn(0, &["deploy/backups.sh", "deploy/re", "tests/cluster/compose/backups.rs"]),
-    Step::new(Containers, "namespaces", "cargo xtask test --profile namespaces")
+        .in_turn(1, &["deploy/backups.sh", "deploy/re", "tests/cluster/compose/backups.rs"]),
+    Step::new(Clusters, "namespaces", "cargo xtask test --profile namespaces")
         .about("full disks, and inspection from a sidecar")
         .tools(CLUSTER_TOOLS)
         .needing(NAMESPACES)
@@ -49,55 +53,55 @@ pub(super) const STEPS: &[Step] = &[
             1,
             &["raft/src/host/space", "state/src/store/shrink", "tests/cluster/tests/space"],
         ),
-    Step::new(Containers, "s3", "cargo xtask test --profile s3")
+    Step::new(Clusters, "s3", "cargo xtask test --profile s3")
         .about("encrypted backups in S3")
         .tools(&[Nextest, Protoc, Toolset::S3])
         .in_turn(1, &["lib/archive/", "tests/cluster/tests/backups/s3"]),
-    Step::new(Containers, "chaos", "cargo xtask chaos --seconds 120 --seed $SEED")
+    Step::new(Clusters, "chaos", "cargo xtask chaos --seconds 120 --seed $SEED")
         .about("random faults on real nodes")
         .tools(&[Faults])
         .in_turn(2, &["tests/chaos/", "raft/src/consensus/", "raft/src/replication/"]),
-    Step::new(Processes, "crashes", "cargo xtask crashes --seed $SEED")
+    Step::new(Clusters, "crashes", "cargo xtask crashes --seed $SEED")
         .about("a kill at every crash point")
         .tools(&[Faults]),
     // The limits allow for building the releases from the repository's history.
-    Step::new(Processes, "upgrade", "cargo xtask test --profile upgrade")
+    Step::new(Clusters, "upgrade", "cargo xtask test --profile upgrade")
         .about("the upgrade from the last release")
         .tools(CLUSTER_TOOLS)
         .timeout_minutes(60),
-    Step::new(Processes, "releases", "cargo xtask test --profile releases")
+    Step::new(Clusters, "releases", "cargo xtask test --profile releases")
         .about("the upgrades from earlier releases")
         .tools(CLUSTER_TOOLS)
         .timeout_minutes(90)
         .in_turn(0, &["api/src/version.rs", "state/src/format/", "tests/cluster/tests/releases"]),
     // This basic test checks less if the tools are missing, as they may be before setup.
-    Step::new(Processes, "lmdb-tools", "cargo xtask test folder_is_read_by_the_systems_tools")
+    Step::new(Clusters, "lmdb-tools", "cargo xtask test folder_is_read_by_the_systems_tools")
         .about("that LMDB's tools read a state")
         .tools(&[Cluster]),
-    Step::new(Processes, "package", r#".ci/check-package "$BIN""#)
+    Step::new(Clusters, "package", r#".ci/check-package "$BIN""#)
         .about("the Debian package, on three servers")
         .tools(&[Toolset::Package])
         .needing(DEBIAN)
         .in_turn(0, &["deploy/debian/", "docs/operations/servers.md", ".ci/check-", ".ci/servers"]),
-    Step::new(Processes, "kubernetes", "cargo xtask test --profile kubernetes")
+    Step::new(Clusters, "kubernetes", "cargo xtask test --profile kubernetes")
         .about("kube-apiserver with rdb as its store")
         .tools(&[Nextest, Protoc, Cluster, Toolset::Kubernetes])
         .in_turn(2, &["server/src/etcd/", "tests/cluster/tests/etcd/kubernetes.rs"]),
-    Step::new(Processes, "console", r#"env BIN="$BIN" console/test"#)
+    Step::new(Clusters, "console", r#"env BIN="$BIN" console/test"#)
         .about("the web console in a browser")
         .tools(&[Toolset::Console])
-        .in_turn(1, &["console/"]),
-    Step::new(Processes, "examples", "cargo xtask test --profile examples")
+        .in_turn(2, &["console/"]),
+    Step::new(Clusters, "examples", "cargo xtask test --profile examples")
         .about("the examples in Python and Go")
         .tools(&[Nextest, Protoc, Toolset::Examples])
         .needing(DEBIAN)
         .in_turn(2, &["examples/", "bench/workloads/", "docs/reference/grpc-api.md"]),
-    Step::new(Last, "helm", "cargo xtask helm test_install test_values")
+    Step::new(Clusters, "helm", "cargo xtask helm test_install test_values")
         .about("the Helm chart on a real Kubernetes")
         .tools(&[Toolset::Helm])
         .needing(KUBERNETES_NODE)
         .in_turn(1, &["deploy/helm/", "tests/kubernetes/"]),
-    Step::new(Last, "overload", "cargo xtask overload --short --seconds 40")
+    Step::new(Clusters, "overload", "cargo xtask overload --short --seconds 40")
         .about("that one role's overload spares another role")
         .tools(&[Toolset::Containers])
         .needing(ENGINE)
@@ -119,15 +123,15 @@ pub(super) const STEPS: &[Step] = &[
     Step::new(Lints, "console-lint", ".ci/idle console/lint")
         .about("lints and types of JavaScript and Python")
         .tools(&[Toolset::ConsoleLint]),
-    Step::new(Last, "quick-start", "cargo build --locked --bin rdb --bin rdbctl")
+    Step::new(First, "quick-start", "cargo build --locked --bin rdb --bin rdbctl")
         .about("the README's build")
         .for_release(),
-    Step::new(Last, "dist", ".ci/check-dist")
+    Step::new(First, "dist", ".ci/check-dist")
         .about("the shipped profile, and its package")
         .tools(&[Toolset::Package])
         .needing(DEBIAN)
         .for_release(),
-    Step::new(Last, "image", IMAGE_FROM_SOURCE)
+    Step::new(First, "image", IMAGE_FROM_SOURCE)
         .about("the shipped image, built from source")
         .tools(CONTAINER_TOOLS)
         .needing(ENGINE)
