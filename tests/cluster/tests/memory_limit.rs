@@ -152,9 +152,10 @@ async fn catching_up_on_large_values_stays_within_the_limit() {
     }
     let from_leader = peak_bytes_while_catching_up(&cluster, follower).await;
 
-    follower.terminate();
+    // After a power loss, it discards its state and replays the log.
+    follower.kill();
+    tests::marker::forge_boot(&follower.state(1).join("marker")).unwrap();
     assert!(follower.snapshots(1).is_empty(), "the follower must get the rows from the log");
-    assert!(follower.rebuild_state(1).status.success());
     let from_own_log = peak_bytes_while_catching_up(&cluster, follower).await;
 
     eprintln!("{} MiB from the leader, {} MiB from its log", from_leader >> 20, from_own_log >> 20);
