@@ -163,8 +163,10 @@ async fn rolling_upgrade(
             load.wait_acknowledged(100, PROGRESS_MAX).await;
             upgrade(&cluster, index).await;
             // Whichever build leads, the other follows.
-            several_of_everything(cluster.node(index), 10 + index).await;
-            several_of_everything(cluster.node(4), 20 + index).await;
+            tokio::join!(
+                several_of_everything(cluster.node(index), 10 + index),
+                several_of_everything(cluster.node(4), 20 + index),
+            );
         }
         match part {
             "most" => while_mixed(&mut cluster).await,
