@@ -10,6 +10,8 @@ mod backup;
 #[cfg(test)]
 mod backups;
 #[cfg(test)]
+mod certs;
+#[cfg(test)]
 mod coordination;
 #[cfg(test)]
 mod crash;
