@@ -10,9 +10,9 @@ use std::path::Path;
 
 use disk::fault::OrFault;
 use disk::{Environment, Fault};
-use heed::RwTxn;
 
 pub use failing::FailingFlush;
+pub use heed::RwTxn;
 
 /// The disk operations that a group's state needs.
 pub trait Flush: Send + Sync {
@@ -26,6 +26,11 @@ pub trait Flush: Send + Sync {
 
     /// Writes a compacted copy of the last commit to `to`, which is a pipe.
     fn copy(&self, environment: &Environment, to: &mut File) -> Result<(), Fault>;
+
+    /// Whether a write would block now. An inline store then waits without blocking its thread.
+    fn would_block(&self) -> bool {
+        false
+    }
 }
 
 /// The production implementation, which calls LMDB directly.

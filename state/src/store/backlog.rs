@@ -88,7 +88,7 @@ impl Store {
         let on_results = move |mut results: Vec<CommandResults>| {
             on_results(results.split_off(results.len() - requested))
         };
-        self.mailbox.wait_for_log(|| last_index(&entries), &self.shared).await?;
+        self.mailbox.wait_for_disk(|| last_index(&entries), &self.shared).await?;
         let push = |pending: &mut Pending| self.push(pending, entries, LEADER_COMMIT_MAX);
         self.submit(Some(Box::new(on_results)), push).await
     }
@@ -183,7 +183,7 @@ impl Store {
         prepare: impl FnOnce(&mut Pending) -> bool,
     ) -> Result<(), Fault> {
         let last = || last_index(&self.backlog.pending.lock().entries);
-        self.mailbox.wait_for_log(last, &self.shared).await?;
+        self.mailbox.wait_for_disk(last, &self.shared).await?;
         let slot = self.mailbox.reserve(&self.shared).await?;
         let (done, applied) = Done::new();
         {

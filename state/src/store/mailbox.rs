@@ -36,15 +36,16 @@ impl Mailbox {
         }
     }
 
-    /// In an inline store, waits until the log has flushed the entry `last`. The state thread waits
-    /// when it commits instead, but an inline store would block the simulation there.
-    pub(super) async fn wait_for_log(
+    /// In an inline store, waits until the disk takes writes and the log has flushed the entry
+    /// `last`. The state thread waits when it commits instead, which would block a simulation.
+    pub(super) async fn wait_for_disk(
         &self,
         last: impl Fn() -> Option<u64>,
         store: &Shared,
     ) -> Result<(), Fault> {
+        let is_unflushed = |index| !store.options.log.wait_until(index, Duration::ZERO);
         while matches!(self, Self::Inline(_))
-            && last().is_some_and(|index| !store.options.log.wait_until(index, Duration::ZERO))
+            && (store.options.flush.would_block() || last().is_some_and(is_unflushed))
         {
             store.health.check()?;
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -6,6 +6,7 @@
 mod connections;
 mod directories;
 mod disks;
+mod lasting;
 mod links;
 mod load;
 mod maps;

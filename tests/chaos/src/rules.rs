@@ -31,6 +31,10 @@ pub enum Direction {
 pub enum Action {
     /// All packets are dropped.
     Drop,
+    /// Full-sized packets are dropped, as with a wrong MTU.
+    DropLarge,
+    /// Packets that a peer sends on the connections that it has opened are dropped.
+    DropDialed,
     /// This percentage of packets is dropped.
     Lose(u8),
     /// The connection is reset.
@@ -62,6 +66,9 @@ pub fn script(rules: &[Rule]) -> String {
             let peers = peers.join(", ");
             let action = match rule.action {
                 Action::Drop => "counter drop".to_owned(),
+                Action::DropLarge => "meta length > 1450 counter drop".to_owned(),
+                // Listeners have ports below the ephemeral ones.
+                Action::DropDialed => "tcp dport < 32768 counter drop".to_owned(),
                 Action::Lose(percent) => {
                     format!("numgen random mod 100 < {percent} counter drop")
                 }

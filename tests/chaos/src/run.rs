@@ -1,8 +1,8 @@
 //! Executes one plan on one cluster, from the bootstrap to the final reads.
 //!
-//! Faults are injected while clients write and shards move. The cluster is then healed, and must
-//! serve again and converge within a time limit. Finally, every row is read through every node and
-//! from every replica, and the replicas' digests are compared.
+//! Faults are injected while clients write and shards move. The last one stays until the other
+//! nodes serve. The cluster is then healed, and must converge within a time limit. Finally, every
+//! row is read through every node and from every replica, and the replicas' digests are compared.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -98,6 +98,10 @@ pub async fn run(
             never = resharder.run() => match never {},
             never = scan_checker.run() => match never {},
             never = backups.run() => match never {},
+        }
+        match testbed.outlast(plan.seed).await {
+            Ok(result) => progress(&format!("lasting fault: {result}")),
+            Err(why) => testbed.context.violated(format!("lasting fault: {why}")),
         }
         heal(testbed, &mut clients, &progress).await;
     };

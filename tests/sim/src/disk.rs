@@ -5,7 +5,7 @@
 //! loss the boot id changes, so the node treats them as torn and rebuilds them from the snapshot
 //! and the log.
 //!
-//! A disk can be slow, fail at a chosen write, fill up, and be wiped or restored from a copy.
+//! A disk can be slow, hang, fail at a chosen write, fill up, and be wiped or restored.
 
 use std::fs;
 use std::io;
@@ -13,9 +13,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use disk::Fault;
 use disk::fault::OrFault;
 use disk::machine::Space;
+use disk::{Environment, Fault};
 use parking_lot::Mutex;
 use raft::host::storage::{LogStore, Storage};
 use rand::rngs::SmallRng;
@@ -58,10 +58,20 @@ struct DiskState {
     machine: usize,
     boot: u64,
     sync: Duration,
+    hung: Option<Volume>,
     breaks: Breaks,
     free_bytes: u64,
     /// The size of a disk whose free space follows the files of its node.
     capacity_bytes: Option<u64>,
+}
+
+/// A part of the data directory that may be on a device of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Volume {
+    /// The log of all groups.
+    Log,
+    /// The states.
+    State,
 }
 
 /// The write failure that is injected into the disk.
@@ -84,6 +94,7 @@ impl Default for DiskState {
             machine: 0,
             boot: 0,
             sync: Duration::ZERO,
+            hung: None,
             breaks: Breaks::Nothing,
             free_bytes: CAPACITY_BYTES,
             capacity_bytes: None,
@@ -100,6 +111,15 @@ impl SimDisk {
     /// Sets how long a sync of the log takes.
     pub fn set_sync(&self, took: Duration) {
         self.inner.lock().sync = took;
+    }
+
+    /// Makes all writes to this volume wait. `None` lets them go on.
+    pub fn set_hung(&self, volume: Option<Volume>) {
+        self.inner.lock().hung = volume;
+    }
+
+    fn is_hung(&self, volume: Volume) -> bool {
+        self.inner.lock().hung == Some(volume)
     }
 
     /// Makes log batch number `batch`, counted from 1, fail after the node's next start.
@@ -251,7 +271,8 @@ impl Storage for SimDisk {
     }
 
     fn flush(&self) -> Arc<dyn state::Flush> {
-        Arc::clone(&self.inner.lock().flush)
+        let flush = Arc::clone(&self.inner.lock().flush);
+        Arc::new(HangingFlush { flush, disk: self.clone() })
     }
 
     fn boot_id(&self) -> Result<String, Fault> {
@@ -283,8 +304,34 @@ impl Storage for SimDisk {
             loop {
                 let sync = disk.inner.lock().sync;
                 tokio::time::sleep(sync.max(DRIVE_INTERVAL)).await;
-                let _worked = log.drive();
+                if !disk.is_hung(Volume::Log) {
+                    let _worked = log.drive();
+                }
             }
         });
+    }
+}
+
+/// Holds up a state's writes while its volume hangs.
+struct HangingFlush {
+    flush: Arc<dyn state::Flush>,
+    disk: SimDisk,
+}
+
+impl state::Flush for HangingFlush {
+    fn commit(&self, txn: state::flush::RwTxn<'_>, path: &Path) -> Result<(), Fault> {
+        self.flush.commit(txn, path)
+    }
+
+    fn sync(&self, environment: &Environment) -> Result<(), Fault> {
+        self.flush.sync(environment)
+    }
+
+    fn copy(&self, environment: &Environment, to: &mut fs::File) -> Result<(), Fault> {
+        self.flush.copy(environment, to)
+    }
+
+    fn would_block(&self) -> bool {
+        self.disk.is_hung(Volume::State)
     }
 }

@@ -71,7 +71,7 @@ pub struct Planned {
 pub const ZONE_LOSSES: [&str; 3] = ["zone-kill", "zone-power-loss", "zone-partition"];
 
 /// What the other faults are called in histories.
-pub const KINDS: [&str; 25] = [
+pub const KINDS: [&str; 26] = [
     "kill",
     "kill-all",
     "power-loss",
@@ -89,6 +89,7 @@ pub const KINDS: [&str; 25] = [
     "broken-state",
     "full-disk",
     "clock",
+    "lasting",
     "join",
     "drain",
     "remove",

@@ -12,6 +12,7 @@
 //!   state.
 //! * [`changes`] adds and removes nodes, groups and pins through [`admin`] operations. In the end
 //!   the cluster must reach [`quiescence`], with its groups spread over the [`zones`].
+//! * In the [`liveness`] phase, a minority stays faulty and the rest must serve.
 //! * Some seeds also run the [`coordination`] workload, and take [`backups`].
 //! * [`one`] runs a seed and prints the result, and [`trace`] compares two runs. [`many`] runs new
 //!   seeds and the regression [`seeds`], and prints a summary.
@@ -29,6 +30,7 @@ pub mod distance;
 pub mod faults;
 pub mod frontend;
 pub mod injection;
+pub mod liveness;
 pub mod many;
 pub mod net;
 pub mod node;

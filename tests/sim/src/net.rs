@@ -11,7 +11,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use raft::transport::{Accepted, BoxFuture, BoxStream, Incoming, Transport};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use turmoil::net::{TcpListener, TcpStream};
 
 use crate::node::PEER_PORT;
@@ -56,6 +56,7 @@ pub struct SimTransport {
 }
 
 struct SimIncoming {
+    me: String,
     stream: TcpStream,
     wire: Wire,
     remote: String,
@@ -73,6 +74,10 @@ impl SimTransport {
 impl Transport for SimTransport {
     fn dial<'a>(&'a self, name: &'a str, _: &'a str) -> BoxFuture<'a, io::Result<BoxStream>> {
         Box::pin(async move {
+            if self.wire.blocks(&self.me, name) {
+                sleep(CONNECT_MAX).await;
+                return Err(io::ErrorKind::TimedOut.into());
+            }
             let mut stream = self.up.connect(name, PEER_PORT).await?;
             let length = u8::try_from(self.me.len()).map_err(io::Error::other)?;
             stream.write_u8(length).await?;
@@ -85,7 +90,8 @@ impl Transport for SimTransport {
         Box::pin(async move {
             let (stream, remote) = self.listener.accept().await?;
             let (remote, wire) = (remote.to_string(), self.wire.clone());
-            Ok(Box::new(SimIncoming { stream, wire, remote }) as Box<dyn Incoming>)
+            Ok(Box::new(SimIncoming { me: self.me.clone(), stream, wire, remote })
+                as Box<dyn Incoming>)
         })
     }
 }
@@ -97,7 +103,8 @@ impl Incoming for SimIncoming {
             let mut name = vec![0; length];
             self.stream.read_exact(&mut name).await?;
             let name = String::from_utf8(name).map_err(io::Error::other)?;
-            Ok(Accepted { name, stream: Box::new(self.wire.accepted(self.stream)) })
+            let stream = Box::new(self.wire.accepted(&name, &self.me, self.stream));
+            Ok(Accepted { name, stream })
         })
     }
 

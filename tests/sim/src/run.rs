@@ -1,9 +1,9 @@
 //! Runs one cluster from its bootstrap to the final reads.
 //!
 //! First, faults are injected while clients write. Then all faults are healed, and the cluster has
-//! a bounded time to serve again, become quiescent and converge. Finally every row is read, through
-//! the cluster and from every replica, and the full states of all replicas are verified and
-//! compared.
+//! a bounded time to serve again and become quiescent. It must then serve despite a lasting fault,
+//! and converge once that ends. Finally every row is read, through the cluster and from every
+//! replica, and the full states of all replicas are verified and compared.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -20,7 +20,7 @@ use crate::client::Client;
 use crate::injection::inject_faults;
 use crate::plan::Plan;
 use crate::testbed::Testbed;
-use crate::{coordination, quiescence, replicas, zones};
+use crate::{coordination, liveness, quiescence, replicas, zones};
 
 /// How long a healed cluster may take until it serves and its replicas are equal.
 const HEALING: Duration = Duration::from_secs(30);
@@ -28,6 +28,8 @@ const HEALING: Duration = Duration::from_secs(30);
 const CHANGING_TRIPS: u32 = 2_000;
 /// Writes that the healed cluster must acknowledge.
 const HEALED_WRITES: usize = 20;
+/// A shorter run has no liveness phase, which would take most of its time.
+const LIVENESS_FROM: Duration = Duration::from_secs(15);
 /// How long the last reads may take.
 const READING: Duration = Duration::from_secs(120);
 
@@ -55,14 +57,19 @@ pub fn run(plan: &Plan, data: &Path) -> RunResult {
     }
     let mut backups = Backups::default();
     inject_faults(&mut testbed, &mut operator, &mut backups);
-    heal(&mut testbed, &mut operator, &mut backups);
+    heal(&mut testbed, &mut operator);
+    if plan.run >= LIVENESS_FROM && !testbed.ended {
+        liveness::run(&mut testbed);
+        quiesce(&mut testbed);
+    }
+    converge(&mut testbed, &mut backups);
     let keys = testbed.stage.all_keys();
     read_back(&mut testbed, &keys);
     into_result(testbed)
 }
 
-/// Ends all faults, and waits for the cluster to serve and its replicas to converge.
-fn heal(testbed: &mut Testbed<'_>, operator: &mut Operator, backups: &mut Backups) {
+/// Ends all faults, and waits for the cluster to serve.
+fn heal(testbed: &mut Testbed<'_>, operator: &mut Operator) {
     testbed.start_all();
     poll(testbed, |testbed| {
         operator.work(testbed);
@@ -76,6 +83,10 @@ fn heal(testbed: &mut Testbed<'_>, operator: &mut Operator, backups: &mut Backup
     wait(testbed, HEALING, "the healed cluster acknowledges writes", |testbed| {
         testbed.stage.recorder.acknowledged() > before + HEALED_WRITES
     });
+}
+
+/// Ends the load, and waits for the replicas to converge.
+fn converge(testbed: &mut Testbed<'_>, backups: &mut Backups) {
     testbed.stage.recorder.end_run();
     if testbed.plan.coordinates {
         poll(testbed, |testbed| {

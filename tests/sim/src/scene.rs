@@ -54,6 +54,12 @@ impl From<&str> for ScenarioError {
     }
 }
 
+impl From<String> for ScenarioError {
+    fn from(why: String) -> Self {
+        Self(why)
+    }
+}
+
 /// The result of a scenario or of one of its steps.
 pub type Checked<T = ()> = Result<T, ScenarioError>;
 
@@ -147,11 +153,8 @@ impl<'s, 'p> Scene<'s, 'p> {
 
     /// Lets time pass.
     pub fn pass(&mut self, time: Duration) -> Checked {
-        let end = self.testbed.sim.elapsed() + time;
-        while self.testbed.sim.elapsed() < end {
-            self.tick()?;
-        }
-        Ok(())
+        self.testbed.pass(time);
+        ensure(!self.testbed.ended, || "the simulation ended".to_owned())
     }
 
     /// Lets a random number of milliseconds pass.

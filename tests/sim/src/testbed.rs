@@ -151,6 +151,14 @@ impl<'a> Testbed<'a> {
         done
     }
 
+    /// Lets time pass, unless the simulation has ended.
+    pub fn pass(&mut self, time: Duration) {
+        let end = self.sim.elapsed() + time;
+        while self.sim.elapsed() < end && !self.ended {
+            self.step();
+        }
+    }
+
     /// Crashes a node that reported a fatal error, and schedules its restart.
     fn handle_fatal(&mut self, n: usize) {
         let Some(node) = self.nodes.get(n) else { return };

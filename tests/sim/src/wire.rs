@@ -1,20 +1,22 @@
-//! Counts the traffic between nodes, and injects message loss.
+//! Counts the traffic between nodes, and injects message loss and [`LinkFault`]s.
 //!
 //! A loss resets the connection at both ends. (With turmoil's own loss, the connection would stall
 //! until pings time out.) Nodes speak HTTP/2, so requests can be counted: each request, whether
 //! unary or part of a stream, is one data frame from the dialer.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Sleep, sleep};
 use turmoil::net::TcpStream;
 
 /// How often a write between nodes ends its connection, while it is unreliable. Several
@@ -31,6 +33,26 @@ const HEAD_BYTES: usize = 9;
 /// The type of a frame that carries data.
 const DATA: u8 = 0;
 
+/// The largest write that fits into one packet.
+const PACKET_BYTES: usize = 1400;
+
+/// The largest write on a slow link, which is one TLS record.
+const RECORD_BYTES: usize = 16 << 10;
+
+/// A fault of the connections that one node dials to another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LinkFault {
+    /// Nothing passes, as behind a firewall.
+    Blocked,
+    /// Nothing passes from the first full-sized packet of a connection on, as with a wrong MTU.
+    SmallPacketsOnly,
+    /// Each connection carries this many bytes per second.
+    Slow(u32),
+}
+
+/// The names of a dialer and its peer.
+type Ends = (String, String);
+
 /// All that passes between the nodes of a run.
 #[derive(Clone)]
 pub struct Wire(Arc<WireState>);
@@ -40,7 +62,8 @@ struct WireState {
     requests: AtomicU64,
     loss: Mutex<Loss>,
     /// The blocked pairs of sender and receiver.
-    held: Mutex<BTreeSet<(String, String)>>,
+    held: Mutex<BTreeSet<Ends>>,
+    faults: Mutex<BTreeMap<Ends, LinkFault>>,
 }
 
 struct Loss {
@@ -63,7 +86,22 @@ impl Wire {
         let rng = SmallRng::seed_from_u64(seed ^ 0x105e);
         let loss = Mutex::new(Loss { unreliable: false, rng });
         let (bytes, requests) = (AtomicU64::new(0), AtomicU64::new(0));
-        Self(Arc::new(WireState { bytes, requests, loss, held: Mutex::default() }))
+        let held = Mutex::default();
+        Self(Arc::new(WireState { bytes, requests, loss, held, faults: Mutex::default() }))
+    }
+
+    /// Sets or clears the fault of the connections that node `from` dials to node `to`.
+    pub fn set_fault(&self, from: &str, to: &str, fault: Option<LinkFault>) {
+        let ends = (from.to_owned(), to.to_owned());
+        match fault {
+            Some(fault) => self.0.faults.lock().insert(ends, fault),
+            None => self.0.faults.lock().remove(&ends),
+        };
+    }
+
+    /// Whether dials of node `from` to node `to` time out.
+    pub fn blocks(&self, from: &str, to: &str) -> bool {
+        self.0.faults.lock().get(&(from.to_owned(), to.to_owned())) == Some(&LinkFault::Blocked)
     }
 
     /// Whether things are lost from now on.
@@ -96,13 +134,19 @@ impl Wire {
     /// A connection that node `from` made to node `to`; requests go out on it.
     pub fn dialled(&self, from: &str, to: &str, stream: TcpStream) -> Carried {
         let frames = Frames { rest: PREFACE_BYTES, head: Vec::new() };
-        let dialled = Some(Dialled { ends: (from.to_owned(), to.to_owned()), frames });
-        Carried { wire: self.clone(), stream: Some(stream), dialled }
+        Carried { frames: Some(frames), ..self.accepted(from, to, stream) }
     }
 
     /// Wraps an accepted connection, which carries responses out.
-    pub fn accepted(&self, stream: TcpStream) -> Carried {
-        Carried { wire: self.clone(), stream: Some(stream), dialled: None }
+    pub fn accepted(&self, from: &str, to: &str, stream: TcpStream) -> Carried {
+        Carried {
+            wire: self.clone(),
+            stream: Some(stream),
+            ends: (from.to_owned(), to.to_owned()),
+            frames: None,
+            is_stuck: false,
+            sending: None,
+        }
     }
 
     /// Draws no random number while the network is reliable, so runs without loss are unaffected.
@@ -122,20 +166,39 @@ pub struct Carried {
     wire: Wire,
     /// `None`: it was lost.
     stream: Option<TcpStream>,
+    ends: Ends,
     /// `None`: it came in here.
-    dialled: Option<Dialled>,
-}
-
-struct Dialled {
-    /// The names of the dialer and its peer.
-    ends: (String, String),
-    frames: Frames,
+    frames: Option<Frames>,
+    /// Whether a write was dropped, so that no later one can arrive.
+    is_stuck: bool,
+    /// Ends when a slow link has carried the last write.
+    sending: Option<Pin<Box<Sleep>>>,
 }
 
 impl Carried {
     fn is_held(&self) -> bool {
-        let held = |dialled: &Dialled| self.wire.0.held.lock().contains(&dialled.ends);
-        self.dialled.as_ref().is_some_and(held)
+        self.frames.is_some() && self.wire.0.held.lock().contains(&self.ends)
+    }
+
+    /// Applies the link's fault to a write, and returns the part that the link takes now.
+    fn poll_fault<'b>(&mut self, context: &mut Context<'_>, bytes: &'b [u8]) -> Poll<&'b [u8]> {
+        if let Some(sending) = &mut self.sending {
+            ready!(sending.as_mut().poll(context));
+            self.sending = None;
+        }
+
+        match self.wire.0.faults.lock().get(&self.ends) {
+            None => {}
+            Some(LinkFault::Blocked) => self.is_stuck = true,
+            Some(LinkFault::SmallPacketsOnly) => self.is_stuck |= bytes.len() > PACKET_BYTES,
+            Some(LinkFault::Slow(bytes_per_second)) => {
+                let record = bytes.get(..RECORD_BYTES).unwrap_or(bytes);
+                let takes = Duration::from_secs(record.len() as u64) / *bytes_per_second;
+                self.sending = Some(Box::pin(sleep(takes)));
+                return Poll::Ready(record);
+            }
+        }
+        Poll::Ready(bytes)
     }
 }
 
@@ -168,10 +231,14 @@ impl AsyncWrite for Carried {
         if self.is_held() {
             return Poll::Pending;
         }
+        let bytes = ready!(self.poll_fault(context, bytes));
+        if self.is_stuck {
+            return Poll::Ready(Ok(bytes.len()));
+        }
         let Some(stream) = &mut self.stream else { return Poll::Ready(Err(lost())) };
         let written = ready!(Pin::new(stream).poll_write(context, bytes))?;
-        let requests = match &mut self.dialled {
-            Some(dialled) => dialled.frames.requests(bytes.get(..written).unwrap_or_default()),
+        let requests = match &mut self.frames {
+            Some(frames) => frames.requests(bytes.get(..written).unwrap_or_default()),
             None => 0,
         };
         self.wire.count(written, requests);

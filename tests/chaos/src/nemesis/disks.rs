@@ -126,7 +126,7 @@ impl Testbed {
         }
     }
 
-    async fn trace(&self, n: usize, syncs: Syncs) -> Result<Tracer, String> {
+    pub(super) async fn trace(&self, n: usize, syncs: Syncs) -> Result<Tracer, String> {
         let member = self.member(n);
         let pid = member.pid().ok_or("the node is not running")?;
         let output = member.disk.with_extension("strace");

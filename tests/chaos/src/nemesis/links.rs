@@ -225,7 +225,7 @@ impl Testbed {
         of.iter().map(|&n| self.sandbox.address(n)).collect()
     }
 
-    fn addresses_but(&self, of: &[usize]) -> Vec<Ipv4Addr> {
+    pub(super) fn addresses_but(&self, of: &[usize]) -> Vec<Ipv4Addr> {
         (0..NODES).filter(|n| !of.contains(n)).map(|n| self.sandbox.address(n)).collect()
     }
 }

@@ -1,0 +1,152 @@
+//! Clients that run on one node, and show whether it serves. They are not part of the history.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::collection::Layout;
+use api::row::LeaseId;
+use api::service::{Grant, Kv, Leases as _, RequestError};
+use api::{Condition, GroupId};
+use parking_lot::Mutex;
+use tokio::sync::oneshot::Receiver;
+use tokio::time::sleep;
+
+use crate::node::millis;
+use crate::scene::calls::{LONG_CALL, get, put};
+use crate::testbed::Testbed;
+
+const ROWS: &str = "liveness";
+const LEASES: &str = "liveness-leases";
+
+/// More than fits into one packet.
+const VALUE_BYTES: usize = 3_000;
+const PROBE_PAUSE: Duration = Duration::from_millis(500);
+
+/// Shorter than a failover, so a lease survives only if that time does not count.
+const TTL: Duration = Duration::from_secs(3);
+
+/// Writes and reads a row of each group in turn, until it is dropped.
+pub struct Prober {
+    /// The node that it calls.
+    pub node: usize,
+    results: Arc<Mutex<ProbeResults>>,
+}
+
+#[derive(Default)]
+struct ProbeResults {
+    last_success: Duration,
+    last_failure: Option<(Duration, RequestError)>,
+}
+
+impl Prober {
+    /// Starts probing node `n`.
+    pub fn start(testbed: &Testbed<'_>, n: usize) -> Self {
+        let meta = testbed.meta();
+        let key_in = |gid: &GroupId| {
+            let mut keys = (0..10_000).map(|number: u32| number.to_string());
+            keys.find(|key| meta.owner(Layout::Hashed.shard(ROWS, key.as_bytes())) == Some(*gid))
+        };
+        let keys = Vec::from_iter(meta.groups.iter().filter_map(key_in));
+
+        let results = Arc::<Mutex<ProbeResults>>::default();
+        let shared = Arc::downgrade(&results);
+        testbed.node(n).call(async move |control| {
+            let value = "v".repeat(VALUE_BYTES);
+            for key in keys.iter().cycle().skip(n) {
+                let probe = async {
+                    control.write(LONG_CALL, put(ROWS, key, &value, Condition::Always)).await?;
+                    control.get(LONG_CALL, get(ROWS, key)).await
+                };
+                let result = probe.await;
+                let now = turmoil::sim_elapsed().unwrap_or_default();
+                match (shared.upgrade(), result) {
+                    (None, _) => return,
+                    (Some(results), Ok(_)) => results.lock().last_success = now,
+                    (Some(results), Err(error)) => results.lock().last_failure = Some((now, error)),
+                }
+                sleep(PROBE_PAUSE).await;
+            }
+        });
+        Self { node: n, results }
+    }
+
+    /// Checks that some probes have ended since `time`, and that all of them succeeded.
+    pub fn check_served_from(&self, time: Duration) -> Result<(), String> {
+        let results = self.results.lock();
+        let n = self.node;
+        match &results.last_failure {
+            Some((at, error)) if *at >= time => Err(format!("node {n} failed at {at:?}: {error}")),
+            _ if results.last_success < time => Err(format!("node {n} serves nothing")),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// A lease that is renewed until this is dropped, and one that is never renewed.
+pub struct Leases {
+    node: usize,
+    renewed: Arc<LeaseId>,
+    abandoned: LeaseId,
+}
+
+impl Leases {
+    /// Grants both leases, and starts the renewals through node `n`.
+    pub fn grant(testbed: &mut Testbed<'_>, n: usize) -> Result<Self, String> {
+        let renewed = Arc::new(Self::grant_one(testbed, n, TTL)?);
+        let held = Arc::downgrade(&renewed);
+        testbed.node(n).call(async move |control| {
+            while let Some(id) = held.upgrade() {
+                let renewal = control.renew_lease(LONG_CALL, LEASES.to_owned(), *id).await;
+                sleep(if renewal.is_ok() { TTL / 3 } else { PROBE_PAUSE }).await;
+            }
+        });
+        Ok(Self { node: n, renewed, abandoned: Self::grant_one(testbed, n, TTL)? })
+    }
+
+    /// Grants one lease through node `n`.
+    pub fn grant_one(
+        testbed: &mut Testbed<'_>,
+        n: usize,
+        ttl: Duration,
+    ) -> Result<LeaseId, String> {
+        let grant = Grant { id: None, ttl_ms: millis(ttl), owner: String::new() };
+        let call = testbed.node(n).call(async move |control| {
+            control.grant_lease(LONG_CALL, LEASES.to_owned(), grant).await
+        });
+        let granted = wait_for(testbed, call)?;
+        granted.map(|granted| granted.id).map_err(|error| format!("a grant failed: {error}"))
+    }
+
+    /// Returns whether a lease exists, according to node `n`.
+    pub fn exists(testbed: &mut Testbed<'_>, n: usize, id: LeaseId) -> Result<bool, String> {
+        let call = testbed.node(n).call(async move |control| {
+            control.lease(LONG_CALL, LEASES.to_owned(), id, false).await
+        });
+        match wait_for(testbed, call)? {
+            Ok(_) => Ok(true),
+            Err(RequestError::NoSuchLease { .. }) => Ok(false),
+            Err(error) => Err(format!("cannot read a lease: {error}")),
+        }
+    }
+
+    /// Checks that only the abandoned lease has ended, and revokes the other.
+    pub fn check(self, testbed: &mut Testbed<'_>) -> Result<(), String> {
+        if Self::exists(testbed, self.node, self.abandoned)? {
+            return Err("an abandoned lease has not ended".to_owned());
+        }
+
+        let id = *self.renewed;
+        let call = testbed.node(self.node).call(async move |control| {
+            control.revoke_lease(LONG_CALL, LEASES.to_owned(), id).await
+        });
+        wait_for(testbed, call)?.map(drop).map_err(|error| format!("a renewed lease: {error}"))
+    }
+}
+
+fn wait_for<T>(testbed: &mut Testbed<'_>, mut call: Receiver<T>) -> Result<T, String> {
+    let deadline = testbed.sim.elapsed() + 2 * LONG_CALL.timeout;
+    while call.is_empty() && testbed.sim.elapsed() < deadline && !testbed.ended {
+        testbed.step();
+    }
+    call.try_recv().map_err(|_| "a call did not end".to_owned())
+}
