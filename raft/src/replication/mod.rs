@@ -7,8 +7,8 @@
 //! # Limits
 //!
 //! A message holds at most [`APPEND_BYTES_MAX`](api::limits::APPEND_BYTES_MAX) of entries, which
-//! the log's reader enforces, and at most openraft's `max_payload_entries`. The connection's pings
-//! close a stream whose peer has stopped responding. A follower stops reading a stream while
+//! the log's reader enforces, and at most openraft's `max_payload_entries`. A stream whose peer has
+//! fallen silent ends with its connection. A follower stops reading a stream while
 //! `UNACKNOWLEDGED_BYTES_MAX` of its entries wait for the disk.
 
 pub mod heartbeat;

@@ -21,6 +21,8 @@ use api::limits::GROUPS_MAX;
 use api::throttle::Throttle;
 
 use crate::transport::peers::{DEPTH_MAX, Peers};
+use crate::transport::receipts::Receipts;
+use crate::transport::watchdog::{ACCEPTOR_PING_INTERVAL, PING_TIMEOUT, Watchdog};
 use crate::transport::{BoxStream, Incoming, PeerName, Transport};
 
 /// The limit on concurrent handshakes. Further callers wait in the listen backlog.
@@ -40,9 +42,6 @@ const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 /// Large enough for an append message to fit in one frame, and so in one write.
 const FRAME_BYTES: u32 = 1 << 20;
 
-const PING_INTERVAL: Duration = Duration::from_secs(2);
-const PING_TIMEOUT: Duration = Duration::from_secs(4);
-
 /// How long a stopping node waits for its peers' calls to finish.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -60,7 +59,7 @@ pub async fn serve(
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_frame_size(FRAME_BYTES)
         .max_concurrent_streams(CALLS_PER_CONNECTION_MAX)
-        .http2_keepalive_interval(Some(PING_INTERVAL))
+        .http2_keepalive_interval(Some(ACCEPTOR_PING_INTERVAL))
         .http2_keepalive_timeout(Some(PING_TIMEOUT))
         .add_routes(services)
         .serve_with_incoming_shutdown(
@@ -121,6 +120,7 @@ async fn admit(
     match incoming.handshake().await {
         Ok(accepted) => {
             let stream = peers.traffic(&accepted.name).count(accepted.stream);
+            let stream = Box::new(Receipts::accepted(Box::new(Watchdog::accepted(stream))));
             let stream =
                 PeerStream { stream, name: PeerName(accepted.name), peers, was_used: false };
             let _closing = connections.send(Ok(stream)).await;

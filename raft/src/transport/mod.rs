@@ -8,6 +8,7 @@
 //! * T1: the other end of every connection has presented a certificate with the node role, signed
 //!   by the cluster's CA. Its name is known before any gRPC is read.
 
+pub(crate) mod blockage;
 pub mod contact;
 pub mod exchange;
 mod introduction;
@@ -15,9 +16,11 @@ pub mod known_ips;
 pub mod latency;
 pub mod listener;
 pub mod peers;
+mod receipts;
 pub mod tls;
 mod traffic;
 pub(crate) mod upgrade;
+mod watchdog;
 
 use std::future::Future;
 use std::io;

@@ -12,15 +12,19 @@ use std::time::Duration;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
 
 use api::limits::{APPEND_BYTES_MAX, ENTRY_BYTES_MAX, RESULT_VALUES_BYTES_MAX};
 use api::wire::peer::NodeIp;
 
+use crate::transport::blockage::Blockage;
 use crate::transport::contact::Contact;
+use crate::transport::receipts::Receipts;
 use crate::transport::traffic::Traffic;
 use crate::transport::upgrade::Upgrade;
+use crate::transport::watchdog::{DIALER_PING_INTERVAL, PING_TIMEOUT, Watchdog};
 use crate::transport::{BoxStream, Transport, is_rejection, latency};
 
 /// The largest message that a node accepts from a peer: a full append message whose last entry has
@@ -42,14 +46,10 @@ pub(crate) const DEPTH_MAX: usize = 64;
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 
-/// A connection whose peer ignores pings is closed after the interval plus the timeout.
-const PING_INTERVAL: Duration = Duration::from_secs(1);
-const PING_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// How long cancelled calls are remembered, and how many, so that a late response is not an error.
 /// HTTP/2 counts a response to a forgotten call as a protocol error, and closes the connection
-/// after a thousand of them. Responses later than this come from stalled disks, because pings close
-/// a stalled connection sooner.
+/// after a thousand of them. Responses later than this come from stalled disks, because the
+/// watchdog closes a stalled connection sooner.
 const GIVEN_UP_KEPT: Duration = Duration::from_secs(30);
 const GIVEN_UP_MAX: usize = 4096;
 
@@ -69,8 +69,27 @@ pub struct Peer {
     pub transfer: Channel,
     /// The hellos that were exchanged with the node.
     pub contact: Contact,
+    /// Since when the connections that requests depend on have failed.
+    pub(crate) blockages: Blockages,
     dialer: Dialer,
     hung_up: Notify,
+}
+
+/// The blockage of each channel of a [`Peer`].
+#[derive(Default)]
+pub(crate) struct Blockages {
+    pub(crate) control: Arc<Blockage>,
+    pub(crate) bulk: Arc<Blockage>,
+    pub(crate) request: Arc<Blockage>,
+    pub(crate) read: Arc<Blockage>,
+}
+
+impl Blockages {
+    /// Returns the longest time for which a channel has been blocked.
+    pub(crate) fn longest(&self) -> Duration {
+        let all = [&self.control, &self.bulk, &self.request, &self.read];
+        all.iter().filter_map(|blockage| blockage.duration()).max().unwrap_or_default()
+    }
 }
 
 impl Peer {
@@ -81,13 +100,15 @@ impl Peer {
             name: name.to_owned(),
             addresses: Arc::default(),
         };
+        let blockages = Blockages::default();
         Self {
             name: name.to_owned(),
-            control: dialer.channel(),
-            bulk: dialer.channel(),
-            request: dialer.channel(),
-            read: dialer.channel(),
-            transfer: dialer.channel(),
+            control: dialer.channel(&blockages.control),
+            bulk: dialer.channel(&blockages.bulk),
+            request: dialer.channel(&blockages.request),
+            read: dialer.channel(&blockages.read),
+            transfer: dialer.channel(&Arc::default()),
+            blockages,
             dialer,
             contact: Contact::new(),
             hung_up: Notify::new(),
@@ -183,21 +204,29 @@ impl Dialer {
         Ok(self.traffic.count(futures::future::select_ok(dials).await?.0))
     }
 
-    fn channel(&self) -> Channel {
+    /// Opens a connection for HTTP/2, and reports its failures to `blockage`.
+    async fn connect(self, blockage: Arc<Blockage>) -> io::Result<TokioIo<Receipts>> {
+        let started = Instant::now();
+        let stream = self.dial().await.inspect_err(|_| {
+            blockage.record(started);
+        })?;
+        Ok(TokioIo::new(Receipts::dialed(Box::new(Watchdog::dialed(stream, blockage)))))
+    }
+
+    fn channel(&self, blockage: &Arc<Blockage>) -> Channel {
         // This host name is never resolved: the dialer knows the node's address.
         let endpoint = Endpoint::from_static("http://peer.invalid")
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .http2_keep_alive_interval(PING_INTERVAL)
+            .http2_keep_alive_interval(DIALER_PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true)
             .http2_reset_stream_duration(GIVEN_UP_KEPT)
             .http2_max_concurrent_reset_streams(GIVEN_UP_MAX);
         let dialer = self.clone();
-        endpoint.connect_with_connector_lazy(service_fn(move |_: Uri| {
-            let dialer = dialer.clone();
-            async move { Ok::<_, io::Error>(TokioIo::new(dialer.dial().await?)) }
-        }))
+        let blockage = Arc::clone(blockage);
+        let connect = move |_: Uri| dialer.clone().connect(Arc::clone(&blockage));
+        endpoint.connect_with_connector_lazy(service_fn(connect))
     }
 }
 
