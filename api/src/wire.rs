@@ -164,6 +164,7 @@ impl peer::Route {
             group: group.0,
             from: from.0,
             to: to.0,
+            process: 0,
         }
     }
 }

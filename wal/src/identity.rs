@@ -5,6 +5,7 @@
 
 use std::path::PathBuf;
 
+use api::advice::START_EMPTY;
 use api::{ClusterId, GroupId, Incarnation};
 use bytes::{BufMut, Bytes};
 use disk::Fault;
@@ -64,8 +65,8 @@ pub enum OpenError {
     /// Raft has run in this data directory, but the log is missing, its identity included. The
     /// operator must start over with an empty directory.
     #[error(
-        "the log in {} is lost: this node must not vote again under its id; move the data \
-         directory away and start with an empty one", path.display()
+        "the log in {} is lost: this node must not vote again under its id. {START_EMPTY}",
+        path.display()
     )]
     Lost {
         /// The directory.

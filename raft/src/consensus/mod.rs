@@ -103,3 +103,10 @@ pub struct Timers {
     /// The maximum election timeout.
     pub election_max: Duration,
 }
+
+impl Timers {
+    /// How long work may stand still before it counts as stalled. An election fits into this.
+    pub fn stall_timeout(&self, round_trip: Duration) -> Duration {
+        (3 * self.election_max).max(Duration::from_secs(2)) + 4 * round_trip
+    }
+}

@@ -13,7 +13,7 @@ use api::{GroupId, Member, NodeId};
 
 use crate::group::Group;
 use crate::group::view::Cluster;
-use crate::transport::PeerName;
+use crate::transport::{Connection, PeerName};
 
 /// Finds groups for incoming messages. It holds the cluster from when the node's groups are open
 /// until the node stops.
@@ -46,6 +46,9 @@ impl GroupRegistry {
         let no_cluster = || Status::failed_precondition("node has no cluster yet");
         let cluster = self.cluster().ok_or_else(no_cluster)?;
         let gid = check_route(&cluster, route, &name.0).map_err(Status::permission_denied)?;
+        if route.is_some_and(|route| !cluster.admits(NodeId(route.from), route.process)) {
+            return Err(Status::permission_denied("the sender's start has not been recorded"));
+        }
         let not_here = |_| Status::failed_precondition(format!("group {gid} is not on this node"));
         cluster.group(gid).map_err(not_here)
     }
@@ -78,8 +81,13 @@ pub fn check_route(
 
 /// Returns the node name in the certificate of the request's connection.
 pub fn peer_name<T>(request: &Request<T>) -> Result<PeerName, Status> {
-    let name = request.extensions().get::<PeerName>();
-    name.cloned().ok_or(Status::permission_denied("connection has no client certificate"))
+    Ok(connection(request)?.name.clone())
+}
+
+/// Returns the connection that a request came on.
+pub(crate) fn connection<T>(request: &Request<T>) -> Result<&Connection, Status> {
+    let no_certificate = || Status::permission_denied("connection has no client certificate");
+    request.extensions().get().ok_or_else(no_certificate)
 }
 
 /// Builds the status that rejects a malformed message before it reaches Raft.

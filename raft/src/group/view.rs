@@ -25,7 +25,7 @@ use crate::group::Group;
 use crate::group::access::Access;
 use crate::group::access::Remote;
 use crate::identity::Adopted;
-use crate::identity::registry::is_same_incarnation;
+use crate::identity::registry::{Registry, is_same_incarnation};
 use crate::transport::latency::Latency;
 use crate::transport::peers::{Peer, Peers};
 
@@ -37,6 +37,8 @@ pub struct Cluster {
     pub me: NodeId,
     /// Why the node must stop, once a replica has found that it lost acknowledged entries.
     pub(crate) lost_entries: watch::Sender<Option<String>>,
+    /// `None` in a tool that only fetches from the nodes.
+    registry: Option<Arc<Registry>>,
     peers: Arc<Peers>,
     view: watch::Sender<Arc<View>>,
 }
@@ -64,9 +66,21 @@ impl Cluster {
     pub fn new(adopted: &Adopted, peers: Arc<Peers>) -> Self {
         let (id, me) = (adopted.cluster_id, adopted.node_id);
         let (lost_entries, view) = Default::default();
-        let cluster = Self { id, me, lost_entries, peers, view };
+        let cluster = Self { id, me, lost_entries, registry: None, peers, view };
         cluster.update(|view| view.topology = Arc::new(adopted.topology()));
         cluster
+    }
+
+    /// Makes messages name this process, and rejects those of processes that `registry` lacks.
+    pub(crate) fn with_registry(self, registry: Arc<Registry>) -> Self {
+        Self { registry: Some(registry), ..self }
+    }
+
+    /// Whether this process may speak for a member (I7). The process 0 is not known.
+    pub(crate) fn admits(&self, id: NodeId, process: u64) -> bool {
+        let Some(registry) = self.registry.as_ref().filter(|_| process != 0) else { return true };
+        let incarnation = self.view.borrow().nodes.get(&id).map(|member| member.incarnation);
+        incarnation.is_some_and(|incarnation| registry.admits(incarnation, process))
     }
 
     /// The newest view.
@@ -246,7 +260,8 @@ impl Cluster {
 
     /// The route of a message from this node.
     pub fn route(&self, group: GroupId, to: NodeId) -> peer::Route {
-        peer::Route::between(self.id, group, self.me, to)
+        let process = self.registry.as_ref().map_or(0, |registry| registry.generation().process);
+        peer::Route { process, ..peer::Route::between(self.id, group, self.me, to) }
     }
 }
 
@@ -324,7 +339,7 @@ mod tests {
         let seeds = [("n2".to_owned(), "settings".to_owned())].into();
         let (id, peers) = (ClusterId([1; 16]), Arc::new(Peers::new(dialled.clone(), "n1", seeds)));
         let (lost_entries, view) = Default::default();
-        let cluster = Arc::new(Cluster { id, me: NodeId(1), lost_entries, peers, view });
+        let cluster = Arc::new(Cluster { id, me: NodeId(1), lost_entries, registry: None, peers, view });
         let topology = Topology::default().bootstrapped(nodes(&[1, 2, 3], "meta"), 1);
         cluster.update(|view| view.topology = Arc::new(topology));
         let members = Membership::new(vec![[NodeId(3)].into()], nodes(&[3, 4], "membership"));

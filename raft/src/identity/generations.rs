@@ -28,6 +28,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use api::Incarnation;
+use api::advice::START_EMPTY;
 use disk::{Fault, sealed};
 
 /// How often a running node raises its generation. An image of a running machine is detected as an
@@ -36,8 +37,6 @@ pub const RAISE_INTERVAL: Duration = Duration::from_secs(600);
 
 const FORMAT: u32 = 1;
 pub(super) const FILE: &str = "editions";
-const ADVICE: &str = "put this file back as it was, or move the directory away and start with an \
-                      empty one";
 
 /// Identifies one copy of a data directory, and how recent it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,7 +85,8 @@ impl Generations {
     /// If the file is lost, the other members treat the directory as an old copy.
     pub fn load(data: &Path, process: u64) -> Result<Self, Fault> {
         let path = data.join(FILE);
-        let read = sealed::read(&path).map_err(|fault| fault.advise(ADVICE))?;
+        let advice = format!("put this file back as it was. {START_EMPTY}");
+        let read = sealed::read(&path).map_err(|fault| fault.advise(&advice))?;
         let Some(text) = read else {
             let stored = Stored { format: FORMAT, own: 0, met: Vec::new() };
             return Ok(Self { path, process, stored });
@@ -110,15 +110,15 @@ impl Generations {
         &self.stored.met
     }
 
-    /// Raises this directory's generation, durably.
-    pub fn raise(&mut self) -> Result<(), Fault> {
+    /// Raises this directory's generation, durably, and at least above `other`.
+    pub fn raise_above(&mut self, other: u64) -> Result<(), Fault> {
         let mut next = self.stored.clone();
-        next.own += 1;
+        next.own = next.own.max(other) + 1;
         self.replace(next)
     }
 
-    /// Gives an old copy the lowest generation, durably. Each start raises the generation, so a
-    /// copy that is started again and again would otherwise overtake the newest one.
+    /// Gives an old copy the lowest generation, durably, so that members that have not seen the
+    /// newest copy reject it too.
     pub fn reset(&mut self) -> Result<(), Fault> {
         self.replace(Stored { own: 0, ..self.stored.clone() })
     }
@@ -165,7 +165,7 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         for start in 1..=3 {
             let mut generations = Generations::load(data.path(), start).unwrap();
-            generations.raise().unwrap();
+            generations.raise_above(0).unwrap();
             assert_eq!(generations.own(N1).number, start);
         }
     }

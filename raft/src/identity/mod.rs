@@ -24,6 +24,7 @@ use std::path::{Path, PathBuf};
 use failpoints::InjectedBug;
 use serde::{Deserialize, Serialize};
 
+use api::advice::START_EMPTY;
 use api::topology::Topology;
 use api::{ClusterId, Incarnation, Member, NodeId};
 use disk::Fault;
@@ -117,7 +118,7 @@ pub enum IdentityError {
     /// The log is missing. The operator must start over with an empty directory.
     #[error(
         "data directory {} has lost its log (replication/): this node must not vote again \
-         under id {node_id}; move the directory away and start with an empty one",
+         under id {node_id}. {START_EMPTY}",
         path.display()
     )]
     LostLog {

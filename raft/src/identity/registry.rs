@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use failpoints::{CrashPoint, InjectedBug};
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 use api::{ClusterId, Incarnation};
 use disk::Fault;
@@ -33,6 +33,10 @@ pub struct Registry {
     generations: Mutex<Generations>,
     /// This directory's generation as last written. Held only to copy or replace it.
     generation: Mutex<Generation>,
+    /// The generations of other members as last written. Held only to search or replace them.
+    met: Mutex<Vec<Generation>>,
+    /// Lets one write run at a time, so that a hung disk does not use up the blocking pool.
+    turn: Arc<Semaphore>,
     pub(crate) adopted: watch::Sender<Option<Adopted>>,
     on_fault: Box<dyn Fn(&Fault) + Send + Sync>,
 }
@@ -48,6 +52,7 @@ impl Registry {
         let adopted = watch::Sender::new(identity.adopted.clone());
         let on_fault = Box::new(on_fault);
         let generation = Mutex::new(generations.own(identity.incarnation));
+        let met = Mutex::new(generations.met().to_vec());
         let (identity, generations) = (Mutex::new(identity), Mutex::new(generations));
         Arc::new(Self {
             data,
@@ -55,6 +60,8 @@ impl Registry {
             identity,
             generations,
             generation,
+            met,
+            turn: Arc::new(Semaphore::new(1)),
             adopted,
             on_fault,
         })
@@ -140,10 +147,10 @@ impl Registry {
         *self.generation.lock()
     }
 
-    /// Raises this directory's generation, durably.
-    pub fn raise_generation(&self) -> Result<(), String> {
+    /// Raises this directory's generation, durably, and at least above `other`.
+    pub fn raise_generation(&self, other: u64) -> Result<(), String> {
         let mut generations = self.generations.lock();
-        self.or_report(generations.raise())?;
+        self.or_report(generations.raise_above(other))?;
         let mut generation = self.generation.lock();
         *generation = generations.own(generation.incarnation);
         Ok(())
@@ -156,12 +163,26 @@ impl Registry {
 
     /// Checks another member's generation, and persists it if it is the newest so far.
     pub(crate) fn check_generation(&self, reported: Generation) -> Result<GenerationCheck, String> {
-        self.or_report(self.generations.lock().observe(reported))
+        let mut generations = self.generations.lock();
+        let checked = self.or_report(generations.observe(reported))?;
+        generations.met().clone_into(&mut self.met.lock());
+        Ok(checked)
+    }
+
+    /// Returns the newest generation that was seen from a member's directory.
+    pub(crate) fn recorded(&self, incarnation: Incarnation) -> Option<Generation> {
+        self.met.lock().iter().find(|met| met.incarnation == incarnation).copied()
+    }
+
+    /// Returns false if another process than this one is recorded for a member's directory.
+    pub(crate) fn admits(&self, incarnation: Incarnation, process: u64) -> bool {
+        self.recorded(incarnation).is_none_or(|recorded| recorded.process == process)
+            || InjectedBug::WipedNodeRejoins.is_active()
     }
 
     /// Returns the known generations of all members, including this node.
     pub(crate) fn generations(&self) -> Vec<Generation> {
-        [self.generations.lock().met(), &[self.generation()]].concat()
+        [self.met.lock().as_slice(), &[self.generation()]].concat()
     }
 
     /// Runs `work` on the blocking pool, because it may wait for the disk.
@@ -170,7 +191,12 @@ impl Registry {
         work: impl FnOnce(&Self) -> Result<T, String> + Send + 'static,
     ) -> Result<T, String> {
         let registry = Arc::clone(self);
-        disk::blocking::run(move || work(&registry)).await.map_err(|error| error.to_string())?
+        let turn = Arc::clone(&self.turn).acquire_owned().await;
+        let work = move || {
+            let _turn = turn;
+            work(&registry)
+        };
+        disk::blocking::run(work).await.map_err(|error| error.to_string())?
     }
 
     fn replace(&self, mut identity: Identity) -> Result<(), String> {

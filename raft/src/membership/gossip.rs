@@ -5,12 +5,16 @@
 //! restart never reverts to one older than the node has acted on.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::slice;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::FutureExt;
+use futures::future::{Fuse, FusedFuture};
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use api::topology::{self, State, Topology};
 use api::wire::peer::hello_response;
@@ -22,6 +26,7 @@ use crate::identity::Adopted;
 use crate::identity::generations::RAISE_INTERVAL;
 use crate::identity::registry::Registry;
 use crate::membership::bootstrap::{self, SEARCH_INTERVAL};
+use crate::membership::clones::{self, Rejection};
 use crate::membership::hello::HelloResponses;
 use crate::node::Node;
 
@@ -38,30 +43,42 @@ pub(crate) async fn run(
     adopted: &Adopted,
     may_start: &watch::Sender<bool>,
 ) -> String {
-    let (mut raise_at, mut views) = (Instant::now(), cluster.subscribe());
-    let alone_from = raise_at + node.options.founding_delay * u32::from(adopted.started);
-    let (mut reachable, mut had_lone_seeds) = (BTreeSet::new(), false);
+    let mut views = cluster.subscribe();
+    let mut raise_at = Instant::now() + RAISE_INTERVAL;
+    let alone_from = Instant::now() + node.options.founding_delay * u32::from(adopted.started);
+    let mut reachable = BTreeSet::new();
+    let mut had_lone_seeds = false;
+    let mut saving = pin!(Fuse::terminated());
+
+    // A directory that has never had a generation has no original to displace.
+    let is_new = !adopted.started && node.registry.generation().number == 0;
+    node.is_asking.store(!is_new, Ordering::Relaxed);
+    if is_new {
+        raise_generation(node, 0).await;
+    }
+
     loop {
-        let (begun, nodes) = (Instant::now(), cluster.view().nodes.clone());
-        if begun >= raise_at {
-            raise_at = begun + RAISE_INTERVAL;
-            if let Err(why) = node.registry.write(Registry::raise_generation).await {
-                tracing::error!(why, "cannot raise the generation of the data directory");
-            }
-        }
+        let begun = Instant::now();
+        let nodes = cluster.view().nodes.clone();
         let responses = node.greet_all().await;
-        learn_topology(node, cluster, &responses).await;
+        node.has_greeted.store(true, Ordering::Relaxed);
+
+        let has_started = *may_start.borrow();
+        if !has_started {
+            learn_topology(node, cluster, &responses).await;
+        } else {
+            if saving.is_terminated() {
+                let above = due_raise(node, &responses, &mut raise_at);
+                saving.set(save(node, cluster, responses.clone(), above).fuse());
+            }
+            // Hellos must go on while the disk hangs, because they report that.
+            let _continued_later = timeout(HELLO_INTERVAL / 4, saving.as_mut()).await;
+        }
+
         if cluster.topology().state(cluster.me) == Some(State::Removed) {
             return std::future::pending().await;
         }
-        if let Some(why) = wrong_cluster_error(cluster.id, responses.len() + 1, &responses) {
-            return why;
-        }
-        let lost_entries = cluster.lost_entries.borrow().clone();
-        if let Some(why) =
-            lost_entries.or_else(|| old_copy_error(node.registry.generation().number, &responses))
-        {
-            let _fault_is_reported = node.registry.write(Registry::mark_as_old).await;
+        if let Some(why) = reason_to_stop(node, cluster, &responses).await {
             return why;
         }
         for id in nodes.keys() {
@@ -70,10 +87,16 @@ pub(crate) async fn run(
         if !std::mem::replace(&mut had_lone_seeds, cluster.has_lone_seeds()) && had_lone_seeds {
             tracing::warn!("peer.seeds names no other node of the cluster; add some");
         }
+
         // This comes last, so that the groups start with the clocks of a majority known.
-        if !*may_start.borrow() {
-            match reason_to_wait(&cluster.topology(), cluster.me, &responses, begun >= alone_from) {
+        if !has_started {
+            match reason_not_to_start(node, cluster, &responses, begun >= alone_from) {
                 Some(why) => node.waits_for(why),
+                None if node.is_asking.load(Ordering::Relaxed) => {
+                    raise_generation(node, 0).await;
+                    node.is_asking.store(false, Ordering::Relaxed);
+                    continue;
+                }
                 None => drop(may_start.send_replace(true)),
             }
         }
@@ -81,6 +104,70 @@ pub(crate) async fn run(
         let others = views.wait_for(|view| view.nodes != nodes);
         drop(tokio::time::timeout_at(begun + pause, others).await);
     }
+}
+
+/// Returns the generation to rise above, if the time for that has come or a clone has appeared.
+fn due_raise(node: &Node, responses: &HelloResponses, raise_at: &mut Instant) -> Option<u64> {
+    let clones = responses.values().flatten().map(|hello| hello.clone_generation);
+    let highest = clones.max().unwrap_or(0);
+    if highest >= node.registry.generation().number {
+        tracing::warn!("another process was started on a copy of this node's data directory");
+    } else if Instant::now() < *raise_at {
+        return None;
+    }
+    *raise_at = Instant::now() + RAISE_INTERVAL;
+    Some(highest)
+}
+
+/// Persists what a round of hellos has brought.
+async fn save(node: &Node, cluster: &Cluster, responses: HelloResponses, raise_above: Option<u64>) {
+    learn_topology(node, cluster, &responses).await;
+    if let Some(other) = raise_above {
+        raise_generation(node, other).await;
+    }
+}
+
+async fn raise_generation(node: &Node, above: u64) {
+    if let Err(why) = node.registry.write(move |registry| registry.raise_generation(above)).await {
+        tracing::error!(why, "cannot raise the generation of the data directory");
+    }
+}
+
+/// Returns why this directory must not be used, and marks it if it is an old copy.
+async fn reason_to_stop(
+    node: &Node,
+    cluster: &Cluster,
+    responses: &HelloResponses,
+) -> Option<String> {
+    if let Some(why) = wrong_cluster_error(cluster.id, responses.len() + 1, responses) {
+        return Some(why);
+    }
+    let lost_entries = cluster.lost_entries.borrow().clone();
+    match lost_entries.map(Rejection::OldCopy).or_else(|| node.rejection(responses))? {
+        Rejection::Clone(why) => Some(why),
+        Rejection::OldCopy(why) => {
+            let _fault_is_reported = node.registry.write(Registry::mark_as_old).await;
+            Some(why)
+        }
+    }
+}
+
+/// Returns why a starting process cannot take its next step: to raise its generation, and then to
+/// open its groups.
+fn reason_not_to_start(
+    node: &Node,
+    cluster: &Cluster,
+    responses: &HelloResponses,
+    listened: bool,
+) -> Option<String> {
+    if node.is_asking.load(Ordering::Relaxed) {
+        let contested = clones::reason_to_wait(responses);
+        // Releases up to 0.4.0 react only to a raised generation.
+        if contested.is_some() || responses.values().flatten().any(|hello| !hello.checks_starts) {
+            return contested;
+        }
+    }
+    reason_to_wait(&cluster.topology(), cluster.me, responses, listened)
 }
 
 /// Adopts the newest topology in the responses of this cluster's nodes.
@@ -154,19 +241,6 @@ pub(super) fn reason_to_wait(
     }
 }
 
-/// Returns an error message if a peer has seen a newer copy of this directory.
-fn old_copy_error(own: u64, responses: &HelloResponses) -> Option<String> {
-    let newer = responses.values().flatten().max_by_key(|hello| hello.newest);
-    let newer = newer.filter(|hello| hello.newest > 0)?;
-    Some(format!(
-        "this data directory is an old copy: it is generation {own}, and {} has seen another copy \
-         of it with generation {}. It may lack writes that this node has acknowledged since, so \
-         it must not vote; put the newest copy back, or move this one away and start with an \
-         empty one",
-        newer.name, newer.newest,
-    ))
-}
-
 /// Returns an error message if a majority of the expected nodes belongs to one other cluster, which
 /// makes this node's directory the stray one.
 pub(super) fn wrong_cluster_error(
@@ -184,8 +258,8 @@ pub(super) fn wrong_cluster_error(
         others.into_iter().find(|(_, names)| names.len() >= majority::of(expected))?;
     Some(format!(
         "this data directory belongs to cluster {own}, but {} belong to cluster {}; use the \
-         correct directory, or move this one away and start with an empty one. If those nodes \
-         were wiped and have bootstrapped a second cluster, stop them and keep this directory",
+         correct directory, or keep this one elsewhere and start on an empty one. If those nodes \
+         were wiped and have bootstrapped a second cluster, stop them and keep using this one",
         names.join(", "),
         hex::encode(cluster),
     ))

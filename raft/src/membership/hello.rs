@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -21,14 +22,15 @@ use api::wire::peer::founding_server::Founding;
 use api::wire::peer::hello_response::State;
 use api::{ClusterId, GroupId, Incarnation, majority};
 
-use crate::group::registry::peer_name;
+use crate::group::registry::{connection, peer_name};
 use crate::group::view::Cluster;
 use crate::identity::Identity;
-use crate::identity::generations::{Generation, GenerationCheck};
+use crate::identity::generations::Generation;
 use crate::identity::registry::is_same_incarnation;
 use crate::membership::{bootstrap, joining};
 use crate::node::Node;
 use crate::request::router::Router;
+use crate::transport::Connection;
 use crate::transport::latency::Latency;
 use crate::transport::peers::Peer;
 
@@ -79,14 +81,18 @@ impl Founding for MembershipService {
         hello.process = node.registry.generation().process;
         hello.etcd_stores.clone_from(&node.options.etcd_stores);
         hello.ips = node.peers.report_ips(&caller.wanted_ips);
+        hello.checks_starts = true;
+        hello.running = node.running_processes();
         let meta = node.member.get().and_then(|cluster| cluster.meta().ok());
         hello.rights_version = meta.map_or(0, |meta| meta.auth.version());
         // Only members have a generation. Release 0.1.0 does not send its cluster id.
         let is_ours = caller.cluster.is_empty() || caller.cluster == hello.cluster;
-        let is_member = caller.generation > 0 && shown != hello.name;
+        let has_generation = caller.generation > 0 || caller.unraised_generation.is_some();
+        let is_member = has_generation && shown != hello.name;
         match node.member.get() {
             Some(cluster) if is_member && is_ours => {
-                self.handle_member(cluster, caller, incarnation, &mut hello).await?;
+                let connection = connection(&request)?;
+                self.handle_member(cluster, connection, caller, incarnation, &mut hello).await?;
             }
             Some(cluster) => {
                 if let Some(other) = other_cluster(cluster, &caller.cluster) {
@@ -141,10 +147,11 @@ impl Founding for MembershipService {
 
 impl MembershipService {
     /// Handles a hello from a member of this cluster: checks its generation, and adds the topology
-    /// to the response if the caller's is older. Persisting the generation waits for the disk.
+    /// to the response if the caller's is older.
     async fn handle_member(
         &self,
         cluster: &Cluster,
+        connection: &Connection,
         caller: &peer::HelloRequest,
         incarnation: Incarnation,
         hello: &mut peer::HelloResponse,
@@ -157,26 +164,29 @@ impl MembershipService {
             }
             return Ok(());
         }
+
+        let member = view.nodes.iter().find(|(_, member)| {
+            member.name == caller.name && is_same_incarnation(member.incarnation, incarnation)
+        });
+        if let Some((id, _)) = member {
+            let checked = node.check_process(cluster, *id, incarnation, caller, hello).await;
+            checked.map_err(Status::unavailable)?;
+        }
+        if hello.contested {
+            return Ok(());
+        }
+
         hello.lone_seeds = cluster.has_lone_seeds();
         if caller.topology_version < view.topology.version {
             hello.topology = topology::encode(&*view.topology);
         }
-        let mut nodes = view.nodes.values();
-        if nodes
-            .any(|it| it.name == caller.name && is_same_incarnation(it.incarnation, incarnation))
-        {
-            let shown =
-                Generation { incarnation, number: caller.generation, process: caller.process };
-            let checked =
-                node.registry.write(move |registry| registry.check_generation(shown)).await;
-            match checked.map_err(Status::unavailable)? {
-                GenerationCheck::Newest => hello.remembered = true,
-                GenerationCheck::Old { newest } => hello.newest = newest,
-            }
-        }
         // A caller with a newer topology is greeted in return, even if this node does not know it.
-        if hello.remembered || caller.topology_version > view.topology.version {
+        if hello.remembered || (member.is_none() && caller.topology_version > view.topology.version)
+        {
             let peer = node.peers.register(&caller.name);
+            if hello.remembered && caller.unraised_generation.is_none() {
+                peer.contact.called_on(connection.open.clone());
+            }
             peer.contact.called(incarnation, caller.topology_version);
             peer.contact.set_etcd_stores(&caller.etcd_stores);
             peer.set_address(&caller.address);
@@ -242,9 +252,10 @@ impl Node {
         responses.into_iter().collect()
     }
 
-    /// Sends a hello to one node and records the response. A response under another node name is
-    /// ignored.
+    /// Sends a hello to one node and records the response. A response under another node name, or
+    /// from a clone, is ignored.
     pub async fn greet(&self, peer: &Peer) -> Option<peer::HelloResponse> {
+        let is_asking = self.is_asking.load(Ordering::Relaxed);
         let Generation { incarnation, number, process } = self.registry.generation();
         let cluster = self.member.get();
         let (sent, sent_ms) = (tokio::time::Instant::now(), self.wall_ms());
@@ -253,7 +264,9 @@ impl Node {
             address: self.peers.own_address(),
             incarnation: Bytes::copy_from_slice(&incarnation.0),
             wall_ms: sent_ms,
-            generation: number,
+            generation: if is_asking { 0 } else { number },
+            unraised_generation: is_asking.then_some(number),
+            running: self.running_processes(),
             process,
             cluster: cluster.map(|it| Bytes::copy_from_slice(&it.id.0)).unwrap_or_default(),
             topology_version: cluster.map_or(0, |cluster| cluster.topology().version),
@@ -265,9 +278,10 @@ impl Node {
         let mut client = FoundingClient::new(peer.control.clone());
         let response = tokio::time::timeout(hello_timeout(peer), client.hello(request)).await;
         let hello = response.ok().and_then(Result::ok).map(Response::into_inner);
-        let hello = hello.filter(|hello| hello.name == peer.name);
+        let hello = hello.filter(|hello| hello.name == peer.name && !self.is_from_clone(hello));
+        let accepted = hello.as_ref().filter(|hello| !hello.contested);
         let traffic = self.peers.traffic(&peer.name);
-        if let Some(hello) = &hello {
+        if let Some(hello) = accepted {
             traffic.round_trips.record(sent.elapsed());
             peer.contact.measured(Latency::of_hello(sent_ms, sent.elapsed(), hello.wall_ms));
             if let Some(other) = cluster.and_then(|own| other_cluster(own, &hello.cluster)) {
@@ -278,7 +292,7 @@ impl Node {
         } else {
             traffic.failed_hellos.add();
         }
-        peer.contact.responded(hello.as_ref());
+        peer.contact.responded(accepted);
         hello
     }
 }

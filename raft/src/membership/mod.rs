@@ -4,6 +4,7 @@
 //! each other with [`hello`] messages, which members keep exchanging as `gossip`.
 
 pub mod bootstrap;
+mod clones;
 pub(crate) mod gossip;
 pub mod hello;
 mod joining;

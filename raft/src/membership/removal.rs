@@ -32,7 +32,7 @@ impl Node {
             };
             self.waits_for(format!(
                 "keeping this node's data, because no majority of group {group} responds. If \
-                 cluster {cluster_id} was replaced, start this node on an empty directory"
+                 cluster {cluster_id} was replaced, keep this directory and start on an empty one"
             ));
             tokio::time::sleep(HELLO_INTERVAL).await;
         }

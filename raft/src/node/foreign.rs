@@ -47,7 +47,7 @@ impl ForeignNodes {
             self.stray_reason.get_or_init(|| {
                 let reason = format!(
                     "this node runs a second cluster: {} know it as a member of cluster {cluster}. \
-                     To rejoin them, stop it, move its data directory away, add them to \
+                     To rejoin them, stop it, keep its data directory elsewhere, add them to \
                      peer.seeds, and start it",
                     names.join(", ")
                 );

@@ -85,6 +85,10 @@ pub struct Node {
     /// What a new or wiped node waits for, until it can stand in for another node.
     joining: Mutex<Option<String>>,
     pub(crate) draining: AtomicBool,
+    /// Whether this process still asks the members if it may raise its directory's generation.
+    pub(crate) is_asking: AtomicBool,
+    /// Whether this process has finished a round of hellos, and so knows which others run.
+    pub(crate) has_greeted: AtomicBool,
     /// Limits the concurrent scans of hashed collections, which hold a page from each group.
     pub(crate) scans: Semaphore,
     /// Like `scans`, for the operator and for the reads of the admin API.
@@ -124,6 +128,8 @@ impl Node {
             behind: Mutex::default(),
             joining: Mutex::default(),
             draining: AtomicBool::new(false),
+            is_asking: AtomicBool::new(false),
+            has_greeted: AtomicBool::new(false),
             scans: Semaphore::new(SCANS_MAX),
             admin_scans: Arc::new(Semaphore::new(SCANS_MAX)),
             reads: scheduler::ReadScheduler::new(available_parallelism().map_or(1, usize::from)),
@@ -234,6 +240,11 @@ impl Node {
             check(Check::STORAGE, no_space),
             check("not-draining", draining),
         ]
+    }
+
+    /// Returns how long work may stand still before it counts as stalled.
+    pub fn stall_timeout(&self) -> Duration {
+        self.options.timers.stall_timeout(self.peers.round_trips().cluster)
     }
 
     /// Returns this machine's wall time.

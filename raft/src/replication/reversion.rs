@@ -10,6 +10,8 @@
 use openraft::errors::RPCError;
 use openraft::raft::AppendError;
 
+use api::advice::START_EMPTY;
+
 use crate::consensus::{AppendResult, LogId, Types};
 use crate::group::Group;
 use crate::group::link::{Link, unreachable};
@@ -23,8 +25,8 @@ pub(super) fn check_heartbeat(cluster: &Cluster, group: &Group, response: &Appen
     let Some(lost) = conflict(response).filter(|_| group.opened_with_entries) else { return true };
     cluster.lost_entries.send_replace(Some(format!(
         "this data directory is an old copy, or its disk has lost synced writes: it lacks entry {} \
-         of group {}, which this node had acknowledged. It must not vote; put the newest copy \
-         back, or move this one away and start with an empty one",
+         of group {}, which this node had acknowledged. It must not vote; if there is a newer \
+         copy, use that. {START_EMPTY}",
         lost.index, group.gid,
     )));
     false

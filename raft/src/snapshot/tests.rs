@@ -167,7 +167,10 @@ fn route() -> Option<peer::Route> {
 
 fn from_peer<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
-    request.extensions_mut().insert(PeerName("n2".to_owned()));
+    let name = PeerName("n2".to_owned());
+    request
+        .extensions_mut()
+        .insert(crate::transport::Connection { name, open: Default::default() });
     request
 }
 

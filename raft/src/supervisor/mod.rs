@@ -113,7 +113,8 @@ impl Node {
     async fn run(self: Arc<Self>, on_open: OnOpen) {
         bootstrap::search(&self).await;
         let adopted = self.registry.adopted().await;
-        let cluster = Arc::new(Cluster::new(&adopted, Arc::clone(&self.peers)));
+        let cluster = Cluster::new(&adopted, Arc::clone(&self.peers));
+        let cluster = Arc::new(cluster.with_registry(Arc::clone(&self.registry)));
         let _once = self.member.set(Arc::clone(&cluster));
         let (may_start, mut known) = watch::channel(false);
         let serve = async {

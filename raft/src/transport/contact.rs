@@ -3,7 +3,7 @@
 //! A node keeps its name when its data directory is wiped, so times are recorded per incarnation.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -31,6 +31,9 @@ struct History {
     version: Option<u64>,
     samples: Samples,
     etcd_stores: Vec<String>,
+    /// When the peer's recorded process last sent a hello, and on which connection.
+    last_call: Option<(Instant, Weak<()>)>,
+    clone_generation: u64,
 }
 
 impl Contact {
@@ -72,6 +75,32 @@ impl Contact {
         let mut history = self.history.lock();
         history.called.insert(incarnation, Instant::now());
         history.version = Some(version);
+    }
+
+    /// Records that the peer's recorded process has sent a hello on this connection.
+    pub(crate) fn called_on(&self, connection: Weak<()>) {
+        self.history.lock().last_call = Some((Instant::now(), connection));
+    }
+
+    /// Returns whether the peer's recorded `process` runs, if it was in contact `within` this time.
+    /// A process that ends closes its connections, so a restart need not wait for that time.
+    pub(crate) fn is_running(&self, process: u64, within: Duration) -> Option<bool> {
+        let history = self.history.lock();
+        match &history.last_call {
+            Some((at, connection)) if at.elapsed() < within => Some(connection.strong_count() > 0),
+            _ => history.response.as_ref().filter(|hello| hello.process == process).map(|_| true),
+        }
+    }
+
+    /// Records that a second process has claimed the peer's identity with this generation.
+    pub(crate) fn record_clone(&self, generation: u64) {
+        let mut history = self.history.lock();
+        history.clone_generation = history.clone_generation.max(generation);
+    }
+
+    /// Returns the highest generation of such a process, or 0.
+    pub(crate) fn clone_generation(&self) -> u64 {
+        self.history.lock().clone_generation
     }
 
     /// Records the etcd stores in a hello from the peer. A restarted peer sends that before it

@@ -23,7 +23,7 @@ use api::throttle::Throttle;
 use crate::transport::peers::{DEPTH_MAX, Peers};
 use crate::transport::receipts::Receipts;
 use crate::transport::watchdog::{ACCEPTOR_PING_INTERVAL, PING_TIMEOUT, Watchdog};
-use crate::transport::{BoxStream, Incoming, PeerName, Transport};
+use crate::transport::{BoxStream, Connection, Incoming, PeerName, Transport};
 
 /// The limit on concurrent handshakes. Further callers wait in the listen backlog.
 const HANDSHAKES_MAX: usize = 64;
@@ -121,8 +121,13 @@ async fn admit(
         Ok(accepted) => {
             let stream = peers.traffic(&accepted.name).count(accepted.stream);
             let stream = Box::new(Receipts::accepted(Box::new(Watchdog::accepted(stream))));
-            let stream =
-                PeerStream { stream, name: PeerName(accepted.name), peers, was_used: false };
+            let stream = PeerStream {
+                stream,
+                name: PeerName(accepted.name),
+                peers,
+                was_used: false,
+                open: Arc::default(),
+            };
             let _closing = connections.send(Ok(stream)).await;
         }
         Err(error) => {
@@ -143,6 +148,7 @@ struct PeerStream {
     /// Whether the peer has sent anything. Probes and abandoned dials have not, and if their end
     /// caused a probe in return, two leaders would keep probing each other.
     was_used: bool,
+    open: Arc<()>,
 }
 
 impl Drop for PeerStream {
@@ -156,10 +162,10 @@ impl Drop for PeerStream {
 }
 
 impl Connected for PeerStream {
-    type ConnectInfo = PeerName;
+    type ConnectInfo = Connection;
 
-    fn connect_info(&self) -> PeerName {
-        self.name.clone()
+    fn connect_info(&self) -> Connection {
+        Connection { name: self.name.clone(), open: Arc::downgrade(&self.open) }
     }
 }
 
@@ -233,7 +239,8 @@ mod tests {
             let peer = peers.register("n1");
             let stream = Box::new(tokio::io::join(received.as_bytes(), tokio::io::sink()));
             let name = PeerName("n1".to_owned());
-            let mut stream = PeerStream { stream, name, peers, was_used: false };
+            let mut stream =
+                PeerStream { stream, name, peers, was_used: false, open: Arc::default() };
             stream.read_to_end(&mut Vec::new()).await.unwrap();
             drop(stream);
             assert_eq!(peer.hung_up().now_or_never().is_some(), !received.is_empty());

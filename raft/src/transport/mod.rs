@@ -25,7 +25,7 @@ mod watchdog;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -89,3 +89,11 @@ pub(crate) fn is_rejection(error: &io::Error) -> bool {
 /// The name of the node at the other end of a connection, as in [`Accepted`].
 #[derive(Clone, Debug)]
 pub struct PeerName(pub String);
+
+/// The connection that a call came on.
+#[derive(Clone, Debug)]
+pub(crate) struct Connection {
+    pub(crate) name: PeerName,
+    /// Can be upgraded for as long as the connection is open.
+    pub(crate) open: Weak<()>,
+}

@@ -133,8 +133,8 @@ fn cluster(report: &Report, problems: &mut Vec<ClusterProblem>) {
             format!(
                 "two clusters share node names or seeds: {name} belongs to cluster {cluster_id}"
             ),
-            "stop the nodes of the unwanted cluster, move their data directories away, and start \
-             them with the other nodes in peer.seeds; if both are wanted, correct peer.seeds",
+            "stop the nodes of the unwanted cluster, keep their data directories elsewhere, and \
+             start them with the other nodes in peer.seeds; if both are wanted, correct peer.seeds",
         ));
     }
     for endpoint in &report.endpoints {

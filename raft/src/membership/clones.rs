@@ -1,0 +1,152 @@
+//! Keeps a process that runs on a copy of a data directory from displacing the running original.
+//!
+//! A starting process asks the members before it raises its
+//! [generation](crate::identity::generations). While the process that they have recorded runs, they
+//! make the newcomer wait, and tell the original to raise its generation. The newcomer is then an
+//! old copy, and exits. So a member that wrongly takes a process to be running only delays a start.
+//!
+//! # Invariants
+//!
+//! * I7: a member records no other process for a directory while the recorded one runs, and accepts
+//!   messages for its groups only from recorded processes.
+//!
+//! # Limitations
+//!
+//! A recent copy looks like a restart if none of the members that it reaches is in contact with the
+//! original, directly or through another member. Copies of a process's memory are not detected.
+
+use std::sync::atomic::Ordering;
+
+use api::advice::START_EMPTY;
+use api::wire::peer::{HelloRequest, HelloResponse, Process};
+use api::{Incarnation, NodeId};
+
+use crate::group::view::{Cluster, View};
+use crate::identity::generations::{Generation, GenerationCheck};
+use crate::membership::hello::HelloResponses;
+use crate::node::Node;
+
+/// Why this data directory must not be used.
+pub(super) enum Rejection {
+    /// A newer copy has run.
+    OldCopy(String),
+    /// A newer copy is running. This one is left unchanged, in case it is the wanted one.
+    Clone(String),
+}
+
+impl Node {
+    /// Returns the members' recorded processes that this node is in contact with.
+    pub(super) fn running_processes(&self) -> Vec<Process> {
+        let Some(view) = self.member.get().map(|cluster| cluster.view()) else { return Vec::new() };
+        let running = view.peers.iter().filter_map(|(id, peer)| {
+            let process = self.registry.recorded(view.nodes.get(id)?.incarnation)?.process;
+            let is_running = peer.contact.is_running(process, self.stall_timeout())?;
+            is_running.then_some(Process { node: id.0, process })
+        });
+        running.collect()
+    }
+
+    /// Whether the response comes from a second process of a running member.
+    pub(super) fn is_from_clone(&self, hello: &HelloResponse) -> bool {
+        let incarnation = Incarnation::try_from(&*hello.incarnation).ok();
+        let recorded = incarnation.and_then(|incarnation| self.registry.recorded(incarnation));
+        let other = recorded.filter(|recorded| ![0, recorded.process].contains(&hello.process));
+        other.zip(self.member.get()).is_some_and(|(other, cluster)| {
+            self.is_running(&cluster.view(), NodeId(hello.node), other.process)
+        })
+    }
+
+    /// Whether a member's recorded process runs. Without contact to it, the other members decide.
+    fn is_running(&self, view: &View, id: NodeId, process: u64) -> bool {
+        let contact = view.peers.get(&id).map(|peer| &peer.contact);
+        let known = contact.and_then(|contact| contact.is_running(process, self.stall_timeout()));
+        known.unwrap_or_else(|| {
+            let mut responses = view.peers.keys().filter_map(|other| view.hello_response(*other));
+            responses.any(|hello| hello.running.contains(&Process { node: id.0, process }))
+        })
+    }
+
+    /// Checks the process and the generation in a hello from the member `id`, and puts the result
+    /// into `response`. Only a new generation waits for the disk.
+    pub(super) async fn check_process(
+        &self,
+        cluster: &Cluster,
+        id: NodeId,
+        incarnation: Incarnation,
+        caller: &HelloRequest,
+        response: &mut HelloResponse,
+    ) -> Result<(), String> {
+        let unraised = caller.unraised_generation;
+        let number = unraised.map_or(caller.generation, |number| number.saturating_add(1));
+        let recorded = self.registry.recorded(incarnation);
+        let contact = &self.peers.register(&caller.name).contact;
+
+        // A caller that is in contact with a clone of this node belongs to a copied cluster.
+        let is_clone =
+            |other: &Process| other.node == cluster.me.0 && other.process != response.process;
+        response.contested = caller.running.iter().any(is_clone);
+
+        if let Some(other) = recorded.filter(|recorded| recorded.process != caller.process) {
+            if !self.has_greeted.load(Ordering::Relaxed) {
+                return Ok(());
+            }
+            if self.is_running(&cluster.view(), id, other.process) {
+                contact.record_clone(unraised.unwrap_or(number));
+                response.contested = true;
+            }
+            response.newest = if other.number >= number { other.number } else { 0 };
+        }
+        if response.contested || response.newest > 0 {
+            return Ok(());
+        }
+
+        if unraised.is_none() && recorded.is_none_or(|recorded| recorded.number < number) {
+            let shown = Generation { incarnation, number, process: caller.process };
+            let checked = self.registry.write(move |registry| registry.check_generation(shown));
+            if let GenerationCheck::Old { newest } = checked.await? {
+                response.newest = newest;
+                return Ok(());
+            }
+        }
+        response.remembered = true;
+        response.clone_generation = contact.clone_generation();
+        Ok(())
+    }
+
+    /// Returns why this directory must not be used, if a member has seen a newer copy.
+    pub(super) fn rejection(&self, responses: &HelloResponses) -> Option<Rejection> {
+        let responses = || responses.values().flatten();
+        // The nodes of a copied cluster cannot stop a node that its own peers accept.
+        let is_accepted =
+            !self.is_asking.load(Ordering::Relaxed) && responses().any(|hello| hello.remembered);
+        let counts = |hello: &&HelloResponse| hello.newest > 0 && !(hello.contested && is_accepted);
+        let HelloResponse { name, newest, contested, .. } =
+            responses().filter(counts).max_by_key(|hello| (hello.contested, hello.newest))?;
+
+        let own = self.registry.generation().number;
+        let found = format!(
+            "this data directory is an old copy: it is generation {own}, and {name} has seen \
+             another copy of it with generation {newest}"
+        );
+        Some(if *contested {
+            Rejection::Clone(format!(
+                "{found}, which is running. Leave that node as it is. To add a node, give it a new \
+                 name and an empty directory; to copy a cluster, restore a backup"
+            ))
+        } else {
+            Rejection::OldCopy(format!(
+                "{found}. It may lack writes that this node has acknowledged since, so it must not \
+                 vote; if you have the newer copy, use that. {START_EMPTY}"
+            ))
+        })
+    }
+}
+
+/// Returns the reason to wait, if a member is in contact with another process of this node.
+pub(super) fn reason_to_wait(responses: &HelloResponses) -> Option<String> {
+    let witness = &responses.values().flatten().find(|hello| hello.contested)?.name;
+    Some(format!(
+        "waiting for another process with this node's identity to end: {witness} is in contact \
+         with it"
+    ))
+}
