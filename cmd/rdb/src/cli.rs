@@ -225,7 +225,9 @@ pub fn run() -> Exit {
             return Exit::Success;
         }
     };
-    execute(cli.command).unwrap_or_else(|failure| {
+    let result = execute(cli.command);
+    crate::log_queue::flush();
+    result.unwrap_or_else(|failure| {
         output::error(&failure);
         failure.exit
     })

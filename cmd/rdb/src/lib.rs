@@ -22,6 +22,7 @@ pub mod dev;
 pub mod exit;
 pub mod gateway;
 pub mod inspect;
+mod log_queue;
 pub mod node;
 mod output;
 pub mod rebuild;

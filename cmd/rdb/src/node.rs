@@ -313,5 +313,6 @@ fn exit_on_fatal(fatal: Fatal, stay_down: bool) {
     if stay_down {
         down::stay(exit);
     }
+    crate::log_queue::flush();
     process::exit(i32::from(exit.code()));
 }

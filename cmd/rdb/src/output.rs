@@ -4,7 +4,7 @@
 //! the reader does not consume is dropped, so that a stalled pipe cannot keep the process alive.
 
 use std::fmt::Display;
-use std::io::{self, Write};
+use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
@@ -14,28 +14,13 @@ use nix::errno::Errno;
 use nix::libc::PIPE_BUF;
 use nix::poll::{PollFd, PollFlags, poll};
 
-use crate::signals;
+use crate::{log_queue, signals};
 
 /// How long after a stop signal writes keep waiting for a stalled reader.
 const STALL_MAX: Duration = Duration::from_secs(1);
 
 /// How often a blocked write checks for a stop signal.
 const POLL_INTERVAL_MS: u8 = 100;
-
-/// Writes log lines to stderr. Each write must consist of complete UTF-8 characters.
-#[derive(Debug)]
-pub(crate) struct LogWriter;
-
-impl Write for LogWriter {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        diagnostic(String::from_utf8_lossy(bytes));
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
 
 /// Prints a line of data to stdout. A closed pipe (`rdb config example | head`)
 /// is the reader's choice, not an error.
@@ -48,9 +33,15 @@ pub(crate) fn text(text: impl Display) {
     let _closed = print(io::stdout().lock(), &text.to_string());
 }
 
-/// Prints text to stderr, without adding a newline.
+/// Prints text to stderr after the log lines before it, without adding a newline.
 pub(crate) fn diagnostic(text: impl Display) {
-    let _closed = print(io::stderr().lock(), &text.to_string());
+    log_queue::flush();
+    log_line(&text.to_string());
+}
+
+/// Prints a line from the log's queue to stderr.
+pub(crate) fn log_line(line: &str) {
+    let _closed = print(io::stderr().lock(), line);
 }
 
 /// Escapes and writes `text`. The caller locks `to`, so that threads do not interleave their lines.

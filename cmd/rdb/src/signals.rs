@@ -60,6 +60,7 @@ pub(crate) fn stopping_for() -> Option<Duration> {
 
 /// Exits immediately with code 130.
 pub(crate) fn exit() -> ! {
+    crate::log_queue::flush();
     process::exit(Exit::Interrupted.code().into())
 }
 

@@ -11,7 +11,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, fmt};
 
 use crate::config::{Log, LogFormat};
-use crate::output::LogWriter;
+use crate::log_queue::{self, LogWriter};
 
 /// Fragments of the errors that openraft logs when a group is stopped with calls in flight. A group
 /// that stops because of a fault logs that fault in a different message.
@@ -49,6 +49,7 @@ impl<S: Subscriber> Layer<S> for QuietStops {
 ///
 /// Panics if called twice, or with a log level that configuration validation would reject.
 pub fn start(log: &Log) {
+    log_queue::start().expect("a new process can start a thread");
     let filter = EnvFilter::builder().parse(&log.level).expect("the log level was validated");
     let lines = fmt().with_env_filter(filter).with_writer(|| LogWriter);
     match log.format {
@@ -68,6 +69,7 @@ fn abort_on_panic(panic: &PanicHookInfo<'_>) {
         backtrace = %Backtrace::force_capture(),
         "panic: {message}"
     );
+    log_queue::flush();
     std::process::abort();
 }
 

@@ -26,6 +26,7 @@ pub(crate) fn stay(exit: Exit) {
         exit::find(exit.code().into()).unwrap_or_default().1
     );
     let program = env::current_exe().unwrap_or_else(|_| "rdb".into());
+    crate::log_queue::flush();
     let error = Command::new(program).args([SUBCOMMAND, &exit.code().to_string()]).exec();
     tracing::error!(%error, "cannot execute `rdb down`; exiting instead");
 }

@@ -17,6 +17,7 @@ pub(super) fn exec() -> Exit {
     }
     tracing::info!("restarting to join the cluster as a new node");
     let program = env::current_exe().unwrap_or_else(|_| "rdb".into());
+    crate::log_queue::flush();
     let error = Command::new(program).args(env::args_os().skip(1)).exec();
     tracing::error!(%error, "cannot restart; start this node again to let it join");
     Exit::Failure
