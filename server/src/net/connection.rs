@@ -14,6 +14,7 @@ use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use api::throttle::Throttle;
 use api::wire::is_endless;
@@ -27,6 +28,7 @@ use hyper::service::service_fn;
 use hyper::{Request, Version};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep_until, timeout};
@@ -57,6 +59,13 @@ use crate::scheduler::Flow;
 /// not block the others. h2 also closes a connection with more than one small frame buffered for
 /// each 512 bytes of this window, and a client may send one for each of its leases at once.
 const WINDOW_BYTES: u32 = 8 << 20;
+
+/// Closes the connection of a vanished client after a minute. HTTP/1.1 has no pings, and nothing is
+/// sent on a quiet watch of etcd's API or during the wait for a lock.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(30))
+    .with_interval(Duration::from_secs(10))
+    .with_retries(3);
 
 /// What all connections of one listener share.
 #[derive(Debug)]
@@ -94,6 +103,7 @@ impl ListenerContext {
         // Each response is one write, whose last segment would otherwise wait for an ACK. This
         // fails only if the socket is already closed.
         let _gone = socket.set_nodelay(true);
+        let _gone = SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE);
         let activity = Activity::open(Instant::now());
         let time = self.routes.state.options.timeouts.handshake;
         let opened = tokio::select! {
