@@ -6,4 +6,5 @@ pub mod cluster;
 pub mod health;
 pub mod schedule;
 pub mod snapshot;
+pub mod stall;
 pub mod status;

@@ -34,7 +34,7 @@ pub mod watch;
 #[cfg(feature = "wire")]
 pub mod wire;
 
-pub use admin::{advice, backup, cluster, health, schedule, snapshot, status};
+pub use admin::{advice, backup, cluster, health, schedule, snapshot, stall, status};
 pub use log::{
     action, codec, command, encode, load, meta, moves, outcome, payload, reshard, topology, txn,
 };

@@ -126,6 +126,18 @@ impl Monitor for Control {
         self.node.readiness()
     }
 
+    fn is_cut_off(&self) -> bool {
+        self.node.member.get().is_some_and(|cluster| cluster.view().standing.is_cut_off)
+    }
+
+    fn is_stalled(&self) -> bool {
+        self.node.member.get().is_some_and(|cluster| cluster.view().standing.is_stalled())
+    }
+
+    fn lacks_leader(&self, collection: &str) -> bool {
+        coordination::local_store::lacks_leader(&self.node, collection)
+    }
+
     fn metrics(&self) -> Metrics {
         self.node.metrics()
     }

@@ -10,7 +10,8 @@
 //!    [`transport`] has the authenticated connections to other nodes.
 //! 2. [`identity`] records which node and cluster a data directory belongs to.
 //! 3. [`group`] is one group's replica, and this node's view of all groups and nodes.
-//! 4. [`node`] is the state that all tasks of one process share.
+//! 4. [`node`] is the state that all tasks of one process share. [`progress`] measures whether its
+//!    work advances, and decides when it steps aside.
 //! 5. [`campaign`], [`replication`], [`snapshot`] and [`request`] are the protocols between nodes,
 //!    each with its sender, its receiver and its limits.
 //! 6. [`membership`] bootstraps or joins a cluster, and exchanges hellos with its nodes.
@@ -25,6 +26,7 @@ pub mod host;
 pub mod identity;
 pub mod membership;
 pub mod node;
+pub mod progress;
 pub mod replication;
 pub mod request;
 pub mod snapshot;

@@ -78,6 +78,7 @@ struct QueueState {
     piggybacked: BTreeMap<GroupId, Piggyback>,
     pushed: u64,
     taken: u64,
+    written: u64,
     phase: Phase,
 }
 
@@ -162,9 +163,17 @@ impl Queue {
         let _late = self.arrived.wait_while_for(&mut state, fewer(many), timeout);
     }
 
-    /// Returns the number of queued operations.
-    pub(crate) fn waiting(&self) -> usize {
-        self.state.lock().ops.len()
+    /// Records that the last batch is written. Returns the number of queued operations.
+    pub(crate) fn finish_batch(&self) -> usize {
+        let mut state = self.state.lock();
+        state.written = state.taken;
+        state.ops.len()
+    }
+
+    /// Returns the number of written operations, if others are queued or being written.
+    pub(crate) fn progress(&self) -> Option<u64> {
+        let state = self.state.lock();
+        (state.pushed > state.written).then_some(state.written)
     }
 
     /// Takes the next batch, in order. If `wait` is set, blocks while the queue is open and empty.

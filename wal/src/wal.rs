@@ -144,6 +144,11 @@ impl Wal {
         watermark
     }
 
+    /// While writes wait for the disk, returns a number that changes with each finished sync.
+    pub fn progress(&self) -> Option<u64> {
+        self.inner.shared.queue.progress()
+    }
+
     /// Returns the logs' metrics. Blocks on the disk briefly.
     pub fn metrics(&self) -> LogMetrics {
         let Shared { store, sync, entries, .. } = &*self.inner.shared;

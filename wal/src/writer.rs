@@ -181,7 +181,7 @@ impl Writer {
     /// Counts the operations that arrived with this batch or during its sync. Runs before the
     /// callbacks, so that operations which they cause are not counted.
     fn count_arrivals(&mut self, ops: usize) {
-        let waiting = self.shared.queue.waiting();
+        let waiting = self.shared.queue.finish_batch();
         if self.left_waiting == 0 {
             self.together = ops + waiting;
         }

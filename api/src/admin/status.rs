@@ -13,6 +13,7 @@ use crate::NodeId;
 use crate::cluster::{Overview, PlacementStatus};
 use crate::quota::QuotaUsage;
 use crate::schedule::NodeBackups;
+use crate::stall::Stall;
 
 /// One node's view of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,6 +108,9 @@ pub struct Diagnostics {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, Vec<BTreeSet<u64>>>"))]
     pub voters: BTreeMap<u32, Vec<BTreeSet<NodeId>>>,
+    /// The stalls of this node, and those that its peers have reported to it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stalls: Vec<Stall>,
 }
 
 /// The period that [`Diagnostics::recent_elections`] covers.

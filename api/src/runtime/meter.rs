@@ -38,6 +38,41 @@ impl Counter {
     }
 }
 
+/// Shows whether a component has work, and whether that advances.
+#[derive(Debug, Default)]
+pub struct WorkMeter {
+    pending: AtomicU64,
+    steps: Counter,
+}
+
+/// Counts as pending work until it is dropped.
+#[derive(Debug)]
+pub struct PendingWork<'m>(&'m WorkMeter);
+
+impl WorkMeter {
+    /// Records that a caller waits for the component.
+    pub fn begin(&self) -> PendingWork<'_> {
+        self.pending.fetch_add(1, Ordering::Relaxed);
+        PendingWork(self)
+    }
+
+    /// Records that the component has finished a step. A caller that gives up is no step.
+    pub fn advance(&self) {
+        self.steps.add();
+    }
+
+    /// Returns the number of finished steps, if work is pending.
+    pub fn progress(&self) -> Option<u64> {
+        (self.pending.load(Ordering::Relaxed) > 0).then(|| self.steps.get())
+    }
+}
+
+impl Drop for PendingWork<'_> {
+    fn drop(&mut self) {
+        self.0.pending.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 /// A histogram of durations.
 #[derive(Debug, Default)]
 pub struct DurationHistogram(Tally<{ MICROS.len() }>);

@@ -19,6 +19,15 @@ pub trait Monitor {
     /// Returns the checks that decide whether a proxy should send requests to this node.
     fn readiness(&self) -> Vec<Check>;
 
+    /// Whether this node has not heard from a majority for some seconds.
+    fn is_cut_off(&self) -> bool;
+
+    /// Whether this node fails requests that another node may serve: it is cut off, or at fault.
+    fn is_stalled(&self) -> bool;
+
+    /// Whether this node has had no working leader of an ordered collection for some seconds.
+    fn lacks_leader(&self, collection: &str) -> bool;
+
     /// Returns this node's metrics. It blocks, because some of them are read from the disk.
     fn metrics(&self) -> Metrics;
 
@@ -84,6 +93,8 @@ impl Check {
     pub const CAUGHT_UP: &str = "caught-up";
     /// The name of the check that a new or wiped node has its replicas and votes.
     pub const JOINED: &str = "joined";
+    /// The name of the check that the node's work advances, if that of the other nodes does.
+    pub const PROGRESS: &str = "progress";
     /// The name of the check that the node has space for writes.
     pub const STORAGE: &str = "storage-writable";
 }

@@ -37,3 +37,11 @@ pub(crate) async fn describe(node: &Node, name: &str) -> Option<LocalStore> {
     }
     Some(store)
 }
+
+/// Whether the node has had no working leader of the collection's group for the stall timeout.
+pub(crate) fn lacks_leader(node: &Node, name: &str) -> bool {
+    let Some(cluster) = node.member.get() else { return false };
+    let leaderless = &cluster.view().standing.leaderless;
+    let owner = || cluster.meta().ok()?.owner(Layout::Ordered.shard(name, b""));
+    !leaderless.is_empty() && owner().is_some_and(|gid| leaderless.contains(&gid))
+}

@@ -29,7 +29,7 @@ pub(crate) struct Health {
     pub(super) zones: BTreeMap<NodeId, Option<Zone>>,
     /// The reachable peers, each with a number that changes when it restarts.
     pub(super) processes: BTreeMap<NodeId, u64>,
-    /// The reachable nodes whose disks are neither nearly full nor slow.
+    /// The reachable nodes that are not slow, stalled or nearly full.
     pub(super) fit_to_lead: BTreeSet<NodeId>,
 }
 
@@ -45,7 +45,7 @@ impl Health {
         health.usable_bytes.insert(cluster.me, own.free_bytes.saturating_sub(own.reserve_bytes));
         health.machines.insert(cluster.me, node.machine.clone());
         health.zones.insert(cluster.me, node.options.zone.clone());
-        let is_fit = !node.has_slow_disk() && !disks::with_margin(own).is_short();
+        let is_fit = !node.avoids_leading() && !disks::with_margin(own).is_short();
         health.fit_to_lead.extend(is_fit.then_some(cluster.me));
         let replace_after = topology.settings.replace_after_ms.map(Duration::from_millis);
         for (id, member) in topology.members() {

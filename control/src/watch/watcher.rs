@@ -33,7 +33,7 @@ const TARGET_POLL_INTERVAL: Duration = Duration::from_millis(5);
 const PAUSE_MIN: Duration = REPORT_INTERVAL.saturating_mul(2);
 
 /// How long an ordered watch outlasts failed reads while its group has a leader. They fail on every
-/// node while a very large entry is applied, but also if only this node's disk has stalled.
+/// node while a very large entry is applied.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Watcher {
@@ -168,6 +168,9 @@ impl Watcher {
                 continue;
             };
             let unconfirmed_for = lane.unconfirmed_for(now);
+            if events.is_empty() && is_rejected(&self.subject.node, lane.gid) {
+                return Poll::Ready(Err(Unavailable::NoLeader { group: lane.gid }.into()));
+            }
             let is_only_busy = || {
                 self.format.is_ordered()
                     && unconfirmed_for < BUSY_TIMEOUT
@@ -223,4 +226,9 @@ impl Watcher {
 
 fn has_leader(node: &Node, gid: GroupId) -> bool {
     node.cluster().is_ok_and(|cluster| node.live_leader(&cluster, gid).is_some())
+}
+
+/// Whether this node is at fault for not serving the group, so that any other can do better.
+fn is_rejected(node: &Node, gid: GroupId) -> bool {
+    node.member.get().is_some_and(|cluster| cluster.view().standing.rejects(gid))
 }

@@ -1,7 +1,7 @@
 //! Transfers leadership to another voter.
 //!
-//! A node does this before it stops or loses its vote, when its disk is nearly full or slow, and
-//! when the control plane balances leaders.
+//! A node does this before it stops or loses its vote, when its disk is nearly full or slow, when
+//! it is stalled in another group, and when the control plane balances leaders.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -121,10 +121,11 @@ pub(crate) async fn transfer_all(cluster: &Cluster, space: &Space) {
     led.retain(|group| !followers(group, cluster).is_empty());
     for group in &led {
         let followers = followers(group, cluster);
-        // The follower with the longest log takes over fastest, but avoid one that is low on disk
-        // space, because it would not lead for long.
+        // The follower with the longest log takes over fastest, but avoid one with a slow or
+        // full disk, because it would not lead for long.
         let candidate = followers.iter().min_by_key(|(id, lag)| {
-            let unfit = *lag > LAG_MAX || space.disks.is_short(*id);
+            let is_slow = cluster.view().hello_response(*id).is_some_and(|hello| hello.slow_disk);
+            let unfit = *lag > LAG_MAX || is_slow || space.disks.is_short(*id);
             (unfit, *lag)
         });
         if let Some((candidate, _)) = candidate {
@@ -139,7 +140,7 @@ pub(crate) async fn transfer_all(cluster: &Cluster, space: &Space) {
 }
 
 /// Transfers leaderships to nodes with disk headroom whenever this node's disk is nearly full or
-/// slow. This node keeps leading until one of them takes over.
+/// slow, or the node is failing. It keeps leading until one of them takes over.
 pub(crate) async fn watch_disk(node: Arc<Node>, cluster: Arc<Cluster>) {
     let mut slow_checks = 0_u8;
     loop {
@@ -147,14 +148,15 @@ pub(crate) async fn watch_disk(node: Arc<Node>, cluster: Arc<Cluster>) {
         slow_checks = slow_checks << 1 | u8::from(lags);
         let is_slow = lags && slow_checks.count_ones() >= SLOW_CHECKS;
         if is_slow {
-            if !node.has_slow_disk() {
+            if !node.avoids_leading() {
                 tracing::warn!(
                     "this node's disk is much slower than its peers'; yielding leadership"
                 );
             }
             *node.slow_at.lock() = Some(Instant::now());
         }
-        let is_unfit = is_slow || node.space.metrics().is_short();
+        let is_failing = cluster.view().standing.failing.is_some();
+        let is_unfit = is_slow || is_failing || node.space.metrics().is_short();
         let transferred = is_unfit && transfer_to_healthy(&cluster, &node.space).await;
         tokio::time::sleep(if transferred { PAUSE } else { POLL_INTERVAL }).await;
     }
@@ -192,6 +194,10 @@ async fn transfer_to_healthy(cluster: &Cluster, space: &Space) -> bool {
 
 /// Returns the other reachable voters, each with the number of entries that it lags by.
 fn followers(group: &Group, cluster: &Cluster) -> Vec<(NodeId, u64)> {
+    // A silent leader cannot announce a transfer.
+    if cluster.view().standing.is_silent(group.gid) {
+        return Vec::new();
+    }
     let metrics = group.handle.metrics();
     let last = metrics.last_log_index.unwrap_or(0);
     let followers = metrics.replication.iter().flatten();

@@ -55,11 +55,10 @@ impl Access {
         self.leadership().borrow().leader
     }
 
-    /// Whether the replica was removed from this node or the group has ended, while the node keeps
-    /// running.
-    pub(crate) fn is_closed(&self) -> bool {
+    /// Whether the next attempt takes another route, because this one is closed or bypassed.
+    pub(crate) fn is_outdated(&self) -> bool {
         match self {
-            Self::Local(group) => group.is_closed(),
+            Self::Local(group) => group.is_out_of_service(),
             Self::Remote(remote) => remote.has_ended(),
         }
     }

@@ -38,11 +38,14 @@ pub struct Link {
 }
 
 impl Link {
-    /// Returns the member's connections. Fails if the view does not have the member, or if it does
-    /// not support the cluster version.
+    /// Returns the member's connections. Fails if the view does not have the member, if it does not
+    /// support the cluster version, or if this replica is at fault and must stay silent.
     pub fn peer(&self) -> Result<Arc<Peer>, Unreachable<Types>> {
         let unknown = || Unreachable::from_string(format!("node {} is not a member", self.to));
         let cluster = &self.network.cluster;
+        if cluster.view().standing.is_silent(self.network.group) {
+            return Err(Unreachable::from_string("this node is stalled"));
+        }
         let peer = cluster.peer(self.to).ok_or_else(unknown)?;
         if peer
             .contact
@@ -56,11 +59,13 @@ impl Link {
     }
 
     /// Returns a check of whether this node is still the leader, according to the last vote in its
-    /// log.
+    /// log, and has not gone silent.
     pub fn still_leads(&self) -> impl Fn() -> bool + Send + use<> {
-        let log = self.network.log.clone();
-        let me = self.network.cluster.me;
-        move || log.vote().is_some_and(|vote| vote.leader_id.node_id == me)
+        let Network { group, cluster, log, .. } = self.network.clone();
+        move || {
+            log.vote().is_some_and(|vote| vote.leader_id.node_id == cluster.me)
+                && !cluster.view().standing.is_silent(group)
+        }
     }
 
     /// The index of the last entry that the member has acknowledged to this node as its leader.

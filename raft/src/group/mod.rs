@@ -16,6 +16,7 @@ mod pipeline;
 pub mod read_index;
 pub mod reader;
 pub mod registry;
+pub mod standing;
 mod steps;
 pub mod time;
 pub mod view;
@@ -191,6 +192,11 @@ impl Group {
         self.closed.load(Ordering::SeqCst)
     }
 
+    /// Whether requests must be routed again, because the replica is closed or bypassed.
+    pub(crate) fn is_out_of_service(&self) -> bool {
+        self.is_closed() || self.shared.cluster.view().standing.bypasses(self.gid)
+    }
+
     /// Returns a read view of the state, or `None` if the replica is closed.
     pub fn state(&self) -> Result<Option<state::View>, disk::Fault> {
         let reached_ms = self.time.continued_ms();
@@ -276,6 +282,7 @@ impl Group {
                 Err(_) => Err(Unavailable::Expired { group: self.gid, waited }),
             },
             () = self.stopped() => Err(Unavailable::Stopping),
+            error = self.shared.cluster.fault(self.gid) => Err(error),
         }
     }
 

@@ -24,10 +24,12 @@ use crate::consensus::StoredMembership;
 use crate::group::Group;
 use crate::group::access::Access;
 use crate::group::access::Remote;
+use crate::group::standing::Standing;
 use crate::identity::Adopted;
 use crate::identity::registry::{Registry, is_same_incarnation};
 use crate::transport::latency::Latency;
 use crate::transport::peers::{Peer, Peers};
+use crate::transport::report::ProgressReport;
 
 /// This node's cluster, and its newest view of it.
 pub struct Cluster {
@@ -54,6 +56,8 @@ pub struct View {
     pub groups: BTreeMap<GroupId, Arc<Group>>,
     /// The effective memberships of the open groups.
     pub memberships: BTreeMap<GroupId, Arc<StoredMembership>>,
+    /// What follows from this node's stalls.
+    pub standing: Standing,
     /// Derived: the nodes in the topology and in the memberships, except removed ones. A group may
     /// have a new member before this node's topology does.
     pub nodes: BTreeMap<NodeId, Member>,
@@ -284,9 +288,15 @@ impl View {
         is_same_incarnation(incarnation, self.nodes.get(&id)?.incarnation).then_some(hello)
     }
 
+    /// Returns another node's progress report, if it is recent.
+    pub(crate) fn report(&self, id: NodeId) -> Option<Arc<ProgressReport>> {
+        self.peers.get(&id)?.contact.report(self.nodes.get(&id)?.incarnation)
+    }
+
     /// Returns the group's local replica, if it is ready to serve requests.
     pub(crate) fn serving(&self, group: GroupId) -> Option<&Arc<Group>> {
-        self.groups.get(&group).filter(|it| group == GroupId::META || it.has_caught_up())
+        let replica = self.groups.get(&group).filter(|_| !self.standing.bypasses(group));
+        replica.filter(|replica| group == GroupId::META || replica.has_caught_up())
     }
 
     /// The nodes that have the group's data.
@@ -339,7 +349,8 @@ mod tests {
         let seeds = [("n2".to_owned(), "settings".to_owned())].into();
         let (id, peers) = (ClusterId([1; 16]), Arc::new(Peers::new(dialled.clone(), "n1", seeds)));
         let (lost_entries, view) = Default::default();
-        let cluster = Arc::new(Cluster { id, me: NodeId(1), lost_entries, registry: None, peers, view });
+        let cluster =
+            Arc::new(Cluster { id, me: NodeId(1), lost_entries, registry: None, peers, view });
         let topology = Topology::default().bootstrapped(nodes(&[1, 2, 3], "meta"), 1);
         cluster.update(|view| view.topology = Arc::new(topology));
         let members = Membership::new(vec![[NodeId(3)].into()], nodes(&[3, 4], "membership"));

@@ -10,6 +10,7 @@ use failpoints::{CrashPoint, InjectedBug};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
+use api::meter::WorkMeter;
 use api::{ClusterId, Incarnation};
 use disk::Fault;
 use disk::fault::OrFault;
@@ -37,6 +38,8 @@ pub struct Registry {
     met: Mutex<Vec<Generation>>,
     /// Lets one write run at a time, so that a hung disk does not use up the blocking pool.
     turn: Arc<Semaphore>,
+    /// Advances with each finished write.
+    pub(crate) writes: WorkMeter,
     pub(crate) adopted: watch::Sender<Option<Adopted>>,
     on_fault: Box<dyn Fn(&Fault) + Send + Sync>,
 }
@@ -62,6 +65,7 @@ impl Registry {
             generation,
             met,
             turn: Arc::new(Semaphore::new(1)),
+            writes: WorkMeter::default(),
             adopted,
             on_fault,
         })
@@ -177,7 +181,7 @@ impl Registry {
     /// Returns false if another process than this one is recorded for a member's directory.
     pub(crate) fn admits(&self, incarnation: Incarnation, process: u64) -> bool {
         self.recorded(incarnation).is_none_or(|recorded| recorded.process == process)
-            || InjectedBug::WipedNodeRejoins.is_active()
+            || ignores_wipes()
     }
 
     /// Returns the known generations of all members, including this node.
@@ -194,7 +198,10 @@ impl Registry {
         let turn = Arc::clone(&self.turn).acquire_owned().await;
         let work = move || {
             let _turn = turn;
-            work(&registry)
+            let _pending = registry.writes.begin();
+            let result = work(&registry);
+            registry.writes.advance();
+            result
         };
         disk::blocking::run(work).await.map_err(|error| error.to_string())?
     }
@@ -216,5 +223,9 @@ impl Registry {
 
 /// Returns false if the node's disk was wiped between the two observations (F4).
 pub(crate) fn is_same_incarnation(one: Incarnation, other: Incarnation) -> bool {
-    one == other || InjectedBug::WipedNodeRejoins.is_active()
+    one == other || ignores_wipes()
+}
+
+fn ignores_wipes() -> bool {
+    InjectedBug::WipedNodeRejoins.is_active()
 }

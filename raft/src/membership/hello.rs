@@ -1,6 +1,6 @@
 //! The hello exchange, by which nodes identify themselves to each other.
 //!
-//! It carries a node's wall time, free space, supported cluster version and directory generation.
+//! It carries a node's wall time, free space, waits, cluster version and directory generation.
 //! The response includes the topology if the caller's is older, so a node learns of new nodes, and
 //! of its own removal, without the meta group. The timing of the exchange gives the round trip time
 //! to the peer.
@@ -73,7 +73,7 @@ impl Founding for MembershipService {
         let restoring =
             node.member.get().map_or(node.options.restoring, |it| it.topology().restoring);
         hello.restoring = bootstrap::named(restoring);
-        hello.slow_disk = node.has_slow_disk();
+        hello.slow_disk = node.avoids_leading();
         let round_trip = node.peers.round_trips().own;
         hello.round_trip_ms = u32::try_from(round_trip.as_millis()).unwrap_or(u32::MAX);
         hello.machine.clone_from(&node.machine);
@@ -143,6 +143,13 @@ impl Founding for MembershipService {
         let admitted = joining::admit(&self.router, &cluster, member).await;
         admitted.map(Response::new).map_err(Status::failed_precondition)
     }
+
+    async fn echo(
+        &self,
+        request: Request<peer::Padding>,
+    ) -> Result<Response<peer::Padding>, Status> {
+        Ok(Response::new(request.into_inner()))
+    }
 }
 
 impl MembershipService {
@@ -186,6 +193,8 @@ impl MembershipService {
             let peer = node.peers.register(&caller.name);
             if hello.remembered && caller.unraised_generation.is_none() {
                 peer.contact.called_on(connection.open.clone());
+                peer.contact.reported(incarnation, caller.progress.as_ref());
+                hello.progress = node.progress_report(&peer);
             }
             peer.contact.called(incarnation, caller.topology_version);
             peer.contact.set_etcd_stores(&caller.etcd_stores);
@@ -267,6 +276,7 @@ impl Node {
             generation: if is_asking { 0 } else { number },
             unraised_generation: is_asking.then_some(number),
             running: self.running_processes(),
+            progress: self.progress_report(peer),
             process,
             cluster: cluster.map(|it| Bytes::copy_from_slice(&it.id.0)).unwrap_or_default(),
             topology_version: cluster.map_or(0, |cluster| cluster.topology().version),
@@ -282,6 +292,10 @@ impl Node {
         let accepted = hello.as_ref().filter(|hello| !hello.contested);
         let traffic = self.peers.traffic(&peer.name);
         if let Some(hello) = accepted {
+            peer.blockages.control.clear();
+            if let Ok(incarnation) = read_incarnation(&hello.incarnation) {
+                peer.contact.reported(incarnation, hello.progress.as_ref());
+            }
             traffic.round_trips.record(sent.elapsed());
             peer.contact.measured(Latency::of_hello(sent_ms, sent.elapsed(), hello.wall_ms));
             if let Some(other) = cluster.and_then(|own| other_cluster(own, &hello.cluster)) {

@@ -11,6 +11,7 @@ pub(crate) mod scheduler;
 pub(crate) mod scrubber;
 pub(crate) mod sizes;
 pub mod snapshot_requests;
+mod stalls;
 mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,11 +45,12 @@ use crate::host::space::Space;
 use crate::identity::Adopted;
 use crate::identity::registry::Registry;
 use crate::transport::peers::Peers;
+use crate::transport::report::Wait;
 
 pub(crate) use options::MemoryShare;
 pub use options::{Fatal, Options, World};
 
-/// How long a node avoids leading groups after its disk was found to be slow.
+/// How long a node avoids leading groups after it has given one up for being slow or stalled.
 const SLOW_KEPT: Duration = Duration::from_secs(600);
 
 /// One node.
@@ -73,7 +75,9 @@ pub struct Node {
     pub space: Arc<Space>,
     /// Until when this node claims the turn to shrink a data file, which one node has at a time.
     pub(crate) shrinking_until: Mutex<Option<tokio::time::Instant>>,
-    /// When this node's disk was last found to be much slower than its peers' disks.
+    /// This node's waits, once its groups are open. Only the progress monitor replaces them.
+    pub(crate) waits: Mutex<Option<Vec<Wait>>>,
+    /// When this node was last found to be too slow for a group that it led.
     pub(crate) slow_at: Mutex<Option<tokio::time::Instant>>,
     pub(crate) snapshot_requests: Arc<SnapshotRequests>,
     scrubbed: Mutex<ScrubMetrics>,
@@ -120,6 +124,7 @@ impl Node {
             foreign: ForeignNodes::default(),
             space: Arc::new(space),
             shrinking_until: Mutex::default(),
+            waits: Mutex::default(),
             slow_at: Mutex::default(),
             snapshot_requests: Arc::default(),
             scrubbed: Mutex::default(),
@@ -230,6 +235,7 @@ impl Node {
             .then(|| format!("groups {} have not caught up since the start", groups()));
         let no_space = self.space.own().err().map(|error| error.to_string());
         let draining = self.draining.load(Ordering::Relaxed).then(|| "stopping".to_owned());
+        let failing = self.member.get().and_then(|cluster| cluster.view().standing.failing);
         vec![
             check("cluster", (!has_cluster).then_some(reason.clone())),
             check(Check::CAUGHT_UP, if has_cluster { lagging } else { Some(reason.clone()) }),
@@ -238,6 +244,7 @@ impl Node {
                 if has_cluster { self.joining.lock().clone() } else { Some(reason) },
             ),
             check(Check::STORAGE, no_space),
+            check(Check::PROGRESS, failing.map(|stage| stage.symptom().to_owned())),
             check("not-draining", draining),
         ]
     }
@@ -262,9 +269,10 @@ impl Node {
         Ok(SnapshotRequested { node, groups: self.snapshot_requests.mark_all(&cluster.view()) })
     }
 
-    /// Whether this node's disk was recently much slower than its peers' disks.
-    pub fn has_slow_disk(&self) -> bool {
+    /// Whether this node is at fault, or was recently too slow for a group that it led.
+    pub fn avoids_leading(&self) -> bool {
         self.slow_at.lock().is_some_and(|at| at.elapsed() < SLOW_KEPT)
+            || self.member.get().is_some_and(|cluster| !cluster.view().standing.faults.is_empty())
     }
 
     /// Adopts the topology in the meta group's state. Fails until the bootstrap is recorded there.

@@ -3,7 +3,6 @@
 //! Everything comes from memory, so a node responds at once even if its disk has stalled.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use openraft::ServerState;
 
@@ -12,17 +11,13 @@ use api::status::{
     Diagnostics, GroupStatus, NodeStatus, PeerLatency, ReplicaState, ReplicaStatus, SnapshotStatus,
     Status, StorageStatus,
 };
-use api::{GroupId, NodeId, majority};
+use api::{GroupId, NodeId};
 use state::SnapshotFile;
 
 use crate::group::Group;
 use crate::group::view::Cluster;
 use crate::host::usage::Usage;
 use crate::node::Node;
-
-/// How long a silence may outlast an election timeout before the leader counts as lost. It allows
-/// for one lost hello.
-const SILENCE_MARGIN: Duration = Duration::from_secs(2);
 
 impl Node {
     /// Returns this node's view of the cluster, without the overview that the control plane adds.
@@ -59,6 +54,7 @@ impl Node {
         let mut diagnostics = Diagnostics::default();
         diagnostics.dial_errors = self.dial_errors();
         diagnostics.foreign_nodes = self.foreign.clusters();
+        diagnostics.stalls = self.stalls();
         diagnostics.zone = self.options.zone.as_ref().map(ToString::to_string);
         let Some(cluster) = self.member.get() else { return diagnostics };
         let view = cluster.view();
@@ -85,21 +81,7 @@ impl Node {
     /// Raft remembers a leader until a new term begins, and with pre-votes no term begins without a
     /// majority.
     pub fn live_leader(&self, cluster: &Cluster, gid: GroupId) -> Option<NodeId> {
-        let view = cluster.view();
-        let limit = self.options.timers.election_max + SILENCE_MARGIN;
-        let is_live = |id| {
-            let peer = view.peers.get(&id).zip(view.nodes.get(&id));
-            cluster.is_reachable(id)
-                || peer.is_some_and(|(peer, node)| peer.contact.silence(node.incarnation) < limit)
-        };
-        let Some(group) = view.serving(gid).filter(|group| group.has_caught_up()) else {
-            let voters = std::slice::from_ref(&view.topology.groups.get(&gid)?.settled_voters);
-            return cluster.leader(gid).filter(|_| majority::agrees(voters, is_live));
-        };
-        let leader = group.leader()?;
-        let is_silent = group.last_contact.lock().is_some_and(|at| at.elapsed() >= limit);
-        let is_heard = leader == cluster.me || !is_silent;
-        (is_heard && majority::agrees(view.voters(gid), is_live)).then_some(leader)
+        cluster.leader(gid).filter(|_| !cluster.view().standing.leaderless.contains(&gid))
     }
 
     /// Returns the lookup and TLS errors of unreachable seeds and members, by name.
@@ -133,7 +115,9 @@ fn of_group(node: &Node, usage: &Usage, cluster: &Cluster, group: &Group) -> Gro
     // Flush the apply backlog, so that the next status shows all committed entries as applied.
     group.freshen();
     let metrics = group.handle.metrics();
-    let leader = node.live_leader(cluster, group.gid).and(metrics.current_leader);
+    let leader = node.live_leader(cluster, group.gid);
+    // A stalled replica may still name a former leader.
+    let leader = leader.filter(|id| metrics.current_leader == Some(*id));
     let shards = match group.gid {
         GroupId::META => 0,
         gid => cluster.meta().map_or(0, |view| view.shards_of(gid).len()),

@@ -267,7 +267,7 @@ impl Attempts {
         let mut leadership = group.leadership().clone();
         leadership.mark_unchanged();
         // The box keeps this rare wait out of the future of every request.
-        if Box::pin(change_or_pause(&mut leadership)).await || group.is_closed() {
+        if Box::pin(change_or_pause(&mut leadership)).await || group.is_outdated() {
             return Ok(());
         }
         Err(self.give_up(group.gid(), Unavailable::Stopping.into()))
@@ -318,7 +318,9 @@ pub(super) async fn attempt(
     let result = group.writer().write(vec![command], origin, attempts.left()).await;
     let result = match result {
         Ok(results) => results.into_iter().next(),
-        Err(Unavailable::Stopping) if group.is_closed() => return Ok(AttemptResult::Again),
+        Err(Unavailable::Stopping | Unavailable::NotReady { .. }) if group.is_outdated() => {
+            return Ok(AttemptResult::Again);
+        }
         Err(error)
             if error.is_out_of_space()
                 && group.writer().out_of_space_for() < SPACE_WAIT_MAX

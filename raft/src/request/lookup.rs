@@ -122,9 +122,9 @@ async fn serve(
         }
         Ok(())
     };
-    // A replica that closes leaves the request to another one.
+    // A replica that closes or stalls leaves the request to another one.
     let gone = Unavailable::NoLeader { group: gid };
-    waiting.await.map_err(|error| if group.is_closed() { gone.clone() } else { error })?;
+    waiting.await.map_err(|error| if group.is_out_of_service() { gone.clone() } else { error })?;
     let is_short = is_short(&query);
     let may_be_short = may_be_short(&query.read);
     let run = move |interrupt: Option<&Interrupt>| {

@@ -28,6 +28,8 @@ pub(crate) struct Proposer {
     confirmations: Arc<Confirmations>,
 }
 
+type BatchFuture = BoxFuture<'static, Result<Vec<CommandResult>, Unavailable>>;
+
 /// Where a call goes.
 enum ProposalTarget {
     Here,
@@ -42,12 +44,29 @@ impl Proposer {
 
     fn target(&self, may_forward: bool) -> Result<ProposalTarget, Unavailable> {
         let group = self.group.gid;
+        self.group.cluster.view().standing.check_replica(group)?;
         match self.group.leadership.borrow().leader {
             Some(leader) if leader == self.group.cluster.me => Ok(ProposalTarget::Here),
             Some(leader) if may_forward => Ok(ProposalTarget::There(leader)),
             leader @ Some(_) => Err(Unavailable::NotLeader { group, leader }),
             None => Err(Unavailable::NoLeader { group }),
         }
+    }
+
+    /// Stops waiting for a batch once this replica is at fault, so that it is retried elsewhere.
+    fn unless_at_fault(&self, mut batch: BatchFuture) -> BatchFuture {
+        let group = self.group.gid;
+        let cluster = Arc::clone(&self.group.cluster);
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                results = &mut batch => return results,
+                _ = cluster.fault(group) => {}
+            }
+            // The entry may still commit, so a backup's cut must keep waiting for it.
+            tokio::spawn(batch);
+            Err(Unavailable::Unknown { group, waited: Duration::ZERO })
+        })
     }
 
     /// Rejects commands that need more space than the group has, wherever they came from.
@@ -65,7 +84,7 @@ impl Propose for Proposer {
         mut commands: Vec<Bytes>,
         may_forward: bool,
         deadline: Instant,
-    ) -> BoxFuture<'static, Result<Vec<CommandResult>, Unavailable>> {
+    ) -> BatchFuture {
         let group = self.group.gid;
         match self.target(may_forward) {
             Err(error) => Box::pin(async { Err(error) }),
@@ -84,24 +103,24 @@ impl Propose for Proposer {
                 let (handle, commits) =
                     (self.group.handle.clone(), Arc::clone(&self.group.commits));
                 let proposals = Arc::clone(&self.group.proposals);
-                Box::pin(async move {
+                self.unless_at_fault(Box::pin(async move {
                     if let Some(delay) = failpoints::preemption::delay() {
                         tokio::time::sleep(delay).await;
                     }
                     let _under_way = proposals.read().await;
                     Ok(rejected.merge(handle.propose(group, payload, commits).await?.0))
-                })
+                }))
             }
             Ok(ProposalTarget::There(leader)) => {
                 self.group.forwarded.add_many(commands.len() as u64);
-                Box::pin(forward::propose(
+                self.unless_at_fault(Box::pin(forward::propose(
                     Arc::clone(&self.group.cluster),
                     group,
                     leader,
                     self.group.leadership.clone(),
                     commands,
                     deadline,
-                ))
+                )))
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Serves requests for a data group that has no replica on this node.
+//! Serves requests for a data group that has no replica on this node, or a stalled one.
 //!
 //! The group's voters stream its leader and its time to this node. Writes are batched and forwarded
 //! as on a follower. Linearizable reads go to the leader, and stale reads to any voter.
@@ -158,6 +158,7 @@ impl Remote {
             }
             return Err(no_leader);
         }
+        cluster.view().standing.check_remote(group)?;
         let (Some(leader), mut leadership) = (leader, self.leadership.clone()) else {
             return Err(no_leader);
         };
@@ -202,6 +203,7 @@ impl Propose for Path {
         let (cluster, group) = (Arc::clone(&self.cluster), self.gid);
         let leadership = self.leadership.clone();
         Box::pin(async move {
+            cluster.view().standing.check_remote(group)?;
             let leader = leadership.borrow().leader.ok_or(Unavailable::NoLeader { group })?;
             forward::propose(cluster, group, leader, leadership, commands, deadline).await
         })

@@ -102,18 +102,21 @@ impl Router {
     }
 
     /// Waits until the local replica, if there is one, is recent enough for a read of this
-    /// consistency.
+    /// consistency. Returns false if the read must be routed again instead.
     pub(super) async fn prepare(
         &self,
         access: &Access,
         stale: bool,
         mut attempts: Attempts,
-    ) -> Result<(), RequestError> {
+    ) -> Result<bool, RequestError> {
         match access {
             Access::Local(group) if stale => group.fresh().await,
-            _ => self.linearize(access, &mut attempts).await?,
+            _ => match self.linearize(access, &mut attempts).await {
+                Err(_) if access.is_outdated() => return Ok(false),
+                linearized => linearized?,
+            },
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Waits until the local replica, if there is one, has applied everything that was acknowledged
@@ -232,7 +235,10 @@ impl Router {
             let Some(place) = place else { return Ok(Found { row: None, route: None }) };
             let rows = Rows::One { shard: place.shard, key: get.key.clone() };
             let query = Query { collection: target.id, stale, rows, tenant: attempts.tenant };
-            self.prepare(&place.group, stale, attempts.clone()).await?;
+            if !self.prepare(&place.group, stale, attempts.clone()).await? {
+                attempts.pause(&place.group).await?;
+                continue;
+            }
             let reply = match &place.group {
                 Access::Local(group) => {
                     query.run(group, None).map_err(|fault| self.node.fault(&fault))?

@@ -157,18 +157,19 @@ impl Router {
         }
     }
 
-    /// Queries each group once. A replica that closes meanwhile gives no reply.
+    /// Queries each group once. A replica that closes or stalls meanwhile gives no reply.
     async fn read_all(
         &self,
         cluster: &Cluster,
         groups: &[(Access, Query)],
         attempts: &Attempts,
     ) -> Result<Vec<Reply>, RequestError> {
-        try_join_all(groups.iter().map(|it| self.prepare(&it.0, it.1.stale, attempts.clone())))
-            .await?;
+        let preparing = groups.iter().map(|it| self.prepare(&it.0, it.1.stale, attempts.clone()));
+        let prepared = try_join_all(preparing).await?;
         let (mut here, mut there) = (Vec::new(), Vec::new());
-        for (group, query) in groups {
+        for ((group, query), is_prepared) in groups.iter().zip(prepared) {
             match group {
+                _ if !is_prepared => {}
                 Access::Local(group) => here.push((Arc::clone(group), query.clone())),
                 Access::Remote(remote) => {
                     there.push(remote.read(cluster, query, attempts.deadline))

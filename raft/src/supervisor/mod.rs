@@ -26,6 +26,7 @@ use crate::group::view::{Cluster, View};
 use crate::identity::Adopted;
 use crate::membership::{bootstrap, gossip};
 use crate::node::{Fatal, Node, scrubber, sizes};
+use crate::progress::{self, probes};
 use crate::request::remote;
 use crate::request::router::Router;
 use crate::snapshot::housekeeping::Housekeeper;
@@ -147,13 +148,16 @@ impl Node {
         });
         let peers = |view: &View| view.peers.values().cloned().collect();
         self.spawn_each(cluster, peers, |node, cluster, peer| async move {
-            failover::watch(&cluster, &node.space, &peer, node.options.timers.heartbeat).await;
+            let failover =
+                failover::watch(&cluster, &node.space, &peer, node.options.timers.heartbeat);
+            tokio::join!(biased; failover, probes::run(&cluster, &peer));
         });
         let (node, cluster) = (|| Arc::clone(self), || Arc::clone(cluster));
         self.spawn(node().follow(cluster(), meta.clone()));
         self.spawn(node().record_bootstrapped(meta));
         self.spawn(transfer::watch_disk(node(), cluster()));
         self.spawn(idle::run(cluster(), self.options.timers));
+        self.spawn(progress::run(node(), cluster(), opened.wal.clone()));
         self.spawn(scrubber::run(node(), cluster(), opened.wal.clone()));
         self.spawn(sizes::follow(node(), cluster(), opened.wal.clone()));
         self.spawn(shrinker::run(node(), cluster(), opened.wal.clone()));

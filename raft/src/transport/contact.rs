@@ -10,10 +10,14 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use api::Incarnation;
-use api::wire::peer::HelloResponse;
 use api::wire::peer::hello_response::State;
+use api::wire::peer::{HelloResponse, Progress};
 
 use crate::transport::latency::{Latency, Samples};
+use crate::transport::report::ProgressReport;
+
+/// How long a progress report counts. One arrives each second even if only one side can dial.
+const REPORT_TTL: Duration = Duration::from_secs(2);
 
 /// The hello history of one node name.
 pub struct Contact {
@@ -34,6 +38,7 @@ struct History {
     /// When the peer's recorded process last sent a hello, and on which connection.
     last_call: Option<(Instant, Weak<()>)>,
     clone_generation: u64,
+    report: Option<(Incarnation, Instant, Arc<ProgressReport>)>,
 }
 
 impl Contact {
@@ -101,6 +106,18 @@ impl Contact {
     /// Returns the highest generation of such a process, or 0.
     pub(crate) fn clone_generation(&self) -> u64 {
         self.history.lock().clone_generation
+    }
+
+    /// Records the progress report in a hello or a response, or that it had none.
+    pub(crate) fn reported(&self, from: Incarnation, progress: Option<&Progress>) {
+        let report = progress.map(|progress| (from, Instant::now(), Arc::new(progress.into())));
+        self.history.lock().report = report;
+    }
+
+    /// Returns this incarnation's progress report, if it is recent.
+    pub(crate) fn report(&self, of: Incarnation) -> Option<Arc<ProgressReport>> {
+        let (from, at, report) = self.history.lock().report.clone()?;
+        (from == of && at.elapsed() < REPORT_TTL).then_some(report)
     }
 
     /// Records the etcd stores in a hello from the peer. A restarted peer sends that before it

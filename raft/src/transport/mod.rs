@@ -17,6 +17,7 @@ pub mod latency;
 pub mod listener;
 pub mod peers;
 mod receipts;
+pub(crate) mod report;
 pub mod tls;
 mod traffic;
 pub(crate) mod upgrade;

@@ -39,8 +39,8 @@ async fn health(exchange: &Exchange) -> Result<Reply, HttpError> {
     let has = |name, value| Query::raw(head.uri.query()).any(|pair| pair == (name, Some(value)));
     let is_local = has("serializable", "true");
     let applies = |check: &Check| match check.name {
-        // Liveness probes use `serializable`, and must not kill a node that is copying its data.
-        Check::CAUGHT_UP | Check::JOINED => !is_local,
+        // Liveness probes use `serializable`, and must not kill a node that can recover by itself.
+        Check::CAUGHT_UP | Check::JOINED | Check::PROGRESS => !is_local,
         Check::STORAGE => !has("exclude", "NOSPACE"),
         _ => true,
     };

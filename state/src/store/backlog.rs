@@ -88,6 +88,7 @@ impl Store {
         let on_results = move |mut results: Vec<CommandResults>| {
             on_results(results.split_off(results.len() - requested))
         };
+        let _pending = self.shared.work.begin();
         self.mailbox.wait_for_disk(|| last_index(&entries), &self.shared).await?;
         let push = |pending: &mut Pending| self.push(pending, entries, LEADER_COMMIT_MAX);
         self.submit(Some(Box::new(on_results)), push).await
@@ -120,6 +121,12 @@ impl Store {
     /// after the last of them.
     pub fn stalled_for(&self) -> Duration {
         self.shared.stalls.lock().delay(std::time::Instant::now())
+    }
+
+    /// While callers wait for the state thread, returns a number that changes with each entry or
+    /// commit that it finishes.
+    pub fn progress(&self) -> Option<u64> {
+        self.shared.work.progress()
     }
 
     /// Applies and commits all received entries, and waits until they are visible.
@@ -182,6 +189,7 @@ impl Store {
         on_results: Option<ResultsCallback>,
         prepare: impl FnOnce(&mut Pending) -> bool,
     ) -> Result<(), Fault> {
+        let _pending = self.shared.work.begin();
         let last = || last_index(&self.backlog.pending.lock().entries);
         self.mailbox.wait_for_disk(last, &self.shared).await?;
         let slot = self.mailbox.reserve(&self.shared).await?;

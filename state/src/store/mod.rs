@@ -45,6 +45,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;
 
 use api::GroupId;
+use api::meter::WorkMeter;
 use api::metrics::StateMetrics;
 use disk::{Fault, FileUsage};
 use failpoints::InjectedBug;
@@ -125,6 +126,8 @@ pub(crate) struct Shared {
     history_bytes: AtomicU64,
     /// Written by the state thread around each message. The lock is never held during work.
     stalls: Mutex<stall::Stalls>,
+    /// Advances with each entry and commit of the state thread.
+    work: WorkMeter,
     /// The state's share of the node's memory budget.
     memory_bytes: AtomicUsize,
     meta: Option<watch::Receiver<MetaView>>,
@@ -173,6 +176,7 @@ impl Store {
             replay: shrink::ReplayQueue::default(),
             history_bytes: AtomicU64::new(0),
             stalls: Mutex::default(),
+            work: WorkMeter::default(),
             memory_bytes: MEMORY_BYTES_DEFAULT.into(),
             meta: machine.meta.as_ref().map(|meta| meta.views.subscribe()),
             _write_behind: write_behind,
@@ -365,6 +369,7 @@ impl Store {
         })?;
         let Some(prepared) = prepared else { return Ok(()) };
         let (done, installed) = Done::new();
+        let _pending = self.shared.work.begin();
         let message = Message::Install { prepared: Box::new(prepared), done };
         self.mailbox.reserve(&self.shared).await?.send(message);
         installed.await.unwrap_or_else(|_| Err(self.shared.health.gone()))?;

@@ -158,6 +158,7 @@ impl StateWorker {
             }
             Message::Close { mut done } => done.send(self.close()),
         }
+        self.shared.work.advance();
     }
 
     /// Runs `work` unless the store has failed, and records a fault if `work` returns one (G4).
@@ -286,6 +287,7 @@ impl StateWorker {
         let started = Instant::now();
         let committed = self.shared.options.flush.commit(txn, self.shared.folder.path());
         self.shared.meter.commit.record(started.elapsed());
+        self.shared.work.advance();
         committed.inspect_err(|fault| self.write_failed(fault))
     }
 
@@ -305,6 +307,7 @@ impl StateWorker {
         let history_bytes = std::mem::take(&mut self.rows.history_bytes);
         self.shared.history_bytes.fetch_add(history_bytes, Ordering::Relaxed);
         self.shared.replay.push(entry);
+        self.shared.work.advance();
         Ok(results)
     }
 

@@ -41,6 +41,8 @@ pub struct Fake {
     resumed: Notify,
     /// The reason why the node is not ready, if it is not.
     pub unready: Mutex<Option<String>>,
+    /// Whether the node reports that it hears no majority.
+    pub cut_off: Mutex<bool>,
     /// The status to report instead of the minimal default.
     pub known: Mutex<Option<Status>>,
     /// The diagnostics to report.

@@ -64,7 +64,7 @@ fn operations_gather_until_they_are_as_many_as_expected_or_time_is_up() {
         scope.spawn(|| queue.push(op(None)));
         queue.gather(2, LONG);
     });
-    assert_eq!(queue.waiting(), 2);
+    assert_eq!(queue.finish_batch(), 2);
     thread::scope(|scope| {
         scope.spawn(|| queue.close());
         queue.gather(3, LONG);

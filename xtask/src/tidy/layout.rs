@@ -41,6 +41,7 @@ const LAYERED: &[Layered] = &[
             "identity",
             "group",
             "node",
+            "progress",
             "campaign",
             "replication",
             "snapshot",

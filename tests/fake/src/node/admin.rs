@@ -146,6 +146,18 @@ impl Monitor for Fake {
         vec![Check { name: "storage", failure: self.unready.lock().clone() }]
     }
 
+    fn is_cut_off(&self) -> bool {
+        *self.cut_off.lock()
+    }
+
+    fn is_stalled(&self) -> bool {
+        self.is_cut_off()
+    }
+
+    fn lacks_leader(&self, _: &str) -> bool {
+        self.is_cut_off()
+    }
+
     fn metrics(&self) -> Metrics {
         self.metrics.lock().clone()
     }

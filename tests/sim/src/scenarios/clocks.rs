@@ -25,8 +25,9 @@ const HOUR_MS: i64 = 3_600_000;
 /// Longer than nodes remember a request that has no `Idempotency-Key`.
 const FORGOTTEN: Duration = Duration::from_secs(110);
 
-/// The time for every node to report its clock to all others.
-const TOLD: Duration = Duration::from_millis(2_500);
+/// The time for every node to report its clock to all others. It is below the stall timeout, after
+/// which the entry node would give up instead of retrying.
+const TOLD: Duration = Duration::from_millis(1_500);
 
 /// The client's request timeout, which is below the maximum that nodes allow.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(9);

@@ -29,7 +29,7 @@ pub const ALL: [Scenario; 7] = [
     Scenario::pair("t07_source_leader_cut_off", source_leader_cut_off)
         .about("The source's isolated leader serves nothing once the target serves"),
     Scenario::pair("t08_groups_parted", groups_parted)
-        .about("A move between partitioned leaders aborts, and the shard serves within 3 s"),
+        .about("A move between partitioned leaders ends, and the shard serves within 3 s"),
     Scenario::lone("t09_move_without_meta", move_without_meta)
         .about("While the meta group is down, a frozen shard waits and other shards serve"),
     Scenario::new("t36_snapshot_in_a_move", 5, |scene| scene.under_moving_load(snapshot_in_a_move))
@@ -118,16 +118,21 @@ fn source_leader_cut_off(scene: &mut Scene<'_, '_>) -> Checked {
     Ok(())
 }
 
-/// The two leaders reach the meta group, and not each other. The source serves on.
+/// The two leaders reach the meta group, and not each other. The source serves on. Frozen shards
+/// cannot wait until the third node leads both groups, but an import can.
 fn groups_parted(scene: &mut Scene<'_, '_>) -> Checked {
     for (at, wait_max) in [(At::Import, WAIT_MAX), (At::Freeze, FROZEN_MAX)] {
         let (trip, probe) = (scene.next_trip()?, scene.probe(0, moving_row()));
         scene.travel(trip, at)?;
         scene.sever(1, 2);
-        scene.until(COMMIT_MAX, "it is aborted", |it| !it.meta().sharding.aborts.is_empty())?;
-        scene.until(COMMIT_MAX, "the target lets go", |it| !it.is_at(2, trip, At::Import))?;
+        if matches!(at, At::Freeze) {
+            scene.until(COMMIT_MAX, "it is aborted", |it| !it.meta().sharding.aborts.is_empty())?;
+            scene.until(COMMIT_MAX, "the target lets go", |it| !it.is_at(2, trip, At::Import))?;
+            same("the owner", scene.meta().owner(shard()), Some(trip.from))?;
+        } else {
+            scene.until(COMMIT_MAX, "it ends", |it| it.meta().owner(shard()) == Some(trip.to))?;
+        }
         probe.end(scene, wait_max)?;
-        same("the owner", scene.meta().owner(shard()), Some(trip.from))?;
         scene.heal();
         scene.quiesce()?;
     }

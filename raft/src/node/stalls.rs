@@ -1,0 +1,47 @@
+//! Reports this node's waits to its peers, and the stalls of all nodes to the operator.
+
+use std::time::Duration;
+
+use api::stall::Stall;
+use api::wire::peer;
+
+use crate::node::Node;
+use crate::transport::peers::Peer;
+use crate::transport::report::{ProgressReport, Wait};
+
+impl Node {
+    /// Returns this node's progress report for a peer, once its groups are open.
+    pub(crate) fn progress_report(&self, to: &Peer) -> Option<peer::Progress> {
+        let waits = self.waits.lock().clone()?;
+        Some(ProgressReport { waits, blocked: to.blockages.longest() }.into())
+    }
+
+    /// Returns the stalls of this node and of its peers, at most one for each node and group.
+    pub fn stalls(&self) -> Vec<Stall> {
+        let Some(view) = self.member.get().map(|cluster| cluster.view()) else { return Vec::new() };
+        let timeout = self.stall_timeout();
+
+        let own = self.waits.lock().clone().unwrap_or_default();
+        let mut stalls = root_causes(&self.options.name, &own, timeout);
+        for (id, peer) in &view.peers {
+            if let Some(report) = view.report(*id) {
+                stalls.extend(root_causes(&peer.name, &report.waits, timeout));
+            }
+        }
+        stalls
+    }
+}
+
+/// Returns for each group the stage at which the node is at fault, or else its first stalled one.
+fn root_causes(node: &str, waits: &[Wait], timeout: Duration) -> Vec<Stall> {
+    let groups = waits.chunk_by(|one, other| one.group == other.group);
+    let causes = groups.filter_map(|waits| {
+        let is_stalled = |wait: &&Wait| !wait.has_ended && wait.waited >= timeout;
+        let fault = waits.iter().find(|wait| wait.at_fault);
+        let wait = fault.or_else(|| waits.iter().find(is_stalled))?;
+        let mut stall = Stall::new(node, wait.group, wait.stage, wait.waited);
+        stall.at_fault = wait.at_fault;
+        Some(stall)
+    });
+    causes.collect()
+}

@@ -1,0 +1,123 @@
+//! Measures this node's wait at each stage of one group's work.
+//!
+//! Every sample comes from memory, and needs neither the disk nor openraft's core.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use openraft::Instant as _;
+use openraft::async_runtime::watch::WatchReceiver;
+
+use api::GroupId;
+use api::majority::{self, Voters};
+use api::stall::Stage;
+
+use super::stopwatch::Stopwatch;
+use super::{TICK, Tick};
+use crate::group::Group;
+
+/// The running wait at each stage.
+pub(super) type Waits = BTreeMap<Stage, Duration>;
+
+/// The stopwatches of one group.
+#[derive(Default)]
+pub(super) struct Stages {
+    sync: Stopwatch,
+    identity: Stopwatch,
+    apply: Stopwatch,
+    replication: Stopwatch,
+    commit: Stopwatch,
+    contact: Duration,
+    /// Runs while the route of requests has no leader.
+    pub(super) unled: Stopwatch,
+    /// The group's commit index according to its leader.
+    pub(super) leader_committed: u64,
+}
+
+impl Stages {
+    /// Takes one tick's sample. Without a `replica`, this node only depends on reaching the leader.
+    pub(super) fn sample(
+        &mut self,
+        tick: &Tick<'_>,
+        gid: GroupId,
+        voters: &Voters,
+        replica: Option<&Group>,
+    ) -> Waits {
+        let leader = tick.cluster.leader(gid);
+        let unled = self.unled.sample(leader.is_none().then_some(0), tick.timeout);
+        let other_leader = leader.filter(|leader| *leader != tick.cluster.me);
+        let forwarding = other_leader.map(|leader| tick.links.blocked(leader));
+        // A node that reaches the leader needs no other link.
+        let network = tick.links.majority_blocked(voters).min(forwarding.unwrap_or(Duration::MAX));
+
+        let mut waits = Waits::from([
+            (Stage::Network, network),
+            (Stage::Contact, unled),
+            (Stage::Forwarding, forwarding.unwrap_or_default()),
+        ]);
+        if let Some(group) = replica {
+            waits.extend(self.sample_storage(tick, group));
+            waits.extend(self.sample_raft(tick, voters, group));
+        }
+        waits
+    }
+
+    fn sample_storage(&mut self, tick: &Tick<'_>, group: &Group) -> [(Stage, Duration); 2] {
+        let sync = self.sync.sample(tick.log_progress, tick.timeout);
+        let identity = self.identity.sample(tick.node.registry.writes.progress(), tick.timeout);
+        let apply = self.apply.sample(group.store.progress(), tick.timeout);
+        [(Stage::Sync, sync.max(identity)), (Stage::Apply, apply)]
+    }
+
+    fn sample_raft(
+        &mut self,
+        tick: &Tick<'_>,
+        voters: &Voters,
+        group: &Group,
+    ) -> [(Stage, Duration); 3] {
+        let me = tick.cluster.me;
+        let leader = group.leader();
+        let leads = leader == Some(me);
+        // A snapshot advances only the state.
+        let committed = group.committed().map_or(0, |entry| entry.index).max(group.applied_index());
+        let metrics = group.handle.0.metrics();
+        let metrics = metrics.borrow_watched();
+        self.leader_committed = metrics.cluster_committed.map_or(0, |entry| entry.index);
+
+        let since_contact = match leads {
+            true if majority::agrees(voters, |id| id == me) => Some(Duration::ZERO),
+            true => metrics.last_quorum_acked.map(|at| at.elapsed()),
+            false => group.last_contact.lock().map(|at| at.elapsed()),
+        };
+        self.contact = since_contact.unwrap_or(Duration::MAX).min(self.contact + TICK);
+
+        // A long message advances the replica while it arrives.
+        let source = leader.and_then(|leader| tick.view.peers.get(&leader));
+        let received = source.filter(|_| self.leader_committed > committed).map(|peer| {
+            committed
+                + group.appended_bytes()
+                + tick.node.peers.traffic(&peer.name).large_reads.get()
+        });
+        let has_uncommitted = leads && metrics.last_log_index > Some(committed);
+        [
+            (Stage::Contact, self.contact),
+            (Stage::Replication, self.replication.sample(received, tick.timeout)),
+            (Stage::Commit, self.commit.sample(has_uncommitted.then_some(committed), tick.timeout)),
+        ]
+    }
+
+    /// Returns the longest waits for storage that have ended recently.
+    pub(super) fn recent(&self) -> [(Stage, Duration); 2] {
+        [
+            (Stage::Sync, self.sync.recent.max(self.identity.recent)),
+            (Stage::Apply, self.apply.recent),
+        ]
+    }
+
+    /// Forgets those waits.
+    pub(super) fn forget_recent(&mut self) {
+        for stopwatch in [&mut self.sync, &mut self.identity, &mut self.apply] {
+            stopwatch.forget_recent();
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Follows one group from tick to tick: when this node becomes at fault, and when it returns.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use api::GroupId;
+use api::majority::{self, Voters};
+use api::stall::Stage;
+
+use super::blame::Witnesses;
+use super::stages::{Stages, Waits};
+use super::{TICK, Tick};
+use crate::group::Group;
+use crate::transport::report::Wait;
+
+/// Waits below the stall timeout divided by this are normal, and are not reported.
+const REPORTED_PARTS: u32 = 4;
+
+/// This node's progress in one group.
+#[derive(Default)]
+pub(super) struct Tracker {
+    stages: Stages,
+    waits: Waits,
+    witnesses: Witnesses,
+    /// The stage at which this node is at fault.
+    pub(super) fault: Option<Stage>,
+    /// The index that the replica must apply before it returns from a fault.
+    returns_at: Option<u64>,
+    pub(super) hears_majority: bool,
+}
+
+impl Tracker {
+    /// Takes one tick's sample. `settled_voters` stand in for the membership without a replica.
+    pub(super) fn sample(&mut self, tick: &Tick<'_>, gid: GroupId, settled_voters: &Voters) {
+        let replica = tick.view.groups.get(&gid).map(|group| &**group);
+        let replica =
+            replica.filter(|group| group.has_caught_up() && !tick.view.voters(gid).is_empty());
+        let voters = if replica.is_some() { tick.view.voters(gid) } else { settled_voters };
+
+        self.waits = self.stages.sample(tick, gid, voters, replica);
+        self.hears_majority = tick.links.hears_majority(voters, tick.timeout);
+        let reports =
+            majority::ids(voters).into_iter().filter_map(|id| Some((id, tick.links.report(id)?)));
+        self.witnesses.sample(gid, reports, tick.timeout);
+
+        // This node's own defect must not excuse the next node that has one.
+        if self.fault.is_some() {
+            self.stages.forget_recent();
+        }
+        // A joining node has no other route to the meta group, and is not ready anyway.
+        let is_joining = gid == GroupId::META && replica.is_none();
+        let blamed = self.blamed_stage(tick, voters).filter(|_| !is_joining);
+        self.returns_at.take_if(|_| blamed.is_some());
+        self.fault = blamed
+            .or_else(|| self.catches_up(tick, voters, replica?).then_some(Stage::Replication));
+
+        let leads = replica.is_some_and(|group| group.leader() == Some(tick.cluster.me));
+        if leads && blamed.is_some_and(|stage| !stage.depends_on_leader()) {
+            *tick.node.slow_at.lock() = Some(Instant::now());
+        }
+    }
+
+    /// Returns the first stage at which this node is stalled, and the others are not.
+    fn blamed_stage(&self, tick: &Tick<'_>, voters: &Voters) -> Option<Stage> {
+        let blamed = self.waits.iter().find(|&(&stage, &waited)| {
+            self.witnesses.blame(tick.cluster.me, voters, stage, waited, tick.timeout)
+        });
+        blamed.map(|(stage, _)| *stage)
+    }
+
+    /// Whether a replica whose fault has ended still lacks what the others did meanwhile.
+    fn catches_up(&mut self, tick: &Tick<'_>, voters: &Voters, group: &Group) -> bool {
+        let me = tick.cluster.me;
+        let others_serve =
+            || self.witnesses.blame(me, voters, Stage::Replication, tick.timeout, TICK);
+        if self.fault.is_none() || group.leader() == Some(me) || !others_serve() {
+            return false;
+        }
+        // Only a message from the leader tells how far the group has come.
+        if self.waited(Stage::Contact) >= tick.timeout / REPORTED_PARTS {
+            return true;
+        }
+
+        let index = *self.returns_at.get_or_insert(self.stages.leader_committed);
+        group.freshen();
+        group.applied_index() < index
+    }
+
+    fn waited(&self, stage: Stage) -> Duration {
+        self.waits.get(&stage).copied().unwrap_or_default()
+    }
+
+    /// Returns for how long requests have had no leader, through the local replica or past it.
+    pub(super) fn leaderless_for(&self, is_bypassed: bool) -> Duration {
+        if is_bypassed { self.stages.unled.waited } else { self.waited(Stage::Contact) }
+    }
+
+    /// Returns the waits that other nodes should know of.
+    pub(super) fn report(&self, group: GroupId, timeout: Duration) -> impl Iterator<Item = Wait> {
+        let running = self.waits.iter().map(move |(&stage, &waited)| Wait {
+            group,
+            stage,
+            waited,
+            at_fault: self.fault == Some(stage),
+            has_ended: false,
+        });
+        let ended = self.stages.recent().map(|(stage, waited)| Wait {
+            group,
+            stage,
+            waited,
+            at_fault: false,
+            has_ended: true,
+        });
+        running
+            .chain(ended)
+            .filter(move |wait| wait.at_fault || wait.waited >= timeout / REPORTED_PARTS)
+    }
+}

@@ -1,0 +1,64 @@
+//! What a node tells its peers, in each hello and response, about the work that it waits for.
+
+use std::time::Duration;
+
+use api::GroupId;
+use api::stall::Stage;
+use api::wire::peer;
+
+/// One node's waits, as it reports them to one peer.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ProgressReport {
+    /// The waits that are longer than usual, ordered by group and stage.
+    pub(crate) waits: Vec<Wait>,
+    /// For how long the node's connections to that peer have been blocked.
+    pub(crate) blocked: Duration,
+}
+
+/// For how long pending work has not advanced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Wait {
+    pub(crate) group: GroupId,
+    pub(crate) stage: Stage,
+    pub(crate) waited: Duration,
+    pub(crate) at_fault: bool,
+    /// A wait for storage is reported for a while after its end, to excuse slower replicas.
+    pub(crate) has_ended: bool,
+}
+
+impl ProgressReport {
+    /// Returns the waits in one group.
+    pub(crate) fn of(&self, group: GroupId) -> impl Iterator<Item = &Wait> + Clone {
+        self.waits.iter().filter(move |wait| wait.group == group)
+    }
+}
+
+impl From<&peer::Progress> for ProgressReport {
+    fn from(message: &peer::Progress) -> Self {
+        let waits = message.waits.iter().map(|wait| {
+            let stage = Stage::ALL.iter().copied().find(|stage| stage.name() == wait.stage);
+            Wait {
+                group: GroupId(wait.group),
+                stage: stage.unwrap_or(Stage::Other),
+                waited: Duration::from_millis(wait.waited_ms),
+                at_fault: wait.at_fault,
+                has_ended: wait.has_ended,
+            }
+        });
+        Self { waits: waits.collect(), blocked: Duration::from_millis(message.blocked_ms) }
+    }
+}
+
+impl From<ProgressReport> for peer::Progress {
+    fn from(report: ProgressReport) -> Self {
+        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let waits = report.waits.iter().map(|wait| peer::progress::Wait {
+            group: wait.group.0,
+            stage: wait.stage.name().to_owned(),
+            waited_ms: millis(wait.waited),
+            at_fault: wait.at_fault,
+            has_ended: wait.has_ended,
+        });
+        Self { waits: waits.collect(), blocked_ms: millis(report.blocked) }
+    }
+}
