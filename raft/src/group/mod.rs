@@ -20,6 +20,7 @@ pub mod standing;
 mod steps;
 pub mod time;
 pub mod view;
+pub mod working_clock;
 pub mod writer;
 
 use std::sync::Arc;
@@ -43,6 +44,7 @@ use self::read_index::ReadIndex;
 use self::reader::{Confirm, Reader};
 use self::time::GroupTime;
 use self::view::Cluster;
+use self::working_clock::WorkingClock;
 use self::writer::{Propose, Writer};
 use crate::consensus::codec::Codec;
 use crate::consensus::handle::Handle;
@@ -77,6 +79,8 @@ pub struct Group {
     pub reader: Arc<Reader>,
     /// The group's time, as this replica knows it.
     pub time: Arc<GroupTime>,
+    /// Held only to wind or copy it.
+    pub(crate) working_clock: Mutex<WorkingClock>,
     /// Held while a snapshot from a peer is received and installed.
     pub arrival: Arc<Semaphore>,
     /// The last candidate whose log was shorter than this member's.
@@ -155,6 +159,7 @@ impl Group {
             writer,
             reader,
             time,
+            working_clock: Mutex::default(),
             arrival: Arc::new(Semaphore::new(1)),
             stale_candidate: watch::Sender::default(),
             leader_changes,
@@ -327,6 +332,11 @@ impl Group {
     pub fn now_ms(&self) -> u64 {
         let term = self.leadership.borrow().term;
         self.time.peek(term, self.clock_ms())
+    }
+
+    /// Returns a copy of the clock that times this replica's leases. Read it at once.
+    pub fn working_clock(&self) -> WorkingClock {
+        self.working_clock.lock().clone()
     }
 
     /// Returns the wall time that a majority of the nodes supports. Group time may be ahead of it.

@@ -44,6 +44,10 @@ impl Tracker {
             majority::ids(voters).into_iter().filter_map(|id| Some((id, tick.links.report(id)?)));
         self.witnesses.sample(gid, reports, tick.timeout);
 
+        if let Some(group) = replica {
+            self.wind_clock(tick, group);
+        }
+
         // This node's own defect must not excuse the next node that has one.
         if self.fault.is_some() {
             self.stages.forget_recent();
@@ -61,10 +65,32 @@ impl Tracker {
         }
     }
 
+    /// Keeps the replica's working clock running, unless renewals wait here or on the leader.
+    fn wind_clock(&self, tick: &Tick<'_>, group: &Group) {
+        let runs_for = tick.node.options.timers.election_max + 2 * tick.cluster.round_trip();
+        // Some clients may be served despite blocked links, so those never stop the clock.
+        let holds_renewals =
+            |stage: Stage| stage.is_storage() || matches!(stage, Stage::Contact | Stage::Commit);
+        let normal = runs_for / 2 + tick.cluster.round_trip();
+        let waits_here =
+            self.waits.iter().any(|(stage, waited)| holds_renewals(*stage) && *waited > normal);
+
+        let Some(leader) = group.leader() else { return };
+        let mut reported =
+            tick.links.report(leader).into_iter().flat_map(|report| report.of(group.gid));
+        let waits_on_leader = reported.any(|wait| holds_renewals(wait.stage) && !wait.has_ended);
+
+        if !waits_here && !waits_on_leader {
+            group.working_clock.lock().wind(runs_for, tick.timeout);
+        }
+    }
+
     /// Returns the first stage at which this node is stalled, and the others are not.
     fn blamed_stage(&self, tick: &Tick<'_>, voters: &Voters) -> Option<Stage> {
         let blamed = self.waits.iter().find(|&(&stage, &waited)| {
-            self.witnesses.blame(tick.cluster.me, voters, stage, waited, tick.timeout)
+            // Probes need this long to show whether the leader's other links are blocked too.
+            let margin = if stage == Stage::Forwarding { 2 * tick.timeout } else { tick.timeout };
+            self.witnesses.blame(tick.cluster.me, voters, stage, waited, margin)
         });
         blamed.map(|(stage, _)| *stage)
     }

@@ -117,12 +117,6 @@ impl Store {
         self.backlog.wanted.load(Ordering::Acquire)
     }
 
-    /// Returns for how long slow entries or commits have held up commands. It is zero again shortly
-    /// after the last of them.
-    pub fn stalled_for(&self) -> Duration {
-        self.shared.stalls.lock().delay(std::time::Instant::now())
-    }
-
     /// While callers wait for the state thread, returns a number that changes with each entry or
     /// commit that it finishes.
     pub fn progress(&self) -> Option<u64> {

@@ -35,7 +35,6 @@ pub mod recovery;
 pub mod scrub;
 mod shrink;
 mod snapshot;
-mod stall;
 pub(crate) mod thread;
 mod write_behind;
 
@@ -124,8 +123,6 @@ pub(crate) struct Shared {
     replay: shrink::ReplayQueue,
     /// The size of the history that was written since [`Store::take_history_bytes`].
     history_bytes: AtomicU64,
-    /// Written by the state thread around each message. The lock is never held during work.
-    stalls: Mutex<stall::Stalls>,
     /// Advances with each entry and commit of the state thread.
     work: WorkMeter,
     /// The state's share of the node's memory budget.
@@ -175,7 +172,6 @@ impl Store {
             prepared: Mutex::new(None),
             replay: shrink::ReplayQueue::default(),
             history_bytes: AtomicU64::new(0),
-            stalls: Mutex::default(),
             work: WorkMeter::default(),
             memory_bytes: MEMORY_BYTES_DEFAULT.into(),
             meta: machine.meta.as_ref().map(|meta| meta.views.subscribe()),

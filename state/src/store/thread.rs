@@ -100,11 +100,8 @@ impl Inbox {
     }
 
     /// Waits for the next message. Returns `None` once every handle of the store is dropped.
-    fn take(&mut self, shared: &Shared) -> Option<Message> {
-        shared.stalls.lock().end_work(Instant::now());
-        let message = self.put_back.take().or_else(|| self.receiver.blocking_recv());
-        shared.stalls.lock().begin_work(Instant::now());
-        message
+    fn take(&mut self) -> Option<Message> {
+        self.put_back.take().or_else(|| self.receiver.blocking_recv())
     }
 }
 
@@ -128,7 +125,7 @@ impl StateWorker {
         thread::Builder::new()
             .name(format!("state-{}", self.shared.options.group))
             .spawn(move || {
-                while let Some(message) = inbox.take(&self.shared) {
+                while let Some(message) = inbox.take() {
                     let is_last = matches!(message, Message::Close { .. });
                     self.execute(message, Some(&mut inbox));
                     if is_last {
@@ -226,7 +223,7 @@ impl StateWorker {
             };
             message.done.send(Ok(()));
             let waiting = Instant::now();
-            let next = inbox.take(&self.shared);
+            let next = inbox.take();
             idle += waiting.elapsed();
             match next {
                 Some(Message::Apply(more)) => *message = more,
