@@ -33,10 +33,11 @@ groups:
           runbook: docs/operations/troubleshooting.md#no-leader
 
       - alert: RdbNodeCutOff
-        # Such a node stays ready, and responds to scrapes.
+        # Such a node stays ready, and responds to scrapes. RdbNodeStalled covers one at fault.
         expr: |
           max by (instance) (rdb_cluster_warnings{code="no_majority"}) > 0
             and on () min(rdb_cluster_warnings{code="no_majority"}) == 0
+            unless on (instance) rdb_at_fault == 1
         for: 1m
         labels:
           severity: page
@@ -83,9 +84,25 @@ groups:
             majority of their voters. Run rdbctl status to see how many more nodes may fail.
           runbook: docs/operations/troubleshooting.md#a-node-is-lost
 
+      - alert: RdbNodeStalled
+        # A node is never at fault if the others cannot do without it.
+        expr: |
+          max by (instance, stage) (
+            rdb_at_fault == 1 or rdb_stalled_seconds{stage=~"sync|apply"} > 30
+          )
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.instance }} is stalled: {{ $labels.stage }}"
+          description: >-
+            {{ $labels.instance }} is running, but has made no progress at the stage
+            {{ $labels.stage }} for a minute. Run rdbctl status to see what it waits for.
+          runbook: docs/operations/troubleshooting.md#a-node-is-stalled
+
       - alert: RdbNodeNotReady
-        # A joining node may copy data for a long time. RdbChangeStalls covers that.
-        expr: min by (instance, name) (rdb_healthcheck{type="readyz", name!="joined"}) == 0
+        # RdbChangeStalls covers a node that joins for a long time, and RdbNodeStalled `progress`.
+        expr: min by (instance, name) (rdb_healthcheck{type="readyz", name!~"joined|progress"}) == 0
         for: 2m
         labels:
           severity: page
@@ -93,7 +110,7 @@ groups:
           summary: "{{ $labels.instance }} is not ready: {{ $labels.name }}"
           description: >-
             The readiness check {{ $labels.name }} has failed on {{ $labels.instance }} for two
-            minutes, so the proxy sends the node no requests. See /readyz?verbose for the reason.
+            minutes. See /readyz?verbose for the reason.
           runbook: docs/operations/monitoring.md#health-checks
 
       - alert: RdbRequestsFail

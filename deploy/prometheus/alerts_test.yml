@@ -194,9 +194,31 @@ tests:
             exp_annotations:
               summary: "n0 is not ready: caught-up"
               description: >-
-                The readiness check caught-up has failed on n0 for two minutes, so the proxy sends
-                the node no requests. See /readyz?verbose for the reason.
+                The readiness check caught-up has failed on n0 for two minutes.
+                See /readyz?verbose for the reason.
               runbook: docs/operations/monitoring.md#health-checks
+
+  - name: a node's disk hangs, and another node applies one large entry
+    interval: 15s
+    input_series:
+      - series: 'rdb_at_fault{stage="sync", instance="n0"}'
+        values: '1x20'
+      - series: 'rdb_stalled_seconds{stage="sync", instance="n0"}'
+        values: '5+15x20'
+      - series: 'rdb_stalled_seconds{stage="apply", instance="n1"}'
+        values: '0 15 30 45 60 75 0x15'
+    alert_rule_test:
+      - { eval_time: 45s, alertname: RdbNodeStalled }
+      - eval_time: 2m
+        alertname: RdbNodeStalled
+        exp_alerts:
+          - exp_labels: { severity: page, instance: n0, stage: sync }
+            exp_annotations:
+              summary: "n0 is stalled: sync"
+              description: >-
+                n0 is running, but has made no progress at the stage sync for a minute. Run rdbctl
+                status to see what it waits for.
+              runbook: docs/operations/troubleshooting.md#a-node-is-stalled
 
   - name: requests fail
     interval: 15s

@@ -11,6 +11,7 @@ mod placement;
 mod plaintext;
 mod problem;
 mod report;
+mod stalls;
 #[cfg(test)]
 mod tests;
 mod zones;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::placement;
 use super::report::{GroupHealth, NodeHealth, ReplicaHealth, Report};
+use super::{placement, stalls};
 use crate::auth::audit::time_text;
 use crate::cluster::{GroupState, NodeState, Role, Warning, WarningCode};
 use crate::majority;
@@ -65,6 +65,7 @@ pub fn problems(report: &Report) -> Vec<ClusterProblem> {
     problems.extend(report.warnings.iter().filter_map(of_warning));
     problems.extend(report.hashed_etcd_stores.iter().map(|name| hashed_etcd_store(name)));
     etcd_ports(report, &mut problems);
+    problems.extend(stalls::problems(report));
     nodes(report, &mut problems);
     problems.extend(placement::problems(report));
     for group in &report.groups {

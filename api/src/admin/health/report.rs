@@ -16,6 +16,7 @@ use crate::cluster::{
 };
 use crate::quota::QuotaUsage;
 use crate::schedule::Backups;
+use crate::stall::Stall;
 use crate::status::{
     Diagnostics, GroupStatus, PeerLatency, ReplicaState, ReplicaStatus, SnapshotStatus, Status,
     StorageStatus,
@@ -80,6 +81,9 @@ pub struct Report {
     /// The state of scheduled backups, if a reachable node takes them.
     #[serde(skip_serializing_if = "Backups::is_empty")]
     pub backups: Backups,
+    /// The stalls that no other problem explains, sorted by node and group.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stalls: Vec<Stall>,
 }
 
 /// An endpoint that was queried.
@@ -193,6 +197,7 @@ impl Report {
     /// Removed nodes and nodes of other clusters appear only in the list of endpoints.
     pub fn of(responses: Vec<EndpointResponse>) -> Self {
         let mut report = Self::of_statuses(&responses);
+        report.add_stalls(&responses);
         report.add_placement(&responses);
         report.add_diagnostics(responses.into_iter().map(|response| response.diagnostics));
         report
@@ -418,8 +423,12 @@ fn merged(gid: u32, views: &[View<'_>], nodes: &[NodeHealth], overview: &Overvie
         group.replicas.push(replica(&group, &held.node, role, views, nodes));
     }
     group.replicas.sort_by(|a, b| a.node.cmp(&b.node));
-    let majority = crate::majority::of(group.voters().count());
-    GroupHealth { spare: connected_voters(&group, nodes).checked_sub(majority), ..group }
+    GroupHealth { spare: spare_voters(&group, nodes), ..group }
+}
+
+/// Returns how many more voters may fail, or `None` if the group has no majority.
+pub(super) fn spare_voters(group: &GroupHealth, nodes: &[NodeHealth]) -> Option<usize> {
+    connected_voters(group, nodes).checked_sub(crate::majority::of(group.voters().count()))
 }
 
 /// Returns the most live voters that any one of them reaches, including itself. In a partition, all

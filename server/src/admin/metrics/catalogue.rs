@@ -81,6 +81,10 @@ metrics! {
         "When the client API server started, in Unix time.";
     HEALTH: Gauge "rdb_healthcheck" ["type", "name"],
         "1 if the check passes, else 0. The type readyz marks the checks of /readyz.";
+    STALLED: Gauge "rdb_stalled_seconds" ["stage"],
+        "For how long the node's work has stood still at this stage, or 0 if it is not stalled.";
+    AT_FAULT: Gauge "rdb_at_fault" ["stage"],
+        "1 if the node has stepped aside in a group because of a stall at this stage, else 0.";
 
     REQUESTS: Counter "rdb_requests_total" ["api", "op", "code"],
         "Requests handled, by API, operation and result: ok, mismatch, or the error code.";

@@ -6,6 +6,7 @@ use api::memory::NodeMemory;
 use api::meter::Distribution;
 use api::metrics::{GroupMetrics, Metrics};
 use api::quota::QuotaUsage;
+use api::stall::{Stage, Stall};
 use api::status::{AuthStatus, Diagnostics, Status};
 use api::{GroupId, ShardSet};
 
@@ -22,8 +23,10 @@ pub(super) fn write(state: &ServerState, format: Format) -> String {
     let metrics = state.service.metrics();
     let mut page = Exposition::new(format);
     of_node(&mut page, state);
-    of_requests(&mut page, state, &metrics);
+    let status = state.service.status();
     let diagnostics = state.service.diagnostics();
+    of_stalls(&mut page, &status.node, &diagnostics);
+    of_requests(&mut page, state, &metrics);
     page.family(&metric::LOW_SPACE_HISTORIES).sample(&[], diagnostics.low_space_histories.len());
     page.family(&metric::SHORT_HISTORIES).sample(&[], diagnostics.short_histories.len());
     of_quotas(&mut page, &diagnostics);
@@ -31,7 +34,6 @@ pub(super) fn write(state: &ServerState, format: Format) -> String {
     of_auth(&mut page, state);
     of_connections(&mut page, &state.counters);
     of_certificates(&mut page, state);
-    let status = state.service.status();
     of_cluster(&mut page, &status);
     of_zones(&mut page, status, diagnostics.clone());
     of_peers(&mut page, &metrics, &diagnostics);
@@ -49,6 +51,19 @@ fn of_node(page: &mut Exposition, state: &ServerState) {
     for check in health::checks(state) {
         checks.sample(&["readyz", check.name], u8::from(check.failure.is_none()));
     }
+}
+
+fn of_stalls(page: &mut Exposition, node: &str, diagnostics: &Diagnostics) {
+    let mut write = |metric: &'static Metric, value: fn(&Stall) -> f64| {
+        let mut family = page.family(metric);
+        for stage in Stage::ALL {
+            let own = diagnostics.stalls.iter().filter(|stall| stall.node == node);
+            let values = own.filter(|stall| stall.stage == *stage).map(value);
+            family.sample(&[stage.name()], values.fold(0.0, f64::max));
+        }
+    };
+    write(&metric::STALLED, |stall| stall.waited_ms as f64 / 1e3);
+    write(&metric::AT_FAULT, |stall| stall.at_fault.into());
 }
 
 fn of_quotas(page: &mut Exposition, diagnostics: &Diagnostics) {
