@@ -109,6 +109,9 @@ backend! {
         fn status() -> Status;
         fn diagnostics() -> Diagnostics;
         fn readiness() -> Vec<Check>;
+        fn is_cut_off() -> bool;
+        fn is_stalled() -> bool;
+        fn lacks_leader(collection: &str) -> bool;
         fn metrics() -> Metrics;
         fn set_reporter(reporter: Reporter);
     }

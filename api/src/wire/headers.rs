@@ -41,6 +41,9 @@ pub const ADMIN_CODE: HeaderName = HeaderName::from_static(crate::auth::ADMIN_CO
 /// Tells the gateway that this node accepts gRPC calls on its stream and deduplicates them.
 pub const TAKES_CALLS: HeaderName = HeaderName::from_static("rdb-takes-calls");
 
+/// Present in every response of a node that fails requests which another node may serve.
+pub const STALLED: HeaderName = HeaderName::from_static("rdb-stalled");
+
 /// A capacity that fits the headers of most messages, so that their map need not grow.
 pub const USUAL: usize = 12;
 

@@ -1,8 +1,8 @@
 //! Serves the liveness and readiness probes.
 //!
 //! `/livez` shows only that the event loop runs, because nothing else should make an orchestrator
-//! kill a node. `/readyz` is for proxies. It does not require a leader, or a single election would
-//! take every node out of the proxy.
+//! kill a node. `/readyz` shows that the node is whole, and `/readyz?serving` that it should get
+//! requests. Neither requires a leader, or a single election would take every node out of a proxy.
 
 use api::service::Check;
 use axum::http::StatusCode;
@@ -18,10 +18,26 @@ pub(crate) async fn live(_: Request<'_>) -> Result<Reply, HttpError> {
     Ok(Reply::text(StatusCode::OK, "ok"))
 }
 
-/// `GET /readyz`, `GET /readyz?verbose`.
+/// `GET /readyz`, with the parameters `verbose`, `serving` and `majority`.
 pub(crate) async fn ready(request: Request<'_>) -> Result<Reply, HttpError> {
-    let verbose = Query::has(request.head.uri.query(), "verbose");
-    let (status, text) = report(&checks(request.state()), verbose);
+    let query = request.head.uri.query();
+    let is_set = |name| {
+        Query::raw(query)
+            .any(|(given, value)| given == name && !matches!(value, Some("0" | "false")))
+    };
+
+    let mut checks = checks(request.state());
+    if is_set("serving") {
+        // Disks fill up together, and reads and deletes must still reach the nodes.
+        checks.retain(|check| check.name != Check::STORAGE);
+    }
+    if is_set("majority") {
+        let is_cut_off = request.state().service.is_cut_off();
+        let failure = is_cut_off.then(|| "this node hears no majority".to_owned());
+        checks.push(Check { name: "majority", failure });
+    }
+
+    let (status, text) = report(&checks, Query::has(query, "verbose"));
     Ok(Reply::text(status, text))
 }
 

@@ -130,7 +130,7 @@ pub(super) fn open(
 }
 
 impl RequestStream {
-    /// Serves requests until the client ends the stream, or the node shuts down.
+    /// Serves requests until the client ends the stream, or the node shuts down or stalls.
     async fn run(self, mut inbox: Inbox) {
         let mut sent_at = Instant::now();
         let greeting = kv::StreamAnswers { answers: Vec::new(), now_ms: self.opened_ms };
@@ -151,6 +151,11 @@ impl RequestStream {
                     end = Some(status::of(&error));
                 }
                 Some(first) = open.next(), if !open.is_empty() => {
+                    // Only a new stream can get to another node.
+                    if reads && is_unavailable(&first) && self.state.service.is_stalled() {
+                        reads = false;
+                        end = Some(Status::unavailable("this node is stalled; use another one"));
+                    }
                     let batch = gather(first, &mut open);
                     // If the client is gone, stop reading, but finish the open requests.
                     reads &= self.outbox.send(Ok(batch)).await.is_ok();
@@ -239,6 +244,10 @@ impl RequestStream {
         state.record(timer, result.as_ref().map(A::code));
         result
     }
+}
+
+fn is_unavailable((response, _): &(kv::StreamAnswer, Held)) -> bool {
+    matches!(&response.result, Some(StreamResult::Refused(kv::Refused { status: 503 | 504, .. })))
 }
 
 /// The name of a stream's client, if it gives one.

@@ -23,6 +23,7 @@ use certificates::Expiry;
 use certificates::handshake::{self, PLAIN_HTTP};
 use futures::{FutureExt, TryFutureExt, future};
 use hyper::body::Incoming;
+use hyper::header::{CONNECTION, HeaderValue};
 use hyper::rt::Executor;
 use hyper::service::service_fn;
 use hyper::{Request, Version};
@@ -31,12 +32,13 @@ use hyper_util::server::conn::auto;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::sync::Notify;
 use tokio::time::{Instant, Sleep, sleep_until, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::either::Either;
 use tokio_util::io::{InspectReader, InspectWriter};
 use tokio_util::sync::CancellationToken;
-use tower::Service;
+use tower::{BoxError, Service};
 use tracing::{debug, info, warn};
 
 use crate::http::proxy::Caller;
@@ -67,6 +69,10 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_interval(Duration::from_secs(10))
     .with_retries(3);
 
+/// A stalled node closes a connection of this age after its next request, so that the client's load
+/// balancer can choose again. The age limits the handshakes while all nodes are stalled.
+const STALLED_AGE_MAX: Duration = Duration::from_secs(3);
+
 /// What all connections of one listener share.
 #[derive(Debug)]
 pub(crate) struct ListenerContext {
@@ -85,7 +91,7 @@ pub(crate) struct ListenerContext {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Open,
-    /// The connection was idle or open for too long, and has been closing since this time.
+    /// The connection has been closing since this time, because it is idle or old.
     Closing(Instant),
     /// The listener is stopping, and decides when to abort the connection.
     Draining,
@@ -194,13 +200,22 @@ impl ListenerContext {
         let limits = StreamLimits::new(slot, caller.is_proxy, self.streams.clone());
         let executor =
             StreamExecutor { activity: Arc::clone(&activity), is_proxy: caller.is_proxy };
+        // The proxy's own checks take its requests elsewhere.
+        let sheds_from = (!caller.is_proxy).then(|| Instant::now() + STALLED_AGE_MAX);
+        let shed = Notify::new();
         let router = self.routes.for_connection(caller);
         // Cloning the token itself would take a lock for each request.
         let cut = Arc::new(cut);
         let service = service_fn(|mut request: Request<Incoming>| {
             let http2 = request.version() == Version::HTTP_2;
             let is_endless = is_endless(request.method(), request.uri());
-            let mut busy = activity.begin(Instant::now(), http2);
+            let now = Instant::now();
+            let sheds = sheds_from.is_some_and(|from| now >= from)
+                && self.routes.state.service.is_stalled();
+            if sheds && http2 {
+                shed.notify_one();
+            }
+            let mut busy = activity.begin(now, http2);
             if is_endless {
                 busy.set_endless();
             }
@@ -213,6 +228,11 @@ impl ListenerContext {
             let responding =
                 router.clone().call(request.map(BoxedBody::new)).map_ok(move |mut response| {
                     arrival.set_connection_header(&mut response);
+                    if sheds && !http2 {
+                        response
+                            .headers_mut()
+                            .insert(CONNECTION, HeaderValue::from_static("close"));
+                    }
                     let supervision = response.extensions_mut().remove();
                     let cutoff = supervision.map(|supervision| Cutoff::new(supervision, cut));
                     response
@@ -222,7 +242,18 @@ impl ListenerContext {
         });
         activity.ready(Instant::now());
         let http = http(executor);
-        let mut connection = pin!(http.serve_connection(TokioIo::new(stream), service));
+        let connection = pin!(http.serve_connection(TokioIo::new(stream), service));
+        self.drive(connection, |connection| connection.graceful_shutdown(), &activity, &shed).await;
+    }
+
+    /// Polls a connection until it ends. It calls `close` when it should take no more requests.
+    async fn drive<C: Future<Output = Result<(), BoxError>>>(
+        &self,
+        mut connection: Pin<&mut C>,
+        close: impl Fn(Pin<&mut C>),
+        activity: &Activity,
+        shed: &Notify,
+    ) {
         let timeouts = &self.routes.state.options.timeouts;
         let mut stage = Stage::Open;
         loop {
@@ -242,6 +273,7 @@ impl ListenerContext {
                     }
                     return;
                 }
+                () = shed.notified(), if stage == Stage::Open => Stage::Closing(Instant::now()),
                 due = poll_fn(|cx| poll_overdue(timer.as_mut(), deadline, cx)) => match due {
                     Overdue::Old => Stage::Closing(Instant::now()),
                     Overdue::Sweep if activity.reset_unread(Instant::now(), timeouts) => continue,
@@ -251,7 +283,7 @@ impl ListenerContext {
                     }
                 },
             };
-            connection.as_mut().graceful_shutdown();
+            close(connection.as_mut());
         }
     }
 }

@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use api::wire::headers::STALLED;
 use axum::Router;
 use axum::extract::Request;
 use axum::http::header::CONTENT_LENGTH;
@@ -124,6 +125,9 @@ impl Future for ResponseFuture {
         let origin = std::mem::replace(&mut self.origin, Origin::Same);
         origin.annotate(headers, &self.layer.state.options.allowed_origins);
         headers.insert(header::SERVED_BY, self.layer.state.served_by.clone());
+        if self.layer.state.service.is_stalled() {
+            headers.insert(STALLED, HeaderValue::from_static("true"));
+        }
         if let Some(request_id) = self.request_id.take() {
             headers.insert(header::REQUEST_ID, request_id);
         }
