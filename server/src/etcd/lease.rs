@@ -11,7 +11,7 @@ use tonic::Code;
 
 use super::error::Error;
 use super::session::{Session, Store};
-use super::{backoff, keys};
+use super::{backoff, keys, leader};
 use crate::auth::Need;
 use crate::guard::Guard;
 use crate::http::error::HttpError;
@@ -101,13 +101,15 @@ pub(super) fn keep_alive(
     };
     let ended = ended.shared();
     let requests = requests.take_until(ended.clone());
+    let supervised = Arc::clone(&store);
     let renewals = requests.map_ok(move |request: wire::LeaseKeepAliveRequest| {
         let _held = &permit;
         let store = Arc::clone(&store);
         backoff::retry(backoff::is_limit, move || spawn_renewal(Arc::clone(&store), request.id))
     });
     let stopped = stream::once(async move { stream::iter(ended.peek().cloned().map(Err)) });
-    Ok(renewals.try_buffered(RENEWALS_MAX).chain(stopped.flatten()).boxed())
+    let responses = renewals.try_buffered(RENEWALS_MAX).chain(stopped.flatten());
+    Ok(leader::supervise(supervised, responses.boxed()))
 }
 
 /// The stream is polled only while its client reads, so a renewal needs its own task.

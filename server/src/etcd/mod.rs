@@ -8,7 +8,8 @@
 //! * [`inbox`] and [`output`] read and write messages in either protocol, which [`json`] converts.
 //!   [`gzip`] decompresses requests.
 //!   [`rows`] renders the large ones in segments.
-//! * [`session`] selects the store, and makes the calls to the service.
+//! * [`session`] selects the store, and makes the calls to the service. [`leader`] fails those that
+//!   require a leader.
 //! * [`range`], [`txn`], [`watch`], [`lease`] and [`cluster`] implement the methods. They share
 //!   [`keys`] and [`selection`].
 //! * [`election`] implements the services for elections and locks, and [`auth`] logins.
@@ -25,6 +26,7 @@ mod hash;
 mod inbox;
 mod json;
 mod keys;
+mod leader;
 mod lease;
 pub(crate) mod meter;
 mod method;
@@ -189,6 +191,7 @@ impl Exchange {
         }
         let state = &self.state;
         let store = Store::of(&self)?;
+        leader::check(&store)?;
         let need = method.need();
         let context = &self.context;
         let guard =
@@ -259,6 +262,7 @@ impl Exchange {
             }
             Method::Observe => {
                 let responses = Box::pin(election::observe(&session, decode(request)?)).await?;
+                let responses = leader::supervise(Arc::clone(&session.store), responses);
                 Output::Stream(responses.map_ok(|message| message.encode_to_vec().into()).boxed())
             }
             _ => Box::pin(EtcdCall { exchange: self, session }.unary(method, request)).await?,

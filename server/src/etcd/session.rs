@@ -11,9 +11,9 @@ use api::wire::etcd::{DEFAULT_STORE, ResponseHeader};
 use api::wire::headers::COLLECTION;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::Exchange;
 use super::error::Error;
 use super::method::Protocol;
+use super::{Exchange, leader};
 use crate::auth::Need;
 use crate::auth::credentials::Credentials;
 use crate::guard::Guard;
@@ -27,6 +27,7 @@ pub(super) struct Store {
     pub(super) state: Arc<ServerState>,
     /// The name of its collection.
     pub(super) name: String,
+    pub(super) requires_leader: bool,
     credentials: Credentials,
     call: Call,
     has_own_id: bool,
@@ -54,7 +55,8 @@ impl Store {
         }
         let (state, credentials) = (Arc::clone(state), Credentials::of_etcd(caller, headers));
         let has_own_id = headers.contains_key(header::IDEMPOTENCY_KEY);
-        Ok(Arc::new(Self { state, name, credentials, call, has_own_id }))
+        let requires_leader = leader::is_required(headers);
+        Ok(Arc::new(Self { state, name, requires_leader, credentials, call, has_own_id }))
     }
 
     /// The name of a request's store. `Rdb-Collection` takes precedence over the listener.

@@ -34,6 +34,7 @@ use tonic::Code;
 
 use super::error::{Error, NO_LEADER, TIMED_OUT};
 use super::inbox::EtcdInbox;
+use super::leader;
 use super::rows::Notification;
 use super::session::Store;
 use crate::guard::{Guard, StreamPermit};
@@ -92,11 +93,11 @@ pub(super) fn serve(
     inbox: EtcdInbox,
     headers: &HeaderMap,
 ) -> Result<BoxStream<'static, Result<Notification, Error>>, Error> {
-    let requires_leader = headers.get("hasleader").is_some_and(|value| value == "true");
+    let requires_leader = store.requires_leader;
     let timeout = header::grpc_timeout(headers, Duration::MAX)?;
     let watches = Watches {
         permit: guard.admit_stream()?,
-        store,
+        store: Arc::clone(&store),
         requests: inbox.stream().fuse(),
         watchers: BTreeMap::new(),
         feeds: FuturesUnordered::new(),
@@ -119,7 +120,7 @@ pub(super) fn serve(
             Err(error) => Err(error),
         }
     });
-    Ok(responses.boxed())
+    Ok(leader::supervise(store, responses.boxed()))
 }
 
 impl Watches {

@@ -36,6 +36,7 @@ mod rest;
 mod routing;
 mod snapshots;
 mod sockets;
+mod stalls;
 mod standard;
 mod streams;
 mod tls;
