@@ -12,7 +12,7 @@ use crate::Body;
 use crate::response::HttpResponse;
 
 /// The header that says whether the request took effect: `no` or `unknown`.
-const APPLIED: HeaderName = HeaderName::from_static("rdb-applied");
+pub(crate) const APPLIED: HeaderName = HeaderName::from_static("rdb-applied");
 
 /// The headers that carry the error code over HTTP and over gRPC.
 pub(crate) const ERROR: HeaderName = HeaderName::from_static("rdb-error");

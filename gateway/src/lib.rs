@@ -1,7 +1,7 @@
 //! Retries the proxy's requests on another node when a node fails.
 //!
 //! The gateway sits between the proxy and the nodes, any of which can serve any request. It gives
-//! each request an id. If a node dies, hangs or stops before it responds, the gateway sends the
+//! each request an id. If a node dies, stalls or stops before it responds, the gateway sends the
 //! request to another node with the same id. The cluster applies an id at most once, so the client
 //! does not notice the failure.
 //!

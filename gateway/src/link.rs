@@ -5,10 +5,10 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use api::budget::MemoryBudget;
+use api::wire::headers::STALLED;
 use certificates::{Reloading, handshake};
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper::{Request, StatusCode};
@@ -38,7 +38,7 @@ const PING_INTERVAL: Duration = Duration::from_secs(1);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Interval and timeout of `/readyz` checks.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// HTTP/2 flow control windows, per stream and per connection.
@@ -63,8 +63,18 @@ pub(crate) struct NodeLink {
     budget: MemoryBudget,
     /// The current connection, if there is one. Locked only to clone or replace it.
     session: Mutex<Option<Arc<Session>>>,
-    /// The result of the last `/readyz` check.
-    is_ready: AtomicBool,
+    /// The result of the last check. Locked only to copy or replace it.
+    health: Mutex<Health>,
+}
+
+/// How well a connected node serves, best first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Health {
+    Serving,
+    /// It is cut off or at fault, but serves stale reads.
+    Stalled,
+    /// It is starting, stopping or failing, or its check has timed out.
+    NotReady,
 }
 
 /// A connection, and the stream on it that requests share.
@@ -92,17 +102,19 @@ pub(crate) enum Attempt {
 
 impl NodeLink {
     pub(crate) fn to(node: Node, tls: Arc<Reloading<ClientConfig>>, budget: MemoryBudget) -> Self {
-        Self { node, tls, budget, session: Mutex::default(), is_ready: AtomicBool::new(false) }
+        Self { node, tls, budget, session: Mutex::default(), health: Mutex::new(Health::NotReady) }
     }
 
-    /// Whether the node is connected and ready.
-    pub(crate) fn is_ready(&self) -> bool {
-        self.is_ready.load(Ordering::Relaxed) && self.is_open()
+    /// Returns the node's health, if it is connected.
+    pub(crate) fn health(&self) -> Option<Health> {
+        let is_open = self.session.lock().is_some();
+        is_open.then(|| *self.health.lock())
     }
 
-    /// Whether the node is connected.
-    pub(crate) fn is_open(&self) -> bool {
-        self.session.lock().is_some()
+    /// Avoids the node until its next check, because a response has shown that it is stalled.
+    fn mark_stalled(&self) {
+        let mut health = self.health.lock();
+        *health = Health::Stalled.max(*health);
     }
 
     /// Sends the request to the node, and waits for the response.
@@ -125,6 +137,11 @@ impl NodeLink {
         let attempt = timeout(attempt_timeout, exchange).await.unwrap_or(Attempt::TimedOut);
         if cannot_dedup && matches!(attempt, Attempt::Lost) {
             pending.forbid_retry();
+        }
+        if let Attempt::Response(response) = &attempt
+            && response.headers().contains_key(STALLED)
+        {
+            self.mark_stalled();
         }
         attempt
     }
@@ -210,8 +227,8 @@ impl NodeLink {
         *self.session.lock() = Some(Arc::clone(&session));
         let checks = async {
             while !session.stream.as_ref().is_some_and(Stream::has_ended) {
-                let ready = timeout(CHECK_TIMEOUT, check_ready(session.connection.clone())).await;
-                self.is_ready.store(ready.unwrap_or(false), Ordering::Relaxed);
+                let health = timeout(CHECK_TIMEOUT, check(session.connection.clone())).await;
+                *self.health.lock() = health.unwrap_or(Health::NotReady);
                 sleep(CHECK_INTERVAL).await;
             }
         };
@@ -230,8 +247,12 @@ impl Session {
     }
 }
 
-async fn check_ready(mut connection: SendRequest<Body>) -> bool {
-    let request = Request::get("https://node/readyz").body(Body::empty());
+async fn check(mut connection: SendRequest<Body>) -> Health {
+    let request = Request::get("https://node/readyz?serving").body(Body::empty());
     let response = connection.send_request(request.expect("a constant request is valid")).await;
-    response.is_ok_and(|response| response.status() == StatusCode::OK)
+    match response.ok().filter(|response| response.status() == StatusCode::OK) {
+        Some(response) if response.headers().contains_key(STALLED) => Health::Stalled,
+        Some(_) => Health::Serving,
+        None => Health::NotReady,
+    }
 }

@@ -13,7 +13,7 @@ use parking_lot::RwLock;
 use rustls::ClientConfig;
 use tokio::task::JoinHandle;
 
-use crate::link::{Node, NodeLink};
+use crate::link::{Health, Node, NodeLink};
 
 /// The response header that names the leader of a row's group.
 const LEADER: &str = "rdb-leader";
@@ -85,17 +85,21 @@ impl Nodes {
         }
     }
 
-    /// Returns the first ready node from `index` on, or else the first connected one. If no node is
-    /// ready, all disks may be nearly full, and reads and deletes must still get through.
+    /// Whether some node serves all requests.
+    pub(crate) fn any_serves(&self) -> bool {
+        self.links.read().iter().any(|kept| kept.link.health() == Some(Health::Serving))
+    }
+
+    /// Returns the first of the healthiest connected nodes from `index` on. Without a majority no
+    /// node is healthy, and stale reads must still get through.
     pub(crate) fn from(&self, index: usize) -> Option<(usize, Arc<NodeLink>)> {
         let links = self.links.read();
         let count = links.len();
         let in_turn = (index..index + count).map(|index| index % count);
-        let mut in_turn = in_turn.filter_map(|index| Some((index, &links.get(index)?.link)));
-        in_turn
-            .clone()
-            .find(|(_, link)| link.is_ready())
-            .or_else(|| in_turn.find(|(_, link)| link.is_open()))
-            .map(|(index, link)| (index, Arc::clone(link)))
+        let in_turn = in_turn.filter_map(|index| Some((index, &links.get(index)?.link)));
+        let first_with = |health| in_turn.clone().find(|(_, link)| link.health() == Some(health));
+        let found =
+            [Health::Serving, Health::Stalled, Health::NotReady].into_iter().find_map(first_with);
+        found.map(|(index, link)| (index, Arc::clone(link)))
     }
 }

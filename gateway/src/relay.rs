@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use api::budget::MemoryBudget;
 use api::wire::error::Format;
+use api::wire::headers::STALLED;
 use api::wire::{etcd, is_endless};
 use certificates::Reloading;
 use hyper::header::HeaderName;
@@ -38,6 +39,9 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// The headers with the error code (HTTP, gRPC), and the codes of a node that is not serving.
 const ERRORS: [HeaderName; 2] = [error::ERROR, error::GRPC_ERROR];
 const UNAVAILABLE: [&[u8]; 2] = [b"not_ready", b"stopping"];
+
+/// The codes with which a stalled node fails a request after waiting.
+const STUCK: [&[u8]; 4] = [b"no_leader", b"timeout", b"outcome_unknown", b"shard_moving"];
 
 /// The gRPC status for a method that a known service lacks.
 const GRPC_UNIMPLEMENTED: &str = "12";
@@ -102,7 +106,16 @@ impl Relay {
                         break;
                     }
                 }
-                Attempt::Response(response) if !is_unavailable(&response) => {
+                // Without a better node, a retry would only double the client's wait.
+                Attempt::Response(response) if is_stuck(&response) && self.nodes.any_serves() => {
+                    if response.headers().get(error::APPLIED).is_none_or(|applied| applied != "no")
+                    {
+                        pending.mark_repeat();
+                    }
+                    losses += 1;
+                    last = Ok(response);
+                }
+                Attempt::Response(response) if !has_code(&response, &UNAVAILABLE) => {
                     self.nodes.record_leader(response.headers());
                     return Ok(response);
                 }
@@ -140,8 +153,12 @@ fn lacks_route(response: &HttpResponse) -> bool {
         || headers.get("grpc-status").is_some_and(|status| status == GRPC_UNIMPLEMENTED)
 }
 
-/// Whether the node is starting or stopping, so that another node may serve the request.
-fn is_unavailable(response: &HttpResponse) -> bool {
+/// Whether the request failed because its node is stalled.
+fn is_stuck(response: &HttpResponse) -> bool {
+    response.headers().contains_key(STALLED) && has_code(response, &STUCK)
+}
+
+fn has_code(response: &HttpResponse, codes: &[&[u8]]) -> bool {
     let mut errors = ERRORS.into_iter().filter_map(|error| response.headers().get(error));
-    errors.any(|error| UNAVAILABLE.contains(&error.as_bytes()))
+    errors.any(|error| codes.contains(&error.as_bytes()))
 }
