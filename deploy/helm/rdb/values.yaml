@@ -54,6 +54,11 @@ zones:
   # Instead of fieldPath: the zone of every Kubernetes node that may run a pod, as {worker-1: a}.
   byNode: {}
 
+readiness:
+  # Takes a pod that is cut off from the others out of the Service. This is recommended. If the whole
+  # majority is lost, the Service is then empty, and stale reads need a pod's own host name.
+  requireMajority: false
+
 backup:
   # s3://BUCKET/PREFIX, or a directory in extraVolumeMounts. Empty means no scheduled backups.
   to: ""

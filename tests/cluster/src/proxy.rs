@@ -235,7 +235,8 @@ impl Proxy {
         .await;
     }
 
-    async fn metrics(&self) -> Result<Page, String> {
+    /// Returns the proxy's own metrics.
+    pub async fn metrics(&self) -> Result<Page, String> {
         let response = self.inside.page("/metrics").await.map_err(|none| none.why)?;
         if response.status == 200 {
             Ok(Page::parse(&response.text()))
@@ -335,7 +336,7 @@ fn placed(options: &ProxyConfig<'_>, folder: &Path, etcd_port: u16) -> String {
     replace(" 6m\n", 1, &format!(" {CLIENT_TIMEOUT_SECONDS}s\n"));
     replace("abns@", 7, &format!("abns@{}", socket(options, "")));
     for (node, address) in options.nodes.iter().enumerate() {
-        replace(&format!("rdb_replica_{node}:8080"), 5, address);
+        replace(&format!("rdb_replica_{node}:8080"), 6, address);
     }
     text
 }

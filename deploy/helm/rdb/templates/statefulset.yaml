@@ -98,7 +98,11 @@ spec:
             - {name: etcd-{{ .port }}, containerPort: {{ .port }}}
             {{- end }}
           readinessProbe:
-            httpGet: {path: /readyz, port: https, scheme: HTTPS}
+            httpGet:
+              {{- /* `helm upgrade --reuse-values` from release 0.4.0 has no `readiness`. */}}
+              path: /readyz?serving{{ if (.Values.readiness).requireMajority }}&majority{{ end }}
+              port: https
+              scheme: HTTPS
             periodSeconds: 1
             timeoutSeconds: 5
           # A node responds while it verifies its data, so it needs no startup probe.
