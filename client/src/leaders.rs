@@ -6,11 +6,18 @@
 //! module.
 
 use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
 use api::ShardId;
 use api::limits::{COLLECTIONS_MAX, SHARDS};
+
+/// How long a failed endpoint is not tried first, even if other nodes name it as the leader.
+const AVOIDED_FOR: Duration = Duration::from_secs(5);
+
+/// The same for an endpoint that has never responded, and is less likely to be the leader.
+const UNKNOWN_AVOIDED_FOR: Duration = Duration::from_secs(60);
 
 /// A cache of each shard's leader. An endpoint is identified by its index in the client's list.
 #[derive(Debug)]
@@ -23,6 +30,8 @@ pub struct Leaders {
 struct Table {
     /// The name of the node that last responded at each endpoint.
     names: Vec<Option<String>>,
+    /// When each endpoint last failed, unless it has responded since.
+    failed_at: Vec<Option<Instant>>,
     /// The endpoint to try first for each shard.
     shards: Vec<Option<usize>>,
     /// The collections that are known to keep all rows in the shard of the empty key.
@@ -35,6 +44,7 @@ impl Leaders {
     pub fn among(endpoints: usize) -> Self {
         let table = Table {
             names: vec![None; endpoints],
+            failed_at: vec![None; endpoints],
             shards: vec![None; SHARDS.into()],
             ordered: BTreeSet::new(),
         };
@@ -69,16 +79,28 @@ impl Leaders {
     /// `leader` leads the group of `shard`.
     pub fn told(&self, endpoint: usize, served_by: &str, shard: ShardId, leader: &str) {
         let mut table = self.table.lock();
-        let Table { names, shards, .. } = &mut *table;
+        let Table { names, failed_at, shards, .. } = &mut *table;
         if let Some(name) = names.get_mut(endpoint)
             && name.as_deref() != Some(served_by)
         {
             *name = Some(served_by.to_owned());
         }
-        let is_leader = |name: &Option<String>| name.as_deref() == Some(leader);
-        // An endpoint that has not responded yet may be the leader, so try it.
-        let found =
-            names.iter().position(is_leader).or_else(|| names.iter().position(Option::is_none));
+        if let Some(failed_at) = failed_at.get_mut(endpoint) {
+            *failed_at = None;
+        }
+
+        let endpoints = || names.iter().zip(&*failed_at);
+        let is_usable =
+            |failed_at: &Option<Instant>, after| failed_at.is_none_or(|at| at.elapsed() >= after);
+        let found = match names.iter().any(|name| name.as_deref() == Some(leader)) {
+            true => endpoints().position(|(name, failed_at)| {
+                name.as_deref() == Some(leader) && is_usable(failed_at, AVOIDED_FOR)
+            }),
+            // An endpoint that has not responded yet may be the leader, so try it.
+            false => endpoints().position(|(name, failed_at)| {
+                name.is_none() && is_usable(failed_at, UNKNOWN_AVOIDED_FOR)
+            }),
+        };
         if let Some(known) = shards.get_mut(usize::from(shard.0)) {
             *known = found;
         }
@@ -87,6 +109,9 @@ impl Leaders {
     /// Records that an attempt at `endpoint` failed, and forgets that it leads any shard.
     pub fn lost(&self, endpoint: usize) {
         let mut table = self.table.lock();
+        if let Some(failed_at) = table.failed_at.get_mut(endpoint) {
+            *failed_at = Some(Instant::now());
+        }
         for known in &mut table.shards {
             known.take_if(|known| *known == endpoint);
         }
@@ -139,5 +164,22 @@ mod tests {
         let leaders = Leaders::among(1);
         assert_eq!(record(&leaders, 0, "a", "b"), None);
         assert_eq!(record(&leaders, 0, "b", "c"), None);
+    }
+
+    #[test]
+    fn an_endpoint_that_has_failed_is_avoided_until_it_responds() {
+        let leaders = Leaders::among(3);
+        let shard = api::shard::of_key("c", b"k");
+        leaders.lost(0);
+        leaders.told(1, "n1", shard, "n2");
+        assert_eq!(leaders.endpoint("c", b"k"), Some(2));
+
+        leaders.told(2, "n2", shard, "n2");
+        leaders.lost(2);
+        leaders.told(1, "n1", shard, "n2");
+        assert_eq!(leaders.endpoint("c", b"k"), None);
+
+        leaders.told(2, "n2", shard, "n2");
+        assert_eq!(leaders.endpoint("c", b"k"), Some(2));
     }
 }

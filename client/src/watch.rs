@@ -160,7 +160,7 @@ impl Client {
         query.extend(options.previous.then(|| ("previous", Bytes::from("true"))));
         let mut feed = Feed::new(self, &["watch", collection], &query)?;
         feed.cursor = options.cursor;
-        let mut reader = Reader { feed, stalled_since: None };
+        let mut reader = Reader { feed, switched_at: None };
         let first = reader.next().await?;
         let rest = stream::try_unfold(reader, |mut reader| async move {
             Ok(Some((reader.next().await?, reader)))
@@ -171,18 +171,18 @@ impl Client {
 
 struct Reader {
     feed: Feed,
-    /// Since when the current node has reported stalled shards.
-    stalled_since: Option<Instant>,
+    /// When the watch last left a node because of stalled shards.
+    switched_at: Option<Instant>,
 }
 
 impl Reader {
     async fn next(&mut self) -> Result<Batch, Error> {
         let batch: Batch = self.feed.next().await?;
         self.feed.cursor = Some(batch.cursor.clone());
-        let since = self.stalled_since.unwrap_or_else(Instant::now);
-        self.stalled_since = batch.stalled.is_some().then_some(since);
         // This node may be the only one that cannot reach those shards.
-        if self.stalled_since.take_if(|since| since.elapsed() >= SILENCE_MAX).is_some() {
+        let may_switch = self.switched_at.is_none_or(|at| at.elapsed() >= SILENCE_MAX);
+        if batch.stalled.is_some() && may_switch {
+            self.switched_at = Some(Instant::now());
             self.feed.switch_endpoint();
         }
         Ok(batch)
