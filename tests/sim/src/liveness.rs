@@ -6,6 +6,8 @@ mod clients;
 
 use std::time::Duration;
 
+use api::service::Check;
+use api::stall::Stall;
 use api::{NodeId, majority};
 use oracle::{Fault as FaultLine, Line};
 use rand::RngExt;
@@ -140,6 +142,21 @@ fn is_leader_for(testbed: &Testbed<'_>, n: usize, observer: usize) -> bool {
     known.is_some_and(|(cluster, id)| !cluster.view().led_by(id).is_empty())
 }
 
+/// Whether node `n` passes `/readyz?serving&majority`.
+pub fn gets_requests(testbed: &Testbed<'_>, n: usize) -> bool {
+    let Some(node) = testbed.node(n).running() else { return false };
+    let passes = |check: &Check| check.failure.is_none() || check.name == Check::STORAGE;
+    node.readiness().iter().all(passes)
+        && node.cluster().is_ok_and(|cluster| !cluster.view().standing.is_cut_off)
+}
+
+/// Returns the stalls that node `n` reports of itself.
+pub fn own_stalls(testbed: &Testbed<'_>, n: usize) -> Vec<Stall> {
+    let node = testbed.node(n);
+    let stalls = node.running().into_iter().flat_map(|running| running.stalls());
+    stalls.filter(|stall| stall.node == node.name).collect()
+}
+
 /// A defect in some nodes, and the clients that observe its effect.
 pub struct Trial {
     faulty: Vec<usize>,
@@ -174,8 +191,8 @@ impl Trial {
             self.check_nodes(testbed)?;
         }
 
-        let mut sound = self.probers.iter().filter(|prober| self.sound.contains(&prober.node));
-        sound.try_for_each(|prober| prober.check_served_from(served_from))?;
+        let mut serving = self.probers.iter().filter(|prober| gets_requests(testbed, prober.node));
+        serving.try_for_each(|prober| prober.check_served_from(served_from))?;
         self.leases.check(testbed)
     }
 
@@ -183,6 +200,15 @@ impl Trial {
         for &n in &self.faulty {
             if self.sound.iter().any(|observer| is_leader_for(testbed, n, *observer)) {
                 return Err(format!("node {n} leads"));
+            }
+            if !gets_requests(testbed, n) && own_stalls(testbed, n).is_empty() {
+                return Err(format!("node {n} reports no stall"));
+            }
+        }
+        for &n in &self.sound {
+            let stalls = own_stalls(testbed, n);
+            if !gets_requests(testbed, n) || stalls.iter().any(|stall| stall.at_fault) {
+                return Err(format!("node {n} is sound, but out of service: {stalls:?}"));
             }
         }
         Ok(())

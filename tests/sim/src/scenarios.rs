@@ -15,11 +15,13 @@ pub mod cursors;
 pub mod disks;
 pub mod distances;
 pub mod elections;
+pub mod false_alarms;
 pub mod groups;
 pub mod growth;
 pub mod joins;
 pub mod leader_zone;
 pub mod leaders;
+pub mod lease_outages;
 pub mod locks;
 pub mod losses;
 pub mod machine;
@@ -29,6 +31,7 @@ pub mod moves;
 pub mod reshuffles;
 pub mod schedules;
 pub mod snapshots;
+pub mod stalls;
 pub mod store;
 pub mod stress;
 pub mod swaps;
@@ -37,7 +40,7 @@ pub mod zones;
 use crate::scenario::Scenario;
 
 /// All scenarios, by topic.
-pub static ALL: [&[Scenario]; 30] = [
+pub static ALL: [&[Scenario]; 33] = [
     &elections::ALL,
     &agreement::ALL,
     &backlog::ALL,
@@ -68,4 +71,7 @@ pub static ALL: [&[Scenario]; 30] = [
     &schedules::ALL,
     &zones::ALL,
     &leader_zone::ALL,
+    &stalls::ALL,
+    &false_alarms::ALL,
+    &lease_outages::ALL,
 ];

@@ -1,13 +1,15 @@
-//! Tests what a report says about zones, spare nodes and dedicated groups.
+//! Tests what a report says about zones, spare nodes, dedicated groups and stalls.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde_json::json;
 
 use super::*;
 use crate::cluster::{Group, Node, NodeState, Overview, Replica, Role};
+use crate::stall::{Stage, Stall};
 use crate::status::{Diagnostics, GroupStatus, NodeStatus, Status};
-use crate::{NodeId, version};
+use crate::{GroupId, NodeId, version};
 
 /// A cluster as node `n0` sees it, which leads the groups 0 and 1.
 #[derive(Clone)]
@@ -227,4 +229,23 @@ fn a_dedicated_group_is_a_notice_once_it_is_unused() {
     cluster.assert_quiet();
     cluster.diagnostics.placement.unused_groups.insert(1);
     assert_eq!(cluster.notices(), ["unused_group"]);
+}
+
+#[test]
+fn a_stalled_voter_is_named_and_is_no_spare_unless_all_voters_wait() {
+    let mut cluster = Fixture::new("---", &[0, 1, 2]);
+    let stall = |node, stage| Stall::new(node, GroupId(1), stage, Duration::from_secs(7));
+    cluster.diagnostics.stalls = vec![stall("n1", Stage::Contact)];
+    cluster.assert_quiet();
+
+    cluster.diagnostics.stalls.clear();
+    for (node, spare) in [("n2", Some(0)), ("n1", None), ("n0", Some(1))] {
+        cluster.diagnostics.stalls.push(stall(node, Stage::Apply));
+        let named = format!("{node} is stalled in group 1: its state does not apply entries (7 s)");
+        assert!(cluster.problems().contains(&named), "{:?}", cluster.problems());
+        assert_eq!(cluster.report().spare(), spare);
+    }
+
+    cluster.diagnostics.stalls = ["n0", "n1", "n2"].map(|node| stall(node, Stage::Sync)).into();
+    assert_eq!(cluster.report().spare(), None);
 }

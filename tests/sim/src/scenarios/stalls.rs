@@ -1,0 +1,178 @@
+//! Scenarios in which a node half works for a long time, and the others must serve.
+
+use std::time::Duration;
+
+use api::stall::Stage;
+use api::{Condition, GroupId};
+
+use crate::disk::Volume;
+use crate::liveness::{self, Defect, OUTAGE_MAX, Prober, Trial, gets_requests, own_stalls};
+use crate::scenario::Scenario;
+use crate::scene::calls::{LONG_CALL, put};
+use crate::scene::group::GROUP;
+use crate::scene::writing::COMMIT_MAX;
+use crate::scene::{Checked, Scene, ensure, same};
+use crate::wire::LinkFault;
+
+/// Faults that do not heal.
+pub const ALL: [Scenario; 10] = [
+    Scenario::pair("stalled_leaders", |scene| each_defect(scene, 0))
+        .about("A leader with any defect is replaced and named, and returns when it is repaired"),
+    Scenario::pair("stalled_followers", |scene| each_defect(scene, 1))
+        .about("A follower with any defect leaves the service, and returns when it is repaired"),
+    Scenario::pair("stalled_node_never_leads_again", never_leads_again)
+        .with_groups(3)
+        .with_machines(3)
+        .about("The balancer gives no leader to a stalled node in three of its periods"),
+    Scenario::new("stalled_node_without_replica", 4, without_replica)
+        .with_replicas(3)
+        .about("A node that only forwards leaves the service if it cannot reach the leader"),
+    Scenario::new("stalled_replica_is_bypassed", 3, |scene| scene.under_load(bypassed))
+        .about("A node with a hung disk serves through the other replicas, linearizably"),
+    Scenario::new("large_writes_at_one_follower", 5, large_writes_at_one_follower)
+        .about("A leader with a wrong MTU yields although only one follower sends large writes"),
+    Scenario::new("stalled_last_resort", 3, stalled_last_resort)
+        .about("A silent leader leads again if a follower dies, and no other node is electable"),
+    Scenario::pair("one_link_is_cut", one_link_is_cut)
+        .about("Two leaders that cannot reach each other hand their groups to the third node"),
+    Scenario::new("two_hung_disks", 3, two_hung_disks)
+        .about("Without a sound majority no node is at fault, but the stalls are reported"),
+    Scenario::new("slow_follower_catches_up", 3, slow_follower_catches_up)
+        .about("A follower behind 1.5 Mbit/s gets 3 MB in the time that the link needs"),
+];
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Tries each defect on the node that comes `offset` after the leader.
+fn each_defect(scene: &mut Scene<'_, '_>, offset: usize) -> Checked {
+    for defect in Defect::ALL {
+        let leader = scene.leader()?;
+        let n = scene.after(leader, offset);
+        let trial = Trial::begin(scene.testbed, defect, &[n])?;
+        trial.finish(scene.testbed, 2 * SECOND).map_err(|why| format!("{defect:?}: {why}"))?;
+
+        let expected = match defect {
+            Defect::Hung(Volume::Log) => Stage::Sync,
+            Defect::Hung(Volume::State) => Stage::Apply,
+            _ => Stage::Network,
+        };
+        let stall = own_stalls(scene.testbed, n).into_iter().find(|stall| stall.gid == GROUP.0);
+        same(&format!("stage with {defect:?}"), stall.map(|stall| stall.stage), Some(expected))?;
+        same("in service", gets_requests(scene.testbed, n), false)?;
+        repair(scene, n)?;
+    }
+    Ok(())
+}
+
+fn repair(scene: &mut Scene<'_, '_>, n: usize) -> Checked {
+    liveness::repair(scene.testbed, n);
+    scene.until(OUTAGE_MAX, "the node returns", |scene| {
+        gets_requests(scene.testbed, n) && own_stalls(scene.testbed, n).is_empty()
+    })?;
+    scene.serves(n)
+}
+
+fn never_leads_again(scene: &mut Scene<'_, '_>) -> Checked {
+    let leader = scene.leader()?;
+    Trial::begin(scene.testbed, Defect::WrongMtu, &[leader])?.finish(scene.testbed, 90 * SECOND)?;
+    repair(scene, leader)
+}
+
+fn without_replica(scene: &mut Scene<'_, '_>) -> Checked {
+    let n = *scene.all_but(&scene.holders()).first().ok_or("every node has a replica")?;
+    Trial::begin(scene.testbed, Defect::WrongMtu, &[n])?.finish(scene.testbed, 2 * SECOND)?;
+    same("in service", gets_requests(scene.testbed, n), false)?;
+    repair(scene, n)
+}
+
+fn bypassed(scene: &mut Scene<'_, '_>) -> Checked {
+    for volume in [Volume::Log, Volume::State] {
+        let leader = scene.leader()?;
+        let prober = Prober::start(scene.testbed, leader);
+        scene.pass(SECOND)?;
+
+        Defect::Hung(volume).inject(scene.testbed, leader);
+        scene.pass(6 * SECOND)?;
+        let from = scene.testbed.sim.elapsed();
+        scene.pass(2 * SECOND)?;
+        prober.check_served_from(from)?;
+        repair(scene, leader)?;
+    }
+    Ok(())
+}
+
+fn large_writes_at_one_follower(scene: &mut Scene<'_, '_>) -> Checked {
+    let leader = scene.leader()?;
+    let follower = scene.after(leader, 1);
+    Defect::WrongMtu.inject(scene.testbed, leader);
+    let prober = Prober::start(scene.testbed, follower);
+
+    let from = scene.testbed.sim.elapsed() + OUTAGE_MAX;
+    while scene.testbed.sim.elapsed() < from + 2 * SECOND {
+        scene.pass(SECOND / 10)?;
+        same("in service", gets_requests(scene.testbed, follower), true)?;
+    }
+    prober.check_served_from(from)?;
+    repair(scene, leader)
+}
+
+/// No node can connect to the leader, so the surviving follower cannot get its vote.
+fn stalled_last_resort(scene: &mut Scene<'_, '_>) -> Checked {
+    let leader = scene.leader()?;
+    Defect::NoInbound.inject(scene.testbed, leader);
+    scene.until(OUTAGE_MAX, "the leader is at fault", |scene| {
+        own_stalls(scene.testbed, leader).iter().any(|stall| stall.at_fault && stall.gid == GROUP.0)
+    })?;
+
+    scene.crash(scene.after(leader, 1));
+    scene.pass(5 * SECOND)?;
+    scene.serves(leader)?;
+    repair(scene, leader)
+}
+
+fn one_link_is_cut(scene: &mut Scene<'_, '_>) -> Checked {
+    scene.seat(&[(GroupId::META, 0), (GroupId(1), 0), (GroupId(2), 1)])?;
+    let probers = [0, 1, 2].map(|n| Prober::start(scene.testbed, n));
+    scene.pass(SECOND)?;
+
+    scene.sever(0, 1);
+    let from = scene.testbed.sim.elapsed() + OUTAGE_MAX;
+    scene.pass(OUTAGE_MAX + 2 * SECOND)?;
+    Ok(probers.iter().try_for_each(|prober| prober.check_served_from(from))?)
+}
+
+fn two_hung_disks(scene: &mut Scene<'_, '_>) -> Checked {
+    let leader = scene.leader()?;
+    let hung = scene.all_but(&[leader]);
+    hung.iter().for_each(|n| Defect::Hung(Volume::Log).inject(scene.testbed, *n));
+    scene.submit(leader);
+    scene.pass(COMMIT_MAX)?;
+
+    let stalls = scene.testbed.node(leader).diagnostics().unwrap_or_default().stalls;
+    let syncs = stalls.iter().filter(|stall| stall.gid == GROUP.0 && stall.stage == Stage::Sync);
+    same("hung disks", syncs.count(), 2)?;
+    ensure(!stalls.iter().any(|stall| stall.at_fault), || format!("{stalls:?}"))?;
+    hung.into_iter().try_for_each(|n| repair(scene, n))
+}
+
+fn slow_follower_catches_up(scene: &mut Scene<'_, '_>) -> Checked {
+    let leader = scene.leader()?;
+    let follower = scene.after(leader, 1);
+    scene.crash(follower);
+    let value = "v".repeat(300_000);
+    for row in 0..10 {
+        scene.write(
+            leader,
+            LONG_CALL,
+            put("large", &row.to_string(), &value, Condition::Always),
+        )??;
+    }
+
+    liveness::set_links(scene.testbed, follower, Some(LinkFault::Slow(187_500)), None);
+    scene.start(follower);
+    scene.until(20 * SECOND, "it catches up", |scene| {
+        gets_requests(scene.testbed, follower) || !own_stalls(scene.testbed, follower).is_empty()
+    })?;
+    same("stalls", own_stalls(scene.testbed, follower), Vec::new())?;
+    repair(scene, follower)
+}
