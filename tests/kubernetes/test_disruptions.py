@@ -2,9 +2,10 @@
 
 import json
 import unittest
+from contextlib import contextmanager
 
-from commands import CommandError, eventually
-from release import Release
+from commands import CommandError, eventually, run
+from release import Release, is_ready
 from writes import CheckedWrites
 
 
@@ -19,7 +20,39 @@ def addresses(release):
     return {pod["status"]["podIP"] for pod in release.pods().values()}
 
 
+@contextmanager
+def cut_off(release, pod):
+    """Drops all packets between this pod and the others."""
+    address = release.pods()[pod]["status"]["podIP"]
+    rules = [["FORWARD", end, address, "--jump", "DROP"] for end in ["--source", "--destination"]]
+    for rule in rules:
+        run("iptables", "--insert", *rule)
+    try:
+        yield
+    finally:
+        for rule in rules:
+            run("iptables", "--delete", *rule)
+
+
 class Disruptions(unittest.TestCase):
+    def test_cut_off_pod_leaves_the_service_and_returns(self):
+        with Release("cut-off") as release:
+            release.install({"readiness.requireMajority": True})
+            client = release.client()
+
+            def others_serve():
+                ready = [name for name, pod in release.pods().items() if is_ready(pod)]
+                assert ready == ["rdb-1", "rdb-2"], ready
+                for _ in range(20):
+                    client.request("PUT", "/v1/kv/c/k", "v")
+
+            with cut_off(release, "rdb-0"):
+                release.log("cut off rdb-0")
+                eventually(others_serve)
+                release.log("the others serve")
+            release.wait_ready()
+            release.wait_healthy()
+
     def test_second_eviction_is_rejected_until_the_first_pod_is_back(self):
         with Release("eviction") as release:
             release.install()

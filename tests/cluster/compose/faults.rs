@@ -148,6 +148,33 @@ pub async fn frozen_and_cut_off_nodes_are_left_behind(compose: &Compose) {
     verify_load(compose, load, frozen_and_cut_off * LOAD.put_writers as usize).await;
 }
 
+/// Checks that the proxy serves while the leader reaches it, but none of the other nodes.
+pub async fn a_leader_without_peers_is_left_behind(compose: &Compose) {
+    let leader = compose.leader(1).await;
+    let pid = compose.docker(&["inspect", "--format", "{{.State.Pid}}", &compose.node(leader)]);
+    let change_routes = |verb: &str| {
+        for peer in (0..NODES).filter(|n| *n != leader) {
+            let mut command = process::Command::new("nsenter");
+            command.args(["--net", "--target", pid.trim(), "ip", "route", verb, "blackhole"]);
+            printed(command.arg(compose.address(peer).to_string()));
+        }
+    };
+    let load = load(compose, "cut-off");
+    load.wait_acknowledged(200, PROGRESS_MAX).await;
+
+    change_routes("add");
+    until("HAProxy to drop the leader", PROGRESS_MAX, async || {
+        let servers = compose.docker(&["exec", &compose.proxy(), "rdb-haproxy", "servers"]);
+        if servers.contains(&format!("rdb_replica_{leader} DOWN")) { Ok(()) } else { Err(servers) }
+    })
+    .await;
+    load.wait_acknowledged(500, PROGRESS_MAX).await;
+    change_routes("delete");
+
+    // Only the requests in flight at the cut may have timed out.
+    verify_load(compose, load, LOAD.put_writers as usize).await;
+}
+
 /// Checks that no acknowledged write is lost when all nodes are killed and the proxy restarts.
 pub async fn all_die_and_come_back(compose: &Compose) {
     let load = load(compose, "all");

@@ -38,6 +38,7 @@ enum Coverage {
 #[cfg(test)]
 mod tests {
     use std::env;
+    use std::os::unix::fs::MetadataExt;
     use std::time::Instant;
 
     use tests::compose::{Compose, has_engine};
@@ -89,6 +90,12 @@ mod tests {
         for round in 0..rounds() {
             faults::stops_and_kills_fail_no_request(&compose, coverage, round).await;
             progress("stops and kills");
+        }
+        if std::fs::metadata("/proc/self").unwrap().uid() == 0 {
+            faults::a_leader_without_peers_is_left_behind(&compose).await;
+            progress("leader without peers");
+        } else {
+            progress("NOT TESTED: a leader without peers, because changing its routes needs root");
         }
         idle.await.unwrap();
         progress("idle");

@@ -20,7 +20,7 @@ use tests::raw::Raw;
 use tests::scrape::Page;
 use tests::slot::Slot;
 use tests::upstream::{DIES, KILLS, Upstream};
-use tests::{Client, Cluster, Node, Protocol, binary};
+use tests::{Client, Cluster, Node, Options, Protocol, binary};
 use tonic::transport::Channel;
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -50,6 +50,33 @@ async fn etcds_clients_work_through_the_proxy_while_nodes_fail() {
     each_port_has_its_store_and_its_url(&proxy).await;
     a_json_watch_has_one_message_in_each_chunk(&proxy, &mut kv).await;
     a_watch_resumes_and_each_put_runs_once(&cluster, &proxy, &mut kv).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stale_reads_pass_the_proxy_after_the_majority_is_lost() {
+    let cluster = Cluster::start_with(Options::default().set("etcd.serializable", "local")).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
+    let kv = KvClient::new(proxy.channel_to(&proxy.etcd).await);
+    kv.clone().put(put("a", "1")).await.unwrap();
+    cluster.wait_caught_up(WAIT_MAX).await;
+
+    cluster.nodes[2..].iter().for_each(Node::kill);
+    until("the proxy to notice", WAIT_MAX, async || {
+        let metrics = proxy.metrics().await?;
+        let up = |name| metrics.value(&format!("haproxy_backend_active_servers{{proxy={name:?}}}"));
+        let counts = ["majority", "nodes"].map(up);
+        if counts == [0.0, 2.0] { Ok(()) } else { Err(format!("{counts:?}")) }
+    })
+    .await;
+
+    // This outlasts the checks that would take a node out.
+    let client = proxy.client(Protocol::Http1);
+    for _ in 0..30 {
+        let range = RangeRequest { key: "a".into(), serializable: true, ..Default::default() };
+        assert_eq!(kv.clone().range(range).await.unwrap().into_inner().count, 1);
+        client.ok(&tests::Command::get_key("etcd", "a").stale()).await;
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

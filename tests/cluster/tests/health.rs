@@ -141,7 +141,22 @@ async fn signals_follow_a_node_that_is_cut_off_or_out_of_space() {
     fixture.node(0).kill();
     fixture.node(0).start_through(&["env", "RDB_STORAGE_DISK_RESERVE=1000000GiB"].map(Into::into));
     fixture.assert_signals(0, "Its disk is nearly full").await;
+    fixture.wait_for_text(0, "/readyz?serving&verbose", "\nready").await;
     fixture.wait_for_text(0, "/health?exclude=NOSPACE", r#""health":"true""#).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn signals_follow_a_node_that_the_others_cannot_connect_to() {
+    let fixture = Fixture::start().await;
+    fixture.relays[0].set(Mode::Closed);
+    fixture.assert_signals(0, "It is stalled, and the others are not").await;
+    fixture.wait_for_text(1, "/v1/health", "rdb_replica_0 is stalled in groups 0, 1").await;
+    fixture.wait_for_text(0, "/metrics", r#"rdb_at_fault{stage="network"} 1"#).await;
+    fixture.node(1).client.ok(&Command::put_key("rows", "k", "v")).await;
+    assert!(fixture.node(1).log().contains("rdb_replica_0 is stalled"));
+
+    fixture.relays[0].set(Mode::Open);
+    fixture.assert_signals(0, "All is well").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -38,7 +38,7 @@ async fn a_directory_put_back_from_an_old_copy_takes_no_part_and_the_newest_does
     copy_directory(&old, &node.data).unwrap();
     let ended = node.run_to_end(&[], EXIT_MAX).await;
     assert_eq!(ended.code, REFUSED, "{}", ended.output);
-    for words in ["old copy", "with generation 2", "put the newest copy back"] {
+    for words in ["old copy", "with generation 2", "Do not delete"] {
         assert!(ended.output.contains(words), "{words:?} is not in {}", ended.output);
     }
 

@@ -12,6 +12,8 @@ mod backups;
 #[cfg(test)]
 mod certs;
 #[cfg(test)]
+mod clones;
+#[cfg(test)]
 mod coordination;
 #[cfg(test)]
 mod crash;

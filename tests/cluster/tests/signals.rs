@@ -1,7 +1,7 @@
 //! Tests that an interrupted or failed command exits, and leaves no files, processes or slots.
 
 use std::fs::{self, File};
-use std::io::{self, PipeReader, PipeWriter, Write};
+use std::io::{self, BufRead, BufReader, PipeReader, PipeWriter, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, SystemTime};
@@ -18,19 +18,19 @@ const WAIT_MAX: Duration = Duration::from_secs(40);
 /// A program whose output goes to a full pipe that nobody reads.
 struct Stalled {
     child: Child,
-    _reader: PipeReader,
+    reader: PipeReader,
 }
 
 impl Stalled {
     fn stdout(command: &mut Command) -> Self {
-        let (_reader, writer) = full_pipe();
-        Self { child: command.stdout(writer).stderr(Stdio::null()).spawn().unwrap(), _reader }
+        let (reader, writer) = full_pipe();
+        Self { child: command.stdout(writer).stderr(Stdio::null()).spawn().unwrap(), reader }
     }
 
     fn both(command: &mut Command) -> Self {
-        let (_reader, writer) = full_pipe();
+        let (reader, writer) = full_pipe();
         command.stdout(writer.try_clone().unwrap()).stderr(writer);
-        Self { child: command.spawn().unwrap(), _reader }
+        Self { child: command.spawn().unwrap(), reader }
     }
 
     /// Waits until SIGTERM no longer has its default action.
@@ -193,6 +193,23 @@ async fn rdb_ends_while_its_output_stalls_and_leaves_no_copies_or_nodes() {
     let pid = lock().trim().parse().unwrap();
     assert_eq!(dev.end(SIGINT), Some(0));
     assert!(!process::is_running(pid));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_serves_while_its_log_is_not_read_and_then_counts_the_dropped_lines() {
+    let mut cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    assert_eq!(cluster.end_dev(SIGTERM), Some(0));
+    let line = "rdb node --config cluster/node-0.toml --log-level trace";
+    let node = Stalled::both(&mut command(&cluster, line));
+
+    let library = cluster.library();
+    for number in 0..500 {
+        library.put("rows", "k", &number.to_string()).await.unwrap();
+    }
+
+    let mut lines = BufReader::new(&node.reader).lines().map(Result::unwrap);
+    assert!(lines.any(|line| line.contains("dropped log lines")));
+    assert_eq!(node.end(SIGTERM), Some(0));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -18,8 +18,7 @@ impl Report {
                 // A node that has responded knows better than its peers.
                 let node = self.nodes.iter().find(|node| node.name == stall.node);
                 let is_hearsay = endpoint.node.as_ref() != Some(&stall.node);
-                if node.is_some_and(|node| node.reachable && !(is_hearsay && node.ready.is_some()))
-                {
+                if node.is_some_and(|node| !is_hearsay || node.ready.is_none()) {
                     stalls.insert((&stall.node, stall.gid), stall);
                 }
             }
@@ -37,7 +36,9 @@ impl Report {
                 own.any(|stall| stall.at_fault || stall.stage.is_storage())
             };
             // A very large entry holds up all replicas, and none of them has failed.
-            if group.voters().any(|voter| voter.up && !is_out(&voter.node)) {
+            let has_hung_log =
+                self.stalls.iter().any(|stall| stall.gid == gid && stall.stage == Stage::Sync);
+            if has_hung_log || group.voters().any(|voter| voter.up && !is_out(&voter.node)) {
                 group.replicas.iter_mut().for_each(|replica| replica.up &= !is_out(&replica.node));
                 group.spare = spare_voters(group, &self.nodes);
             }
@@ -63,7 +64,9 @@ pub(super) fn problems(report: &Report) -> impl Iterator<Item = ClusterProblem> 
         let noun = if stalls.len() == 1 { "group" } else { "groups" };
         let groups = Vec::from_iter(stalls.iter().map(|stall| stall.gid.to_string())).join(", ");
         let symptom = stage.symptom();
-        let what = format!("{node} is stalled in {noun} {groups}: {symptom} ({seconds} s)");
+        // A node that catches up after a fault advances, and so has no wait.
+        let waited = if seconds > 0 { format!(" ({seconds} s)") } else { String::new() };
+        let what = format!("{node} is stalled in {noun} {groups}: {symptom}{waited}");
         ClusterProblem::new(what, hint(stage))
     })
 }
@@ -76,6 +79,7 @@ fn hint(stage: Stage) -> &'static str {
              applying a very large entry"
         }
         Stage::Replication => "it catches up by itself; if this lasts, check its disk and its log",
+        Stage::Contact => "check its network and the speed of its disk; it returns by itself",
         _ => "check its firewall, MTU and certificate; the node returns by itself",
     }
 }
