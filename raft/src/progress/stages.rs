@@ -66,6 +66,14 @@ impl Stages {
         let sync = self.sync.sample(tick.log_progress, tick.timeout);
         let identity = self.identity.sample(tick.node.registry.writes.progress(), tick.timeout);
         let apply = self.apply.sample(group.store.progress(), tick.timeout);
+
+        // Only a long entry excuses other replicas for long. A disk that has hung says nothing
+        // about theirs, and it has held up the state too.
+        if self.sync.recent.max(self.identity.recent) >= tick.timeout {
+            for stopwatch in [&mut self.sync, &mut self.identity, &mut self.apply] {
+                stopwatch.forget_within(2 * tick.timeout);
+            }
+        }
         [(Stage::Sync, sync.max(identity)), (Stage::Apply, apply)]
     }
 

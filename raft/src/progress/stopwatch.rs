@@ -38,6 +38,11 @@ impl Stopwatch {
         Duration::ZERO
     }
 
+    /// Forgets the waits that have ended after this time, at the latest.
+    pub(super) fn forget_within(&mut self, time: Duration) {
+        self.remembered_for = self.remembered_for.min(time);
+    }
+
     /// Forgets the waits that have ended.
     pub(super) fn forget_recent(&mut self) {
         self.recent = Duration::ZERO;

@@ -15,7 +15,7 @@ use crate::scene::{Checked, Scene, ensure, same};
 use crate::wire::LinkFault;
 
 /// Faults that do not heal.
-pub const ALL: [Scenario; 10] = [
+pub const ALL: [Scenario; 11] = [
     Scenario::pair("stalled_leaders", |scene| each_defect(scene, 0))
         .about("A leader with any defect is replaced and named, and returns when it is repaired"),
     Scenario::pair("stalled_followers", |scene| each_defect(scene, 1))
@@ -37,6 +37,8 @@ pub const ALL: [Scenario; 10] = [
         .about("Two leaders that cannot reach each other hand their groups to the third node"),
     Scenario::new("two_hung_disks", 3, two_hung_disks)
         .about("Without a sound majority no node is at fault, but the stalls are reported"),
+    Scenario::new("last_hung_disk", 3, last_hung_disk)
+        .about("After all disks have hung for 30 s, a leader whose disk stays hung yields in time"),
     Scenario::new("slow_follower_catches_up", 3, slow_follower_catches_up)
         .about("A follower behind 1.5 Mbit/s gets 3 MB in the time that the link needs"),
 ];
@@ -153,6 +155,20 @@ fn two_hung_disks(scene: &mut Scene<'_, '_>) -> Checked {
     same("hung disks", syncs.count(), 2)?;
     ensure(!stalls.iter().any(|stall| stall.at_fault), || format!("{stalls:?}"))?;
     hung.into_iter().try_for_each(|n| repair(scene, n))
+}
+
+fn last_hung_disk(scene: &mut Scene<'_, '_>) -> Checked {
+    let leader = scene.leader()?;
+    let prober = Prober::start(scene.testbed, scene.after(leader, 1));
+    scene.pass(SECOND)?;
+    (0..scene.size()).for_each(|n| Defect::Hung(Volume::Log).inject(scene.testbed, n));
+    scene.pass(30 * SECOND)?;
+
+    scene.all_but(&[leader]).iter().for_each(|n| liveness::repair(scene.testbed, *n));
+    let from = scene.testbed.sim.elapsed() + OUTAGE_MAX;
+    scene.pass(OUTAGE_MAX + 2 * SECOND)?;
+    prober.check_served_from(from)?;
+    repair(scene, leader)
 }
 
 fn slow_follower_catches_up(scene: &mut Scene<'_, '_>) -> Checked {
