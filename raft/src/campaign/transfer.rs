@@ -155,8 +155,8 @@ pub(crate) async fn watch_disk(node: Arc<Node>, cluster: Arc<Cluster>) {
             }
             *node.slow_at.lock() = Some(Instant::now());
         }
-        let is_failing = cluster.view().standing.failing.is_some();
-        let is_unfit = is_slow || is_failing || node.space.metrics().is_short();
+        let yields = cluster.view().standing.yields;
+        let is_unfit = is_slow || yields || node.space.metrics().is_short();
         let transferred = is_unfit && transfer_to_healthy(&cluster, &node.space).await;
         tokio::time::sleep(if transferred { PAUSE } else { POLL_INTERVAL }).await;
     }

@@ -17,6 +17,8 @@ pub struct Standing {
     pub faults: BTreeMap<GroupId, Stage>,
     /// The groups in which this node has had no working leader for the stall timeout.
     pub leaderless: BTreeSet<GroupId>,
+    /// Whether this node has been at fault for so long that it gives up its other leaderships.
+    pub yields: bool,
     /// The stage at which this node has been at fault for so long that it is not ready.
     pub failing: Option<Stage>,
     /// Whether this node hears neither a meta majority nor majorities of all data groups.

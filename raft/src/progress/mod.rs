@@ -52,6 +52,9 @@ struct Tick<'a> {
 struct Monitor {
     groups: BTreeMap<GroupId, Tracker>,
     readiness: Readiness,
+    /// Ignores the faults of other nodes: two leaders with a broken link between them are both at
+    /// fault until they yield.
+    fitness: Readiness,
     /// The stages that were logged for each stalled node.
     logged: BTreeMap<String, BTreeSet<Stage>>,
 }
@@ -111,6 +114,7 @@ impl Monitor {
         let most_are_at_fault = 2 * (others + 1) > tick.view.nodes.len();
         let fault = standing.faults.values().min().copied();
         standing.failing = self.readiness.sample(fault, most_are_at_fault, tick.timeout);
+        standing.yields = self.fitness.sample(fault, false, tick.timeout).is_some();
         standing
     }
 

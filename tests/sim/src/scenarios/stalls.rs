@@ -15,7 +15,7 @@ use crate::scene::{Checked, Scene, ensure, same};
 use crate::wire::LinkFault;
 
 /// Faults that do not heal.
-pub const ALL: [Scenario; 11] = [
+pub const ALL: [Scenario; 13] = [
     Scenario::pair("stalled_leaders", |scene| each_defect(scene, 0))
         .about("A leader with any defect is replaced and named, and returns when it is repaired"),
     Scenario::pair("stalled_followers", |scene| each_defect(scene, 1))
@@ -33,7 +33,13 @@ pub const ALL: [Scenario; 11] = [
         .about("A leader with a wrong MTU yields although only one follower sends large writes"),
     Scenario::new("stalled_last_resort", 3, stalled_last_resort)
         .about("A silent leader leads again if a follower dies, and no other node is electable"),
-    Scenario::pair("one_link_is_cut", one_link_is_cut)
+    Scenario::pair("one_link_is_one_way", |scene| one_bad_link(scene, LinkFault::Blocked, 1))
+        .about("Two leaders yield to the third node if only one can connect to the other"),
+    Scenario::pair("one_link_has_a_wrong_mtu", |scene| {
+        one_bad_link(scene, LinkFault::SmallPacketsOnly, 2)
+    })
+    .about("Two leaders yield to the third node if only small packets pass between them"),
+    Scenario::pair("one_link_is_cut", |scene| one_bad_link(scene, LinkFault::Blocked, 2))
         .about("Two leaders that cannot reach each other hand their groups to the third node"),
     Scenario::new("two_hung_disks", 3, two_hung_disks)
         .about("Without a sound majority no node is at fault, but the stalls are reported"),
@@ -132,15 +138,21 @@ fn stalled_last_resort(scene: &mut Scene<'_, '_>) -> Checked {
     repair(scene, leader)
 }
 
-fn one_link_is_cut(scene: &mut Scene<'_, '_>) -> Checked {
+fn one_bad_link(scene: &mut Scene<'_, '_>, fault: LinkFault, directions: usize) -> Checked {
     scene.seat(&[(GroupId::META, 0), (GroupId(1), 0), (GroupId(2), 1)])?;
     let probers = [0, 1, 2].map(|n| Prober::start(scene.testbed, n));
     scene.pass(SECOND)?;
 
-    scene.sever(0, 1);
+    let [one, other] = [0, 1].map(|n| &scene.testbed.node(n).name);
+    for (from, to) in [(one, other), (other, one)].into_iter().take(directions) {
+        scene.testbed.stage.wire.set_fault(from, to, Some(fault));
+    }
     let from = scene.testbed.sim.elapsed() + OUTAGE_MAX;
     scene.pass(OUTAGE_MAX + 2 * SECOND)?;
-    Ok(probers.iter().try_for_each(|prober| prober.check_served_from(from))?)
+    let mut serving = probers.iter().filter(|prober| gets_requests(scene.testbed, prober.node));
+    serving.try_for_each(|prober| prober.check_served_from(from))?;
+    same("the third node is in service", gets_requests(scene.testbed, 2), true)?;
+    repair(scene, 0)
 }
 
 fn two_hung_disks(scene: &mut Scene<'_, '_>) -> Checked {
