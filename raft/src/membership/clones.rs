@@ -101,6 +101,10 @@ impl Node {
         }
 
         if unraised.is_none() && recorded.is_none_or(|recorded| recorded.number < number) {
+            // Without a response, the caller would blame the network.
+            if self.has_hung_disk() {
+                return Ok(());
+            }
             let shown = Generation { incarnation, number, process: caller.process };
             let checked = self.registry.write(move |registry| registry.check_generation(shown));
             if let GenerationCheck::Old { newest } = checked.await? {

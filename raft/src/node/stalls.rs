@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::stall::Stall;
+use api::stall::{Stage, Stall};
 use api::wire::peer;
 
 use crate::node::Node;
@@ -14,6 +14,14 @@ impl Node {
     pub(crate) fn progress_report(&self, to: &Peer) -> Option<peer::Progress> {
         let waits = self.waits.lock().clone()?;
         Some(ProgressReport { waits, blocked: to.blockages.longest() }.into())
+    }
+
+    /// Whether a write to the log or the identity has waited for the stall timeout.
+    pub(crate) fn has_hung_disk(&self) -> bool {
+        let timeout = self.stall_timeout();
+        let is_hung =
+            |wait: &Wait| wait.stage == Stage::Sync && !wait.has_ended && wait.waited >= timeout;
+        self.waits.lock().iter().flatten().any(is_hung)
     }
 
     /// Returns the stalls of this node and of its peers, at most one for each node and group.
