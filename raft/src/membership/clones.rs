@@ -3,7 +3,7 @@
 //! A starting process asks the members before it raises its
 //! [generation](crate::identity::generations). While the process that they have recorded runs, they
 //! make the newcomer wait, and tell the original to raise its generation. The newcomer is then an
-//! old copy, and exits. So a member that wrongly takes a process to be running only delays a start.
+//! old copy, and exits. So a member that is late to notice the end of a process only delays a start.
 //!
 //! # Invariants
 //!
@@ -17,6 +17,8 @@
 
 use std::sync::atomic::Ordering;
 
+use tokio::time::Instant;
+
 use api::advice::START_EMPTY;
 use api::wire::peer::{HelloRequest, HelloResponse, Process};
 use api::{Incarnation, NodeId};
@@ -25,6 +27,12 @@ use crate::group::view::{Cluster, View};
 use crate::identity::generations::{Generation, GenerationCheck};
 use crate::membership::hello::HelloResponses;
 use crate::node::Node;
+
+const KEEP_THE_ORIGINAL: &str = "Leave that node as it is. To add a node, give it a new name and an \
+    empty directory; to copy a cluster, restore a backup";
+
+/// How many stall timeouts a newcomer waits. Members notice the end of a process within two.
+const CONTESTED_TIMEOUTS_MAX: u32 = 4;
 
 /// Why this data directory must not be used.
 pub(super) enum Rejection {
@@ -133,15 +141,35 @@ impl Node {
              another copy of it with generation {newest}"
         );
         Some(if *contested {
-            Rejection::Clone(format!(
-                "{found}, which is running. Leave that node as it is. To add a node, give it a new \
-                 name and an empty directory; to copy a cluster, restore a backup"
-            ))
+            Rejection::Clone(format!("{found}, which is running. {KEEP_THE_ORIGINAL}"))
         } else {
             Rejection::OldCopy(format!(
                 "{found}. It may lack writes that this node has acknowledged since, so it must not \
                  vote; if you have the newer copy, use that. {START_EMPTY}"
             ))
+        })
+    }
+}
+
+/// Since when members have made this starting process wait, without a break.
+#[derive(Default)]
+pub(super) struct Contest(Option<Instant>);
+
+impl Contest {
+    /// Returns why the process must exit, if the original runs on without raising its generation,
+    /// as with a hung disk. A clone that kept waiting would take over when the original restarts.
+    pub(super) fn sample(&mut self, node: &Node, responses: &HelloResponses) -> Option<String> {
+        let is_asking = node.is_asking.load(Ordering::Relaxed);
+        let witness = responses.values().flatten().find(|hello| is_asking && hello.contested);
+        self.0 = witness.map(|_| self.0.unwrap_or_else(Instant::now));
+
+        let witness = &witness?.name;
+        let is_lost = self.0?.elapsed() >= CONTESTED_TIMEOUTS_MAX * node.stall_timeout();
+        is_lost.then(|| {
+            format!(
+                "{witness} is in contact with another copy of this data directory, which is \
+                 running. {KEEP_THE_ORIGINAL}"
+            )
         })
     }
 }

@@ -26,7 +26,7 @@ use crate::identity::Adopted;
 use crate::identity::generations::RAISE_INTERVAL;
 use crate::identity::registry::Registry;
 use crate::membership::bootstrap::{self, SEARCH_INTERVAL};
-use crate::membership::clones::{self, Rejection};
+use crate::membership::clones::{self, Contest, Rejection};
 use crate::membership::hello::HelloResponses;
 use crate::node::Node;
 
@@ -48,6 +48,7 @@ pub(crate) async fn run(
     let alone_from = Instant::now() + node.options.founding_delay * u32::from(adopted.started);
     let mut reachable = BTreeSet::new();
     let mut had_lone_seeds = false;
+    let mut contest = Contest::default();
     let mut saving = pin!(Fuse::terminated());
 
     // A directory that has never had a generation has no original to displace.
@@ -78,7 +79,8 @@ pub(crate) async fn run(
         if cluster.topology().state(cluster.me) == Some(State::Removed) {
             return std::future::pending().await;
         }
-        if let Some(why) = reason_to_stop(node, cluster, &responses).await {
+        let rejection = reason_to_stop(node, cluster, &responses).await;
+        if let Some(why) = rejection.or_else(|| contest.sample(node, &responses)) {
             return why;
         }
         for id in nodes.keys() {

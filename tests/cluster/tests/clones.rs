@@ -76,6 +76,26 @@ async fn a_clone_exits_and_stays_rejected_when_its_original_is_down() {
     assert_originals_serve(&cluster, "after the image").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clone_exits_although_the_disk_of_its_original_hangs() {
+    let cluster = start().await;
+    let original = cluster.node(2);
+    let clone = clone_of(&cluster, original);
+    set_seeds(&clone, [cluster.node(0), cluster.node(1), &clone]);
+    // The next write of the identity blocks when it opens this pipe.
+    let pipe = original.data.join("identity.tmp");
+    assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+
+    let ended = clone.run_to_end(&[], WAIT_MAX).await;
+    let has_given_up = ended.output.contains("in contact with another copy");
+    assert!(ended.code == REFUSED && has_given_up, "{ended:?}");
+
+    original.kill();
+    std::fs::remove_file(pipe).unwrap();
+    original.start();
+    assert_originals_serve(&cluster, "before the image").await;
+}
+
 /// The copies run apart at first, and so get higher generations, terms and log indexes.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_original_restarts_beside_a_copied_cluster_that_reaches_its_peer() {
