@@ -155,9 +155,9 @@ pub(crate) async fn watch_disk(node: Arc<Node>, cluster: Arc<Cluster>) {
             }
             *node.slow_at.lock() = Some(Instant::now());
         }
-        let yields = cluster.view().standing.yields;
-        let is_unfit = is_slow || yields || node.space.metrics().is_short();
-        let transferred = is_unfit && transfer_to_healthy(&cluster, &node.space).await;
+        let is_urgent = cluster.view().standing.yields || node.space.metrics().is_short();
+        let is_unfit = is_slow || is_urgent;
+        let transferred = is_unfit && transfer_to_healthy(&cluster, &node.space, is_urgent).await;
         tokio::time::sleep(if transferred { PAUSE } else { POLL_INTERVAL }).await;
     }
 }
@@ -175,15 +175,18 @@ async fn lags(cluster: &Cluster) -> bool {
 }
 
 /// Starts transferring each group that this node leads to a healthy follower. Returns whether any
-/// transfer was started.
-async fn transfer_to_healthy(cluster: &Cluster, space: &Space) -> bool {
+/// transfer was started. If it `is_urgent`, a follower that was slow recently is the last resort.
+async fn transfer_to_healthy(cluster: &Cluster, space: &Space, is_urgent: bool) -> bool {
+    let view = cluster.view();
+    let is_fast = |id| view.hello_response(id).is_some_and(|hello| !hello.slow_disk);
+    let will_do = |id| is_urgent && view.report(id).is_some_and(|report| !report.has_fault());
+
     let mut started = false;
-    let led = cluster.view().led_by(cluster.me);
-    for group in &led {
+    for group in &view.led_by(cluster.me) {
         let mut candidates = followers(group, cluster);
         candidates.retain(|(id, lag)| *lag <= LAG_MAX && space.disks.has_headroom(*id));
-        candidates
-            .retain(|(id, _)| cluster.view().hello_response(*id).is_some_and(|it| !it.slow_disk));
+        let has_fast = candidates.iter().any(|(id, _)| is_fast(*id));
+        candidates.retain(|(id, _)| if has_fast { is_fast(*id) } else { will_do(*id) });
         if let Some((candidate, _)) = choose(group.gid, candidates.iter()) {
             start_transfer(group, cluster, *candidate).await;
             started = true;

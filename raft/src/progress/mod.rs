@@ -109,8 +109,7 @@ impl Monitor {
         standing.is_cut_off = self.groups.range(..=GroupId::META).any(is_unheard)
             && self.groups.range(GroupId(1)..).any(is_unheard);
 
-        let reports = tick.links.reports();
-        let others = reports.filter(|report| report.waits.iter().any(|wait| wait.at_fault)).count();
+        let others = tick.links.reports().filter(|report| report.has_fault()).count();
         let most_are_at_fault = 2 * (others + 1) > tick.view.nodes.len();
         let fault = standing.faults.values().min().copied();
         standing.failing = self.readiness.sample(fault, most_are_at_fault, tick.timeout);

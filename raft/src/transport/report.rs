@@ -27,6 +27,11 @@ pub(crate) struct Wait {
 }
 
 impl ProgressReport {
+    /// Whether the node is at fault in some group.
+    pub(crate) fn has_fault(&self) -> bool {
+        self.waits.iter().any(|wait| wait.at_fault)
+    }
+
     /// Returns the waits in one group.
     pub(crate) fn of(&self, group: GroupId) -> impl Iterator<Item = &Wait> + Clone {
         self.waits.iter().filter(move |wait| wait.group == group)
