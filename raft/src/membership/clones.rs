@@ -3,7 +3,7 @@
 //! A starting process asks the members before it raises its
 //! [generation](crate::identity::generations). While the process that they have recorded runs, they
 //! make the newcomer wait, and tell the original to raise its generation. The newcomer is then an
-//! old copy, and exits. So a member that is late to notice the end of a process only delays a start.
+//! old copy, and exits. So a member that notices the end of a process late only delays a start.
 //!
 //! # Invariants
 //!
@@ -28,8 +28,8 @@ use crate::identity::generations::{Generation, GenerationCheck};
 use crate::membership::hello::HelloResponses;
 use crate::node::Node;
 
-const KEEP_THE_ORIGINAL: &str = "Leave that node as it is. To add a node, give it a new name and an \
-    empty directory; to copy a cluster, restore a backup";
+const KEEP_THE_ORIGINAL: &str = "Leave that node as it is. To add a node, give it a new name and \
+    an empty directory; to copy a cluster, restore a backup";
 
 /// How many stall timeouts a newcomer waits. Members notice the end of a process within two.
 const CONTESTED_TIMEOUTS_MAX: u32 = 4;
@@ -99,7 +99,11 @@ impl Node {
                 return Ok(());
             }
             if self.is_running(&cluster.view(), id, other.process) {
-                contact.record_clone(unraised.unwrap_or(number));
+                if contact.record_clone(unraised.unwrap_or(number)) {
+                    // This also happens in a quick restart after a power loss.
+                    let peer = &caller.name;
+                    tracing::info!(peer, "a second process claims to be {peer}, and must wait");
+                }
                 response.contested = true;
             }
             response.newest = if other.number >= number { other.number } else { 0 };

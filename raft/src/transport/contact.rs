@@ -97,10 +97,13 @@ impl Contact {
         }
     }
 
-    /// Records that a second process has claimed the peer's identity with this generation.
-    pub(crate) fn record_clone(&self, generation: u64) {
+    /// Records that a second process has claimed the peer's identity with this generation. Returns
+    /// whether that is the highest so far.
+    pub(crate) fn record_clone(&self, generation: u64) -> bool {
         let mut history = self.history.lock();
+        let is_highest = generation > history.clone_generation;
         history.clone_generation = history.clone_generation.max(generation);
+        is_highest
     }
 
     /// Returns the highest generation of such a process, or 0.

@@ -82,8 +82,8 @@ async fn a_clone_exits_although_the_disk_of_its_original_hangs() {
     let original = cluster.node(2);
     let clone = clone_of(&cluster, original);
     set_seeds(&clone, [cluster.node(0), cluster.node(1), &clone]);
-    // The next write of the identity blocks when it opens this pipe.
-    let pipe = original.data.join("identity.tmp");
+    // The next write of the generations blocks when it opens this pipe.
+    let pipe = original.data.join("editions.tmp");
     assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
 
     let ended = clone.run_to_end(&[], WAIT_MAX).await;
