@@ -64,6 +64,15 @@ impl Node {
         })
     }
 
+    /// Whether this is a second process of a running member.
+    fn is_clone(&self, view: &View, Process { node, process }: &Process) -> bool {
+        let id = NodeId(*node);
+        let member = view.nodes.get(&id);
+        let recorded = member.and_then(|member| self.registry.recorded(member.incarnation));
+        let other = recorded.filter(|recorded| recorded.process != *process);
+        other.is_some_and(|other| self.is_running(view, id, other.process))
+    }
+
     /// Whether a member's recorded process runs. Without contact to it, the other members decide.
     fn is_running(&self, view: &View, id: NodeId, process: u64) -> bool {
         let contact = view.peers.get(&id).map(|peer| &peer.contact);
@@ -90,15 +99,18 @@ impl Node {
         let contact = &self.peers.register(&caller.name).contact;
 
         // A caller that is in contact with a clone of this node belongs to a copied cluster.
-        let is_clone =
+        let is_own_clone =
             |other: &Process| other.node == cluster.me.0 && other.process != response.process;
-        response.contested = caller.running.iter().any(is_clone);
+        response.contested = caller.running.iter().any(is_own_clone);
 
         if let Some(other) = recorded.filter(|recorded| recorded.process != caller.process) {
             if !self.has_greeted.load(Ordering::Relaxed) {
                 return Ok(());
             }
-            if self.is_running(&cluster.view(), id, other.process) {
+            // A copied cluster must not take the place of an original that is restarting either.
+            let view = cluster.view();
+            let is_with_clone = caller.running.iter().any(|peer| self.is_clone(&view, peer));
+            if is_with_clone || self.is_running(&view, id, other.process) {
                 if contact.record_clone(unraised.unwrap_or(number)) {
                     // This also happens in a quick restart after a power loss.
                     let peer = &caller.name;
