@@ -68,17 +68,22 @@ impl Tracker {
     /// Keeps the replica's working clock running, unless renewals wait here or on the leader.
     fn wind_clock(&self, tick: &Tick<'_>, group: &Group) {
         let runs_for = tick.node.options.timers.election_max + 2 * tick.cluster.round_trip();
-        // Some clients may be served despite blocked links, so those never stop the clock.
-        let holds_renewals =
-            |stage: Stage| stage.is_storage() || matches!(stage, Stage::Contact | Stage::Commit);
+        let holds_renewals = |stage: Stage, waited: Duration| match stage {
+            // A leader that has not stepped aside by then stays, and serves some clients.
+            Stage::Network => waited < 2 * tick.timeout,
+            _ => stage.is_storage() || matches!(stage, Stage::Contact | Stage::Commit),
+        };
         let normal = runs_for / 2 + tick.cluster.round_trip();
-        let waits_here =
-            self.waits.iter().any(|(stage, waited)| holds_renewals(*stage) && *waited > normal);
+        let waits_here = self
+            .waits
+            .iter()
+            .any(|(stage, waited)| holds_renewals(*stage, *waited) && *waited > normal);
 
         let Some(leader) = group.leader() else { return };
         let mut reported =
             tick.links.report(leader).into_iter().flat_map(|report| report.of(group.gid));
-        let waits_on_leader = reported.any(|wait| holds_renewals(wait.stage) && !wait.has_ended);
+        let waits_on_leader =
+            reported.any(|wait| holds_renewals(wait.stage, wait.waited) && !wait.has_ended);
 
         if !waits_here && !waits_on_leader {
             group.working_clock.lock().wind(runs_for, tick.timeout);

@@ -22,8 +22,8 @@ const LEASES: &str = "liveness-leases";
 const VALUE_BYTES: usize = 3_000;
 const PROBE_PAUSE: Duration = Duration::from_millis(500);
 
-/// Shorter than a failover, so a lease survives only if that time does not count.
-const TTL: Duration = Duration::from_secs(3);
+/// Longer than a leader needs to notice blocked links, and shorter than the failover.
+const TTL: Duration = Duration::from_millis(3_500);
 
 /// Writes and reads a row of each group in turn, until it is dropped.
 pub struct Prober {

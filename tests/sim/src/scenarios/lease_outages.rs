@@ -12,9 +12,9 @@ use crate::scene::{Checked, Scene, same};
 /// Leases during outages.
 pub const ALL: [Scenario; 4] = [
     Scenario::new("leases_outlast_a_lost_majority", 3, lost_majority)
-        .about("A renewed lease survives five TTLs in which the other nodes are dead or frozen"),
+        .about("A renewed lease survives four TTLs in which the other nodes are dead or frozen"),
     Scenario::new("leases_outlast_hung_disks", 3, hung_disks)
-        .about("A renewed lease survives five TTLs in which two disks of three hang"),
+        .about("A renewed lease survives four TTLs in which two disks of three hang"),
     Scenario::new("leases_end_under_crashes", 3, |scene| failing_leaders(scene, FailureMode::Kill))
         .about("An abandoned lease ends although the leader crashes every 3 s"),
     Scenario::new("leases_end_under_elections", 3, |scene| {
