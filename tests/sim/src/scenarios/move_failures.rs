@@ -187,6 +187,8 @@ fn snapshot_in_a_move(scene: &mut Scene<'_, '_>) -> Checked {
         same("the move", scene.meta().sharding.moves.keys().copied().collect(), moves)?;
         scene.heal();
         scene.quiesce()?;
+        // Otherwise the next cut counts as the same fault, and the leaders yield at once.
+        scene.pass(COMMIT_MAX)?;
     }
     Ok(())
 }
