@@ -4,6 +4,7 @@
 //! is opened in advance, so that failing over from a dead node needs no handshake.
 
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
 use tracing::{info, warn};
 
@@ -40,6 +41,10 @@ const PING_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval and timeout of `/readyz` checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How often a waiting request looks at its node's health. A stalled node would hold it for the
+/// whole request timeout, which is longer than many leases last.
+const ABANDON_INTERVAL: Duration = Duration::from_millis(100);
 
 /// HTTP/2 flow control windows, per stream and per connection.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
@@ -94,7 +99,7 @@ pub(crate) enum Attempt {
     TooLong { succeeded: bool },
     /// No part of the request was sent.
     Unsent,
-    /// The connection broke before the response arrived.
+    /// The connection broke, or the node stalled, before the response arrived.
     Lost,
     /// The node did not respond in time.
     TimedOut,
@@ -117,8 +122,13 @@ impl NodeLink {
         *health = Health::Stalled.max(*health);
     }
 
-    /// Sends the request to the node, and waits for the response.
-    pub(crate) async fn send(&self, pending: &mut PendingRequest) -> Attempt {
+    /// Sends the request to the node, and waits for the response. If the node stalls while
+    /// `another_serves`, a request that can be sent again counts as lost.
+    pub(crate) async fn send(
+        &self,
+        pending: &mut PendingRequest,
+        another_serves: impl Fn() -> bool,
+    ) -> Attempt {
         let session = self.session.lock().clone();
         let Some(session) = session else { return Attempt::Unsent };
         // An older node would apply a repeated gRPC call twice.
@@ -126,7 +136,11 @@ impl NodeLink {
         if cannot_dedup && pending.is_repeat() {
             return Attempt::Unsent;
         }
+
         let attempt_timeout = pending.attempt_timeout();
+        let can_resend = pending.is_buffered() && !cannot_dedup;
+        let is_abandoned =
+            || can_resend && self.health() == Some(Health::Stalled) && another_serves();
         let exchange = async {
             match (&session.stream, pending.stream_message()) {
                 (Some(stream), Some(request)) if !cannot_dedup => stream.send(request).await,
@@ -134,7 +148,8 @@ impl NodeLink {
                 _ => Box::pin(self.send_alone(session.connection.clone(), pending)).await,
             }
         };
-        let attempt = timeout(attempt_timeout, exchange).await.unwrap_or(Attempt::TimedOut);
+        let attempt = wait(pin!(exchange), attempt_timeout, is_abandoned).await;
+
         if cannot_dedup && matches!(attempt, Attempt::Lost) {
             pending.forbid_retry();
         }
@@ -244,6 +259,23 @@ impl Session {
     /// Whether the node deduplicates gRPC calls by their ids.
     fn takes_calls(&self) -> bool {
         self.stream.as_ref().is_some_and(Stream::takes_calls)
+    }
+}
+
+/// Waits for an exchange until it ends, times out or is abandoned.
+async fn wait(
+    mut exchange: impl Future<Output = Attempt> + Unpin,
+    attempt_timeout: Duration,
+    is_abandoned: impl Fn() -> bool,
+) -> Attempt {
+    let deadline = Instant::now() + attempt_timeout;
+    loop {
+        match timeout(ABANDON_INTERVAL, &mut exchange).await {
+            Ok(attempt) => return attempt,
+            Err(_) if is_abandoned() => return Attempt::Lost,
+            Err(_) if Instant::now() >= deadline => return Attempt::TimedOut,
+            Err(_) => {}
+        }
     }
 }
 

@@ -90,7 +90,7 @@ impl Relay {
             let attempt = match self.nodes.from(index) {
                 Some((found, link)) => {
                     index = found + 1;
-                    link.send(pending).await
+                    link.send(pending, || self.nodes.any_serves()).await
                 }
                 None => Attempt::Unsent,
             };

@@ -181,6 +181,11 @@ impl PendingRequest {
         }
     }
 
+    /// Whether the body can be sent any number of times.
+    pub(crate) fn is_buffered(&self) -> bool {
+        matches!(self.body, PendingBody::Buffered(_))
+    }
+
     /// Whether the body is still available for another attempt.
     pub(crate) fn can_be_sent(&self) -> bool {
         !matches!(self.body, PendingBody::Streamed(None))

@@ -6,7 +6,9 @@
 use std::fmt::Write;
 use std::future::pending;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use api::wire::headers::STALLED;
 use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::{Request, Response};
@@ -29,6 +31,8 @@ pub const DIES: &str = "/dies";
 pub const KILLS: &str = "/kills";
 /// The first attempt of a request to this path is rejected, as by a node that has just started.
 pub const WAKES: &str = "/wakes";
+/// The first attempt of a request to this path gets no response, and its node reports a stall.
+pub const STALLS: &str = "/stalls";
 
 /// The listeners. Dropping this closes them.
 #[derive(Debug)]
@@ -89,30 +93,45 @@ async fn listen(listener: TcpListener, tls: TlsAcceptor, heads: Heads, knows_cal
     }
 }
 
+/// The faults that requests have caused on one connection.
+#[derive(Default)]
+struct Faults {
+    died: Notify,
+    is_stalled: AtomicBool,
+}
+
 /// Serves a connection until it closes, or a request simulates the node's death.
 async fn serve(stream: TlsStream<TcpStream>, heads: &Heads, knows_calls: bool) {
-    let died = Arc::new(Notify::new());
-    let (heads, dies) = (Arc::clone(heads), Arc::clone(&died));
-    let handler = move |request| respond(request, Arc::clone(&heads), Arc::clone(&dies));
+    let faults = Arc::<Faults>::default();
+    let heads = Arc::clone(heads);
+    let shared = Arc::clone(&faults);
+    let handler = move |request| respond(request, Arc::clone(&heads), Arc::clone(&shared));
     tokio::select! {
         () = mock_node::serve_as(knows_calls, stream, handler) => {}
-        () = died.notified() => {}
+        () = faults.died.notified() => {}
     }
 }
 
 async fn respond(
     request: Request<Bytes>,
     heads: Heads,
-    died: Arc<Notify>,
+    faults: Arc<Faults>,
 ) -> Response<Full<Bytes>> {
     let head = written(&request);
     let is_first = record(&heads, &head);
     if head.contains(KILLS) || is_first && head.contains(DIES) {
-        died.notify_one();
+        faults.died.notify_one();
         pending::<()>().await;
     }
+    if is_first && head.contains(STALLS) {
+        faults.is_stalled.store(true, Ordering::Relaxed);
+        pending::<()>().await;
+    }
+
     let response = if is_first && head.contains(WAKES) {
         Response::builder().status(503).header("rdb-error", "not_ready").body(Full::default())
+    } else if faults.is_stalled.load(Ordering::Relaxed) {
+        Response::builder().header(STALLED, "true").body(Full::default())
     } else {
         Response::builder().body(Full::from("{}"))
     };

@@ -11,7 +11,7 @@ use tests::frames;
 use tests::proxy::{Proxy, ProxyConfig, proxy_leaf};
 use tests::raw::Raw;
 use tests::slot::Slot;
-use tests::upstream::{DIES, KILLS, Upstream, WAKES};
+use tests::upstream::{DIES, KILLS, STALLS, Upstream, WAKES};
 
 const STARTS_MAX: Duration = Duration::from_secs(30);
 const RESPONSE_MAX: Duration = Duration::from_secs(20);
@@ -116,6 +116,21 @@ async fn gateway_retries_small_and_large_bodies_after_a_crash() {
         served(&proxy, DIES, "x".repeat(length)).await;
         assert_eq!(upstream.received().len(), 2 * (n + 1), "{length} bytes are sent once more");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gateway_retries_a_request_that_waits_on_a_stalled_node() {
+    let slot = Slot::take(false).await;
+    let folder = tempfile::tempdir().unwrap();
+    let (proxy, upstream) = begin(folder.path(), &slot, |_| ()).await;
+
+    for length in [2, 100_000] {
+        served(&proxy, STALLS, "x".repeat(length)).await;
+    }
+
+    let heads = upstream.received();
+    let repeats = Vec::from_iter(heads.iter().map(|head| head.contains("rdb-proxy-repeat")));
+    assert_eq!(repeats, [false, true, false, true]);
 }
 
 /// The gateway has no copy of the body to resend. The next request reaches the other nodes.
