@@ -15,6 +15,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 
 pub use self::clients::{Leases, Prober};
 use crate::disk::Volume;
+use crate::run;
 use crate::testbed::{Testbed, nanos};
 use crate::wire::LinkFault;
 
@@ -88,6 +89,13 @@ pub fn set_links(
 
 /// Runs the phase on a quiescent cluster, with a random defect. It also ends the run's load.
 pub fn run(testbed: &mut Testbed<'_>) {
+    // A node stays at fault for some seconds after an earlier fault has healed.
+    run::poll(testbed, |testbed| {
+        let has_returned = |n| gets_requests(testbed, n) && own_stalls(testbed, n).is_empty();
+        let absent = testbed.present().into_iter().find(|n| !has_returned(*n));
+        absent.map_or(Ok(()), |n| Err(format!("node {n} returns: {:?}", own_stalls(testbed, n))))
+    });
+
     let faulty = choose_minority(testbed);
     let defect = *Defect::ALL.choose(&mut testbed.rng).expect("there are defects");
     let begin_ns = nanos(testbed.sim.elapsed());
