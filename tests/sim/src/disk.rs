@@ -10,9 +10,10 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use api::GroupId;
 use disk::fault::OrFault;
 use disk::machine::Space;
 use disk::{Environment, Fault};
@@ -72,6 +73,8 @@ pub enum Volume {
     Log,
     /// The states.
     State,
+    /// The state of one group.
+    StateOf(GroupId),
 }
 
 /// The write failure that is injected into the disk.
@@ -272,7 +275,7 @@ impl Storage for SimDisk {
 
     fn flush(&self) -> Arc<dyn state::Flush> {
         let flush = Arc::clone(&self.inner.lock().flush);
-        Arc::new(HangingFlush { flush, disk: self.clone() })
+        Arc::new(HangingFlush { flush, disk: self.clone(), group: OnceLock::new() })
     }
 
     fn boot_id(&self) -> Result<String, Fault> {
@@ -316,10 +319,15 @@ impl Storage for SimDisk {
 struct HangingFlush {
     flush: Arc<dyn state::Flush>,
     disk: SimDisk,
+    /// Known from the first commit on, because a state's folder is named after its group.
+    group: OnceLock<Option<GroupId>>,
 }
 
 impl state::Flush for HangingFlush {
     fn commit(&self, txn: state::flush::RwTxn<'_>, path: &Path) -> Result<(), Fault> {
+        self.group.get_or_init(|| {
+            path.iter().rev().find_map(|name| name.to_str()?.parse().ok()).map(GroupId)
+        });
         self.flush.commit(txn, path)
     }
 
@@ -332,6 +340,8 @@ impl state::Flush for HangingFlush {
     }
 
     fn would_block(&self) -> bool {
+        let group = self.group.get().copied().flatten();
         self.disk.is_hung(Volume::State)
+            || group.is_some_and(|group| self.disk.is_hung(Volume::StateOf(group)))
     }
 }

@@ -15,7 +15,7 @@ use crate::scene::{Checked, Scene, ensure, same};
 use crate::wire::LinkFault;
 
 /// Faults that do not heal.
-pub const ALL: [Scenario; 14] = [
+pub const ALL: [Scenario; 16] = [
     Scenario::pair("stalled_leaders", |scene| each_defect(scene, 0))
         .about("A leader with any defect is replaced and named, and returns when it is repaired"),
     Scenario::pair("stalled_followers", |scene| each_defect(scene, 1))
@@ -47,6 +47,11 @@ pub const ALL: [Scenario; 14] = [
         .about("Without a sound majority no node is at fault, but the stalls are reported"),
     Scenario::new("last_hung_disk", 3, last_hung_disk)
         .about("After all disks have hung for 30 s, a leader whose disk stays hung yields in time"),
+    Scenario::pair("each_node_stalls_in_another_group", each_in_another_group)
+        .with_groups(3)
+        .about("If every node is at fault in one group, all stay in service and serve all groups"),
+    Scenario::new("restart_beside_a_hung_disk", 5, restart_beside_a_hung_disk)
+        .about("A node that restarts while another's disk hangs is not blamed"),
     Scenario::new("slow_follower_catches_up", 3, slow_follower_catches_up)
         .about("A follower behind 1.5 Mbit/s gets 3 MB in the time that the link needs"),
 ];
@@ -192,6 +197,42 @@ fn last_hung_disk(scene: &mut Scene<'_, '_>) -> Checked {
     scene.pass(OUTAGE_MAX + 2 * SECOND)?;
     prober.check_served_from(from)?;
     repair(scene, leader)
+}
+
+fn each_in_another_group(scene: &mut Scene<'_, '_>) -> Checked {
+    let seats = [(GroupId(1), 0), (GroupId(2), 1), (GroupId(3), 2)];
+    scene.seat(&seats)?;
+    let probers = [0, 1, 2].map(|n| Prober::start(scene.testbed, n));
+    scene.pass(2 * SECOND)?;
+
+    for (group, n) in seats {
+        Defect::Hung(Volume::StateOf(group)).inject(scene.testbed, n);
+    }
+    let from = scene.testbed.sim.elapsed() + OUTAGE_MAX;
+    scene.pass(OUTAGE_MAX + 5 * SECOND)?;
+
+    for (group, n) in seats {
+        let faults = own_stalls(scene.testbed, n).into_iter().filter(|stall| stall.at_fault);
+        same("groups at fault", faults.map(|stall| stall.gid).collect(), vec![group.0])?;
+        same("in service", gets_requests(scene.testbed, n), true)?;
+    }
+    probers.iter().try_for_each(|prober| prober.check_served_from(from))?;
+    seats.iter().for_each(|(_, n)| liveness::repair(scene.testbed, *n));
+    seats.iter().try_for_each(|(_, n)| repair(scene, *n))
+}
+
+fn restart_beside_a_hung_disk(scene: &mut Scene<'_, '_>) -> Checked {
+    let hung = scene.leader()?;
+    let restarted = scene.after(hung, 1);
+    Trial::begin(scene.testbed, Defect::Hung(Volume::Log), &[hung])?
+        .finish(scene.testbed, SECOND)?;
+
+    scene.restart(restarted);
+    scene.pass(OUTAGE_MAX)?;
+
+    same("stalls", own_stalls(scene.testbed, restarted), Vec::new())?;
+    scene.serves(restarted)?;
+    repair(scene, hung)
 }
 
 fn slow_follower_catches_up(scene: &mut Scene<'_, '_>) -> Checked {
