@@ -126,8 +126,8 @@ fn fuzz_payloads() {
         let payload = Payload(Bytes::copy_from_slice(input.bytes));
         match input.decode(|_| payload.decode()) {
             Ok((time_ms, content)) => {
-                let version = if payload.is_metered() { crate::version::LATEST } else { 0 };
-                assert_eq!(Payload::encode_for(version, time_ms, &content), payload);
+                let encode = |version| Payload::encode_for(version, time_ms, &content);
+                assert!((0..=crate::version::LATEST).any(|version| encode(version) == payload));
                 Taken::Read
             }
             Err(malformed) => Taken::refused(malformed),

@@ -150,9 +150,8 @@ pub const INTERNAL_ID_SKEW: Duration = Duration::from_secs(5);
 /// How far a client id's issue time may be ahead of group time.
 pub const CLIENT_ID_SKEW: Duration = Duration::from_secs(60);
 
-/// The maximum number of dedup items per request class and group. On overflow, the oldest items are
-/// evicted and requests issued before them are rejected, so memory is bounded and nothing runs
-/// twice.
+/// The maximum number of dedup items per request class and group, up to cluster version 5. On
+/// overflow, the oldest items are evicted.
 pub const DEDUP_ITEMS_MAX: u64 = 500_000;
 
 /// How many dedup rows one entry may expire. It bounds the work of the first apply after a long

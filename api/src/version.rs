@@ -5,7 +5,7 @@
 //! has reported a build that supports the next one. From then on, older builds cannot join.
 //!
 //! Each feature names the version that it requires, and waits for that version only. Release 0.1.0
-//! supports version 0, release 0.2.0 version 3, and release 0.3.0 version 4.
+//! supports version 0, and releases 0.2.0, 0.3.0 and 0.4.0 support versions 3, 4 and 5.
 
 /// Adding, draining and removing nodes, and moving replicas.
 pub const NODE_CHANGES: u32 = 1;
@@ -67,5 +67,8 @@ pub const DEDICATED_GROUPS: u32 = 5;
 /// More than [`NODES_MAX_V4`](crate::limits::NODES_MAX_V4) nodes.
 pub const LARGE_CLUSTERS: u32 = 5;
 
+/// Keeping every request id for its whole lifetime: see [`crate::Payload::keeps_ids`].
+pub const KEPT_IDS: u32 = 6;
+
 /// The highest version that this build supports.
-pub const LATEST: u32 = 5;
+pub const LATEST: u32 = 6;

@@ -90,6 +90,9 @@ impl Machine {
         let (stamp_ms, content) = payload.decode().map_err(malformed)?;
         let now_ms = self.time.advance(&tables, txn, stamp_ms.max(content.earliest_ms()))?;
         self.dedup.begin(&tables, txn, now_ms, index)?;
+        if payload.keeps_ids() {
+            self.dedup.stop_evicting(&tables, txn, index)?;
+        }
         rows.is_metered = payload.is_metered();
         let mut results = Vec::new();
         match content {
@@ -137,7 +140,7 @@ impl Machine {
                 indexing::step(rows, txn, collection, rows_max)?;
             }
         }
-        self.dedup.finish(&tables, txn)?;
+        self.dedup.finish(&tables, txn, rows.limits.dedup_bytes)?;
         Ok(CommandResults(results))
     }
 }

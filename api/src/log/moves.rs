@@ -71,6 +71,16 @@ pub struct Cursor {
     pub change: Bytes,
 }
 
+impl Cursor {
+    /// Whether the copy has read further rows since `before`, or dedup items older than the group
+    /// time `began_ms`. Newer items show no progress, because writers may add them faster.
+    pub fn has_advanced(&self, before: &Self, began_ms: u64) -> bool {
+        let mut keys = self.requests.iter().zip(&before.requests);
+        let is_old = |key: &Bytes| key[..] < began_ms.to_be_bytes()[..];
+        self.row != before.row || keys.any(|(key, before)| key != before && is_old(key))
+    }
+}
+
 /// A batch of a move's data, which the source read in one transaction and one entry imports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Part {

@@ -12,7 +12,7 @@ use crate::id::{CollectionId, ConfigVersion, Epoch, MoveId, ShardId};
 use crate::limits::{BATCH_COMMANDS_MAX, COLLECTIONS_MAX, SHARDS};
 use crate::moves::MoveOp;
 use crate::reshard::Watermark;
-use crate::version::METERED_ENTRIES;
+use crate::version::{KEPT_IDS, METERED_ENTRIES};
 
 /// The encoded content of one log entry. It is cheap to clone.
 #[derive(Clone, PartialEq, Eq, Default)]
@@ -83,6 +83,7 @@ pub struct Prepare {
 
 const VERSION: u8 = 1;
 const VERSION_METERED: u8 = 2;
+const VERSION_KEEPING_IDS: u8 = 3;
 const KIND_COMMANDS: u8 = 1;
 const KIND_ASSIGN: u8 = 2;
 const KIND_FENCE: u8 = 3;
@@ -102,7 +103,11 @@ impl Payload {
     /// Like [`Self::encode`], in the newest format that a cluster of this version can apply.
     pub fn encode_for(cluster_version: u32, time_ms: u64, content: &Content) -> Self {
         let mut buf = BytesMut::with_capacity(content.size_hint());
-        buf.put_u8(if cluster_version >= METERED_ENTRIES { VERSION_METERED } else { VERSION });
+        buf.put_u8(match cluster_version {
+            KEPT_IDS.. => VERSION_KEEPING_IDS,
+            METERED_ENTRIES.. => VERSION_METERED,
+            _ => VERSION,
+        });
         buf.put_u8(content.kind());
         buf.put_u64(time_ms);
         content.encode_body(&mut buf);
@@ -112,14 +117,19 @@ impl Payload {
     /// Whether all stored rows that the entry touches count towards its bounds, by their size. The
     /// entry must say so itself, because a data group's state does not know the cluster version.
     pub fn is_metered(&self) -> bool {
-        self.0.first() == Some(&VERSION_METERED)
+        self.0.first() >= Some(&VERSION_METERED)
+    }
+
+    /// Whether the group evicts no request ids from this entry on.
+    pub fn keeps_ids(&self) -> bool {
+        self.0.first() >= Some(&VERSION_KEEPING_IDS)
     }
 
     /// Decodes the timestamp and the content. Commands stay encoded.
     pub fn decode(&self) -> Result<(u64, Content), Malformed> {
         let mut reader = Reader::new(self.0.clone());
         let version = reader.u8("payload version")?;
-        if !matches!(version, VERSION | VERSION_METERED) {
+        if !matches!(version, VERSION..=VERSION_KEEPING_IDS) {
             return Err(Malformed::UnknownTag { field: "payload version", tag: version.into() });
         }
         let kind = reader.u8("payload kind")?;
@@ -274,10 +284,10 @@ mod tests {
 
     #[test]
     fn unknown_versions_and_kinds_are_rejected() {
-        let version = Payload(Bytes::from_static(b"\x03\x01\0\0\0\0\0\0\0\0"));
+        let version = Payload(Bytes::from_static(b"\x04\x01\0\0\0\0\0\0\0\0"));
         let kind = Payload(Bytes::from_static(b"\x01\x63\0\0\0\0\0\0\0\0"));
         let unknown = |field, tag| Err(Malformed::UnknownTag { field, tag });
-        assert_eq!(version.decode(), unknown("payload version", 3));
+        assert_eq!(version.decode(), unknown("payload version", 4));
         assert_eq!(kind.decode(), unknown("payload kind", 99));
     }
 

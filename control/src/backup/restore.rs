@@ -95,7 +95,7 @@ impl Control {
             }
         };
         // The version is lower if a node of an older release has bootstrapped the cluster.
-        if meta_state(cluster)?.topology.cluster_version < version::TIME_OFFSETS {
+        if meta_state(cluster)?.topology.cluster_version < version::KEPT_IDS {
             return Err(OUTDATED.to_owned());
         }
         // Several nodes may have been started with a backup, but the bootstrap adopts only one.

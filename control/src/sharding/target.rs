@@ -102,6 +102,7 @@ impl Mover<'_> {
     ) -> Result<Copied, RequestError> {
         let (mut closest, mut closest_at, mut meta_at) =
             (u64::MAX, Instant::now(), None::<Instant>);
+        let mut first_part_ms = None;
         loop {
             let (begun, latency) = (Instant::now(), PART_TRIPS * self.cluster.round_trip());
             let source_timeout = SOURCE_TIMEOUT + 3 * latency;
@@ -111,19 +112,19 @@ impl Mover<'_> {
             else {
                 return Ok(Copied::Failed(format!("group {source} did not respond")));
             };
-            let has_new_rows = part.next.row != pull.cursor.row;
+            let began_ms = *first_part_ms.get_or_insert(part.time_ms);
+            let has_advanced = part.next.has_advanced(&pull.cursor, began_ms);
             pull.cursor = part.next.clone();
             self.align_time(&mut part, pulled_ms).await?;
             if let Some(end) = self.import(pull.id, part).await? {
                 return Ok(end);
             }
-            if has_new_rows || behind.is_some_and(|behind| behind < closest) {
+            if has_advanced || behind.is_some_and(|behind| behind < closest) {
                 (closest, closest_at) = (behind.unwrap_or(closest), Instant::now());
             }
             match behind {
                 _ if pull.mode == Mode::Freeze => {}
-                // The first pass over the rows and dedup items is still running. New rows count as
-                // progress, and one pass over the dedup items takes far less than this limit.
+                // The first pass over the rows and dedup items is still running.
                 None if closest_at.elapsed() < SOURCE_TIMEOUT + 20 * latency => {
                     throttle(begun, THROTTLE_PERCENT).await
                 }

@@ -1,12 +1,13 @@
 //! Low-level storage: LMDB environments, crash-safe files and storage faults.
 //!
-//! * [`Environment`] is an open LMDB environment. Opening one, and a system call in [`ReadAhead`],
-//!   are the only `unsafe` code in this crate.
+//! * [`Environment`] is an open LMDB environment. Opening one, mapping a [`scratch`] file and a
+//!   system call in [`ReadAhead`] are the only `unsafe` code in this crate.
 //! * [`Fault`] records which operation failed on which path. A fault is never retried: it stops
 //!   the process.
 //! * [`pages`] checks the structure of a data file before LMDB reads it.
 //! * [`ReadAhead`] loads the pages that a long scan is about to read.
 //! * [`sealed`] reads and writes small files with a checksum.
+//! * [`scratch`] moves derived data from the heap to the page cache.
 //! * [`blocking`] runs blocking disk I/O off the async worker threads.
 //! * [`mod@file`] writes small files atomically, and [`bulk`] writes large ones without delaying
 //!   log syncs. [`direct`] overwrites the log's journal.
@@ -31,6 +32,7 @@ pub mod machine;
 pub mod pages;
 mod prefetch;
 mod read_ahead;
+pub mod scratch;
 pub mod sealed;
 
 pub use bulk::BulkFile;

@@ -5,10 +5,12 @@
 //! * A [`CrashPoint`] aborts the process between two steps, to test recovery. The code there
 //!   calls [`CrashPoint::reached`]. Example: `RDB_CRASH_AT=log-synced:3`.
 //! * A [`preemption`] delays a task in the simulation, so that others overtake it.
+//! * Tiny [`bounds`] let the simulation fill tables and queues.
 //!
 //! All compile to nothing without the feature `armed` and debug assertions, so a release
 //! build ignores the variables.
 
+pub mod bounds;
 mod crash_point;
 mod injected_bug;
 pub mod preemption;

@@ -26,6 +26,12 @@ impl Lifetime {
 }
 
 impl View {
+    /// The size of the dedup table's pages.
+    pub fn request_bytes(&self) -> Result<usize, Fault> {
+        let stat = self.tables.dedup.stat(&self.txn).or_fault("measure dedup rows", self.path())?;
+        Ok((stat.leaf_pages + stat.overflow_pages) * stat.page_size as usize)
+    }
+
     /// Whether any log entry with the group time `now_ms` would delete some dedup items.
     pub fn has_expired_requests(&self, now_ms: u64) -> Result<bool, Fault> {
         let skipped_to_ms = read_number(&self.tables, &self.txn, KEY_SKIPPED_TO)?.unwrap_or(0);

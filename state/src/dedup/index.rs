@@ -1,149 +1,208 @@
-//! Finds the dedup items that may belong to a request id, with 8 bytes for each item.
+//! Finds the dedup items that may belong to a request id, within a limit on the heap.
 //!
-//! The index holds a 32-bit hash of each id instead of the id, so the caller must read a candidate
-//! and compare its id. The hash is keyed at random, so clients cannot choose ids that collide.
-//! Collisions only cost time, and the maps are never iterated, so replicas agree.
+//! The index holds a hash of each id instead of the id, so the caller must read a candidate and
+//! compare its id. The hash is keyed at random, so clients cannot choose ids that collide. Neither
+//! collisions nor the place of an entry affect a result, so replicas agree.
+//!
+//! Each partition of the hashes has a buffer on the heap, and one [`Run`] on disk. Whenever the
+//! buffers are too large, the next partition in turn merges its buffer into its run. That also
+//! drops the entries of deleted items.
 
-use std::collections::HashMap;
-use std::hash::{BuildHasher, BuildHasherDefault, Hasher, RandomState};
+use std::hash::{BuildHasher, RandomState};
+use std::path::Path;
 
 use api::RequestId;
+use failpoints::bounds::or_tiny;
+use hashbrown::HashTable;
 
-/// A map gives memory back once it has room for this many times its items.
-const SHRINK_TIMES: usize = 3;
+use super::rows::Address;
+use super::run::{Damaged, Entry, MergeError, Run};
 
-/// A map with room for no more than this many items is never shrunk.
-const CAPACITY_MIN: usize = 1 << 10;
+/// With this many, a merge takes milliseconds even at tens of millions of ids.
+const PARTITIONS: usize = 64;
 
-/// The byte offset of an item among all items that its class has had, with wraparound.
-pub(super) type Address = u32;
+/// The heap that an entry takes in a table that has just doubled.
+const BUFFERED_BYTES: usize = 30;
+
+/// Fewer entries than this are not worth a merge, whatever the limit.
+const ENTRIES_MIN: usize = 4_096;
+
+/// The hash of a request id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct IdHash {
+    partition: usize,
+    hash: u32,
+}
 
 /// The addresses of the items of one request class.
-#[derive(Default)]
 pub(super) struct Index {
     key: RandomState,
-    /// The newest item with each hash.
-    newest: HashMap<u32, Address, BuildHasherDefault<Spread>>,
-    /// The other items with that hash, oldest first. They have a different id, or a move brought
-    /// them: groups do not know each other's ids.
-    older: HashMap<u32, Vec<Address>, BuildHasherDefault<Spread>>,
+    partitions: Vec<Partition>,
+    /// The partition that is merged next.
+    turn: usize,
+    /// The number of entries in all buffers, and in all runs.
+    buffered: usize,
+    stored: usize,
+    /// After a failed write, the next merge waits for this many buffered entries.
+    retry_at: usize,
+}
+
+#[derive(Default)]
+struct Partition {
+    buffer: HashTable<Entry>,
+    run: Run,
 }
 
 impl Index {
-    /// Returns the addresses of all items with this id, and rarely of others, newest first.
-    pub(super) fn candidates(&self, id: &RequestId) -> impl Iterator<Item = Address> {
-        let hash = self.hash(id);
-        let older = self.older.get(&hash).into_iter().flatten();
-        older.chain(self.newest.get(&hash)).rev().copied()
+    pub(super) fn new() -> Self {
+        let partitions = (0..or_tiny(PARTITIONS, 2)).map(|_| Partition::default()).collect();
+        Self { key: RandomState::new(), partitions, turn: 0, buffered: 0, stored: 0, retry_at: 0 }
     }
 
-    /// Adds the newest item.
+    pub(super) fn hash(&self, id: &RequestId) -> IdHash {
+        let hash = self.key.hash_one(u128::from_be_bytes(id.0));
+        let partition = (hash & 0xffff) as usize % self.partitions.len();
+        IdHash { partition, hash: (hash >> 32) as u32 }
+    }
+
+    /// Returns the addresses from `oldest` on of all items with this id, and rarely of others,
+    /// newest first.
+    pub(super) fn candidates(
+        &self,
+        id: &RequestId,
+        oldest: Address,
+    ) -> Result<Vec<Address>, Damaged> {
+        let IdHash { partition, hash } = self.hash(id);
+        let Partition { buffer, run } = self.partitions.get(partition).expect("it is in range");
+
+        let near = buffer.iter_hash(spread(hash)).copied().chain(run.near(hash)?);
+        let found = near.filter(|entry| entry.hash == hash && entry.address >= oldest);
+        let mut addresses = Vec::from_iter(found.map(|entry| entry.address));
+        addresses.sort_unstable_by(|one, other| other.cmp(one));
+        Ok(addresses)
+    }
+
     pub(super) fn insert(&mut self, id: &RequestId, address: Address) {
-        let hash = self.hash(id);
-        if let Some(before) = self.newest.insert(hash, address) {
-            self.older.entry(hash).or_default().push(before);
-        }
+        let IdHash { partition, hash } = self.hash(id);
+        let buffer = &mut self.partitions.get_mut(partition).expect("it is in range").buffer;
+        buffer.insert_unique(spread(hash), Entry { hash, address }, |entry| spread(entry.hash));
+        self.buffered += 1;
     }
 
-    /// Removes the oldest candidate for `id`.
-    pub(super) fn remove(&mut self, id: &RequestId) -> Option<Address> {
-        let hash = self.hash(id);
-        let Some(older) = self.older.get_mut(&hash) else { return self.newest.remove(&hash) };
-        let oldest = older.remove(0);
-        if older.is_empty() {
-            self.older.remove(&hash);
+    /// Merges partitions until the buffers fit `heap_bytes`, and few entries are left of deleted
+    /// items. The `live` items start at `oldest`. Entries that do not fit the disk stay buffered.
+    pub(super) fn compact(
+        &mut self,
+        live: usize,
+        oldest: Address,
+        heap_bytes: usize,
+        directory: &Path,
+    ) -> Result<(), Damaged> {
+        let buffered_max = or_tiny(ENTRIES_MIN.max(heap_bytes / BUFFERED_BYTES), 8);
+        for _ in 0..self.partitions.len() {
+            let is_full = self.buffered > buffered_max;
+            let has_garbage = self.buffered + self.stored > live + live / 2 + ENTRIES_MIN;
+            if !(is_full || has_garbage) || self.buffered < self.retry_at {
+                break;
+            }
+
+            match self.merge_next(is_full, oldest, directory) {
+                Ok(()) => self.retry_at = 0,
+                Err(MergeError::Damaged(damaged)) => return Err(damaged),
+                Err(MergeError::Io(error)) => {
+                    let path = directory.display();
+                    tracing::warn!(%path, %error, "the index of request ids stays in memory");
+                    self.retry_at = self.buffered + buffered_max;
+                }
+            }
         }
-        Some(oldest)
+        Ok(())
     }
 
-    /// Frees the room that removed items have left, if it is large.
-    pub(super) fn shrink(&mut self) {
-        if self.newest.capacity() > CAPACITY_MIN.max(SHRINK_TIMES * self.newest.len()) {
-            self.newest.shrink_to(self.newest.len() + self.newest.len() / 4);
-            self.older.shrink_to_fit();
+    fn merge_next(
+        &mut self,
+        is_full: bool,
+        oldest: Address,
+        directory: &Path,
+    ) -> Result<(), MergeError> {
+        self.turn = (self.turn + 1) % self.partitions.len();
+        let Partition { buffer, run } = self.partitions.get_mut(self.turn).expect("it is in range");
+        self.buffered -= buffer.extract_if(|entry| entry.address < oldest).count();
+
+        // An index that fits the heap gets no files.
+        if is_full || run.len() > 0 {
+            let mut added = Vec::from_iter(buffer.iter().copied());
+            added.sort_unstable_by_key(|entry| entry.hash);
+            let merged = run.merge(&added, oldest, directory)?;
+
+            self.stored = self.stored - run.len() + merged.len();
+            self.buffered -= added.len();
+            *run = merged;
+            buffer.clear();
         }
+        buffer.shrink_to_fit(|entry| spread(entry.hash));
+        Ok(())
     }
 
-    /// The hash under which an id is indexed.
-    #[expect(clippy::cast_possible_truncation, reason = "part of a hash is a hash")]
-    pub(super) fn hash(&self, id: &RequestId) -> u32 {
-        self.key.hash_one(u128::from_be_bytes(id.0)) as u32
+    /// Overwrites all runs with zeros, and returns how many entries they had.
+    #[cfg(test)]
+    pub(super) fn damage(&mut self) -> usize {
+        for Partition { run, .. } in &mut self.partitions {
+            *run = run.damaged(|file| file.fill(0));
+        }
+        self.stored
     }
 }
 
-/// Spreads a key that is a hash already over the 64 bits that a `HashMap` uses.
-#[derive(Default)]
-struct Spread(u64);
-
-impl Hasher for Spread {
-    fn write(&mut self, _: &[u8]) {
-        unreachable!("the keys are of type u32");
-    }
-
-    fn write_u32(&mut self, hash: u32) {
-        self.0 = u64::from(hash) << 32 | u64::from(hash);
-    }
-
-    fn finish(&self) -> u64 {
-        self.0
-    }
+/// Spreads a hash over the 64 bits that a `HashTable` uses.
+fn spread(hash: u32) -> u64 {
+    u64::from(hash) << 32 | u64::from(hash)
 }
 
 #[cfg(test)]
 mod tests {
-    use api::{
-        ApplyError, CollectionId, CommandResult, Fingerprint, Header, Outcome, RequestClass,
-        ShardId, Verdict,
-    };
-
     use super::*;
-    use crate::dedup::Dedup;
 
-    #[test]
-    fn an_index_returns_its_memory_when_its_items_are_removed() {
-        let mut index = Index::default();
-        let id = |number: u32| RequestId::made_here(1, number.into());
-        for number in 0..10_000 {
-            index.insert(&id(number), number);
-        }
-        for number in 0..10_000 {
-            assert_eq!(index.remove(&id(number)), Some(number));
-            index.shrink();
-        }
-        assert!(index.newest.capacity() <= CAPACITY_MIN);
+    const IDS: u64 = 20_000;
+
+    fn id(number: u64) -> RequestId {
+        RequestId::made_here(1, number)
+    }
+
+    fn finds_all(index: &Index) -> bool {
+        (0..IDS).all(|number| index.candidates(&id(number), 0).unwrap().contains(&number))
     }
 
     #[test]
-    fn ids_with_the_same_hash_are_different_requests() {
+    fn an_index_stays_within_its_heap_and_frees_the_space_of_deleted_items() {
         let dir = tempfile::tempdir().unwrap();
-        let (environment, tables) = crate::tests::open(dir.path());
-        let txn = &mut environment.heed().write_txn().unwrap();
-        let mut dedup = Dedup::load(&tables, txn).unwrap();
-        // Two of about 80,000 ids collide.
-        let (mut ids, mut seen) = ((0..).map(|it| RequestId::made_here(1, it)), HashMap::new());
-        let pair = ids.find_map(|id| Some([seen.insert(dedup.client.index.hash(&id), id)?, id]));
-        let headers = pair.unwrap().map(|id| Header {
-            id,
-            class: RequestClass::Client,
-            issued_at_ms: 1,
-            fingerprint: Fingerprint(5),
-            shard: ShardId(0),
-            collection: CollectionId(1),
-        });
-        for (number, header) in (1..).zip(&headers) {
-            dedup.begin(&tables, txn, 1, number).unwrap();
-            assert_eq!(dedup.check(&tables, txn, header, false).unwrap(), None);
-            dedup.record(header, Outcome::bare(Verdict::Done, number));
-            dedup.finish(&tables, txn).unwrap();
+        let heap_bytes = ENTRIES_MIN * BUFFERED_BYTES;
+        let mut index = Index::new();
+        for (live, number) in (1..).zip(0..IDS) {
+            index.insert(&id(number), number);
+            index.compact(live, 0, heap_bytes, dir.path()).unwrap();
+            let used = index.partitions.iter().map(|partition| partition.buffer.allocation_size());
+            assert!(used.sum::<usize>() <= heap_bytes);
         }
-        for (number, header) in (1..).zip(&headers) {
-            let outcome = Outcome::bare(Verdict::Done, number);
-            let mut check = |header: &Header| dedup.check(&tables, txn, header, false).unwrap();
-            assert_eq!(check(header), Some(CommandResult::Executed { outcome, replay: true }));
-            let reused = Header { fingerprint: Fingerprint(6), ..*header };
-            assert_eq!(check(&reused), Some(CommandResult::Rejected(ApplyError::IdReused)));
+        assert!(finds_all(&index));
+
+        index.compact(1, IDS - 1, heap_bytes, dir.path()).unwrap();
+        assert!(index.buffered + index.stored <= ENTRIES_MIN + 1);
+        assert_eq!(index.candidates(&id(IDS - 1), IDS - 1).unwrap(), [IDS - 1]);
+        assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn entries_stay_on_the_heap_until_the_disk_takes_them() {
+        let dir = tempfile::tempdir().unwrap();
+        let missing = dir.path().join("missing");
+        let mut index = Index::new();
+        for (live, number) in (1..).zip(0..IDS) {
+            index.insert(&id(number), number);
+            let directory = if number < IDS / 2 { &missing } else { dir.path() };
+            index.compact(live, 0, 0, directory).unwrap();
         }
-        dedup.begin(&tables, txn, 1_000_000, 3).unwrap();
-        assert_eq!(dedup.len(), 0);
+        assert!(finds_all(&index));
+        assert!(index.buffered <= ENTRIES_MIN);
     }
 }

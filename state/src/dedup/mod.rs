@@ -7,8 +7,8 @@
 //! # Layout
 //!
 //! There is one [`row`] per entry and request class, so that a batch of commands costs one write.
-//! The rows of a class are in log order, oldest first. An in-memory [`index`] points from each id
-//! to the address of its item, and the item itself is read from the row.
+//! The [`rows`] of a class are in log order, oldest first. An [`index`] points from each id to the
+//! address of its item. It is built from the rows when the state is opened, and if it is damaged.
 //!
 //! # Invariants
 //!
@@ -33,45 +33,47 @@
 //!
 //! # Limits
 //!
-//! Each class holds [`DEDUP_ITEMS_MAX`] items. On overflow, the oldest rows are evicted and the
-//! floor rises to the latest issue time in them. One entry expires at most
-//! [`DEDUP_ROWS_EXPIRED_PER_ENTRY`] rows per class, and overdue rows still serve retries. Values
-//! above [`REPLAY_RESULT_BYTES_MAX`](api::limits::REPLAY_RESULT_BYTES_MAX) are not stored.
+//! The number of items has no limit here: the router admits writes by the space that is left. Only
+//! up to cluster version 5, a class evicts its oldest rows beyond [`DEDUP_ITEMS_MAX`] items, as the
+//! replicas of older releases do. A retry with a new issue time can then run again.
+//!
+//! One entry expires at most [`DEDUP_ROWS_EXPIRED_PER_ENTRY`] rows per class, and overdue rows
+//! still serve retries. Values above
+//! [`REPLAY_RESULT_BYTES_MAX`](api::limits::REPLAY_RESULT_BYTES_MAX) are not stored.
 
+mod class;
 mod expiry;
 mod export;
 mod index;
 mod row;
+mod rows;
+mod run;
 
-use std::collections::VecDeque;
-use std::path::Path;
+#[cfg(test)]
+mod tests;
+
 use std::time::Duration;
 
-use api::codec::Malformed;
 use api::limits::{DEDUP_ITEMS_MAX, DEDUP_ROWS_EXPIRED_PER_ENTRY};
 use api::{ApplyError, CommandResult, Header, Outcome, RequestClass, RequestId};
 use disk::Fault;
-use disk::fault::OrFault;
+use failpoints::bounds::or_tiny;
 use heed::{RoTxn, RwTxn};
 
+use self::class::{Class, Recalled};
 use self::expiry::Lifetime;
-use self::index::{Address, Index};
-use self::row::{Item, PendingRow, item_at, malformed, missing, row_key};
+use self::row::malformed;
 pub(crate) use self::row::{RowReader, parse_key};
-use crate::format::seal;
 use crate::format::tables::Tables;
 use crate::format::time::{read_number, write_number};
 
-/// Imported items have their own limit, this many times the normal one. They are stored as the
-/// newest rows whatever their age, and must not evict requests that just ran in this group.
-const IMPORTED_TIMES: u64 = 2;
-
+const KEY_KEPT_SINCE: &[u8] = b"ids kept since";
 const KEY_SKIPPED_TO: &[u8] = b"time skipped to";
 
 /// The limits of the dedup table. They are constants of the format; tests use smaller ones.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
-    /// The most items per class.
+    /// The most items per class, while the group evicts.
     pub items_max: u64,
     /// The most rows per class that one entry expires.
     pub expired_per_entry: usize,
@@ -88,6 +90,8 @@ pub(crate) struct Dedup {
     internal: Class,
     client: Class,
     pub(crate) bounds: Bounds,
+    /// Whether the group has applied no entry of cluster version 6 yet.
+    evicts: bool,
     now_ms: u64,
     /// The last id that [`Self::check`] let run, until its outcome is recorded.
     admitted: Option<RequestId>,
@@ -95,55 +99,14 @@ pub(crate) struct Dedup {
     pub(crate) written_bytes: usize,
 }
 
-/// The dedup items of one request class.
-struct Class {
-    class: RequestClass,
-    ttl_ms: u64,
-    skew_ms: u64,
-    /// The latest issue time that was evicted.
-    floor_ms: Option<u64>,
-    /// The group time after the last skip, or 0. No row counts as older.
-    skipped_to_ms: u64,
-    /// All rows, oldest first.
-    rows: VecDeque<RowMark>,
-    /// The address after the last row. The item limit keeps all rows within 2 GiB of it.
-    end: Address,
-    index: Index,
-    /// The number of items in `index`.
-    items: u64,
-    /// How many of the stored items were imported by moves.
-    imported: u64,
-    /// The items of the entry that is being applied.
-    pending: PendingRow,
-}
-
-/// A dedup row's key, its item count, and the address of its first item.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct RowMark {
-    time_ms: u64,
-    index: u64,
-    items: u32,
-    start: Address,
-}
-
-/// What a class knows about a request.
-enum Recalled {
-    Nothing,
-    /// The id has items, but all of them with a different fingerprint.
-    Reused,
-    Ran(Address, Outcome),
-}
-
-/// Caches the row whose seal was checked last: one row may hold thousands of imported requests.
-type VerifiedRow<'t> = Option<(RequestClass, Address, &'t [u8])>;
-
 impl Dedup {
-    /// Reads all rows and builds the map.
+    /// Reads all rows and builds the indexes.
     pub(crate) fn load(tables: &Tables, txn: &RoTxn<'_>) -> Result<Self, Fault> {
         Ok(Self {
             internal: Class::load(RequestClass::Internal, tables, txn)?,
             client: Class::load(RequestClass::Client, tables, txn)?,
-            bounds: Bounds::FORMAT,
+            bounds: or_tiny(Bounds::FORMAT, Bounds { items_max: 16, expired_per_entry: 2 }),
+            evicts: read_number(tables, txn, KEY_KEPT_SINCE)?.is_none(),
             now_ms: 0,
             admitted: None,
             written_bytes: 0,
@@ -163,7 +126,7 @@ impl Dedup {
         for class in [&mut self.internal, &mut self.client] {
             assert!(class.pending.count == 0, "the previous entry was not finished");
             class.pending.mark = Some((now_ms, index));
-            class.expire(self.bounds.expired_per_entry, tables, txn)?;
+            class.expire(now_ms, self.bounds.expired_per_entry, tables, txn)?;
         }
         Ok(())
     }
@@ -178,11 +141,11 @@ impl Dedup {
         header: &Header,
         dropping: bool,
     ) -> Result<Option<CommandResult>, Fault> {
-        let class = match header.class {
-            RequestClass::Internal => &self.internal,
-            RequestClass::Client => &self.client,
-        };
-        let (issued, now_ms) = (header.issued_at_ms, self.now_ms);
+        let issued = header.issued_at_ms;
+        let now_ms = self.now_ms;
+        let class = self.class_mut(header.class);
+        let Lifetime { ttl_ms, skew_ms } = class.lifetime;
+
         let recalled = class.recall(header, tables, txn, &mut None)?;
         let rejection = if let Recalled::Ran(_, outcome) = recalled {
             return Ok(Some(CommandResult::Executed { outcome, replay: true }));
@@ -190,10 +153,10 @@ impl Dedup {
             ApplyError::IdReused
         } else if dropping {
             ApplyError::Dropping
-        } else if issued.saturating_add(class.ttl_ms) < now_ms || Some(issued) <= class.floor_ms {
+        } else if issued.saturating_add(ttl_ms) < now_ms || Some(issued) <= class.floor_ms {
             // D3: the request is too old to tell whether it ran before.
             ApplyError::Stale { group_time_ms: now_ms }
-        } else if issued > now_ms.saturating_add(class.skew_ms) {
+        } else if issued > now_ms.saturating_add(skew_ms) {
             ApplyError::FromFuture { group_time_ms: now_ms }
         } else {
             self.admitted = Some(header.id);
@@ -221,8 +184,8 @@ impl Dedup {
         for (header, outcome) in requests {
             let (now_ms, class) = (self.now_ms, self.class_mut(header.class));
             let known = class.recall(header, tables, txn, &mut opened)?;
-            let is_known = matches!(known, Recalled::Ran(place, known) if known == *outcome
-                && class.mark(place).is_none_or(|row| class.keeps(row, now_ms)));
+            let is_known = matches!(known, Recalled::Ran(time_ms, known) if known == *outcome
+                && time_ms.is_none_or(|time_ms| class.keeps(time_ms, now_ms)));
             if !is_known {
                 class.pending.imported = true;
                 class.push(header, outcome);
@@ -240,8 +203,7 @@ impl Dedup {
     ) -> Result<(), Fault> {
         for (class, floor_ms) in [&mut self.internal, &mut self.client].into_iter().zip(floors_ms) {
             if floor_ms > class.floor_ms.unwrap_or(0) {
-                class.floor_ms = Some(floor_ms);
-                write_number(tables, txn, floor_key(class.class), floor_ms)?;
+                class.raise_floor(floor_ms, tables, txn)?;
             }
         }
         Ok(())
@@ -266,213 +228,45 @@ impl Dedup {
         }
     }
 
-    /// Ends the entry: writes its rows, and evicts the oldest if there are too many items.
-    pub(crate) fn finish(&mut self, tables: &Tables, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
+    /// Ends eviction for good at the entry `index`. A later leader may not know the cluster version
+    /// yet, and its entries must not evict either.
+    pub(crate) fn stop_evicting(
+        &mut self,
+        tables: &Tables,
+        txn: &mut RwTxn<'_>,
+        index: u64,
+    ) -> Result<(), Fault> {
+        if std::mem::take(&mut self.evicts) {
+            write_number(tables, txn, KEY_KEPT_SINCE, index)?;
+        }
+        Ok(())
+    }
+
+    /// Ends the entry: writes its rows, and keeps the indexes within `heap_bytes`.
+    pub(crate) fn finish(
+        &mut self,
+        tables: &Tables,
+        txn: &mut RwTxn<'_>,
+        heap_bytes: usize,
+    ) -> Result<(), Fault> {
         for class in [&mut self.internal, &mut self.client] {
             self.written_bytes += class.flush(tables, txn)?;
-            class.evict(self.bounds.items_max, tables, txn)?;
-            class.index.shrink();
+            if self.evicts {
+                class.evict(self.bounds.items_max, tables, txn)?;
+            }
+        }
+
+        // The classes share the heap by their sizes.
+        let items = self.len() + 1;
+        for class in [&mut self.internal, &mut self.client] {
+            class.compact(heap_bytes.saturating_mul(class.items) / items, tables, txn)?;
         }
         Ok(())
     }
 
     /// Returns the number of items in both classes.
-    #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
-        usize::try_from(self.internal.items + self.client.items).unwrap()
-    }
-}
-
-impl Class {
-    fn load(class: RequestClass, tables: &Tables, txn: &RoTxn<'_>) -> Result<Self, Fault> {
-        let lifetime = Lifetime::of(class);
-        let mut loaded = Self {
-            class,
-            ttl_ms: lifetime.ttl_ms,
-            skew_ms: lifetime.skew_ms,
-            floor_ms: read_number(tables, txn, floor_key(class))?,
-            skipped_to_ms: read_number(tables, txn, KEY_SKIPPED_TO)?.unwrap_or(0),
-            rows: VecDeque::new(),
-            // Close to the wraparound, so that it is not a rare event.
-            end: Address::MAX - 1_000,
-            index: Index::default(),
-            items: 0,
-            imported: 0,
-            pending: PendingRow::default(),
-        };
-        let prefix = [class.tag()];
-        let rows =
-            tables.dedup.prefix_iter(txn, &prefix).or_fault("read dedup rows", tables.path())?;
-        for row in rows {
-            let (key, value) = row.or_fault("read dedup rows", tables.path())?;
-            loaded.load_row(key, value, tables.path())?;
-        }
-        Ok(loaded)
-    }
-
-    fn load_row(&mut self, key: &[u8], value: &[u8], path: &Path) -> Result<(), Fault> {
-        let malformed = |error: Malformed| malformed(key, &error, path);
-        let (time_ms, index) = parse_key(key).map_err(malformed)?;
-        let body = seal::open(key, value).ok_or_else(|| seal::broken(key, path))?;
-        let mut items = 0;
-        let mut row = RowReader::new(body).map_err(malformed)?;
-        while let Some((offset, item)) = row.next().map_err(malformed)? {
-            items += 1;
-            self.insert(&item.id, offset);
-        }
-        self.imported += if row.imported { items.into() } else { 0 };
-        self.push_row((time_ms, index), items, body.len());
-        Ok(())
-    }
-
-    /// Adds an item to the current entry.
-    fn push(&mut self, header: &Header, outcome: &Outcome) {
-        let offset = self.pending.push(header, outcome);
-        self.insert(&header.id, offset);
-    }
-
-    /// Indexes an item of the row that will be added next.
-    fn insert(&mut self, id: &RequestId, offset: u32) {
-        self.items += 1;
-        self.index.insert(id, self.end.wrapping_add(offset));
-    }
-
-    fn push_row(&mut self, (time_ms, index): (u64, u64), items: u32, bytes: usize) {
-        self.rows.push_back(RowMark { time_ms, index, items, start: self.end });
-        self.end = self.end.wrapping_add(u32::try_from(bytes).expect("a row fits 4 GiB"));
-    }
-
-    /// Finds the newest item with the header's id and fingerprint.
-    fn recall<'t>(
-        &self,
-        header: &Header,
-        tables: &Tables,
-        txn: &'t RoTxn<'_>,
-        opened: &mut VerifiedRow<'t>,
-    ) -> Result<Recalled, Fault> {
-        let mut recalled = Recalled::Nothing;
-        for place in self.index.candidates(&header.id) {
-            let item = self.item(place, tables, txn, opened)?;
-            if self.index.hash(&item.id) != self.index.hash(&header.id) {
-                let what = format!("dedup item of request {} has a different id", header.id);
-                return Err(Fault::corrupt("look up request", tables.path(), what));
-            }
-            if item.id == header.id && item.fingerprint == header.fingerprint {
-                return Ok(Recalled::Ran(place, item.outcome));
-            } else if item.id == header.id {
-                recalled = Recalled::Reused;
-            }
-        }
-        Ok(recalled)
-    }
-
-    /// Returns an item's row, or `None` if the item belongs to the current entry.
-    fn mark(&self, place: Address) -> Option<&RowMark> {
-        let first = self.rows.front()?.start;
-        let is_reached = |start: Address| start.wrapping_sub(first) <= place.wrapping_sub(first);
-        let reached = self.rows.partition_point(|row| is_reached(row.start));
-        self.rows.get(reached - 1).filter(|_| !is_reached(self.end))
-    }
-
-    fn keeps(&self, row: &RowMark, now_ms: u64) -> bool {
-        now_ms.saturating_sub(row.time_ms.max(self.skipped_to_ms)) <= self.ttl_ms + self.skew_ms
-    }
-
-    fn item<'t>(
-        &self,
-        place: Address,
-        tables: &Tables,
-        txn: &'t RoTxn<'_>,
-        opened: &mut VerifiedRow<'t>,
-    ) -> Result<Item, Fault> {
-        let Some(mark) = self.mark(place) else {
-            let item = self.pending.item(place.wrapping_sub(self.end));
-            return item.map_err(|error| malformed(b"open entry", &error, tables.path()));
-        };
-        let key = row_key(self.class, mark.time_ms, mark.index);
-        let body = match *opened {
-            Some((class, row, body)) if (class, row) == (self.class, mark.start) => Some(body),
-            _ => seal::read(tables.dedup, txn, &key, tables.path())?,
-        };
-        let body = body.ok_or_else(|| missing(&key, tables.path()))?;
-        *opened = Some((self.class, mark.start, body));
-        item_at(body, place.wrapping_sub(mark.start))
-            .map_err(|error| malformed(&key, &error, tables.path()))
-    }
-
-    fn expire(
-        &mut self,
-        rows_max: usize,
-        tables: &Tables,
-        txn: &mut RwTxn<'_>,
-    ) -> Result<(), Fault> {
-        let now_ms = self.pending.mark.map_or(0, |(time_ms, _)| time_ms);
-        for _ in 0..rows_max {
-            if self.rows.front().is_none_or(|oldest| self.keeps(oldest, now_ms)) {
-                break;
-            }
-            let _latest_issued = self.forget_oldest(tables, txn)?;
-        }
-        Ok(())
-    }
-
-    /// Evicts the oldest rows until at most `items_max` items remain. Raises the floor, so that
-    /// requests issued no later than the evicted ones are rejected (D2).
-    fn evict(&mut self, items_max: u64, tables: &Tables, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
-        let before = self.floor_ms;
-        while self.items - self.imported > items_max || self.imported > IMPORTED_TIMES * items_max {
-            let latest_issued_ms = self.forget_oldest(tables, txn)?;
-            self.floor_ms = self.floor_ms.max(Some(latest_issued_ms));
-        }
-        assert!(self.floor_ms >= before, "D2: the floor decreased");
-        match self.floor_ms {
-            Some(floor) if self.floor_ms != before => {
-                write_number(tables, txn, floor_key(self.class), floor)
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Deletes the oldest row and its items. Returns the latest issue time in the row.
-    fn forget_oldest(&mut self, tables: &Tables, txn: &mut RwTxn<'_>) -> Result<u64, Fault> {
-        let mark = self.rows.pop_front().expect("every item is in a row");
-        let key = row_key(self.class, mark.time_ms, mark.index);
-        let malformed = |error: Malformed| malformed(&key, &error, tables.path());
-        let body = seal::read(tables.dedup, txn, &key, tables.path())?;
-        let mut row =
-            RowReader::new(body.ok_or_else(|| missing(&key, tables.path()))?).map_err(malformed)?;
-        let latest_issued_ms = row.latest_issued_ms;
-        let mut forgotten = 0_u32;
-        while let Some((offset, item)) = row.next().map_err(malformed)? {
-            forgotten += 1;
-            let (place, expected) = (self.index.remove(&item.id), mark.start.wrapping_add(offset));
-            assert!(place == Some(expected), "D1: item of {} is at {place:?}", item.id);
-        }
-        assert!(forgotten == mark.items, "a row of {} items held {forgotten}", mark.items);
-        self.imported -= if row.imported { forgotten.into() } else { 0 };
-        self.items -= u64::from(forgotten);
-        let deleted = tables.dedup.delete(txn, &key).or_fault("delete dedup row", tables.path())?;
-        assert!(deleted, "a dedup row that was just read must exist");
-        Ok(latest_issued_ms)
-    }
-
-    /// Writes the current entry's row, and returns its size.
-    fn flush(&mut self, tables: &Tables, txn: &mut RwTxn<'_>) -> Result<usize, Fault> {
-        let pending = std::mem::take(&mut self.pending);
-        if pending.count == 0 {
-            return Ok(0);
-        }
-        let (time_ms, index) = pending.mark.expect("items are recorded inside an entry");
-        if let Some(last) = self.rows.back() {
-            let (this, last) = ((time_ms, index), (last.time_ms, last.index));
-            assert!(this > last, "dedup rows out of order: {this:?} after {last:?}");
-        }
-        let key = row_key(self.class, time_ms, index);
-        let value = seal::seal(&key, pending.body());
-        tables.dedup.put(txn, &key, &value).or_fault("write dedup row", tables.path())?;
-        self.imported += if pending.imported { pending.count.into() } else { 0 };
-        self.push_row((time_ms, index), pending.count, value.len());
-        Ok(value.len())
+        self.internal.items + self.client.items
     }
 }
 

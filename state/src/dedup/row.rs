@@ -82,6 +82,8 @@ pub(crate) struct RowReader {
     pub latest_issued_ms: u64,
     /// Whether the requests ran in another group.
     pub imported: bool,
+    /// The number of items in the row.
+    pub items: u32,
     left: u32,
     bytes: usize,
     reader: Reader,
@@ -96,7 +98,7 @@ impl RowReader {
         let latest_issued_ms = reader.u64("latest issue time")?;
         let count = reader.u32("dedup items")?;
         let (imported, left) = (count & IMPORTED != 0, count & !IMPORTED);
-        Ok(Self { latest_issued_ms, imported, left, bytes: 0, reader })
+        Ok(Self { latest_issued_ms, imported, items: left, left, bytes: 0, reader })
     }
 
     /// Returns the next item and its byte offset from the first item.

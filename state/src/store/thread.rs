@@ -371,10 +371,11 @@ impl StateWorker {
         assert_eq!(position, prepared.position, "the opened file must be the prepared one");
         let txn = begin_read(&environment)?;
         self.rows = RowTable::load(&tables, &txn)?;
+        // Readers need not wait for the index of request ids, which can take seconds.
+        gate.reopen(environment, self.rows.frozen());
         if !InjectedBug::InstallByHalves.is_active() {
             self.machine.reload(&tables, &txn)?;
         }
-        gate.reopen(environment, self.rows.frozen());
         steps.reach(CrashPoint::StateReopened)?;
         Ok(position)
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use api::action::Action;
 use api::service::{self, Range};
+use api::version::METERED_ENTRIES;
 use api::{
     ApplyError, CollectionId, Command, CommandResult, Content, Epoch, Fingerprint, GroupId, Header,
     Operation, Outcome, Payload, RequestClass, RequestId, ShardId,
@@ -95,9 +96,9 @@ impl Harness {
         self.try_apply(&Payload::encode(self.time_ms, content)).unwrap()
     }
 
-    /// Applies one entry as a cluster of the newest version encodes it.
+    /// Applies one entry as a cluster of version 5 encodes it.
     pub(super) fn apply_metered(&mut self, content: &Content) -> Vec<CommandResult> {
-        self.try_apply(&Payload::encode_for(api::version::LATEST, self.time_ms, content)).unwrap()
+        self.try_apply(&Payload::encode_for(METERED_ENTRIES, self.time_ms, content)).unwrap()
     }
 
     /// Applies any payload; a fault leaves the tables as they were.

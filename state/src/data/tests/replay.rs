@@ -6,8 +6,9 @@ use api::limits::{
     CLIENT_ID_SKEW, CLIENT_ID_TTL, INTERNAL_ID_SKEW, INTERNAL_ID_TTL, REPLAY_RESULT_BYTES_MAX,
 };
 use api::outcome::Value;
+use api::version::KEPT_IDS;
 use api::{
-    ApplyError, Command, CommandResult, Content, Fingerprint, Header, Operation, Outcome,
+    ApplyError, Command, CommandResult, Content, Fingerprint, Header, Operation, Outcome, Payload,
     RequestClass, RequestId, Verdict,
 };
 use bytes::Bytes;
@@ -143,6 +144,30 @@ fn overflow_evicts_the_oldest_and_rejects_what_was_issued_with_them() {
     harness.time_ms += 4_001;
     append_once(&mut harness);
     assert_eq!(harness.get(0, 1, b"log").unwrap().unwrap().value, "xxxxx");
+}
+
+#[test]
+fn from_cluster_version_6_on_no_load_makes_a_retry_run_again() {
+    for class in [RequestClass::Internal, RequestClass::Client] {
+        let mut harness = Harness::bounded(Bounds { items_max: 3, expired_per_entry: 64 });
+        harness.assign(1, &[0]);
+        // The later entries have the old format, like those of a leader whose meta group lags.
+        harness.try_apply(&Payload::encode_for(KEPT_IDS, harness.time_ms, &nothing())).unwrap();
+        harness.install_copy();
+
+        let mut sent = Vec::new();
+        for _ in 0..400 {
+            harness.time_ms += 200;
+            let header = Header { class, ..harness.header(0, 1, &append()) };
+            sent.push((header, executed(harness.command(header, append())).0));
+        }
+
+        // These are the last 60 s. A node gives each retry a new issue time.
+        for (header, outcome) in sent.split_off(100) {
+            let retry = Header { issued_at_ms: harness.time_ms, ..header };
+            assert_eq!(executed(harness.command(retry, append())), (outcome, true));
+        }
+    }
 }
 
 #[test]

@@ -8,7 +8,7 @@ use heed::RoTxn;
 use crate::format::tables::Table;
 
 /// The share of a state that was not given one.
-pub(crate) const MEMORY_BYTES_DEFAULT: usize = 112 << 20;
+pub(crate) const MEMORY_BYTES_DEFAULT: usize = 128 << 20;
 
 /// The highest limit on changed pages, whatever the budget.
 ///
@@ -31,6 +31,8 @@ pub(crate) struct Limits {
     pub(crate) memtable_bytes: usize,
     /// The size of the key index's journal.
     pub(crate) journal_bytes: usize,
+    /// The part of the dedup index that is on the heap.
+    pub(crate) dedup_bytes: usize,
     /// The most records that each cache keeps from one transaction to the next.
     pub(crate) cached_records: usize,
 }
@@ -39,11 +41,12 @@ impl Limits {
     /// Divides `memory_bytes`. The remaining parts are for the two frozen copies of the
     /// memtable: a change of a row copies a node of the map, which is smaller than a quarter page.
     pub(crate) fn of(memory_bytes: usize) -> Self {
-        let part = memory_bytes / 14;
+        let part = memory_bytes / 16;
         Self {
             dirty_bytes: DIRTY_BYTES_MAX.min(6 * part),
             memtable_bytes: 4 * part,
             journal_bytes: JOURNAL_BYTES_MAX.min(part / 2),
+            dedup_bytes: 2 * part,
             cached_records: part / CACHED_BYTES,
         }
     }

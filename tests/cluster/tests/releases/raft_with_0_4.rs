@@ -41,7 +41,14 @@ async fn old_node_takes_over_from_new_ones_and_sends_them_a_snapshot() {
 
 async fn takes_over_and_sends_a_snapshot(single_build: &Path, other_build: &Path) {
     let options = Options::default().nodes(3).replicas(3).groups(1).zones(&ZONES.join(","));
-    let mut cluster = Cluster::start_with(options.small_snapshots().binary(other_build)).await;
+    // One node stays old throughout, because the cluster version would otherwise rise.
+    let old_build = released::binary(V0_4).await;
+    let mut cluster = Cluster::start_with(options.small_snapshots().binary(&old_build)).await;
+    for node in &mut cluster.nodes[KILLED..] {
+        node.terminate();
+        node.command[0] = other_build.display().to_string();
+        node.start_ready(READY_MAX).await;
+    }
     cluster.nodes[SINGLE].command[0] = single_build.display().to_string();
     let load = Workload::start(cluster.clients(), "mixed", SIZE);
 
