@@ -60,6 +60,20 @@ pub enum RequestError {
         /// How long ago the request was first sent. It is negative if the sender's clock is ahead.
         age_ms: i64,
     },
+    /// The tenant's request ids take too much of the free space. The client should back off.
+    #[error(
+        "the request ids of this role or collection take {} MiB, and only {} MiB are free for \
+         writes; ids expire within 11 minutes, so write more slowly, or add disk space or \
+         storage.map_size",
+        held_bytes >> 20,
+        spare_bytes >> 20
+    )]
+    TooManyIds {
+        /// The size of the ids that the tenant has added through this node.
+        held_bytes: u64,
+        /// The space that is left for the group's writes.
+        spare_bytes: u64,
+    },
     /// The catalogue is full. The operator must drop collections.
     #[error("too many collections: the limit is {limit}; drop some")]
     TooManyCollections {
@@ -318,6 +332,7 @@ impl RequestError {
             | Self::IdReused
             | Self::Untimely { .. }
             | Self::TooManyCollections { .. }
+            | Self::TooManyIds { .. }
             | Self::BadCursor
             | Self::Indexing
             | Self::NoSuchNode { .. }
@@ -366,6 +381,7 @@ impl RequestError {
             Self::IdExpired => "request_expired",
             Self::Untimely { .. } => "proxy_clock",
             Self::TooManyCollections { .. } => "too_many_collections",
+            Self::TooManyIds { .. } => "busy",
             Self::BadCursor => "bad_cursor",
             Self::Indexing => "indexing",
             Self::NoSuchNode { .. } => "no_such_node",

@@ -113,6 +113,13 @@ impl Disks {
         is_recent && self.disk_of(voter).is_some_and(|disk| !with_margin(disk).is_short())
     }
 
+    /// Returns the space that the voter has for writes to `group`, if it has recently reported it.
+    pub(super) fn space_for(&self, voter: NodeId, group: GroupId) -> Option<DiskSpace> {
+        let reports = self.reports.lock();
+        let report = reports.get(&voter).filter(|report| report.is_recent())?;
+        Some(report.disk.as_ref()?.space_for(group, 0))
+    }
+
     fn disk_of(&self, voter: NodeId) -> Option<DiskSpace> {
         Some(self.reports.lock().get(&voter)?.disk.as_ref()?.space)
     }

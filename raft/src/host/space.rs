@@ -7,7 +7,7 @@
 //!
 //! Long before that, the space that is left limits the size of the history and of the log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -191,6 +191,21 @@ impl Space {
         self.map.admit(usage.state_bytes(group).unwrap_or(0) + growth.state_bytes(group))?;
         growth.add_commands(group, bytes);
         Ok(())
+    }
+
+    /// Returns how much a group may still grow: on the disks of a majority of its `voters`, and in
+    /// this node's map.
+    pub fn spare_for(&self, group: GroupId, me: NodeId, voters: &BTreeSet<NodeId>) -> u64 {
+        let Measured { disk, usage, .. } = &*self.measured.lock();
+        let own = disk.space_for(group, 0);
+        let space_of =
+            |id: &NodeId| if *id == me { Some(own) } else { self.disks.space_for(*id, group) };
+        let mut disks = Vec::from_iter(voters.iter().filter_map(space_of).map(spare_bytes));
+        disks.sort_unstable();
+
+        let on_majority = disks.iter().rev().take(voters.len() / 2 + 1).min();
+        let in_map = self.map.spare_bytes(usage.state_bytes(group).unwrap_or(0));
+        on_majority.map_or(in_map, |bytes| in_map.min(*bytes)).try_into().unwrap_or(0)
     }
 
     /// Admits a move that would grow a group's state to `state_bytes`, if it leaves enough space

@@ -83,7 +83,7 @@ pub(super) struct Attempts {
     is_alias_shared: bool,
     pub(super) actor: Option<Arc<Actor>>,
     pub(super) tenant: Tenant,
-    class: RequestClass,
+    pub(super) class: RequestClass,
     /// Whether the id came with the request, in which case other nodes may have tried it before.
     is_from_outside: bool,
     /// When the proxy or a stream's client first sent it, by the sender's clock.

@@ -20,6 +20,7 @@
 
 mod calls;
 mod execute;
+mod id_space;
 mod ordered;
 mod queries;
 mod quota;
@@ -49,6 +50,7 @@ pub struct Router {
     /// The node.
     pub node: Arc<Node>,
     ids: RequestIds,
+    id_space: id_space::IdSpace,
     quotas: quota::Meters,
 }
 
@@ -74,7 +76,7 @@ impl Router {
     /// Creates the router of `node`. `nonce` must be random for each process start.
     pub fn new(node: Arc<Node>, nonce: u64) -> Self {
         let ids = RequestIds::new(nonce, Arc::clone(&node.peers.upgrade));
-        Self { node, ids, quotas: quota::Meters::default() }
+        Self { node, ids, id_space: id_space::IdSpace::new(), quotas: quota::Meters::default() }
     }
 
     fn attempts(&self, call: Call) -> Attempts {

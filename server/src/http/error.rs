@@ -219,6 +219,7 @@ fn status_of(failure: &RequestError) -> (StatusCode, bool) {
             (StatusCode::SERVICE_UNAVAILABLE, true)
         }
         RequestError::QuotaExceeded { .. } => (StatusCode::INSUFFICIENT_STORAGE, false),
+        RequestError::TooManyIds { .. } => (StatusCode::TOO_MANY_REQUESTS, true),
         RequestError::NoGroups => (StatusCode::SERVICE_UNAVAILABLE, false),
         RequestError::NotANumber | RequestError::Overflow | RequestError::ValueKeyConflict => {
             (StatusCode::CONFLICT, false)

@@ -10,7 +10,7 @@
 //!   group replays or rejects a known id, and never runs the probe. The collection is created only
 //!   for a new id (U7).
 //!
-//! A write beyond its collection's quota is sent as a probe too, if it may be a retry.
+//! A write that is not admitted is sent as a probe too, if it may be a retry.
 
 use bytes::Bytes;
 
@@ -23,6 +23,7 @@ use api::version::COORDINATION;
 use api::{Applied, CollectionId, Command, Fingerprint, GroupId, Header, Unavailable, Verdict};
 
 use super::execute::{Destination, Executed, Proposal};
+use super::id_space::IdAccount;
 use super::{Router, Target};
 use crate::group::view::Cluster;
 use crate::request::attempts::Attempts;
@@ -38,12 +39,12 @@ enum Creation {
     Done,
 }
 
-/// Where a command stands with its collection's quota.
+/// Where a command stands with its collection's quota, and with its tenant's space for ids.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Admission {
     /// The request's id came from outside, so it may have run before.
     MayBeRetry,
-    /// The quota is used up, so the attempt only looks for the outcome of an earlier run.
+    /// One of them is used up, so the attempt only looks for the outcome of an earlier run.
     Probing,
     /// The request has not run before.
     New,
@@ -72,8 +73,11 @@ impl Router {
         name: &'n str,
         action: Action,
     ) -> Result<(Executed, Target<'n>), RequestError> {
-        let admission =
-            if call.request_id.is_some() { Admission::MayBeRetry } else { Admission::New };
+        let admission = match call.request_id {
+            _ if !action.is_deduplicated() => Admission::Granted,
+            Some(_) => Admission::MayBeRetry,
+            None => Admission::New,
+        };
         let (cluster, attempts) = (&self.node.cluster()?, &mut self.attempts(call));
         let version = action.cluster_version();
         if version > 0 {
@@ -88,7 +92,15 @@ impl Router {
             is_pinned: false,
         };
         match self.execute(cluster, &mut submission, attempts).await {
-            Ok(executed) => Ok((executed, submission.target.expect("an attempt was routed"))),
+            Ok(executed) => {
+                let Submission { action, target, .. } = submission;
+                let target = target.expect("an attempt was routed");
+                if action.is_deduplicated() && !executed.replay {
+                    let account = IdAccount::new(attempts.tenant, target.id, action.grows_state());
+                    self.id_space.charge(account, attempts.class, &executed.outcome);
+                }
+                Ok((executed, target))
+            }
             // No row has changed, but the collection stays (U7).
             Err(error)
                 if submission.creation == Creation::Done && error.applied() == Applied::No =>
@@ -153,10 +165,8 @@ impl Proposal for Submission<'_> {
             // A missing collection must not get a history.
             *ordered = target.layout() == Layout::Ordered && target.id != CollectionId::NONE;
         }
-        if target.quota_bytes.is_none() || !self.action.grows_state() {
-            self.admission = Admission::Granted;
-        } else if self.admission != Admission::Granted {
-            Box::pin(self.admit(router, target, attempts)).await?;
+        if self.admission != Admission::Granted && !self.is_probe(target) {
+            self.admit(router, cluster, target, attempts).await?;
         }
         let is_probe = self.is_probe(target) || self.admission == Admission::Probing;
         let owner = router.place(cluster, target.shard(self.action.key()), false, attempts).await?;
@@ -189,14 +199,30 @@ impl<'a> Submission<'a> {
         target.id == CollectionId::NONE && self.action.creates()
     }
 
-    /// Checks the quota. Fails only for a request that is known not to have run.
+    /// Checks the space for ids, and the quota. Fails only for a request that is known not to have
+    /// run.
     async fn admit(
         &mut self,
         router: &Router,
+        cluster: &Cluster,
         target: Target<'_>,
         attempts: &Attempts,
     ) -> Result<(), RequestError> {
-        self.admission = match router.admit(target, &self.action, attempts.left()).await {
+        let grows_state = self.action.grows_state();
+        let account = IdAccount::new(attempts.tenant, target.id, grows_state);
+        let spare_bytes = || {
+            let meta = cluster.meta().ok()?;
+            let gid = meta.owner(target.shard(self.action.key()))?;
+            let voters = &meta.topology.groups.get(&gid)?.voters;
+            Some(router.node.space.spare_for(gid, cluster.me, voters))
+        };
+
+        let mut admitted = router.id_space.admit(account, || spare_bytes().unwrap_or(u64::MAX));
+        if admitted.is_ok() && grows_state && target.quota_bytes.is_some() {
+            admitted = Box::pin(router.admit(target, &self.action, attempts.left())).await;
+        }
+
+        self.admission = match admitted {
             Ok(()) => Admission::Granted,
             Err(exceeded) if self.admission == Admission::New => return Err(exceeded),
             Err(_) => Admission::Probing,
