@@ -78,7 +78,7 @@ pub(super) struct Attempts {
     id: RequestId,
     /// Another id that the request may have run under. While this is set, attempts only look it up
     /// and cannot run.
-    alias: Option<RequestId>,
+    pub(super) alias: Option<RequestId>,
     /// Whether other clients may have used the alias for requests of their own.
     is_alias_shared: bool,
     pub(super) actor: Option<Arc<Actor>>,

@@ -6,7 +6,8 @@ use api::collection::Layout;
 use api::limits::KEY_BYTES_MAX_V3;
 use api::meta::BeginDrop;
 use api::service::{
-    Ack, Call, Found, Get, Page, Range, RequestError, Scan, Write, WriteResult, Written,
+    Ack, Call, Consistency, Found, Get, Page, Range, RequestError, Scan, Write, WriteResult,
+    Written,
 };
 use api::{GroupId, Unavailable, Verdict, version};
 
@@ -40,12 +41,17 @@ impl Router {
             self.require_version(cluster, version::LONG_KEYS, attempts.left()).await?;
         }
         let name = &scan.collection;
+        // An empty page would pass for the end of a list that has begun.
+        let has_begun = scan.cursor.is_some() || scan.revision.is_some();
+        let lookup = if has_begun { Consistency::Linearizable } else { scan.consistency };
         loop {
             let target = match scan.revision {
-                None => self.collection(cluster, name, scan.consistency, attempts).await?,
+                None => self.collection(cluster, name, lookup, attempts).await?,
                 Some(_) => self.existing_ordered_or_fresh(cluster, name, attempts).await?,
             };
-            let Some(target) = target else { return Ok(Page::default()) };
+            let Some(target) = target else {
+                return if has_begun { Err(RequestError::Dropped) } else { Ok(Page::default()) };
+            };
             let page = match (&scan.range, target.layout(), scan.revision) {
                 (Range::Keys(bounds), Layout::Ordered, _) => {
                     Box::pin(self.ordered_page(cluster, target, (&scan, bounds), attempts)).await?

@@ -32,7 +32,7 @@ pub(super) trait Proposal {
     fn encode(&self, cluster: &Cluster, header: Header, attempts: &Attempts) -> Bytes;
 
     /// Called when a probe has shown that the group does not know the request's id.
-    fn probe_passed(&mut self) {}
+    fn probe_passed(&mut self, _: &mut Attempts) {}
 
     /// Whether the command is for one incarnation of its collection, and ends if that is dropped.
     fn is_pinned(&self) -> bool {
@@ -104,7 +104,7 @@ impl Router {
                 }
                 AttemptResult::New => continue,
                 AttemptResult::Restamp(_) if is_probe => {
-                    proposal.probe_passed();
+                    proposal.probe_passed(attempts);
                     continue;
                 }
                 AttemptResult::Restamp(now_ms) => {

@@ -9,6 +9,7 @@
 //! * A command that would create the collection is sent as a probe, without an issue time. The
 //!   group replays or rejects a known id, and never runs the probe. The collection is created only
 //!   for a new id (U7).
+//! * An ordered collection has all keys in one shard, so a possible retry first probes that one.
 //!
 //! A write that is not admitted is sent as a probe too, if it may be a retry.
 
@@ -20,7 +21,9 @@ use api::meta::CreateCollection;
 use api::row::Lifetime;
 use api::service::{Call, Consistency, RequestError};
 use api::version::COORDINATION;
-use api::{Applied, CollectionId, Command, Fingerprint, GroupId, Header, Unavailable, Verdict};
+use api::{
+    Applied, CollectionId, Command, Fingerprint, GroupId, Header, RequestId, Unavailable, Verdict,
+};
 
 use super::execute::{Destination, Executed, Proposal};
 use super::id_space::IdAccount;
@@ -31,6 +34,8 @@ use crate::request::attempts::Attempts;
 /// How far a command has come with creating its collection.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Creation {
+    /// The command may have run in an ordered collection that was dropped since.
+    MayBeDropped,
     /// The command may be a retry, which must not create it.
     Unprobed,
     /// The group accepts writes, and does not know the request's id.
@@ -58,6 +63,8 @@ struct Submission<'a> {
     action: Action,
     creation: Creation,
     admission: Admission,
+    /// The request's other id, which each shard that is probed must look up.
+    alias: Option<RequestId>,
     /// The collection of the last attempt.
     target: Option<Target<'a>>,
     /// Whether further attempts must go to that same incarnation of the collection.
@@ -86,8 +93,12 @@ impl Router {
         let mut submission = Submission {
             name,
             action,
-            creation: Creation::Unprobed,
+            creation: match admission {
+                Admission::MayBeRetry => Creation::MayBeDropped,
+                _ => Creation::Unprobed,
+            },
             admission,
+            alias: attempts.alias,
             target: None,
             is_pinned: false,
         };
@@ -126,6 +137,7 @@ impl Router {
             action,
             creation,
             admission: Admission::Granted,
+            alias: None,
             target: Some(target),
             is_pinned: true,
         };
@@ -181,9 +193,13 @@ impl Proposal for Submission<'_> {
         Command { header, action }.encode()
     }
 
-    fn probe_passed(&mut self) {
+    fn probe_passed(&mut self, attempts: &mut Attempts) {
         match self.admission {
             Admission::Probing => self.admission = Admission::New,
+            _ if self.creation == Creation::MayBeDropped => {
+                self.creation = Creation::Unprobed;
+                attempts.alias = self.alias;
+            }
             _ => self.creation = Creation::Allowed,
         }
     }
@@ -196,7 +212,8 @@ impl Proposal for Submission<'_> {
 impl<'a> Submission<'a> {
     /// Whether an attempt on `target` only checks if the request has run before.
     fn is_probe(&self, target: Target<'_>) -> bool {
-        target.id == CollectionId::NONE && self.action.creates()
+        target.id == CollectionId::NONE
+            && (self.action.creates() || self.creation == Creation::MayBeDropped)
     }
 
     /// Checks the space for ids, and the quota. Fails only for a request that is known not to have
@@ -245,6 +262,9 @@ impl<'a> Submission<'a> {
         let found = match (Target::of(&*cluster.meta()?, name), self.action.creates()) {
             (Some(target), _) if !needs_ordered || target.layout() == Layout::Ordered => {
                 Some(target)
+            }
+            (None, _) if self.creation == Creation::MayBeDropped => {
+                return Ok(Target::missing(name, Layout::Ordered));
             }
             (None, true) if self.creation == Creation::Unprobed => {
                 return Ok(Target::missing(name, layout()));
