@@ -70,5 +70,11 @@ pub const LARGE_CLUSTERS: u32 = 5;
 /// Keeping every request id for its whole lifetime: see [`crate::Payload::keeps_ids`].
 pub const KEPT_IDS: u32 = 6;
 
+/// Withdrawing a waiter for a lock although another node may get its retry.
+pub const WITHDRAWALS: u32 = 6;
+
+/// Reporting etcd 3.6, whose fields and probes all nodes then have.
+pub const ETCD_3_6: u32 = 6;
+
 /// The highest version that this build supports.
 pub const LATEST: u32 = 6;

@@ -12,7 +12,8 @@ use crate::row::LeaseId;
 ///
 /// A lease never ends before its TTL has passed since its last acknowledged renewal was sent.
 pub trait Leases {
-    /// Grants a lease, and creates the collection as ordered if it does not exist.
+    /// Grants a lease, and creates the collection as ordered if it does not exist. A retry renews
+    /// the lease.
     fn grant_lease(&self, call: Call, collection: String, grant: Grant) -> impl Response<Granted>;
 
     /// Resets a lease's time left to its TTL. A retry renews it again.
@@ -82,8 +83,7 @@ pub trait Locks {
     /// Returns the lock's holder.
     fn lock_holder(&self, call: Call, lock: LockName) -> impl Response<Option<Holder>>;
 
-    /// Lists a page of the locks that are held under a lease. A collection that does not exist
-    /// counts as empty.
+    /// Lists a page of the locks that are held. A collection that does not exist counts as empty.
     fn list_locks(
         &self,
         call: Call,
@@ -155,6 +155,8 @@ pub struct LockState {
     /// The fencing token, if it holds the lock. Otherwise it is still queued, and must repeat the
     /// request with its lease to stay there.
     pub token: Option<u64>,
+    /// Whether an earlier attempt of the request has joined the queue.
+    pub replay: bool,
 }
 
 /// The holder of a lock.

@@ -9,7 +9,6 @@
 //!   version that its own call wrote, and only a call that had to wait withdraws. A later call
 //!   therefore writes the row again, unless the row was first when it was last written.
 
-use bytes::Bytes;
 use tokio::time::sleep;
 
 use api::row::{KeyRange, Lifetime, Row};
@@ -21,7 +20,7 @@ use api::txn::{Compare, Keep, OpResult, Operand, Relation, Txn, TxnOp};
 use api::{Condition, Operation};
 use raft::request::INTERNAL_CALL;
 
-use super::locks::{Depth, RETRY_PAUSE, valid};
+use super::locks::{Depth, RETRY_PAUSE, delete_if_version, has_version, valid};
 use super::{Steps, observe, transaction};
 use crate::Control;
 
@@ -87,11 +86,7 @@ impl Elections for Control {
         if self.router.resolve(INTERNAL_CALL, &ticket.lock.collection).await?.is_none() {
             return Ok(());
         }
-        let txn = Txn {
-            compare: vec![has_version(&ticket.key, ticket.revision)],
-            then: vec![TxnOp::Delete { range: KeyRange::key(ticket.key), previous: false }],
-            otherwise: Vec::new(),
-        };
+        let txn = delete_if_version(ticket.key, ticket.revision);
         transaction::run(&self.router, INTERNAL_CALL, &valid(&ticket.lock, txn)).await.map(drop)
     }
 
@@ -147,11 +142,6 @@ fn claim(candidate: &Candidate, existing: Option<&Row>) -> Txn {
 /// Whether a [`claim`] found no row ahead. Its results need no read, so they are never missing.
 fn claimed_first(done: &Transacted) -> bool {
     matches!(done.results.as_deref(), Some([OpResult::Txn(test), ..]) if test.succeeded)
-}
-
-fn has_version(key: &Bytes, version: u64) -> Compare {
-    let range = KeyRange::key(key.clone());
-    Compare { range, relation: Relation::Equal, operand: Operand::Version(version) }
 }
 
 fn created(row: &Row) -> u64 {

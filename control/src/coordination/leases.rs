@@ -20,7 +20,18 @@ impl Leases for Control {
         grant: Grant,
     ) -> Result<Granted, RequestError> {
         let Grant { id, ttl_ms, owner } = grant;
-        self.change_lease(call, &collection, LeaseOp::Grant { id, ttl_ms, owner }).await
+        let steps = Steps::new(call);
+        let grant = LeaseOp::Grant { id, ttl_ms, owner };
+        let granted = self.change_lease(steps.write(), &collection, grant).await?;
+        if !granted.replay {
+            return Ok(granted);
+        }
+
+        // The caller may count the TTL from this attempt. An ended lease fails at its next use.
+        match self.change_lease(steps.read(), &collection, LeaseOp::Renew(granted.id)).await {
+            Ok(_) | Err(RequestError::NoSuchLease { .. }) => Ok(granted),
+            Err(_) => Err(steps.unknown()),
+        }
     }
 
     async fn renew_lease(

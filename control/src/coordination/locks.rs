@@ -10,6 +10,8 @@
 //!   in the queue. Its lease may have expired while it waited.
 //! * LOCK-2: a request that does not wait is decided by the queue at the revision at which it
 //!   joined. Otherwise a retry could get the lock while a slow first attempt leaves the queue.
+//! * LOCK-4: a request whose client has left withdraws only if no retry has reported its place.
+//!   Both first write under the same request id, so the log lets only one of them run.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,14 +29,18 @@ use api::service::{
     LockState, Locks, RequestError, Transacted, Transaction, Watch, WatchRequest,
 };
 use api::txn::{Compare, Keep, OpResult, Operand, RangeRead, Relation, Txn, TxnOp, TxnOutcome};
+use api::version::WITHDRAWALS;
 use api::watch::EventKind;
-use api::{Condition, GroupId, Operation, Unavailable, limits};
+use api::{Condition, Operation, detached, limits};
 
 use super::{Steps, observe, transaction};
 use crate::Control;
 
 /// The pause before the queue is read again after a watch has failed.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// The version of a row that does not exist.
+const NO_ROW: u64 = 0;
 
 /// The contenders for a lock at one revision, in order: each one's token and key.
 pub(super) struct Queue {
@@ -68,12 +74,35 @@ impl Locks for Control {
         let unknown = |error: RequestError| match error {
             RequestError::Locked | RequestError::NoSuchLease { .. } => error,
             _ if error.applied() == Applied::Unknown => error,
-            _ => Unavailable::Unknown { group: GroupId::META, waited: steps.started.elapsed() }
-                .into(),
+            _ => steps.unknown(),
         };
         let joined = self.join(&steps, &request, lease.id).await;
         let joined = if is_new { joined.map_err(unknown)? } else { joined? };
-        self.acquire(&steps, &request, lease, &joined).await.map_err(unknown)
+
+        // A client that leaves never learns of a new lease, so it could not release the lock.
+        let may_be_retried = steps.call.request_id.is_some();
+        let may_withdraw = is_new && (request.wait || !may_be_retried);
+        let key = request.lock.key(lease.id);
+        let acquire = self.acquire(&steps, &request, lease, &joined);
+        if !may_withdraw {
+            return acquire.await.map_err(unknown);
+        }
+        if may_be_retried && joined.replay {
+            self.delete_version(&steps, &request.lock, key, NO_ROW).await.map_err(unknown)?;
+            return acquire.await.map_err(unknown);
+        }
+        if let Some(state) = detached::while_awaited(acquire).await {
+            return state.map_err(unknown);
+        }
+
+        // A node of an older release serves a retry without the write of LOCK-4.
+        let version = self.node.cluster().map_or(0, |cluster| cluster.topology().cluster_version);
+        if !may_be_retried || version >= WITHDRAWALS {
+            self.delete_version(&steps, &request.lock, key, joined.revision)
+                .await
+                .map_err(unknown)?;
+        }
+        Err(steps.unknown())
     }
 
     async fn unlock(
@@ -147,6 +176,22 @@ impl Control {
         transaction::run(&self.router, steps.write_step("join"), &txn).await
     }
 
+    /// Deletes the contender's row if it has this version. Only the first such call of all attempts
+    /// of a request runs, so one with [`NO_ROW`] keeps the row (LOCK-4).
+    async fn delete_version(
+        &self,
+        steps: &Steps,
+        lock: &LockName,
+        key: Bytes,
+        version: u64,
+    ) -> Result<(), RequestError> {
+        let txn = valid(lock, delete_if_version(key, version));
+        match Box::pin(transaction::run(&self.router, steps.write_step("withdraw"), &txn)).await {
+            Ok(_) | Err(RequestError::IdReused) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Waits for the contender's turn, or leaves the queue if it is not to wait.
     async fn acquire(
         &self,
@@ -156,8 +201,13 @@ impl Control {
         joined: &Transacted,
     ) -> Result<LockState, RequestError> {
         let (lock, key) = (&request.lock, request.lock.key(lease.id));
-        let state =
-            |token| LockState { lease: lease.id, ttl_ms: lease.ttl_ms, key: key.clone(), token };
+        let state = |token| LockState {
+            lease: lease.id,
+            ttl_ms: lease.ttl_ms,
+            key: key.clone(),
+            token,
+            replay: joined.replay,
+        };
         // The caller needs time to receive the response, and to renew its lease with the next call.
         let deadline = steps.started
             + (steps.call.timeout * 3 / 4).min(Duration::from_millis(lease.ttl_ms / 3));
@@ -306,6 +356,19 @@ pub(super) fn contender(lock: &LockName, depth: Depth, row: &Row) -> Option<(u64
     let token = row.lineage?.created;
     // The row's own key would keep its whole page in memory.
     (is_child || depth == Depth::Descendants).then(|| (token, Bytes::copy_from_slice(&row.key)))
+}
+
+pub(super) fn has_version(key: &Bytes, version: u64) -> Compare {
+    let range = KeyRange::key(key.clone());
+    Compare { range, relation: Relation::Equal, operand: Operand::Version(version) }
+}
+
+pub(super) fn delete_if_version(key: Bytes, version: u64) -> Txn {
+    Txn {
+        compare: vec![has_version(&key, version)],
+        then: vec![TxnOp::Delete { range: KeyRange::key(key), previous: false }],
+        otherwise: Vec::new(),
+    }
 }
 
 pub(super) fn valid(lock: &LockName, txn: Txn) -> Transaction {

@@ -15,7 +15,8 @@ pub(crate) mod transaction;
 
 use tokio::time::Instant;
 
-use api::service::Call;
+use api::service::{Call, RequestError};
+use api::{GroupId, Unavailable};
 
 /// The calls that serve one request, which share its deadline.
 pub(crate) struct Steps {
@@ -37,6 +38,11 @@ impl Steps {
     /// retry of the request repeats none of them.
     fn write_step(&self, step: &str) -> Call {
         Call { request_id: self.call.request_id.map(|id| id.for_step(step)), ..self.write() }
+    }
+
+    /// The error of a request that fails after one of its writes.
+    fn unknown(&self) -> RequestError {
+        Unavailable::Unknown { group: GroupId::META, waited: self.elapsed() }.into()
     }
 
     /// The time since the request began.

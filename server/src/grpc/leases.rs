@@ -71,8 +71,8 @@ impl Lock for GrpcCall {
     async fn lock(&self, request: Request<kv::LockRequest>) -> GrpcResult<kv::LockResponse> {
         self.change("lock", request, |guard, call, message| async move {
             let request = lock_request(message)?;
-            let LockState { lease, ttl_ms, key, token } = guard.lock(call, request).await?;
-            Ok(kv::LockResponse { lease: lease.get(), ttl_ms, key, token })
+            let LockState { lease, ttl_ms, key, token, replay } = guard.lock(call, request).await?;
+            Ok(kv::LockResponse { lease: lease.get(), ttl_ms, key, token, replay })
         })
         .await
     }

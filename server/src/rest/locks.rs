@@ -164,12 +164,12 @@ pub(crate) async fn lock(mut request: Request<'_>) -> Result<Reply, HttpError> {
     }
     let value = request.body(Kind::Value).await?;
     let locked = request.run(|guard, call| async move {
-        let LockState { lease, ttl_ms, key, token } =
+        let LockState { lease, ttl_ms, key, token, replay } =
             guard.lock(call, LockRequest { lock, lease, value, wait }).await?;
         let (lease, encoding) = (lease.into(), Encoding::of([&key]));
         let contender = Contender { lease, ttl_ms, key: encoding.encode(&key), encoding, token };
         let status = if token.is_some() { StatusCode::OK } else { StatusCode::ACCEPTED };
-        Ok(Reply::json(&contender).status(status))
+        Ok(Reply::json(&contender).status(status).replay(replay))
     });
     locked.await
 }

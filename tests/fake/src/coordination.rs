@@ -208,7 +208,10 @@ impl Locks for Fake {
             LockLease::Existing(id) => script.renew(id)?,
         };
         let token = script.tokens.pop_front().unwrap_or(Some(1));
-        after.map_or(Ok(LockState { lease: id, ttl_ms, key: request.lock.key(id), token }), Err)
+        after.map_or(
+            Ok(LockState { lease: id, ttl_ms, key: request.lock.key(id), token, replay: false }),
+            Err,
+        )
     }
 
     async fn unlock(
