@@ -1,9 +1,7 @@
 //! Lists the locks of an ordered collection.
 //!
-//! Nothing records that a row is part of a lock, so the names come from one of two scans. A scan of
-//! the user rows can stop at the end of the page, but also reads the rows between the locks. A scan
-//! of the leases' bindings reads only keys that have a lease, but all of them for every page. Both
-//! advance together, and the first to finish ends the search.
+//! Nothing records that a row is part of a lock, so the names come from a scan of the keys. The
+//! leases' bindings would be fewer, but lack the row that blocks for ever: one that lost its lease.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,29 +14,27 @@ use bytes::Bytes;
 use disk::Fault;
 
 use crate::format::row::Row;
-use crate::rows::partition::{Keyed, PartitionReader};
+use crate::rows::partition::{PartitionReader, numbered};
 
-/// About the stored size of a binding. Both scans read a similar number of bytes.
-const BINDING_BYTES: usize = 128;
+/// A random lease id has at least this many digits, even without its leading zeros.
+const RANDOM_DIGITS_MIN: usize = 12;
 
 /// A search for the first names that pass a filter, one more than its limit.
-struct NameSearch<'t, B> {
+struct NameSearch<'t> {
     reader: PartitionReader<'t>,
     filter: &'t LockFilter,
-    bindings: B,
     names: BTreeSet<&'t [u8]>,
 }
 
 impl PartitionReader<'_> {
-    /// Lists a page of the locks that have a contender with a lease.
+    /// Lists a page of the locks that have a contender which is named for a lease.
     pub(crate) fn list_locks(
         self,
         filter: &LockFilter,
         now_ms: &dyn Fn() -> u64,
     ) -> Result<LockPage, Fault> {
         let (mut page, mut bytes) = (LockPage::default(), 0);
-        let bindings = self.range(RowKind::LeaseKey, &[], None)?;
-        let search = NameSearch { reader: self, filter, bindings, names: BTreeSet::new() };
+        let search = NameSearch { reader: self, filter, names: BTreeSet::new() };
         for name in search.run()? {
             page.more = page.locks.len() >= filter.limit as usize || bytes >= RANGE_BYTES_MAX;
             if page.more {
@@ -74,17 +70,16 @@ impl PartitionReader<'_> {
     }
 }
 
-impl<'t, B: Iterator<Item = Result<Keyed<'t>, Fault>>> NameSearch<'t, B> {
+impl<'t> NameSearch<'t> {
     fn run(mut self) -> Result<BTreeSet<&'t [u8]>, Fault> {
-        for found in self.reader.user_rows(&self.filter.names)? {
-            let (key, row) = found?;
+        for key in self.reader.user_keys(&self.filter.names)? {
+            let key = key?;
             if self.end().is_some_and(|end| key >= end) {
                 break;
             }
-            if !self.advance((key, row))? {
-                return Ok(self.names);
-            }
+            self.check(key)?;
         }
+
         // A name before `end` can have keys after it, but only if it is a prefix of `end`. For
         // example, `a` precedes `a-b`, and its key `a/1` follows.
         let Some(end) = self.end() else { return Ok(self.names) };
@@ -92,10 +87,8 @@ impl<'t, B: Iterator<Item = Result<Keyed<'t>, Fault>>> NameSearch<'t, B> {
         let prefixes = (1..end.len()).filter_map(|length| end.get(..length));
         for name in prefixes.filter(|name| self.filter.names.contains(name)) {
             let queue = KeyRange::prefix([name, b"/"].concat().into());
-            for found in self.reader.user_rows(&queue.intersect(rest.clone()))? {
-                if !self.advance(found?)? {
-                    return Ok(self.names);
-                }
+            for key in self.reader.user_keys(&queue.intersect(rest.clone()))? {
+                self.check(key?)?;
             }
         }
         Ok(self.names)
@@ -107,36 +100,34 @@ impl<'t, B: Iterator<Item = Result<Keyed<'t>, Fault>>> NameSearch<'t, B> {
         self.names.last().copied().filter(|_| is_full).or(self.filter.names.end.as_deref())
     }
 
-    /// Checks a user row and the next bindings. Returns false once all bindings are checked.
-    fn advance(&mut self, (key, row): Keyed<'t>) -> Result<bool, Fault> {
-        if let Some(lease) = row.attributes.lease() {
-            self.check(key, lease.get());
-        }
-        for _ in 0..=row.value.len() / BINDING_BYTES {
-            let Some(binding) = self.bindings.next() else { return Ok(false) };
-            let (lease, key) = self.reader.split_number(binding?.0)?;
-            self.check(key, lease);
-        }
-        Ok(true)
-    }
+    /// Keeps the name of the lock that a key contends for, if it belongs on the page.
+    fn check(&mut self, key: &'t [u8]) -> Result<(), Fault> {
+        let Some(slash) = key.iter().rposition(|byte| *byte == b'/') else { return Ok(()) };
+        let (name, _) = key.split_at(slash);
+        let (queue, id) = key.split_at(slash + 1);
+        let LockFilter { names, readable, limit } = self.filter;
 
-    /// Keeps the name of the lock that a leased key contends for, if it belongs on the page.
-    fn check(&mut self, key: &'t [u8], lease: u64) {
-        let Some(queue) = queue_of(key, lease) else { return };
-        let name = queue.strip_suffix(b"/").unwrap_or_default();
-        let is_readable = || self.filter.readable.iter().any(|prefix| queue.starts_with(prefix));
-        if !name.is_empty() && self.filter.names.contains(name) && is_readable() {
+        let is_wanted = !name.is_empty()
+            && names.contains(name)
+            && readable.iter().any(|prefix| queue.starts_with(prefix));
+        // Any row blocks the lock above it. Whoever asks for that very name gets to see it.
+        if is_wanted && (name == names.start || self.is_named_for_lease(key, id)?) {
             self.names.insert(name);
-            if self.names.len() > self.filter.limit as usize + 1 {
+            if self.names.len() > *limit as usize + 1 {
                 self.names.pop_last();
             }
         }
+        Ok(())
     }
-}
 
-/// If `key` ends with a slash and its own lease in hex, returns it up to and including that slash.
-/// etcd's clients leave out the leading zeros.
-fn queue_of(key: &[u8], lease: u64) -> Option<&[u8]> {
-    let (queue, id) = key.split_at_checked(key.iter().rposition(|byte| *byte == b'/')? + 1)?;
-    (str::from_utf8(id).ok()?.parse::<LeaseId>().ok()?.get() == lease).then_some(queue)
+    /// Whether `id`, the end of `key`, is the row's lease in hex, or looks like a random one.
+    fn is_named_for_lease(&self, key: &[u8], id: &[u8]) -> Result<bool, Fault> {
+        let lease = str::from_utf8(id).ok().and_then(|id| id.parse::<LeaseId>().ok());
+        let Some(lease) = lease else { return Ok(false) };
+        if id.len() >= RANDOM_DIGITS_MIN {
+            // Without a letter, it is more likely a counter or a time.
+            return Ok(id.iter().any(u8::is_ascii_lowercase) || self.reader.lease(lease)?.is_some());
+        }
+        Ok(self.reader.get(RowKind::LeaseKey, &numbered(lease.get(), key))?.is_some())
+    }
 }

@@ -78,7 +78,7 @@ impl<'t> PartitionReader<'t> {
     }
 
     /// The current user keys in `range`, in order. Their rows are neither read nor verified.
-    pub(super) fn user_keys(
+    pub(crate) fn user_keys(
         self,
         range: &KeyRange,
     ) -> Result<impl Iterator<Item = Result<&'t [u8], Fault>> + use<'t>, Fault> {

@@ -138,6 +138,16 @@ fn locks_are_listed_by_name_with_their_queues_in_the_order_of_arrival() {
     assert_eq!(names(locks(&group, all(), "a/1", 1)), (Vec::new(), false));
 }
 
+#[test]
+fn a_lock_is_listed_although_its_holder_has_no_lease() {
+    let mut group = Harness::serving(&[0]);
+    let keys = ["rdb/094d7a1c03b2e85f", "etcd/94d7a1c03b2e85f", "log/1700000000000", "own/row"];
+    group.act_all(keys.map(|key| set(key, "v")));
+
+    assert_eq!(all_locks(&group, KeyRange::default(), 1), ["etcd", "rdb"]);
+    assert_eq!(all_locks(&group, KeyRange::prefix("own".into()), 1), ["own"]);
+}
+
 /// Follows the pages of a list of locks, and returns all names.
 fn all_locks(group: &Harness, mut range: KeyRange, limit: u32) -> Vec<Bytes> {
     let mut names = Vec::new();
@@ -172,7 +182,7 @@ fn pages_have_every_lock_although_names_and_keys_sort_differently() {
 }
 
 #[test]
-fn the_work_of_listing_locks_grows_only_with_their_number() {
+fn the_rows_that_a_list_of_locks_opens_grow_only_with_their_number() {
     let work = |locks: usize, other_rows: u32| {
         let mut group = Harness::serving(&[0]);
         group.act(grant(1, 9_000));
