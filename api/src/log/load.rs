@@ -13,6 +13,20 @@ use crate::row::{LeaseId, Row};
 /// The highest revision that a load accepts. It leaves room for the writes and restores after it.
 const REVISION_MAX: u64 = 1 << 62;
 
+/// How fast [`version_floor`] rises: about a million versions a second.
+const VERSIONS_PER_MS: u64 = 1 << 10;
+
+/// A clock outside the years 2004 to 2109 counts as the nearer of the two. The floor thus stays
+/// far above a cluster that began at zero, and far below 2^53, where JSON numbers become inexact.
+const CLOCK_MIN_MS: u64 = 1 << 40;
+const CLOCK_MAX_MS: u64 = 1 << 42;
+
+/// The version at which a cluster continues if it is restored at `time_ms`. A load up to it leaves
+/// every shard where a restore would have put it.
+pub fn version_floor(time_ms: u64) -> u64 {
+    VERSIONS_PER_MS * time_ms.clamp(CLOCK_MIN_MS, CLOCK_MAX_MS)
+}
+
 /// One step of a bulk load. The collection serves nothing else from the first step to the last.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Load {

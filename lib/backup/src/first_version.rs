@@ -8,13 +8,7 @@
 //!
 //! * Y4: with correct clocks, a restore starts above the versions of all earlier restores.
 
-/// How fast the floor rises: about a million versions a second.
-const VERSIONS_PER_MS: u64 = 1 << 10;
-
-/// A clock outside the years 2004 to 2109 counts as the nearer of the two. The floor thus stays
-/// far above a cluster that began at zero, and far below 2^53, where JSON numbers become inexact.
-const CLOCK_MIN_MS: u64 = 1 << 40;
-const CLOCK_MAX_MS: u64 = 1 << 42;
+use api::load::version_floor as floor;
 
 /// A backup that is above the floor keeps its lead, rounded up to a multiple of this. The floor
 /// takes two years to rise so far, so backups of the restored cluster round to the same lead.
@@ -25,10 +19,6 @@ const LEAD_STEP: u64 = 1 << 46;
 pub fn first_version(highest: u64, taken_ms: u64, now_ms: u64) -> u64 {
     let lead = highest.saturating_add(1).saturating_sub(floor(taken_ms.min(now_ms)));
     floor(now_ms).saturating_add(lead.div_ceil(LEAD_STEP).saturating_mul(LEAD_STEP))
-}
-
-fn floor(time_ms: u64) -> u64 {
-    VERSIONS_PER_MS * time_ms.clamp(CLOCK_MIN_MS, CLOCK_MAX_MS)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use api::auth::Permission;
 use api::collection::{History, Layout, Settings};
-use api::load::Load;
+use api::load::{Load, version_floor};
 use api::service::{
     Ack, Call, Consistency, Created, Description, LocalStore, RequestError, Revised,
 };
@@ -10,6 +10,7 @@ use api::service::{
 use super::Guard;
 use super::kv::{of_read, of_write};
 use crate::auth::principal::{Need, Principal};
+use crate::clock::now_ms;
 use crate::http::error::HttpError;
 
 impl Guard {
@@ -175,9 +176,25 @@ impl Guard {
         let call = self.administer(call, &name)?;
         let checked = step.check(self.state.options.etcd_bytes_max());
         checked.map_err(|invalid| HttpError::bad_request(invalid.to_string()))?;
+        if let Load::Begin { revision } = step {
+            self.check_load_revision(revision)?;
+        }
+
         let _permit = self.allowance.take(|quota| &quota.writes, step.bytes())?;
         self.allowance.spend(step.bytes());
         self.state.service.load(call, name, step).await.map_err(of_write)
+    }
+
+    /// Collections share their counters, so a load that runs far ahead affects all of them.
+    fn check_load_revision(&self, revision: u64) -> Result<(), HttpError> {
+        let floor = version_floor(now_ms());
+        match self.principal(Consistency::Linearizable)? {
+            Some(principal) if revision > floor && principal.meets(Need::Admin).is_err() => {
+                let on = format!("everything (*), which a load above revision {floor} requires");
+                Err(principal.lacks(Permission::Admin, &on))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn administer(&self, call: Call, collection: &str) -> Result<Call, HttpError> {
