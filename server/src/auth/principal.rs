@@ -191,8 +191,15 @@ impl Principal {
     }
 
     /// Checks that the principal's role granted the lease, or may write the whole collection.
+    /// Without an owner, it is enough that it may write all of the lease's `keys`.
     pub(crate) fn may_use(&self, collection: &str, lease: &Lease) -> Result<(), HttpError> {
-        if lease.owner == self.role_name() || self.role.allows(Permission::Write, collection, b"") {
+        let may_write = |key: &[u8]| self.role.allows(Permission::Write, collection, key);
+        let has_only_own_rows =
+            lease.keys.len() as u64 == lease.rows && lease.keys.iter().all(|key| may_write(key));
+        if lease.owner == self.role_name()
+            || may_write(b"")
+            || (lease.owner.is_empty() && has_only_own_rows)
+        {
             return Ok(());
         }
         let on = format!("all of collection {collection:?}, which another role's lease requires");

@@ -2,7 +2,7 @@
 //!
 //! Ending a lease deletes its rows, whoever wrote them. A lease can therefore be used only by the
 //! role that granted it, or by one with `write` on the whole collection. Revoking it also requires
-//! `write` on each of its rows.
+//! `write` on each of its rows. An imported lease has no owner, so its rows decide alone.
 
 use std::collections::BTreeSet;
 
@@ -23,6 +23,9 @@ use crate::auth::principal::Principal;
 use crate::auth::range;
 use crate::http::bounds;
 use crate::http::error::HttpError;
+
+/// The most rows that are read to authorize one use of a lease without an owner.
+const UNOWNED_ROWS_MAX: u64 = 100;
 
 impl Guard {
     /// Grants a lease to the principal's role, which needs `write` on some key of the collection.
@@ -73,7 +76,8 @@ impl Guard {
         }
     }
 
-    /// Reads a lease that the principal may use, with only those keys that it may read (Z3).
+    /// Reads a lease, if the principal may use it or read one of its rows. It gets only those keys
+    /// that it may read (Z3).
     pub(crate) async fn lease(
         &self,
         call: Call,
@@ -83,12 +87,24 @@ impl Guard {
     ) -> Result<Lease, HttpError> {
         let call = self.charged(call);
         let principal = self.principal(Consistency::Linearizable)?;
-        principal.iter().try_for_each(|principal| principal.may_write_some(&collection))?;
-        let read = |call| self.state.service.lease(call, collection.clone(), id, keys);
+        if let Some(principal) = principal.as_ref().filter(|own| !own.role.sees(&collection)) {
+            return Err(principal.lacks(Read, &format!("collection {collection:?}")));
+        }
+
+        let limited = principal.filter(|principal| !principal.role.allows(Read, &collection, b""));
+        let needs_keys = keys || limited.is_some();
+        let read = |call| self.state.service.lease(call, collection.clone(), id, needs_keys);
         let mut lease = self.metered(call, read, Lease::memory_bytes).await?;
-        if let Some(principal) = principal {
-            principal.may_use(&collection, &lease)?;
+
+        if let Some(principal) = limited {
+            let usable = principal.may_use(&collection, &lease);
             lease.keys.retain(|key| principal.role.allows(Read, &collection, key));
+            if lease.keys.is_empty() {
+                usable?;
+            }
+        }
+        if !keys {
+            lease.keys.clear();
         }
         self.spend_on_response(lease.keys.iter().map(Bytes::len).sum());
         Ok(lease)
@@ -209,9 +225,21 @@ impl Guard {
         let (deadline, mut found) = (Instant::now() + call.timeout, Vec::new());
         let left = || deadline.saturating_duration_since(Instant::now());
         for id in leases {
-            let lease =
-                self.state.service.lease(Call::within(left()), collection.into(), id, false);
-            match Box::pin(lease).await {
+            let read = |keys| {
+                Box::pin(self.state.service.lease(
+                    Call::within(left()),
+                    collection.into(),
+                    id,
+                    keys,
+                ))
+            };
+            let lease = match read(false).await {
+                Ok(lease) if lease.owner.is_empty() && lease.rows <= UNOWNED_ROWS_MAX => {
+                    read(true).await
+                }
+                lease => lease,
+            };
+            match lease {
                 Ok(lease) => found.push(lease),
                 Err(RequestError::NoSuchLease { .. } | RequestError::NoSuchCollection { .. }) => {}
                 Err(failure) => return Err(of_read(failure)),
