@@ -25,7 +25,8 @@ pub(super) fn range(key: Bytes, range_end: Bytes) -> Result<KeyRange, Error> {
 fn shorten(bound: Bytes) -> Bytes {
     match bound.get(..KEY_BYTES_MAX) {
         Some(longest) if bound.len() > KEY_BYTES_MAX => [longest, &[0]].concat().into(),
-        _ => bound,
+        // A slice would keep its whole request in memory, for as long as a watch lasts.
+        _ => Bytes::copy_from_slice(&bound),
     }
 }
 
@@ -66,5 +67,12 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_range_does_not_keep_its_request_in_memory() {
+        let request = Bytes::from(vec![b'k'; 1 << 20]);
+        let _range = range(request.slice(..1), request.slice(..2)).unwrap();
+        assert!(request.is_unique());
     }
 }

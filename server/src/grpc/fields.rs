@@ -38,7 +38,7 @@ pub(super) fn keys(keys: Option<kv::Keys>) -> Result<Option<KeyRange>, HttpError
     Ok(Some(match kind {
         Kind::Key(key) => {
             bounds::row_key(&key, "key")?;
-            KeyRange::key(key)
+            KeyRange::key(bound(key, "key")?)
         }
         Kind::Prefix(prefix) => KeyRange::prefix(bound(prefix, "prefix")?),
         Kind::Span(kv::keys::Span { start, end }) => {
@@ -49,7 +49,8 @@ pub(super) fn keys(keys: Option<kv::Keys>) -> Result<Option<KeyRange>, HttpError
 
 /// Validates a bound of a range of keys.
 pub(super) fn bound(key: Bytes, field: &str) -> Result<Bytes, HttpError> {
-    bounds::key(key.len(), field).map(|()| key)
+    // A slice would keep its whole request in memory, for as long as a watch lasts.
+    bounds::key(key.len(), field).map(|()| Bytes::copy_from_slice(&key))
 }
 
 /// Validates the field `end`, which is empty if the range has no upper bound.

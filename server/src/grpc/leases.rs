@@ -123,7 +123,10 @@ fn info(lease: query::Lease) -> kv::LeaseInfo {
 }
 
 fn lock_name(collection: String, name: Bytes) -> Result<LockName, HttpError> {
-    Ok(LockName { collection: fields::collection(collection)?, name })
+    Ok(LockName {
+        collection: fields::collection(collection)?,
+        name: Bytes::copy_from_slice(&name),
+    })
 }
 
 fn lock_request(message: kv::LockRequest) -> Result<LockRequest, HttpError> {
