@@ -193,8 +193,9 @@ impl Failed {
     /// attempt of the call may have taken effect.
     pub(crate) fn into_error(self, unknown: bool) -> Error {
         let Self { trouble, status, code, message, .. } = self;
-        // These statuses depend only on the request, so earlier attempts were rejected too.
-        let always = matches!(status, 400 | 405 | 413 | 422);
+        // These statuses depend only on the request, so earlier attempts were rejected too. 400
+        // and 413 also depend on the node's release and limits.
+        let always = matches!(status, 405 | 422);
         match trouble {
             Trouble::Final(Applied::No) if always || !unknown => {
                 Error::Rejected { status, code, message }

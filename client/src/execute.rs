@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use api::limits::CLIENT_ID_TTL;
 use api::{Applied, ShardId};
 use failpoints::InjectedBug;
 use futures::future::join_all;
@@ -86,6 +87,7 @@ impl Client {
         let mut deadline = Instant::now() + shared.settings.timeout;
         let mut attempts = 0;
         let mut unknown = false;
+        let mut first_sent = KeyAge::new();
         shared.budget.lock().earn();
         loop {
             let timeout = remaining(deadline).min(shared.settings.attempt_timeout);
@@ -93,6 +95,9 @@ impl Client {
             let url = shared.url(endpoint);
             let address = url.origin().ascii_serialization();
             shared.settings.trace.step(Step::Asked { endpoint: &address, what });
+            if !unknown {
+                first_sent = KeyAge::new();
+            }
             let sent = send(request(url, &key, timeout), timeout).await;
             let failed = match sent.and_then(|received| read(endpoint, received)) {
                 Ok(result) => return result,
@@ -122,8 +127,25 @@ impl Client {
                 key = format!("{key}+").into();
             }
             sleep(pause).await;
+            if unknown && first_sent.may_be_forgotten() {
+                return Err(failed.into_error(unknown));
+            }
             endpoint = (endpoint + 1) % shared.urls.len();
         }
+    }
+}
+
+/// When the first attempt that may have run was sent. Only the wall clock runs during a suspend.
+struct KeyAge(Instant, SystemTime);
+
+impl KeyAge {
+    fn new() -> Self {
+        Self(Instant::now(), SystemTime::now())
+    }
+
+    /// Whether a retry could run again.
+    fn may_be_forgotten(&self) -> bool {
+        self.0.elapsed().max(self.1.elapsed().unwrap_or_default()) >= CLIENT_ID_TTL
     }
 }
 
