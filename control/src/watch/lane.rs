@@ -153,6 +153,10 @@ impl Lane {
                 return Ok(Vec::new());
             }
         };
+        // A hashed watch opens without this check if one of its groups is slow.
+        if !more && positions.of(served).highest() > Some(position) {
+            return Err(QueryError::FutureRevision { current: position });
+        }
         subject.has_started = true;
         positions.advance(served, position);
         let is_whole = served == self.shards;
