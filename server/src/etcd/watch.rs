@@ -256,9 +256,9 @@ impl Watches {
     fn fail(&mut self, id: i64, error: Error) -> Result<(), Error> {
         let Some((watcher, _)) = self.watchers.get(&id) else { return Ok(()) };
         let response = if is_compacted(&error) {
-            // The oldest revision may have lost its own events. A client that starts again at the
-            // revision that it is told must not fail in the same way.
-            let first = error.cause().oldest_revision.unwrap_or(0).max(watcher.position() + 2);
+            // Trimming takes the events of the oldest revision too. A client that starts again at
+            // the revision that it is told must not fail in the same way.
+            let first = error.cause().oldest_revision.unwrap_or(0).max(watcher.position() + 1) + 1;
             WatchResponse { compact_revision: first.cast_signed(), ..canceled(String::new()) }
         } else {
             canceled(reason(error)?)

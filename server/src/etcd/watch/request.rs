@@ -107,25 +107,42 @@ impl Handler {
         let watch = WatchRequest {
             previous: request.prev_kv,
             is_current: watcher.position() == current,
+            check_cursor: watcher.position() < current,
             progress: Some(self.progress.clone()),
             progress_interval: watcher.message_interval(),
             ..WatchRequest::after(self.store.name.clone(), range, watcher.position())
         };
-        let is_busy = |error: &Error| error.cause().code == "busy";
-        let opened = backoff::retry(is_busy, || {
-            let watch = watch.clone();
-            session.run(
-                false,
-                |session, call, _| async move { session.guard.watch(call, watch).await },
-            )
-        });
-        let messages = match opened.await {
+        let messages = match open(&session, &watch).await {
             // etcd creates such a watch, and then cancels it.
             Err(error) if is_compacted(&error) => {
-                stream::iter([Err(error.cause().clone())]).boxed()
+                let mut cause = error.cause().clone();
+                // Unlike trimming, a compaction keeps the events of its own revision.
+                if let Some(before) = cause.oldest_revision.and_then(|oldest| oldest.checked_sub(1))
+                {
+                    let probe = WatchRequest {
+                        check_cursor: true,
+                        ..WatchRequest::after(watch.collection, watch.range, before)
+                    };
+                    if open(&session, &probe).await.is_ok() {
+                        cause.oldest_revision = Some(before);
+                    }
+                }
+                stream::iter([Err(cause)]).boxed()
             }
             opened => opened?,
         };
         Ok(Handled { current, action: Action::Create { id: request.watch_id, watcher, messages } })
     }
+}
+
+async fn open(
+    session: &Arc<Session>,
+    watch: &WatchRequest,
+) -> Result<Guarded<WatchMessage>, Error> {
+    let is_busy = |error: &Error| error.cause().code == "busy";
+    let attempt = || {
+        let watch = watch.clone();
+        session.run(false, |session, call, _| async move { session.guard.watch(call, watch).await })
+    };
+    backoff::retry(is_busy, attempt).await
 }
