@@ -17,7 +17,7 @@ const INTERNAL: [&str; 2] = ["proto/gateway.proto", "proto/peer.proto"];
 const ETCD: [&str; 3] = ["proto/etcd.proto", "proto/etcd_election.proto", "proto/etcd_lock.proto"];
 
 /// The methods of etcd that the server frames itself (ADR 0043), and that its traits leave out.
-const ETCD_FRAMED: [&str; 5] = ["Range", "Put", "Txn", "Watch", "Snapshot"];
+const ETCD_FRAMED: [&str; 6] = ["Range", "RangeStream", "Put", "Txn", "Watch", "Snapshot"];
 
 const CODEC: &str = "crate::wire::codec::SmallBuffers";
 

@@ -16,6 +16,7 @@ pub(super) enum Protocol {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Method {
     Range,
+    RangeStream,
     Put,
     DeleteRange,
     Txn,
@@ -44,8 +45,9 @@ pub(super) enum Method {
 }
 
 /// Each method with its gRPC name, and its paths below `/v3/`.
-const METHODS: [(Method, &str, &[&str]); 26] = [
+const METHODS: [(Method, &str, &[&str]); 27] = [
     (Method::Range, "KV/Range", &["kv/range"]),
+    (Method::RangeStream, "KV/RangeStream", &[]),
     (Method::Put, "KV/Put", &["kv/put"]),
     (Method::DeleteRange, "KV/DeleteRange", &["kv/deleterange"]),
     (Method::Txn, "KV/Txn", &["kv/txn"]),
@@ -132,7 +134,7 @@ impl Method {
     /// Its label `op` in metrics.
     pub(super) fn op(self) -> &'static str {
         match self {
-            Self::Range => "range",
+            Self::Range | Self::RangeStream => "range",
             Self::Put => "put",
             Self::DeleteRange => "delete",
             Self::Txn => "txn",
@@ -173,6 +175,7 @@ impl Method {
             Self::MemberList | Self::Authenticate | Self::AuthStatus => Need::Nothing,
             Self::LeaseKeepAlive => Need::Renewal,
             Self::Range
+            | Self::RangeStream
             | Self::Put
             | Self::DeleteRange
             | Self::Txn
@@ -227,7 +230,7 @@ mod tests {
         for (path, end) in [
             ("/etcdserverpb.Maintenance/Hash", "; use `etcdctl endpoint hashkv`"),
             ("/v3/auth/user/add", "; use `rdbctl auth user`"),
-            ("/etcdserverpb.KV/RangeStream", "/etcdserverpb.KV/RangeStream"),
+            ("/etcdserverpb.Maintenance/Downgrade", "/etcdserverpb.Maintenance/Downgrade"),
         ] {
             let (code, text) = method_at(path).unwrap_err().status();
             assert_eq!(code, tonic::Code::Unimplemented);

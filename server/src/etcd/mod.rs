@@ -254,6 +254,9 @@ impl Exchange {
     ) -> Result<Output, Error> {
         Ok(match method {
             Method::Range => range::range(&session, decode(request)?).await?,
+            Method::RangeStream => {
+                Box::pin(range::range_stream(&session, decode(request)?)).await?
+            }
             Method::Put => txn::put(&session, decode(request)?).await?.into(),
             Method::Snapshot => Box::pin(snapshot::snapshot(&session)).await?,
             Method::Txn => {

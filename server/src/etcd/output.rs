@@ -63,6 +63,8 @@ pub(super) enum Output {
         head: RangeResponse,
         body: RangeBody,
     },
+    /// The parts of a range, in gRPC only. Each stays reserved until the next is requested.
+    RangeStream(BoxStream<'static, Result<RangeResponse, Error>>),
     Watch(BoxStream<'static, Result<Notification, Error>>),
     Stream(EncodedStream),
 }
@@ -94,6 +96,7 @@ impl Output {
             (Self::Range { head, body }, Protocol::Json) => {
                 json_response(json_range(&head, body.into_pages()), Chunking::Joined, outlet)
             }
+            (Self::RangeStream(parts), _) => grpc_response(parts.map_ok(rows::grpc_part), outlet),
             (Self::Watch(responses), Protocol::Grpc) => {
                 grpc_response(responses.map_ok(Notification::into_grpc), outlet)
             }

@@ -1,7 +1,7 @@
-//! Implements `KV.Range`, whose response has an exact count and no size limit.
+//! Implements `KV.Range` and `KV.RangeStream`, which have an exact count and no size limit.
 //!
 //! The range is read in pages, all at the revision of the first. A gRPC message starts with its
-//! length, so all pages are read before the first is sent. They are buffered in spare memory, and
+//! length, so `Range` reads all pages before it sends one. They are buffered in spare memory, and
 //! those that do not fit are only measured, and read again while the response is sent. Later pages
 //! ignore compactions, and reuse the memory of the earlier ones.
 
@@ -62,11 +62,42 @@ struct Pages {
     more: bool,
 }
 
-pub(super) async fn range(session: &Arc<Session>, request: RangeRequest) -> Result<Output, Error> {
+fn select(session: &Session, request: RangeRequest) -> Result<Selection, Error> {
     if request.serializable {
         session.set_serializable();
     }
-    let selection = Selection::new(request)?;
+    Selection::new(request)
+}
+
+/// Sends each page as a message, and reads the next one when the client has taken it.
+pub(super) async fn range_stream(
+    session: &Arc<Session>,
+    request: RangeRequest,
+) -> Result<Output, Error> {
+    let selection = select(session, request)?;
+    if selection.is_sorted() || selection.is_filtered() {
+        let what = "RangeStream with a sort order or a filter; use Range";
+        return Err(Error::unimplemented(what.to_owned()));
+    }
+
+    let range = selection.range.clone();
+    let mut pages = Pages::new(session, selection);
+    let first = pages.next().await?;
+
+    let parts = stream::try_unfold((pages, range, first), |(mut pages, range, first)| async move {
+        let page = if first.is_some() { first } else { pages.next_with_retries().await? };
+        let Some(kvs) = page else { return Ok(None) };
+        let head = match pages.has_ended() {
+            true => pages.head(range.clone()).await?,
+            false => RangeResponse::default(),
+        };
+        Ok(Some((RangeResponse { kvs, ..head }, (pages, range, None))))
+    });
+    Ok(Output::RangeStream(parts.boxed()))
+}
+
+pub(super) async fn range(session: &Arc<Session>, request: RangeRequest) -> Result<Output, Error> {
+    let selection = select(session, request)?;
     let deadline = Instant::now() + session.store.state.options.request_timeout;
     loop {
         match read(session, selection.clone()).await {
@@ -87,17 +118,7 @@ async fn read(session: &Arc<Session>, selection: Selection) -> Result<Output, Er
         true => Box::pin(pages.sorted()).await?,
         false => pages.measure().await?,
     };
-    let count = match pages.count {
-        Some(count) => count,
-        None if pages.is_exhausted => pages.seen,
-        None => count(session, selection.range, pages.selection.revision).await?,
-    };
-    let head = RangeResponse {
-        header: session.store.header(pages.current.unwrap_or_default()),
-        kvs: Vec::new(),
-        more: pages.more && !selection.count_only,
-        count: count.cast_signed(),
-    };
+    let head = pages.head(selection.range).await?;
     Ok(match keys {
         Keys::Page(kvs) => RangeResponse { kvs, ..head }.into(),
         Keys::Body(body) if body.bytes() == 0 => head.into(),
@@ -136,6 +157,21 @@ impl Pages {
             is_exhausted: false,
             more: false,
         }
+    }
+
+    /// Returns the response without its keys, once all pages of the whole `range` are read.
+    async fn head(&self, range: KeyRange) -> Result<RangeResponse, Error> {
+        let count = match self.count {
+            Some(count) => count,
+            None if self.is_exhausted => self.seen,
+            None => count(&self.session, range, self.selection.revision).await?,
+        };
+        Ok(RangeResponse {
+            header: self.session.store.header(self.current.unwrap_or_default()),
+            kvs: Vec::new(),
+            more: self.more && !self.selection.count_only,
+            count: count.cast_signed(),
+        })
     }
 
     fn has_ended(&self) -> bool {

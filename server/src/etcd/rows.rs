@@ -11,7 +11,7 @@ use prost::Message;
 
 use super::json;
 use super::method::Method;
-use crate::framing::segments;
+use crate::framing::{response, segments};
 use crate::http::json_segments;
 use crate::http::outlet::{self, Segments, whole};
 
@@ -73,6 +73,16 @@ pub(super) fn encoded_len(page: &[KeyValue]) -> usize {
 /// Encodes keys as a part of a `RangeResponse`.
 pub(super) fn grpc_page(page: Vec<KeyValue>) -> Segments {
     Box::new(segments::repeated(KVS, page, KeyValue::clone))
+}
+
+/// Frames a `RangeStreamResponse`, whose only field is `part`.
+pub(super) fn grpc_part(mut part: wire::RangeResponse) -> Segments {
+    let length = part.encoded_len();
+    let field = segments::field_header(1, length);
+    let prefix = response::framed_start(&(), field.len() + length);
+
+    let page = std::mem::take(&mut part.kvs);
+    Box::new(whole([prefix, field, part.encode_to_vec()].concat()).chain(grpc_page(page)))
 }
 
 /// Like [`grpc_page`], into one buffer. `length` is the page's [`encoded_len`].

@@ -63,10 +63,15 @@ impl Selection {
         self.target != SortTarget::Key || self.is_descending
     }
 
+    /// Whether it leaves out keys by their revisions.
+    pub(super) fn is_filtered(&self) -> bool {
+        self.modified != ANY_REVISION || self.created != ANY_REVISION
+    }
+
     /// The read of the range that finds its next `wanted` keys, but returns at most `rows_max`.
     pub(super) fn read(&self, wanted: usize, rows_max: usize) -> RangeRead {
-        let is_filtered = self.modified != ANY_REVISION || self.created != ANY_REVISION;
-        let rows = if is_filtered || self.is_sorted() { rows_max } else { wanted.min(rows_max) };
+        let rows =
+            if self.is_filtered() || self.is_sorted() { rows_max } else { wanted.min(rows_max) };
         RangeRead {
             range: self.range.clone(),
             revision: self.revision,

@@ -1,7 +1,8 @@
 //! Implements tonic's traits for etcd's services, and passes requests to their generated servers.
 //!
 //! As with etcd's own gateway, a request in JSON becomes a gRPC call. The traits leave out `Range`,
-//! `Put`, `Txn`, `Watch` and `Snapshot`, and `Observe` bypasses its server (ADR 0043).
+//! `RangeStream`, `Put`, `Txn`, `Watch` and `Snapshot`, and `Observe` bypasses its server
+//! (ADR 0043).
 
 use std::sync::Arc;
 
@@ -113,7 +114,12 @@ impl EtcdCall {
             | Method::Resign => ElectionServer::new(WaitingCall::new(self))
                 .max_decoding_message_size(usize::MAX)
                 .call(request),
-            Method::Range | Method::Put | Method::Txn | Method::Watch | Method::Snapshot => {
+            Method::Range
+            | Method::RangeStream
+            | Method::Put
+            | Method::Txn
+            | Method::Watch
+            | Method::Snapshot => {
                 unreachable!("the exchange serves these")
             }
         };

@@ -47,7 +47,8 @@ pub(crate) fn repeated<T: Send + 'static, M: Segmented>(
     outlet::each(items, "", move |item| Box::new(convert(item).into_field(number).into_iter()))
 }
 
-fn field_header(number: u32, length: usize) -> Vec<u8> {
+/// Starts the field `number`, whose content has this length.
+pub(crate) fn field_header(number: u32, length: usize) -> Vec<u8> {
     let mut header = Vec::new();
     encode_key(number, WireType::LengthDelimited, &mut header);
     encode_varint(length as u64, &mut header);

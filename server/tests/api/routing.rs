@@ -24,7 +24,7 @@ async fn a_path_that_only_begins_like_a_method_is_unimplemented() {
         "/rdb.v1.Kv/Txn/",
         "/rdb.v1.Watch/Other",
         "/dkv.v0.KV/Get",
-        "/etcdserverpb.KV/RangeStream",
+        "/etcdserverpb.KV/RangeOfAll",
         "/etcdserverpb.Lease/Lease",
         "/v3lockpb.Lock/TryLock",
     ] {
