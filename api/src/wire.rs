@@ -61,7 +61,10 @@ mod generated {
 
         /// Whether the path belongs to etcd's API, in gRPC or in JSON.
         pub fn is_route(path: &str) -> bool {
-            is_grpc(path) || json_route(path).is_some() || matches!(path, "/version" | "/health")
+            is_grpc(path)
+                || json_route(path).is_some()
+                || matches!(path, "/version" | "/health")
+                || ["/readyz/", "/livez/"].iter().any(|checks| path.starts_with(checks))
         }
 
         /// Whether the path is that of one of etcd's gRPC calls.

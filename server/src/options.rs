@@ -2,6 +2,8 @@
 //!
 //! Zero never means "no limit": [`Options::validate`] rejects it.
 
+mod etcd_version;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,6 +15,8 @@ use api::limits::{
 };
 use api::memory::NodeMemory;
 use api::service::Consistency;
+
+pub use etcd_version::EtcdVersion;
 
 /// The default limit on open connections. Each costs a task, two buffers and a file descriptor.
 pub const CONNECTIONS_DEFAULT: usize = 10_000;
@@ -96,6 +100,8 @@ pub struct Options {
     pub etcd_txn_ops_max: usize,
     /// The consistency of the reads that etcd's clients mark as `serializable`.
     pub etcd_serializable: Consistency,
+    /// The release of etcd to report, instead of the one that follows from the cluster version.
+    pub etcd_version: Option<EtcdVersion>,
     /// How long a request may take. A client may request a shorter timeout.
     pub request_timeout: Duration,
     /// The most concurrent calls to the service.
@@ -189,6 +195,7 @@ impl Options {
             memory: NodeMemory::default(),
             value_bytes_max: VALUE_BYTES_DEFAULT,
             etcd_txn_ops_max: ETCD_TXN_OPS_DEFAULT,
+            etcd_version: None,
             etcd_serializable: Consistency::Linearizable,
             request_timeout: REQUEST_TIMEOUT_DEFAULT,
             requests_max: REQUESTS_DEFAULT,

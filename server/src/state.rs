@@ -29,7 +29,7 @@ use crate::metrics::plaintext::PlaintextListeners;
 use crate::metrics::requests::{ETCD_OPS, OPS, Requests};
 use crate::metrics::store::StoreMeters;
 use crate::options::{
-    GRPC_STREAMS_MAX, HEALTH_READS_MAX, Options, SCRAPES_MAX, SLOW_PUBLIC_REQUESTS_MAX,
+    EtcdVersion, GRPC_STREAMS_MAX, HEALTH_READS_MAX, Options, SCRAPES_MAX, SLOW_PUBLIC_REQUESTS_MAX,
 };
 
 /// The service, options, limits and counters of one server.
@@ -136,6 +136,15 @@ impl ServerState {
             served_by,
             options,
         }
+    }
+
+    /// The release of etcd that this node reports.
+    pub(crate) fn etcd_version(&self) -> EtcdVersion {
+        self.options.etcd_version.unwrap_or_else(|| {
+            EtcdVersion::of_cluster(
+                self.service.status().cluster.map_or(0, |cluster| cluster.level),
+            )
+        })
     }
 }
 

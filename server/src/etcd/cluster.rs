@@ -22,17 +22,18 @@ use super::session::{Session, Store};
 use crate::http::context::Listener;
 use crate::http::error::HttpError;
 use crate::http::reply::Reply;
-
-/// The release of etcd whose behaviour rdb is tested against. Clients enable features by it.
-const VERSION: &str = "3.5.30";
-const CLUSTER_VERSION: &str = "3.5.0";
+use crate::state::ServerState;
 
 /// How long `Status` waits for a majority whose loss the node has not noticed yet.
 const STATUS_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// `GET /version`.
-pub(super) fn version() -> Reply {
-    Reply::json(&json!({"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION}))
+pub(super) fn version(state: &ServerState) -> Reply {
+    let version = state.etcd_version();
+    let series = version.series();
+    Reply::json(
+        &json!({"etcdserver": version.to_string(), "etcdcluster": series, "storage": series}),
+    )
 }
 
 pub(super) fn members(
@@ -128,9 +129,14 @@ pub(super) async fn status(session: &Arc<Session>) -> Result<wire::StatusRespons
     if is_full(&session.store, quota) {
         errors.push(format!("memberID:{} alarm:NOSPACE ", header.unwrap_or_default().member_id));
     }
+
+    let version = session.store.state.etcd_version();
     Ok(wire::StatusResponse {
         header,
-        version: VERSION.to_owned(),
+        version: version.to_string(),
+        storage_version: version.series(),
+        downgrade_info: Some(wire::DowngradeInfo::default()),
+        db_size_quota: store.bytes_max.cast_signed(),
         db_size: size,
         db_size_in_use: size,
         leader: store.leader.map_or(0, |leader| leader.0),

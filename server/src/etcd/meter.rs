@@ -6,6 +6,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use api::wire::etcd::TxnResponse;
+use api::wire::etcd::response_op::Response as OpResponse;
 use axum::body::{Body, HttpBody};
 use axum::response::Response;
 use bytes::Bytes;
@@ -36,8 +38,24 @@ pub(crate) fn register(state: &ServerState, name: &str) -> Arc<StoreMeters> {
             ..MethodMeters::default()
         })
     });
-    let meters = Arc::new(StoreMeters { name: name.to_owned(), methods: methods.collect() });
+    let meters = Arc::new(StoreMeters {
+        name: name.to_owned(),
+        methods: methods.collect(),
+        ..StoreMeters::default()
+    });
     Arc::clone(state.etcd_meters.lock().entry(name.to_owned()).or_insert(meters))
+}
+
+/// Counts the operations that a transaction has run.
+pub(super) fn count_operations(meters: &StoreMeters, txn: &TxnResponse) {
+    for response in txn.responses.iter().filter_map(|op| op.response.as_ref()) {
+        match response {
+            OpResponse::ResponseRange(_) => _ = meters.ranges.add(),
+            OpResponse::ResponsePut(_) => _ = meters.puts.add(),
+            OpResponse::ResponseDeleteRange(_) => _ = meters.deletes.add(),
+            OpResponse::ResponseTxn(nested) => count_operations(meters, nested),
+        }
+    }
 }
 
 /// A call in progress, which is recorded on drop.

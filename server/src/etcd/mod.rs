@@ -100,6 +100,9 @@ pub(crate) fn routes(listener: &Arc<Listener>) -> Router<Arc<ServerState>> {
     let mut router = Router::new()
         .route("/health", serve(Protocol::Json, EtcdEndpoint::Probe(Probe::Health)))
         .route("/version", serve(Protocol::Json, EtcdEndpoint::Probe(Probe::Version)));
+    for (path, check) in probe::CHECKS {
+        router = router.route(path, serve(Protocol::Json, EtcdEndpoint::Probe(Probe::One(check))));
+    }
     for (path, protocol, method) in method::paths() {
         router = router.route(&path, serve(protocol, EtcdEndpoint::Method(method)));
     }

@@ -1,4 +1,4 @@
-//! Serves etcd's `/health` and `/version`, which need no credentials.
+//! Serves etcd's `/health`, `/version` and single checks, which need no credentials.
 //!
 //! As in etcd, `/health` performs a linearizable read, so unlike `/readyz` it needs a majority.
 
@@ -15,12 +15,33 @@ use crate::http::error::HttpError;
 use crate::http::query::Query;
 use crate::http::reply::Reply;
 
-/// One of the two probes.
+/// What a path reports.
 #[derive(Clone, Copy)]
 pub(super) enum Probe {
     Health,
     Version,
+    One(EtcdCheck),
 }
+
+/// What one of etcd's checks means for a node.
+#[derive(Clone, Copy)]
+pub(super) enum EtcdCheck {
+    LinearizableRead,
+    /// The node has opened its data, and is not stopping.
+    LocalRead,
+    Joined,
+    /// The node responds. It stops by itself if it cannot read its data.
+    Running,
+}
+
+/// The paths of etcd's checks.
+pub(super) const CHECKS: [(&str, EtcdCheck); 5] = [
+    ("/readyz/linearizable_read", EtcdCheck::LinearizableRead),
+    ("/readyz/serializable_read", EtcdCheck::LocalRead),
+    ("/readyz/non_learner", EtcdCheck::Joined),
+    ("/readyz/data_corruption", EtcdCheck::Running),
+    ("/livez/serializable_read", EtcdCheck::Running),
+];
 
 pub(super) async fn handle(exchange: &Exchange, probe: Probe) -> Result<Reply, HttpError> {
     exchange.context.check()?;
@@ -29,8 +50,44 @@ pub(super) async fn handle(exchange: &Exchange, probe: Probe) -> Result<Reply, H
     }
     match probe {
         Probe::Health => health(exchange).await,
-        Probe::Version => Ok(cluster::version()),
+        Probe::Version => Ok(cluster::version(&exchange.state)),
+        Probe::One(check) => one(exchange, check).await,
     }
+}
+
+/// `GET /readyz/CHECK` and `GET /livez/CHECK`, with etcd's parameters `verbose` and `exclude`.
+async fn one(exchange: &Exchange, check: EtcdCheck) -> Result<Reply, HttpError> {
+    let uri = &exchange.head.uri;
+    let name = uri.path().rsplit('/').next().unwrap_or_default();
+    if Query::raw(uri.query()).any(|pair| pair == ("exclude", Some(name))) {
+        return Ok(Reply::text(StatusCode::OK, "ok\n"));
+    }
+
+    let failure_except = |ignored: &[&str]| {
+        let checks = health::checks(&exchange.state).into_iter();
+        checks.filter(|check| !ignored.contains(&check.name)).find_map(|check| check.failure)
+    };
+    let failure = match check {
+        EtcdCheck::LinearizableRead => {
+            let store = Store::of(exchange)?;
+            check_store(&store).await.err()
+        }
+        EtcdCheck::LocalRead => {
+            failure_except(&[Check::STORAGE, Check::CAUGHT_UP, Check::PROGRESS, Check::JOINED])
+        }
+        EtcdCheck::Joined => failure_except(&[Check::STORAGE, Check::CAUGHT_UP, Check::PROGRESS]),
+        EtcdCheck::Running => None,
+    };
+
+    Ok(match failure {
+        Some(reason) => {
+            Reply::text(StatusCode::SERVICE_UNAVAILABLE, format!("[-]{name} failed: {reason}\n"))
+        }
+        None if Query::has(uri.query(), "verbose") => {
+            Reply::text(StatusCode::OK, format!("[+]{name} ok\nok\n"))
+        }
+        None => Reply::text(StatusCode::OK, "ok\n"),
+    })
 }
 
 /// `GET /health`, with etcd's parameters `serializable` and `exclude`.

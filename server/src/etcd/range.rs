@@ -66,6 +66,9 @@ fn select(session: &Session, request: RangeRequest) -> Result<Selection, Error> 
     if request.serializable {
         session.set_serializable();
     }
+    if let Some(meters) = &session.store.meters {
+        meters.ranges.add();
+    }
     Selection::new(request)
 }
 

@@ -20,6 +20,7 @@ use crate::guard::Guard;
 use crate::http::bounds;
 use crate::http::error::HttpError;
 use crate::http::{header, query};
+use crate::metrics::store::StoreMeters;
 use crate::state::ServerState;
 
 /// The store that a request or a stream is for, and who sent it.
@@ -28,6 +29,7 @@ pub(super) struct Store {
     /// The name of its collection.
     pub(super) name: String,
     pub(super) requires_leader: bool,
+    pub(super) meters: Option<Arc<StoreMeters>>,
     credentials: Credentials,
     call: Call,
     has_own_id: bool,
@@ -56,7 +58,8 @@ impl Store {
         let (state, credentials) = (Arc::clone(state), Credentials::of_etcd(caller, headers));
         let has_own_id = headers.contains_key(header::IDEMPOTENCY_KEY);
         let requires_leader = leader::is_required(headers);
-        Ok(Arc::new(Self { state, name, requires_leader, credentials, call, has_own_id }))
+        let meters = state.etcd_meters.lock().get(&name).cloned();
+        Ok(Arc::new(Self { state, name, requires_leader, meters, credentials, call, has_own_id }))
     }
 
     /// The name of a request's store. `Rdb-Collection` takes precedence over the listener.

@@ -18,11 +18,12 @@ pub(super) async fn snapshot(session: &Arc<Session>) -> Result<Output, Error> {
     });
     let EtcdSnapshot { revision, file_bytes, blobs } = started.await?;
     let header = session.store.header(revision);
+    let version = session.store.state.etcd_version();
     let messages = stream::try_unfold(Some((blobs, file_bytes)), move |rest| async move {
         let Some((mut blobs, unsent_bytes)) = rest else { return Ok::<_, Error>(None) };
         let blob = blobs.try_next().await?.ok_or_else(Error::stopping)?;
         let remaining_bytes = unsent_bytes.saturating_sub(blob.len() as u64);
-        let message = SnapshotResponse { header, remaining_bytes, blob };
+        let message = SnapshotResponse { header, remaining_bytes, blob, version: version.series() };
         let rest = (unsent_bytes > 0).then_some((blobs, remaining_bytes));
         Ok(Some((message.encode_to_vec().into(), rest)))
     });

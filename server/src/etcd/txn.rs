@@ -62,7 +62,13 @@ pub(super) async fn txn(
     let results = done.results.ok_or_else(Error::results_lost)?;
     let before = done.revision - u64::from(results.iter().any(is_change));
     let mut revisions = Revisions { current: before, after: done.revision };
+    let is_compound = request.compare.len() + results.len() > 1;
     let response = revisions.response(request, done.succeeded, results)?;
+
+    if let Some(meters) = &session.store.meters {
+        meters.txns.add_many(is_compound.into());
+        super::meter::count_operations(meters, &response);
+    }
     Ok(wire::TxnResponse { header: session.store.header(done.revision), ..response })
 }
 

@@ -26,11 +26,19 @@ pub(crate) const CODES: [&str; 17] = [
 ];
 
 /// The meters of a store that has a listener on this node.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct StoreMeters {
     /// The name of its collection.
     pub(crate) name: String,
     pub(crate) methods: Vec<Arc<MethodMeters>>,
+    /// The operations that have run, alone or in a transaction.
+    pub(crate) puts: Counter,
+    pub(crate) deletes: Counter,
+    pub(crate) ranges: Counter,
+    /// The transactions that have run more than one compare or operation.
+    pub(crate) txns: Counter,
+    /// Each open watch holds a clone.
+    pub(crate) watches: Arc<()>,
 }
 
 /// The labels and meters of one method.

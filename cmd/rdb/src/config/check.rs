@@ -76,6 +76,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         require_auth: check.is_on(&setting::NODE_REQUIRE_AUTH),
         advertised,
         etcd_txn_ops_max: etcd_txn_ops_max(check),
+        etcd_version: etcd_version(check),
         etcd_serializable: match check.optional(&setting::ETCD_SERIALIZABLE, text).as_deref() {
             Some("local") => Consistency::Stale,
             _ => Consistency::Linearizable,
@@ -212,6 +213,11 @@ fn etcd(check: &mut Checker<'_>, https: &Https, peer: &Peer) -> Etcd {
 fn etcd_txn_ops_max(check: &mut Checker<'_>) -> usize {
     let count = check.within(&setting::ETCD_TXN_OPS_MAX, 1..=limits::TXN_OPS_HARD_MAX as u64 / 2);
     usize::try_from(count).unwrap_or(1)
+}
+
+fn etcd_version(check: &mut Checker<'_>) -> Option<server::options::EtcdVersion> {
+    let parsed = check.optional(&setting::ETCD_VERSION, text)?.parse();
+    parsed.map_err(|why| check.reject(&setting::ETCD_VERSION, why)).ok()
 }
 
 fn advertised(check: &mut Checker<'_>) -> BTreeMap<String, String> {

@@ -109,6 +109,9 @@ settings! {
         Some("linearizable"), "",
         "How etcd's serializable reads are served: linearizable like other reads, or local from \
          this node's replica, which needs no majority but may be stale.";
+    ETCD_VERSION: "etcd" "version", Kind::Text, None, "3.7.0",
+        "Release of etcd to report to its clients, which changes no behaviour. By default 3.6.0, \
+         and 3.5.30 until all nodes run rdb 0.5.";
     ETCD_PLAINTEXT: "etcd" "plaintext", Kind::Switch, Some("false"), "",
         "Allow plaintext listeners in etcd.listen beyond loopback. Data and passwords then travel \
          unencrypted, so use this only on a private network.";

@@ -2,6 +2,8 @@
 //!
 //! Each series is a measurement of rdb. One that rdb has no equivalent of is left out.
 
+use std::sync::Arc;
+
 use api::metrics::{GroupMetrics, Metrics, PeerTraffic};
 use api::quota::QuotaUsage;
 use api::service::LocalStore;
@@ -13,6 +15,12 @@ use crate::metrics::store::{CODES, StoreMeters};
 use crate::state::ServerState;
 
 metrics! {
+    VERSION: Gauge "etcd_server_version" ["server_version"],
+        "Always 1. The label is the release of etcd that this node reports.";
+    CLUSTER_VERSION: Gauge "etcd_cluster_version" ["cluster_version"],
+        "Always 1. The label is that release without its patch number.";
+    ID: Gauge "etcd_server_id" ["server_id"],
+        "Always 1. The label is this node's member id, in hexadecimal.";
     HAS_LEADER: Gauge "etcd_server_has_leader" [],
         "1 if this node is in contact with a leader and a majority of the store's group, else 0.";
     IS_LEADER: Gauge "etcd_server_is_leader" [],
@@ -37,6 +45,16 @@ metrics! {
         "Keys in the store.";
     REVISION: Gauge "etcd_debugging_mvcc_current_revision" [],
         "The store's revision in this node's replica.";
+    PUTS: Counter "etcd_mvcc_put_total" [],
+        "Puts that this node has served, also in transactions. etcd counts each on all members.";
+    DELETES: Counter "etcd_mvcc_delete_total" [],
+        "Deletes of a key or a range, counted in the same way.";
+    RANGES: Counter "etcd_mvcc_range_total" [],
+        "Reads of a key or a range, counted in the same way.";
+    TXNS: Counter "etcd_mvcc_txn_total" [],
+        "Transactions with more than one compare or operation that this node has served.";
+    WATCHERS: Gauge "etcd_debugging_mvcc_watcher_total" [],
+        "Open watches of the store at this node.";
     WAL_FSYNC: Histogram "etcd_disk_wal_fsync_duration_seconds" [],
         "Time to write and sync one batch of the log, which all groups share.";
     BACKEND_COMMIT: Histogram "etcd_disk_backend_commit_duration_seconds" [],
@@ -75,13 +93,30 @@ pub(super) fn write(
     let gid = store.position.map(|position| position.group);
     let group = metrics.groups.iter().find(|group| Some(group.group) == gid);
     let mut page = Exposition::new(format);
+    of_member(&mut page, state);
     of_consensus(&mut page, store, group);
     of_size(&mut page, store);
+    of_operations(&mut page, meters);
     of_disk(&mut page, &metrics, group);
     of_peers(&mut page, &metrics.traffic);
     of_calls(&mut page, meters);
     of_process(&mut page);
     page.finish()
+}
+
+fn of_member(page: &mut Exposition, state: &ServerState) {
+    let version = state.etcd_version();
+    page.family(&VERSION).sample(&[&version.to_string()], 1_u8);
+    page.family(&CLUSTER_VERSION).sample(&[&version.short()], 1_u8);
+    page.family(&ID).sample(&[&format!("{:x}", state.service.status().node_id)], 1_u8);
+}
+
+fn of_operations(page: &mut Exposition, store: &StoreMeters) {
+    page.family(&PUTS).sample(&[], store.puts.get());
+    page.family(&DELETES).sample(&[], store.deletes.get());
+    page.family(&RANGES).sample(&[], store.ranges.get());
+    page.family(&TXNS).sample(&[], store.txns.get());
+    page.family(&WATCHERS).sample(&[], Arc::strong_count(&store.watches) as u64 - 1);
 }
 
 fn of_consensus(page: &mut Exposition, store: &LocalStore, group: Option<&GroupMetrics>) {

@@ -103,7 +103,8 @@ impl Handler {
         let state = &self.store.state;
         let interval = state.options.etcd_progress_interval;
         let permit = state.admit_watch(session.guard.pool)?;
-        let watcher = Watcher::new(&request, current, interval, permit);
+        let watcher =
+            Watcher::new(&request, current, interval, permit, self.store.meters.as_deref());
         let watch = WatchRequest {
             previous: request.prev_kv,
             is_current: watcher.position() == current,

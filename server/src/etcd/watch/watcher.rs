@@ -1,5 +1,6 @@
 //! Turns the messages of one watch into etcd's responses: events, fragments and progress.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::limits::WATCH_PROGRESS_INTERVAL;
@@ -15,6 +16,7 @@ use tokio::time::Instant;
 use crate::call::WatchPermit;
 use crate::etcd::keys;
 use crate::etcd::rows::{self, Notification};
+use crate::metrics::store::StoreMeters;
 
 /// One watch of a stream.
 pub(super) struct Watcher {
@@ -30,6 +32,7 @@ pub(super) struct Watcher {
     may_fragment: bool,
     last_sent: Instant,
     _permit: WatchPermit,
+    _counted: Option<Arc<()>>,
 }
 
 /// The keys that a request watches, or `None` if there can be none. The key may be empty.
@@ -46,6 +49,7 @@ impl Watcher {
         current: u64,
         progress_interval: Duration,
         permit: WatchPermit,
+        meters: Option<&StoreMeters>,
     ) -> Self {
         let start = u64::try_from(request.start_revision).unwrap_or(0);
         let wants = |filter: FilterType| !request.filters.contains(&filter.into());
@@ -59,6 +63,7 @@ impl Watcher {
             may_fragment: request.fragment,
             last_sent: Instant::now(),
             _permit: permit,
+            _counted: meters.map(|meters| Arc::clone(&meters.watches)),
         }
     }
 
