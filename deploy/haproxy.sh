@@ -76,7 +76,7 @@ stop() {
 requests_in_flight() {
     local backends
     echo 'show stat -1 2 -1' >&3 && read -r -t 2 -d '>' backends <&3 &&
-        awk -F, '$1 ~ /^(gateway|calls|etcd_calls|etcd_json)$/ { n += $5 } END { print n }' <<<"$backends"
+        awk -F, '$1 ~ /^(gateway|calls|etcd_calls|etcd_json|locks|lock_calls)$/ { n += $5 } END { print n }' <<<"$backends"
 }
 
 run() {

@@ -28,9 +28,11 @@ const STARTS_MAX: Duration = Duration::from_secs(30);
 /// The timeout for idle clients, in seconds. The shipped configuration allows minutes.
 pub const CLIENT_TIMEOUT_SECONDS: u64 = 30;
 /// The backends through which requests get to nodes.
-const TO_NODES: [&str; 9] = [
+const TO_NODES: [&str; 11] = [
     "gateway",
     "calls",
+    "locks",
+    "lock_calls",
     "nodes",
     "watches",
     "etcd_calls",
@@ -334,7 +336,7 @@ fn placed(options: &ProxyConfig<'_>, folder: &Path, etcd_port: u16) -> String {
     replace("/etc/rdb/certs/", 8, &format!("{}/", folder.display()));
     replace(" 2m\n", 2, &format!(" {CLIENT_TIMEOUT_SECONDS}s\n"));
     replace(" 6m\n", 1, &format!(" {CLIENT_TIMEOUT_SECONDS}s\n"));
-    replace("abns@", 7, &format!("abns@{}", socket(options, "")));
+    replace("abns@", 9, &format!("abns@{}", socket(options, "")));
     for (node, address) in options.nodes.iter().enumerate() {
         replace(&format!("rdb_replica_{node}:8080"), 6, address);
     }
