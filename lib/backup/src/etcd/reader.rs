@@ -51,6 +51,8 @@ pub struct Snapshot {
     pub leases: BTreeMap<LeaseId, Duration>,
     /// Whether the file has a SHA-256. A member's own file has none.
     pub has_digest: bool,
+    /// Whether etcd had auth enabled.
+    pub has_auth: bool,
     /// The number of keys whose lease does not exist. etcd keeps those for ever, so they are read
     /// without a lease.
     pub orphans: usize,
@@ -70,6 +72,7 @@ struct Record {
 #[derive(Default)]
 struct Replay {
     revision: u64,
+    has_auth: bool,
     keys: BTreeMap<Box<[u8]>, Record>,
     leases: BTreeMap<LeaseId, Duration>,
 }
@@ -104,12 +107,20 @@ impl Snapshot {
                 return Err(damaged(format!("it lacks etcd's bucket `{}`", name.escape_ascii())));
             }
         }
-        let Replay { revision, keys, leases } = replay;
+        let Replay { revision, has_auth, keys, leases } = replay;
         let mut records = Vec::from_iter(keys.into_values());
         let detach = |record: &mut Record| record.lease.take_if(|id| !leases.contains_key(id));
         let orphans = records.iter_mut().filter_map(detach).count();
         // An etcd that was never written is at revision 1.
-        Ok(Self { revision: revision.max(1), leases, has_digest, orphans, records, transaction })
+        Ok(Self {
+            revision: revision.max(1),
+            leases,
+            has_digest,
+            has_auth,
+            orphans,
+            records,
+            transaction,
+        })
     }
 
     /// Reads about `bytes` of keys and values, after the first `skip` keys. The page is empty at
@@ -155,6 +166,7 @@ impl Replay {
             META if COMPACTIONS.contains(&entry.key) => {
                 self.revision = self.revision.max(decode_revision(entry.value)?.0);
             }
+            b"auth" if entry.key == b"authEnabled" => self.has_auth = entry.value == [1],
             _ => {}
         }
         Some(())

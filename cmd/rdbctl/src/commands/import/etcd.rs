@@ -36,6 +36,10 @@ use inventory::Inventory;
 use server::Server;
 use snapshot::SnapshotFile;
 
+const NOT_PROTECTED: &str = "warning: etcd's access control (users, roles and certificates) is \
+    not copied; anyone who reaches this cluster can read the keys, unless it denies anonymous \
+    access, as after `rdbctl auth enable --closed`";
+
 /// The flags of a migration from etcd.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Migration from etcd")]
@@ -159,6 +163,10 @@ async fn migrate(
         Ok((source, limit.unwrap_or(VALUE_BYTES_HARD_MAX).max(ETCD_REQUEST_BYTES_MAX)))
     });
     let (source, limit) = Box::pin(opened).await.map_err(nothing_written)?;
+    if source.is_protected(&args.etcd) {
+        progress.note(NOT_PROTECTED);
+    }
+
     let mut migration = Migration { source, progress };
     let validated = Box::pin(until_interrupted(Exit::Interrupted, migration.validate(limit))).await;
     let inventory = validated.map_err(nothing_written)?;
@@ -251,6 +259,15 @@ impl EtcdSource {
             return Err(usage("--lease-ttl only applies to a dump".to_owned(), hint));
         }
         Ok(Self::Snapshot(Arc::new(SnapshotFile::open(source, progress).await?)))
+    }
+
+    /// Whether the source is known to require credentials. A dump does not say.
+    fn is_protected(&self, flags: &EtcdFlags) -> bool {
+        match self {
+            Self::Server(_) => flags.etcd_user.is_some() || flags.etcd_cert.is_some(),
+            Self::Snapshot(file) => file.has_auth(),
+            Self::Dump(_) => false,
+        }
     }
 
     fn pass(&self) -> Pass<'_> {

@@ -86,6 +86,10 @@ impl SnapshotFile {
         &self.index.leases
     }
 
+    pub(super) fn has_auth(&self) -> bool {
+        self.index.has_auth
+    }
+
     pub(super) fn pages(self: &Arc<Self>) -> SnapshotPages {
         SnapshotPages { source: Arc::clone(self), returned: 0 }
     }
