@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use client::collections::Layout;
 use client::watch::{Event, Options, Watch};
-use client::{Client, Error};
+use client::{Client, Error, Keys};
 use futures::TryStreamExt;
 use tokio::time::timeout;
 
@@ -70,6 +70,16 @@ pub(crate) async fn require_ordered(client: &Client, collection: &str) -> Result
     };
     let message = format!("the collection {} {problem}", escape_field(collection));
     Err(CommandError { exit, message, hint: RESTORE_HINT.to_owned() })
+}
+
+/// Reads the collection's revision, which needs permission only for these keys.
+pub(crate) async fn current_revision(
+    client: &Client,
+    name: &str,
+    keys: &Keys,
+) -> Result<u64, Error> {
+    let page = client.kv(name).scan(keys.clone()).keys_only().page_size(1).page().await?;
+    required(page.revision)
 }
 
 /// Converts the error of a read. If the history is gone, the hint points to backups.

@@ -2,7 +2,8 @@
 //!
 //! A watch only reads forwards, so the command reads windows of revisions, each older and twice as
 //! long as the one before. It filters by prefix itself, because a watch without matching events
-//! reports its position only every few seconds.
+//! reports its position only every few seconds. A role that may read only the prefix has to wait
+//! for that, and so reads the whole history as one window.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -12,10 +13,10 @@ use bytes::Bytes;
 use clap::Args;
 use cli::progress::Progress;
 use client::watch::{Cause, Event, Options};
-use client::{Client, Error};
+use client::{Client, Error, Keys};
 use serde_json::Value;
 
-use crate::changes::{Changes, history_error, require_ordered, required};
+use crate::changes::{Changes, current_revision, history_error, require_ordered, required};
 use crate::context::Connection;
 use crate::entry;
 use crate::error::CommandError;
@@ -99,7 +100,13 @@ impl Search<'_> {
     async fn run(&mut self) -> Result<Option<u64>, Error> {
         let name = &self.args.collection;
         let limit = self.args.limit.get();
-        let described = self.client.collection(name).await?;
+        let described = match self.client.collection(name).await {
+            Err(Error::Rejected { status: 401 | 403, .. }) if !self.prefix.is_empty() => {
+                return Box::pin(self.run_within_prefix()).await;
+            }
+            described => described?,
+        };
+
         let mut oldest = required(described.oldest_revision)?;
         let mut end = required(described.revision)?;
         let mut length = limit as u64;
@@ -108,7 +115,7 @@ impl Search<'_> {
                 return Ok(Some(oldest));
             }
             let start = end.saturating_sub(length).max(oldest);
-            match self.read_window(start, end).await {
+            match self.read_window(Keys::all(), start, end).await {
                 Ok(()) => {
                     end = start;
                     length = length.saturating_mul(2);
@@ -127,11 +134,40 @@ impl Search<'_> {
         Ok(None)
     }
 
+    /// Like [`Self::run`], for a role that may not ask for the collection's oldest revision.
+    async fn run_within_prefix(&mut self) -> Result<Option<u64>, Error> {
+        let name = &self.args.collection;
+        let keys = Keys::prefix(&self.prefix);
+        let end = current_revision(self.client, name, &keys).await?;
+
+        let mut start = 0;
+        let mut readable = end;
+        while start < readable {
+            let middle = start.midpoint(readable);
+            let options = Options::new(keys.clone());
+            match Changes::open(self.client, name, options, middle, self.timeout).await {
+                Ok(_) => readable = middle,
+                Err(error) if error.code() == Some("compacted") => start = middle + 1,
+                Err(error) => return Err(error),
+            }
+        }
+
+        // A full history is trimmed all the time.
+        while let Err(error) = self.read_window(keys.clone(), start, end).await {
+            if error.code() != Some("compacted") || start == end {
+                return Err(error);
+            }
+            self.found.clear();
+            start += (end - start).div_ceil(16);
+        }
+        Ok((self.found.len() < self.args.limit.get()).then_some(start))
+    }
+
     /// Adds the revisions after `start`, up to and including `end`.
-    async fn read_window(&mut self, start: u64, end: u64) -> Result<(), Error> {
+    async fn read_window(&mut self, keys: Keys, start: u64, end: u64) -> Result<(), Error> {
         let name = &self.args.collection;
         let mut changes =
-            Changes::open(self.client, name, Options::default(), start, self.timeout).await?;
+            Changes::open(self.client, name, Options::new(keys), start, self.timeout).await?;
         while let Some(events) = changes.next_until(end).await? {
             for event in &events {
                 let revision = event.row.version;

@@ -25,7 +25,7 @@ use client::txn::OpResult;
 use client::watch::Options;
 use client::{Client, Keys};
 
-use crate::changes::{Changes, history_error, require_ordered, required};
+use crate::changes::{Changes, current_revision, history_error, require_ordered};
 use crate::confirm::confirm_warning;
 use crate::connect::connect;
 use crate::counts::render_counts;
@@ -111,7 +111,7 @@ impl<'a> Undo<'a> {
         let client = connect(global)?.wait_when_throttled();
         require_ordered(&client, name).await?;
         let limit = client.limits().await.map_err(read_error)?.value_bytes_max;
-        let current = current_revision(&client, name, &keys).await?;
+        let current = current_revision(&client, name, &keys).await.map_err(history_error)?;
         let last = *args.revision.end();
         if last > current {
             let message = format!("revision {last} does not exist; the newest is {current}");
@@ -151,7 +151,8 @@ impl<'a> Undo<'a> {
     async fn write(&mut self, spool: RowSpool) -> Result<(), CommandError> {
         let name = &self.args.collection;
         let mut rows = spool.into_rows().map_err(spool_error)?.peekable();
-        let mut revision = current_revision(&self.client, name, &self.keys).await?;
+        let mut revision =
+            current_revision(&self.client, name, &self.keys).await.map_err(history_error)?;
         loop {
             self.catch_up(revision).await?;
             let batch = Reverts::take(&mut rows, &mut self.plan).map_err(spool_error)?;
@@ -183,7 +184,7 @@ impl<'a> Undo<'a> {
                 if put.await.map_err(write_error)? {
                     self.plan.mark_reverted(&key);
                 }
-                current_revision(&self.client, name, &self.keys).await
+                current_revision(&self.client, name, &self.keys).await.map_err(history_error)
             }
         }
     }
@@ -222,12 +223,6 @@ impl<'a> Undo<'a> {
         }
         result
     }
-}
-
-/// Reads the collection's revision, with no more than the permission to read `keys`.
-async fn current_revision(client: &Client, name: &str, keys: &Keys) -> Result<u64, CommandError> {
-    let page = client.kv(name).scan(keys.clone()).keys_only().page_size(1).page().await;
-    page.and_then(|page| required(page.revision)).map_err(history_error)
 }
 
 fn spool_error(error: io::Error) -> CommandError {
