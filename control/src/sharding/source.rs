@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use failpoints::CrashPoint;
+use failpoints::bounds::or_tiny;
 use tonic::{Request, Response, Status};
 
 use api::codec::Reader;
@@ -102,7 +103,11 @@ impl Pull {
             group.fresh().await;
         }
         let cursor = self.cursor.clone();
-        let read = move || group.state()?.map_or(Ok(None), |it| it.export(id, &cursor, PART_BYTES));
+        let read = move || {
+            group
+                .state()?
+                .map_or(Ok(None), |it| it.export(id, &cursor, or_tiny(PART_BYTES, 4 << 10)))
+        };
         let read = disk::blocking::run(read).await.map_err(|_| Unavailable::Stopping)?;
         read.map_err(|fault| node.fault(&fault))
     }

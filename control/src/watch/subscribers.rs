@@ -7,6 +7,7 @@ use std::task::{Context, Poll, Waker};
 use api::ShardSet;
 use api::row::KeyRange;
 use api::watch::{Event, Positions};
+use failpoints::bounds::or_tiny;
 
 use super::range_index::RangeIndex;
 
@@ -98,7 +99,7 @@ impl Subscribers {
             }
             let is_new_version =
                 subscriber.events.last().is_some_and(|it| it.row.version != version);
-            if is_new_version && subscriber.bytes >= QUEUE_BYTES_MAX {
+            if is_new_version && subscriber.bytes >= or_tiny(QUEUE_BYTES_MAX, 1) {
                 slow.push(id);
                 continue;
             }

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use failpoints::InjectedBug;
+use failpoints::bounds::or_tiny;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -93,7 +94,7 @@ impl Reader {
         let (since, (done, response)) = (Instant::now(), oneshot::channel());
         let start = {
             let mut queue = self.queue.lock();
-            if queue.waiting.len() >= READERS_MAX {
+            if queue.waiting.len() >= or_tiny(READERS_MAX, 6) {
                 return Err(Unavailable::Busy { group: self.group });
             }
             queue.waiting.push(done);

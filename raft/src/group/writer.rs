@@ -31,6 +31,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use failpoints::InjectedBug;
+use failpoints::bounds::or_tiny;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -192,7 +193,8 @@ impl Writer {
         let commands = queue.commands + unit.commands.len();
         let bytes = queue.bytes + unit.bytes;
         let factor = if unit.origin == Origin::Here { 1 } else { 2 };
-        let is_full = commands > factor * QUEUE_COMMANDS_MAX || bytes > factor * QUEUE_BYTES_MAX;
+        let is_full =
+            commands > factor * or_tiny(QUEUE_COMMANDS_MAX, 6) || bytes > factor * QUEUE_BYTES_MAX;
         if is_full && !queue.waiting.is_empty() {
             return Err(Unavailable::Busy { group: self.group });
         }
@@ -324,7 +326,9 @@ impl WriteQueue {
         while let Some(unit) = self.waiting.front() {
             commands += unit.commands.len();
             bytes += unit.bytes;
-            if !batch.is_empty() && (commands > BATCH_COMMANDS_MAX || bytes > BATCH_BYTES_MAX) {
+            if !batch.is_empty()
+                && (commands > or_tiny(BATCH_COMMANDS_MAX, 4) || bytes > BATCH_BYTES_MAX)
+            {
                 break;
             }
             let Some(unit) = self.waiting.pop_front() else { break };

@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use failpoints::CrashPoint;
+use failpoints::bounds::or_tiny;
 use futures::{Stream, StreamExt, stream};
 use openraft::errors::{ReplicationClosed, StreamingError, Unreachable};
 use openraft::raft::SnapshotResponse;
@@ -133,7 +134,7 @@ fn read_chunk(path: &Path, file: Option<File>, offset: u64) -> io::Result<(File,
         }
     };
     let mut data = Vec::with_capacity(CHUNK_BYTES);
-    (&mut file).take(CHUNK_BYTES as u64).read_to_end(&mut data)?;
+    (&mut file).take(or_tiny(CHUNK_BYTES, 4 << 10) as u64).read_to_end(&mut data)?;
     Ok((file, Bytes::from(data)))
 }
 

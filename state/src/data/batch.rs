@@ -9,6 +9,7 @@ use api::limits::RESULT_VALUES_BYTES_MAX;
 use api::{ApplyError, Command, CommandResult, Header, MoveId, Outcome, RowKind, Verdict};
 use disk::Fault;
 use failpoints::InjectedBug;
+use failpoints::bounds::or_tiny;
 use heed::RwTxn;
 
 use super::mutation::Mutation;
@@ -64,7 +65,7 @@ impl Batch {
         Self {
             now_ms,
             values: ValueBudget(RESULT_VALUES_BYTES_MAX),
-            steps: StepBudget { rows: STEP_ROWS_MAX, bytes: STEP_BYTES_MAX },
+            steps: StepBudget { rows: or_tiny(STEP_ROWS_MAX, 2), bytes: STEP_BYTES_MAX },
             work: WorkBudget::new(rows),
             place: (index, 0),
         }

@@ -15,6 +15,7 @@ use api::limits::KEY_BYTES_MAX;
 use api::row::KeyRange;
 use api::txn::TxnOp;
 use disk::Fault;
+use failpoints::bounds::or_tiny;
 
 use super::batch::is_ordered;
 use crate::rows::partition::PartitionReader;
@@ -47,7 +48,7 @@ impl WorkBudget {
     pub(super) fn new(rows: &RowTable) -> Self {
         Self {
             before: rows.work,
-            extra_left: EXTRA_WORK_MAX,
+            extra_left: or_tiny(EXTRA_WORK_MAX, 1 << 10),
             extra_left_by_collection: BTreeMap::new(),
         }
     }
@@ -59,7 +60,7 @@ impl WorkBudget {
         action: &Action,
     ) -> Result<bool, Fault> {
         let PartitionReader { rows, partition, .. } = reader;
-        let budget = if rows.is_metered { WORK_MAX } else { UNMETERED_WORK_MAX };
+        let budget = if rows.is_metered { or_tiny(WORK_MAX, 1 << 10) } else { UNMETERED_WORK_MAX };
         // A renewal is cheap, and must not wait.
         if rows.work - self.before < budget || matches!(action, Action::Lease(LeaseOp::Renew(_))) {
             return Ok(true);

@@ -28,8 +28,10 @@ const COORDINATING_SEEDS: (u64, u64) = (7, 4);
 const ZONED_SEED_STEP: u64 = 11;
 /// Any four consecutive seeds include one of these.
 const ZONED_REMAINDERS: [u64; 3] = [1, 4, 8];
-/// Seeds up to this have no distant nodes, coordination workload or zones: they need many requests
-/// to catch the injected bugs.
+/// Bounds are tiny if the seed divided by this leaves an even number.
+const TINY_SEED_STEP: u64 = 13;
+/// Seeds up to this have no distant nodes, coordination workload, zones or tiny bounds: they need
+/// many requests to catch the injected bugs.
 const NEAR_UP_TO: u64 = 16;
 /// One tick of simulated time.
 pub const TICK: Duration = Duration::from_millis(1);
@@ -86,6 +88,8 @@ pub struct Plan {
     pub ops_min: u64,
     /// Whether the run also has the coordination workload, and takes backups.
     pub coordinates: bool,
+    /// Whether tables, queues and pages are so small that the run fills them.
+    pub has_tiny_bounds: bool,
 }
 
 impl Plan {
@@ -134,6 +138,7 @@ impl Plan {
             faults: faults::plan(&mut rng, NODES, BOOTSTRAP_TIME.min(run)..run),
             skews_ms: faults::skews(&mut rng, NODES, 2),
             ops_min: OPS_MIN,
+            has_tiny_bounds: seed > NEAR_UP_TO && (seed % TINY_SEED_STEP).is_multiple_of(2),
             coordinates: seed > NEAR_UP_TO && seed % COORDINATING_SEEDS.0 == COORDINATING_SEEDS.1,
         };
         if seed.is_multiple_of(CHANGING_SEED_STEP) && run > BOOTSTRAP_TIME {

@@ -221,6 +221,7 @@ impl Scenario {
             skews_ms: Vec::new(),
             ops_min: 1,
             coordinates: false,
+            has_tiny_bounds: false,
         }
     }
 }

@@ -67,6 +67,7 @@ impl<'a> Testbed<'a> {
             .tcp_capacity(1 << 16)
             .enable_random_order()
             .build();
+        failpoints::bounds::set_tiny(plan.has_tiny_bounds);
         plan.distance.preempt_proposals(plan.seed);
         let mut rng = SmallRng::seed_from_u64(plan.seed ^ 0x5eed);
         let initial_members: Vec<String> =

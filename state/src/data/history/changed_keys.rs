@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use api::RowKind;
 use api::row::KeyRange;
 use disk::Fault;
+use failpoints::bounds::or_tiny;
 
 use super::change_key;
 use crate::rows::key_index::PartitionIndex;
@@ -64,7 +65,7 @@ impl<'t> ChangedKeys<'t> {
 
     /// Returns the first key at or after `start`, which must not decrease from call to call.
     pub(super) fn seek(&mut self, start: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
-        if self.logged.len() < LOGGED_KEYS_MAX {
+        if self.logged.len() < or_tiny(LOGGED_KEYS_MAX, 2) {
             self.read_changes()?;
         }
         while self.logged.first().is_some_and(|key| *key < start) {

@@ -17,6 +17,7 @@ use api::watch::{Event, EventKind, Positions};
 use api::{CollectionId, RowKind, ShardId};
 use bytes::Bytes;
 use disk::Fault;
+use failpoints::bounds::or_tiny;
 
 use super::past::end_of;
 use super::{ChangeKey, after_version, change_key};
@@ -75,8 +76,8 @@ impl View {
         let (mut events, mut bytes, mut scanned, mut position) = (Vec::new(), 0, 0, 0);
         let mut skipped_bytes = 0;
         while let Some(Reverse((version, number))) = heap.pop() {
-            let is_full = bytes >= RANGE_BYTES_MAX
-                || scanned >= SCANNED_MAX
+            let is_full = bytes >= or_tiny(RANGE_BYTES_MAX, 256)
+                || scanned >= or_tiny(SCANNED_MAX, 16)
                 || skipped_bytes >= SKIPPED_BYTES_MAX;
             if version > position && is_full {
                 return Ok(Ok(ReadOutput::Changes { events, position, more: true }));
@@ -103,7 +104,7 @@ impl View {
                 } else {
                     skipped += 1;
                     skipped_bytes += change.key.len() + row.value.len();
-                    if skipped % SKIPS_PER_SEEK == 0 {
+                    if skipped % or_tiny(SKIPS_PER_SEEK, 2) == 0 {
                         *log = log_from(*reader, &next_candidate(change, request.range))?;
                     }
                 }
