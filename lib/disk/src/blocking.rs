@@ -16,13 +16,18 @@ pub fn inline_on_this_thread() {
     INLINE.set(true);
 }
 
+/// Whether work on this thread must not use other threads.
+pub fn is_inline() -> bool {
+    INLINE.get()
+}
+
 /// Runs `work` on the blocking pool. Dropping the returned future does not cancel the work.
 ///
 /// Fails if `work` panicked, or if the runtime shut down before it started.
 pub async fn run<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, JoinError> {
-    if INLINE.get() {
+    if is_inline() {
         return Ok(work());
     }
     tokio::task::spawn_blocking(work).await

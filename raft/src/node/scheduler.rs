@@ -8,6 +8,7 @@
 //! so the read counts against its tenant until it has really stopped.
 
 mod slots;
+mod threads;
 
 use std::sync::Arc;
 
@@ -20,6 +21,7 @@ use api::{CollectionId, GroupId, Unavailable};
 use state::Interrupt;
 
 use slots::{Slot, Slots};
+use threads::Threads;
 
 /// The work of a short read, which is enough for a page with the most rows.
 const SHORT_BYTES: i64 = 4 << 20;
@@ -61,6 +63,7 @@ pub(crate) struct ReadJob {
 /// Schedules the reads of one node.
 pub(crate) struct ReadScheduler {
     cpus: usize,
+    threads: Arc<Threads>,
     rows: Queues,
     results: Queues,
     changes: Queues,
@@ -99,6 +102,7 @@ impl ReadScheduler {
         };
         Arc::new(Self {
             cpus: cpus.min(SCANS_MAX),
+            threads: Arc::default(),
             rows: queues(),
             results: queues(),
             changes: queues(),
@@ -120,23 +124,27 @@ impl ReadScheduler {
     ) -> Result<T, Unavailable> {
         let limit = (self.cpus * job.percent()).div_ceil(100).min(TENANT_SLOTS_MAX);
         if let Some(slot) = self.queues(job).long.try_acquire(job.owner(), limit) {
-            return job.execute(slot, i64::MAX, read).await;
+            return job.execute(&self.threads, slot, i64::MAX, read).await;
         }
         // A slow client does not poll its request, which must not hold a slot for that long.
         let scheduler = Arc::clone(self);
         let queued = tokio::spawn(async move {
+            let threads = &scheduler.threads;
             let Queues { short, long, .. } = scheduler.queues(job);
             let slot = job.wait_for(short, (2 * limit).min(TENANT_SLOTS_MAX)).await?;
             let attempt = move |interrupt: &Interrupt| {
                 let result = read(interrupt);
                 if interrupt.has_fired() { Err(read) } else { Ok(result) }
             };
-            match job.execute(slot, SHORT_BYTES, attempt).await? {
+            match job.execute(threads, slot, SHORT_BYTES, attempt).await? {
                 Ok(result) => Ok(result),
                 Err(read) if job.class == ReadClass::Changes => {
-                    job.execute(long.acquire(job.owner(), limit).await, i64::MAX, read).await
+                    job.execute(threads, long.acquire(job.owner(), limit).await, i64::MAX, read)
+                        .await
                 }
-                Err(read) => job.execute(job.wait_for(long, limit).await?, i64::MAX, read).await,
+                Err(read) => {
+                    job.execute(threads, job.wait_for(long, limit).await?, i64::MAX, read).await
+                }
             }
         });
         AbortOnDropHandle::new(queued).await.unwrap_or(Err(Unavailable::Stopping))
@@ -173,6 +181,7 @@ impl ReadJob {
     /// Runs `read` on a thread, and interrupts it after `bytes_max` of work.
     async fn execute<T: Send + 'static>(
         self,
+        threads: &Arc<Threads>,
         slot: Slot,
         bytes_max: i64,
         read: impl FnOnce(&Interrupt) -> T + Send + 'static,
@@ -180,17 +189,14 @@ impl ReadJob {
         let interrupt = Interrupt::after(bytes_max);
         let _stop = FireOnDrop(interrupt.clone());
         let waited = self.deadline.saturating_duration_since(Instant::now());
-        let reading = disk::blocking::run(move || {
-            let _slot = slot;
-            read(&interrupt)
-        });
+        let reading = threads.run(slot, move || read(&interrupt));
         let result = if self.class == ReadClass::Changes {
             reading.await
         } else {
             let expired = Unavailable::Expired { group: self.group, waited };
             timeout_at(self.deadline, reading).await.map_err(|_| expired)?
         };
-        result.map_err(|_| Unavailable::Stopping)
+        result.ok_or(Unavailable::Stopping)
     }
 }
 
