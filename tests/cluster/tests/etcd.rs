@@ -11,6 +11,7 @@ mod library;
 mod limits;
 mod link;
 mod pair;
+mod probes;
 mod random;
 mod ranges;
 mod users;

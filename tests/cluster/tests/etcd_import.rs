@@ -250,7 +250,15 @@ async fn a_source_may_need_a_certificate_or_a_password() {
     let as_root = format!("rdbctl import --timeout 60s --from-etcd {plain} --etcd-user root");
     cluster.shell(&as_root).fails(2, "needs a password");
     cluster.shell(&format!("RDBCTL_ETCD_PASSWORD=no {as_root}")).fails(7, "authentication failed");
-    cluster.shell(&format!("RDBCTL_ETCD_PASSWORD='pass word' {as_root} two")).ok();
+    let save = format!("{} --user 'root:pass word' snapshot save auth.db", etcdctl(&plain));
+    for line in [
+        format!("RDBCTL_ETCD_PASSWORD='pass word' {as_root} two"),
+        format!("{save} && rdbctl import auth.db --into saved"),
+    ] {
+        let imported = cluster.shell(&line);
+        assert!(imported.err.contains("etcd's access control"), "{}", imported.err);
+        imported.ok();
+    }
     cluster.shell(&format!("{as_root} --etcd-password-file <(echo pass word) --into three")).ok();
     assert_eq!(cluster.shell("rdbctl export one two three").ok().lines().count(), 3);
 }

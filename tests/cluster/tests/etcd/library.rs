@@ -44,6 +44,6 @@ async fn the_rust_client_of_etcd_reads_writes_watches_and_keeps_leases() {
     assert_eq!(events, [(put, 0), (put, 1), (put, 2), (EventType::Delete, 3)]);
 
     let status = etcd.status().await.unwrap();
-    assert!(status.version().starts_with("3.5."), "{status:?}");
+    assert!(status.version().starts_with("3.6."), "{status:?}");
     assert_eq!(status.leader(), cluster.node(0).node_id);
 }

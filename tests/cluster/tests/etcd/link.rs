@@ -18,8 +18,9 @@ static POOL: LazyLock<DescriptorPool> =
     LazyLock::new(|| DescriptorPool::decode(api::wire::etcd::DESCRIPTORS).unwrap());
 
 /// Each gRPC method's name, service and JSON path.
-const METHODS: [(&str, &str, &str); 11] = [
+const METHODS: [(&str, &str, &str); 12] = [
     ("Range", "KV", "kv/range"),
+    ("RangeStream", "KV", ""),
     ("Put", "KV", "kv/put"),
     ("DeleteRange", "KV", "kv/deleterange"),
     ("Txn", "KV", "kv/txn"),

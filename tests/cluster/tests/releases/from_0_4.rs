@@ -16,6 +16,9 @@ const BLOB: &[u8] = &[7; 8192];
 async fn rolling_upgrade_keeps_all_writes_and_features() {
     let while_mixed = async |cluster: &mut Cluster| {
         assert_eq!(cluster.overview().await.level, 5);
+        for node in &cluster.nodes {
+            assert_eq!(node.client.page("/version").await.unwrap().json()["etcdserver"], "3.5.30");
+        }
         for (method, path, body) in coordination_requests() {
             ok(cluster, method, &path, body).await;
         }
