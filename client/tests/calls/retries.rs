@@ -145,3 +145,30 @@ async fn a_busy_cluster_is_given_time() {
     // Half of 25 + 50 + 100 ms at least.
     assert!(started.elapsed() > Duration::from_millis(87), "{:?}", started.elapsed());
 }
+
+#[tokio::test]
+async fn the_limit_of_one_node_does_not_hide_that_another_may_have_applied_the_write() {
+    let cluster = Cluster::start(2).await;
+    let too_large = api::service::RequestError::ValueTooLarge { limit: 1 };
+    cluster.fake.plan([Fault::RunThenFail(unknown().into()), Fault::Fail(too_large)]);
+    let error = cluster.client().put("c", "k", "value").await.unwrap_err();
+    assert_eq!(error.applied(), Applied::Unknown);
+}
+
+#[tokio::test]
+async fn a_write_is_not_retried_once_its_key_may_be_forgotten() {
+    let cluster = Cluster::start(1).await;
+    let client = builder(&cluster.addresses).timeout(Duration::from_secs(3_600)).build().unwrap();
+    cluster.fake.plan([Fault::Held]);
+    let put = tokio::spawn(async move { client.put("c", "k", "v").await });
+    while cluster.fake.calls() == 0 {
+        tokio::task::yield_now().await;
+    }
+
+    tokio::time::pause();
+    tokio::time::advance(api::limits::CLIENT_ID_TTL).await;
+    tokio::time::resume();
+
+    assert_eq!(put.await.unwrap().unwrap_err().applied(), Applied::Unknown);
+    assert_eq!(cluster.fake.calls(), 1);
+}

@@ -1,9 +1,11 @@
 //! Tests TTLs, transactions, revisions, watches, leases and locks on real clusters.
 
+mod drops;
 mod lists;
 mod lock_command;
 mod locks;
 mod rows;
+mod tenants;
 mod watches;
 
 use std::time::Duration;

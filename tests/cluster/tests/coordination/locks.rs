@@ -6,7 +6,10 @@ use client::watch::{Cause, Options};
 use client::{Client, Range};
 use futures::TryStreamExt;
 use serde_json::Value;
+use tests::Cluster;
 use tests::deadline::until;
+use tests::proxy::Proxy;
+use tests::raw::Raw;
 use tokio::time::timeout;
 
 use super::{LONG, WAIT_MAX, one_node, wait_gone};
@@ -114,4 +117,23 @@ async fn rdbctl_stops_following_a_quiet_stream_when_its_reader_exits() {
     cluster.shell("rdbctl collections create c --ordered && rdbctl put c k v").ok();
     assert_eq!(cluster.shell("rdbctl elect c boss --observe | head -1").ok(), "-\n");
     cluster.shell("rdbctl watch c k | true").ok();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiter_that_hangs_up_before_it_knows_its_lease_leaves_the_queue() {
+    let options = tests::Options::default().set("limits.request_timeout", "10s");
+    let cluster = Cluster::start_with(options).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
+    let client = cluster.library();
+    let _held = client.lock("c", "fair", LONG).await.unwrap();
+    let request = "POST /v1/locks/c/fair?ttl_ms=600000&wait=true HTTP/1.1\r\n\
+                   host: localhost\r\ncontent-length: 0\r\n\r\n";
+
+    for base in [cluster.node(0).client.base(), &proxy.base] {
+        let mut waiter = Raw::connect(base, &cluster.ca).await.unwrap();
+        waiter.send(request.as_bytes()).await.unwrap();
+        wait_queued(&client, 2).await;
+        drop(waiter);
+        wait_queued(&client, 1).await;
+    }
 }
