@@ -99,7 +99,7 @@ impl Identity {
             |reason| Err(HttpError::from_service(&Unavailable::NotReady { reason }.into(), false));
         match enforcement {
             Enforcement::Off => Ok(None),
-            // Other calls need a quorum of their group, so a partitioned node cannot serve them.
+            // Other calls need a quorum of their group, and must outlast a lost meta group.
             Enforcement::On { may_be_old: true, .. } if read == Consistency::Stale => {
                 let text = "this node's roles and tokens may be outdated, so it serves no stale \
                             reads; use another node, or a linearizable read";
