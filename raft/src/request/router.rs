@@ -76,7 +76,14 @@ impl Router {
     /// Creates the router of `node`. `nonce` must be random for each process start.
     pub fn new(node: Arc<Node>, nonce: u64) -> Self {
         let ids = RequestIds::new(nonce, Arc::clone(&node.peers.upgrade));
-        Self { node, ids, id_space: id_space::IdSpace::new(), quotas: quota::Meters::default() }
+        let storage = &node.options.storage;
+        let reserve_bytes = storage.disk_reserve_bytes.saturating_sub(storage.disk_floor_bytes);
+        Self {
+            node,
+            ids,
+            id_space: id_space::IdSpace::new(reserve_bytes),
+            quotas: quota::Meters::default(),
+        }
     }
 
     fn attempts(&self, call: Call) -> Attempts {

@@ -3,8 +3,12 @@
 //! Groups never drop an id early, so a tenant's new writes must wait instead. Each node counts the
 //! ids that a tenant has added through it, and admits more while they take less than half of the
 //! space that is still free. The heaviest tenants stop first, and space is left for the others.
+//!
+//! Deletes must go on even then, but one that removes nothing leaves an id too. So beyond their
+//! half, such deletes draw on a part of the disk's reserve, which all tenants share.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -17,8 +21,16 @@ use api::service::{RequestError, Tenant};
 use api::{CollectionId, Outcome, RequestClass, Verdict};
 use failpoints::bounds::or_tiny;
 
-/// What an account may hold even on a full disk.
+/// What an account may hold besides its half of the free space, and what one of deletes may.
 const ALLOWANCE_BYTES: u64 = 16 << 20;
+const DELETES_ALLOWANCE_BYTES: u64 = 4 << 10;
+
+/// A [`Ration`] has 1/n of the reserve. Every node has its own, and snapshots copy the ids.
+const RATION_PARTS: u64 = 64;
+const RATION_BYTES_MIN: u64 = 256 << 10;
+
+/// About the space that a lookup of an id takes in the log.
+const PROBE_BYTES: u64 = 256;
 
 /// The size of a dedup item without a value, and of its entry in the index.
 const ID_BYTES: u64 = 36 + 14;
@@ -48,16 +60,43 @@ pub(super) struct IdSpace {
     ledger: Mutex<Ledger>,
 }
 
-#[derive(Default)]
 struct Ledger {
-    held_bytes: BTreeMap<IdAccount, u64>,
+    balances: BTreeMap<IdAccount, Balance>,
     /// The same bytes, by the period in which they expire.
     expiring_bytes: BTreeMap<(u64, IdAccount), u64>,
+    empty_deletes: Ration,
+    probes: Ration,
+}
+
+#[derive(Default)]
+struct Balance {
+    bytes: u64,
+    /// Whether its last delete was admitted by the ration.
+    is_rationed: bool,
+}
+
+/// A token bucket that refills within the lifetime of an id.
+#[derive(Clone, Copy)]
+struct Ration {
+    bytes: u64,
+    refilled_at: Instant,
 }
 
 impl IdSpace {
-    pub(super) fn new() -> Self {
-        Self { started: Instant::now(), ledger: Mutex::default() }
+    /// Creates the ledger of a node that keeps `reserve_bytes` free above its floor.
+    pub(super) fn new(reserve_bytes: u64) -> Self {
+        let started = Instant::now();
+        let ration = Ration {
+            bytes: RATION_BYTES_MIN.max(reserve_bytes / RATION_PARTS),
+            refilled_at: started,
+        };
+        let ledger = Ledger {
+            balances: BTreeMap::new(),
+            expiring_bytes: BTreeMap::new(),
+            empty_deletes: ration,
+            probes: ration,
+        };
+        Self { started, ledger: Mutex::new(ledger) }
     }
 
     /// Admits a new id, unless the account holds too much of a group's `spare_bytes`.
@@ -68,25 +107,39 @@ impl IdSpace {
     ) -> Result<(), RequestError> {
         let period = self.started.elapsed().as_secs() / PERIOD_SECONDS;
         let held_bytes = self.ledger.lock().held_bytes(account, period);
-        let Some(extra_bytes) = held_bytes.checked_sub(or_tiny(ALLOWANCE_BYTES, 1 << 10)) else {
-            return Ok(());
+        let allowance_bytes = match account.grows_state {
+            true => or_tiny(ALLOWANCE_BYTES, 1 << 10),
+            false => DELETES_ALLOWANCE_BYTES,
         };
+        let Some(extra_bytes) = held_bytes.checked_sub(allowance_bytes) else { return Ok(()) };
 
         let spare_bytes = spare_bytes();
-        // The leader rejects this write, and names the disk or the map.
-        let is_full = spare_bytes == 0 && account.grows_state;
-        if extra_bytes < spare_bytes / 2 || is_full {
-            return Ok(());
+        let fits = extra_bytes < spare_bytes / 2;
+        let is_admitted = if account.grows_state {
+            // Without any space, the leader rejects the write, and names the disk or the map.
+            fits || spare_bytes == 0
+        } else {
+            let mut ledger = self.ledger.lock();
+            ledger.balances.entry(account).and_modify(|balance| balance.is_rationed = !fits);
+            fits || ledger.empty_deletes.is_left()
+        };
+        is_admitted.then_some(()).ok_or(RequestError::TooManyIds { held_bytes, spare_bytes })
+    }
+
+    /// Whether a write that found no space may look up its id. That takes space in the log.
+    pub(super) fn admit_probe(&self) -> bool {
+        let probes = &mut self.ledger.lock().probes;
+        let is_left = probes.is_left();
+        if is_left {
+            probes.spend(PROBE_BYTES);
         }
-        Err(RequestError::TooManyIds { held_bytes, spare_bytes })
+        is_left
     }
 
     /// Counts the id of a write that has just run.
-    pub(super) fn charge(&self, account: IdAccount, class: RequestClass, outcome: &Outcome) {
-        // A delete that took effect has freed about as much as its id takes.
-        if !account.grows_state && outcome.verdict == Verdict::Done {
-            return;
-        }
+    pub(super) fn charge(&self, mut account: IdAccount, class: RequestClass, outcome: &Outcome) {
+        // The id of a delete keeps the row's value, so the puts that feed such deletes must wait.
+        account.grows_state |= outcome.verdict == Verdict::Done;
 
         let bytes = match &outcome.value {
             Value::Bytes(value) if value.len() <= REPLAY_RESULT_BYTES_MAX => {
@@ -101,8 +154,23 @@ impl IdSpace {
         let period = (self.started.elapsed() + lifetime).as_secs() / PERIOD_SECONDS;
 
         let mut ledger = self.ledger.lock();
-        *ledger.held_bytes.entry(account).or_default() += bytes;
         *ledger.expiring_bytes.entry((period, account)).or_default() += bytes;
+        let balance = ledger.balances.entry(account).or_default();
+        balance.bytes += bytes;
+        if balance.is_rationed {
+            ledger.empty_deletes.spend(bytes);
+        }
+    }
+}
+
+impl Ration {
+    fn is_left(&self) -> bool {
+        self.refilled_at < Instant::now() + CLIENT_ID_TTL
+    }
+
+    fn spend(&mut self, bytes: u64) {
+        let micros = bytes * CLIENT_ID_TTL.as_secs() * 1_000_000 / self.bytes;
+        self.refilled_at = self.refilled_at.max(Instant::now()) + Duration::from_micros(micros);
     }
 }
 
@@ -113,12 +181,13 @@ impl Ledger {
             && oldest.key().0 < period
         {
             let ((_, owner), bytes) = oldest.remove_entry();
-            let left = self.held_bytes.remove(&owner).expect("both maps are charged") - bytes;
-            if left > 0 {
-                self.held_bytes.insert(owner, left);
+            let balance = self.balances.get_mut(&owner).expect("both maps are charged");
+            balance.bytes -= bytes;
+            if balance.bytes == 0 {
+                self.balances.remove(&owner);
             }
         }
-        self.held_bytes.get(&account).copied().unwrap_or(0)
+        self.balances.get(&account).map_or(0, |balance| balance.bytes)
     }
 }
 
@@ -142,7 +211,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_heavy_tenant_waits_alone_until_its_ids_expire_or_space_is_freed() {
-        let space = IdSpace::new();
+        let space = IdSpace::new(0);
         let role = |name, id| IdAccount::new(Tenant::role(name, 50), CollectionId(id), true);
         assert_eq!(fill(&space, role("heavy", 1), Verdict::Mismatch, SPARE_BYTES), 20);
 
@@ -154,16 +223,29 @@ mod tests {
         assert!(space.admit(role("heavy", 1), || SPARE_BYTES).is_err());
         tokio::time::advance(CLIENT_ID_SKEW).await;
         assert!(space.admit(role("heavy", 1), || SPARE_BYTES).is_ok());
-        assert!(space.ledger.lock().held_bytes.is_empty());
+        assert!(space.ledger.lock().balances.is_empty());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn on_a_full_disk_only_deletes_without_effect_are_limited() {
-        let space = IdSpace::new();
+    async fn deletes_that_remove_rows_make_only_puts_wait() {
+        let space = IdSpace::new(0);
         let account = |grows_state| IdAccount::new(Tenant::Unnamed, CollectionId(1), grows_state);
-        fill(&space, account(true), Verdict::Done, SPARE_BYTES);
 
         assert_eq!(fill(&space, account(false), Verdict::Done, 0), 30);
-        assert_eq!(fill(&space, account(false), Verdict::Mismatch, 0), 16);
+        assert!(space.admit(account(true), || SPARE_BYTES).is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn on_a_full_disk_all_empty_deletes_share_a_ration_that_refills() {
+        let space = IdSpace::new(512 << 20);
+        let account = |id| IdAccount::new(Tenant::Unnamed, CollectionId(id), false);
+        assert_eq!(fill(&space, account(1), Verdict::Mismatch, 1 << 30), 30);
+
+        let admitted = [1, 2, 3].map(|id| fill(&space, account(id), Verdict::Mismatch, 0));
+        assert_eq!(admitted, [8, 0, 0]);
+        assert_eq!(fill(&space, account(4), Verdict::Done, 0), 30);
+
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert_eq!(fill(&space, account(1), Verdict::Done, 0), 30);
     }
 }

@@ -22,7 +22,8 @@ use api::row::Lifetime;
 use api::service::{Call, Consistency, RequestError};
 use api::version::COORDINATION;
 use api::{
-    Applied, CollectionId, Command, Fingerprint, GroupId, Header, RequestId, Unavailable, Verdict,
+    Applied, CollectionId, Command, Fingerprint, GroupId, Header, RequestClass, RequestId,
+    Unavailable, Verdict,
 };
 
 use super::execute::{Destination, Executed, Proposal};
@@ -65,6 +66,8 @@ struct Submission<'a> {
     admission: Admission,
     /// The request's other id, which each shard that is probed must look up.
     alias: Option<RequestId>,
+    /// Why the group has rejected the command, which is then only looked up.
+    refusal: Option<Unavailable>,
     /// The collection of the last attempt.
     target: Option<Target<'a>>,
     /// Whether further attempts must go to that same incarnation of the collection.
@@ -99,10 +102,24 @@ impl Router {
             },
             admission,
             alias: attempts.alias,
+            refusal: None,
             target: None,
             is_pinned: false,
         };
-        match self.execute(cluster, &mut submission, attempts).await {
+
+        let mut result = self.execute(cluster, &mut submission, attempts).await;
+        // The leader checks the space before any replica looks for the id.
+        if let Err(RequestError::Unavailable(cause)) = &result
+            && cause.is_out_of_space()
+            && attempts.class == RequestClass::Client
+            && self.id_space.admit_probe()
+        {
+            submission.admission = Admission::MayBeRetry;
+            submission.refusal = Some(cause.clone());
+            result = Box::pin(self.execute(cluster, &mut submission, attempts)).await.or(result);
+        }
+
+        match result {
             Ok(executed) => {
                 let Submission { action, target, .. } = submission;
                 let target = target.expect("an attempt was routed");
@@ -138,6 +155,7 @@ impl Router {
             creation,
             admission: Admission::Granted,
             alias: None,
+            refusal: None,
             target: Some(target),
             is_pinned: true,
         };
@@ -234,7 +252,10 @@ impl<'a> Submission<'a> {
             Some(router.node.space.spare_for(gid, cluster.me, voters))
         };
 
-        let mut admitted = router.id_space.admit(account, || spare_bytes().unwrap_or(u64::MAX));
+        let mut admitted = match self.refusal.clone() {
+            Some(refusal) => Err(refusal.into()),
+            None => router.id_space.admit(account, || spare_bytes().unwrap_or(u64::MAX)),
+        };
         if admitted.is_ok() && grows_state && target.quota_bytes.is_some() {
             admitted = Box::pin(router.admit(target, &self.action, attempts.left())).await;
         }

@@ -2,9 +2,10 @@
 
 use futures::future::join_all;
 use serde_json::json;
+use tests::deadline::until;
 use tests::{Client, Cluster, Options, Protocol};
 
-use super::one_node;
+use super::{WAIT_MAX, one_node};
 use crate::auth::{grant, token};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -34,6 +35,24 @@ async fn the_request_ids_of_one_collection_leave_space_for_the_others() {
     assert!(keyed.put("heavy", "k", &value).await.unwrap().replay);
     client.put("light", "k", "v").await.unwrap();
     assert_eq!(http.request("DELETE", "/v1/kv/heavy/k", "").await.unwrap().status, 204);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_is_replayed_on_a_full_disk() {
+    let (cluster, client) = one_node().await;
+    let keyed = client.with_idempotency_key("first");
+    keyed.append("c", "k", "v").await.unwrap();
+    cluster.node(0).terminate();
+    cluster
+        .node(0)
+        .start_through(&["env", "RDB_STORAGE_DISK_RESERVE=1000000GiB"].map(String::from));
+
+    until("a full disk", WAIT_MAX, async || match client.put("c", "new", "v").await {
+        Err(error) if error.code() == Some("disk_full") => Ok(()),
+        other => Err(format!("{other:?}")),
+    })
+    .await;
+    assert!(keyed.append("c", "k", "v").await.unwrap().replay);
 }
 
 #[tokio::test(flavor = "multi_thread")]
