@@ -76,7 +76,7 @@ impl Locks for Control {
             _ if error.applied() == Applied::Unknown => error,
             _ => steps.unknown(),
         };
-        let joined = self.join(&steps, &request, lease.id).await;
+        let joined = self.join(steps.write_step("join"), &request, lease.id).await;
         let joined = if is_new { joined.map_err(unknown)? } else { joined? };
 
         // A client that leaves never learns of a new lease, so it could not release the lock.
@@ -88,7 +88,11 @@ impl Locks for Control {
             return acquire.await.map_err(unknown);
         }
         if may_be_retried && joined.replay {
-            self.delete_version(&steps, &request.lock, key, NO_ROW).await.map_err(unknown)?;
+            let kept = self.delete_version(&steps, &request.lock, key, NO_ROW).await;
+            if !kept.map_err(unknown)? {
+                let rejoin = self.join(steps.write_step("rejoin"), &request, lease.id);
+                Box::pin(rejoin).await.map_err(unknown)?;
+            }
             return acquire.await.map_err(unknown);
         }
         if let Some(state) = detached::while_awaited(acquire).await {
@@ -155,7 +159,7 @@ impl Control {
     /// Writes the contender's row unless it exists. The transaction succeeds if it wrote the row.
     async fn join(
         &self,
-        steps: &Steps,
+        call: Call,
         request: &LockRequest,
         lease: LeaseId,
     ) -> Result<Transacted, RequestError> {
@@ -173,21 +177,22 @@ impl Control {
             otherwise: Vec::new(),
         };
         let txn = valid(&request.lock, txn);
-        transaction::run(&self.router, steps.write_step("join"), &txn).await
+        transaction::run(&self.router, call, &txn).await
     }
 
     /// Deletes the contender's row if it has this version. Only the first such call of all attempts
-    /// of a request runs, so one with [`NO_ROW`] keeps the row (LOCK-4).
+    /// of a request runs, so one with [`NO_ROW`] keeps the row (LOCK-4). Returns whether it ran.
     async fn delete_version(
         &self,
         steps: &Steps,
         lock: &LockName,
         key: Bytes,
         version: u64,
-    ) -> Result<(), RequestError> {
+    ) -> Result<bool, RequestError> {
         let txn = valid(lock, delete_if_version(key, version));
         match Box::pin(transaction::run(&self.router, steps.write_step("withdraw"), &txn)).await {
-            Ok(_) | Err(RequestError::IdReused) => Ok(()),
+            Ok(_) => Ok(true),
+            Err(RequestError::IdReused) => Ok(false),
             Err(error) => Err(error),
         }
     }

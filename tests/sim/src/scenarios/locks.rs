@@ -96,20 +96,25 @@ fn abandoned_waiter(scene: &mut Scene<'_, '_>) -> Checked {
         races.push(scene.call(0, async move |control| abandon(&control, leaves_at_ms).await)??);
     }
 
-    let agree = races.iter().all(|[reported, held]| reported == held);
+    let agree = races.iter().all(|[_, reported, held]| reported.is_some() && reported == held);
     ensure(agree, || format!("a retry lost its lock: {races:?}"))?;
-    same("after an early leave", races.first(), Some(&[None, None]))?;
-    ensure(races.iter().any(|[_, held]| held.is_some()), || "no retry came first".to_owned())
+    let kept = races.iter().filter(|[first, _, held]| first == held).count();
+    ensure((1..races.len()).contains(&kept), || format!("there was no race: {races:?}"))
 }
 
 /// A waiter's turn comes while its first attempt is paused. A retry then races with the end of
-/// that attempt. Returns the tokens of the retry and of the holder.
-async fn abandon(control: &Control, leaves_at_ms: u64) -> Result<Tokens, RequestError> {
+/// that attempt. Returns the tokens of the first attempt, the retry and the holder.
+async fn abandon(control: &Control, leaves_at_ms: u64) -> Result<[Option<u64>; 3], RequestError> {
     let (call, request) = keyed(format!("lock-{leaves_at_ms}"), true);
     let holder = control.lock(LONG_CALL, request.clone()).await?;
     let mut first = Box::pin(control.lock(call.clone(), request.clone()));
     timeout(Duration::from_millis(300), &mut first).await.expect_err("the lock is held");
     control.unlock(LONG_CALL, request.lock.clone(), holder.lease).await?;
+    let held = async || {
+        let holder = control.lock_holder(LONG_CALL, request.lock.clone()).await;
+        holder.map(|holder| holder.map(|holder| holder.token))
+    };
+    let first_token = held().await?;
 
     let leave = async {
         sleep(Duration::from_millis(leaves_at_ms)).await;
@@ -117,6 +122,5 @@ async fn abandon(control: &Control, leaves_at_ms: u64) -> Result<Tokens, Request
     };
     let (_, retry) = tokio::join!(leave, Box::pin(control.lock(call, request.clone())));
 
-    let holder = control.lock_holder(LONG_CALL, request.lock).await?;
-    Ok([retry?.token, holder.map(|holder| holder.token)])
+    Ok([first_token, retry?.token, held().await?])
 }
