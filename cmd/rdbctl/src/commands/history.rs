@@ -138,6 +138,8 @@ impl Search<'_> {
     async fn run_within_prefix(&mut self) -> Result<Option<u64>, Error> {
         let name = &self.args.collection;
         let keys = Keys::prefix(&self.prefix);
+        // A list leaves out what the role may not read, but a watch says so.
+        self.client.watch(name, Options::new(keys.clone())).await.map(drop)?;
         let end = current_revision(self.client, name, &keys).await?;
 
         let mut start = 0;
