@@ -83,7 +83,7 @@ impl Locks for Control {
         let may_be_retried = steps.call.request_id.is_some();
         let may_withdraw = is_new && (request.wait || !may_be_retried);
         let key = request.lock.key(lease.id);
-        let acquire = self.acquire(&steps, &request, lease, &joined);
+        let acquire = Box::pin(self.acquire(&steps, &request, lease, &joined));
         if !may_withdraw {
             return acquire.await.map_err(unknown);
         }
