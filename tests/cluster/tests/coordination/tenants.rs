@@ -11,7 +11,7 @@ use crate::auth::{grant, token};
 #[tokio::test(flavor = "multi_thread")]
 async fn the_request_ids_of_one_collection_leave_space_for_the_others() {
     let options = Options::default().nodes(1).groups(1).set("storage.map_size", "64MiB");
-    let cluster = Cluster::start_with(options).await;
+    let cluster = Cluster::start_with(options.set("storage.snapshot_log_bytes", "4MiB")).await;
     let http = &cluster.node(0).client;
     let client = cluster.library();
     let keyed = client.with_idempotency_key("first");
@@ -19,7 +19,7 @@ async fn the_request_ids_of_one_collection_leave_space_for_the_others() {
     keyed.put("heavy", "k", &value).await.unwrap();
 
     // Each failed condition leaves an id with the row's value.
-    let payload = json!({"collection": "heavy", "key": "k", "value": "", "expected": "other"});
+    let payload = json!({"collection": "heavy", "key": "k", "value": "new", "expected": "other"});
     let cas = json!({"action": "cas", "payload": payload}).to_string();
     let flood = async || loop {
         let response = http.request("POST", "/command", cas.clone()).await.unwrap();
