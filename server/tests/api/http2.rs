@@ -76,7 +76,8 @@ fn more_resets_than_a_client_has_streams_end_the_connection() {
     let memory = attacked(async |node, folder| {
         let mut http2 = Http2::open(node, folder, &[]).await;
         http2.send(&cancelled(5 * STREAMS_MAX)).await;
-        assert!(http2.closes_within(Duration::from_secs(20)).await);
+        // Unoptimized, these frames take over a second of CPU time, and the machine may be busy.
+        assert!(http2.closes_within(Duration::from_secs(120)).await);
         assert_eq!(node.fake.calls(), 0);
     });
     assert!(memory < STREAMS_MEMORY_MAX, "{memory} bytes");
