@@ -67,7 +67,7 @@ struct Submission<'a> {
     /// The request's other id, which each shard that is probed must look up.
     alias: Option<RequestId>,
     /// Why the group has rejected the command, which is then only looked up.
-    refusal: Option<Unavailable>,
+    rejection: Option<Unavailable>,
     /// The collection of the last attempt.
     target: Option<Target<'a>>,
     /// Whether further attempts must go to that same incarnation of the collection.
@@ -102,7 +102,7 @@ impl Router {
             },
             admission,
             alias: attempts.alias,
-            refusal: None,
+            rejection: None,
             target: None,
             is_pinned: false,
         };
@@ -115,7 +115,7 @@ impl Router {
             && self.id_space.admit_probe()
         {
             submission.admission = Admission::MayBeRetry;
-            submission.refusal = Some(cause.clone());
+            submission.rejection = Some(cause.clone());
             result = Box::pin(self.execute(cluster, &mut submission, attempts)).await.or(result);
         }
 
@@ -155,7 +155,7 @@ impl Router {
             creation,
             admission: Admission::Granted,
             alias: None,
-            refusal: None,
+            rejection: None,
             target: Some(target),
             is_pinned: true,
         };
@@ -252,8 +252,8 @@ impl<'a> Submission<'a> {
             Some(router.node.space.spare_for(gid, cluster.me, voters))
         };
 
-        let mut admitted = match self.refusal.clone() {
-            Some(refusal) => Err(refusal.into()),
+        let mut admitted = match self.rejection.clone() {
+            Some(rejection) => Err(rejection.into()),
             None => router.id_space.admit(account, || spare_bytes().unwrap_or(u64::MAX)),
         };
         if admitted.is_ok() && grows_state && target.quota_bytes.is_some() {

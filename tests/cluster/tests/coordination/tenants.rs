@@ -27,9 +27,13 @@ async fn the_request_ids_of_one_collection_leave_space_for_the_others() {
             return response;
         }
     };
-    for refusal in join_all((0..128).map(|_| flood())).await {
-        assert_eq!((refusal.status, refusal.header("rdb-applied")), (429, "no"), "{refusal:?}");
-        assert!(refusal.text().contains("request ids"), "{refusal:?}");
+    for rejection in join_all((0..128).map(|_| flood())).await {
+        assert_eq!(
+            (rejection.status, rejection.header("rdb-applied")),
+            (429, "no"),
+            "{rejection:?}"
+        );
+        assert!(rejection.text().contains("request ids"), "{rejection:?}");
     }
 
     assert!(keyed.put("heavy", "k", &value).await.unwrap().replay);
