@@ -224,14 +224,16 @@ impl Control {
                 .ok_or(RequestError::NoSuchLease { id: lease.id })?;
             let own = queue.contenders.iter().find(|(_, its)| *its == key).map(|(token, _)| *token);
             token = own.or(token.filter(|_| InjectedBug::LockWithoutOwnRow.is_active()));
-            let ahead =
-                token.map(|token| queue.contenders.range(..(token, key.clone())).next_back());
+            let ahead = token
+                .map(|token| queue.contenders.range(..(token, key.clone())).next_back().cloned());
+            // Otherwise the memory of a queue's waiters would be quadratic in their number.
+            drop(queue.contenders);
             match ahead {
                 // Since the first attempt, the contender may have lost the lock again.
                 Some(None) if joined.replay && revision.is_some() => revision = None,
                 Some(None) => return Ok(state(token)),
                 Some(Some((_, predecessor))) if request.wait => {
-                    let deleted = self.wait_for_delete(steps, lock, predecessor, queue.revision);
+                    let deleted = self.wait_for_delete(steps, lock, &predecessor, queue.revision);
                     if timeout_at(deadline, deleted).await.is_err() {
                         return Ok(state(None));
                     }

@@ -2,7 +2,9 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
+use failpoints::bounds::or_tiny;
 use futures::StreamExt;
 
 use api::account::Account;
@@ -18,11 +20,17 @@ use super::Steps;
 use super::locks::{Depth, Queue, contender};
 use crate::Control;
 
+/// An observer keeps only the front of the queue. Often every contender observes its own election,
+/// so whole copies would take quadratic memory.
+const CONTENDERS_MAX: usize = 32;
+
 struct Observer {
     control: Arc<Control>,
     lock: LockName,
     depth: Depth,
     queue: Queue,
+    /// Whether more contenders may follow those in `queue`.
+    is_truncated: bool,
     holder: Leader,
     /// The call for each read of a holder.
     read: Call,
@@ -43,7 +51,8 @@ pub(super) async fn open(
     let account = Account::current();
     let steps = Steps::new(call);
     let missing = || RequestError::NoSuchCollection { name: lock.collection.clone() };
-    let queue = control.read_queue(&steps, &lock, depth, None).await?.ok_or_else(missing)?;
+    let mut queue = control.read_queue(&steps, &lock, depth, None).await?.ok_or_else(missing)?;
+    let is_truncated = truncate(&mut queue);
     let holder = control.read_leader(steps.read(), &lock, &queue).await?;
     let range = KeyRange::prefix(lock.prefix());
     let request = WatchRequest::after(&lock.collection, range, queue.revision);
@@ -54,6 +63,7 @@ pub(super) async fn open(
         lock,
         depth,
         queue,
+        is_truncated,
         holder,
         read,
         account,
@@ -66,20 +76,43 @@ pub(super) async fn open(
     Ok(holders.boxed())
 }
 
+/// Drops the contenders beyond [`CONTENDERS_MAX`]. Returns whether there were any.
+fn truncate(queue: &mut Queue) -> bool {
+    let first_dropped = queue.contenders.iter().nth(or_tiny(CONTENDERS_MAX, 2)).cloned();
+    first_dropped.map(|first| queue.contenders.split_off(&first)).is_some()
+}
+
 impl Observer {
+    /// Adds a row to the queue, unless a dropped contender may be ahead of it.
+    fn enqueue(&mut self, row: &Row) {
+        let new = contender(&self.lock, self.depth, row);
+        if !self.is_truncated || new.as_ref() < self.queue.contenders.last() {
+            self.queue.contenders.extend(new);
+            self.is_truncated |= truncate(&mut self.queue);
+        }
+    }
+
+    /// Reads the front of the queue again, at the same revision.
+    async fn refill(&mut self) -> Result<(), RequestError> {
+        let Self { control, lock, depth, queue, read, account, .. } = &*self;
+        let attempt = |timeout| async move {
+            let steps = Steps::new(read.read_within(timeout));
+            control.read_queue(&steps, lock, *depth, Some(queue.revision)).await
+        };
+        let queue = metered(account.as_ref(), read.timeout, attempt, |_| 0).await?;
+
+        self.queue = queue.ok_or(RequestError::Dropped)?;
+        self.is_truncated = truncate(&mut self.queue);
+        Ok(())
+    }
+
     /// Replaces the holder by the first contender of the queue.
     async fn read_holder(&mut self) -> Result<(), RequestError> {
         let Self { control, lock, queue, holder, read, account, .. } = self;
         holder.row = None;
         let attempt = |timeout| control.read_leader(read.read_within(timeout), lock, queue);
-        let size = |result: &Result<Leader, RequestError>| {
-            result.iter().flat_map(|leader| &leader.row).map(Row::bytes).sum()
-        };
-        let result = match account {
-            Some(account) => account.read(read.timeout, attempt, size).await,
-            None => Ok(attempt(read.timeout).await),
-        };
-        *holder = result.map_err(|_| Unavailable::Busy { group: GroupId::META })??;
+        let size = |leader: &Leader| leader.row.as_ref().map_or(0, Row::bytes);
+        *holder = metered(account.as_ref(), read.timeout, attempt, size).await?;
         Ok(())
     }
 
@@ -100,7 +133,7 @@ impl Observer {
             {
                 if event.kind == EventKind::Put {
                     is_rewritten |= first.as_ref().is_some_and(|(_, key)| *key == event.row.key);
-                    self.queue.contenders.extend(contender(&self.lock, self.depth, &event.row));
+                    self.enqueue(&event.row);
                 } else if let Some(gone) =
                     event.previous.as_ref().and_then(|row| contender(&self.lock, self.depth, row))
                 {
@@ -108,10 +141,25 @@ impl Observer {
                 }
             }
             self.queue.revision = revision;
+            if self.is_truncated && self.queue.contenders.is_empty() {
+                self.refill().await?;
+            }
             if is_rewritten || first.as_ref() != self.queue.contenders.first() {
                 self.read_holder().await?;
                 return Ok(self.holder.clone());
             }
         }
     }
+}
+
+/// Makes a read within the memory of `account`, if there is one.
+async fn metered<T, F: Future<Output = Result<T, RequestError>>>(
+    account: Option<&Account>,
+    timeout: Duration,
+    attempt: impl Fn(Duration) -> F,
+    size: impl Fn(&T) -> usize,
+) -> Result<T, RequestError> {
+    let Some(account) = account else { return attempt(timeout).await };
+    let read = account.read(timeout, attempt, |result| result.as_ref().map_or(0, &size));
+    read.await.map_err(|_| Unavailable::Busy { group: GroupId::META })?
 }
