@@ -37,6 +37,9 @@ pub(super) async fn run(
     loop {
         let records = client.audit(after).await.map_err(read_error)?;
         let Some(last) = records.last() else { return Ok(render(&kept, format).into()) };
+        if let Some(warning) = records.first().and_then(|first| gap(after, first.number)) {
+            output::note(warning);
+        }
         after = last.number;
         if is_whole {
             kept.extend(records);
@@ -44,6 +47,14 @@ pub(super) async fn run(
             return Ok(Output::default());
         }
     }
+}
+
+/// Returns a warning if records are missing between the numbers `after` and `next`.
+fn gap(after: u64, next: u64) -> Option<String> {
+    let first = after.saturating_add(1);
+    (first < next).then(|| {
+        format!("warning: the audit log no longer has the records {first} to {}", next - 1)
+    })
 }
 
 /// Formats records of the audit log.
@@ -60,4 +71,15 @@ fn render(records: &[Record], format: OutputFormat) -> String {
         ]);
     }
     table.render(format, || objects(records))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_missing_records_cause_a_warning() {
+        assert_eq!([gap(0, 1), gap(120, 121)], [None, None]);
+        assert!(gap(120, 500).unwrap().ends_with("records 121 to 499"));
+    }
 }
