@@ -3,6 +3,8 @@
 //! A new group reports that it has a leader, and learns which collections were dropped before it
 //! existed. A closing group stops serving, and reports its watermark.
 
+use std::sync::Arc;
+
 use std::collections::BTreeMap;
 
 use failpoints::CrashPoint;
@@ -32,7 +34,10 @@ impl Mover<'_> {
                 self.group.take_step(Content::Close).await?;
                 tracing::warn!(%group, "closed one of the last groups; its rows will be deleted");
                 CrashPoint::GroupClosed.reached();
-                let watermark = Some(self.group.read(state::View::watermark)?);
+                // This reads every request id of the group.
+                let replica = Arc::clone(self.group);
+                let read = disk::blocking::run(move || replica.read(state::View::watermark));
+                let watermark = Some(read.await.map_err(|_| Unavailable::Stopping)??);
                 self.propose_meta(Reshard::EndGroup { group, watermark }, CrashPoint::GroupEnded)
                     .await
             }
