@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use api::GroupId;
 use api::cluster::{self, AdminRequest, Overview};
+use api::memory::{LIMIT_BYTES_DEFAULT, NodeMemory};
 use api::schedule::NodeBackups;
 use api::service::{Admin, Call, Monitor, RequestError};
 use api::status::{Diagnostics, Status};
+use failpoints::bounds::or_tiny;
 use parking_lot::Mutex;
 use raft::group::Group;
 use raft::host::clock::{Clock, Entropy};
@@ -33,6 +35,9 @@ pub const CLIENT_PORT: u16 = 8080;
 
 /// How large a log file or a state file of a node may grow.
 pub(crate) const MAP_BYTES: usize = 64 << 20;
+
+/// The memory limit in a run with tiny bounds.
+const TINY_MEMORY_BYTES: usize = 1 << 20;
 /// The wall clock at the simulation's start, milliseconds since 1970.
 pub const EPOCH_MS: u64 = 1_800_000_000_000;
 
@@ -314,7 +319,7 @@ impl SimNode {
             zone: self.zone().map(|zone| zone.parse().expect("plans have valid zones")),
             groups: settings.groups,
             timers: settings.timers,
-            memory: api::memory::NodeMemory::default(),
+            memory: NodeMemory::new(or_tiny(LIMIT_BYTES_DEFAULT, TINY_MEMORY_BYTES)),
             storage: StorageOptions {
                 map_bytes: MAP_BYTES,
                 log_keep_entries: settings.log_keep_entries,

@@ -53,6 +53,8 @@ pub struct Scenario {
     pub distance: Distance,
     /// Whether the script starts before the cluster is bootstrapped.
     pub before_bootstrap: bool,
+    /// Whether tables, queues and memory budgets are tiny.
+    pub has_tiny_bounds: bool,
     /// The script.
     pub play: fn(&mut Scene<'_, '_>) -> Checked,
 }
@@ -87,6 +89,7 @@ impl Scenario {
             zones: &[],
             distance: Distance::NONE,
             before_bootstrap: false,
+            has_tiny_bounds: false,
             play,
         }
     }
@@ -117,6 +120,12 @@ impl Scenario {
     #[must_use]
     pub const fn with_disk_reserve(self, disk_reserve_bytes: u64) -> Self {
         Self { disk_reserve_bytes, ..self }
+    }
+
+    /// Makes tables, queues and memory budgets tiny.
+    #[must_use]
+    pub const fn with_tiny_bounds(self) -> Self {
+        Self { has_tiny_bounds: true, ..self }
     }
 
     /// Adds nodes that start later.
@@ -221,7 +230,7 @@ impl Scenario {
             skews_ms: Vec::new(),
             ops_min: 1,
             coordinates: false,
-            has_tiny_bounds: false,
+            has_tiny_bounds: self.has_tiny_bounds,
         }
     }
 }

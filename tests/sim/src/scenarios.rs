@@ -5,6 +5,7 @@
 
 pub mod agreement;
 pub mod backlog;
+pub mod bounds;
 pub mod churn;
 pub mod clocks;
 pub mod collections;
@@ -40,7 +41,7 @@ pub mod zones;
 use crate::scenario::Scenario;
 
 /// All scenarios, by topic.
-pub static ALL: [&[Scenario]; 33] = [
+pub static ALL: [&[Scenario]; 34] = [
     &elections::ALL,
     &agreement::ALL,
     &backlog::ALL,
@@ -68,6 +69,7 @@ pub static ALL: [&[Scenario]; 33] = [
     &coordination::ALL,
     &cursors::ALL,
     &locks::ALL,
+    &bounds::ALL,
     &schedules::ALL,
     &zones::ALL,
     &leader_zone::ALL,

@@ -1,12 +1,14 @@
 //! Scenarios in which a watch resumes after a gap: it must continue exactly, or be `compacted`.
 
+use std::future::ready;
 use std::time::Duration;
 
 use api::collection::History;
 use api::row::KeyRange;
-use api::service::{Collections, RequestError, WatchRequest};
+use api::service::{Collections, RequestError, Watch, WatchRequest};
 use api::shard::of_key;
 use api::{Condition, GroupId};
+use futures::TryStreamExt;
 use oracle::coordination::protocol::{Message, Response};
 
 use crate::coordination::adapter::{self, settings};
@@ -55,7 +57,14 @@ fn in_the_future(scene: &mut Scene<'_, '_>) -> Checked {
     scene.join(0);
     watch(scene, "row", Some(current.to_string()))??;
     let error = watch(scene, "row", Some((current + 1).to_string()))?.err();
-    same("the watch's error", error, Some(RequestError::FutureRevision { current }))
+    same("the watch's error", error, Some(RequestError::FutureRevision { current }))?;
+
+    let request = WatchRequest::after(WATCHED, KeyRange::default(), current + 1);
+    let unchecked = WatchRequest { check_cursor: false, ..request };
+    let error = scene.call(0, async move |control| {
+        control.watch(LONG_CALL, unchecked).await?.try_for_each(|_| ready(Ok(()))).await
+    })?;
+    same("the stream's error", error, Err(RequestError::FutureRevision { current }))
 }
 
 fn follows_a_move(scene: &mut Scene<'_, '_>) -> Checked {
