@@ -340,14 +340,26 @@ impl Control {
         key: Bytes,
         revision: u64,
     ) -> Result<Option<Row>, RequestError> {
-        let txn = Txn { then: vec![TxnOp::Read(RangeRead::key(key))], ..Txn::default() };
+        let (mut rows, _) = self.read_retained(call, lock, RangeRead::key(key), revision).await?;
+        Ok(rows.pop())
+    }
+
+    /// Reads rows at `revision`, and returns whether more follow.
+    pub(super) async fn read_retained(
+        &self,
+        call: Call,
+        lock: &LockName,
+        read: RangeRead,
+        revision: u64,
+    ) -> Result<(Vec<Row>, bool), RequestError> {
+        let txn = Txn { then: vec![TxnOp::Read(read)], ..Txn::default() };
         // Unlike a plain read, the results of a transaction ignore a compaction since `revision`.
         let outcome = Some(TxnOutcome { revision, changed: false, branches: vec![true] });
         let found = self.read_ordered(call, &lock.collection, Read::Txn { txn, outcome }).await?;
-        let Some((ReadOutput::Txn(mut read), _)) = found else { return Ok(None) };
+        let Some((ReadOutput::Txn(mut read), _)) = found else { return Ok(Default::default()) };
         match read.results.pop() {
-            Some(OpResult::Read { mut rows, .. }) => Ok(rows.pop()),
-            _ => Ok(None),
+            Some(OpResult::Read { rows, more }) => Ok((rows, more)),
+            _ => Ok(Default::default()),
         }
     }
 }

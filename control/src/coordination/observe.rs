@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
 
 use failpoints::bounds::or_tiny;
 use futures::StreamExt;
@@ -12,6 +11,7 @@ use api::row::{KeyRange, Row};
 use api::service::{
     Call, Leader, Leaders, LockName, RequestError, Watch, WatchRequest, WatchStream,
 };
+use api::txn::RangeRead;
 use api::watch::{Event, EventKind};
 use api::{GroupId, Unavailable};
 use raft::request::INTERNAL_CALL;
@@ -23,6 +23,9 @@ use crate::Control;
 /// An observer keeps only the front of the queue. Often every contender observes its own election,
 /// so whole copies would take quadratic memory.
 const CONTENDERS_MAX: usize = 32;
+
+/// All observers of a lock read its queue again at the same moment, so their pages are short.
+const PAGE_ROWS: u32 = 128;
 
 struct Observer {
     control: Arc<Control>,
@@ -94,16 +97,25 @@ impl Observer {
 
     /// Reads the front of the queue again, at the same revision.
     async fn refill(&mut self) -> Result<(), RequestError> {
-        let Self { control, lock, depth, queue, read, account, .. } = &*self;
-        let attempt = |timeout| async move {
-            let steps = Steps::new(read.read_within(timeout));
-            control.read_queue(&steps, lock, *depth, Some(queue.revision)).await
-        };
-        let queue = metered(account.as_ref(), read.timeout, attempt, |_| 0).await?;
+        let mut range = KeyRange::prefix(self.lock.prefix());
+        self.is_truncated = false;
+        loop {
+            let limit = or_tiny(PAGE_ROWS, 3);
+            let read = RangeRead { range: range.clone(), revision: None, limit, keys_only: true };
+            let page = self.control.read_retained(
+                self.read.clone(),
+                &self.lock,
+                read,
+                self.queue.revision,
+            );
+            let (rows, more) = page.await?;
 
-        self.queue = queue.ok_or(RequestError::Dropped)?;
-        self.is_truncated = truncate(&mut self.queue);
-        Ok(())
+            rows.iter().for_each(|row| self.enqueue(row));
+            match rows.last().filter(|_| more) {
+                Some(last) => range = range.after(&last.key),
+                None => return Ok(()),
+            }
+        }
     }
 
     /// Replaces the holder by the first contender of the queue.
@@ -111,8 +123,14 @@ impl Observer {
         let Self { control, lock, queue, holder, read, account, .. } = self;
         holder.row = None;
         let attempt = |timeout| control.read_leader(read.read_within(timeout), lock, queue);
-        let size = |leader: &Leader| leader.row.as_ref().map_or(0, Row::bytes);
-        *holder = metered(account.as_ref(), read.timeout, attempt, size).await?;
+        let size = |result: &Result<Leader, RequestError>| {
+            result.iter().flat_map(|leader| &leader.row).map(Row::bytes).sum()
+        };
+        let result = match account {
+            Some(account) => account.read(read.timeout, attempt, size).await,
+            None => Ok(attempt(read.timeout).await),
+        };
+        *holder = result.map_err(|_| Unavailable::Busy { group: GroupId::META })??;
         Ok(())
     }
 
@@ -150,16 +168,4 @@ impl Observer {
             }
         }
     }
-}
-
-/// Makes a read within the memory of `account`, if there is one.
-async fn metered<T, F: Future<Output = Result<T, RequestError>>>(
-    account: Option<&Account>,
-    timeout: Duration,
-    attempt: impl Fn(Duration) -> F,
-    size: impl Fn(&T) -> usize,
-) -> Result<T, RequestError> {
-    let Some(account) = account else { return attempt(timeout).await };
-    let read = account.read(timeout, attempt, |result| result.as_ref().map_or(0, &size));
-    read.await.map_err(|_| Unavailable::Busy { group: GroupId::META })?
 }

@@ -131,6 +131,8 @@ fn observer_of_a_long_queue(scene: &mut Scene<'_, '_>) -> Checked {
         let mut keys = Vec::new();
         while let Some(row) = leaders.try_next().await?.and_then(|leader| leader.row) {
             keys.push(String::from_utf8_lossy(&row.key).into_owned());
+            // Fall behind the compaction.
+            sleep(Duration::from_secs(1)).await;
         }
         keys.dedup();
         Ok::<_, RequestError>(keys)
@@ -145,6 +147,11 @@ fn observer_of_a_long_queue(scene: &mut Scene<'_, '_>) -> Checked {
             write(scene, &key(contender + 5), "")?;
         }
     }
+
+    let last = write(scene, "other", "")?;
+    scene.call(0, async move |control| {
+        control.compact(LONG_CALL, COLLECTION.into(), last).await
+    })??;
 
     same("holders", scene.wait_for(observed)??, (0..10).map(key).collect())
 }

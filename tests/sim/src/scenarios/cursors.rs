@@ -59,8 +59,7 @@ fn in_the_future(scene: &mut Scene<'_, '_>) -> Checked {
     let error = watch(scene, "row", Some((current + 1).to_string()))?.err();
     same("the watch's error", error, Some(RequestError::FutureRevision { current }))?;
 
-    let request = WatchRequest::after(WATCHED, KeyRange::default(), current + 1);
-    let unchecked = WatchRequest { check_cursor: false, ..request };
+    let unchecked = WatchRequest::after(WATCHED, KeyRange::default(), current + 1);
     let error = scene.call(0, async move |control| {
         control.watch(LONG_CALL, unchecked).await?.try_for_each(|_| ready(Ok(()))).await
     })?;
