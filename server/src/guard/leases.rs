@@ -92,11 +92,19 @@ impl Guard {
         }
 
         let limited = principal.filter(|principal| !principal.role.allows(Read, &collection, b""));
-        let needs_keys = keys || limited.is_some();
-        let read = |call| self.state.service.lease(call, collection.clone(), id, needs_keys);
-        let mut lease = self.metered(call, read, Lease::memory_bytes).await?;
+        let read = |keys| {
+            let collection = &collection;
+            let attempt = move |call| self.state.service.lease(call, collection.clone(), id, keys);
+            Box::pin(self.metered(call.clone(), attempt, Lease::memory_bytes))
+        };
+        let mut lease = read(keys).await?;
 
         if let Some(principal) = limited {
+            // Only the keys can show that the principal may ask about another role's lease.
+            if !keys && principal.may_use(&collection, &lease).is_err() {
+                let _permit = self.allowance.take(|quota| &quota.scans, 1)?;
+                lease = read(true).await?;
+            }
             let usable = principal.may_use(&collection, &lease);
             lease.keys.retain(|key| principal.role.allows(Read, &collection, key));
             if lease.keys.is_empty() {
@@ -110,7 +118,7 @@ impl Guard {
         Ok(lease)
     }
 
-    /// Lists the leases that the principal may use.
+    /// Lists the leases of the principal's role, or all if it may write the whole collection.
     pub(crate) async fn list_leases(
         &self,
         call: Call,
