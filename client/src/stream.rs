@@ -207,8 +207,10 @@ impl Stream {
 
     /// Deletes the row under `key`. Returns the deleted row, or `None` if there was none.
     ///
-    /// The returned value is empty if the caller lacks permission to read it, or if the response is
-    /// a replay and the value was too long for the cluster to remember.
+    /// The returned value is empty if the caller lacks permission to read it, or if the cluster
+    /// omitted it: a replay omits a value above 1 KiB, and concurrent writes return at most 16 MiB
+    /// together. To consume a value safely, read it, and delete that version with
+    /// [`Kv::delete`](crate::kv::Kv::delete).
     pub async fn delete(
         &self,
         collection: &str,
