@@ -12,7 +12,6 @@ use api::{ClusterId, CollectionId, GroupId, ShardSet};
 use disk::environment::DATA_FILE;
 use disk::fault::OrFault;
 use disk::{Environment, Fault, Options, Sync};
-use heed::RoTxn;
 
 use crate::data::verify;
 use crate::files::folder::Folder;
@@ -22,6 +21,7 @@ use crate::format::system;
 use crate::format::tables::{TABLES_MAX, Table, Tables};
 use crate::machine::Machine;
 use crate::meta::MetaView;
+use crate::overlay::RoTxn;
 use crate::read::view::View;
 use crate::snapshot::{BadSnapshot, SnapshotFile, store};
 use crate::store::recovery::{self, Marker, OpenError};

@@ -59,6 +59,7 @@ pub mod format;
 pub mod inspect;
 mod machine;
 pub mod meta;
+mod overlay;
 pub mod read;
 mod rows;
 pub mod snapshot;

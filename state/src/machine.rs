@@ -10,7 +10,6 @@ use api::{
     Command, CommandResult, CommandResults, Content, GroupId, MetaCommand, Outcome, Payload,
 };
 use disk::Fault;
-use heed::{RoTxn, RwTxn};
 use openraft::EntryPayload;
 
 use crate::data::batch::Batch;
@@ -22,6 +21,7 @@ use crate::format::system::AppliedPosition;
 use crate::format::tables::Tables;
 use crate::format::time::GroupTime;
 use crate::meta::MetaMachine;
+use crate::overlay::{RoTxn, RwTxn};
 use crate::rows::table::RowTable;
 
 /// One entry of a group's log.
@@ -51,6 +51,16 @@ impl Machine {
         self.time = GroupTime::load(tables, txn)?;
         self.dedup = Dedup::load(tables, txn)?;
         Ok(())
+    }
+
+    /// Estimates the pages that the next checkpoint writes, in bytes.
+    pub(crate) fn dirty_bytes(&self, rows: &RowTable, txn: &RoTxn<'_>) -> Result<usize, Fault> {
+        Ok(rows.dirty_bytes(txn)? + self.dedup.written_bytes)
+    }
+
+    /// Whether the changes since the last checkpoint have reached their memory limit.
+    pub(crate) fn is_full(&self, rows: &RowTable, txn: &RoTxn<'_>) -> Result<bool, Fault> {
+        Ok(self.dirty_bytes(rows, txn)? + 2 * txn.layer_bytes() >= rows.limits.dirty_bytes)
     }
 
     /// Applies a log entry of any kind, and advances `position` to it.

@@ -21,9 +21,7 @@ pub(crate) fn open(directory: &Path) -> (Environment, Arc<Tables>) {
     let sync = Sync::OnRequest;
     let options = Options { map_bytes: 1 << 30, databases: TABLES_MAX, readers: 16, sync };
     let environment = Environment::open(directory, &options).unwrap();
-    let mut txn = environment.heed().write_txn().unwrap();
-    let tables = Tables::create(&environment, &mut txn).unwrap();
-    txn.commit().unwrap();
+    let tables = Tables::create(&environment).unwrap();
     (environment, tables)
 }
 

@@ -14,6 +14,8 @@ use crate::GroupId;
 pub enum Stage {
     /// A write to the log or to the node's identity.
     Sync,
+    /// A checkpoint of the state.
+    Checkpoint,
     /// The state machine.
     Apply,
     /// Its connections with a majority of the voters.
@@ -35,6 +37,7 @@ impl Stage {
     /// The stages that this release measures, in order.
     pub const ALL: &[Self] = &[
         Self::Sync,
+        Self::Checkpoint,
         Self::Apply,
         Self::Network,
         Self::Contact,
@@ -47,6 +50,7 @@ impl Stage {
     pub fn name(self) -> &'static str {
         match self {
             Self::Sync => "sync",
+            Self::Checkpoint => "checkpoint",
             Self::Apply => "apply",
             Self::Network => "network",
             Self::Contact => "contact",
@@ -61,6 +65,7 @@ impl Stage {
     pub fn symptom(self) -> &'static str {
         match self {
             Self::Sync => "its disk does not finish writes to the log",
+            Self::Checkpoint => "its disk does not finish a checkpoint of the state",
             Self::Apply => "its state does not apply entries",
             Self::Network => "its connections with a majority are blocked",
             Self::Contact => "it has no contact with a leader and a majority",
@@ -73,7 +78,7 @@ impl Stage {
 
     /// Whether the stage is work on the node's own storage.
     pub fn is_storage(self) -> bool {
-        matches!(self, Self::Sync | Self::Apply)
+        matches!(self, Self::Sync | Self::Checkpoint | Self::Apply)
     }
 
     /// Whether a faulty leader can cause a wait at this stage on a sound node.

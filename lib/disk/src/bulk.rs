@@ -10,7 +10,6 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use platform::page_cache;
-pub use platform::page_cache::start_writeback;
 
 /// The most data that a log sync can be queued behind: tens of milliseconds on a slow disk.
 const CHUNK_BYTES: usize = 4 << 20;
@@ -124,24 +123,6 @@ mod tests {
         };
         assert!(fetched("unread", true) >= CHUNK_BYTES);
         assert!(fetched("read", false) < CHUNK_BYTES);
-    }
-
-    #[cfg(target_os = "linux")]
-    #[test]
-    fn writeback_reaches_the_disk_without_a_sync() {
-        let dir = directory_on_a_disk();
-        let path = dir.path().join("changed");
-        std::fs::write(&path, vec![7; CHUNK_BYTES]).unwrap();
-        let file = File::open(&path).unwrap();
-        start_writeback(&file, 0, CHUNK_BYTES as u64);
-        // The kernel only evicts pages that have been written back.
-        let end = std::time::Instant::now() + std::time::Duration::from_secs(10);
-        let before = bytes_from_disks();
-        while bytes_from_disks() - before < CHUNK_BYTES {
-            assert!(std::time::Instant::now() < end, "the file was not written back");
-            page_cache::evict(&file);
-            let _read = std::fs::read(&path).unwrap();
-        }
     }
 
     /// Creates a directory next to the test binary, because the default one may be a tmpfs.

@@ -85,6 +85,8 @@ impl Options {
 pub enum Sync {
     /// Before `commit` returns.
     EveryCommit,
+    /// Before `commit` returns. This is for a state, whose reads are random.
+    Checkpoints,
     /// When the kernel writes them back, or on [`Environment::sync`]. Until then, a commit
     /// survives a crash of the process, but not of the machine.
     OnRequest,
@@ -121,6 +123,7 @@ impl Environment {
             Sync::EveryCommit => EnvFlags::empty(),
             // Access is random. With more data than memory, read-ahead would load 128 KiB for
             // each page of 4 KiB, and evict as much. Scans use `ReadAhead` instead.
+            Sync::Checkpoints => EnvFlags::NO_READ_AHEAD,
             Sync::OnRequest => EnvFlags::NO_SYNC | EnvFlags::NO_READ_AHEAD,
             Sync::ReadOnly => EnvFlags::READ_ONLY,
         };
@@ -152,6 +155,19 @@ impl Environment {
     /// Makes everything committed so far survive a crash of the machine.
     pub fn sync(&self) -> Result<(), Fault> {
         self.heed.force_sync().or_fault("sync environment", &self.path)
+    }
+
+    /// Frees the pages that a failed transaction has left at the end of the file.
+    pub fn trim(&self) -> Result<(), Fault> {
+        let _no_other_writer = self.heed.write_txn().or_fault("begin write", &self.path)?;
+        let pages = self.heed.info().last_page_number as u64 + 1;
+        let committed_bytes = pages * u64::from(self.heed.stat().page_size);
+
+        let file = self.heed.try_clone_inner_file().or_fault("open data file", &self.path)?;
+        if file.metadata().or_fault("stat data file", &self.path)?.len() > committed_bytes {
+            file.set_len(committed_bytes).or_fault("trim data file", &self.path)?;
+        }
+        Ok(())
     }
 
     /// Writes a compacted copy of the last commit to `to`, which may be a pipe. Like any read
@@ -210,14 +226,6 @@ impl Environment {
     #[must_use]
     pub fn close(self, timeout: Duration) -> bool {
         self.heed.prepare_for_closing().wait_timeout(timeout)
-    }
-
-    /// Waits until the directory `path` can be opened again. An environment that a [`Replacement`]
-    /// took over from stays open for its last readers. Returns `false` after `timeout`.
-    #[must_use]
-    pub fn wait_until_closed(path: &Path, timeout: Duration) -> bool {
-        let open = fs::canonicalize(path).ok().and_then(heed::env_closing_event);
-        open.is_none_or(|closed| closed.wait_timeout(timeout))
     }
 }
 

@@ -7,6 +7,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use heed::MdbError;
+use nix::libc::EIO;
+
+/// A file system keeps a few blocks back, so it fails writes with about this much still free.
+const FULL_BELOW_BYTES: u64 = 4 << 20;
 
 /// A storage error or a broken invariant. Callers must never retry or ignore it.
 #[derive(Debug, thiserror::Error)]
@@ -43,11 +47,16 @@ impl Fault {
 
     /// Creates a fault from an LMDB error.
     pub fn lmdb(operation: &'static str, path: impl Into<PathBuf>, error: heed::Error) -> Self {
+        let path = path.into();
         let cause = match error {
+            // LMDB reports a write that the last free blocks cut short as EIO.
+            heed::Error::Io(error) if error.raw_os_error() == Some(EIO) && is_full(&path) => {
+                Cause::Io(io::ErrorKind::StorageFull.into())
+            }
             heed::Error::Io(error) => Cause::Io(error),
             error => Cause::Lmdb(error),
         };
-        Self { operation, path: path.into(), cause }
+        Self { operation, path, cause }
     }
 
     /// Creates a fault for corrupt data or a broken invariant.
@@ -91,6 +100,10 @@ impl Fault {
             Cause::Lmdb(_) | Cause::Io(_) => false,
         }
     }
+}
+
+fn is_full(path: &Path) -> bool {
+    crate::machine::space(path).is_ok_and(|space| space.free_bytes < FULL_BELOW_BYTES)
 }
 
 impl From<Fault> for io::Error {

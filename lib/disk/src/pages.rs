@@ -79,10 +79,23 @@ pub fn check(path: &Path) -> Result<Option<Summary>, Fault> {
     }
     let checked = Metas::read(&file).and_then(|metas| {
         let (newest, older) = metas.in_order()?;
-        let checked = check_trees(&file, newest, older)?;
+        let checked = check_trees(&file, newest, &mut FreeList::new(newest, older))?;
         checked.succession.map(|()| checked.summary)
     });
     checked.map(Some).map_err(|damage| damage.into_fault(OPERATION, path))
+}
+
+/// Returns where the free pages of a file without a writer start. A power loss may garble them.
+pub fn free_offsets(path: &Path) -> Result<Vec<u64>, Fault> {
+    let file = File::open(path).or_fault("open data file", path)?;
+    let listed = Metas::read(&file).and_then(|metas| {
+        let (newest, older) = metas.in_order()?;
+        let mut free = FreeList::new(newest, older);
+        free.pages = Some(Vec::new());
+        check_trees(&file, newest, &mut free)?;
+        Ok(free.pages.into_iter().flatten().map(|page| page * newest.page_bytes as u64).collect())
+    });
+    listed.map_err(|damage| damage.into_fault(OPERATION, path))
 }
 
 /// Checks only the meta pages, which LMDB relies on to map the file. The file may have a writer.
@@ -136,7 +149,7 @@ fn read_stable_metas(file: &File, transaction: u64) -> Result<Metas, Damage> {
 
 fn check_transaction(file: &File, metas: &Metas, transaction: u64) -> Result<Summary, Damage> {
     let (own, other) = metas.of(transaction)?;
-    let checked = check_trees(file, own, other)?;
+    let checked = check_trees(file, own, &mut FreeList::new(own, other))?;
     // B4 can only be checked if no writer has changed the other meta page in the meantime.
     if Metas::read(file).is_ok_and(|again| again == *metas) {
         checked.succession?;
@@ -151,11 +164,10 @@ struct Checked {
     succession: Result<(), Damage>,
 }
 
-fn check_trees(file: &File, newest: &Meta, older: &Meta) -> Result<Checked, Damage> {
+fn check_trees(file: &File, newest: &Meta, free: &mut FreeList) -> Result<Checked, Damage> {
     let source = Source::new(file, newest.page_bytes)?;
     let mut census = Census::new(source.pages(), newest.last_page)?;
-    let mut free = FreeList::new(newest, older);
-    tree::walk(&source, &mut census, &newest.free, Leaves::Free(&mut free))?;
+    tree::walk(&source, &mut census, &newest.free, Leaves::Free(free))?;
     let mut tables = Vec::new();
     tree::walk(&source, &mut census, &newest.main, Leaves::Tables(&mut tables))?;
     let mut rows = 0;

@@ -49,11 +49,13 @@ crash_points! {
     LogMarkedClean "log-marked-clean" "The log is marked as cleanly closed.";
 
     StateDiscarded "state-discarded" "A state that cannot be trusted is deleted.";
-    StateMarked "state-marked" "The state is marked as in use.";
-    StateApplied "state-applied" "Entries are applied in a transaction that is not committed.";
-    StateCommitted "state-committed" "Applied entries are committed, but not reported yet.";
-    StateSynced "state-synced" "The state is synced for a clean close.";
-    StateMarkedClean "state-marked-clean" "The state is marked as cleanly closed.";
+    StateMarked "state-marked" "A state that is about to be created is marked as not durable.";
+    StateSynced "state-synced" "A state is opened and synced.";
+    StateMarkedClean "state-marked-clean" "A state is marked as durable.";
+    StateApplied "state-applied" "Entries are applied, but not visible yet.";
+    LayerFrozen "layer-frozen" "A layer is frozen, and its checkpoint has not started.";
+    CheckpointWritten "checkpoint-written" "A checkpoint's transaction is about to be committed.";
+    StateCommitted "state-committed" "A checkpoint is durable, but not reported yet.";
 
     SnapshotWritten "snapshot-written" "A snapshot is written, but not synced.";
     SnapshotSynced "snapshot-synced" "A snapshot is synced under its temporary name.";
@@ -65,13 +67,10 @@ crash_points! {
     SnapshotUnpacked "snapshot-unpacked" "A snapshot is unpacked, verified and synced, but unused.";
     SnapshotAccepted "snapshot-accepted" "A received snapshot is about to be passed to openraft.";
     SnapshotKept "snapshot-kept" "A received snapshot is durably stored; the state is the old one.";
-    StateClosed "state-closed" "The old state is closed.";
-    StateReplaced "state-replaced" "The new data file is renamed into place, but not durably.";
-    StateUnlocked "state-unlocked" "The data file's rename and the old lock's removal are durable.";
     StateReopened "state-reopened" "The new state is open, but not reported yet.";
 
     ShrinkCopied "shrink-copied" "A compacted copy of a data file is complete, but unused.";
-    ShrinkRenamed "shrink-renamed" "A compacted data file is in place, beside the old lock file.";
+    ShrinkRenamed "shrink-renamed" "A new data file is in place, beside the old lock file.";
 
     EntriesSending "entries-sending" "A leader is about to send entries.";
     EntriesAcknowledging "entries-acknowledging" "A follower is about to acknowledge entries.";

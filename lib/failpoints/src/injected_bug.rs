@@ -45,6 +45,8 @@ bugs! {
     /// The applied index is committed separately, before the effects of its entries (G1).
     /// etcd 3.5 lost writes this way (#13766).
     AppliedApart = "applied-apart",
+    /// A layer counts as durable once it is frozen, so the log is purged too early.
+    PurgeBeforeCheckpoint = "purge-before-checkpoint",
     /// The state machine does not check that the group owns a command's shard. Only the router
     /// checks, and its map may be stale.
     OwnerUnchecked = "owner-unchecked",

@@ -36,6 +36,13 @@ const LOG_PARTS: u64 = 4;
 /// The log may always take this much, so that a full disk does not cause constant snapshots.
 const LOG_BYTES_MIN: u64 = 16 << 20;
 
+/// One checkpoint of every state may take 1/n of the space above the floor. A state has two layers
+/// on their way, and cannot reuse the pages of the checkpoint before them.
+const CHECKPOINT_PARTS: u64 = 6;
+
+/// Smaller checkpoints would save hardly any space.
+const CHECKPOINT_BYTES_MIN: u64 = 256 << 10;
+
 /// The size of each collection's history, by group.
 pub type Histories = BTreeMap<GroupId, Vec<u64>>;
 
@@ -230,6 +237,14 @@ impl Space {
         let measured = self.measured.lock();
         let by_map = measured.map_history_limits.get(&group).copied();
         [by_peers, by_map, measured.disk.history_bytes_max].into_iter().flatten().min()
+    }
+
+    /// Returns how much one checkpoint may write on a node with this many `groups`.
+    pub fn checkpoint_bytes_max(&self, groups: usize) -> u64 {
+        let usable_bytes = self.metrics().free_bytes.saturating_sub(self.floor_bytes);
+        let on_disk = usable_bytes / CHECKPOINT_PARTS / groups.max(1) as u64;
+        // Admission leaves an eighth of the map, which both layers must fit.
+        on_disk.min(self.map.map_bytes / 16).max(CHECKPOINT_BYTES_MIN)
     }
 
     /// Returns the size from which the log must be shortened, to leave space on the disk.

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use disk::Fault;
+use futures::future::join_all;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::group::view::{Cluster, View};
 use crate::host::space::{Histories, Space};
@@ -23,14 +25,23 @@ pub(crate) async fn follow(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal
         if disk::blocking::run(move || measure(&space, &view, &wal)).await.is_err() {
             return;
         }
-        tokio::time::sleep(Duration::from_secs(1)).await;
+
+        // Only a checkpoint shows what writes have taken, and what deletes have freed.
+        let next_at = Instant::now() + Duration::from_secs(1);
+        if node.space.may_limit_history(&node.space.usage()) {
+            let view = cluster.view();
+            let checkpoints = view.groups.values().map(|group| group.store.checkpoint());
+            let _reported_by_the_stores = timeout_at(next_at, join_all(checkpoints)).await;
+        }
+        sleep_until(next_at).await;
     }
 }
 
-/// Takes one measurement. Blocks on the disk, and on any state that a snapshot is replacing.
+/// Takes one measurement. Blocks on the disk.
 fn measure(space: &Space, view: &View, wal: &wal::Wal) {
     let mut usage = Usage { log: wal.usage().ok(), ..Usage::default() };
     for (gid, group) in &view.groups {
+        group.store.limit_checkpoints(space.checkpoint_bytes_max(view.groups.len()));
         space.count_history(*gid, group.store.take_history_bytes());
         usage.states.extend(group.store.usage().map(|state| (*gid, state)));
     }
@@ -40,8 +51,6 @@ fn measure(space: &Space, view: &View, wal: &wal::Wal) {
     if space.may_limit_history(&usage) {
         for (gid, group) in &view.groups {
             histories.extend(history_sizes(&group.store).map(|sizes| (*gid, sizes)));
-            // A follower would otherwise take seconds to commit the trims that free its space.
-            group.freshen();
         }
     }
     space.record_usage(usage, &histories);

@@ -24,6 +24,7 @@ pub(super) type Waits = BTreeMap<Stage, Duration>;
 pub(super) struct Stages {
     sync: Stopwatch,
     identity: Stopwatch,
+    checkpoint: Stopwatch,
     apply: Stopwatch,
     replication: Stopwatch,
     commit: Stopwatch,
@@ -62,19 +63,20 @@ impl Stages {
         waits
     }
 
-    fn sample_storage(&mut self, tick: &Tick<'_>, group: &Group) -> [(Stage, Duration); 2] {
+    fn sample_storage(&mut self, tick: &Tick<'_>, group: &Group) -> [(Stage, Duration); 3] {
         let sync = self.sync.sample(tick.log_progress, tick.timeout);
         let identity = self.identity.sample(tick.node.registry.writes.progress(), tick.timeout);
+        let checkpoint = self.checkpoint.sample(group.store.checkpoint_progress(), tick.timeout);
         let apply = self.apply.sample(group.store.progress(), tick.timeout);
 
         // Only a long entry excuses other replicas for long. A disk that has hung says nothing
         // about theirs, and it has held up the state too.
-        if self.sync.recent.max(self.identity.recent) >= tick.timeout {
-            for stopwatch in [&mut self.sync, &mut self.identity, &mut self.apply] {
+        if self.sync.recent.max(self.identity.recent).max(self.checkpoint.recent) >= tick.timeout {
+            for stopwatch in self.storage_stopwatches() {
                 stopwatch.forget_within(2 * tick.timeout);
             }
         }
-        [(Stage::Sync, sync.max(identity)), (Stage::Apply, apply)]
+        [(Stage::Sync, sync.max(identity)), (Stage::Checkpoint, checkpoint), (Stage::Apply, apply)]
     }
 
     fn sample_raft(
@@ -115,17 +117,22 @@ impl Stages {
     }
 
     /// Returns the longest waits for storage that have ended recently.
-    pub(super) fn recent(&self) -> [(Stage, Duration); 2] {
+    pub(super) fn recent(&self) -> [(Stage, Duration); 3] {
         [
             (Stage::Sync, self.sync.recent.max(self.identity.recent)),
+            (Stage::Checkpoint, self.checkpoint.recent),
             (Stage::Apply, self.apply.recent),
         ]
     }
 
     /// Forgets those waits.
     pub(super) fn forget_recent(&mut self) {
-        for stopwatch in [&mut self.sync, &mut self.identity, &mut self.apply] {
+        for stopwatch in self.storage_stopwatches() {
             stopwatch.forget_recent();
         }
+    }
+
+    fn storage_stopwatches(&mut self) -> [&mut Stopwatch; 4] {
+        [&mut self.sync, &mut self.identity, &mut self.checkpoint, &mut self.apply]
     }
 }

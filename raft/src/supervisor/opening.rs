@@ -122,18 +122,13 @@ impl Node {
         let queue_bytes = self.options.memory.log_queue_bytes;
         let options =
             wal::Options { map_bytes, queue_bytes, must_exist, ..wal::Options::default() };
-        let (replication, states) = (data.join(LOG_FOLDER), data.join(STATE_FOLDER));
+        let replication = data.join(LOG_FOLDER);
         let (disk, on_fault) = (Arc::clone(&self.world.disk), self.world.on_fault());
         let wal = blocking(move || {
             if !must_exist {
                 wal::LmdbStore::forget_torn(&replication)?;
             }
             let store = disk.open_log(&replication, map_bytes)?;
-            let on_fault = move |fault: &Fault| {
-                // This must come first, because `on_fault` ends the process.
-                state::recovery::distrust_all(&states, fault);
-                on_fault(fault);
-            };
             wal::Wal::on_store(store, identity, options, disk.log_driver(), on_fault)
         })
         .await?;
@@ -179,6 +174,7 @@ impl Node {
         let store = store.map_err(|error| OpenError::State { group: gid, error })?;
         // Starting openraft replays the log, which must stay within the budget too.
         store.limit_memory(self.memory_share(cluster, gid).state_bytes);
+        store.limit_checkpoints(self.space.checkpoint_bytes_max(cluster.topology().groups.len()));
         let config = Arc::new(config(&self.options, cluster.id, gid));
         let space = Arc::clone(&self.space);
         let (log_reader, timers) = (log.reader(), self.options.timers);

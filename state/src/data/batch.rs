@@ -10,7 +10,6 @@ use api::{ApplyError, Command, CommandResult, Header, MoveId, Outcome, RowKind, 
 use disk::Fault;
 use failpoints::InjectedBug;
 use failpoints::bounds::or_tiny;
-use heed::RwTxn;
 
 use super::mutation::Mutation;
 use super::work::WorkBudget;
@@ -19,6 +18,7 @@ use crate::dedup::Dedup;
 use crate::format::move_changes::ChangeRecorder;
 use crate::format::shards::Ownership;
 use crate::format::time::TimeOffset;
+use crate::overlay::RwTxn;
 use crate::rows::partition::PartitionReader;
 use crate::rows::table::RowTable;
 

@@ -13,7 +13,6 @@ use api::ShardSet;
 use api::moves::{End, Part};
 use disk::Fault;
 use failpoints::InjectedBug;
-use heed::RwTxn;
 
 use super::moves::Stage;
 use super::shard_time;
@@ -22,6 +21,7 @@ use crate::dedup::Dedup;
 use crate::format::counts;
 use crate::format::key;
 use crate::format::time::TimeOffset;
+use crate::overlay::RwTxn;
 use crate::rows::table::RowTable;
 
 /// Imports `part` at group time `now_ms`, and returns the move's new stage.

@@ -7,11 +7,11 @@
 use api::limits::SHARDS;
 use api::{CollectionId, ShardId};
 use disk::Fault;
-use heed::RwTxn;
 
 use super::SLICE_ROWS;
 use crate::format::indexed::Indexed;
 use crate::format::key;
+use crate::overlay::RwTxn;
 use crate::rows::table::RowTable;
 
 /// Adds up to `rows_max` more rows of a collection to the index. Does nothing if the collection is

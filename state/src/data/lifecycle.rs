@@ -12,7 +12,6 @@ use api::reshard::Watermark;
 use api::{CollectionId, Epoch, ShardId};
 use disk::Fault;
 use disk::fault::OrFault;
-use heed::{RoTxn, RwTxn};
 
 use crate::dedup::Dedup;
 use crate::format::fences::Fence;
@@ -21,6 +20,7 @@ use crate::format::seal::Record;
 use crate::format::shards::{Ownership, Shard};
 use crate::format::tables::Tables;
 use crate::format::time::{read_number, write_number};
+use crate::overlay::{RoTxn, RwTxn};
 use crate::read::view::View;
 use crate::rows::table::RowTable;
 

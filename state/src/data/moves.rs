@@ -21,7 +21,6 @@ use bytes::{BufMut, Bytes, BytesMut};
 use disk::Fault;
 use disk::fault::OrFault;
 use failpoints::InjectedBug;
-use heed::{RoTxn, RwTxn};
 
 use super::{SLICE_ROWS, import, lifecycle};
 use crate::dedup::Dedup;
@@ -29,6 +28,7 @@ use crate::format::move_changes::{KIND_CHANGE, changes_prefix};
 use crate::format::seal::{Key, Record};
 use crate::format::shards::{Ownership, Shard};
 use crate::format::tables::{Table, Tables};
+use crate::overlay::{RoTxn, RwTxn};
 use crate::read::view::View;
 use crate::rows::table::RowTable;
 

@@ -21,12 +21,12 @@ use api::watch::{Cause, EventKind};
 use api::{CollectionId, RowKind};
 use bytes::Bytes;
 use disk::Fault;
-use heed::RwTxn;
 
 use super::{SLICE_ROWS, history};
 use crate::format::key::{self, PREFIX_BYTES, Partition};
 use crate::format::row::Row;
 use crate::format::system_rows::{ChangeRecord, Metadata};
+use crate::overlay::RwTxn;
 use crate::rows::key_index::KeyEvent;
 use crate::rows::partition::{PartitionReader, numbered};
 use crate::rows::table::{Old, RowKey, RowTable};

@@ -10,11 +10,11 @@
 
 use api::ShardId;
 use disk::Fault;
-use heed::{RoTxn, RwTxn};
 
 use crate::format::seal::Record;
 use crate::format::shards::{Ownership, Shard};
 use crate::format::time::TimeOffset;
+use crate::overlay::{RoTxn, RwTxn};
 use crate::rows::table::RowTable;
 
 /// Stores a shard's offset.

@@ -5,13 +5,13 @@
 
 use api::{CollectionId, RowKind};
 use disk::Fault;
-use heed::RwTxn;
 
 use super::SLICE_ROWS;
 use crate::format::fences::Fence;
 use crate::format::key;
 use crate::format::seal::Record;
 use crate::format::shards::Shard;
+use crate::overlay::RwTxn;
 use crate::rows::table::RowTable;
 
 /// Deletes up to `rows_max` user and system rows of a fenced collection, and marks it as swept when

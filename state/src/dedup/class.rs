@@ -3,7 +3,6 @@
 use api::codec::Malformed;
 use api::{Header, Outcome, RequestClass};
 use disk::Fault;
-use heed::{RoTxn, RwTxn};
 
 use super::expiry::Lifetime;
 use super::index::Index;
@@ -13,6 +12,7 @@ use super::run::Damaged;
 use super::{KEY_SKIPPED_TO, floor_key};
 use crate::format::tables::Tables;
 use crate::format::time::{read_number, write_number};
+use crate::overlay::{RoTxn, RwTxn};
 
 /// Imported items have their own limit, this many times the normal one. They are stored as the
 /// newest rows whatever their age, and must not evict requests that just ran in this group.

@@ -58,7 +58,6 @@ use api::limits::{DEDUP_ITEMS_MAX, DEDUP_ROWS_EXPIRED_PER_ENTRY};
 use api::{ApplyError, CommandResult, Header, Outcome, RequestClass, RequestId};
 use disk::Fault;
 use failpoints::bounds::or_tiny;
-use heed::{RoTxn, RwTxn};
 
 use self::class::{Class, Recalled};
 use self::expiry::Lifetime;
@@ -66,6 +65,7 @@ use self::row::malformed;
 pub(crate) use self::row::{RowReader, parse_key};
 use crate::format::tables::Tables;
 use crate::format::time::{read_number, write_number};
+use crate::overlay::{RoTxn, RwTxn};
 
 const KEY_KEPT_SINCE: &[u8] = b"ids kept since";
 const KEY_SKIPPED_TO: &[u8] = b"time skipped to";

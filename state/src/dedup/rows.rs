@@ -9,11 +9,11 @@ use api::RequestClass;
 use disk::Fault;
 use disk::fault::OrFault;
 use failpoints::bounds::or_tiny;
-use heed::{RoTxn, RwTxn};
 
 use super::row::{malformed, missing, parse_key, row_key};
 use crate::format::seal;
 use crate::format::tables::Tables;
+use crate::overlay::{RoTxn, RwTxn};
 
 /// A row then costs a fifth of a byte of memory, and a retry some microseconds.
 const ROWS_PER_MARK: u64 = 128;

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use api::{CollectionId, Fingerprint, ShardId, Verdict};
 
 use super::*;
+use crate::overlay::{RoTxn, RwTxn};
 
 fn header(number: u64) -> Header {
     Header {
@@ -35,7 +36,7 @@ fn assert_remembered(dedup: &mut Dedup, tables: &Tables, txn: &RoTxn<'_>, number
 fn ids_with_the_same_hash_are_different_requests() {
     let dir = tempfile::tempdir().unwrap();
     let (environment, tables) = crate::tests::open(dir.path());
-    let txn = &mut environment.heed().write_txn().unwrap();
+    let txn = &mut RwTxn::direct(&environment).unwrap();
     let mut dedup = Dedup::load(&tables, txn).unwrap();
     // Two of about 650,000 ids collide.
     let mut seen = HashMap::new();
@@ -57,7 +58,7 @@ fn ids_with_the_same_hash_are_different_requests() {
 fn a_damaged_index_is_rebuilt_at_any_point_of_an_entry() {
     let dir = tempfile::tempdir().unwrap();
     let (environment, tables) = crate::tests::open(dir.path());
-    let txn = &mut environment.heed().write_txn().unwrap();
+    let txn = &mut RwTxn::direct(&environment).unwrap();
     let mut dedup = Dedup::load(&tables, txn).unwrap();
 
     for entry in 0..10 {

@@ -16,12 +16,10 @@ pub use heed::RwTxn;
 
 /// The disk operations that a group's state needs.
 pub trait Flush: Send + Sync {
-    /// Commits the transaction and makes its changes visible to views. They then survive a process
-    /// crash, but not yet a machine crash. After an error the contents of the disk are unknown, and
-    /// the store stops.
+    /// Commits and syncs a checkpoint. After an error, the disk has that one or the previous one.
     fn commit(&self, txn: RwTxn<'_>, path: &Path) -> Result<(), Fault>;
 
-    /// Makes everything committed survive a crash of the machine.
+    /// Syncs what an earlier process has written.
     fn sync(&self, environment: &Environment) -> Result<(), Fault>;
 
     /// Writes a compacted copy of the last commit to `to`, which is a pipe.

@@ -1,7 +1,7 @@
 //! The layout of one group's directory.
 //!
 //! * `data.mdb`, `lock.mdb`: the LMDB environment.
-//! * `marker`: records whether the environment was closed cleanly; see
+//! * `marker`: records who owns the environment, and that it is durable; see
 //!   [`recovery`](crate::store::recovery).
 //! * `state_<sha256>.gz`: complete snapshots. No other file has such a name.
 //! * `incoming/`: snapshots being received from a peer, kept across restarts.
@@ -79,21 +79,8 @@ impl Folder {
     /// Durably removes the environment. Snapshots are kept.
     pub(crate) fn discard_environment(&self) -> Result<(), Fault> {
         remove_if_present(&self.data())?;
-        self.remove_lock()?;
+        remove_if_present(&self.path.join(LOCK_FILE))?;
         self.sync()
-    }
-
-    /// Replaces the environment's data file with `from`, which must be synced. The environment must
-    /// be closed. The rename is durable after [`Self::sync`].
-    pub(crate) fn replace_environment(&self, from: &Path) -> Result<(), Fault> {
-        let to = self.data();
-        fs::rename(from, &to).or_fault("replace environment", &to)
-    }
-
-    /// Removes the lock file, which describes the transactions of a data file that no longer
-    /// exists.
-    pub(crate) fn remove_lock(&self) -> Result<(), Fault> {
-        remove_if_present(&self.path.join(LOCK_FILE))
     }
 
     /// Syncs the directory, which makes its entries durable.

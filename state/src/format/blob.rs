@@ -11,11 +11,12 @@
 use std::io::{self, Write};
 use std::ops::Bound;
 
-use heed::{MdbError, RoTxn};
+use heed::MdbError;
 
 use super::key::KeyBounds;
 use super::row::Row;
 use super::tables::{Table, Tables};
+use crate::overlay::RoTxn;
 
 /// The first byte of a blob's key. It is the highest, so that new blobs are appended to the table.
 const KIND_BLOB: u8 = u8::MAX;

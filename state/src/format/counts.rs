@@ -17,12 +17,12 @@ use api::{CollectionId, ShardSet};
 use bytes::Bytes;
 use disk::Fault;
 use disk::fault::OrFault;
-use heed::RoTxn;
 
 use super::key::Partition;
 use super::row::Row;
 use super::seal::{self, Key, Record};
 use super::tables::{Table, Tables};
+use crate::overlay::RoTxn;
 
 /// The number, size and digest of a set of rows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

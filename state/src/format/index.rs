@@ -22,11 +22,11 @@
 use api::{CollectionId, ShardId};
 use disk::Fault;
 use disk::fault::OrFault;
-use heed::RwTxn;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::key::{self, LMDB_KEY_BYTES_MAX, PREFIX_BYTES};
 use super::tables::Tables;
+use crate::overlay::RwTxn;
 
 /// How many leading bytes of a value determine the order of its entry.
 pub(crate) const VALUE_PART_BYTES: usize = 160;

@@ -6,10 +6,10 @@
 use api::MoveId;
 use disk::Fault;
 use disk::fault::OrFault;
-use heed::RwTxn;
 
 use super::seal;
 use super::tables::Tables;
+use crate::overlay::RwTxn;
 
 /// The first byte of a change record's key.
 pub(crate) const KIND_CHANGE: u8 = 2;

@@ -10,11 +10,11 @@ use api::codec::Malformed;
 use api::{CollectionId, ShardId};
 use disk::Fault;
 use disk::fault::OrFault;
-use heed::{RoTxn, RwTxn};
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::key::{self, Partition};
 use super::tables::{Table, Tables};
+use crate::overlay::{RoTxn, RwTxn};
 
 const SEAL_BYTES: usize = 8;
 

@@ -20,12 +20,12 @@ use api::{ClusterId, GroupId, NodeId};
 use bytes::Bytes;
 use disk::Fault;
 use disk::fault::OrFault;
-use heed::{RoTxn, RwTxn};
 use prost::Message;
 
 use super::membership::{self, LogId, StoredMembership};
 use super::seal;
 use super::tables::Tables;
+use crate::overlay::{RoTxn, RwTxn};
 
 /// The version of the state's disk format.
 pub(crate) const FORMAT: u8 = 4;

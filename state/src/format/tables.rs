@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use disk::fault::OrFault;
 use disk::{Environment, Fault};
+use heed::Database;
 use heed::types::{Bytes, DecodeIgnore};
-use heed::{Database, RoTxn, RwTxn};
 
-/// A table of byte keys and byte values, sorted by key.
-pub(crate) type Table = Database<Bytes, Bytes>;
+use crate::overlay::RoTxn;
+pub(crate) use crate::overlay::Table;
 
 /// The most named databases in an environment. This leaves capacity for future tables.
 pub(crate) const TABLES_MAX: u32 = 16;
@@ -48,30 +48,35 @@ pub(crate) struct Tables {
 }
 
 impl Tables {
-    /// Opens the tables, or creates them in a new environment.
-    pub(crate) fn create(
-        environment: &Environment,
-        txn: &mut RwTxn<'_>,
-    ) -> Result<Arc<Self>, Fault> {
-        if let Some(tables) = Self::open(environment, txn)? {
-            return Ok(tables);
-        }
-        Self::of_each(environment.path(), |name| {
-            environment
-                .heed()
-                .create_database(txn, Some(name))
-                .or_fault("create state table", environment.path())
-        })
+    /// Opens the tables for all later transactions, or creates them in a new environment.
+    pub(crate) fn create(environment: &Environment) -> Result<Arc<Self>, Fault> {
+        let (heed, path) = (environment.heed(), environment.path());
+        let mut txn = heed.write_txn().or_fault("begin write", path)?;
+        let tables = match Self::open_in(environment, &txn)? {
+            Some(tables) => tables,
+            None => Self::of_each(path, |name| {
+                heed.create_database(&mut txn, Some(name)).or_fault("create state table", path)
+            })?,
+        };
+        txn.commit().or_fault("open state tables", path)?;
+        Ok(tables)
     }
 
     /// Opens the existing tables. Returns `None` in a new environment. The handles are valid only
-    /// within `txn`, unless it is committed.
+    /// within `txn`.
     ///
     /// An environment with missing or unexpected tables is corrupt: a table whose name was damaged
     /// must not be mistaken for an empty one.
     pub(crate) fn open(
         environment: &Environment,
         txn: &RoTxn<'_>,
+    ) -> Result<Option<Arc<Self>>, Fault> {
+        Self::open_in(environment, txn.base())
+    }
+
+    fn open_in(
+        environment: &Environment,
+        txn: &heed::RoTxn<'_>,
     ) -> Result<Option<Arc<Self>>, Fault> {
         let (heed, path) = (environment.heed(), environment.path());
         let damaged = |what| Fault::corrupt("open state tables", path, what);
@@ -110,11 +115,16 @@ impl Tables {
         ]
     }
 
-    /// Builds the set of tables by calling `table` with each name.
+    /// Builds the set of tables by calling `open` with each name.
     fn of_each(
         path: &Path,
-        mut table: impl FnMut(&'static str) -> Result<Table, Fault>,
+        mut open: impl FnMut(&'static str) -> Result<Database<Bytes, Bytes>, Fault>,
     ) -> Result<Arc<Self>, Fault> {
+        let mut slots = 0;
+        let mut table = |name| {
+            slots += 1;
+            open(name).map(|database| Table::new(database, slots - 1))
+        };
         Ok(Arc::new(Self {
             rows: table("rows")?,
             recent: table("recent")?,
@@ -132,7 +142,7 @@ impl Tables {
 }
 
 /// Counts the tables in an environment, whatever their names.
-fn count(environment: &Environment, txn: &RoTxn<'_>) -> Result<u64, Fault> {
+fn count(environment: &Environment, txn: &heed::RoTxn<'_>) -> Result<u64, Fault> {
     let heed = environment.heed();
     let names = heed
         .open_database::<Bytes, DecodeIgnore>(txn, None)

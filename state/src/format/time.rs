@@ -15,10 +15,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use disk::Fault;
 use disk::fault::OrFault;
 use failpoints::InjectedBug;
-use heed::{RoTxn, RwTxn};
 
 use super::seal;
 use super::tables::Tables;
+use crate::overlay::{RoTxn, RwTxn};
 
 const KEY_GROUP_TIME: &[u8] = b"group time";
 

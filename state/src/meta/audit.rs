@@ -12,12 +12,12 @@ use api::{GroupId, MetaCommand};
 use bytes::Bytes;
 use disk::Fault;
 use disk::fault::OrFault;
-use heed::{RoTxn, RwTxn};
 
 use super::rows::KIND_AUDIT;
 use super::state::MetaState;
 use crate::format::seal;
 use crate::format::tables::Tables;
+use crate::overlay::{RoTxn, RwTxn};
 use crate::read::view::View;
 
 fn key(number: u64) -> Vec<u8> {

@@ -14,13 +14,13 @@ use api::topology::{self, Phase, Placement};
 use api::{GroupId, NodeId, ShardSet};
 use disk::Fault;
 use disk::fault::OrFault;
-use heed::RwTxn;
 use serde::{Deserialize, Serialize};
 
 use super::rows::{self, KIND_HISTORY};
 use super::state::MetaState;
 use crate::format::seal;
 use crate::format::tables::Tables;
+use crate::overlay::RwTxn;
 use crate::read::view::View;
 
 /// A shard map, or the groups that differ between two maps.

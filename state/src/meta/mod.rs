@@ -33,13 +33,13 @@ use std::sync::Arc;
 use api::limits::{AUDIT_RECORDS_KEPT, MAP_CHANGES_KEPT};
 use api::{CommandResult, MetaCommand};
 use disk::Fault;
-use heed::{RoTxn, RwTxn};
 use tokio::sync::watch;
 
 pub use state::{Bootstrap, Collection, Drop, MetaState, ShardOwner};
 
 use crate::dedup::Dedup;
 use crate::format::tables::Tables;
+use crate::overlay::{RoTxn, RwTxn};
 use apply::{MetaChange, Step};
 
 /// The meta state as of one commit.

@@ -37,13 +37,13 @@ use api::{
 use bytes::{BufMut, Bytes, BytesMut};
 use disk::Fault;
 use disk::fault::OrFault;
-use heed::{RoTxn, RwTxn};
 
 use super::apply::MetaChange;
 use super::sharding::Sharding;
 use super::state::{Bootstrap, Collection, Drop, MetaState, ShardOwner};
 use crate::format::seal;
 use crate::format::tables::Tables;
+use crate::overlay::{RoTxn, RwTxn};
 
 const KIND_BOOTSTRAP: u8 = 1;
 const KIND_COUNTERS: u8 = 2;

@@ -1,9 +1,8 @@
 //! A consistent, read-only view of a group's state.
 //!
-//! A view is one LMDB read transaction with its matching row table. Rows, shard ownership, fences
-//! and the applied index all come from that transaction, so they describe the same instant. An open
-//! view blocks the reuse of freed pages and delays snapshot installs, so drop it as soon as
-//! possible.
+//! A view is one read transaction with its matching row table. Rows, shard ownership, fences and
+//! the applied index all come from that transaction, so they describe the same instant. An open
+//! view keeps its layers in memory and blocks the reuse of freed pages, so drop it soon.
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -11,21 +10,18 @@ use std::sync::{Arc, OnceLock};
 use api::ShardId;
 use disk::fault::OrFault;
 use disk::{Environment, Fault};
-use heed::{RoTxn, WithoutTls};
 
 use crate::format::key::{KeyBounds, Partition};
 use crate::format::tables::Tables;
+use crate::overlay::RoTxn;
 use crate::rows::interrupt::Interrupt;
 use crate::rows::partition::PartitionReader;
 use crate::rows::summary::Summary;
 use crate::rows::table::{RowTable, Rows};
 
-/// A read transaction that keeps its environment open.
-type ReadTxn = RoTxn<'static, WithoutTls>;
-
 /// One read transaction on one group's state.
 pub struct View {
-    pub(crate) txn: ReadTxn,
+    pub(crate) txn: RoTxn<'static>,
     pub(crate) tables: Arc<Tables>,
     /// The row table as of `txn`.
     pub(crate) rows: Arc<RowTable>,
@@ -44,7 +40,7 @@ pub trait GroupClock: Send + Sync {
 }
 
 impl View {
-    pub(crate) fn new(txn: ReadTxn, rows: Arc<RowTable>) -> Self {
+    pub(crate) fn new(txn: RoTxn<'static>, rows: Arc<RowTable>) -> Self {
         Self {
             txn,
             tables: rows.tables.clone(),
@@ -101,7 +97,7 @@ impl View {
 
     /// Opens a view of an environment that no store has open. Returns `None` if it has no tables.
     pub(crate) fn load(environment: &Environment) -> Result<Option<Self>, Fault> {
-        let txn = begin_read(environment)?;
+        let txn = RoTxn::begin(environment)?;
         let Some(tables) = Tables::open(environment, &txn)? else { return Ok(None) };
         let rows = RowTable::load_without_summary(&tables, &txn)?;
         Ok(Some(Self::new(txn, rows.frozen())))
@@ -115,8 +111,4 @@ impl View {
     pub(crate) fn path(&self) -> &Path {
         self.tables.path()
     }
-}
-
-pub(crate) fn begin_read(environment: &Environment) -> Result<ReadTxn, Fault> {
-    environment.heed().clone().static_read_txn().or_fault("begin read", environment.path())
 }

@@ -32,10 +32,11 @@ mod writer;
 
 use disk::Fault;
 use disk::fault::OrFault;
-use heed::{MdbError, RoTxn};
+use heed::MdbError;
 
 use crate::format::seal;
 use crate::format::tables::{Table, Tables};
+use crate::overlay::RoTxn;
 use map::Map;
 pub(crate) use map::RowKey;
 pub(crate) use range::{FoundRow, Rows};

@@ -13,13 +13,13 @@ use api::{CollectionId, RowKind};
 use bytes::Bytes;
 use disk::Fault;
 use disk::fault::OrFault;
-use heed::RoTxn;
 
 use super::interrupt::Interrupt;
 use super::memtable::Rows;
 use super::table::RowTable;
 use crate::format::key::{self, PREFIX_BYTES, Partition};
 use crate::format::row::Row;
+use crate::overlay::RoTxn;
 
 /// Reads a partition in one LMDB transaction.
 #[derive(Clone, Copy)]

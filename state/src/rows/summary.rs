@@ -14,7 +14,6 @@ use api::{CollectionId, RowKind, ShardId};
 use bytes::Bytes;
 use disk::Fault;
 use disk::fault::OrFault;
-use heed::RoTxn;
 use imbl::{OrdMap, OrdSet};
 
 use super::key_index::KeyIndex;
@@ -25,6 +24,7 @@ use crate::format::seal::Record;
 use crate::format::shards::Shard;
 use crate::format::system_rows::{ChangeRecord, LeaseRecord, Metadata};
 use crate::format::time::TimeOffset;
+use crate::overlay::RoTxn;
 
 /// A summary of a group's system rows, as of one transaction.
 #[derive(Clone, Default)]

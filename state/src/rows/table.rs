@@ -5,8 +5,8 @@
 //! all of that. Every change of a row goes through `RowTable::replace`, in log order. The only
 //! exception is `bulk`, which removes rows that clients can no longer read.
 //!
-//! The state thread owns the only mutable row table of a group. With each commit it publishes a
-//! [`RowTable::frozen`] copy for the views of that transaction.
+//! The state thread owns the only mutable row table of a group. It publishes
+//! [`RowTable::frozen`] copies for views. Here, a *transaction* is all that one checkpoint writes.
 //!
 //! # Invariants
 //!
@@ -29,7 +29,6 @@ use api::row::Attributes;
 use api::{CollectionId, RowKind, ShardId};
 use disk::Fault;
 use disk::fault::OrFault;
-use heed::{RoTxn, RwTxn};
 
 use super::memtable::{self, Memtable, Place};
 use super::summary::Summary;
@@ -43,6 +42,7 @@ use crate::format::move_changes::ChangeRecorder;
 use crate::format::row::{self, Row};
 use crate::format::shards::Shard;
 use crate::format::tables::Tables;
+use crate::overlay::{RoTxn, RwTxn};
 use activity::Activity;
 use blobs::BlobWriter;
 use cache::Cache;
@@ -71,6 +71,8 @@ pub(crate) struct RowTable {
     pub(crate) limits: Limits,
     /// The number of index entries that were written or removed since the last commit.
     index_changes: usize,
+    /// The number of records of counts that were written since the last commit.
+    count_changes: usize,
     user_run: Run,
     undo_run: Run,
     activity: Activity,
@@ -165,6 +167,7 @@ impl RowTable {
             history_bytes: 0,
             limits: Limits::default(),
             index_changes: 0,
+            count_changes: 0,
             user_run: Run::default(),
             undo_run: Run::default(),
             activity: Activity::default(),
@@ -334,40 +337,49 @@ impl RowTable {
         index::insert(&self.tables, txn, &entry).map(|()| weight)
     }
 
-    /// Whether the open transaction has reached its memory limit, and must be committed. It has
-    /// written `other_bytes` to other tables.
-    pub(crate) fn is_full(&self, txn: &RoTxn<'_>, other_bytes: usize) -> Result<bool, Fault> {
+    /// Estimates the pages that the changes since the last write-back dirty in LMDB, in bytes.
+    pub(crate) fn dirty_bytes(&self, txn: &RoTxn<'_>) -> Result<usize, Fault> {
         let dirty = [
-            Ok(other_bytes),
             self.blobs.dirty_bytes(&self.tables, txn),
             self.memtable.dirty_bytes(&self.tables, txn),
             limits::dirty_bytes(self.tables.values, txn, self.index_changes),
-            limits::dirty_bytes(self.tables.counts, txn, self.counts.used()),
+            limits::dirty_bytes(self.tables.counts, txn, self.count_changes + self.counts.used()),
         ];
         let bytes: heed::Result<usize> = dirty.into_iter().sum();
-        Ok(bytes.or_fault("measure transaction", self.tables.path())? >= self.limits.dirty_bytes)
+        bytes.or_fault("measure transaction", self.tables.path())
     }
 
-    /// Writes all changes that are only in memory. Must be called before every commit.
-    pub(crate) fn write_back(&mut self, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
+    /// Makes `txn` and a [frozen](Self::frozen) copy show all changes to a view.
+    pub(crate) fn prepare_views(&mut self, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
+        self.count_changes += self.counts.used();
         self.shards.write_back(txn)?;
         self.fences.write_back(txn)?;
         self.indexed.write_back(txn)?;
         self.counts.write_back(txn)?;
+
         self.shards.limit(self.limits.cached_records);
         self.fences.limit(self.limits.cached_records);
         self.indexed.limit(self.limits.cached_records);
         self.counts.limit(self.limits.cached_records);
-        (self.work, self.index_changes) = (0, 0);
-        self.loose = loose::LoosePages::default();
-        self.blobs = BlobWriter::default();
-        let rows = self.tables.rows.stat(txn).or_fault("measure rows", self.tables.path())?;
-        self.activity.end_transaction(rows.page_size);
+
         if self.summary.needs_refresh() {
             let mut summary = std::mem::take(&mut self.summary);
             summary.refresh(self, txn)?;
             self.summary = summary;
         }
+        Ok(())
+    }
+
+    /// Writes all changes that are only in memory. Must be called before a layer is frozen, and
+    /// before a direct transaction commits.
+    pub(crate) fn write_back(&mut self, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
+        self.prepare_views(txn)?;
+
+        (self.work, self.index_changes, self.count_changes) = (0, 0, 0);
+        self.loose = loose::LoosePages::default();
+        self.blobs = BlobWriter::default();
+        let rows = self.tables.rows.stat(txn).or_fault("measure rows", self.tables.path())?;
+        self.activity.end_transaction(rows.page_size);
         self.memtable.write_back(&self.tables, txn, self.limits)
     }
 

@@ -21,6 +21,7 @@ use crate::files::step::Steps;
 use crate::format::system::{self, AppliedPosition, Origin};
 use crate::format::tables::{TABLES_MAX, Tables};
 use crate::machine::Machine;
+use crate::overlay::RwTxn;
 use crate::read::view::View;
 
 /// A data file has two meta pages of at least 4 KiB each. LMDB treats a shorter file as new, and
@@ -30,7 +31,7 @@ const RAW_BYTES_MIN: u64 = 2 << 12;
 /// A verified and synced data file that is ready to become the environment. It is deleted on drop.
 #[derive(Debug)]
 pub(crate) struct Prepared {
-    workdir: Workdir,
+    pub workdir: Workdir,
     /// The data file's applied position.
     pub position: AppliedPosition,
     /// The snapshot that the data file was unpacked from.
@@ -90,15 +91,6 @@ pub(crate) fn keep(context: &InstallContext<'_>, prepared: &Prepared) -> Result<
     context.steps.reach(CrashPoint::SnapshotKept)
 }
 
-/// Replaces the environment, which must be closed, with the prepared data file.
-pub(crate) fn replace(context: &InstallContext<'_>, prepared: &Prepared) -> Result<(), Fault> {
-    context.folder.replace_environment(&prepared.workdir.data())?;
-    context.steps.reach(CrashPoint::StateReplaced)?;
-    context.folder.remove_lock()?;
-    context.folder.sync()?;
-    context.steps.reach(CrashPoint::StateUnlocked)
-}
-
 /// Verifies the whole environment in `directory`, and reads its owner and position. Returns `None`
 /// if it has no system rows.
 fn read_content(
@@ -127,9 +119,9 @@ fn read_content(
 fn clear_dedup(workdir: &Path, map_bytes: usize) -> Result<(), Fault> {
     let options = Options { map_bytes, databases: TABLES_MAX, readers: 4, sync: Sync::EveryCommit };
     let environment = Environment::open(workdir, &options)?;
-    let mut txn = environment.heed().write_txn().or_fault("begin write", workdir)?;
-    let tables = Tables::create(&environment, &mut txn)?;
-    tables.dedup.clear(&mut txn).or_fault("clear dedup table", workdir)?;
+    let tables = Tables::create(&environment)?;
+    let mut txn = RwTxn::direct(&environment)?;
+    tables.dedup.delete_range(&mut txn, &..).or_fault("clear dedup table", workdir)?;
     txn.commit().or_fault("clear dedup table", workdir)?;
     let closed = environment.close(Duration::from_secs(1));
     assert!(closed, "an unpacked file has no readers");

@@ -36,10 +36,6 @@ pub(crate) struct SnapshotStore {
     workdirs: AtomicU64,
     /// Held while a snapshot is built or the data file is shrunk, so that only one runs at a time.
     pub(crate) building: Mutex<()>,
-    /// Held for each commit, and by a build until its copy has started.
-    pub(crate) committing: Mutex<()>,
-    /// Held while the environment is copied, which keeps it from closing.
-    pub(crate) copying: Mutex<()>,
 }
 
 #[derive(Debug, Default)]
@@ -76,8 +72,6 @@ impl SnapshotStore {
             inventory: Mutex::new(Inventory { files, verified: BTreeSet::new() }),
             workdirs: AtomicU64::new(0),
             building: Mutex::new(()),
-            committing: Mutex::new(()),
-            copying: Mutex::new(()),
         })
     }
 

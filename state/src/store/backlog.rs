@@ -1,9 +1,9 @@
-//! Collects log entries, so that many share one LMDB transaction.
+//! Decides when log entries are applied, become visible, and become durable.
 //!
-//! A transaction writes every page that it touches, so a large one costs less per entry. Entries
-//! are applied in an open transaction: immediately on a leader, which must respond to clients, and
-//! every [`APPLY_INTERVAL`] on a follower. The transaction is committed when a reader needs it,
-//! when it grows large, or when its time limit expires.
+//! Each of these steps costs less per entry if many share it. A leader applies entries at once,
+//! because it must respond to clients, and a follower every [`APPLY_INTERVAL`]. They are visible
+//! after that interval, or when a reader needs them. A checkpoint starts within
+//! [`CHECKPOINT_INTERVAL`], or on request.
 //!
 //! # Invariants
 //!
@@ -11,12 +11,13 @@
 //!
 //! # Limits
 //!
-//! At most [`PENDING_BYTES_MAX`] are uncommitted, so that a reader never waits long.
+//! At most [`PENDING_BYTES_MAX`] wait to be applied, so that a reader never waits long.
 //!
 //! # Not here
 //!
 //! The backlog is not durable. After a restart, pending entries are replayed from the log.
 
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -25,29 +26,21 @@ use disk::Fault;
 use openraft::EntryPayload;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout};
 
 use super::thread::{Apply, Done, Message, ResultsCallback};
 use super::{Entry, Store};
 
-/// The longest time that a transaction stays open on a follower. In a busy group, most written
-/// pages then hold several changed rows.
-const FOLLOWER_COMMIT_MAX: Duration = Duration::from_secs(4);
-
-/// The longest time that a transaction stays open on a leader. It is shorter, because clients wait
-/// for their responses during the commit.
-const LEADER_COMMIT_MAX: Duration = Duration::from_millis(300);
+/// The longest time from an entry until its checkpoint starts. In a busy group, most written pages
+/// then hold several changed rows.
+pub(super) const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(4);
 
 /// How often a follower applies pending entries. Applying several seconds of work at once would
 /// starve other threads.
 pub(super) const APPLY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The payload size that forces a commit: about forty thousand small writes.
-const PENDING_BYTES_MAX: usize = 8 << 20;
-
-/// A payload of the map size divided by this number also forces a commit. A small command changes
-/// several pages, and the changed pages need space next to the old ones.
-const MAP_PARTS: usize = 2048;
+/// The payload size at which entries are applied without delay.
+const PENDING_BYTES_MAX: usize = 2 << 20;
 
 /// The entries of one group that are not visible yet.
 #[derive(Default)]
@@ -60,14 +53,16 @@ pub(super) struct Backlog {
     reader_arrived: Notify,
 }
 
-/// The entries received since the last commit was requested.
+/// The entries received since the state thread was last told to publish.
 #[derive(Default)]
 struct Pending {
     /// The entries that have not been sent to the state thread yet.
     entries: Vec<Entry>,
-    /// The index of the first uncommitted entry, whether or not it was sent.
+    /// The index of the first unpublished entry, whether or not it was sent.
     first: Option<u64>,
-    /// The payload bytes of all uncommitted entries.
+    /// The index of the last entry that was ever received.
+    last: Option<u64>,
+    /// The payload bytes of `entries`.
     bytes: usize,
     has_timer: bool,
 }
@@ -90,14 +85,14 @@ impl Store {
         };
         let _pending = self.shared.work.begin();
         self.mailbox.wait_for_disk(|| last_index(&entries), &self.shared).await?;
-        let push = |pending: &mut Pending| self.push(pending, entries, LEADER_COMMIT_MAX);
-        self.submit(Some(Box::new(on_results)), push).await
+        let push = |pending: &mut Pending| self.push(pending, entries);
+        self.submit(Some(Box::new(on_results)), None, push).await
     }
 
     /// Queues entries whose results no caller waits for, and applies them soon.
     pub async fn apply_soon(&self, entries: Vec<Entry>) -> Result<(), Fault> {
         self.shared.health.check()?;
-        let is_due = self.push(&mut self.backlog.pending.lock(), entries, self.follower_delay());
+        let is_due = self.push(&mut self.backlog.pending.lock(), entries);
         if is_due {
             self.settle().await?;
         }
@@ -117,70 +112,97 @@ impl Store {
         self.backlog.wanted.load(Ordering::Acquire)
     }
 
-    /// While callers wait for the state thread, returns a number that changes with each entry or
-    /// commit that it finishes.
+    /// While callers wait for the state thread, returns a number that changes with each entry that
+    /// it finishes, and as the checkpoint advances that it may be waiting for.
     pub fn progress(&self) -> Option<u64> {
-        self.shared.work.progress()
+        Some(self.shared.work.progress()? + self.checkpoint_progress().unwrap_or(0))
     }
 
-    /// Applies and commits all received entries, and waits until they are visible.
+    /// While a checkpoint is being written, returns a number that changes as it advances.
+    pub fn checkpoint_progress(&self) -> Option<u64> {
+        self.shared.checkpointer.progress()
+    }
+
+    /// Applies all received entries, and waits until they are visible.
     pub async fn settle(&self) -> Result<(), Fault> {
-        self.submit(None, |_| true).await
+        self.submit(None, None, |_| true).await
     }
 
-    /// Adds entries. Returns whether to commit now; if not, a timer is running.
-    fn push(&self, pending: &mut Pending, entries: Vec<Entry>, delay: Duration) -> bool {
+    /// Applies all received entries, and waits until they are durable. Fails without stopping the
+    /// store if the disk is too full for that.
+    pub async fn checkpoint(&self) -> Result<(), Fault> {
+        let goal = self.backlog.pending.lock().last;
+        let mut durable = self.shared.checkpointer.durable.subscribe();
+        while self.checkpoint_index() < goal {
+            if self.shared.checkpointer.waits_for_space() {
+                let full = io::ErrorKind::StorageFull.into();
+                return Err(Fault::io("write checkpoint", self.directory(), full));
+            }
+            self.submit(None, goal, |_| true).await?;
+            let _durable_or_not = timeout(APPLY_INTERVAL, durable.changed()).await;
+        }
+        Ok(())
+    }
+
+    /// Adds entries. Returns whether to publish them now; if not, the timer will.
+    fn push(&self, pending: &mut Pending, entries: Vec<Entry>) -> bool {
         pending.first = pending.first.or(entries.first().map(|entry| entry.log_id.index));
+        pending.last = last_index(&entries).or(pending.last);
         pending.bytes += entries.iter().map(payload_bytes).sum::<usize>();
         pending.entries.extend(entries);
-        // A reader that has caught up will probably want the next entry too.
-        let wanted = self.backlog.wanted.load(Ordering::Acquire) + 1;
-        let bytes_max = PENDING_BYTES_MAX.min(self.shared.options.map_bytes / MAP_PARTS);
-        let is_due = pending.bytes >= bytes_max
-            || pending.first.is_some_and(|first| first <= wanted)
-            // This node itself waits for the meta group's decisions.
-            || self.group() == GroupId::META;
-        if !is_due && !std::mem::replace(&mut pending.has_timer, true) {
-            tokio::spawn(self.clone().commit_within(delay));
+        // This node itself waits for the meta group's decisions, which are durable once visible.
+        if self.group() == GroupId::META {
+            return true;
         }
-        is_due
+
+        if !std::mem::replace(&mut pending.has_timer, true) {
+            tokio::spawn(self.clone().run_timer());
+        }
+        // A reader that has caught up will probably want the next entry too.
+        let wanted = self.wanted() + 1;
+        pending.bytes >= PENDING_BYTES_MAX || pending.first.is_some_and(|first| first <= wanted)
     }
 
-    async fn commit_within(self, delay: Duration) {
-        let end = Instant::now() + delay;
-        let mut is_due = false;
+    /// Publishes entries and requests checkpoints, until all received entries are durable.
+    async fn run_timer(self) {
+        let mut goal = None;
+        let mut due_at = Instant::now();
         // Release a closed store immediately, so that its files can be deleted.
-        while !is_due && !self.shared.health.is_closing() {
-            let next = end.min(Instant::now() + APPLY_INTERVAL);
-            let reader_arrived =
-                timeout_at(next, self.backlog.reader_arrived.notified()).await.is_ok();
-            is_due = reader_arrived || next == end;
-            let has_work = {
+        while self.shared.health.check().is_ok() {
+            if self.checkpoint_index() >= goal {
                 let mut pending = self.backlog.pending.lock();
-                pending.has_timer = !is_due;
-                if is_due { pending.first.is_some() } else { !pending.entries.is_empty() }
-            };
-            if has_work {
+                if self.checkpoint_index() >= pending.last {
+                    pending.has_timer = false;
+                    return;
+                }
+                goal = pending.last;
+                due_at = Instant::now() + self.checkpoint_delay();
+            }
+
+            let _woken_or_due =
+                timeout(APPLY_INTERVAL, self.backlog.reader_arrived.notified()).await;
+            let checkpoint = goal.filter(|_| Instant::now() >= due_at);
+            if checkpoint.is_some() || self.backlog.pending.lock().first.is_some() {
                 // A fault is reported to the store's owner, and to the next caller.
-                let _reported = self.submit(None, |_| is_due).await;
+                let _reported = self.submit(None, checkpoint, |_| true).await;
             }
         }
     }
 
-    /// Returns how long a follower delays a commit. The delay is at least half of
-    /// [`FOLLOWER_COMMIT_MAX`], and varies by node and group, because these commits are slow and
-    /// must not coincide on all nodes.
-    fn follower_delay(&self) -> Duration {
+    /// Returns between three quarters and all of [`CHECKPOINT_INTERVAL`]. The delay varies by node
+    /// and group, because checkpoints keep the disk busy and must not coincide on all nodes.
+    fn checkpoint_delay(&self) -> Duration {
         let [chance, ..] = self.shared.options.incarnation.0;
         let share = (u32::from(chance) + 89 * (self.group().0 % 256)) % 256;
-        FOLLOWER_COMMIT_MAX / 2 + FOLLOWER_COMMIT_MAX / 2 * share / 256
+        CHECKPOINT_INTERVAL - CHECKPOINT_INTERVAL / 4 * share / 256
     }
 
     /// Sends the pending entries to the state thread, and waits until it has processed them and all
-    /// earlier messages. `prepare` may add entries, and returns whether to commit.
+    /// earlier messages. `prepare` may add entries, and returns whether to publish them.
     async fn submit(
         &self,
         on_results: Option<ResultsCallback>,
+        checkpoint: Option<u64>,
         prepare: impl FnOnce(&mut Pending) -> bool,
     ) -> Result<(), Fault> {
         let _pending = self.shared.work.begin();
@@ -190,12 +212,11 @@ impl Store {
         let (done, applied) = Done::new();
         {
             let mut pending = self.backlog.pending.lock();
-            let commit = prepare(&mut pending);
-            if commit {
-                (pending.first, pending.bytes) = (None, 0);
-            }
+            let publish = prepare(&mut pending);
+            pending.first.take_if(|_| publish);
+            pending.bytes = 0;
             let entries = std::mem::take(&mut pending.entries);
-            slot.send(Message::Apply(Apply { entries, on_results, commit, done }));
+            slot.send(Message::Apply(Apply { entries, on_results, publish, checkpoint, done }));
         }
         applied.await.unwrap_or_else(|_| Err(self.shared.health.gone()))
     }

@@ -14,6 +14,7 @@ use disk::{Environment, Fault};
 
 use super::Shared;
 use crate::format::system::{self, AppliedPosition};
+use crate::overlay::RoTxn;
 
 /// How much is read between two measurements of the free disk space.
 const CHECK_INTERVAL_BYTES: usize = 1 << 20;
@@ -81,8 +82,7 @@ pub(crate) fn stream<T>(
     on_low_space: OnLowSpace,
     consume: impl FnOnce(&mut CopyReader<'_>, AppliedPosition) -> Result<T, Fault>,
 ) -> Result<T, Fault> {
-    let _environment_stays = shared.snapshots.copying.lock();
-    let environment = &shared.gate.environment()?;
+    let (environment, tables) = &shared.gate.tables()?;
     let path = environment.path();
     // The reader slot of a killed `rdb inspect` process must not pin pages forever.
     let _cleared = environment.heed().clear_stale_readers().or_fault("clear readers", path)?;
@@ -92,11 +92,8 @@ pub(crate) fn stream<T>(
         let (pipe, end) = io::pipe().or_fault("create pipe", path)?;
         let mut pipe = BufReader::with_capacity(1 << 18, pipe);
         // N2: no commit may fall between reading the position and the start of the copy.
-        let nothing_is_committed = shared.snapshots.committing.lock();
-        let position = {
-            let view = shared.gate.view()?;
-            system::read_position(&view.tables, &view.txn)?
-        };
+        let nothing_is_committed = shared.checkpointer.committing.lock();
+        let position = system::read_position(tables, &RoTxn::begin(environment)?)?;
         let copying = scope.spawn(move || {
             let mut end = File::from(OwnedFd::from(end));
             shared.options.flush.copy(environment, &mut end)

@@ -41,6 +41,11 @@ impl Health {
         }
     }
 
+    /// Returns a guard that records a panic of the current thread as a fault.
+    pub(crate) fn panic_guard(&self) -> PanicGuard<'_> {
+        PanicGuard(self)
+    }
+
     /// Returns an error if the store has failed or is closed.
     pub(crate) fn check(&self) -> Result<(), Fault> {
         if self.first.get().is_some() || self.is_closing() {
@@ -71,5 +76,16 @@ impl Health {
             None => "the store is closed".to_owned(),
         };
         Fault::io("use state", &self.path, io::Error::other(why))
+    }
+}
+
+/// Reports a panic to the store's owner.
+pub(crate) struct PanicGuard<'h>(&'h Health);
+
+impl Drop for PanicGuard<'_> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.0.fail(&Fault::corrupt("change state", &self.0.path, "the thread panicked"));
+        }
     }
 }

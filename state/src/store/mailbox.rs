@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 
 use super::Shared;
 use super::options::Driver;
-use super::thread::{Inbox, Message, StateWorker};
+use super::thread::{Message, StateWorker};
 
 /// The capacity of the state thread's queue.
 pub(super) const MESSAGES_MAX: usize = 4;
@@ -29,7 +29,7 @@ impl Mailbox {
         match driver {
             Driver::Thread => {
                 let (sender, inbox) = mpsc::channel(MESSAGES_MAX);
-                worker.spawn(Inbox::new(inbox))?;
+                worker.spawn(inbox)?;
                 Ok(Self::Thread(sender))
             }
             Driver::Inline => Ok(Self::Inline(Arc::new(Mutex::new(worker)))),
@@ -37,7 +37,7 @@ impl Mailbox {
     }
 
     /// In an inline store, waits until the disk takes writes and the log has flushed the entry
-    /// `last`. The state thread waits when it commits instead, which would block a simulation.
+    /// `last`. Otherwise a checkpoint would wait for that, and block the simulation.
     pub(super) async fn wait_for_disk(
         &self,
         last: impl Fn() -> Option<u64>,
@@ -69,7 +69,7 @@ impl Mailbox {
         match self {
             Self::Thread(sender) => sender.blocking_send(message).ok(),
             Self::Inline(worker) => {
-                worker.lock().execute(message, None);
+                worker.lock().execute(message);
                 Some(())
             }
         }
@@ -86,7 +86,7 @@ impl MailboxSlot<'_> {
     pub(super) fn send(self, message: Message) {
         match self {
             Self::Thread(permit) => permit.send(message),
-            Self::Inline(worker) => worker.lock().execute(message, None),
+            Self::Inline(worker) => worker.lock().execute(message),
         }
     }
 }

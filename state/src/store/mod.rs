@@ -3,16 +3,17 @@
 //! A store owns the group's directory and its environment. Every change runs on a dedicated thread,
 //! `state-<group>`, which receives messages from a bounded queue: apply entries, install a
 //! snapshot, switch to a compacted file, or close. Reads take a [`View`] and run concurrently with
-//! it.
+//! it. Entries change the overlay, which `checkpoint` writes to the environment in the background.
 //!
 //! # Invariants
 //!
-//! * G1: the applied position, the membership and the data they produced change in one transaction.
-//! * G2: the applied position never goes back, and is never ahead of the group's flushed log. The
-//!   only exception is a durable snapshot.
-//! * G3: a position that is published as applied is committed, and a reader that sees it also sees
-//!   the state machine's effects.
-//! * G4: after a fault, nothing is applied, served or marked clean.
+//! * G1: the applied position, the membership and the data they produced change together, in views
+//!   and in checkpoints.
+//! * G2: a checkpoint is never behind the log's purged index, nor ahead of its flushed index. Only
+//!   an installed state may lead the log.
+//! * G3: a reader that sees a published position also sees the state machine's effects.
+//! * G4: after a fault, nothing is applied, served or written.
+//! * G9: the meta group's entries are durable before they are visible.
 //!
 //! # Limits
 //!
@@ -23,6 +24,7 @@
 //! The store does not interpret entries. The module `machine` does.
 
 pub(crate) mod backlog;
+mod checkpoint;
 mod copy;
 mod gate;
 mod health;
@@ -36,7 +38,6 @@ pub mod scrub;
 mod shrink;
 mod snapshot;
 pub(crate) mod thread;
-mod write_behind;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -44,7 +45,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;
 
 use api::GroupId;
-use api::meter::WorkMeter;
+use api::meter::{Counter, WorkMeter};
 use api::metrics::StateMetrics;
 use disk::{Fault, FileUsage};
 use failpoints::InjectedBug;
@@ -57,12 +58,14 @@ use crate::format::membership::{LogId, StoredMembership};
 use crate::format::system::AppliedPosition;
 use crate::machine::Machine;
 use crate::meta::MetaView;
-use crate::read::view::{View, begin_read};
-use crate::rows::table::limits::MEMORY_BYTES_DEFAULT;
+use crate::overlay::RoTxn;
+use crate::read::view::View;
+use crate::rows::table::limits::{Limits, MEMORY_BYTES_DEFAULT};
 use crate::snapshot::install::{self, InstallContext, Prepared};
 use crate::snapshot::store::SnapshotStore;
 use crate::snapshot::{BadSnapshot, SnapshotFile};
 use backlog::Backlog;
+use checkpoint::Checkpointer;
 use copy::OnLowSpace;
 use gate::Gate;
 use health::Health;
@@ -74,7 +77,7 @@ use thread::{Done, Message, StateWorker};
 pub use crate::machine::Entry;
 pub use options::{DiskLimits, Driver, LogWatermark, MAP_BYTES_DEFAULT, OpenOptions};
 
-/// The applied position of a group's state. Everything up to it is committed and visible.
+/// The applied position of a group's state. Everything up to it is visible.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Applied {
     /// The last applied entry.
@@ -115,7 +118,7 @@ pub(crate) struct Shared {
     pub(crate) meter: Meter,
     pub(crate) steps: Steps,
     pub(crate) applied: watch::Sender<Applied>,
-    /// The position of the state thread's last commit.
+    /// The position that views show.
     pub(crate) position: Mutex<AppliedPosition>,
     /// The most recently accepted snapshot, unpacked.
     pub(crate) prepared: Mutex<Option<Prepared>>,
@@ -123,13 +126,16 @@ pub(crate) struct Shared {
     replay: shrink::ReplayQueue,
     /// The size of the history that was written since [`Store::take_history_bytes`].
     history_bytes: AtomicU64,
-    /// Advances with each entry and commit of the state thread.
+    /// Advances with each entry of the state thread.
     work: WorkMeter,
     /// The state's share of the node's memory budget.
     memory_bytes: AtomicUsize,
+    /// The most pages that a checkpoint should write, given the free space.
+    checkpoint_bytes: AtomicUsize,
     meta: Option<watch::Receiver<MetaView>>,
-    /// `None` in simulations, which have no threads.
-    _write_behind: Option<write_behind::Handle>,
+    checkpointer: Checkpointer,
+    /// How often the data file was replaced.
+    data_files: Counter,
 }
 
 impl Store {
@@ -150,15 +156,11 @@ impl Store {
             OpenError::Fault(fault) => OpenError::Fault(recovery::advised(fault, options.group)),
             other => other,
         })?;
-        let txn = begin_read(&opened.environment)?;
+        let txn = RoTxn::begin(&opened.environment)?;
         let machine = Machine::load(options.group, &opened.rows.tables, &txn)?;
         let group_time_ms = machine.time.millis();
         let applied = Applied { last: opened.position.last, group_time_ms };
         let health = Health::new(directory, options.on_fault.clone());
-        let write_behind = match options.driver {
-            Driver::Thread => Some(write_behind::begin(&folder, options.group)?),
-            Driver::Inline => None,
-        };
         let shared = Arc::new(Shared {
             folder,
             options,
@@ -168,14 +170,16 @@ impl Store {
             meter: Meter::default(),
             steps,
             applied: watch::Sender::new(applied),
+            checkpointer: Checkpointer::new(opened.position.clone()),
             position: Mutex::new(opened.position),
             prepared: Mutex::new(None),
             replay: shrink::ReplayQueue::default(),
             history_bytes: AtomicU64::new(0),
             work: WorkMeter::default(),
             memory_bytes: MEMORY_BYTES_DEFAULT.into(),
+            checkpoint_bytes: usize::MAX.into(),
             meta: machine.meta.as_ref().map(|meta| meta.views.subscribe()),
-            _write_behind: write_behind,
+            data_files: Counter::default(),
         });
         let worker = StateWorker::new(shared.clone(), machine, opened.rows);
         let mailbox = Mailbox::begin(worker, shared.options.driver)?;
@@ -192,26 +196,28 @@ impl Store {
         self.shared.folder.path()
     }
 
-    /// Limits the memory of the open transaction, the memtable and the caches together, from the
-    /// next transaction on.
+    /// Limits the memory of the layers, checkpoints, the memtable and the caches together.
     pub fn limit_memory(&self, bytes_max: usize) {
         self.shared.memory_bytes.store(bytes_max, Ordering::Relaxed);
     }
 
+    /// Limits the pages that a checkpoint changes, which need space beside the old ones. Its last
+    /// entry may exceed the limit.
+    pub fn limit_checkpoints(&self, bytes_max: u64) {
+        let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX);
+        self.shared.checkpoint_bytes.store(bytes_max, Ordering::Relaxed);
+    }
+
     /// Opens a consistent, read-only view of the state.
-    ///
-    /// While a snapshot is being installed, this blocks until all earlier views are dropped. So
-    /// never hold a view across an `await`: tasks that block here could keep the task that holds it
-    /// from running.
     pub fn view(&self) -> Result<View, Fault> {
         self.shared.health.check()?;
         self.shared.gate.view()
     }
 
-    /// Whether the store is closing or installing a snapshot. A long-lived view must then be
-    /// dropped.
-    pub fn waits_for_views(&self) -> bool {
-        self.shared.health.is_closing() || !self.shared.gate.is_open()
+    /// Identifies the current data file, or returns `None` if the store is closing. A view of an
+    /// earlier file keeps all of that file's space.
+    pub fn data_file(&self) -> Option<u64> {
+        (!self.shared.health.is_closing()).then(|| self.shared.data_files.get())
     }
 
     /// Subscribes to the applied position.
@@ -223,6 +229,11 @@ impl Store {
     pub fn position(&self) -> (Option<LogId>, StoredMembership) {
         let position = self.shared.position.lock();
         (position.last, position.membership.clone())
+    }
+
+    /// The last index that survives a power loss without the log.
+    pub fn checkpoint_index(&self) -> Option<u64> {
+        self.shared.durable_index()
     }
 
     /// Subscribes to the meta state. Returns `None` for a data group.
@@ -283,7 +294,7 @@ impl Store {
         self.shared.snapshots.newest()
     }
 
-    /// Builds a snapshot of the applied state. Blocks while the state is copied and compressed.
+    /// Builds a snapshot of the last checkpoint. Blocks while the state is copied and compressed.
     /// Entries continue to be applied in the meantime.
     pub fn build_snapshot(&self) -> Result<SnapshotFile, Fault> {
         self.build_snapshot_or(None)
@@ -373,7 +384,7 @@ impl Store {
         Ok(())
     }
 
-    /// Syncs and closes the state, and marks it clean. Later calls return an error.
+    /// Writes a last checkpoint, and closes the state. Later calls return an error.
     ///
     /// Blocks, so do not call it on an async runtime's worker thread.
     pub fn close(&self) -> Result<(), Fault> {
@@ -388,6 +399,16 @@ impl Store {
 }
 
 impl Shared {
+    fn durable_index(&self) -> Option<u64> {
+        self.checkpointer.durable.borrow().last.map(|last| last.index)
+    }
+
+    fn limits(&self) -> Limits {
+        let limits = Limits::of(self.memory_bytes.load(Ordering::Relaxed));
+        let checkpoint_bytes = self.checkpoint_bytes.load(Ordering::Relaxed);
+        Limits { dirty_bytes: limits.dirty_bytes.min(checkpoint_bytes), ..limits }
+    }
+
     /// Returns the free space on the state's disk. If that cannot be measured, the next write will
     /// report the fault.
     pub(crate) fn free_bytes(&self) -> u64 {

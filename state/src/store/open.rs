@@ -1,19 +1,19 @@
 //! Opens, recovers and verifies the environment in a group's directory.
 
-use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use disk::fault::OrFault;
-use disk::{Environment, Fault, Options, Sync};
+use disk::{Environment, Fault, Options, Replacement, Sync};
+use failpoints::CrashPoint;
 
-use super::OpenOptions;
 use super::recovery::{self, OpenError};
+use super::{Driver, OpenOptions};
 use crate::files::folder::Folder;
 use crate::files::step::Steps;
-use crate::format::system::{self, AppliedPosition, FORMAT, Origin};
+use crate::format::system::{self, AppliedPosition, FORMAT};
 use crate::format::tables::{TABLES_MAX, Tables};
-use crate::read::view::{View, begin_read};
+use crate::overlay::{RoTxn, RwTxn};
+use crate::read::view::View;
 use crate::rows::table::RowTable;
 use crate::snapshot::BadSnapshot;
 use crate::snapshot::install::{self, InstallContext, Prepared};
@@ -22,9 +22,6 @@ use crate::snapshot::store::SnapshotStore;
 /// The most views that can be open at once. A slot costs 64 bytes, and callers limit how many they
 /// take.
 const READERS_MAX: u32 = 4096;
-
-/// How long closing an environment without views may take.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result of opening a group's directory.
 pub(super) struct Opened {
@@ -42,31 +39,27 @@ pub(super) fn open(
     steps: &Steps,
 ) -> Result<Opened, OpenError> {
     folder.prepare()?;
-    let forgotten = recovery::enter(folder, &options.marker(), steps)?;
-    if forgotten {
-        let path = folder.path().display();
-        let why = "the machine crashed or a disk write failed";
-        tracing::warn!(%path, "{why}; rebuilding the state from snapshot and log");
-    }
+    let was_durable = recovery::enter(folder, &options.marker(), steps)?;
     let snapshots = SnapshotStore::scan(folder, options.cluster, options.group)?;
     let context =
         InstallContext { folder, snapshots: &snapshots, map_bytes: options.map_bytes, steps };
-    let (mut environment, mut tables, mut position) =
-        open_environment(folder, options, Environment::open)?;
+    let (mut environment, mut tables, mut position) = open_environment(folder, options)?;
+    steps.reach(CrashPoint::StateSynced)?;
+    if !was_durable {
+        recovery::mark_durable(folder, &options.marker())?;
+        steps.reach(CrashPoint::StateMarkedClean)?;
+    }
+
     if let Some(prepared) = prepare_newer(&context, &position)? {
-        let closed = environment.close(CLOSE_TIMEOUT);
-        assert!(closed, "an environment that is being opened has no readers");
-        install::replace(&context, &prepared)?;
-        (environment, tables, position) =
-            open_environment(folder, options, Environment::open_checked)?;
-        assert_eq!(position, prepared.position, "the opened file must be the prepared one");
+        (environment, tables) = replace(folder, options, &prepared)?;
+        position = prepared.position;
         let snapshot = prepared.snapshot.name();
         tracing::info!(snapshot, index = ?position.last, "state rebuilt");
     }
     // No usable snapshot is ahead of the state any more.
     let applied = position.last.map(|last| last.index);
     recovery::check(options.group, applied, options.log.purged(), applied)?;
-    let txn = begin_read(&environment)?;
+    let txn = RoTxn::begin(&environment)?;
     let rows = RowTable::load(&tables, &txn)?;
     View::new(txn, rows.frozen()).expect_sound()?;
     Ok(Opened { snapshots, environment, rows, position })
@@ -98,25 +91,38 @@ pub(super) fn environment_options(options: &OpenOptions) -> Options {
         map_bytes: options.map_bytes,
         databases: TABLES_MAX,
         readers: READERS_MAX,
-        sync: Sync::OnRequest,
+        sync: match options.driver {
+            Driver::Thread => Sync::Checkpoints,
+            // A simulated power loss does not involve the real disk.
+            Driver::Inline => Sync::OnRequest,
+        },
     }
 }
 
-/// [`Environment::open`], or [`Environment::open_checked`].
-type OpenPages = fn(&Path, &Options) -> Result<Environment, Fault>;
-
-/// Opens the environment for writing. Records the owner in a new environment, and checks it in an
-/// existing one.
-pub(super) fn open_environment(
+/// Durably makes a prepared data file the group's environment. Nothing may write to the old one.
+pub(super) fn replace(
     folder: &Folder,
     options: &OpenOptions,
-    open_pages: OpenPages,
+    prepared: &Prepared,
+) -> Result<(Environment, Arc<Tables>), Fault> {
+    // The file was verified when it was prepared.
+    let staged = Environment::open_checked(prepared.workdir.path(), &environment_options(options))?;
+    let environment = Replacement::of(staged, folder.path()).install()?;
+    let tables = Tables::create(&environment)?;
+    Ok((environment, tables))
+}
+
+/// Opens and syncs the environment. Records the owner in a new one, and checks it in any other.
+fn open_environment(
+    folder: &Folder,
+    options: &OpenOptions,
 ) -> Result<(Environment, Arc<Tables>, AppliedPosition), OpenError> {
     let path = folder.path();
-    let environment = open_pages(path, &environment_options(options))?;
-    let mut txn = environment.heed().write_txn().or_fault("begin write", path)?;
-    let tables = Tables::create(&environment, &mut txn)?;
-    let own = Origin { format: FORMAT, cluster: options.cluster, group: options.group };
+    let environment = Environment::open(path, &environment_options(options))?;
+    let tables = Tables::create(&environment)?;
+
+    let mut txn = RwTxn::direct(&environment)?;
+    let own = options.origin();
     match system::read_origin(&tables, &txn)? {
         None => system::write_origin(&tables, &mut txn, &own)?,
         Some(found) if found.format != FORMAT => {
@@ -133,6 +139,11 @@ pub(super) fn open_environment(
         Some(_) => {}
     }
     let position = system::read_position(&tables, &txn)?;
-    options.flush.commit(txn, path).inspect_err(|fault| recovery::write_failed(folder, fault))?;
+    txn.commit().or_fault("record state owner", path)?;
+
+    // A killed process may have left its last commit in the page cache.
+    options.flush.sync(&environment)?;
+    folder.sync()?;
+    environment.trim()?;
     Ok((environment, tables, position))
 }

@@ -8,7 +8,7 @@ use disk::Fault;
 
 use super::recovery::Marker;
 use crate::files::flush::{Flush, LmdbFlush};
-use crate::format::system::FORMAT;
+use crate::format::system::{FORMAT, Origin};
 
 /// The default size of the environment's memory map. It reserves address space, not disk space.
 pub const MAP_BYTES_DEFAULT: usize = 64 << 30;
@@ -17,7 +17,7 @@ pub const MAP_BYTES_DEFAULT: usize = 64 << 30;
 /// irrelevant, because it must accept a snapshot from a peer with a larger one.
 const SNAPSHOT_RAW_BYTES_MAX: u64 = 2 << 40;
 
-/// How long an install waits by default for open views to be dropped. Views are short-lived.
+/// How long a close waits by default for open views to be dropped. Views are short-lived.
 const DRAIN_TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 
 /// Reports how far the group's log is durable on this node.
@@ -69,7 +69,7 @@ pub struct OpenOptions {
     pub snapshot_raw_bytes_max: u64,
     /// The free disk space that copies of the state respect.
     pub disk_limits: DiskLimits,
-    /// How long an install or a close waits for open views to be dropped.
+    /// How long a close waits for open views to be dropped.
     pub drain_timeout: Duration,
     /// The thread on which the state is changed.
     pub driver: Driver,
@@ -106,7 +106,12 @@ impl OpenOptions {
         }
     }
 
-    /// Returns the marker for a directory that this store has open.
+    /// Returns the owner that the environment must have.
+    pub(crate) fn origin(&self) -> Origin {
+        Origin { format: FORMAT, cluster: self.cluster, group: self.group }
+    }
+
+    /// Returns the marker for an environment that is not synced yet.
     pub(crate) fn marker(&self) -> Marker {
         Marker {
             cluster: self.cluster,

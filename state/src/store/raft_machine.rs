@@ -128,7 +128,7 @@ impl<C: Binding> RaftSnapshotBuilder<C> for Builder {
     type SnapshotData = SnapshotFile;
 
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<C, SnapshotFile>, io::Error> {
-        self.store.settle().await?;
+        self.store.checkpoint().await?;
         let store = self.store.clone();
         let fallback = self.fallback.take();
         let built = blocking(move || Ok(store.build_snapshot_or(fallback)?)).await?;

@@ -1,27 +1,20 @@
 //! Decides whether the state on disk can be trusted, and discards it if not.
 //!
-//! A group's source of truth is its newest snapshot and its log. The environment is a cache of
-//! these, and is not synced on commit. A process crash leaves it intact in the page cache, but a
-//! machine crash may corrupt it. The marker file next to it shows which of the two happened.
-//!
-//! A failed write or sync is treated like a machine crash: the kernel may have dropped the changes,
-//! yet still return them while their pages stay in memory. The same applies to a failure of the
-//! log, which is usually on the same disk and detects errors sooner because it syncs.
+//! Every commit is synced, so an environment survives any crash or failed write, and its marker file
+//! says `clean`. That is not so while it is being created, or if release 0.4.0 or earlier had it
+//! open. Such an environment is intact only if the machine has not restarted since.
 //!
 //! # Invariants
 //!
-//! * V1: an environment that was open for writing when the machine went down, or when a disk write
-//!   failed, is never read again.
+//! * V1: an environment that had unsynced commits when the machine went down is never read again.
 //! * V2: the state of another cluster, group or incarnation of the data directory is never opened.
 //! * V3: a state that is behind the start of its log, with no snapshot to close the gap, is never
 //!   opened.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use api::{ClusterId, GroupId, Incarnation};
 use disk::Fault;
-use disk::fault::Cause;
 use disk::sealed;
 use failpoints::CrashPoint;
 use serde::{Deserialize, Serialize};
@@ -32,10 +25,7 @@ use crate::format::system::FORMAT;
 use crate::snapshot::store::SnapshotStore;
 use crate::snapshot::{BadSnapshot, SnapshotFile};
 
-/// A boot id that never matches, so that the environment is discarded.
-const NO_BOOT: &str = "none: a write failed";
-
-/// Records who owns an environment, and whether it was closed cleanly. It is stored as sealed JSON
+/// Records who owns an environment, and whether it is durable. It is stored as sealed JSON
 /// in the file `marker` in the group's directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -48,10 +38,9 @@ pub struct Marker {
     pub group: GroupId,
     /// The incarnation of the data directory that holds the state.
     pub incarnation: Incarnation,
-    /// The machine's boot id when the environment was last opened, or an id that never matches if
-    /// the environment must be discarded.
+    /// The machine's boot id when the marker was written. It matters only without `clean`.
     pub boot_id: String,
-    /// Whether the environment was synced, and not written since.
+    /// Whether all commits of the environment are synced.
     pub clean: bool,
 }
 
@@ -177,12 +166,19 @@ enum Action {
     Discard,
 }
 
-/// Discards an environment that cannot be trusted, and marks the directory as in use by `owner`.
-/// Returns whether the environment was discarded.
+/// Discards an environment that cannot be trusted, and marks a new one as `owner`'s. Returns whether
+/// the environment is already marked as durable. Nothing is written then, so a full disk opens too.
 pub(crate) fn enter(folder: &Folder, owner: &Marker, steps: &Steps) -> Result<bool, OpenError> {
     let marker = read_marker(folder)?;
-    let action = decide(folder.path(), marker.as_ref(), folder.data().exists(), owner)?;
+    let has_environment = folder.data().exists();
+    let action = decide(folder.path(), marker.as_ref(), has_environment, owner)?;
+    if action == Action::Keep && has_environment {
+        return Ok(marker.is_some_and(|marker| marker.clean));
+    }
+
     if action == Action::Discard {
+        let path = folder.path().display();
+        tracing::warn!(%path, "unsynced writes may be lost; rebuilding the state from snapshot and log");
         // Discard before writing the marker. Otherwise a crash in between would leave a torn
         // environment with a marker that declares it valid.
         folder.discard_environment()?;
@@ -190,51 +186,11 @@ pub(crate) fn enter(folder: &Folder, owner: &Marker, steps: &Steps) -> Result<bo
     }
     store_marker(folder, owner)?;
     steps.reach(CrashPoint::StateMarked)?;
-    Ok(action == Action::Discard)
+    Ok(false)
 }
 
-/// Handles a `fault` of the log by marking every open environment under `states` to be discarded at
-/// the next start. A disk that lost writes to the log may also have lost writes to the states,
-/// which are not synced. A full disk or map loses no data, and is ignored.
-pub fn distrust_all(states: &Path, fault: &Fault) {
-    if !matches!(fault.cause, Cause::Io(_)) || fault.is_out_of_space() {
-        return;
-    }
-    let groups = fs::read_dir(states).into_iter().flatten().flatten();
-    groups.for_each(|group| distrust(&Folder::new(&group.path())));
-}
-
-/// Handles a failed commit or sync of this directory's environment. Call this before reporting the
-/// fault, because reporting it ends the process.
-pub(crate) fn write_failed(folder: &Folder, fault: &Fault) {
-    // A full map and corrupt pages are LMDB's own errors, raised before any write to the disk.
-    if matches!(fault.cause, Cause::Io(_)) {
-        distrust(folder);
-    }
-}
-
-/// Makes the next start discard the environment. A store that is stopping may still have it open.
-fn distrust(folder: &Folder) {
-    let marked = read_marker(folder).map_err(|error| error.to_string()).and_then(|marker| {
-        // An environment without a marker cannot be opened anyway, and a clean one was synced.
-        let Some(marker) = marker.filter(|marker| !marker.clean) else { return Ok(()) };
-        let marker = Marker { boot_id: NO_BOOT.to_owned(), clean: false, ..marker };
-        store_marker(folder, &marker).map_err(|fault| fault.to_string())
-    });
-    let Err(why) = marked else { return };
-    // The marker cannot be written. Removing the data file has the same effect, and needs no free
-    // space.
-    if let Err(fault) = folder.discard_environment() {
-        let data = folder.data();
-        tracing::error!(
-            why, %fault, "{} may have lost writes, and could not be marked as invalid: \
-            remove this file before the next start", data.display()
-        );
-    }
-}
-
-/// Marks the folder's environment as synced and closed.
-pub(crate) fn leave(folder: &Folder, owner: &Marker) -> Result<(), Fault> {
+/// Records that the environment is synced, and that every later commit will be.
+pub(crate) fn mark_durable(folder: &Folder, owner: &Marker) -> Result<(), Fault> {
     store_marker(folder, &Marker { clean: true, ..owner.clone() })
 }
 
@@ -300,6 +256,8 @@ fn position(index: Option<u64>) -> String {
 mod tests {
     use fuzz::{Taken, Target};
 
+    use std::fs;
+
     use super::*;
 
     fn owner(boot: &str) -> Marker {
@@ -319,7 +277,7 @@ mod tests {
         assert_eq!(action(Some(&marker("now", true))), Action::Keep);
         assert_eq!(action(Some(&marker("before", true))), Action::Keep);
         assert_eq!(action(Some(&marker("before", false))), Action::Discard);
-        assert_eq!(action(Some(&marker(NO_BOOT, false))), Action::Discard);
+        assert_eq!(action(Some(&marker("none: a write failed", false))), Action::Discard);
         assert_eq!(decide(path, None, false, &owner("now")).unwrap(), Action::Keep);
     }
 

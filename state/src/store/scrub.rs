@@ -9,7 +9,7 @@
 //!
 //! A step covers one shard, [`STEP_REQUESTS`] dedup rows, one snapshot, or the pages of the whole
 //! environment. The page check blocks the reuse of freed pages for as long as a snapshot's copy
-//! does, and no snapshot can be installed while it runs.
+//! does.
 
 use api::ShardId;
 use disk::Fault;
@@ -78,8 +78,6 @@ fn step(shared: &Shared, pass: &mut Pass) -> Result<u64, Fault> {
     let mut report = VerifyReport::default();
     let next = match std::mem::take(&mut pass.at) {
         At::Pages => {
-            // Makes an install wait for this lock, instead of waiting for the environment to close.
-            let _environment_stays = shared.snapshots.copying.lock();
             shared.gate.environment()?.check_pages()?;
             At::Small
         }

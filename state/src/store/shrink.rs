@@ -34,7 +34,8 @@ use crate::files::folder::Workdir;
 use crate::format::system::{self, AppliedPosition};
 use crate::format::tables::Tables;
 use crate::machine::Machine;
-use crate::rows::table::{Limits, RowTable};
+use crate::overlay::{RoTxn, RwTxn};
+use crate::rows::table::RowTable;
 
 /// How much is written to the copy at a time.
 const WRITE_BYTES: u64 = 1 << 20;
@@ -54,9 +55,11 @@ impl Store {
         let replay = &self.shared.replay;
         replay.start(self.shared.memory_bytes.load(Ordering::Relaxed));
         // The entries that were applied before the queue started must be in the copied commit.
-        self.settle().await?;
         let store = self.clone();
-        let shrunk = disk::blocking::run(move || store.copy_and_switch(&copy_bytes)).await;
+        let shrunk = match self.checkpoint().await {
+            Ok(()) => disk::blocking::run(move || store.copy_and_switch(&copy_bytes)).await,
+            Err(fault) => Ok(Err(fault)),
+        };
         replay.stop();
         shrunk.map_err(io::Error::other).or_fault("shrink state", self.directory())?
     }
@@ -117,12 +120,11 @@ impl Compacted {
         let options = open::environment_options(&shared.options);
         let replacement = Replacement::open(staging, shared.folder.path(), &options)?;
         let environment = replacement.environment();
-        let mut txn = environment.heed().write_txn().or_fault("begin write", staging)?;
-        let tables = Tables::create(environment, &mut txn)?;
+        let tables = Tables::create(environment)?;
+        let txn = RoTxn::begin(environment)?;
         let machine = Machine::load(shared.options.group, &tables, &txn)?;
         let rows = RowTable::load(&tables, &txn)?;
         let position = system::read_position(&tables, &txn)?;
-        txn.commit().or_fault("open state tables", staging)?;
         Ok(Self { replacement, machine, rows, position })
     }
 
@@ -132,7 +134,7 @@ impl Compacted {
         let path = shared.folder.path();
         let mut entries = shared.replay.take().or_fault("shrink state", path)?;
         entries.retain(|entry| Some(entry.log_id) > self.position.last);
-        self.rows.limits = Limits::of(shared.memory_bytes.load(Ordering::Relaxed));
+        self.rows.limits = shared.limits();
         let mut rest = entries.iter();
         while rest.len() > 0 {
             if !shared.has_space_for(0) {
@@ -147,11 +149,11 @@ impl Compacted {
     fn commit_some<'e>(&mut self, entries: impl Iterator<Item = &'e Entry>) -> Result<(), Fault> {
         let Self { replacement, machine, rows, position } = self;
         let path = replacement.environment().path();
-        let mut txn = replacement.environment().heed().write_txn().or_fault("begin write", path)?;
+        let mut txn = RwTxn::direct(replacement.environment())?;
         machine.dedup.written_bytes = 0;
         for entry in entries {
             machine.apply_entry(rows, &mut txn, entry, position)?;
-            if rows.is_full(&txn, machine.dedup.written_bytes)? {
+            if machine.is_full(rows, &txn)? {
                 break;
             }
         }

@@ -3,6 +3,7 @@
 
 mod apply;
 mod backlog;
+mod checkpoint;
 mod crash;
 mod data;
 mod fixture;

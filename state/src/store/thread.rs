@@ -1,33 +1,24 @@
-//! The state thread, which is the only writer of a group's state.
+//! The state thread, which applies entries to the overlay and decides when a checkpoint starts.
 
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
+use std::{io, mem, thread};
 
 use api::{CommandResults, GroupId};
 use disk::fault::OrFault;
 use disk::{Environment, Fault};
 use failpoints::{CrashPoint, InjectedBug};
-use heed::RwTxn;
 use tokio::sync::{mpsc, oneshot};
 
-use super::recovery::{self, OpenError};
+use super::checkpoint::Checkpoint;
 use super::shrink::Compacted;
-use super::{Applied, Entry, Shared, open};
+use super::{Applied, Driver, Entry, Shared, open};
 use crate::format::system::{self, AppliedPosition};
 use crate::machine::Machine;
-use crate::read::view::begin_read;
-use crate::rows::table::{Limits, RowTable};
-use crate::snapshot::install::{self, Prepared};
-
-/// How long the thread waits for the log before it checks whether to stop, and logs a warning.
-const LOG_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A transaction is committed early once it has written this much history. The backlog counts only
-/// the bytes of commands, and a small command can replace a large row.
-const UNCOMMITTED_WORK_MAX: u64 = 16 << 20;
+use crate::overlay::{Finished, Layer, Layers, RoTxn, RwTxn, Spill};
+use crate::rows::table::RowTable;
+use crate::snapshot::install::Prepared;
 
 /// A callback that receives one list of results per entry.
 pub(crate) type ResultsCallback = Box<dyn FnOnce(Vec<CommandResults>) + Send>;
@@ -38,7 +29,7 @@ pub(crate) enum Message {
     Apply(Apply),
     /// Replace the environment with this data file.
     Install {
-        /// The verified data file, whose snapshot is already stored.
+        /// The verified data file.
         prepared: Box<Prepared>,
         /// Notified when the new state is visible.
         done: Done,
@@ -50,23 +41,24 @@ pub(crate) enum Message {
         /// Notified when the copy is in use, or was abandoned.
         done: Done,
     },
-    /// Sync and close the environment, and end the thread.
+    /// Write a last checkpoint, close the environment, and end the thread.
     Close {
-        /// Notified when the marker is written.
+        /// Notified when the environment is closed.
         done: Done,
     },
 }
 
-/// Entries to apply in one transaction.
+/// Entries to apply.
 pub(crate) struct Apply {
     /// The entries, in log order.
     pub entries: Vec<Entry>,
     /// Receives the results of the entries, if a caller waits for them.
     pub on_results: Option<ResultsCallback>,
-    /// Whether these entries, and all before them, must become visible. If not, the transaction may
-    /// stay open for later entries.
-    pub commit: bool,
-    /// Notified when the entries are applied, and also visible if `commit` is set.
+    /// Whether these entries, and all before them, must become visible.
+    pub publish: bool,
+    /// Starts a checkpoint, unless one is running or this index is durable.
+    pub checkpoint: Option<u64>,
+    /// Notified when the entries are applied, and also visible if `publish` is set.
     pub done: Done,
 }
 
@@ -87,66 +79,52 @@ impl Done {
     }
 }
 
-/// The receiving side of the state thread's queue.
-pub(super) struct Inbox {
-    receiver: mpsc::Receiver<Message>,
-    /// A message that ended the open transaction, and is executed next.
-    put_back: Option<Message>,
-}
-
-impl Inbox {
-    pub(super) fn new(receiver: mpsc::Receiver<Message>) -> Self {
-        Self { receiver, put_back: None }
-    }
-
-    /// Waits for the next message. Returns `None` once every handle of the store is dropped.
-    fn take(&mut self) -> Option<Message> {
-        self.put_back.take().or_else(|| self.receiver.blocking_recv())
-    }
-}
-
 /// Owns everything that is needed to change a group's state.
 pub(super) struct StateWorker {
     shared: Arc<Shared>,
     machine: Machine,
     rows: RowTable,
+    active: Arc<Layer>,
+    /// The last applied entry, which may not be published yet.
     position: AppliedPosition,
+    /// Whether a message has ended halfway, so that the machine no longer matches the layers.
+    is_interrupted: bool,
 }
 
 impl StateWorker {
     pub(super) fn new(shared: Arc<Shared>, machine: Machine, rows: RowTable) -> Self {
         let position = shared.position.lock().clone();
-        Self { shared, machine, rows, position }
+        Self { shared, machine, rows, active: Arc::default(), position, is_interrupted: false }
     }
 
     /// Starts a thread that executes messages until the store is closed or every handle is dropped.
-    pub(super) fn spawn(mut self, mut inbox: Inbox) -> Result<(), Fault> {
+    pub(super) fn spawn(mut self, mut inbox: mpsc::Receiver<Message>) -> Result<(), Fault> {
         let path = self.shared.folder.path().to_owned();
         thread::Builder::new()
             .name(format!("state-{}", self.shared.options.group))
             .spawn(move || {
-                while let Some(message) = inbox.take() {
+                while let Some(message) = inbox.blocking_recv() {
                     let is_last = matches!(message, Message::Close { .. });
-                    self.execute(message, Some(&mut inbox));
+                    self.execute(message);
                     if is_last {
                         return;
                     }
                 }
+                // This ends a checkpoint that waits.
+                self.shared.health.close();
             })
             .or_fault("start state thread", &path)?;
         Ok(())
     }
 
-    /// Executes one message, and any later ones from `inbox` that join its transaction.
-    pub(super) fn execute(&mut self, message: Message, inbox: Option<&mut Inbox>) {
+    pub(super) fn execute(&mut self, message: Message) {
         match message {
             Message::Apply(mut apply) => {
-                let applied = self.guarded(|state| state.apply(&mut apply, inbox));
-                let applied = applied.and_then(|a| a.ok_or_else(|| self.shared.health.gone()));
+                let applied = self.guarded(|state| state.apply(&mut apply));
                 apply.done.send(applied);
             }
             Message::Install { prepared, mut done } => {
-                done.send(self.guarded(|state| state.install(&prepared)));
+                done.send(self.guarded(|state| state.install(*prepared)));
             }
             Message::Switch { mut compacted, mut done } => {
                 // Until the switch, an error concerns only the copy, and is not a fault.
@@ -159,270 +137,261 @@ impl StateWorker {
     }
 
     /// Runs `work` unless the store has failed, and records a fault if `work` returns one (G4).
-    fn guarded<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, Fault>) -> Result<T, Fault> {
-        if self.shared.health.has_failed() {
-            return Err(self.shared.health.gone());
-        }
+    fn guarded(&mut self, work: impl FnOnce(&mut Self) -> Result<(), Fault>) -> Result<(), Fault> {
+        let shared = Arc::clone(&self.shared);
+        shared.health.check()?;
         // Created here, so that a panic is recorded before the waiting caller wakes.
-        let _panic_guard = PanicGuard(self.shared.clone());
-        let result = work(self);
-        result.inspect_err(|fault| self.shared.health.fail(fault))
+        let _panic_guard = shared.health.panic_guard();
+        work(self).inspect_err(|fault| {
+            self.is_interrupted = true;
+            shared.health.fail_unless_closing(fault);
+        })
     }
 
-    /// Applies entries in one transaction (G1). The transaction stays open for later messages until
-    /// one requests a commit, so that pages are written only once. Leaves the last of these
-    /// messages in `message`. A transaction that reaches its memory limit is committed between two
-    /// entries. Returns `None` if the store was closed first.
-    fn apply(
-        &mut self,
-        message: &mut Apply,
-        mut inbox: Option<&mut Inbox>,
-    ) -> Result<Option<()>, Fault> {
-        // A close may have aborted the last transaction. The machine is ahead of the tables
-        // then, and later entries must not be applied without the lost ones.
-        if self.shared.health.is_closing() {
-            return Ok(None);
-        }
-        let Some(last) = message.entries.last().map(|entry| entry.log_id) else {
-            return Ok(Some(()));
-        };
+    /// Applies entries. A layer that reaches its limit is frozen between two of them (G1).
+    fn apply(&mut self, message: &mut Apply) -> Result<(), Fault> {
         let started = Instant::now();
-        let mut idle = Duration::ZERO;
-        let environment = self.shared.gate.environment()?;
-        let mut txn = self.begin(&environment)?;
-        if InjectedBug::AppliedApart.is_active() {
-            system::write_applied(&self.rows.tables, &mut txn, &last)?;
-            self.end(txn)?;
-            txn = self.begin(&environment)?;
+        let shared = Arc::clone(&self.shared);
+        let environment = shared.gate.environment()?;
+        let advance = || shared.work.advance();
+        let wants_checkpoint = self.wants_checkpoint(message.checkpoint)?;
+        if message.entries.is_empty() && !wants_checkpoint && self.is_published() {
+            return Ok(());
         }
-        let mut position = self.position.clone();
-        let for_meta = loop {
-            let mut results = Vec::with_capacity(message.entries.len());
-            for entry in &message.entries {
-                let has_entries = position.last != self.position.last;
-                if has_entries && self.rows.is_full(&txn, self.machine.dedup.written_bytes)? {
-                    let Some(()) = self.commit(txn, position.clone())? else { return Ok(None) };
-                    txn = self.begin(&environment)?;
-                }
-                results.push(self.apply_entry(&mut txn, entry, &mut position)?);
-            }
-            self.shared.steps.reach(CrashPoint::StateApplied)?;
-            // The meta group responds after the commit, because the caller then looks up the result
-            // in the meta state.
-            if self.shared.options.group == GroupId::META {
-                break results;
-            }
-            // These entries are durable on a majority, so clients need not wait for this node's
-            // disk. Readers wait for the applied position.
-            if let Some(on_results) = message.on_results.take() {
-                on_results(results);
-            }
-            let stays_open = !message.commit && self.rows.work < UNCOMMITTED_WORK_MAX;
-            let Some(inbox) = inbox.as_deref_mut().filter(|_| stays_open) else {
-                break Vec::new();
-            };
-            message.done.send(Ok(()));
-            let waiting = Instant::now();
-            let next = inbox.take();
-            idle += waiting.elapsed();
-            match next {
-                Some(Message::Apply(more)) => *message = more,
-                // The store was dropped. The log still has these entries.
-                None => return Ok(None),
-                other => {
-                    inbox.put_back = other;
-                    break Vec::new();
-                }
-            }
-        };
-        let committed = self.commit(txn, position)?;
-        if let (Some(()), Some(on_results)) = (committed, message.on_results.take()) {
-            on_results(for_meta);
-        }
-        self.shared.meter.apply.record(started.elapsed() - idle);
-        Ok(committed)
-    }
-
-    /// Begins a transaction, under the current memory limit.
-    fn begin<'e>(&mut self, environment: &'e Environment) -> Result<RwTxn<'e>, Fault> {
-        self.rows.limits = Limits::of(self.shared.memory_bytes.load(Ordering::Relaxed));
-        self.machine.dedup.written_bytes = 0;
-        environment.heed().write_txn().or_fault("begin write", environment.path())
-    }
-
-    /// Commits a transaction and publishes its position. Returns `None` if the store was closed
-    /// first. Fails if a fault has occurred since the transaction began (G4).
-    fn commit(
-        &mut self,
-        mut txn: RwTxn<'_>,
-        position: AppliedPosition,
-    ) -> Result<Option<()>, Fault> {
-        if self.shared.health.has_failed() {
-            return Err(self.shared.health.gone());
-        }
-        let last = position.last.expect("entries were applied");
-        self.rows.write_back(&mut txn).inspect_err(|fault| self.write_failed(fault))?;
-        system::write_applied(&self.rows.tables, &mut txn, &last)?;
-        if position.membership != self.position.membership {
-            system::write_membership(&self.rows.tables, &mut txn, &position.membership)?;
-        }
-        if !self.log_is_flushed(last.index) {
-            return Ok(None);
-        }
+        if let Some(last) = message.entries.last().filter(|_| InjectedBug::AppliedApart.is_active())
         {
-            let _no_copy_begins = self.shared.snapshots.committing.lock();
-            self.end(txn)?;
+            let mut txn = RwTxn::direct(&environment)?;
+            system::write_applied(&self.rows.tables, &mut txn, &last.log_id)?;
+            txn.commit().or_fault("commit position", environment.path())?;
         }
-        self.shared.steps.reach(CrashPoint::StateCommitted)?;
-        self.publish(position);
-        Ok(Some(()))
+
+        let mut txn = self.begin(&shared, &environment, &advance)?;
+        let mut results = Vec::with_capacity(message.entries.len());
+        let mut is_full = false;
+        for entry in &message.entries {
+            if is_full {
+                self.end(txn, true)?;
+                txn = self.begin(&shared, &environment, &advance)?;
+            }
+            results.push(self.apply_entry(&mut txn, entry)?);
+            is_full = self.machine.is_full(&self.rows, &txn)?;
+        }
+        shared.steps.reach(CrashPoint::StateApplied)?;
+
+        // These entries are durable on a majority, so clients need not wait for this node's disk.
+        // Only a caller of the meta group looks up its result in the published state.
+        if let Some(on_results) = message.on_results.take_if(|_| !self.is_meta()) {
+            on_results(mem::take(&mut results));
+        }
+        let ends_layer = is_full || wants_checkpoint;
+        if ends_layer || message.publish || txn.is_direct() {
+            self.end(txn, ends_layer)?;
+        } else if let Finished::Layer(active) = txn.finish() {
+            self.active = active;
+        }
+        if let Some(on_results) = message.on_results.take() {
+            on_results(results);
+        }
+        shared.meter.apply.record(started.elapsed());
+        Ok(())
     }
 
-    /// Commits a transaction to LMDB. New views see its rows from then on.
-    fn end(&self, txn: RwTxn<'_>) -> Result<(), Fault> {
-        self.shared.gate.announce(txn.id(), self.rows.frozen());
-        let started = Instant::now();
-        let committed = self.shared.options.flush.commit(txn, self.shared.folder.path());
-        self.shared.meter.commit.record(started.elapsed());
-        self.shared.work.advance();
-        committed.inspect_err(|fault| self.write_failed(fault))
+    /// Whether a checkpoint should start now to make the index `goal` durable.
+    fn wants_checkpoint(&self, goal: Option<u64>) -> Result<bool, Fault> {
+        if goal.is_none() {
+            return Ok(false);
+        }
+        if self.shared.options.driver == Driver::Inline {
+            self.shared.finish_checkpoint()?;
+        }
+        if self.shared.gate.frozen()?.is_some() {
+            return Ok(false);
+        }
+        self.shared.finish_checkpoint()?;
+        Ok(goal > self.shared.durable_index())
     }
 
-    fn write_failed(&self, fault: &Fault) {
-        recovery::write_failed(&self.shared.folder, fault);
+    fn is_meta(&self) -> bool {
+        self.shared.options.group == GroupId::META
     }
 
-    fn apply_entry(
+    fn is_published(&self) -> bool {
+        self.shared.position.lock().last == self.position.last
+    }
+
+    /// Continues the active layer, under the current limits.
+    fn begin<'e>(
         &mut self,
-        txn: &mut RwTxn<'_>,
-        entry: &Entry,
-        position: &mut AppliedPosition,
-    ) -> Result<CommandResults, Fault> {
-        // A large entry makes LMDB write pages before the commit.
-        let results = self.machine.apply_entry(&mut self.rows, txn, entry, position);
-        let results = results.inspect_err(|fault| self.write_failed(fault))?;
-        let history_bytes = std::mem::take(&mut self.rows.history_bytes);
+        shared: &'e Shared,
+        environment: &'e Environment,
+        on_change: &'e dyn Fn(),
+    ) -> Result<RwTxn<'e>, Fault> {
+        self.rows.limits = shared.limits();
+        // The node acts on the meta state, so a crash must not undo what was visible (G9).
+        if self.is_meta() {
+            return RwTxn::direct(environment);
+        }
+
+        // In this order, a frozen layer that is gone is in the base.
+        let layers = Layers { active: mem::take(&mut self.active), frozen: shared.gate.frozen()? };
+        let read = RoTxn::begin(environment)?.under(layers);
+        let begin = Box::new(|| {
+            let ready = shared.finish_checkpoint().and_then(|()| shared.release_freed_pages());
+            ready
+                .inspect_err(|fault| shared.health.fail_unless_closing(fault))
+                .map_err(io::Error::from)?;
+            environment.heed().write_txn()
+        });
+        let layer_bytes_max = self.rows.limits.layer_bytes;
+        Ok(RwTxn::layered(read, Spill { layer_bytes_max, begin, on_change }))
+    }
+
+    fn apply_entry(&mut self, txn: &mut RwTxn<'_>, entry: &Entry) -> Result<CommandResults, Fault> {
+        let results = self.machine.apply_entry(&mut self.rows, txn, entry, &mut self.position)?;
+        let history_bytes = mem::take(&mut self.rows.history_bytes);
         self.shared.history_bytes.fetch_add(history_bytes, Ordering::Relaxed);
         self.shared.replay.push(entry);
         self.shared.work.advance();
         Ok(results)
     }
 
-    /// Waits until the log has flushed `index`, so that no entry is committed that the log could
-    /// lose (G2). Returns `false` if the store is closed first.
-    fn log_is_flushed(&self, index: u64) -> bool {
-        while !self.shared.options.log.wait_until(index, LOG_TIMEOUT) {
-            if self.shared.health.is_closing() {
-                return false;
-            }
-            let group = self.shared.options.group;
-            tracing::warn!(%group, index, "state commit is waiting for the log to be flushed");
+    /// Publishes the applied entries. With `ends_layer`, also starts their checkpoint.
+    fn end(&mut self, mut txn: RwTxn<'_>, ends_layer: bool) -> Result<(), Fault> {
+        let last = self.position.last.expect("entries were applied");
+        system::write_applied(&self.rows.tables, &mut txn, &last)?;
+        if self.position.membership != self.shared.position.lock().membership {
+            system::write_membership(&self.rows.tables, &mut txn, &self.position.membership)?;
         }
-        true
+        self.rows.prepare_views(&mut txn)?;
+
+        let mut dirty_bytes = 0;
+        if ends_layer || txn.is_direct() {
+            dirty_bytes = self.machine.dirty_bytes(&self.rows, &txn)?;
+            self.machine.dedup.written_bytes = 0;
+            self.rows.write_back(&mut txn)?;
+        }
+
+        self.active = match txn.finish() {
+            Finished::Layer(active) => active,
+            Finished::Direct(txn) => return self.commit(txn, dirty_bytes),
+        };
+        self.shared.gate.publish(Arc::clone(&self.active), self.rows.frozen())?;
+        self.publish();
+        if ends_layer { self.freeze(dirty_bytes) } else { Ok(()) }
     }
 
-    fn install(&mut self, prepared: &Prepared) -> Result<(), Fault> {
+    /// Starts the checkpoint of the published layer. Waits while the previous one is running.
+    fn freeze(&mut self, dirty_bytes: usize) -> Result<(), Fault> {
+        self.shared.finish_checkpoint()?;
+        self.active = Arc::default();
+        let layer = self.shared.gate.freeze()?;
+        self.shared.steps.reach(CrashPoint::LayerFrozen)?;
+        let position = self.position.clone();
+        if InjectedBug::PurgeBeforeCheckpoint.is_active() {
+            self.shared.checkpointer.durable.send_replace(position.clone());
+        }
+        self.shared.start_checkpoint(Checkpoint { layer, position, dirty_bytes })
+    }
+
+    /// Commits a direct transaction, which is a checkpoint too.
+    fn commit(&mut self, txn: heed::RwTxn<'_>, dirty_bytes: usize) -> Result<(), Fault> {
+        self.shared.wait_for_log(&self.position)?;
+        self.shared.gate.announce(txn.id(), self.rows.frozen())?;
+        self.shared.commit(txn, dirty_bytes)?;
+        self.continue_in(self.shared.gate.environment()?)?;
+        self.publish();
+        Ok(())
+    }
+
+    fn install(&mut self, prepared: Prepared) -> Result<(), Fault> {
         assert!(
             prepared.position.last > self.position.last,
             "a snapshot must be ahead of the state"
         );
-        let shared = self.shared.clone();
-        let path = shared.folder.path();
-        {
-            let _no_copy_is_running = shared.snapshots.copying.lock();
-            let Some(environment) = shared.gate.take() else { return Err(shared.health.gone()) };
-            let timeout = shared.options.drain_timeout;
-            if !environment.close(timeout) || !Environment::wait_until_closed(path, timeout) {
-                shared.gate.close();
-                let error = io::Error::other("timed out waiting for open views");
-                return Err(Fault::io("drain views", path, error));
-            }
-        }
-        let position = self.swap(prepared).inspect_err(|_| drop(shared.gate.close()))?;
+        self.shared.cancel_checkpoint()?;
         // The copy of a running shrink cannot follow across a snapshot.
-        shared.replay.stop();
-        self.publish(position);
-        shared.snapshots.prune()
+        self.shared.replay.stop();
+
+        let (environment, tables) =
+            open::replace(&self.shared.folder, &self.shared.options, &prepared)?;
+        let txn = RoTxn::begin(&environment)?;
+        self.rows = RowTable::load(&tables, &txn)?;
+        self.position = prepared.position;
+        // Readers need not wait for the index of request ids, which can take seconds.
+        self.continue_in(environment)?;
+        self.shared.data_files.add();
+        if !InjectedBug::InstallByHalves.is_active() {
+            self.machine.reload(&tables, &txn)?;
+        }
+        self.shared.steps.reach(CrashPoint::StateReopened)?;
+
+        self.publish();
+        self.shared.snapshots.prune()
     }
 
     /// Continues in a compacted copy that has applied the same entries (G6).
     fn switch(&mut self, compacted: Compacted) -> Result<(), Fault> {
         assert_eq!(compacted.position, self.position, "G6: the copy must have caught up");
+        self.shared.wait_for_log(&self.position)?;
+        self.shared.cancel_checkpoint()?;
+
         let environment = compacted.replacement.install()?;
         self.rows = compacted.rows;
         // The rest of the machine does not refer to the file, and keeps its subscribers.
         self.machine.dedup = compacted.machine.dedup;
-        self.shared.gate.reopen(environment, self.rows.frozen());
+        self.continue_in(environment)?;
+        self.shared.data_files.add();
+        self.publish();
         Ok(())
     }
 
-    /// Replaces the closed environment and opens the gate again.
-    fn swap(&mut self, prepared: &Prepared) -> Result<AppliedPosition, Fault> {
-        let Shared { folder, options, gate, steps, .. } = &*self.shared;
-        steps.reach(CrashPoint::StateClosed)?;
-        install::replace(&self.shared.install_context(), prepared)?;
-        // Readers are waiting, and the file was verified when it was prepared, so skip a second
-        // check.
-        let opened = open::open_environment(folder, options, Environment::open_checked);
-        let (environment, tables, position) = opened.map_err(|error| match error {
-            OpenError::Fault(fault) => fault,
-            other => Fault::corrupt("reopen state", folder.path(), other.to_string()),
-        })?;
-        assert_eq!(position, prepared.position, "the opened file must be the prepared one");
-        let txn = begin_read(&environment)?;
-        self.rows = RowTable::load(&tables, &txn)?;
-        // Readers need not wait for the index of request ids, which can take seconds.
-        gate.reopen(environment, self.rows.frozen());
-        if !InjectedBug::InstallByHalves.is_active() {
-            self.machine.reload(&tables, &txn)?;
-        }
-        steps.reach(CrashPoint::StateReopened)?;
-        Ok(position)
+    /// Drops the layers, because the last commit of `environment` has every applied entry.
+    fn continue_in(&mut self, environment: Environment) -> Result<(), Fault> {
+        self.active = Arc::default();
+        self.shared.gate.reset(environment, self.rows.frozen())?;
+        self.shared.checkpointer.durable.send_replace(self.position.clone());
+        Ok(())
     }
 
     /// Publishes the state machine's effects first, and then the position (G3).
-    fn publish(&mut self, position: AppliedPosition) {
-        assert!(position.last >= self.position.last, "the applied position went back");
+    fn publish(&self) {
         if let Some(meta) = &self.machine.meta {
             meta.publish();
         }
-        let last = position.last;
-        self.shared.position.lock().clone_from(&position);
-        self.position = position;
+        let last = self.position.last;
+        self.shared.position.lock().clone_from(&self.position);
         self.shared.prepared.lock().take_if(|prepared| prepared.position.last <= last);
         let group_time_ms = self.machine.time.millis();
         self.shared.applied.send_replace(Applied { last, group_time_ms });
     }
 
     fn close(&mut self) -> Result<(), Fault> {
-        let shared = self.shared.clone();
-        shared.health.close();
-        let Some(environment) = shared.gate.close() else { return Err(shared.health.gone()) };
-        if shared.health.has_failed() {
-            return Err(shared.health.gone());
-        }
-        let synced = shared.options.flush.sync(&environment);
-        synced.inspect_err(|fault| recovery::write_failed(&shared.folder, fault))?;
-        shared.steps.reach(CrashPoint::StateSynced)?;
-        // Views may outlive the store. That is safe, because nothing writes any more.
+        let shared = Arc::clone(&self.shared);
         let path = shared.folder.path().display();
-        if !environment.close(shared.options.drain_timeout) {
+        shared.health.close();
+        if let Err(fault) = self.write_last_checkpoint() {
+            tracing::warn!(%path, %fault, "no last checkpoint; the next start replays the log");
+        }
+
+        let environment = shared.gate.close().filter(|_| !shared.health.has_failed());
+        // Views may outlive the store. That is safe, because nothing writes any more.
+        if !environment.ok_or_else(|| shared.health.gone())?.close(shared.options.drain_timeout) {
             tracing::warn!(%path, "state closed while views are open");
         }
-        recovery::leave(&shared.folder, &shared.options.marker())?;
-        shared.steps.reach(CrashPoint::StateMarkedClean)
+        Ok(())
     }
-}
 
-/// A guard that reports a panic of the state thread to the store's owner.
-struct PanicGuard(Arc<Shared>);
-
-impl Drop for PanicGuard {
-    fn drop(&mut self) {
-        if thread::panicking() {
-            let path = self.0.folder.path();
-            self.0.gate.close();
-            self.0.health.fail(&Fault::corrupt("run state thread", path, "the thread panicked"));
+    fn write_last_checkpoint(&mut self) -> Result<(), Fault> {
+        let shared = Arc::clone(&self.shared);
+        shared.finish_checkpoint()?;
+        if self.is_interrupted || shared.health.has_failed() {
+            return Err(shared.health.gone());
         }
+        if self.position.last > shared.checkpointer.durable.borrow().last {
+            let environment = shared.gate.environment()?;
+            let txn = self.begin(&shared, &environment, &|| ())?;
+            self.end(txn, true)?;
+        }
+        shared.finish_checkpoint()
     }
 }

@@ -16,7 +16,7 @@ pub enum Scenario {
     Bootstrap,
     /// A node restarts with its existing data.
     Start,
-    /// A node starts after a power loss.
+    /// A node starts on states that an older release had open during a power loss.
     PowerLoss,
     /// Clients write.
     Writes,
@@ -158,9 +158,9 @@ impl CrashCase {
         )
     }
 
-    /// Chooses the visit to the crash point at which the process crashes. `markers` is the number
-    /// of marker files that a node writes at startup: one per group.
-    pub fn visit(self, rng: &mut SmallRng, markers: u64) -> u64 {
+    /// Chooses the visit to the crash point at which the process crashes. `groups` is the number
+    /// of states that a node opens.
+    pub fn visit(self, rng: &mut SmallRng, groups: u64) -> u64 {
         use CrashPoint as P;
         match (self.scenario, self.point) {
             // The identity is written three times: without a cluster, as a member, and once the log
@@ -168,12 +168,11 @@ impl CrashCase {
             (Scenario::Bootstrap, P::FileWritten | P::FileSynced | P::FileRenamed) => {
                 rng.random_range(1..=3)
             }
-            // The edition and the markers come first.
-            (Scenario::Snapshot, P::FileRenamed) => 1 + markers + rng.random_range(1..=2),
-            // Once for each start, before the markers.
-            (Scenario::Start, P::JournalLanding | P::JournalLanded) => 1,
-            (Scenario::Start | Scenario::PowerLoss, _) => rng.random_range(1..=markers),
-            (Scenario::Stop, P::StateSynced | P::StateMarkedClean) => rng.random_range(1..=markers),
+            // The edition comes first.
+            (Scenario::Snapshot, P::FileRenamed) => 1 + rng.random_range(1..=2),
+            // Once for each start.
+            (Scenario::Start, point) if point != P::StateSynced => 1,
+            (Scenario::Start | Scenario::PowerLoss, _) => rng.random_range(1..=groups),
             (Scenario::Writes, _) => rng.random_range(1..=60),
             (Scenario::Leading, _) => rng.random_range(1..=20),
             (Scenario::Election | Scenario::Snapshot, _) => rng.random_range(1..=2),
@@ -210,14 +209,14 @@ fn scenarios(point: CrashPoint) -> &'static [Scenario] {
     match point {
         P::FileWritten | P::FileSynced => &[Scenario::Bootstrap, Scenario::Start],
         P::FileRenamed => &[Scenario::Bootstrap, Scenario::Start, Scenario::Snapshot],
-        P::JournalLanding | P::JournalLanded | P::StateMarked => &[Scenario::Start],
-        P::StateDiscarded => &[Scenario::PowerLoss],
+        P::JournalLanding | P::JournalLanded | P::StateSynced => &[Scenario::Start],
+        P::StateDiscarded | P::StateMarked | P::StateMarkedClean => &[Scenario::PowerLoss],
         P::LogWriting
         | P::JournalWritten
         | P::LogSynced
         | P::StateApplied
-        | P::StateCommitted
         | P::EntriesAcknowledging => &[Scenario::Writes],
+        P::LayerFrozen | P::CheckpointWritten | P::StateCommitted => &[Scenario::Snapshot],
         P::EntriesSending => &[Scenario::Leading],
         P::VoteSaving | P::VoteSaved | P::VoteResponding => &[Scenario::Election],
         P::TailCutting | P::TailCut => &[Scenario::Truncation],
@@ -232,12 +231,10 @@ fn scenarios(point: CrashPoint) -> &'static [Scenario] {
         | P::SnapshotUnpacked
         | P::SnapshotAccepted
         | P::SnapshotKept
-        | P::StateClosed
-        | P::StateReplaced
-        | P::StateUnlocked
         | P::StateReopened => &[Scenario::Install],
-        P::ShrinkCopied | P::ShrinkRenamed => &[Scenario::Reclaim],
-        P::StateSynced | P::StateMarkedClean | P::LogMarkedClean => &[Scenario::Stop],
+        P::ShrinkCopied => &[Scenario::Reclaim],
+        P::ShrinkRenamed => &[Scenario::Reclaim, Scenario::Install],
+        P::LogMarkedClean => &[Scenario::Stop],
         P::ClusterAdopting
         | P::ClusterAdopted
         | P::RaftStartRecorded

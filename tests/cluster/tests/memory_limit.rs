@@ -152,7 +152,7 @@ async fn catching_up_on_large_values_stays_within_the_limit() {
     }
     let from_leader = peak_bytes_while_catching_up(&cluster, follower).await;
 
-    // After a power loss, it discards its state and replays the log.
+    // It discards its state and replays the log.
     follower.kill();
     tests::marker::forge_boot(&follower.state(1).join("marker")).unwrap();
     assert!(follower.snapshots(1).is_empty(), "the follower must get the rows from the log");

@@ -1,14 +1,14 @@
 //! The simulated disk of a node.
 //!
 //! The log is in memory and outlives the node: synced writes always survive a crash, and unsynced
-//! writes are lost. The states are real LMDB environments in a temporary directory. After a power
-//! loss the boot id changes, so the node treats them as torn and rebuilds them from the snapshot
-//! and the log.
+//! writes are lost. The states are real LMDB environments in a temporary directory. A power loss keeps
+//! their last checkpoints, and garbles every page that the next one could have written.
 //!
 //! A disk can be slow, hang, fail at a chosen write, fill up, and be wiped or restored.
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -188,8 +188,7 @@ impl SimDisk {
     }
 
     /// Simulates a power loss for the node in `data`, which must be down. The log has already lost
-    /// its unsynced writes in the crash. In the files of states that were in use, any page may
-    /// become garbage.
+    /// its unsynced writes in the crash.
     pub fn lose_power(&self, data: &Path, seed: u64) -> io::Result<()> {
         self.inner.lock().boot += 1;
         let mut rng = SmallRng::seed_from_u64(seed);
@@ -198,8 +197,11 @@ impl SimDisk {
             return Ok(());
         }
         for group in list(&groups)? {
-            if !is_clean(&group) {
-                tear(&group.join("data.mdb"), &mut rng)?;
+            let state = group.join("data.mdb");
+            if is_durable(&group) && state.is_file() {
+                tear_next_checkpoint(&state, &mut rng)?;
+            } else {
+                tear(&state, &mut rng)?;
             }
             for file in list(&group.join("incoming"))? {
                 tear(&file, &mut rng)?;
@@ -230,12 +232,21 @@ fn size_of_tree(path: &Path) -> io::Result<u64> {
     Ok(fs::metadata(path)?.len())
 }
 
-/// Whether a state was closed and fully synced before the power loss. The node may have started
-/// since then without opening it.
-fn is_clean(group: &Path) -> bool {
+/// Whether all commits of a state count as synced.
+fn is_durable(group: &Path) -> bool {
     let marker = disk::sealed::read(&group.join("marker")).ok().flatten();
     let marker = marker.and_then(|text| serde_json::from_slice::<serde_json::Value>(&text).ok());
     marker.is_some_and(|marker| marker.get("clean") == Some(&serde_json::Value::Bool(true)))
+}
+
+/// Writes garbage over the free pages of a data file, and behind its end.
+fn tear_next_checkpoint(path: &Path, rng: &mut SmallRng) -> io::Result<()> {
+    let file = fs::File::options().write(true).open(path)?;
+    let garbage = [rng.random(); PAGE_BYTES];
+    for offset in disk::pages::free_offsets(path)? {
+        file.write_all_at(&garbage, offset)?;
+    }
+    file.write_all_at(&garbage, file.metadata()?.len())
 }
 
 /// Writes garbage over half of a file's pages.
@@ -319,19 +330,18 @@ impl Storage for SimDisk {
 struct HangingFlush {
     flush: Arc<dyn state::Flush>,
     disk: SimDisk,
-    /// Known from the first commit on, because a state's folder is named after its group.
+    /// Known once the state is opened, because a state's folder is named after its group.
     group: OnceLock<Option<GroupId>>,
 }
 
 impl state::Flush for HangingFlush {
     fn commit(&self, txn: state::flush::RwTxn<'_>, path: &Path) -> Result<(), Fault> {
-        self.group.get_or_init(|| {
-            path.iter().rev().find_map(|name| name.to_str()?.parse().ok()).map(GroupId)
-        });
         self.flush.commit(txn, path)
     }
 
     fn sync(&self, environment: &Environment) -> Result<(), Fault> {
+        self.group
+            .get_or_init(|| environment.path().file_name()?.to_str()?.parse().ok().map(GroupId));
         self.flush.sync(environment)
     }
 

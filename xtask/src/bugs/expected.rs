@@ -56,7 +56,7 @@ const fn units(crate_folder: &'static str, name: &'static str) -> Layer {
 const SCRIPTS: Layer = test("wal", "wal", "script::every_script_holds_in_memory_and_on_lmdb");
 
 /// Every bug. `tidy` compares this with the list in `failpoints`.
-pub(crate) const EXPECTED: [Expected; 26] = [
+pub(crate) const EXPECTED: [Expected; 27] = [
     Expected { bug: "read-without-quorum", layer: sim(16), says: &["(version_order)", "(wgl)"] },
     Expected {
         bug: "join-round-in-flight",
@@ -73,6 +73,14 @@ pub(crate) const EXPECTED: [Expected; 26] = [
         bug: "applied-apart",
         layer: units("state", "store::tests::crash::a_crash_while_applying_leaves_whole_chunks"),
         says: &["a state of the log, not a mix"],
+    },
+    Expected {
+        bug: "purge-before-checkpoint",
+        layer: units(
+            "state",
+            "store::tests::checkpoint::a_power_loss_at_any_step_keeps_what_was_durable",
+        ),
+        says: &["the log could have been purged"],
     },
     Expected {
         bug: "owner-unchecked",

@@ -53,8 +53,8 @@ const LAYERED: &[Layered] = &[
     Layered {
         source: "state/src/",
         layers: &[
-            "format", "rows", "read", "dedup", "data", "meta", "machine", "files", "snapshot",
-            "store", "inspect",
+            "overlay", "format", "rows", "read", "dedup", "data", "meta", "machine", "files",
+            "snapshot", "store", "inspect",
         ],
     },
     Layered {

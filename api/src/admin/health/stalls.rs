@@ -74,6 +74,9 @@ pub(super) fn problems(report: &Report) -> impl Iterator<Item = ClusterProblem> 
 fn hint(stage: Stage) -> &'static str {
     match stage {
         Stage::Sync => "check the disk of its data directory; the node returns by itself",
+        Stage::Checkpoint => {
+            "check the disk of its state/ folder and its free space; the node returns by itself"
+        }
         Stage::Apply => {
             "check the disk of its state/ folder; if all replicas are stalled, they are probably \
              applying a very large entry"

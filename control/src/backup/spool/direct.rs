@@ -6,12 +6,15 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use raft::Node;
+use raft::host::disks;
 use state::Store;
 
 use super::frames::{Chunk, Encoder};
 
 pub(super) struct DirectSpool {
     store: Store,
+    /// The file that the view reads.
+    data_file: Option<u64>,
     /// The size of the state's file when the view was opened.
     initial_file_bytes: u64,
     /// Locked only on the blocking pool, for the duration of a read.
@@ -30,7 +33,12 @@ impl DirectSpool {
     pub(super) fn new(node: &Node, store: Store, encoder: Box<dyn Encoder>) -> Self {
         let cursor = Cursor { encoder: Some(encoder), last: Ok(Chunk::default()), offset: 0 };
         let initial_file_bytes = file_bytes(node, &store);
-        Self { store, initial_file_bytes, cursor: Arc::new(Mutex::new(cursor)) }
+        Self {
+            data_file: store.data_file(),
+            store,
+            initial_file_bytes,
+            cursor: Arc::new(Mutex::new(cursor)),
+        }
     }
 
     /// Reads the frames from `offset`, which must not precede that of the last read.
@@ -43,9 +51,12 @@ impl DirectSpool {
     /// Returns why the view must be closed, if it must. Its pages cannot be reused, so the state's
     /// file grows with every change. That may take half of the space above `floor_bytes`.
     pub(super) fn reason_to_cancel(&self, node: &Node, floor_bytes: u64) -> Option<&'static str> {
-        if self.store.waits_for_views() {
-            return Some("the replica was closed or replaced");
+        let Some(data_file) = self.store.data_file() else { return Some("the replica was closed") };
+        if Some(data_file) != self.data_file {
+            let is_low = disks::with_margin(node.space.metrics()).is_short();
+            return is_low.then_some("it holds a replaced data file, whose space the disk needs");
         }
+
         let grown_bytes = file_bytes(node, &self.store).saturating_sub(self.initial_file_bytes);
         let left_bytes = node.space.metrics().free_bytes.saturating_sub(floor_bytes);
         (grown_bytes > left_bytes).then_some("the changes since its start fill the disk")

@@ -75,8 +75,8 @@ fn copy(
     let mut pacer = SyncPacer::default();
     loop {
         let chunk = encoder.next_chunk()?;
-        let file = file.upgrade().filter(|_| !store.waits_for_views());
-        let mut file = file.ok_or("the replica was closed or replaced")?;
+        let file = file.upgrade().filter(|_| store.data_file().is_some());
+        let mut file = file.ok_or("the replica was closed")?;
         file.write_all(&chunk.frames).map_err(|error| error.to_string())?;
         end += chunk.frames.len() as u64;
         progress.send_modify(|written| *written = Ok(end));

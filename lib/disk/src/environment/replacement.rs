@@ -25,9 +25,13 @@ impl Replacement {
     /// directories must be on one file system. The name `staging` cannot be opened again until the
     /// new environment is closed.
     pub fn open(staging: &Path, target: &Path, options: &Options) -> Result<Self, Fault> {
-        let opened = Environment::open(staging, options)?;
-        let environment = Environment { path: target.to_owned(), ..opened };
-        Ok(Self { environment, staging: staging.to_owned() })
+        Ok(Self::of(Environment::open(staging, options)?, target))
+    }
+
+    /// Like [`Self::open`], for an environment that is already open in its staging directory.
+    pub fn of(staged: Environment, target: &Path) -> Self {
+        let environment = Environment { heed: staged.heed, path: target.to_owned() };
+        Self { environment, staging: staged.path }
     }
 
     /// Returns the new environment.

@@ -13,13 +13,15 @@ pub(super) struct FreeList {
     transaction: u64,
     /// The previous root page, which the newest transaction must have freed. `None` once found.
     root_before: Option<u64>,
+    /// Collects the free pages, if it is set.
+    pub(super) pages: Option<Vec<u64>>,
 }
 
 impl FreeList {
     pub(super) fn new(newest: &Meta, older: &Meta) -> Self {
         let root = older.main.root;
         let root_before = Some(root).filter(|_| newest.follows(older) && root != NO_PAGE);
-        Self { transaction: newest.transaction, root_before }
+        Self { transaction: newest.transaction, root_before, pages: None }
     }
 
     /// Checks the record of transaction `key`: a count, then page numbers in descending order.
@@ -49,12 +51,15 @@ impl FreeList {
                 self.root_before = None;
             }
             census.free(page)?;
+            if let Some(pages) = &mut self.pages {
+                pages.push(page);
+            }
         }
         Ok(())
     }
 
     /// Checks that the other meta page belongs to the previous transaction (B4).
-    pub(super) fn finish(self) -> Result<(), Damage> {
+    pub(super) fn finish(&self) -> Result<(), Damage> {
         match self.root_before {
             // Every commit writes a new root and frees the old one.
             Some(root) => Err(Damage::Page {

@@ -15,9 +15,10 @@ use tempfile::TempDir;
 use crate::data::verify::VerifyReport;
 use crate::dedup::Bounds;
 use crate::machine::Machine;
+use crate::overlay::{RoTxn, RwTxn};
 use crate::read::ReadError;
 use crate::read::scan::{Position, ScanPart, ScanRequest};
-use crate::read::view::{View, begin_read};
+use crate::read::view::View;
 use crate::rows::table::RowTable;
 use crate::tests::{self, Dump};
 
@@ -70,7 +71,7 @@ impl Harness {
             assert!(environment.close(Duration::from_secs(5)));
         }
         let (environment, tables) = tests::open(self.dir.path());
-        let txn = begin_read(&environment).unwrap();
+        let txn = RoTxn::begin(&environment).unwrap();
         let rows = RowTable::load(&tables, &txn).unwrap();
         let mut machine = Machine::load(GroupId(1), &tables, &txn).unwrap();
         machine.dedup.bounds = self.bounds;
@@ -104,7 +105,7 @@ impl Harness {
     /// Applies any payload; a fault leaves the tables as they were.
     pub(super) fn try_apply(&mut self, payload: &Payload) -> Result<Vec<CommandResult>, Fault> {
         let (environment, rows, machine) = self.open.as_mut().unwrap();
-        let mut txn = environment.heed().write_txn().unwrap();
+        let mut txn = RwTxn::direct(environment).unwrap();
         let results = machine.apply(rows, &mut txn, self.index + 1, payload)?;
         rows.write_back(&mut txn)?;
         txn.commit().unwrap();
@@ -117,7 +118,7 @@ impl Harness {
     pub(super) fn merged(&self) -> Self {
         let mut other = Self::bounded(self.bounds);
         let (environment, rows, machine) = other.open.as_mut().unwrap();
-        let mut txn = environment.heed().write_txn().unwrap();
+        let mut txn = RwTxn::direct(environment).unwrap();
         for (index, payload) in (1..).zip(&self.log) {
             machine.apply(rows, &mut txn, index, payload).unwrap();
         }
@@ -129,11 +130,11 @@ impl Harness {
     /// Applies an entry whose transaction is then lost, as in a crash.
     pub(super) fn apply_and_lose(&mut self, content: &Content) {
         let (environment, rows, machine) = self.open.as_mut().unwrap();
-        let mut txn = environment.heed().write_txn().unwrap();
+        let mut txn = RwTxn::direct(environment).unwrap();
         let payload = Payload::encode(self.time_ms, content);
         machine.apply(rows, &mut txn, self.index + 1, &payload).unwrap();
         rows.write_back(&mut txn).unwrap();
-        txn.abort();
+        drop(txn);
         self.reopen();
     }
 
@@ -195,7 +196,7 @@ impl Harness {
     /// A view of what is committed.
     pub(super) fn view(&self) -> View {
         let (environment, rows, _) = self.open.as_ref().unwrap();
-        View::new(begin_read(environment).unwrap(), rows.frozen())
+        View::new(RoTxn::begin(environment).unwrap(), rows.frozen())
     }
 
     /// Reads one row.
@@ -262,7 +263,7 @@ impl Harness {
     /// Merges the memtable, and then writes or removes bytes without going through the machine.
     pub(super) fn damage(&mut self, name: &str, key: &[u8], value: Option<&[u8]>) {
         let (environment, rows, _) = self.open.as_mut().unwrap();
-        let mut txn = environment.heed().write_txn().unwrap();
+        let mut txn = RwTxn::direct(environment).unwrap();
         rows.merge_all(&mut txn);
         let (_, table) = rows.tables.named().into_iter().find(|(its, _)| *its == name).unwrap();
         match value {

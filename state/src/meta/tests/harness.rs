@@ -14,7 +14,8 @@ use tempfile::TempDir;
 
 use crate::machine::Machine;
 use crate::meta::MetaState;
-use crate::read::view::{View, begin_read};
+use crate::overlay::{RoTxn, RwTxn};
+use crate::read::view::View;
 use crate::rows::table::RowTable;
 use crate::tests::{self, Dump};
 
@@ -31,7 +32,7 @@ impl Harness {
     pub(super) fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let (environment, tables) = tests::open(dir.path());
-        let txn = begin_read(&environment).unwrap();
+        let txn = RoTxn::begin(&environment).unwrap();
         let rows = RowTable::load(&tables, &txn).unwrap();
         let machine = Machine::load(GroupId::META, &tables, &txn).unwrap();
         Self { environment, rows, machine, index: 0, _dir: dir }
@@ -103,12 +104,12 @@ impl Harness {
     }
 
     pub(super) fn view(&self) -> View {
-        View::new(begin_read(&self.environment).unwrap(), self.rows.frozen())
+        View::new(RoTxn::begin(&self.environment).unwrap(), self.rows.frozen())
     }
 
     /// Applies payloads in one transaction.
     pub(super) fn apply_all(&mut self, payloads: &[Payload]) -> Vec<CommandResults> {
-        let mut txn = self.environment.heed().write_txn().unwrap();
+        let mut txn = RwTxn::direct(&self.environment).unwrap();
         let mut results = Vec::new();
         for payload in payloads {
             self.index += 1;
@@ -126,7 +127,7 @@ impl Harness {
     /// Loads the machine again, as a restart does.
     pub(crate) fn reopen(&mut self) {
         let before = self.state().clone();
-        let txn = self.environment.heed().read_txn().unwrap();
+        let txn = RoTxn::begin(&self.environment).unwrap();
         self.machine = Machine::load(GroupId::META, &self.rows.tables, &txn).unwrap();
         assert_eq!(*self.state(), before, "the reloaded state must equal the previous one");
     }

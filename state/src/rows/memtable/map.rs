@@ -1,32 +1,17 @@
 //! The memtable's map from row keys to record numbers, and the memory that it takes.
 
-use std::borrow::Borrow;
-use std::cmp::Ordering;
-use std::ops::Deref;
-use std::sync::Arc;
-
 use imbl::OrdMap;
 use imbl::ordmap::RangedIter;
 use imbl::shared_ptr::DefaultSharedPtr;
 
 use crate::format::key::KeyBounds;
-
-/// The longest key that is stored within the map's nodes. A [`RowKey`] then takes 40 bytes.
-const INLINE_BYTES: usize = 38;
+use crate::overlay::Key;
 
 /// The memory of one entry, in a node that is only half full.
 const ENTRY_BYTES: usize = 2 * size_of::<(RowKey, u64)>();
 
-/// The reference counts and the allocator's padding of a key that is not inline.
-const SHARED_OVERHEAD_BYTES: usize = 32;
-
-/// A row's key in `rows`. Short keys are inline, so that a search follows no pointer for each
-/// comparison, and a copy of a node changes no reference counts.
-#[derive(Clone)]
-pub(crate) enum RowKey {
-    Inline(u8, [u8; INLINE_BYTES]),
-    Shared(Arc<[u8]>),
-}
+/// A row's key in `rows`.
+pub(crate) type RowKey = Key;
 
 /// The entries of a [`Map`] in key order.
 pub(super) type Entries<'m> = RangedIter<'m, RowKey, u64, DefaultSharedPtr>;
@@ -67,65 +52,15 @@ impl Map {
 }
 
 fn entry_bytes(row_key: &[u8]) -> usize {
-    let is_inline = row_key.len() <= INLINE_BYTES;
-    ENTRY_BYTES + if is_inline { 0 } else { SHARED_OVERHEAD_BYTES + row_key.len() }
+    ENTRY_BYTES + Key::heap_bytes(row_key)
 }
-
-impl From<&[u8]> for RowKey {
-    fn from(key: &[u8]) -> Self {
-        let mut bytes = [0; INLINE_BYTES];
-        match (bytes.get_mut(..key.len()), u8::try_from(key.len())) {
-            (Some(used), Ok(length)) => {
-                used.copy_from_slice(key);
-                Self::Inline(length, bytes)
-            }
-            _ => Self::Shared(key.into()),
-        }
-    }
-}
-
-impl Deref for RowKey {
-    type Target = [u8];
-
-    fn deref(&self) -> &[u8] {
-        match self {
-            Self::Inline(length, bytes) => bytes.get(..usize::from(*length)).unwrap_or(bytes),
-            Self::Shared(key) => key,
-        }
-    }
-}
-
-impl Borrow<[u8]> for RowKey {
-    fn borrow(&self) -> &[u8] {
-        self
-    }
-}
-
-impl Ord for RowKey {
-    fn cmp(&self, other: &Self) -> Ordering {
-        self[..].cmp(&other[..])
-    }
-}
-
-impl PartialOrd for RowKey {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for RowKey {
-    fn eq(&self, other: &Self) -> bool {
-        self[..] == other[..]
-    }
-}
-
-impl Eq for RowKey {}
 
 #[cfg(test)]
 mod tests {
     use std::ops::Bound::Unbounded;
 
     use super::*;
+    use crate::overlay::key::INLINE_BYTES;
 
     #[test]
     fn short_and_long_keys_sort_together_and_return_their_memory() {

@@ -4,21 +4,20 @@ use std::collections::VecDeque;
 use std::iter::Peekable;
 
 use disk::{Prefetch, ReadAhead};
-use heed::types::Bytes;
-use heed::{RoRange, RoTxn};
 
 use super::map::Entries;
 use super::{Memtable, recorded};
 use crate::format::blob::{self, Pointer};
 use crate::format::key::KeyBounds;
 use crate::format::tables::{Table, Tables};
+use crate::overlay::{Range, RoTxn};
 
 /// How many rows are requested from the disk together.
 const PREFETCHED_ROWS: usize = 64;
 
 /// A merging iterator over `recent` and `rows`, which yields keys and encoded rows.
 pub(crate) struct Rows<'t> {
-    placed: Peekable<RoRange<'t, Bytes, Bytes>>,
+    placed: Peekable<Range<'t>>,
     buffered: Peekable<Entries<'t>>,
     read_ahead: ReadAhead,
     prefetch: Prefetch,

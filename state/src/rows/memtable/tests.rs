@@ -5,7 +5,6 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use api::{CollectionId, ShardId};
-use heed::RoTxn;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -13,6 +12,7 @@ use super::*;
 use crate::format::blob::Stored;
 use crate::format::key;
 use crate::format::row::Row;
+use crate::overlay::{RoTxn, RwTxn};
 use crate::rows::table::Limits;
 
 const COLLECTION: CollectionId = CollectionId(1);
@@ -48,7 +48,7 @@ fn change(
     random: &mut StdRng,
     writer: &mut Memtable,
     tables: &Tables,
-    txn: &mut heed::RwTxn<'_>,
+    txn: &mut RwTxn<'_>,
     version: u64,
     model: &mut Model,
 ) {
@@ -94,9 +94,9 @@ fn change_at_random(limits: Limits) -> (u64, usize) {
     let mut writer = Memtable::default();
     let (mut most, mut largest, mut version) = (0, 0, 0);
     for number in 0..TRANSACTIONS {
-        let seen = (environment.heed().read_txn().unwrap(), writer.frozen());
+        let seen = (RoTxn::begin(&environment).unwrap(), writer.frozen());
         let before = model.clone();
-        let mut txn = environment.heed().write_txn().unwrap();
+        let mut txn = RwTxn::direct(&environment).unwrap();
         for _ in 0..CHANGES {
             version += 1;
             change(&mut random, &mut writer, &tables, &mut txn, version, &mut model);
@@ -107,15 +107,15 @@ fn change_at_random(limits: Limits) -> (u64, usize) {
         largest = largest.max(writer.buffered.bytes());
         if number % 10 == 9 {
             // Lose the transaction and all in-memory state, as in a crash.
-            txn.abort();
+            drop(txn);
             model.clone_from(&before);
-            let txn = environment.heed().read_txn().unwrap();
+            let txn = RoTxn::begin(&environment).unwrap();
             writer = Memtable::load(&tables, &txn).unwrap();
         } else {
             txn.commit().unwrap();
         }
         check(&seen.1, &tables, &seen.0, &before);
-        let txn = environment.heed().read_txn().unwrap();
+        let txn = RoTxn::begin(&environment).unwrap();
         check(&writer, &tables, &txn, &model);
         check(&Memtable::load(&tables, &txn).unwrap(), &tables, &txn, &model);
         most = most.max(tables.recent.len(&txn).unwrap());
@@ -128,7 +128,7 @@ fn change_at_random(limits: Limits) -> (u64, usize) {
 fn a_band_that_is_emptied_during_its_pass_keeps_no_record() {
     let dir = tempfile::tempdir().unwrap();
     let (environment, tables) = crate::tests::open(dir.path());
-    let (txn, mut memtable) = (&mut environment.heed().write_txn().unwrap(), Memtable::default());
+    let (txn, mut memtable) = (&mut RwTxn::direct(&environment).unwrap(), Memtable::default());
     let key = |shard, number: u32| key::row(ShardId(shard), COLLECTION, &number.to_be_bytes());
     let row = Row::new(COLLECTION, b"", 1, &[7; 100]);
     let records = |txn: &RoTxn<'_>| tables.recent.prefix_iter(txn, &[0, 0]).unwrap().count();
@@ -171,7 +171,7 @@ fn a_scan_of_uncached_rows_does_not_wait_for_each_page() {
     const ROWS: u32 = 8_000;
     let dir = tempfile::tempdir().unwrap();
     let (environment, tables) = crate::tests::open(dir.path());
-    let mut txn = environment.heed().write_txn().unwrap();
+    let mut txn = RwTxn::direct(&environment).unwrap();
     for number in 0..ROWS {
         tables.rows.put(&mut txn, &number.to_be_bytes(), &[7; 900]).unwrap();
     }
@@ -182,7 +182,7 @@ fn a_scan_of_uncached_rows_does_not_wait_for_each_page() {
     posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED).unwrap();
 
     let faults = || getrusage(UsageWho::RUSAGE_THREAD).unwrap().major_page_faults();
-    let (memtable, txn) = (Memtable::default(), environment.heed().read_txn().unwrap());
+    let (memtable, txn) = (Memtable::default(), RoTxn::begin(&environment).unwrap());
     let before = faults();
     let rows = memtable.range(&tables, &txn, &(Bound::Unbounded, Bound::Unbounded)).unwrap();
     assert_eq!(rows.map(Result::unwrap).count(), ROWS as usize);
@@ -194,7 +194,7 @@ fn a_scan_of_uncached_rows_does_not_wait_for_each_page() {
 fn a_huge_transaction_keeps_neither_all_its_keys_nor_all_its_pages_in_memory() {
     let dir = tempfile::tempdir().unwrap();
     let (environment, tables) = crate::tests::open(dir.path());
-    let txn = &mut environment.heed().write_txn().unwrap();
+    let txn = &mut RwTxn::direct(&environment).unwrap();
     let mut memtable = Memtable::default();
     let row = Row::new(COLLECTION, b"", 1, b"v");
     let key = |number| [row_key(number), vec![0; 1_500]].concat();

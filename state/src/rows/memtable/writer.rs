@@ -15,7 +15,6 @@ use std::ops::Bound;
 
 use disk::Fault;
 use disk::fault::OrFault;
-use heed::{RoTxn, RwTxn};
 
 use super::record::{self, Band};
 use super::{BUFFERED_BYTES_MAX, Memtable, Place, RowKey, recorded};
@@ -23,6 +22,7 @@ use crate::format::blob::Stored;
 use crate::format::row::Row;
 use crate::format::seal;
 use crate::format::tables::Tables;
+use crate::overlay::{RoTxn, RwTxn};
 use crate::rows::table::Limits;
 use crate::rows::table::limits::dirty_bytes;
 

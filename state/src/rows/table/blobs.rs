@@ -6,12 +6,12 @@
 
 use disk::Fault;
 use disk::fault::OrFault;
-use heed::{RoTxn, RwTxn};
 
 use super::{Old, RowTable, Target, limits};
 use crate::format::blob::{Pointer, Stored};
 use crate::format::row::Row;
 use crate::format::tables::Tables;
+use crate::overlay::{RoTxn, RwTxn};
 use crate::rows::memtable;
 
 /// The longest blob. Next to the pages of a longer row, its leaf does not matter.

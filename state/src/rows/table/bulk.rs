@@ -7,12 +7,12 @@ use std::ops::Bound;
 use api::moves;
 use disk::Fault;
 use disk::fault::OrFault;
-use heed::RwTxn;
 
 use super::{FoundRow, RowKey, RowTable, Target, step_weight};
 use crate::format::index;
 use crate::format::key;
 use crate::format::row::{self, Row};
+use crate::overlay::RwTxn;
 
 impl RowTable {
     /// Writes or deletes rows so that they match another group's.

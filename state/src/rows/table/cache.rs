@@ -13,10 +13,10 @@ use std::hash::Hash;
 use std::sync::Arc;
 
 use disk::Fault;
-use heed::{RoTxn, RwTxn};
 
 use crate::format::seal::Record;
 use crate::format::tables::Tables;
+use crate::overlay::{RoTxn, RwTxn};
 
 /// The cached records of one table. `None` stands for a record that does not exist.
 pub(crate) struct Cache<R: Record> {
@@ -95,11 +95,11 @@ mod tests {
     fn a_row_is_read_once_and_written_once_if_it_changed() {
         let dir = tempfile::tempdir().unwrap();
         let (environment, tables) = crate::tests::open(dir.path());
-        let txn = &mut environment.heed().write_txn().unwrap();
+        let txn = &mut RwTxn::direct(&environment).unwrap();
         // Empties the table, so that every later read and write by the cache is observable.
         let drain = |txn: &mut RwTxn<'_>| {
             let all = Shard::read_all(&tables, txn).unwrap();
-            tables.shards.clear(txn).unwrap();
+            tables.shards.delete_range(txn, &..).unwrap();
             all.iter().map(|(id, shard)| (id.0, shard.sequence)).collect::<Vec<_>>()
         };
         let increment = |cache: &mut Cache<Shard>, txn: &RoTxn<'_>| {
@@ -125,7 +125,7 @@ mod tests {
     fn not_more_than_so_many_rows_are_kept() {
         let dir = tempfile::tempdir().unwrap();
         let (environment, tables) = crate::tests::open(dir.path());
-        let txn = &mut environment.heed().write_txn().unwrap();
+        let txn = &mut RwTxn::direct(&environment).unwrap();
         let mut cache = Cache::<Shard>::new(&tables);
         for key in 0..10 {
             cache.get(txn, ShardId(key)).unwrap();

@@ -3,9 +3,8 @@
 //! The limits decide when a transaction commits and where a row is stored. They never affect what
 //! the rows are, so replicas with different budgets agree.
 
-use heed::RoTxn;
-
 use crate::format::tables::Table;
+use crate::overlay::RoTxn;
 
 /// The share of a state that was not given one.
 pub(crate) const MEMORY_BYTES_DEFAULT: usize = 128 << 20;
@@ -25,8 +24,11 @@ const CACHED_BYTES: usize = 1 << 10;
 /// The memory limits of one state.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
-    /// The changed pages at which a transaction is committed. LMDB holds them in memory.
+    /// The memory at which a layer is frozen: its own, that of the next layer, and that of the pages
+    /// that its checkpoint changes.
     pub(crate) dirty_bytes: usize,
+    /// The memory of a layer at which the rest of a large entry goes directly to LMDB.
+    pub(crate) layer_bytes: usize,
     /// The size of the memtable's map at which rows are merged early.
     pub(crate) memtable_bytes: usize,
     /// The size of the key index's journal.
@@ -44,6 +46,7 @@ impl Limits {
         let part = memory_bytes / 16;
         Self {
             dirty_bytes: DIRTY_BYTES_MAX.min(6 * part),
+            layer_bytes: DIRTY_BYTES_MAX.min(6 * part) * 2 / 3,
             memtable_bytes: 4 * part,
             journal_bytes: JOURNAL_BYTES_MAX.min(part / 2),
             dedup_bytes: 2 * part,

@@ -7,10 +7,11 @@
 //!
 //! LMDB has no call that releases a loose page. It does use one for a value that needs an overflow
 //! page, and a deleted overflow page is never loose.
-
-use heed::RwTxn;
+//!
+//! A checkpoint needs none of this: it deletes in key order, so each loose page is soon reused.
 
 use crate::format::tables::Tables;
+use crate::overlay::RwTxn;
 
 /// The loose pages that may remain. The rest of the list is for the merge before the commit.
 const LOOSE_PAGES_MAX: usize = 6 << 10;
@@ -34,7 +35,7 @@ impl LoosePages {
     /// Counts the change of a row, and releases loose pages if there may be too many.
     pub(super) fn limit(&mut self, tables: &Tables, txn: &mut RwTxn<'_>) -> heed::Result<()> {
         self.changes += 1;
-        if !self.changes.is_multiple_of(CHECK_INTERVAL) {
+        if !txn.is_direct() || !self.changes.is_multiple_of(CHECK_INTERVAL) {
             return Ok(());
         }
         let rows = tables.rows.stat(txn)?;
@@ -72,7 +73,7 @@ mod tests {
     fn a_transaction_can_empty_more_changed_pages_than_lmdb_holds() {
         let dir = tempfile::tempdir().unwrap();
         let (environment, tables) = crate::tests::open(dir.path());
-        let mut txn = environment.heed().write_txn().unwrap();
+        let mut txn = RwTxn::direct(&environment).unwrap();
         let mut rows = RowTable::load(&tables, &txn).unwrap();
         for uses_blobs in [false, true] {
             rows.is_metered = uses_blobs;

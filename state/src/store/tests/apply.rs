@@ -11,8 +11,7 @@ use tokio::sync::oneshot;
 
 use super::data;
 use super::fixture::{
-    FakeLog, Fixture, THIS_BOOT, applied, apply_and_settle, entry, expected, log_to, membership,
-    shown,
+    FakeLog, Fixture, THIS_BOOT, applied, apply_durably, entry, expected, log_to, membership, shown,
 };
 use crate::store::Entry;
 
@@ -59,7 +58,7 @@ fn nothing_is_committed_before_the_log_is_flushed() {
     fixture.apply(&store, &log_to(3));
     let pending = {
         let store = store.clone();
-        fixture.spawn(async move { apply_and_settle(&store, vec![entry(4), entry(5)]).await })
+        fixture.spawn(async move { apply_durably(&store, vec![entry(4), entry(5)]).await })
     };
     std::thread::sleep(Duration::from_millis(100));
     assert!(!pending.is_finished());
@@ -81,11 +80,11 @@ fn clients_of_a_data_group_wait_for_a_majority_and_not_for_this_node() {
         let (store, on_results) = (store.clone(), |results| sender.send(results).unwrap());
         fixture.spawn(async move {
             store.apply(vec![data::entry(4)], on_results).await?;
-            store.settle().await
+            store.checkpoint().await
         })
     };
     assert_eq!(fixture.wait(receiver).unwrap().len(), 1);
-    assert_eq!(applied(&store), Some(3), "the log may lose it");
+    assert_eq!(store.checkpoint_index(), Some(3), "the log may lose it");
     fixture.log.flush(4);
     fixture.wait(pending).unwrap().unwrap();
     assert_eq!(applied(&store), Some(4));
@@ -99,7 +98,7 @@ fn a_close_does_not_wait_for_the_log_and_leaves_a_clean_state() {
     fixture.apply(&store, &log_to(3));
     let pending = {
         let store = store.clone();
-        fixture.spawn(async move { apply_and_settle(&store, vec![entry(4)]).await })
+        fixture.spawn(async move { apply_durably(&store, vec![entry(4)]).await })
     };
     std::thread::sleep(Duration::from_millis(50));
     store.close().unwrap();
@@ -116,27 +115,24 @@ fn a_close_does_not_wait_for_the_log_and_leaves_a_clean_state() {
 }
 
 #[test]
-fn after_a_fault_nothing_is_served_and_nothing_is_marked_clean() {
+fn after_a_fault_nothing_is_served_or_written() {
     let fixture = Fixture::new();
     let store = fixture.open();
     fixture.apply(&store, &log_to(3));
     let unknown = Payload(Bytes::from_static(b"\xff of a later release"));
     let bad = Entry { payload: EntryPayload::Normal(unknown), ..entry(4) };
-    let fault = fixture.wait(apply_and_settle(&store, vec![bad])).unwrap_err();
+    let fault = fixture.wait(apply_durably(&store, vec![bad])).unwrap_err();
     assert!(fault.to_string().contains("unknown payload version"), "{fault}");
     assert_eq!(fixture.faults.lock().len(), 1);
 
-    assert!(fixture.wait(apply_and_settle(&store, vec![entry(4)])).is_err());
+    assert!(fixture.wait(apply_durably(&store, vec![entry(4)])).is_err());
     assert!(store.view().is_err());
     assert!(store.build_snapshot().is_err());
     assert!(store.close().is_err());
     assert_eq!(fixture.faults.lock().len(), 1, "the owner is notified once");
 
-    // If the machine crashes before the node restarts, the state is discarded.
     let copy = Fixture::on_copy_of(&fixture.path());
-    assert_eq!(applied(&copy.open_on("next boot").unwrap()), None);
-    let copy = Fixture::on_copy_of(&fixture.path());
-    assert_eq!(applied(&copy.open_on(THIS_BOOT).unwrap()), Some(3));
+    assert_eq!(applied(&copy.open_on("next boot").unwrap()), Some(3));
 }
 
 #[test]
@@ -145,16 +141,16 @@ fn a_panic_of_the_machine_is_a_fault() {
     let store = fixture.open();
     fixture.apply(&store, &log_to(3));
     // Out of order: openraft never does this.
-    assert!(fixture.wait(apply_and_settle(&store, vec![entry(2)])).is_err());
+    assert!(fixture.wait(apply_durably(&store, vec![entry(2)])).is_err());
     assert!(store.view().is_err());
-    assert!(fixture.wait(apply_and_settle(&store, vec![entry(4)])).is_err());
+    assert!(fixture.wait(apply_durably(&store, vec![entry(4)])).is_err());
     let faults = fixture.faults.lock().clone();
     assert_eq!(faults.len(), 1);
     assert!(faults[0].contains("panicked"), "{faults:?}");
 }
 
 #[test]
-fn the_last_handle_ends_the_thread_and_leaves_the_state_dirty() {
+fn the_last_handle_ends_the_thread() {
     let fixture = Fixture::new();
     let store = fixture.open();
     fixture.apply(&store, &log_to(3));

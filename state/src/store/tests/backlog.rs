@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use futures::FutureExt;
 use tokio::time::Instant;
 
 use super::data::{entry, log_to, open, open_inline};
-use super::fixture::{FakeLog, Fixture, THIS_BOOT, applied, apply_and_settle};
+use super::fixture::{Fixture, THIS_BOOT, applied, apply_durably};
 use crate::store::Store;
-use crate::store::backlog::APPLY_INTERVAL;
+use crate::store::backlog::{APPLY_INTERVAL, CHECKPOINT_INTERVAL};
 
 /// The last entry that was applied before a test begins.
 const BEFORE: u64 = 2;
@@ -24,7 +23,9 @@ fn on_a_clock_of_its_own(test: impl AsyncFnOnce(Store)) {
     let runtime = runtime.enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async {
         let store = open_inline(&fixture);
-        apply_and_settle(&store, log_to(BEFORE)).await.unwrap();
+        apply_durably(&store, log_to(BEFORE)).await.unwrap();
+        // Let the timer of those entries end.
+        tokio::time::sleep(CHECKPOINT_INTERVAL).await;
         test(store).await;
     });
 }
@@ -38,7 +39,6 @@ fn they_wait_for_each_other_but_not_for_long() {
         assert_eq!(applied(&store), Some(BEFORE));
         store.applied().wait_for(|applied| applied.covers(3)).await.unwrap();
         assert_eq!(applied(&store), Some(5));
-        // An inline store cannot keep a transaction open.
         assert_eq!(start.elapsed(), APPLY_INTERVAL);
     });
 }
@@ -80,10 +80,9 @@ fn an_acknowledged_write_becomes_visible_when_a_reader_needs_it() {
     for index in BEFORE + 1..=9 {
         apply(index).unwrap();
     }
-    assert_eq!(applied(&store), Some(BEFORE), "one transaction, still open");
-    store.want(4);
+    store.want(9);
     fixture
-        .wait(async { store.applied().wait_for(|applied| applied.covers(4)).await.map(drop) })
+        .wait(async { store.applied().wait_for(|applied| applied.covers(9)).await.map(drop) })
         .unwrap();
     assert_eq!(applied(&store), Some(9));
     apply(10).unwrap();
@@ -123,27 +122,14 @@ fn a_snapshot_never_overtakes_what_is_kept() {
 }
 
 #[test]
-fn nothing_overtakes_a_commit_that_waits_for_the_log_even_if_a_close_aborts_it() {
-    let mut fixture = Fixture::new();
-    fixture.log = FakeLog::flushed_to(BEFORE);
-    let store = open(&fixture, THIS_BOOT);
-    fixture.apply(&store, &log_to(BEFORE));
-    fixture.wait(store.apply(vec![entry(3)], drop)).unwrap();
-    let (sender, mut receiver) = tokio::sync::oneshot::channel();
-    let mut first = Box::pin(store.settle());
-    let mut second = Box::pin(store.settle());
-    let mut later = Box::pin(store.apply(vec![entry(4)], |results| drop(sender.send(results))));
-    fixture.wait(async {
-        assert!(first.as_mut().now_or_never().is_none());
-        assert!(second.as_mut().now_or_never().is_none());
-        assert!(later.as_mut().now_or_never().is_none());
+fn entries_become_durable_without_a_request() {
+    on_a_clock_of_its_own(async |store| {
+        for index in BEFORE + 1..BEFORE + 3 {
+            store.apply_soon(vec![entry(index)]).await.unwrap();
+            tokio::time::sleep(CHECKPOINT_INTERVAL / 2).await;
+            assert_eq!(store.checkpoint_index(), Some(index - 1));
+            tokio::time::sleep(CHECKPOINT_INTERVAL).await;
+            assert_eq!(store.checkpoint_index(), Some(index));
+        }
     });
-    store.close().unwrap();
-    assert!(
-        fixture.wait(first).is_err()
-            && fixture.wait(second).is_err()
-            && fixture.wait(later).is_err()
-    );
-    assert!(receiver.try_recv().is_err(), "entry 4 ran without entry 3");
-    assert_eq!(applied(&open(&fixture, THIS_BOOT)), Some(BEFORE));
 }

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use super::fixture::{
-    Fixture, NEXT_BOOT, THIS_BOOT, applied, apply_and_settle, copy_folder, expected, log_to, shown,
+    Fixture, NEXT_BOOT, THIS_BOOT, applied, apply_durably, copy_folder, expected, log_to, shown,
 };
 use crate::files::step::Steps;
 use crate::snapshot::BadSnapshot;
@@ -74,12 +74,12 @@ fn a_crash_while_applying_leaves_whole_chunks() {
     fixture.apply(&store, &log[5..]);
     for (step, image) in images.take() {
         let stood = match step {
-            CrashPoint::StateApplied => Some(4),
+            CrashPoint::StateApplied | CrashPoint::CheckpointWritten => Some(4),
             CrashPoint::StateCommitted => Some(12),
             step => panic!("{step:?}"),
         };
         assert_eq!(revive(image.path(), THIS_BOOT, &log), stood, "{step:?}");
-        assert_eq!(revive(image.path(), NEXT_BOOT, &log), None, "{step:?}");
+        assert_eq!(revive(image.path(), NEXT_BOOT, &log), stood, "{step:?}");
     }
 }
 
@@ -104,7 +104,8 @@ fn a_crash_while_building_leaves_the_old_snapshots_or_the_new_one() {
     );
     for (step, image) in taken {
         let newest = if step == CrashPoint::SnapshotSynced { 9 } else { 14 };
-        assert_eq!(revive(image.path(), THIS_BOOT, &log), Some(14), "{step:?}");
+        assert_eq!(revive(image.path(), NEXT_BOOT, &log), Some(14), "{step:?}");
+        std::fs::remove_file(image.path().join("data.mdb")).unwrap();
         assert_eq!(revive(image.path(), NEXT_BOOT, &log), Some(newest), "{step:?}");
     }
 }
@@ -124,20 +125,13 @@ fn a_crash_while_installing_leaves_old_or_new() {
     assert_eq!(shown(&store), expected(&log[..=20]));
 
     let steps: Vec<CrashPoint> = taken.iter().map(|(step, _)| *step).collect();
-    let to_unlocked = [
-        CrashPoint::SnapshotUnpacked,
-        CrashPoint::SnapshotKept,
-        CrashPoint::StateClosed,
-        CrashPoint::StateReplaced,
-        CrashPoint::StateUnlocked,
-    ];
-    assert_eq!(steps, [&to_unlocked[..], &[CrashPoint::StateReopened]].concat());
+    assert_eq!(
+        steps,
+        [CrashPoint::SnapshotUnpacked, CrashPoint::SnapshotKept, CrashPoint::StateReopened]
+    );
     for (step, image) in taken {
-        let is_new = step != CrashPoint::SnapshotUnpacked;
-        let same_boot = if is_new { 20 } else { 5 };
-        assert_eq!(revive(image.path(), THIS_BOOT, &log), Some(same_boot), "{step:?}");
-        let next_boot = if is_new { Some(20) } else { None };
-        assert_eq!(revive(image.path(), NEXT_BOOT, &log), next_boot, "{step:?}");
+        let index = if step == CrashPoint::SnapshotUnpacked { 5 } else { 20 };
+        assert_eq!(revive(image.path(), NEXT_BOOT, &log), Some(index), "{step:?}");
     }
 }
 
@@ -146,17 +140,13 @@ fn a_fault_at_any_step_stops_the_store_and_a_restart_heals_it() {
     let log = log_to(25);
     let all = [
         CrashPoint::StateApplied,
+        CrashPoint::CheckpointWritten,
         CrashPoint::StateCommitted,
         CrashPoint::SnapshotSynced,
         CrashPoint::SnapshotNamed,
         CrashPoint::SnapshotPruned,
         CrashPoint::SnapshotKept,
-        CrashPoint::StateClosed,
-        CrashPoint::StateReplaced,
-        CrashPoint::StateUnlocked,
         CrashPoint::StateReopened,
-        CrashPoint::StateSynced,
-        CrashPoint::StateMarkedClean,
     ];
     for at in all {
         let fixture = Fixture::new();
@@ -171,15 +161,13 @@ fn a_fault_at_any_step_stops_the_store_and_a_restart_heals_it() {
         fixture.apply(&store, &log[..=4]);
         let snapshot = Fixture::send_snapshot_of(&log[..=20], &store);
         *armed.lock() = true;
-        let failed = fixture.wait(apply_and_settle(&store, log[5..=6].to_vec())).is_err()
+        let failed = fixture.wait(apply_durably(&store, log[5..=6].to_vec())).is_err()
             || store.build_snapshot().is_err()
             || fixture.wait(store.install(snapshot)).is_err();
         let closed = store.close();
         assert!(closed.is_err(), "{at:?}");
-        if !matches!(at, CrashPoint::StateSynced | CrashPoint::StateMarkedClean) {
-            assert!(failed, "{at:?}");
-            assert_eq!(fixture.faults.lock().len(), 1, "{at:?}");
-        }
+        assert!(failed, "{at:?}");
+        assert_eq!(fixture.faults.lock().len(), 1, "{at:?}");
         assert!(store.view().is_err(), "{at:?}");
         revive(&fixture.path(), THIS_BOOT, &log);
         revive(&fixture.path(), NEXT_BOOT, &log);
@@ -211,7 +199,7 @@ fn a_crash_while_recovering_is_recovered_from() {
     fixture.apply(&store, &log[..=9]);
     store.build_snapshot().unwrap();
     fixture.apply(&store, &log[10..=12]);
-    let crashed = Fixture::on_copy_of(&fixture.path());
+    let crashed = Fixture::on_unsynced_copy_of(&fixture.path());
 
     let taken = Arc::new(Mutex::new(Vec::new()));
     let (images, path) = (taken.clone(), crashed.path());
@@ -229,9 +217,9 @@ fn a_crash_while_recovering_is_recovered_from() {
     let all = [
         CrashPoint::StateDiscarded,
         CrashPoint::StateMarked,
+        CrashPoint::StateSynced,
+        CrashPoint::StateMarkedClean,
         CrashPoint::SnapshotUnpacked,
-        CrashPoint::StateReplaced,
-        CrashPoint::StateUnlocked,
     ];
     assert_eq!(steps, all);
     for (step, image) in taken {

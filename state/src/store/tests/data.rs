@@ -97,7 +97,7 @@ fn rows_and_remembered_requests_go_from_node_to_node() {
 
     let crashed = Fixture::on_copy_of(&to.path());
     let revived = open(&crashed, NEXT_BOOT);
-    assert_eq!(applied(&revived), Some(100));
+    assert_eq!(applied(&revived), Some(101));
     expect_sound(&revived, 50);
 }
 

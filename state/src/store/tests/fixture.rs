@@ -70,7 +70,6 @@ pub(super) struct Fixture {
     dir: TempDir,
     pub(super) log: Arc<FakeLog>,
     pub(super) faults: Arc<Mutex<Vec<String>>>,
-    pub(super) drain_timeout: Duration,
     pub(super) snapshot_raw_bytes_max: u64,
     runtime: Runtime,
 }
@@ -81,7 +80,6 @@ impl Fixture {
             dir: tempfile::tempdir().unwrap(),
             log: FakeLog::flushed_to(u64::MAX),
             faults: Arc::default(),
-            drain_timeout: Duration::from_secs(10),
             snapshot_raw_bytes_max: 1 << 30,
             runtime: Runtime::new().unwrap(),
         }
@@ -110,6 +108,14 @@ impl Fixture {
         fixture
     }
 
+    /// A fixture on a copy of `folder`, as release 0.4.0 would have left it in a crash.
+    pub(super) fn on_unsynced_copy_of(folder: &Path) -> Self {
+        let fixture = Self::on_copy_of(folder);
+        let marker = serde_json::to_vec(&fixture.options(THIS_BOOT).marker()).unwrap();
+        disk::sealed::write(&fixture.path().join("marker"), &marker).unwrap();
+        fixture
+    }
+
     pub(super) fn path(&self) -> PathBuf {
         self.dir.path().join("state").join("0")
     }
@@ -127,7 +133,6 @@ impl Fixture {
         OpenOptions {
             map_bytes: 64 << 20,
             snapshot_raw_bytes_max: self.snapshot_raw_bytes_max,
-            drain_timeout: self.drain_timeout,
             on_fault: Arc::new(move |fault| faults.lock().push(fault.to_string())),
             ..options
         }
@@ -175,7 +180,7 @@ impl Fixture {
     }
 
     pub(super) fn apply(&self, store: &Store, log: &[Entry]) -> Vec<CommandResults> {
-        self.wait(apply_and_settle(store, log.to_vec())).unwrap()
+        self.wait(apply_durably(store, log.to_vec())).unwrap()
     }
 
     /// Gives a snapshot of `log` to `receiver` as a peer would; returns its name.
@@ -196,15 +201,15 @@ impl Fixture {
     }
 }
 
-/// Applies entries, and returns their results once they are visible.
-pub(super) async fn apply_and_settle(
+/// Applies entries, and returns their results once they are durable.
+pub(super) async fn apply_durably(
     store: &Store,
     log: Vec<Entry>,
 ) -> Result<Vec<CommandResults>, Fault> {
     let (sender, mut results) = tokio::sync::oneshot::channel();
     let on_results = |results| sender.send(results).unwrap();
     store.apply(log, on_results).await?;
-    store.settle().await?;
+    store.checkpoint().await?;
     Ok(results.try_recv().unwrap_or_default())
 }
 

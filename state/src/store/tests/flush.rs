@@ -1,19 +1,15 @@
 //! Tests a disk that fails at its k-th operation, for every k.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read, Seek};
 use std::path::Path;
 use std::sync::{Arc, Barrier};
 use std::thread;
 
-use disk::fault::Cause;
 use disk::{Environment, Fault};
 use heed::RwTxn;
-use parking_lot::Mutex;
 
-use super::fixture::{
-    Fixture, THIS_BOOT, applied, apply_and_settle, entry, expected, log_to, shown,
-};
+use super::fixture::{Fixture, THIS_BOOT, applied, apply_durably, expected, log_to, shown};
 use crate::files::flush::{FailingFlush, Flush, LmdbFlush};
 use crate::store::{OpenOptions, Store};
 
@@ -31,7 +27,7 @@ fn a_disk_that_fails_once_stops_the_store_and_loses_nothing_acknowledged() {
             let store = Store::open(&fixture.path(), options).map_err(|error| error.to_string())?;
             for chunk in log.chunks(3) {
                 fixture
-                    .wait(apply_and_settle(&store, chunk.to_vec()))
+                    .wait(apply_durably(&store, chunk.to_vec()))
                     .map_err(|fault| fault.to_string())?;
                 *acknowledged += chunk.len();
             }
@@ -41,9 +37,7 @@ fn a_disk_that_fails_once_stops_the_store_and_loses_nothing_acknowledged() {
         let ended = run(&mut acknowledged);
         let store = fixture.open();
         let kept = applied(&store).map_or(0, |index| usize::try_from(index).unwrap() + 1);
-        // A failed commit discards the state, and the only snapshot is taken after the last entry.
-        assert_eq!(kept, if k <= 6 { 0 } else { log.len() }, "effect {k}");
-        assert!(acknowledged <= log.len());
+        assert_eq!(kept, acknowledged, "effect {k}");
         if kept < log.len() {
             fixture.apply(&store, &log[kept..]);
         }
@@ -54,65 +48,7 @@ fn a_disk_that_fails_once_stops_the_store_and_loses_nothing_acknowledged() {
         }
         failures += 1;
     }
-    assert_eq!(failures, 8, "open, five commits, a copy and the sync of the close");
-}
-
-/// A flush whose next commit fails once a cause is set.
-#[derive(Default)]
-struct Broken(Mutex<Option<Cause>>);
-
-impl Flush for Broken {
-    fn commit(&self, txn: RwTxn<'_>, path: &Path) -> Result<(), Fault> {
-        let Some(cause) = self.0.lock().take() else { return LmdbFlush.commit(txn, path) };
-        Err(Fault { operation: "commit state", path: path.to_owned(), cause })
-    }
-
-    fn sync(&self, environment: &Environment) -> Result<(), Fault> {
-        LmdbFlush.sync(environment)
-    }
-
-    fn copy(&self, environment: &Environment, to: &mut File) -> Result<(), Fault> {
-        LmdbFlush.copy(environment, to)
-    }
-}
-
-/// Opens a store, and fails its commit of entry 6 with `cause`. Returns the applied index after
-/// reopening it on the same boot.
-fn applied_after(
-    cause: Cause,
-    before: impl FnOnce(&Path),
-    after: impl FnOnce(&Path),
-) -> Option<u64> {
-    let fixture = Fixture::new();
-    let flush = Arc::new(Broken::default());
-    let options = OpenOptions { flush: flush.clone(), ..fixture.options(THIS_BOOT) };
-    let store = Store::open(&fixture.path(), options).unwrap();
-    fixture.apply(&store, &log_to(5));
-    before(&fixture.path());
-    *flush.0.lock() = Some(cause);
-    fixture.wait(apply_and_settle(&store, vec![entry(6)])).unwrap_err();
-    drop(store);
-    after(&fixture.path());
-    applied(&fixture.open())
-}
-
-#[test]
-fn an_environment_is_not_kept_after_a_write_that_the_disk_did_not_take() {
-    let nothing = |_: &Path| {};
-    let broken = || Cause::Io(io::Error::other("injected failure"));
-    assert_eq!(applied_after(broken(), nothing, nothing), None);
-    let full = Cause::Lmdb(heed::Error::Mdb(heed::MdbError::MapFull));
-    assert_eq!(applied_after(full, nothing, nothing), Some(5));
-    assert_eq!(applied_after(Cause::Corrupt("a row".into()), nothing, nothing), Some(5));
-
-    // Writing the new marker fails too.
-    let in_the_way = |folder: &Path| folder.join("marker.tmp");
-    let block = |folder: &Path| fs::create_dir(in_the_way(folder)).unwrap();
-    let clear = |folder: &Path| {
-        assert!(!folder.join("data.mdb").exists());
-        fs::remove_dir(in_the_way(folder)).unwrap();
-    };
-    assert_eq!(applied_after(broken(), block, clear), None);
+    assert_eq!(failures, 7, "open, five commits and a copy");
 }
 
 /// Pauses in the middle of a copy until the test has reached the barrier twice.

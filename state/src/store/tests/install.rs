@@ -3,15 +3,12 @@
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::Path;
-use std::time::Duration;
 
 use api::{ClusterId, GroupId};
 use flate2::{Compression, GzBuilder};
 use sha2::{Digest, Sha256};
 
-use super::fixture::{
-    Fixture, THIS_BOOT, applied, apply_and_settle, entry, expected, log_to, shown,
-};
+use super::fixture::{Fixture, THIS_BOOT, applied, apply_durably, entry, expected, log_to, shown};
 use crate::snapshot::{BadSnapshot, Header, SnapshotFile};
 use crate::store::{OpenOptions, Store};
 
@@ -49,44 +46,19 @@ fn a_snapshot_that_is_not_ahead_changes_nothing() {
 }
 
 #[test]
-fn an_install_waits_for_views_and_new_views_wait_for_it() {
+fn an_install_waits_for_no_view() {
     let fixture = Fixture::new();
     let store = fixture.open();
     fixture.apply(&store, &log_to(3));
     let snapshot = Fixture::send_snapshot_of(&log_to(20), &store);
-    let view = store.view().unwrap();
-    let installing = {
-        let store = store.clone();
-        fixture.spawn(async move { store.install(snapshot).await })
-    };
-    std::thread::sleep(Duration::from_millis(200));
-    assert!(!installing.is_finished());
-    let waiting = {
-        let store = store.clone();
-        std::thread::spawn(move || store.view().map(drop))
-    };
-    std::thread::sleep(Duration::from_millis(50));
-    assert!(!waiting.is_finished());
-    drop(view);
-    fixture.wait(installing).unwrap().unwrap();
-    waiting.join().unwrap().unwrap();
-    assert_eq!(applied(&store), Some(20));
-}
+    let (old_view, old_file) = (store.view().unwrap(), store.data_file());
 
-#[test]
-fn an_install_that_views_hold_up_too_long_stops_the_store_and_a_restart_finishes_it() {
-    let mut fixture = Fixture::new();
-    fixture.drain_timeout = Duration::from_millis(50);
-    let store = fixture.open();
-    fixture.apply(&store, &log_to(3));
-    let snapshot = Fixture::send_snapshot_of(&log_to(20), &store);
-    let view = store.view().unwrap();
-    assert!(fixture.wait(store.install(snapshot)).is_err());
-    assert!(store.view().is_err());
-    assert_eq!(fixture.faults.lock().len(), 1);
-    let restarted = Fixture::on_copy_of(&fixture.path());
-    assert_eq!(shown(&restarted.open()), expected(&log_to(20)));
-    drop(view);
+    fixture.wait(store.install(snapshot)).unwrap();
+
+    assert_eq!(store.view().unwrap().applied_index().unwrap(), 20);
+    assert_ne!(store.data_file(), old_file);
+    assert_eq!(old_view.applied_index().unwrap(), 3);
+    old_view.expect_sound().unwrap();
 }
 
 #[test]
@@ -268,7 +240,7 @@ fn a_snapshot_says_what_is_in_it_while_the_state_goes_on() {
         let store = store.clone();
         fixture.spawn(async move {
             for index in 4..1_000 {
-                apply_and_settle(&store, vec![entry(index)]).await.unwrap();
+                apply_durably(&store, vec![entry(index)]).await.unwrap();
             }
         })
     };

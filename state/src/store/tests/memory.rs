@@ -13,7 +13,7 @@ fn a_small_limit_splits_a_transaction_and_changes_nothing_else() {
         let fixture = Fixture::new();
         let store = open(&fixture, THIS_BOOT);
         store.limit_memory(memory_bytes);
-        let transactions = || store.view().unwrap().txn.id();
+        let transactions = || store.view().unwrap().txn.base().id();
         let before = transactions();
         let results = fixture.apply(&store, &log_to(ENTRIES as u64 + 1));
         (transactions() - before, (results, crate::tests::dump(&store.view().unwrap())))
@@ -23,4 +23,7 @@ fn a_small_limit_splits_a_transaction_and_changes_nothing_else() {
     assert_eq!(whole, 1);
     assert!(split >= ENTRIES * 1_000 / Limits::of(memory_bytes).dirty_bytes, "{split}");
     assert_eq!(found, expected);
+
+    // Every entry outgrows this limit, and ends in a direct transaction.
+    assert_eq!(apply(4 << 10).1, expected);
 }

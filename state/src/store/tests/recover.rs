@@ -1,12 +1,10 @@
 //! Tests recovery: markers, corrupt and foreign directories, and lost state.
 
 use std::fs;
-use std::io;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use api::{ClusterId, GroupId, Incarnation};
-use disk::Fault;
 
 use super::fixture::{
     CLUSTER, Fixture, NEXT_BOOT, THIS_BOOT, applied, entry, expected, log_to, shown,
@@ -16,22 +14,18 @@ use crate::store::recovery::{self, OpenError};
 use crate::store::{OpenOptions, Store};
 
 #[test]
-fn a_clean_state_outlives_the_boot_and_a_dirty_one_does_not() {
+fn an_unsynced_state_is_kept_on_the_same_boot_and_is_durable_from_then_on() {
     let fixture = Fixture::new();
     let store = fixture.open();
     fixture.apply(&store, &log_to(5));
-    store.close().unwrap();
-    assert!(fs::read_to_string(fixture.path().join("marker")).unwrap().contains("\"clean\": true"));
 
-    let store = fixture.open_on(NEXT_BOOT).unwrap();
-    assert_eq!(applied(&store), Some(5));
-    assert!(
-        fs::read_to_string(fixture.path().join("marker")).unwrap().contains("\"clean\": false")
-    );
-    // Not closed: the machine goes down.
-    let crashed = Fixture::on_copy_of(&fixture.path());
-    let store = crashed.open_on("a third boot").unwrap();
-    assert_eq!(applied(&store), None);
+    let rebooted = Fixture::on_unsynced_copy_of(&fixture.path());
+    assert_eq!(applied(&rebooted.open_on(NEXT_BOOT).unwrap()), None);
+
+    let upgraded = Fixture::on_unsynced_copy_of(&fixture.path());
+    let _running = upgraded.open();
+    let crashed = Fixture::on_copy_of(&upgraded.path());
+    assert_eq!(applied(&crashed.open_on(NEXT_BOOT).unwrap()), Some(5));
 }
 
 #[test]
@@ -41,7 +35,7 @@ fn a_torn_environment_of_another_boot_is_never_read() {
     fixture.apply(&store, &log_to(5));
     store.build_snapshot().unwrap();
     fixture.apply(&store, &log_to(9)[6..]);
-    let crashed = Fixture::on_copy_of(&fixture.path());
+    let crashed = Fixture::on_unsynced_copy_of(&fixture.path());
     let data = crashed.path().join("data.mdb");
     let mut torn = fs::read(&data).unwrap();
     torn.truncate(torn.len() / 2);
@@ -53,25 +47,6 @@ fn a_torn_environment_of_another_boot_is_never_read() {
 }
 
 #[test]
-fn a_state_in_use_is_not_kept_after_its_log_lost_a_write() {
-    let io = |kind: io::ErrorKind| Fault::io("sync journal", "journal", kind.into());
-    let after = |fault: &Fault, is_closed: bool| {
-        let fixture = Fixture::new();
-        let store = fixture.open();
-        fixture.apply(&store, &log_to(5));
-        if is_closed {
-            store.close().unwrap();
-        }
-        recovery::distrust_all(fixture.path().parent().unwrap(), fault);
-        applied(&Fixture::on_copy_of(&fixture.path()).open())
-    };
-    assert_eq!(after(&io(io::ErrorKind::Other), false), None);
-    assert_eq!(after(&io(io::ErrorKind::Other), true), Some(5), "it was synced");
-    assert_eq!(after(&io(io::ErrorKind::StorageFull), false), Some(5));
-    assert_eq!(after(&Fault::corrupt("read log", "data.mdb", "a bit"), false), Some(5));
-}
-
-#[test]
 fn a_damaged_snapshot_is_passed_over_for_the_one_before() {
     let fixture = Fixture::new();
     let store = fixture.open();
@@ -79,7 +54,7 @@ fn a_damaged_snapshot_is_passed_over_for_the_one_before() {
     store.build_snapshot().unwrap();
     fixture.apply(&store, &log_to(9)[6..]);
     let newest = store.build_snapshot().unwrap();
-    let crashed = Fixture::on_copy_of(&fixture.path());
+    let crashed = Fixture::on_unsynced_copy_of(&fixture.path());
     let path = crashed.path().join(newest.name());
     let mut bytes = fs::read(&path).unwrap();
     let middle = bytes.len() / 2;
@@ -211,7 +186,7 @@ const INSPECT_DIR: &str = "RDB_TEST_INSPECT_DIR";
 fn a_running_nodes_folder_is_described_from_another_process() {
     if let Some(folder) = std::env::var_os(INSPECT_DIR) {
         let report = inspect::inspect_directory(Path::new(&folder), Depth::Verify).unwrap();
-        assert!(!report.marker.unwrap().clean);
+        assert!(report.marker.unwrap().clean);
         let environment = report.environment.unwrap();
         assert!(environment.applied.map(|last| last.index) >= Some(9));
         assert!(environment.scrub.unwrap().is_sound());
@@ -270,7 +245,7 @@ fn a_state_larger_than_what_a_peer_may_send_comes_back_from_its_own_snapshot() {
     let store = fixture.open();
     fixture.apply(&store, &log_to(30));
     let snapshot = store.build_snapshot().unwrap();
-    let mut crashed = Fixture::on_copy_of(&fixture.path());
+    let mut crashed = Fixture::on_unsynced_copy_of(&fixture.path());
     *crashed.log.purged.lock() = Some(30);
     crashed.snapshot_raw_bytes_max = snapshot.header().raw_bytes - 1;
     let store = crashed.open_on(NEXT_BOOT).unwrap();

@@ -15,7 +15,7 @@ use crate::files::step::Steps;
 use crate::format::membership::log_id;
 use crate::store::{DiskLimits, Entry, OpenOptions, Store};
 
-fn entries(indexes: RangeInclusive<u64>) -> Vec<Entry> {
+pub(super) fn entries(indexes: RangeInclusive<u64>) -> Vec<Entry> {
     indexes.map(entry).collect()
 }
 
@@ -25,7 +25,7 @@ fn open_limited(fixture: &Fixture, disk_limits: DiskLimits) -> Store {
 }
 
 /// Asserts that the store is sound, and has the same rows as one that only applied the log.
-fn assert_has_log_to(store: &Store, last: u64) {
+pub(super) fn assert_has_log_to(store: &Store, last: u64) {
     let fixture = Fixture::new();
     let expected = open(&fixture, THIS_BOOT);
     fixture.apply(&expected, &log_to(last));
@@ -100,7 +100,7 @@ fn a_shrink_keeps_concurrent_entries_their_request_ids_and_open_views() {
     let old_view = store.view().unwrap();
     let meanwhile = || {
         bloated.apply(101..=150);
-        // These are applied, but their transaction stays open.
+        // These are applied, but only in the overlay.
         fixture.wait(store.apply(entries(151..=160), drop)).unwrap();
     };
     bloated.shrink(meanwhile).unwrap();

@@ -1,0 +1,189 @@
+//! Reads one table through its layers.
+
+use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
+
+use heed::types::Bytes;
+use imbl::ordmap::RangedIter;
+use imbl::shared_ptr::DefaultSharedPtr;
+
+use super::layer::{Changes, Tombstone};
+use super::{Database, Key, Pair};
+
+/// One table in a base, and in the layers that have changed it.
+#[derive(Clone, Copy)]
+pub(super) struct Levels<'t> {
+    pub(super) base: &'t heed::RoTxn<'t>,
+    pub(super) database: Database,
+    pub(super) frozen: Option<&'t Changes>,
+    pub(super) active: Option<&'t Changes>,
+}
+
+impl<'t> Levels<'t> {
+    /// Splits off the highest layer.
+    fn split(mut self) -> Option<(&'t Changes, Self)> {
+        let top = self.active.take().or_else(|| self.frozen.take())?;
+        Some((top, self))
+    }
+
+    pub(super) fn get(self, key: &[u8]) -> heed::Result<Option<&'t [u8]>> {
+        for changes in [self.active, self.frozen].into_iter().flatten() {
+            if let Some(value) = changes.puts.get(key) {
+                return Ok(Some(value));
+            }
+            if changes.tombstone_at(key).is_some() {
+                return Ok(None);
+            }
+        }
+        self.database.get(self.base, key)
+    }
+
+    /// Returns the last pair before `end`, or the last of all.
+    pub(super) fn last_before(self, end: Option<&[u8]>) -> heed::Result<Option<Pair<'t>>> {
+        let Some((top, lower)) = self.split() else {
+            return match end {
+                Some(end) => self.database.get_lower_than(self.base, end),
+                None => self.database.last(self.base),
+            };
+        };
+
+        let mut below = lower.last_before(end)?;
+        while let Some(tombstone) = below.and_then(|(key, _)| top.tombstone_at(key)) {
+            below = lower.last_before(Some(tombstone.start))?;
+        }
+
+        let bounds = (Bound::Unbounded, end.map_or(Bound::Unbounded, Bound::Excluded));
+        let put = top.puts.range::<_, [u8]>(bounds).next_back().map(pair);
+        // Of equal keys, the later one wins.
+        Ok(below.into_iter().chain(put).max_by_key(|(key, _)| *key))
+    }
+
+    /// Counts the pairs, with one lookup for each change in the layers.
+    pub(super) fn len(self) -> heed::Result<u64> {
+        let Some((top, lower)) = self.split() else { return self.database.len(self.base) };
+        let mut count = lower.len()?;
+        for tombstone in top.tombstones() {
+            for hidden in lower.range(&tombstone.bounds())? {
+                hidden?;
+                count -= 1;
+            }
+        }
+        for key in top.puts.keys() {
+            count += u64::from(top.tombstone_at(key).is_some() || lower.get(key)?.is_none());
+        }
+        Ok(count)
+    }
+
+    pub(super) fn range(self, bounds: &impl RangeBounds<[u8]>) -> heed::Result<Range<'t>> {
+        let (start, end) = (bounds.start_bound(), bounds.end_bound());
+        let Some((top, lower)) = self.split() else {
+            return self.database.range(self.base, &(start, end)).map(Range::Base);
+        };
+
+        let first = match start {
+            Bound::Included(key) | Bound::Excluded(key) => key,
+            Bound::Unbounded => &[],
+        };
+        let mut merge = Merge {
+            top,
+            lower,
+            end: end.map(Key::from),
+            puts: top.puts.range::<_, [u8]>((start, Bound::Unbounded)),
+            next_put: None,
+            below: Some(lower.range(&(start, end))?),
+            next_below: None,
+            tombstone: top.tombstone_from(first),
+        };
+        merge.advance_puts();
+        // Most scans of a large table meet no change.
+        if merge.next_put.is_none()
+            && !merge.tombstone.is_some_and(|tombstone| merge.reaches(tombstone.start))
+            && let Some(below) = merge.below
+        {
+            return Ok(below);
+        }
+        Ok(Range::Merged(Box::new(merge)))
+    }
+}
+
+/// Iterates over the pairs of a table in key order.
+pub(crate) enum Range<'t> {
+    Base(heed::RoRange<'t, Bytes, Bytes>),
+    Merged(Box<Merge<'t>>),
+}
+
+/// Merges one layer with the levels below it.
+pub(crate) struct Merge<'t> {
+    top: &'t Changes,
+    lower: Levels<'t>,
+    end: Bound<Key>,
+    puts: RangedIter<'t, Key, Arc<[u8]>, DefaultSharedPtr>,
+    next_put: Option<Pair<'t>>,
+    /// `None` once the lower levels have no more pairs.
+    below: Option<Range<'t>>,
+    /// A visible pair of the lower levels that follows `next_put`.
+    next_below: Option<Pair<'t>>,
+    /// The first tombstone that `below` has not passed.
+    tombstone: Option<Tombstone<'t>>,
+}
+
+impl<'t> Iterator for Range<'t> {
+    type Item = heed::Result<Pair<'t>>;
+
+    #[inline]
+    fn next(&mut self) -> Option<Self::Item> {
+        match self {
+            Self::Base(range) => range.next(),
+            Self::Merged(merge) => merge.next_pair().transpose(),
+        }
+    }
+}
+
+impl<'t> Merge<'t> {
+    fn next_pair(&mut self) -> heed::Result<Option<Pair<'t>>> {
+        let below = match self.next_below.take() {
+            Some(below) => Some(below),
+            None => self.read_below()?,
+        };
+        let Some(put) = self.next_put else { return Ok(below) };
+        if below.is_some_and(|(key, _)| key < put.0) {
+            return Ok(below);
+        }
+
+        self.next_below = below.filter(|(key, _)| *key != put.0);
+        self.advance_puts();
+        Ok(Some(put))
+    }
+
+    fn advance_puts(&mut self) {
+        self.next_put = self.puts.next().map(pair).filter(|(key, _)| self.reaches(key));
+    }
+
+    /// Returns the next pair of the lower levels that no tombstone covers.
+    fn read_below(&mut self) -> heed::Result<Option<Pair<'t>>> {
+        while let Some((key, value)) = self.below.as_mut().and_then(Range::next).transpose()? {
+            if self.tombstone.is_some_and(|tombstone| tombstone.is_before(key)) {
+                self.tombstone = self.top.tombstone_from(key);
+            }
+            let Some(covering) = self.tombstone.filter(|tombstone| tombstone.start <= key) else {
+                return Ok(Some((key, value)));
+            };
+            let Some(next) = covering.end else { break };
+            self.below = Some(self.lower.range(&(Bound::Included(next), self.end_bound()))?);
+        }
+        self.below = None;
+        Ok(None)
+    }
+
+    fn reaches(&self, key: &[u8]) -> bool {
+        RangeBounds::<[u8]>::contains(&(Bound::Unbounded, self.end_bound()), key)
+    }
+
+    fn end_bound(&self) -> Bound<&[u8]> {
+        self.end.as_ref().map(|end| &**end)
+    }
+}
+
+fn pair<'t>((key, value): (&'t Key, &'t Arc<[u8]>)) -> Pair<'t> {
+    (key, value)
+}
