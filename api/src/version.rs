@@ -76,5 +76,8 @@ pub const WITHDRAWALS: u32 = 6;
 /// Reporting etcd 3.6, whose fields and probes all nodes then have.
 pub const ETCD_3_6: u32 = 6;
 
+/// Sending a state without a snapshot file, so that a log can be purged without one.
+pub const STATE_COPIES: u32 = 6;
+
 /// The highest version that this build supports.
 pub const LATEST: u32 = 6;

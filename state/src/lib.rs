@@ -77,5 +77,6 @@ pub use rows::interrupt::Interrupt;
 pub use rows::summary;
 pub use snapshot::{BadSnapshot, SnapshotFile};
 pub use store::backlog::payload_bytes;
+pub use store::raft_machine::SnapshotHandle;
 pub use store::recovery::{self, OpenError};
 pub use store::{Applied, DiskLimits, Driver, LogWatermark, OpenOptions, Store, scrub};

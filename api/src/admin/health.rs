@@ -31,7 +31,7 @@ use crate::cluster::{GroupState, WarningCode};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Notice {
-    /// The code of a cluster's warning, or `auth`, `history`, `quota`, `too_few_zones`,
+    /// The code of a cluster's warning, or `auth`, `history`, `snapshot`, `quota`, `too_few_zones`,
     /// `zones_pending`, `leader_zone_empty`, `spare_nodes` or `unused_group`.
     pub code: String,
     /// What the operator should know.
@@ -48,6 +48,7 @@ pub fn notices(report: &Report) -> Vec<Notice> {
     (uncovered.map(|it| notice(&it.code.to_string(), &it.message)))
         .chain(report.auth_warnings.iter().map(|message| notice("auth", message)))
         .chain(report.history_warnings.iter().map(|message| notice("history", message)))
+        .chain(report.snapshot_warnings.iter().map(|message| notice("snapshot", message)))
         .chain(nearly_full.map(|(name, usage)| notice("quota", &usage.describe(name))))
         .chain(placement::notices(report))
         .collect()

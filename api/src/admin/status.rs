@@ -73,6 +73,9 @@ pub struct Diagnostics {
     /// is low on space, as far as the groups that this node leads show.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub low_space_histories: BTreeSet<String>,
+    /// The groups whose only voter is this node, and that its snapshots and log cannot rebuild.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub single_copies: BTreeSet<u32>,
     /// The usage of each collection that has a quota, by name, as the node last measured it.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub quotas: BTreeMap<String, QuotaUsage>,

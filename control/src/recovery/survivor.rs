@@ -60,12 +60,16 @@ impl Remains {
             return Err(RecoveryError::DifferentClusters(a.directory.into(), b.directory.into()));
         }
         let mut groups = BTreeMap::<_, Replica>::new();
+        let mut purged = BTreeMap::new();
         for (number, survivor) in survivors.iter().enumerate() {
             let name = &survivor.name;
             let work = scratch.join(number.to_string());
             output.progress(format_args!("reading {name} in {}", survivor.directory.display()));
             let log = survivor.log(&work, output)?;
             for (gid, folder) in state_folders(survivor.directory) {
+                let highest = purged.entry(gid).or_default();
+                *highest = log.as_ref().and_then(|log| purged_index(log, gid)).max(*highest);
+
                 let copy = work.join(STATE_FOLDER).join(gid.to_string());
                 // A failed copy, for example on a full disk, must not be mistaken for a lost group.
                 copy_files(&folder, &copy)?;
@@ -77,6 +81,17 @@ impl Remains {
                     Err(why) => output
                         .warning(format_args!("skipping unusable group {gid} of {name}: {why}")),
                 }
+            }
+        }
+
+        // Only committed entries are purged, so a snapshot before them lacks acknowledged writes.
+        for (gid, replica) in &groups {
+            let last = replica.last().map_or(0, |last| last.index);
+            if let Some(purged) = purged.remove(gid).flatten().filter(|purged| *purged > last) {
+                output.warning(format_args!(
+                    "group {gid} has lost data: it is recovered only up to entry {last}, but \
+                     entries up to {purged} were committed; a backup may be newer"
+                ));
             }
         }
         Ok(Self { names: survivors.into_iter().map(|survivor| survivor.name).collect(), groups })
@@ -148,6 +163,10 @@ impl<'a> Survivor<'a> {
         }
         Ok(replica)
     }
+}
+
+fn purged_index(log: &Inspector, gid: GroupId) -> Option<u64> {
+    Some(log.summary(gid).ok()?.purged?.ok()?.index)
 }
 
 /// Reads the next batch of entries after `last`. The flag is true if this is the final batch,

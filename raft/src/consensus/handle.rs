@@ -172,11 +172,6 @@ impl Handle {
         self.0.install_full_snapshot(vote, snapshot).await
     }
 
-    /// Returns the newest snapshot on disk.
-    pub async fn snapshot(&self) -> Option<Snapshot> {
-        self.0.get_snapshot().await.ok().flatten()
-    }
-
     /// Writes the group's first membership. Fails if the group is already initialized.
     pub async fn initialize(
         &self,
@@ -190,14 +185,20 @@ impl Handle {
         self.0.is_initialized().await
     }
 
-    /// Starts building a snapshot.
-    pub async fn build_snapshot(&self) -> Result<(), Fatal<Types>> {
-        self.0.trigger().snapshot().await
-    }
-
-    /// Purges log entries up to `upto`, as far as a snapshot covers them. A leader defers the purge
-    /// while it is replicating any of them.
+    /// Purges log entries up to `upto`, as far as a checkpoint covers them. A leader defers the
+    /// purge while it is replicating any of them.
     pub async fn purge_log(&self, upto: u64) -> Result<(), Fatal<Types>> {
+        /// A slow checkpoint must not hold up the other groups. The caller tries again.
+        const CHECKPOINT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
+
+        // openraft learns of a checkpoint only as the result of a snapshot build.
+        let is_covered =
+            |metrics: &RaftMetrics<Types>| metrics.snapshot.is_some_and(|last| last.index >= upto);
+        if !is_covered(&self.metrics()) {
+            self.0.trigger().snapshot().await?;
+            let _late =
+                self.0.wait(Some(CHECKPOINT_TIMEOUT)).metrics(is_covered, "checkpoint").await;
+        }
         self.0.trigger().purge_log(upto).await
     }
 

@@ -35,7 +35,7 @@ pub type EntryContent = EntryPayload<Payload, Membership>;
 /// The last log id and the membership that a snapshot covers.
 pub type SnapshotMeta = SnapshotMetaOf<Types>;
 /// A snapshot file with its metadata.
-pub type Snapshot = SnapshotOf<Types, state::SnapshotFile>;
+pub type Snapshot = SnapshotOf<Types, state::SnapshotHandle>;
 /// The result of a proposal.
 pub type ProposalResult = ClientWriteResult<Types>;
 /// The result of one append request.

@@ -16,7 +16,7 @@ use openraft::storage::{
     EntryResponder, IOFlushed, LogState, RaftLogReader, RaftLogStorage, RaftStateMachine,
 };
 
-use state::{SnapshotFile, Store};
+use state::{SnapshotHandle, Store};
 
 use crate::consensus::codec::Codec;
 use crate::consensus::{
@@ -70,8 +70,8 @@ pub struct StateMachine {
 }
 
 impl RaftStateMachine<Types> for StateMachine {
-    type SnapshotData = SnapshotFile;
-    type SnapshotBuilder = <Store as RaftStateMachine<Types>>::SnapshotBuilder;
+    type SnapshotData = SnapshotHandle;
+    type SnapshotBuilder = Store;
 
     /// The log still has the entries: committed ones are never truncated, and a purge waits for a
     /// snapshot, which openraft builds or installs only after this call.
@@ -98,10 +98,6 @@ impl RaftStateMachine<Types> for StateMachine {
         RaftStateMachine::<Types>::applied_state(&mut self.store).await
     }
 
-    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Self::SnapshotBuilder> {
-        RaftStateMachine::<Types>::try_create_snapshot_builder(&mut self.store, force).await
-    }
-
     async fn get_snapshot_builder(&mut self) -> Self::SnapshotBuilder {
         RaftStateMachine::<Types>::get_snapshot_builder(&mut self.store).await
     }
@@ -109,9 +105,9 @@ impl RaftStateMachine<Types> for StateMachine {
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta,
-        file: SnapshotFile,
+        snapshot: SnapshotHandle,
     ) -> io::Result<()> {
-        RaftStateMachine::<Types>::install_snapshot(&mut self.store, meta, file).await
+        RaftStateMachine::<Types>::install_snapshot(&mut self.store, meta, snapshot).await
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {

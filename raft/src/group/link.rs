@@ -35,6 +35,8 @@ pub struct Link {
     pub(crate) heartbeat: bool,
     /// The stream of the last heartbeat, which the next one reuses.
     pub(crate) heartbeats: Option<Exchange<peer::AppendRequest, peer::AppendResponse>>,
+    /// How many copies of the state this link has started to send.
+    pub(crate) copies: u32,
 }
 
 impl Link {

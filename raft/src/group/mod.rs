@@ -255,6 +255,11 @@ impl Group {
         self.store.listed_snapshot()?.header().last_index()
     }
 
+    /// Whether the state could be rebuilt from this node's snapshot and log.
+    pub fn has_second_copy(&self) -> bool {
+        self.newest_snapshot() >= self.log.purged_index()
+    }
+
     /// Waits until this replica has applied enough to serve `read`.
     pub async fn wait_applied(
         &self,

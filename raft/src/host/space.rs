@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -158,7 +159,7 @@ impl Space {
     fn reusable_bytes_max(&self, usage: &Usage, reserve_bytes: u64) -> u64 {
         let usable_bytes = reserve_bytes.saturating_sub(self.floor_bytes);
         let cap_bytes = usable_bytes / 4 * 3;
-        // A log that stays long must not take the space of the snapshot that would shorten it.
+        // A log that stays long cannot use the state's free pages, and must not reach the floor.
         match usage.log.filter(|log| log.used_bytes > usable_bytes / 2) {
             Some(log) => cap_bytes.min(log.reusable_bytes() + usable_bytes / 8),
             None => cap_bytes,
@@ -237,6 +238,21 @@ impl Space {
         let measured = self.measured.lock();
         let by_map = measured.map_history_limits.get(&group).copied();
         [by_peers, by_map, measured.disk.history_bytes_max].into_iter().flatten().min()
+    }
+
+    /// For how long the free space has been below the reserve, if it is.
+    pub fn short_for(&self) -> Option<Duration> {
+        self.measured.lock().short_since.map(|since| since.elapsed())
+    }
+
+    /// Whether the disk or a map is so full that writes may have to wait for the next measurement.
+    pub fn is_tight(&self) -> bool {
+        let Measured { disk, usage, map_history_limits, .. } = &*self.measured.lock();
+        let fullest_bytes = fullest_bytes(usage);
+        disk.space.free_bytes / 2 < disk.space.reserve_bytes
+            || self.map.admit(fullest_bytes + fullest_bytes / 4).is_err()
+            || disk.history_bytes_max.is_some()
+            || !map_history_limits.is_empty()
     }
 
     /// Returns how much one checkpoint may write on a node with this many `groups`.

@@ -28,7 +28,7 @@ pub(crate) async fn follow(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal
 
         // Only a checkpoint shows what writes have taken, and what deletes have freed.
         let next_at = Instant::now() + Duration::from_secs(1);
-        if node.space.may_limit_history(&node.space.usage()) {
+        if node.space.is_tight() {
             let view = cluster.view();
             let checkpoints = view.groups.values().map(|group| group.store.checkpoint());
             let _reported_by_the_stores = timeout_at(next_at, join_all(checkpoints)).await;

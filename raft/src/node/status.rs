@@ -72,6 +72,13 @@ impl Node {
         let ready = view.groups.values().filter(|group| group.has_caught_up());
         let voters = ready.map(|group| (group.gid.0, view.voters(group.gid).to_vec()));
         diagnostics.voters = voters.filter(|(_, sets)| !sets.is_empty()).collect();
+        for (gid, group) in &view.groups {
+            if !group.has_second_copy()
+                && api::majority::ids(view.voters(*gid)).iter().eq([&cluster.me])
+            {
+                diagnostics.single_copies.insert(gid.0);
+            }
+        }
         diagnostics.hashed_etcd_stores = self.hashed_etcd_stores(cluster);
         diagnostics
     }

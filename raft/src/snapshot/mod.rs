@@ -4,6 +4,9 @@
 //! how much of that file it already has, so an interrupted transfer resumes where it stopped. The
 //! file is named after its hash, which the receiver verifies before openraft installs it.
 //!
+//! Without a recent file, the sender streams a plain copy of its state, which has no name and is not
+//! resumed. The receiver verifies every page and row of either.
+//!
 //! # Limits
 //!
 //! A message carries at most [`CHUNK_BYTES`]. A transfer that makes no progress for [`STALL_MAX`]
@@ -11,132 +14,43 @@
 //! installed, and retry. Offers are rejected too, because an offer deletes other partial files.
 
 pub mod housekeeping;
+mod purge;
 pub mod rebuild;
+mod schedule;
+mod send;
 
 use std::fs::File;
 use std::future::Future;
-use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::path::{Path, PathBuf};
+use std::io::{self, Seek, SeekFrom, Write};
+use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use failpoints::CrashPoint;
-use failpoints::bounds::or_tiny;
 use futures::{Stream, StreamExt, stream};
-use openraft::errors::{ReplicationClosed, StreamingError, Unreachable};
-use openraft::raft::SnapshotResponse;
-use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::{Request, Response, Status, Streaming};
 
 use api::wire::peer;
-use api::wire::peer::snapshot_client::SnapshotClient;
 use api::wire::peer::snapshot_server;
 use disk::blocking;
 use disk::bulk::SyncPacer;
 use disk::file::sync_or_remove;
-use state::SnapshotFile;
+use state::SnapshotHandle;
 
 use crate::consensus::message;
-use crate::consensus::{Snapshot, SnapshotMeta, Types, Vote};
+use crate::consensus::{Snapshot, SnapshotMeta, Vote};
 use crate::group::Group;
-use crate::group::link::Link;
 use crate::group::registry::{GroupRegistry, peer_name, reject};
+use send::read_file;
+pub use send::send;
 
 /// The most file bytes in one message.
 pub const CHUNK_BYTES: usize = 1 << 20;
 
 /// How long a transfer or an install may go without progress.
 pub const STALL_MAX: Duration = Duration::from_secs(60);
-
-/// Sends a snapshot and waits until the receiver has installed it.
-pub async fn send(
-    link: &Link,
-    vote: Vote,
-    snapshot: Snapshot,
-    cancel: impl Future<Output = ReplicationClosed>,
-) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-    tokio::select! {
-        biased;
-        sent = transfer(link, vote, &snapshot.snapshot) => sent,
-        closed = cancel => Err(StreamingError::Closed(closed)),
-    }
-}
-
-async fn transfer(
-    link: &Link,
-    vote: Vote,
-    file: &SnapshotFile,
-) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-    let channel = link.peer().map_err(StreamingError::Unreachable)?.transfer.clone();
-    let mut client = SnapshotClient::new(channel).max_encoding_message_size(4 * CHUNK_BYTES);
-    let offer = peer::SnapshotOfferRequest {
-        route: Some(link.route()),
-        file: file.name(),
-        bytes: file.bytes(),
-        raw_bytes: file.header().raw_bytes,
-    };
-    let offered = tokio::time::timeout(STALL_MAX, client.offer(offer)).await;
-    let have_bytes = offered.map_err(stalled)?.map_err(failed)?.into_inner().have_bytes;
-    tracing::info!(file = file.name(), bytes = file.bytes(), have_bytes, "sending a snapshot");
-    let header = peer::SnapshotHeader {
-        route: Some(link.route()),
-        vote: Some(message::vote(&vote)),
-        file: file.name(),
-        bytes: file.bytes(),
-    };
-    let header = peer::SnapshotChunk { header: Some(header), ..peer::SnapshotChunk::default() };
-    let chunks = read_file(file.path().to_owned(), have_bytes).filter_map(|chunk| async {
-        chunk.inspect_err(|error| tracing::error!(%error, "cannot read a snapshot to send")).ok()
-    });
-    let messages = stream::once(async { header }).chain(chunks);
-    let installed = client.install(Box::pin(messages)).await.map_err(failed)?.into_inner();
-    let vote = message::read_vote(installed.vote).map_err(|bad| failed(bad.to_string()))?;
-    Ok(SnapshotResponse::new(vote))
-}
-
-fn failed(why: impl ToString) -> StreamingError<Types> {
-    StreamingError::Unreachable(Unreachable::from_string(why))
-}
-
-fn stalled(_: tokio::time::error::Elapsed) -> StreamingError<Types> {
-    failed(format!("no response for {STALL_MAX:?}"))
-}
-
-/// Streams a file in chunks, starting at `offset`.
-fn read_file(
-    path: PathBuf,
-    offset: u64,
-) -> impl Stream<Item = io::Result<peer::SnapshotChunk>> + Send + 'static {
-    stream::try_unfold((None, offset), move |(file, offset)| {
-        let path = path.clone();
-        async move {
-            let read = blocking::run(move || read_chunk(&path, file, offset)).await;
-            let (file, data) = read.unwrap_or_else(|error| Err(io::Error::other(error)))?;
-            let end = offset + data.len() as u64;
-            let more = !data.is_empty();
-            let chunk = peer::SnapshotChunk { header: None, offset, data };
-            Ok(more.then_some((chunk, (Some(file), end))))
-        }
-    })
-}
-
-/// Reads the next chunk of a file. Opens the file at `offset` if it is not open yet.
-fn read_chunk(path: &Path, file: Option<File>, offset: u64) -> io::Result<(File, Bytes)> {
-    let mut file = match file {
-        Some(file) => file,
-        None => {
-            let mut file = File::open(path)?;
-            file.seek(SeekFrom::Start(offset))?;
-            file
-        }
-    };
-    let mut data = Vec::with_capacity(CHUNK_BYTES);
-    (&mut file).take(or_tiny(CHUNK_BYTES, 4 << 10) as u64).read_to_end(&mut data)?;
-    Ok((file, Bytes::from(data)))
-}
 
 /// Receives snapshots from leaders, and serves the newest one to a member that lost its state.
 pub struct SnapshotService(pub Arc<GroupRegistry>);
@@ -150,7 +64,10 @@ impl snapshot_server::Snapshot for SnapshotService {
         let group = self.0.group(&request, |message| message.route.as_ref())?;
         let _permit = lock_incoming(&group)?;
         let offer = request.into_inner();
-        let path = group.store.incoming(&offer.file).map_err(invalid)?;
+        let path = match offer.file.as_str() {
+            "" => incoming_copy(&group).await?.path(),
+            name => group.store.incoming(name).map_err(invalid)?,
+        };
         let have_bytes = std::fs::metadata(&path).map_or(0, |file| file.len());
         // A file longer than the offered one cannot be a prefix of it.
         let have_bytes = if have_bytes > offer.bytes { 0 } else { have_bytes };
@@ -195,18 +112,18 @@ impl snapshot_server::Snapshot for SnapshotService {
     ) -> Result<Response<Self::FetchStream>, Status> {
         let group = self.0.group(&request, |message| message.route.as_ref())?;
         let peer::SnapshotFetchRequest { route, at_least } = request.into_inner();
-        let newest = group.handle.snapshot().await.map(|newest| newest.snapshot);
         // A new snapshot could not cover more than the applied index.
         let needed = group.applied.borrow().index().min(Some(at_least));
-        let file = match newest.filter(|file| file.header().last_index() >= needed) {
+        let store = group.store.clone();
+        let found = blocking::run(move || store.snapshot_from(needed)).await;
+        let file = match found.map_err(unavailable)?.map_err(unavailable)? {
             Some(file) => file,
-            None => take(&group).await?,
+            None => group.store.take_snapshot().await.map_err(unavailable)?,
         };
         let header =
             peer::SnapshotHeader { route, vote: None, file: file.name(), bytes: file.bytes() };
         let header = peer::SnapshotChunk { header: Some(header), ..peer::SnapshotChunk::default() };
-        let chunks = read_file(file.path().to_owned(), 0)
-            .map(|chunk| chunk.map_err(|error| Status::unavailable(error.to_string())));
+        let chunks = read_file(file.path().to_owned(), 0).map(|chunk| chunk.map_err(unavailable));
         Ok(Response::new(Box::pin(stream::once(async { Ok(header) }).chain(chunks))))
     }
 }
@@ -230,16 +147,6 @@ async fn run_detached<T: Send + 'static>(
     working.await.unwrap_or_else(|error| Err(Status::unavailable(error.to_string())))
 }
 
-/// Builds a snapshot for a peer that lost its state. Fails if it does not fit on the disk.
-async fn take(group: &Group) -> Result<SnapshotFile, Status> {
-    let mut store = group.store.clone();
-    let builder = RaftStateMachine::<Types>::try_create_snapshot_builder(&mut store, false).await;
-    let mut builder = builder.ok_or(Status::unavailable("not enough free space for a snapshot"))?;
-    tracing::info!(group = %group.gid, "taking a snapshot for a node that lost its state");
-    let taken = RaftSnapshotBuilder::<Types>::build_snapshot(&mut builder).await;
-    Ok(taken.map_err(|error| Status::unavailable(error.to_string()))?.snapshot)
-}
-
 /// Receives a complete snapshot and installs it through openraft.
 async fn arrive(
     group: &Arc<Group>,
@@ -247,12 +154,16 @@ async fn arrive(
     header: peer::SnapshotHeader,
     messages: Streaming<peer::SnapshotChunk>,
 ) -> Result<peer::SnapshotInstalled, Status> {
-    let path = group.store.incoming(&header.file).map_err(invalid)?;
-    receive(&path, header.bytes, messages).await?;
-    let snapshot = accept(group, header.file).await?;
+    let snapshot = if header.file.is_empty() {
+        receive_copy(group, header.bytes, messages).await?
+    } else {
+        let path = group.store.incoming(&header.file).map_err(invalid)?;
+        receive(&path, header.bytes, messages).await?;
+        accept(group, header.file).await?
+    };
     CrashPoint::SnapshotAccepted.reached();
     let installed = group.handle.install(vote, snapshot).await;
-    let installed = installed.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
+    let installed = installed.map_err(unavailable)?;
     Ok(peer::SnapshotInstalled { vote: Some(message::vote(&installed.vote)) })
 }
 
@@ -260,12 +171,38 @@ async fn arrive(
 async fn accept(group: &Arc<Group>, name: String) -> Result<Snapshot, Status> {
     let store = group.store.clone();
     let accepted = blocking::run(move || store.accept(&name)).await;
-    let file = accepted.map_err(|error| Status::unavailable(error.to_string()))?;
+    let file = accepted.map_err(unavailable)?;
     let file = file.map_err(invalid)?;
     let header = file.header();
     let meta =
         SnapshotMeta { last_log_id: header.last, last_membership: header.membership.clone() };
-    Ok(Snapshot { meta, snapshot: file })
+    Ok(Snapshot { meta, snapshot: SnapshotHandle::File(file) })
+}
+
+/// Receives and verifies a plain copy of the state.
+async fn receive_copy(
+    group: &Group,
+    bytes: u64,
+    messages: Streaming<peer::SnapshotChunk>,
+) -> Result<Snapshot, Status> {
+    let incoming = incoming_copy(group).await?;
+    receive(&incoming.path(), bytes, messages).await?;
+
+    let store = group.store.clone();
+    let accepted = blocking::run(move || store.accept_copy(incoming)).await;
+    let copy = accepted.map_err(unavailable)?.map_err(invalid)?;
+    let (last_log_id, last_membership) = copy.position();
+    let meta = SnapshotMeta { last_log_id, last_membership };
+    Ok(Snapshot { meta, snapshot: SnapshotHandle::Copy(copy) })
+}
+
+async fn incoming_copy(group: &Group) -> Result<state::store::IncomingCopy, Status> {
+    let store = group.store.clone();
+    blocking::run(move || store.incoming_copy()).await.map_err(unavailable)?.map_err(unavailable)
+}
+
+fn unavailable(why: impl ToString) -> Status {
+    Status::unavailable(why.to_string())
 }
 
 fn invalid(bad: state::BadSnapshot) -> Status {

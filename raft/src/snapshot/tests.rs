@@ -243,7 +243,7 @@ async fn snapshots_that_overtake_commits_are_installed() {
         commit(&ahead, first, first + 49).await;
         let deadline = tokio::time::Instant::now() + STALL_MAX;
         ahead.group.wait_applied(id(first + 49).into(), deadline).await.unwrap();
-        let file = take(&ahead.group).await.unwrap();
+        let file = ahead.group.store.take_snapshot().await.unwrap();
         std::fs::copy(file.path(), behind.group.store.incoming(&file.name()).unwrap()).unwrap();
         let snapshot = accept(&behind.group, file.name()).await.unwrap();
         let install = async {
@@ -254,4 +254,11 @@ async fn snapshots_that_overtake_commits_are_installed() {
         assert_eq!(behind.group.applied_index(), first + 49);
     }
     tokio::join!(ahead.close(), behind.close());
+}
+
+#[test]
+fn a_deposed_leader_sends_no_state_of_a_later_term() {
+    let vote = Vote::new_committed(2, ME);
+    let may_send = |term| send::check_term(Some(state::membership::log_id(term, ME, 9)), &vote);
+    assert_eq!([1, 2, 3].map(|term| may_send(term).is_ok()), [true, true, false]);
 }

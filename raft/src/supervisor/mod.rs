@@ -162,9 +162,7 @@ impl Node {
         self.spawn(sizes::follow(node(), cluster(), opened.wal.clone()));
         self.spawn(shrinker::run(node(), cluster(), opened.wal.clone()));
         let (space, requests) = (Arc::clone(&self.space), Arc::clone(&self.snapshot_requests));
-        self.spawn(
-            Housekeeper::new(cluster(), space, self.options.storage.snapshot, requests).run(),
-        );
+        self.spawn(Housekeeper::new(cluster(), space, self.options.storage, requests).run());
     }
 
     /// Keeps a route to every data group, for use while this node has no replica of it.

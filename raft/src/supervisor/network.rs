@@ -36,11 +36,11 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Link;
 
     async fn new_client(&mut self, target: NodeId, _: &Member) -> Link {
-        Link { network: self.clone(), to: target, heartbeat: false, heartbeats: None }
+        Link { network: self.clone(), to: target, heartbeat: false, heartbeats: None, copies: 0 }
     }
 
     async fn new_heartbeat_client(&mut self, target: NodeId, _: &Member) -> Link {
-        Link { network: self.clone(), to: target, heartbeat: true, heartbeats: None }
+        Link { network: self.clone(), to: target, heartbeat: true, heartbeats: None, copies: 0 }
     }
 }
 
@@ -106,7 +106,7 @@ impl NetTransferLeader<Types> for Link {
 }
 
 impl NetSnapshot<Types> for Link {
-    type SnapshotData = state::SnapshotFile;
+    type SnapshotData = state::SnapshotHandle;
 
     async fn full_snapshot(
         &mut self,

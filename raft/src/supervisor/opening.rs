@@ -333,9 +333,9 @@ fn config(options: &Options, cluster: ClusterId, gid: GroupId) -> Config {
         broadcast_submitted_on_append: Some(false),
         max_payload_entries: APPEND_ENTRIES_MAX,
         api_channel_size: Some(API_QUEUE),
-        // Snapshots are started by housekeeping, one at a time per node.
+        // Housekeeping alone takes snapshots and purges the log.
         snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: options.storage.log_keep_entries,
+        max_in_snapshot_log_to_keep: u64::MAX,
         purge_batch_size: 1,
         install_snapshot_timeout: ms(crate::snapshot::STALL_MAX),
         allow_log_reversion: None,

@@ -146,7 +146,7 @@ impl SnapshotFile {
     }
 
     /// Removes the file. A missing file is not an error.
-    pub(super) fn remove(&self) -> Result<(), disk::Fault> {
+    pub(crate) fn remove(&self) -> Result<(), disk::Fault> {
         disk::file::remove_if_present(&self.path)
     }
 

@@ -3,7 +3,8 @@
 //! An install has three steps: unpack and verify the data file next to the environment, store the
 //! snapshot as the newest, and replace the environment with one rename. A crash before the snapshot
 //! is stored leaves the old state. A crash after that leads to the new state, because the next open
-//! finds a snapshot that is ahead of the environment and installs it.
+//! finds a snapshot that is ahead of the environment and installs it. A plain copy of a state has
+//! no snapshot to store, so the rename alone decides.
 
 use std::io;
 use std::path::Path;
@@ -18,7 +19,7 @@ use super::store::SnapshotStore;
 use super::{BadSnapshot, SnapshotFile, pack};
 use crate::files::folder::{Folder, Workdir};
 use crate::files::step::Steps;
-use crate::format::system::{self, AppliedPosition, Origin};
+use crate::format::system::{self, AppliedPosition, FORMAT, Origin};
 use crate::format::tables::{TABLES_MAX, Tables};
 use crate::machine::Machine;
 use crate::overlay::RwTxn;
@@ -34,8 +35,8 @@ pub(crate) struct Prepared {
     pub workdir: Workdir,
     /// The data file's applied position.
     pub position: AppliedPosition,
-    /// The snapshot that the data file was unpacked from.
-    pub snapshot: SnapshotFile,
+    /// The snapshot that the data file was unpacked from, unless it is a plain copy.
+    pub snapshot: Option<SnapshotFile>,
 }
 
 /// The parts of a store that an install needs.
@@ -56,36 +57,53 @@ pub(crate) fn prepare(
     snapshot: &SnapshotFile,
 ) -> Result<Prepared, BadSnapshot> {
     context.snapshots.check_owner(snapshot)?;
-    let differs = |what: &str| BadSnapshot::Content { what: what.to_owned() };
-    if snapshot.header().raw_bytes < RAW_BYTES_MIN {
-        return Err(differs("too short for a data file"));
-    }
     let workdir = context.folder.workdir(&context.snapshots.next_workdir())?;
     pack::unpack(snapshot, &workdir.data())?;
+
+    let header = snapshot.header();
+    let owner = Origin { format: FORMAT, cluster: header.cluster, group: header.group };
+    let prepared = verify(context, workdir, &owner)?;
+    if prepared.position.last != header.last {
+        return Err(differs("different log position"));
+    }
+    if prepared.position.membership != header.membership {
+        return Err(differs("different membership"));
+    }
+    Ok(Prepared { snapshot: Some(snapshot.clone()), ..prepared })
+}
+
+/// Verifies the synced data file in `workdir`, which must belong to `owner`.
+pub(crate) fn verify(
+    context: &InstallContext<'_>,
+    workdir: Workdir,
+    owner: &Origin,
+) -> Result<Prepared, BadSnapshot> {
+    if workdir.data().metadata().or_fault("stat data file", workdir.path())?.len() < RAW_BYTES_MIN {
+        return Err(differs("too short for a data file"));
+    }
     if InjectedBug::SnapshotWithoutDedup.is_active() {
         clear_dedup(workdir.path(), context.map_bytes)?;
     }
-    let content = read_content(workdir.path(), context.map_bytes, snapshot.header().group);
-    let content = content.map_err(damaged)?;
-    let header = snapshot.header();
+
+    let content = read_content(workdir.path(), context.map_bytes, owner.group).map_err(damaged)?;
     let (origin, position) = content.ok_or_else(|| differs("no system rows"))?;
-    if (origin.cluster, origin.group) != (header.cluster, header.group) {
+    if origin.format != owner.format {
+        return Err(differs("different format"));
+    }
+    if origin != *owner {
         return Err(differs("different cluster or group"));
     }
-    if position.last != header.last {
-        return Err(differs("different log position"));
-    }
-    if position.membership != header.membership {
-        return Err(differs("different membership"));
-    }
     context.steps.reach(CrashPoint::SnapshotUnpacked)?;
-    Ok(Prepared { workdir, position, snapshot: snapshot.clone() })
+    Ok(Prepared { workdir, position, snapshot: None })
+}
+
+fn differs(what: &str) -> BadSnapshot {
+    BadSnapshot::Content { what: what.to_owned() }
 }
 
 /// Durably stores the prepared snapshot among the group's snapshots. From here on, recovery from a
 /// crash leads to the new state.
-pub(crate) fn keep(context: &InstallContext<'_>, prepared: &Prepared) -> Result<(), Fault> {
-    let snapshot = &prepared.snapshot;
+pub(crate) fn keep(context: &InstallContext<'_>, snapshot: &SnapshotFile) -> Result<(), Fault> {
     let received = context.folder.incoming().join(snapshot.name());
     context.snapshots.adopt(snapshot).map_err(|bad| bad.into_fault(&received))?;
     context.steps.reach(CrashPoint::SnapshotKept)

@@ -44,6 +44,8 @@ struct Inventory {
     files: Vec<SnapshotFile>,
     /// The hashes of the files whose content this process has verified.
     verified: BTreeSet<[u8; 32]>,
+    /// The size of the last snapshot as a percentage of its state. It outlasts the file.
+    percent: Option<u64>,
 }
 
 impl SnapshotStore {
@@ -69,7 +71,11 @@ impl SnapshotStore {
             folder: folder.clone(),
             cluster,
             group,
-            inventory: Mutex::new(Inventory { files, verified: BTreeSet::new() }),
+            inventory: Mutex::new(Inventory {
+                percent: files.first().map(percent),
+                files,
+                verified: BTreeSet::new(),
+            }),
             workdirs: AtomicU64::new(0),
             building: Mutex::new(()),
         })
@@ -105,6 +111,18 @@ impl SnapshotStore {
         }
     }
 
+    /// The size of a snapshot of `state_bytes` that compresses as well as the last one.
+    pub(crate) fn expected_bytes(&self, state_bytes: u64) -> Option<u64> {
+        Some(state_bytes * self.inventory.lock().percent? / 100)
+    }
+
+    /// Records that a snapshot of `state_bytes` is larger than `bytes`.
+    pub(crate) fn expect_more_than(&self, bytes: u64, state_bytes: u64) {
+        // With the margin, a little more free space causes no further attempt.
+        let percent = bytes.saturating_mul(150) / state_bytes.max(1);
+        self.inventory.lock().percent = Some(percent.clamp(1, 100));
+    }
+
     /// Stops using a file.
     pub(crate) fn forget(&self, file: &SnapshotFile) {
         self.inventory.lock().files.retain(|kept| kept.sha256() != file.sha256());
@@ -116,6 +134,7 @@ impl SnapshotStore {
         let mut inventory = self.inventory.lock();
         inventory.verified.insert(file.sha256());
         inventory.files.retain(|kept| kept.sha256() != file.sha256());
+        inventory.percent = Some(percent(&file));
         inventory.files.push(file);
         sort(&mut inventory.files);
     }
@@ -149,7 +168,7 @@ impl SnapshotStore {
     }
 
     /// Removes all but the newest intact snapshot.
-    pub(crate) fn keep_only_newest(&self) -> Result<(), Fault> {
+    fn keep_only_newest(&self) -> Result<(), Fault> {
         self.newest()?;
         self.keep(1)
     }
@@ -175,17 +194,23 @@ impl SnapshotStore {
         name: &str,
         accepted: Option<&SnapshotFile>,
     ) -> Result<PathBuf, BadSnapshot> {
-        let name = name_of(&parse_name(name)?);
+        let wanted = self.folder.incoming().join(name_of(&parse_name(name)?));
+        self.clear_incoming(|path| {
+            path == wanted || accepted.is_some_and(|file| file.path() == path)
+        })?;
+        Ok(wanted)
+    }
+
+    /// Removes the incoming files, except those for which `stays` holds.
+    pub(crate) fn clear_incoming(&self, stays: impl Fn(&Path) -> bool) -> Result<(), Fault> {
         let directory = self.folder.incoming();
-        let entries = fs::read_dir(&directory).or_fault("list directory", &directory)?;
-        for entry in entries {
-            let entry = entry.or_fault("list directory", &directory)?;
-            let waits = accepted.is_some_and(|file| file.path() == entry.path());
-            if entry.file_name() != *name && !waits {
-                disk::file::remove_if_present(&entry.path())?;
+        for entry in fs::read_dir(&directory).or_fault("list directory", &directory)? {
+            let path = entry.or_fault("list directory", &directory)?.path();
+            if !stays(&path) {
+                disk::file::remove_if_present(&path)?;
             }
         }
-        Ok(directory.join(name))
+        Ok(())
     }
 
     /// Removes an invalid received file, which would otherwise keep its sender from starting over.
@@ -216,6 +241,10 @@ pub(crate) fn list(directory: &Path) -> Result<Vec<PathBuf>, Fault> {
     }
     paths.sort();
     Ok(paths)
+}
+
+fn percent(file: &SnapshotFile) -> u64 {
+    (file.bytes() * 100).div_ceil(file.header().raw_bytes.max(1))
 }
 
 fn sort(files: &mut [SnapshotFile]) {

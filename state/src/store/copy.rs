@@ -1,4 +1,4 @@
-//! Streams a compacted copy of a running group's state, for a snapshot or to shrink its file.
+//! Streams a compacted copy of a group's last checkpoint: for a snapshot, a shrink or a peer.
 //!
 //! The copy runs concurrently with the state thread: it reads one transaction while later entries
 //! are applied. The environment cannot close meanwhile.
@@ -6,15 +6,17 @@
 use std::fs::File;
 use std::io::{self, BufReader, PipeReader, Read};
 use std::os::fd::OwnedFd;
-use std::thread;
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
 
 use disk::fault::OrFault;
 use disk::pages::CompactCopy;
 use disk::{Environment, Fault};
 
-use super::Shared;
-use crate::format::system::{self, AppliedPosition};
+use super::{Shared, Store};
+use crate::format::system;
 use crate::overlay::RoTxn;
+use crate::snapshot::Header;
 
 /// How much is read between two measurements of the free disk space.
 const CHECK_INTERVAL_BYTES: usize = 1 << 20;
@@ -22,29 +24,65 @@ const CHECK_INTERVAL_BYTES: usize = 1 << 20;
 /// Below the reserve, the state's file may grow by 1/n of the reserve during a copy.
 const GROWTH_PARTS: u64 = 4;
 
-/// What a copy does when it is about to fill the disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OnLowSpace {
-    Fail,
-    Continue,
-}
-
-/// The bytes of a compacted data file. Reading fails once the store is closed, so that a stopping
-/// node does not wait for a copy.
-pub(crate) struct CopyReader<'a> {
-    pages: CompactCopy<&'a mut BufReader<PipeReader>>,
-    shared: &'a Shared,
-    on_low_space: OnLowSpace,
+/// The bytes of a compacted data file. Reading fails once the store is closed, or the disk is about
+/// to fill up. Reading and dropping both block.
+pub struct StateCopy {
+    pages: CompactCopy<BufReader<Pipe>>,
+    header: Header,
+    shared: Arc<Shared>,
     bytes_until_check: usize,
-    environment: &'a Environment,
+    environment: Environment,
     /// The size of the environment's file at the start, or when the reserve was last intact.
     admitted_file_bytes: u64,
 }
 
-impl CopyReader<'_> {
-    /// The length of the complete copy.
-    pub(crate) fn file_bytes(&self) -> u64 {
-        self.pages.file_bytes()
+/// LMDB copies only to a file descriptor, so a thread lets it write to a pipe.
+struct Pipe {
+    reader: PipeReader,
+    writer: Option<JoinHandle<Result<(), Fault>>>,
+}
+
+impl Store {
+    /// Starts to copy the last checkpoint. Blocks on the disk.
+    pub fn copy(&self) -> Result<StateCopy, Fault> {
+        let shared = Arc::clone(&self.shared);
+        shared.health.check()?;
+        let (environment, tables) = shared.gate.tables()?;
+        let path = self.directory();
+        // The reader slot of a killed `rdb inspect` process must not pin pages forever.
+        let _cleared = environment.heed().clear_stale_readers().or_fault("clear readers", path)?;
+        environment.read_ahead()?;
+        let admitted_file_bytes = environment.usage()?.file_bytes;
+
+        // N2: no checkpoint may fall between reading the position and the start of the copy.
+        let nothing_is_committed = shared.checkpointer.committing.lock();
+        let position = system::read_position(&tables, &RoTxn::begin(&environment)?)?;
+        let pipe = Pipe::start(&shared, environment.clone()).or_fault("start copy", path)?;
+        let pages = CompactCopy::open(BufReader::with_capacity(1 << 18, pipe), path)?;
+        drop(nothing_is_committed);
+
+        let header = Header {
+            cluster: shared.options.cluster,
+            group: shared.options.group,
+            last: position.last,
+            membership: position.membership,
+            raw_bytes: pages.file_bytes(),
+        };
+        Ok(StateCopy {
+            pages,
+            header,
+            shared,
+            bytes_until_check: 0,
+            environment,
+            admitted_file_bytes,
+        })
+    }
+}
+
+impl StateCopy {
+    /// The copy's owner, position and length.
+    pub fn header(&self) -> &Header {
+        &self.header
     }
 
     /// Whether only the spare space is left, or the state's own file is growing into the reserve.
@@ -61,10 +99,10 @@ impl CopyReader<'_> {
     }
 }
 
-impl Read for CopyReader<'_> {
+impl Read for StateCopy {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.shared.health.check()?;
-        if self.bytes_until_check == 0 && self.on_low_space == OnLowSpace::Fail {
+        if self.bytes_until_check == 0 {
             if self.fills_disk()? {
                 return Err(io::ErrorKind::StorageFull.into());
             }
@@ -76,46 +114,29 @@ impl Read for CopyReader<'_> {
     }
 }
 
-/// Passes a copy of the last commit, and its position, to `consume`.
-pub(crate) fn stream<T>(
-    shared: &Shared,
-    on_low_space: OnLowSpace,
-    consume: impl FnOnce(&mut CopyReader<'_>, AppliedPosition) -> Result<T, Fault>,
-) -> Result<T, Fault> {
-    let (environment, tables) = &shared.gate.tables()?;
-    let path = environment.path();
-    // The reader slot of a killed `rdb inspect` process must not pin pages forever.
-    let _cleared = environment.heed().clear_stale_readers().or_fault("clear readers", path)?;
-    environment.read_ahead()?;
-    let admitted_file_bytes = environment.usage()?.file_bytes;
-    thread::scope(|scope| {
-        let (pipe, end) = io::pipe().or_fault("create pipe", path)?;
-        let mut pipe = BufReader::with_capacity(1 << 18, pipe);
-        // N2: no commit may fall between reading the position and the start of the copy.
-        let nothing_is_committed = shared.checkpointer.committing.lock();
-        let position = system::read_position(tables, &RoTxn::begin(environment)?)?;
-        let copying = scope.spawn(move || {
-            let mut end = File::from(OwnedFd::from(end));
-            shared.options.flush.copy(environment, &mut end)
-        });
-        let opened = CompactCopy::open(&mut pipe, path);
-        drop(nothing_is_committed);
+impl Pipe {
+    fn start(shared: &Shared, environment: Environment) -> io::Result<Self> {
+        let (reader, writer) = io::pipe()?;
+        let flush = Arc::clone(&shared.options.flush);
+        let copy = move || flush.copy(&environment, &mut File::from(OwnedFd::from(writer)));
+        let thread = thread::Builder::new().name(format!("copy-{}", shared.options.group));
+        Ok(Self { reader, writer: Some(thread.spawn(copy)?) })
+    }
+}
 
-        let consumed = opened.and_then(|pages| {
-            let mut copy = CopyReader {
-                pages,
-                shared,
-                on_low_space,
-                bytes_until_check: 0,
-                environment,
-                admitted_file_bytes,
-            };
-            consume(&mut copy, position)
-        });
-        // Drain the pipe, because LMDB writes the whole copy even if its consumer failed.
-        let _left = io::copy(&mut pipe, &mut io::sink()).or_fault("read copy", path)?;
-        // The copy's error comes first: it is the cause if the consumer failed too.
-        copying.join().expect("the copy thread does not panic")?;
-        consumed
-    })
+impl Read for Pipe {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let bytes = self.reader.read(buffer)?;
+        if let Some(writer) = self.writer.take_if(|_| bytes == 0 && !buffer.is_empty()) {
+            writer.join().expect("the copy thread does not panic")?;
+        }
+        Ok(bytes)
+    }
+}
+
+impl Drop for Pipe {
+    /// Drains the pipe, because LMDB has no call that stops a copy.
+    fn drop(&mut self) {
+        let _unwanted = io::copy(self, &mut io::sink());
+    }
 }

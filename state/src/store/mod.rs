@@ -33,22 +33,21 @@ mod meter;
 mod open;
 mod options;
 pub mod raft_machine;
+mod receive;
 pub mod recovery;
 pub mod scrub;
 mod shrink;
 mod snapshot;
 pub(crate) mod thread;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::time::Instant;
 
 use api::GroupId;
 use api::meter::{Counter, WorkMeter};
 use api::metrics::StateMetrics;
 use disk::{Fault, FileUsage};
-use failpoints::InjectedBug;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -61,12 +60,10 @@ use crate::meta::MetaView;
 use crate::overlay::RoTxn;
 use crate::read::view::View;
 use crate::rows::table::limits::{Limits, MEMORY_BYTES_DEFAULT};
-use crate::snapshot::install::{self, InstallContext, Prepared};
+use crate::snapshot::install::Prepared;
 use crate::snapshot::store::SnapshotStore;
-use crate::snapshot::{BadSnapshot, SnapshotFile};
 use backlog::Backlog;
 use checkpoint::Checkpointer;
-use copy::OnLowSpace;
 use gate::Gate;
 use health::Health;
 use mailbox::Mailbox;
@@ -75,7 +72,9 @@ use recovery::OpenError;
 use thread::{Done, Message, StateWorker};
 
 pub use crate::machine::Entry;
+pub use copy::StateCopy;
 pub use options::{DiskLimits, Driver, LogWatermark, MAP_BYTES_DEFAULT, OpenOptions};
+pub use receive::{AcceptedCopy, IncomingCopy};
 
 /// The applied position of a group's state. Everything up to it is visible.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -136,6 +135,8 @@ pub(crate) struct Shared {
     checkpointer: Checkpointer,
     /// How often the data file was replaced.
     data_files: Counter,
+    /// The index up to which openraft was asked to purge the log. Held only to copy it.
+    purge_goal: Mutex<Option<u64>>,
 }
 
 impl Store {
@@ -179,6 +180,7 @@ impl Store {
             memory_bytes: MEMORY_BYTES_DEFAULT.into(),
             checkpoint_bytes: usize::MAX.into(),
             meta: machine.meta.as_ref().map(|meta| meta.views.subscribe()),
+            purge_goal: Mutex::default(),
             data_files: Counter::default(),
         });
         let worker = StateWorker::new(shared.clone(), machine, opened.rows);
@@ -271,117 +273,11 @@ impl Store {
             commit: meter.commit.read(),
             build: meter.build.read(),
             install: meter.install.read(),
-            builds_deferred: self.builds_deferred(),
+            builds_deferred: meter.builds_deferred.get(),
             snapshot_bytes: self.listed_snapshot().map(|file| file.bytes()),
             // `None` if the environment is unavailable.
             used_bytes: self.used_bytes().ok(),
         }
-    }
-
-    /// Returns the newest snapshot without verifying its content. Never blocks on the disk.
-    pub fn listed_snapshot(&self) -> Option<SnapshotFile> {
-        self.shared.snapshots.files().into_iter().next()
-    }
-
-    /// The number of snapshot builds that were deferred because the disk is nearly full.
-    pub fn builds_deferred(&self) -> u64 {
-        self.shared.meter.builds_deferred.get()
-    }
-
-    /// Returns the newest intact snapshot, if there is one. Blocks to verify a file the first time
-    /// it is returned.
-    pub fn newest_snapshot(&self) -> Result<Option<SnapshotFile>, Fault> {
-        self.shared.snapshots.newest()
-    }
-
-    /// Builds a snapshot of the last checkpoint. Blocks while the state is copied and compressed.
-    /// Entries continue to be applied in the meantime.
-    pub fn build_snapshot(&self) -> Result<SnapshotFile, Fault> {
-        self.build_snapshot_or(None)
-    }
-
-    /// Builds a snapshot. With a `fallback`, the build is deferred if the disk runs low, and
-    /// returns that snapshot instead.
-    pub(crate) fn build_snapshot_or(
-        &self,
-        fallback: Option<SnapshotFile>,
-    ) -> Result<SnapshotFile, Fault> {
-        self.shared.health.check()?;
-        let started = Instant::now();
-        let on_low_space = if fallback.is_some() { OnLowSpace::Fail } else { OnLowSpace::Continue };
-        let built = snapshot::build(&self.shared, on_low_space);
-        if let Some(fallback) = fallback
-            && built.as_ref().is_err_and(Fault::is_out_of_space)
-        {
-            self.defer_build();
-            return Ok(fallback);
-        }
-        let built = built.inspect_err(|fault| self.shared.health.fail_unless_closing(fault))?;
-        self.shared.meter.build.record(started.elapsed());
-        Ok(built)
-    }
-
-    /// Records that a snapshot did not fit on the disk.
-    pub(crate) fn defer_build(&self) {
-        tracing::warn!(group = %self.group(), "snapshot deferred: the disk is nearly full");
-        self.shared.meter.builds_deferred.add();
-    }
-
-    /// Returns the path at which to receive the snapshot with this name. Bytes that are already
-    /// there need not be sent again. Only one transfer runs at a time, so other partial files are
-    /// deleted.
-    pub fn incoming(&self, name: &str) -> Result<PathBuf, BadSnapshot> {
-        let prepared = self.shared.prepared.lock();
-        let accepted = prepared.as_ref().map(|prepared| &prepared.snapshot);
-        self.shared.snapshots.incoming(name, accepted)
-    }
-
-    /// Fully verifies the received snapshot with this name: its hash, its owner, its size, and that
-    /// it holds a valid state. A bad snapshot is removed. Blocks while the file is unpacked.
-    pub fn accept(&self, name: &str) -> Result<SnapshotFile, BadSnapshot> {
-        let path = self.incoming(name)?;
-        let accepted = SnapshotFile::open(&path).and_then(|file| {
-            file.verify_size(self.shared.options.snapshot_raw_bytes_max)?;
-            let prepared = install::prepare(&self.shared.install_context(), &file)?;
-            // Keep the unpacked file for the install that openraft requests next.
-            *self.shared.prepared.lock() = Some(prepared);
-            Ok(file)
-        });
-        accepted.inspect_err(|bad| {
-            if !matches!(bad, BadSnapshot::Fault(_)) {
-                self.shared.snapshots.reject(&path);
-            }
-        })
-    }
-
-    /// Replaces the whole state by `snapshot`, and keeps it as the newest.
-    ///
-    /// A bad snapshot leaves everything as it was. A snapshot that is not ahead
-    /// of the state changes nothing.
-    pub async fn install(&self, snapshot: SnapshotFile) -> Result<(), BadSnapshot> {
-        // The backlog may be ahead of the snapshot.
-        self.settle().await?;
-        let started = Instant::now();
-        let shared = self.shared.clone();
-        let prepare = move || shared.prepare_to_install(&snapshot);
-        let prepared = disk::blocking::run(prepare).await;
-        let prepared = prepared.unwrap_or_else(|panicked| {
-            let path = self.directory();
-            Err(Fault::corrupt("prepare snapshot", path, panicked.to_string()).into())
-        });
-        let prepared = prepared.inspect_err(|bad| {
-            if let BadSnapshot::Fault(fault) = bad {
-                self.shared.health.fail(fault);
-            }
-        })?;
-        let Some(prepared) = prepared else { return Ok(()) };
-        let (done, installed) = Done::new();
-        let _pending = self.shared.work.begin();
-        let message = Message::Install { prepared: Box::new(prepared), done };
-        self.mailbox.reserve(&self.shared).await?.send(message);
-        installed.await.unwrap_or_else(|_| Err(self.shared.health.gone()))?;
-        self.shared.meter.install.record(started.elapsed());
-        Ok(())
     }
 
     /// Writes a last checkpoint, and closes the state. Later calls return an error.
@@ -417,34 +313,6 @@ impl Shared {
 
     pub(crate) fn has_space_for(&self, bytes: u64) -> bool {
         self.free_bytes() >= bytes.saturating_add(self.options.disk_limits.spare_bytes)
-    }
-
-    /// Unpacks and verifies the snapshot, and stores it. Returns `None` if it is not ahead of the
-    /// state.
-    fn prepare_to_install(&self, snapshot: &SnapshotFile) -> Result<Option<Prepared>, BadSnapshot> {
-        let context = self.install_context();
-        let accepted = self.prepared.lock().take_if(|accepted| accepted.snapshot == *snapshot);
-        let prepared = match accepted {
-            Some(prepared) => prepared,
-            None => install::prepare(&context, snapshot)?,
-        };
-        if prepared.position.last <= self.position.lock().last {
-            tracing::warn!(snapshot = snapshot.name(), "snapshot is not ahead of the state");
-            return Ok(None);
-        }
-        if !InjectedBug::SnapshotNotKept.is_active() {
-            install::keep(&context, &prepared)?;
-        }
-        Ok(Some(prepared))
-    }
-
-    pub(crate) fn install_context(&self) -> InstallContext<'_> {
-        InstallContext {
-            folder: &self.folder,
-            snapshots: &self.snapshots,
-            map_bytes: self.options.map_bytes,
-            steps: &self.steps,
-        }
     }
 }
 

@@ -53,7 +53,7 @@ pub(super) fn open(
     if let Some(prepared) = prepare_newer(&context, &position)? {
         (environment, tables) = replace(folder, options, &prepared)?;
         position = prepared.position;
-        let snapshot = prepared.snapshot.name();
+        let snapshot = prepared.snapshot.map(|file| file.name());
         tracing::info!(snapshot, index = ?position.last, "state rebuilt");
     }
     // No usable snapshot is ahead of the state any more.

@@ -45,8 +45,7 @@ pub enum Driver {
 /// The amounts of free disk space at which a store holds back with snapshots and other copies.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DiskLimits {
-    /// The free space that clients' writes need. A snapshot that would come close to it first
-    /// deletes the older of the two that are kept.
+    /// The free space that clients' writes need.
     pub reserve_bytes: u64,
     /// The free space that every copy must leave.
     pub spare_bytes: u64,

@@ -3,6 +3,9 @@
 //! openraft runs one worker per group, which applies entries, builds snapshots and installs them.
 //! This module passes that work to the store, and splits entries into bounded chunks.
 //!
+//! openraft purges its log only up to a snapshot, but never looks into one. So its snapshots are
+//! checkpoints here, and their data is a [`SnapshotHandle`]. Snapshot files are built without it.
+//!
 //! # Limits
 //!
 //! A chunk is applied as a unit. It holds at most [`CHUNK_ENTRIES_MAX`] entries and
@@ -17,9 +20,8 @@ use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, Raf
 use openraft::{EntryPayload, OptionalSend, RaftTypeConfig};
 
 use super::backlog::payload_bytes;
-use super::snapshot;
-use super::{Entry, Store};
-use crate::format::membership::{LeaderId, LogId, Membership};
+use super::{AcceptedCopy, Entry, Store};
+use crate::format::membership::{LeaderId, LogId, Membership, StoredMembership};
 use crate::snapshot::SnapshotFile;
 
 /// The most entries applied at once.
@@ -59,17 +61,19 @@ impl<C> Binding for C where
 {
 }
 
-/// Builds snapshots of a store, concurrently with its state thread.
-pub struct Builder {
-    store: Store,
-    /// The result of a build that runs out of disk space. openraft stops at an error, but ignores a
-    /// snapshot that it already has.
-    fallback: Option<SnapshotFile>,
+/// Where the state of one of openraft's snapshots is.
+pub enum SnapshotHandle {
+    /// In this store. A sender may take any snapshot file or copy that is not older.
+    Local(Store),
+    /// In a snapshot file that was received.
+    File(SnapshotFile),
+    /// In a copy that was received.
+    Copy(AcceptedCopy),
 }
 
 impl<C: Binding> RaftStateMachine<C> for Store {
-    type SnapshotData = SnapshotFile;
-    type SnapshotBuilder = Builder;
+    type SnapshotData = SnapshotHandle;
+    type SnapshotBuilder = Self;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembershipOf<C>), io::Error> {
         self.settle().await?;
@@ -90,72 +94,79 @@ impl<C: Binding> RaftStateMachine<C> for Store {
         chunk.apply(self).await
     }
 
-    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
-        if !force && !snapshot::is_likely_to_fit(&self.shared) {
-            self.defer_build();
-            let shared = self.shared.clone();
-            // Verifying the newest snapshot takes long, and entries must be applied meanwhile.
-            tokio::spawn(disk::blocking::run(move || snapshot::release_held_space(&shared)));
-            return None;
-        }
-        let fallback = self.listed_snapshot().filter(|_| !force);
-        Some(Builder { store: self.clone(), fallback })
-    }
-
-    async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder { store: self.clone(), fallback: None }
+    async fn get_snapshot_builder(&mut self) -> Self {
+        self.clone()
     }
 
     async fn install_snapshot(
         &mut self,
         _meta: &SnapshotMetaOf<C>,
-        snapshot: SnapshotFile,
-    ) -> Result<(), io::Error> {
-        let path = snapshot.path().to_owned();
-        self.install(snapshot).await.map_err(|bad| bad.into_fault(&path).into())
+        snapshot: SnapshotHandle,
+    ) -> io::Result<()> {
+        let file = match snapshot {
+            SnapshotHandle::Copy(copy) => return Ok(self.install_copy(copy).await?),
+            SnapshotHandle::File(file) => file,
+            SnapshotHandle::Local(other) => other.take_snapshot().await?,
+        };
+        let path = file.path().to_owned();
+        self.install(file).await.map_err(|bad| bad.into_fault(&path).into())
     }
 
-    async fn get_current_snapshot(
-        &mut self,
-    ) -> Result<Option<SnapshotOf<C, SnapshotFile>>, io::Error> {
-        let store = self.clone();
-        let newest = blocking(move || store.useful_snapshot()).await?;
-        Ok(newest.map(to_openraft::<C>))
+    /// Entries wait for this call, so it does not touch the disk.
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<C, SnapshotHandle>>> {
+        // A file costs the sender nothing and can be resumed, if the log continues it.
+        let purged = self.shared.options.log.purged().max(self.purge_goal());
+        let snapshot = match self
+            .listed_snapshot()
+            .filter(|file| file.header().last_index() >= purged)
+        {
+            Some(file) => self.handle::<C>(file.header().last, file.header().membership.clone()),
+            None => self.last_checkpoint::<C>(),
+        };
+        Ok(Some(snapshot).filter(|snapshot| snapshot.meta.last_log_id.is_some()))
     }
 }
 
-impl<C: Binding> RaftSnapshotBuilder<C> for Builder {
-    type SnapshotData = SnapshotFile;
+impl<C: Binding> RaftSnapshotBuilder<C> for Store {
+    type SnapshotData = SnapshotHandle;
 
-    async fn build_snapshot(&mut self) -> Result<SnapshotOf<C, SnapshotFile>, io::Error> {
-        self.store.checkpoint().await?;
-        let store = self.store.clone();
-        let fallback = self.fallback.take();
-        let built = blocking(move || Ok(store.build_snapshot_or(fallback)?)).await?;
-        Ok(to_openraft::<C>(built))
+    async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<C, SnapshotHandle>> {
+        match self.checkpoint().await {
+            Err(fault) if !fault.is_out_of_space() => Err(fault.into()),
+            // On a full disk, the log is purged up to the previous checkpoint.
+            _ => Ok(self.last_checkpoint::<C>()),
+        }
     }
 }
 
 impl Store {
-    /// Returns a snapshot from which a peer can catch up with the log. Builds a new one if the log
-    /// has been purged beyond the newest snapshot, or was purged and there is no snapshot.
-    fn useful_snapshot(&self) -> io::Result<Option<SnapshotFile>> {
-        let newest = self.newest_snapshot()?;
-        let ends_at = newest.as_ref().and_then(|file| file.header().last_index());
-        if ends_at < self.shared.options.log.purged() {
-            return Ok(Some(self.build_snapshot()?));
-        }
-        Ok(newest)
+    /// Records that openraft is about to be asked for a purge. It sends none of those entries from
+    /// then on, even if the purge has to wait, so an older snapshot is of no use to a follower.
+    pub fn set_purge_goal(&self, index: u64) {
+        *self.shared.purge_goal.lock() = Some(index);
+    }
+
+    /// The last index that was passed to [`Self::set_purge_goal`].
+    pub fn purge_goal(&self) -> Option<u64> {
+        *self.shared.purge_goal.lock()
+    }
+
+    fn last_checkpoint<C: Binding>(&self) -> SnapshotOf<C, SnapshotHandle> {
+        let durable = self.shared.checkpointer.durable.borrow().clone();
+        self.handle::<C>(durable.last, durable.membership)
+    }
+
+    fn handle<C: Binding>(
+        &self,
+        last_log_id: Option<LogId>,
+        last_membership: StoredMembership,
+    ) -> SnapshotOf<C, SnapshotHandle> {
+        let meta = SnapshotMetaOf::<C> { last_log_id, last_membership };
+        SnapshotOf::<C, SnapshotHandle> { meta, snapshot: SnapshotHandle::Local(self.clone()) }
     }
 }
 
-fn to_openraft<C: Binding>(file: SnapshotFile) -> SnapshotOf<C, SnapshotFile> {
-    let (last_log_id, last_membership) = (file.header().last, file.header().membership.clone());
-    let meta = SnapshotMetaOf::<C> { last_log_id, last_membership };
-    SnapshotOf::<C, SnapshotFile> { meta, snapshot: file }
-}
-
-/// A batch of entries to apply in one transaction.
+/// A batch of entries to apply together.
 #[derive(Default)]
 struct Chunk<C: Binding> {
     entries: Vec<Entry>,
@@ -194,10 +205,4 @@ impl<C: Binding> Chunk<C> {
         };
         Ok(store.apply(self.entries, on_results).await?)
     }
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    disk::blocking::run(work).await.unwrap_or_else(|error| Err(io::Error::other(error)))
 }

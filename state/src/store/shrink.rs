@@ -24,10 +24,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use disk::fault::OrFault;
 use disk::{BulkFile, Fault, Replacement};
 use failpoints::CrashPoint;
+use futures::TryFutureExt;
 use parking_lot::Mutex;
 
 use super::backlog::payload_bytes;
-use super::copy::{self, OnLowSpace};
 use super::thread::{Done, Message};
 use super::{Entry, Shared, Store, open};
 use crate::files::folder::Workdir;
@@ -55,8 +55,9 @@ impl Store {
         let replay = &self.shared.replay;
         replay.start(self.shared.memory_bytes.load(Ordering::Relaxed));
         // The entries that were applied before the queue started must be in the copied commit.
+        // So must a snapshot that is being installed, for which only `settle` waits.
         let store = self.clone();
-        let shrunk = match self.checkpoint().await {
+        let shrunk = match self.settle().and_then(|()| self.checkpoint()).await {
             Ok(()) => disk::blocking::run(move || store.copy_and_switch(&copy_bytes)).await,
             Err(fault) => Ok(Err(fault)),
         };
@@ -70,9 +71,7 @@ impl Store {
         shared.health.check()?;
         let workdir = shared.folder.workdir(&shared.snapshots.next_workdir())?;
         let data = workdir.data();
-        copy::stream(shared, OnLowSpace::Fail, |copy, _| {
-            write_file(copy, &data, copy_bytes).or_fault("copy data file", &data)
-        })?;
+        write_file(&mut self.copy()?, &data, copy_bytes).or_fault("copy data file", &data)?;
         // Freeing a large file is slow. With this handle, the state thread is not the one to do it.
         let old =
             fs::File::open(shared.folder.data()).or_fault("open data file", self.directory())?;
@@ -134,6 +133,15 @@ impl Compacted {
         let path = shared.folder.path();
         let mut entries = shared.replay.take().or_fault("shrink state", path)?;
         entries.retain(|entry| Some(entry.log_id) > self.position.last);
+        let next = self.position.last.map_or(0, |last| last.index + 1);
+        if entries.first().is_some_and(|first| first.log_id.index != next) {
+            return Err(Fault::io(
+                "shrink state",
+                path,
+                io::Error::other("its copy lacks entries"),
+            ));
+        }
+
         self.rows.limits = shared.limits();
         let mut rest = entries.iter();
         while rest.len() > 0 {

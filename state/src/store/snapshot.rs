@@ -1,74 +1,125 @@
-//! Builds a snapshot of a running group's state.
+//! Builds and deletes the snapshot files of a running group.
 //!
-//! A [`copy`] of the state is streamed straight into the compressor. A temporary copy on disk would
+//! A copy of the state is streamed straight into the compressor. A temporary copy on disk would
 //! need as much space as the state itself, and the log's syncs would have to wait for it.
-//!
-//! Only a snapshot lets the log be purged, so a nearly full disk must still allow one. The older of
-//! the two kept snapshots holds the space for that: it is deleted just before such a build.
+
+use std::io;
+use std::time::Instant;
 
 use disk::Fault;
+use disk::fault::OrFault;
 use disk::file::rename_durably;
 use failpoints::CrashPoint;
 
-use super::Shared;
-use super::copy::{self, OnLowSpace};
-use crate::snapshot::{Header, SnapshotFile, pack};
+use super::Store;
+use crate::snapshot::{SnapshotFile, pack};
 
-/// Whether the disk has space for a snapshot that compresses as well as the last one.
-pub(crate) fn is_likely_to_fit(shared: &Shared) -> bool {
-    let Ok(used_bytes) = shared.gate.environment().and_then(|state| state.used_bytes()) else {
-        return true; // The build will hit the same fault and report it.
-    };
-    let files = shared.snapshots.files();
-    let percent =
-        |last: &SnapshotFile| (last.bytes() * 100).div_ceil(last.header().raw_bytes.max(1));
-    let expected_bytes = used_bytes * files.first().map_or(100, percent) / 100;
-    let older_bytes: u64 = files.iter().skip(1).map(SnapshotFile::bytes).sum();
-    let needed_bytes = expected_bytes.saturating_add(shared.options.disk_limits.spare_bytes);
-    shared.free_bytes().saturating_add(older_bytes) >= needed_bytes
-}
-
-/// Deletes the older snapshot of a group whose next one does not fit even in its place, if half of
-/// the reserve is gone. Writes and shrinks then need that space more.
-pub(crate) fn release_held_space(shared: &Shared) {
-    let _no_build_is_running = shared.snapshots.building.lock();
-    if shared.free_bytes() < shared.options.disk_limits.reserve_bytes / 2
-        && let Err(fault) = shared.snapshots.keep_only_newest()
-    {
-        shared.health.fail_unless_closing(&fault);
+impl Store {
+    /// Returns the newest snapshot without verifying its content. Never blocks on the disk.
+    pub fn listed_snapshot(&self) -> Option<SnapshotFile> {
+        self.shared.snapshots.files().into_iter().next()
     }
-}
 
-/// Builds a snapshot of the applied state, stores it, and prunes old snapshots.
-pub(crate) fn build(shared: &Shared, on_low_space: OnLowSpace) -> Result<SnapshotFile, Fault> {
-    let snapshots = &shared.snapshots;
-    let _one_at_a_time = snapshots.building.lock();
-    let used_bytes = shared.gate.environment()?.used_bytes()?;
-    if shared.free_bytes().saturating_sub(2 * used_bytes) < shared.options.disk_limits.reserve_bytes
-    {
-        snapshots.keep_only_newest()?;
+    /// Returns the newest intact snapshot, if there is one. Blocks to verify a file the first time
+    /// it is returned.
+    pub fn newest_snapshot(&self) -> Result<Option<SnapshotFile>, Fault> {
+        self.shared.snapshots.newest()
     }
-    let workdir = shared.folder.workdir("build")?;
-    let packed = copy::stream(shared, on_low_space, |copy, position| {
-        let header = Header {
-            cluster: shared.options.cluster,
-            group: shared.options.group,
-            last: position.last,
-            membership: position.membership,
-            raw_bytes: copy.file_bytes(),
-        };
-        pack::pack(copy, &header, &workdir.path().join("packed"))
-    })?;
-    shared.steps.reach(CrashPoint::SnapshotSynced)?;
 
-    let place = snapshots.place(&packed);
-    rename_durably(packed.path(), &place)?;
-    let kept = packed.moved_to(place);
-    snapshots.add(kept.clone());
-    shared.steps.reach(CrashPoint::SnapshotNamed)?;
+    /// The size of a snapshot of `state_bytes`, if an earlier one shows how well it compresses.
+    pub fn expected_snapshot_bytes(&self, state_bytes: u64) -> Option<u64> {
+        self.shared.snapshots.expected_bytes(state_bytes)
+    }
 
-    snapshots.prune()?;
-    drop(workdir);
-    shared.steps.reach(CrashPoint::SnapshotPruned)?;
-    Ok(kept)
+    /// Returns an intact snapshot that covers `index`, if there is one. Blocks on the disk.
+    pub fn snapshot_from(&self, index: Option<u64>) -> Result<Option<SnapshotFile>, Fault> {
+        let covers = |file: &SnapshotFile| file.header().last_index() >= index;
+        if !self.listed_snapshot().as_ref().is_some_and(covers) {
+            return Ok(None);
+        }
+        Ok(self.newest_snapshot()?.filter(covers))
+    }
+
+    /// Builds a snapshot of all received entries. Lack of space does not stop the store.
+    pub async fn take_snapshot(&self) -> Result<SnapshotFile, Fault> {
+        self.checkpoint().await?;
+        let store = self.clone();
+        let built = disk::blocking::run(move || store.build_snapshot()).await;
+        built.map_err(io::Error::other).or_fault("build snapshot", self.directory())?
+    }
+
+    /// Builds a snapshot of the last checkpoint. Blocks while the state is copied and compressed.
+    /// Entries continue to be applied in the meantime.
+    pub fn build_snapshot(&self) -> Result<SnapshotFile, Fault> {
+        let started = Instant::now();
+        let built = self.write_snapshot();
+        match &built {
+            Ok(_) => self.shared.meter.build.record(started.elapsed()),
+            Err(fault) if fault.is_out_of_space() => self.defer_snapshot(),
+            Err(fault) => self.shared.health.fail_unless_closing(fault),
+        }
+        built
+    }
+
+    /// Records that a snapshot did not fit on the disk.
+    pub fn defer_snapshot(&self) {
+        tracing::warn!(group = %self.group(), "snapshot deferred: the disk is nearly full");
+        self.shared.meter.builds_deferred.add();
+    }
+
+    /// Deletes the snapshots for which `is_unwanted` holds. Blocks on the disk.
+    pub fn remove_snapshots(
+        &self,
+        is_unwanted: impl Fn(&SnapshotFile) -> bool,
+    ) -> Result<(), Fault> {
+        // A snapshot that is ahead of the state is being installed.
+        let index = self.checkpoint_index();
+        let mut files = self.shared.snapshots.files();
+        files.retain(|file| is_unwanted(file) && file.header().last_index() <= index);
+
+        for file in files {
+            let (group, bytes) = (self.group(), file.bytes());
+            tracing::info!(%group, bytes, "deleting a snapshot to free its space");
+            self.shared.snapshots.forget(&file);
+            file.remove().inspect_err(|fault| self.shared.health.fail_unless_closing(fault))?;
+        }
+        Ok(())
+    }
+
+    fn write_snapshot(&self) -> Result<SnapshotFile, Fault> {
+        let shared = &*self.shared;
+        shared.health.check()?;
+        let goal = self.checkpoint_index();
+        let _one_at_a_time = shared.snapshots.building.lock();
+        if let Some(built_meanwhile) = self.snapshot_from(goal)? {
+            return Ok(built_meanwhile);
+        }
+
+        let state_bytes = self.used_bytes()?;
+        let usable_bytes =
+            shared.free_bytes().saturating_sub(shared.options.disk_limits.spare_bytes);
+        if self.expected_snapshot_bytes(state_bytes).unwrap_or(0) >= usable_bytes {
+            let full = io::ErrorKind::StorageFull.into();
+            return Err(Fault::io("build snapshot", self.directory(), full));
+        }
+
+        let mut copy = self.copy()?;
+        let header = copy.header().clone();
+        let workdir = shared.folder.workdir("build")?;
+        let packed = pack::pack(&mut copy, &header, &workdir.path().join("packed"))
+            .inspect_err(|_| shared.snapshots.expect_more_than(usable_bytes, state_bytes))?;
+        drop(copy);
+        shared.steps.reach(CrashPoint::SnapshotSynced)?;
+
+        let place = shared.snapshots.place(&packed);
+        rename_durably(packed.path(), &place)?;
+        let kept = packed.moved_to(place);
+        shared.snapshots.add(kept.clone());
+        shared.steps.reach(CrashPoint::SnapshotNamed)?;
+
+        shared.snapshots.prune()?;
+        drop(workdir);
+        shared.steps.reach(CrashPoint::SnapshotPruned)?;
+        Ok(kept)
+    }
 }

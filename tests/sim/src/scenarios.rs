@@ -6,6 +6,7 @@
 pub mod agreement;
 pub mod backlog;
 pub mod bounds;
+pub mod checkpoints;
 pub mod churn;
 pub mod clocks;
 pub mod collections;
@@ -41,7 +42,7 @@ pub mod zones;
 use crate::scenario::Scenario;
 
 /// All scenarios, by topic.
-pub static ALL: [&[Scenario]; 34] = [
+pub static ALL: [&[Scenario]; 35] = [
     &elections::ALL,
     &agreement::ALL,
     &backlog::ALL,
@@ -55,6 +56,7 @@ pub static ALL: [&[Scenario]; 34] = [
     &swaps::ALL,
     &losses::ALL,
     &snapshots::ALL,
+    &checkpoints::ALL,
     &machine::ALL,
     &store::ALL,
     &stress::ALL,

@@ -32,14 +32,15 @@ fn a_stream_longer_than_a_chunk_is_applied_whole() {
 fn a_snapshot_goes_from_one_machine_to_another() {
     let (from, to) = (Fixture::new(), Fixture::new());
     let (mut leader, mut follower) = (from.open(), to.open());
-    from.apply(&leader, &log_to(9));
     assert!(
         from.wait(RaftStateMachine::<Types>::get_current_snapshot(&mut leader)).unwrap().is_none()
     );
+    from.apply(&leader, &log_to(9));
     let builder = RaftStateMachine::<Types>::try_create_snapshot_builder(&mut leader, true);
     let mut builder = from.wait(builder).unwrap();
     let built = from.wait(RaftSnapshotBuilder::<Types>::build_snapshot(&mut builder)).unwrap();
     assert_eq!(built.meta.last_log_id, Some(entry(9).log_id));
+    assert_eq!(leader.listed_snapshot(), None, "a checkpoint needs no file");
     let install =
         RaftStateMachine::<Types>::install_snapshot(&mut follower, &built.meta, built.snapshot);
     to.wait(install).unwrap();
@@ -47,14 +48,13 @@ fn a_snapshot_goes_from_one_machine_to_another() {
     let current = RaftStateMachine::<Types>::get_current_snapshot(&mut follower);
     let current = to.wait(current).unwrap().unwrap();
     assert_eq!(current.meta, built.meta);
-    assert!(current.snapshot.path().starts_with(to.path()));
     assert!(
         from.wait(RaftStateMachine::<Types>::get_current_snapshot(&mut leader)).unwrap().is_some()
     );
 }
 
 #[test]
-fn a_snapshot_that_ends_before_the_log_starts_is_replaced() {
+fn a_snapshot_that_ends_before_the_log_starts_gives_way_to_the_checkpoint() {
     let fixture = Fixture::new();
     let mut store = fixture.open();
     fixture.apply(&store, &log_to(5));

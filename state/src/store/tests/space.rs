@@ -162,42 +162,56 @@ fn copies_that_run_out_of_space_are_abandoned_without_a_fault() {
     let fixture = Fixture::new();
     let store = open_limited(&fixture, DiskLimits { reserve_bytes: 0, spare_bytes: u64::MAX });
     fixture.apply(&store, &log_to(10));
-    let first = store.build_snapshot().unwrap();
     fixture.apply(&store, &entries(11..=20));
-    assert_eq!(store.build_snapshot_or(Some(first.clone())).unwrap(), first);
-    assert_eq!(store.builds_deferred(), 1);
+    assert!(store.build_snapshot().unwrap_err().is_out_of_space());
+    assert_eq!(store.metrics().builds_deferred, 1);
     assert!(fixture.wait(store.shrink(Arc::default())).unwrap_err().is_out_of_space());
     assert_eq!(fs::read_dir(fixture.path().join("scratch")).unwrap().count(), 0);
     assert_has_log_to(&store, 20);
 }
 
 #[test]
-fn a_build_near_the_reserve_first_deletes_the_older_snapshot() {
+fn a_state_opens_after_a_power_loss_without_snapshots_and_log() {
     let fixture = Fixture::new();
-    let store =
-        open_limited(&fixture, DiskLimits { reserve_bytes: u64::MAX, spare_bytes: u64::MAX });
-    let [older, newest] = [0..=10, 11..=20].map(|indexes| {
-        fixture.apply(&store, &entries(indexes));
-        store.build_snapshot().unwrap()
-    });
-    assert!(older.path().exists());
-    store.build_snapshot_or(Some(newest.clone())).unwrap();
-    assert!(newest.path().exists() && !older.path().exists());
+    let store = open(&fixture, THIS_BOOT);
+    fixture.apply(&store, &log_to(10));
+    let snapshot = store.build_snapshot().unwrap();
+    fixture.apply(&store, &entries(11..=20));
+
+    store.remove_snapshots(|_| false).unwrap();
+    assert!(snapshot.path().exists());
+    store.remove_snapshots(|_| true).unwrap();
+    assert!(!snapshot.path().exists());
+
+    let crashed = Fixture::on_copy_of(&fixture.path());
+    *crashed.log.purged.lock() = Some(20);
+    assert_has_log_to(&open(&crashed, "next boot"), 20);
 }
 
 #[test]
-fn the_older_snapshot_is_released_only_when_half_of_the_reserve_is_gone() {
-    for (reserve_bytes, is_kept) in [(0, true), (u64::MAX, false)] {
-        let fixture = Fixture::new();
-        let store = open_limited(&fixture, DiskLimits { reserve_bytes, spare_bytes: 0 });
-        let [older, newest] = [0..=10, 11..=20].map(|indexes| {
-            fixture.apply(&store, &entries(indexes));
-            store.build_snapshot().unwrap()
-        });
-        crate::store::snapshot::release_held_space(&store.shared);
-        assert!(newest.path().exists());
-        assert_eq!(older.path().exists(), is_kept);
+fn a_copy_is_installed_without_a_snapshot_unless_it_is_damaged() {
+    let (from, to) = (Fixture::new(), Fixture::new());
+    let (sender, receiver) = (open(&from, THIS_BOOT), open(&to, THIS_BOOT));
+    from.apply(&sender, &log_to(20));
+    let mut copy = sender.copy().unwrap();
+    from.apply(&sender, &entries(21..=30));
+    let mut bytes = Vec::new();
+    std::io::copy(&mut copy, &mut bytes).unwrap();
+    let accept = |bytes: &[u8]| {
+        let incoming = receiver.incoming_copy().unwrap();
+        fs::write(incoming.path(), bytes).unwrap();
+        receiver.accept_copy(incoming)
+    };
+
+    let mut damaged = bytes.clone();
+    damaged[bytes.len() / 2..][..8192].fill(1);
+    for bad in [&damaged[..], &bytes[..bytes.len() / 2], &[]] {
+        accept(bad).unwrap_err();
     }
+    to.wait(receiver.install_copy(accept(&bytes).unwrap())).unwrap();
+
+    assert_eq!(fs::read_dir(to.path().join("scratch")).unwrap().count(), 0);
+    assert_has_log_to(&open(&Fixture::on_copy_of(&to.path()), "next boot"), 20);
 }
 
 #[test]

@@ -32,6 +32,15 @@ async fn wait_until_rejected(client: &Client) {
     until("a rejected write", WAIT_MAX, is_rejected).await;
 }
 
+async fn wait_for_second_copy(client: &Client, expected: bool) {
+    until("a change of the snapshot warning", WAIT_MAX, async || {
+        let health = client.request("GET", "/v1/health", "").await.unwrap();
+        let health = String::from_utf8_lossy(&health.body).into_owned();
+        (health.contains("no current snapshot") != expected).then_some(()).ok_or(health)
+    })
+    .await;
+}
+
 async fn write_rows(client: &Client, rows: usize) {
     let value = random_value();
     for row in 0..rows {
@@ -95,12 +104,14 @@ async fn a_disk_that_another_program_fills_allows_a_backup_and_recovers_when_it_
     cluster.shell("rdbctl snapshot").ok();
     disks[0].fill(24 * MIB);
     wait_until_rejected(&node.client).await;
+    wait_for_second_copy(&node.client, false).await;
     let file = cluster.root().join("full.backup");
     cluster.shell(&format!("rdbctl backup {}", file.display())).ok();
     let verify = format!("rdbctl backup verify {} -o json", file.display());
     assert_eq!(cluster.shell(&verify).json::<Value>()["backup"]["rows"], ROWS);
     disks[0].remove_filler();
     write_rows(&node.client, 1).await;
+    wait_for_second_copy(&node.client, true).await;
 
     disks[0].fill(4 * MIB);
     let exit =
