@@ -7,28 +7,30 @@
 //!
 //! Each module imports only those before it:
 //!
-//! 1. [`mod@format`] defines the tables, and the encodings of their keys and values.
-//! 2. `rows` stores rows, with their counts and value index.
-//! 3. [`read`] has the [`View`], point reads and scans.
-//! 4. `dedup` remembers executed requests, so that a retry never takes effect twice.
-//! 5. [`data`] and [`meta`] are the state machines of the data groups and of the meta group.
-//! 6. `machine` applies a log entry with one of the two.
-//! 7. `files` is a group's directory, and [`snapshot`] is its whole state in one file.
-//! 8. [`store`] runs a group's state: it opens or recovers it, and owns the thread that changes it.
-//! 9. [`inspect`] reads a group's directory without a store.
+//! 1. `overlay` keeps the changes of tables in memory, in front of LMDB.
+//! 2. [`mod@format`] defines the tables, and the encodings of their keys and values.
+//! 3. `rows` stores rows, with their counts and value index.
+//! 4. [`read`] has the [`View`], point reads and scans.
+//! 5. `dedup` remembers executed requests, so that a retry never takes effect twice.
+//! 6. [`data`] and [`meta`] are the state machines of the data groups and of the meta group.
+//! 7. `machine` applies a log entry with one of the two.
+//! 8. `files` is a group's directory, and [`snapshot`] is its whole state in one file.
+//! 9. [`store`] runs a group's state: it opens or recovers it, and owns the thread that changes it.
+//! 10. [`inspect`] reads a group's directory without a store.
 //!
 //! # A write
 //!
 //! Say entry 7 holds `put books/dune`, and a majority has it in its log.
 //!
 //! 1. openraft hands the entry to [`store::raft_machine`]. The backlog passes it to the group's
-//!    state thread, the only writer, which keeps one LMDB transaction open for many entries.
+//!    state thread, the only writer, which applies it to the overlay.
 //! 2. `machine` decodes it. [`data`] checks that the group serves the shard, and `dedup` that the
 //!    request has not run before. A retry gets the first outcome and changes nothing.
 //! 3. `rows` gives the row the shard's next version, and updates the counts and the value
 //!    index. The client gets its response now: the log already makes the write durable.
-//! 4. When a reader needs index 7, or after a delay, the transaction is committed together with
-//!    the applied position, and [`Store::applied`] moves on.
+//! 4. When a reader needs index 7, or after a delay, the overlay is published together with the
+//!    applied position, and [`Store::applied`] moves on.
+//! 5. Within seconds, a checkpoint writes the overlay to LMDB, and syncs it.
 //!
 //! # A read
 //!
@@ -38,15 +40,14 @@
 //!
 //! # A crash
 //!
-//! The durable truth of a group is its newest [`snapshot`] plus its log. The environment is a
-//! cache of these, and is not synced on commit. It survives a crash of the process. After a crash
-//! of the machine or a failed write, [`recovery`] discards it and it is rebuilt.
+//! The environment has the last checkpoint, after any crash, and the log has the entries since. A
+//! [`snapshot`] is a second copy, from which a lost environment is rebuilt.
 //!
 //! # What must hold
 //!
 //! * Replicas that apply the same entries have the same rows and give the same results, however
-//!   they group entries into transactions. So applying reads no clock, randomness or setting.
-//! * No entry is committed here before this node's log has flushed it.
+//!   they group entries into checkpoints. So applying reads no clock, randomness or setting.
+//! * No entry is in a checkpoint before this node's log has flushed it.
 //! * Stored values carry checksums, which are verified on every read, on opening, and by
 //!   [`scrub`]. A failed check or write is a fault: the store stops and repairs nothing.
 //!

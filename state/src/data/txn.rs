@@ -1,6 +1,6 @@
 //! Runs transactions in ordered collections.
 //!
-//! Many log entries share one LMDB transaction, so there is no rollback. A transaction is therefore
+//! Many log entries share one layer of changes, so there is no rollback. A transaction is therefore
 //! planned first, which reads rows and may reject it, and then written, which cannot fail. Its
 //! reads are not evaluated here: [`results`] gets them from history later, on one replica.
 //!

@@ -201,7 +201,7 @@ metrics! {
     WAL_BATCH: Histogram "rdb_wal_batch_entries" [],
         "Log entries per synced batch; 0 for a batch of votes only.";
     APPLY: Histogram "rdb_apply_duration_seconds" ["group"],
-        "Time to apply one transaction of entries, including the wait for the log's sync.";
+        "Time to apply one batch of entries, including any wait for a checkpoint.";
 
     SNAPSHOT_BUILD: Histogram "rdb_snapshot_build_duration_seconds" ["group"],
         "Time to copy, compress and store a snapshot.";
