@@ -187,7 +187,7 @@ pub fn are_equal(testbed: &Testbed<'_>) -> Option<bool> {
             if first_leader != leader {
                 return None;
             }
-            equal &= first_last == last;
+            equal &= first_last == last && last >= group.committed();
         }
     }
     Some(equal)

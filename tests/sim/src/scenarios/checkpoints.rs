@@ -15,7 +15,7 @@ pub const ALL: [Scenario; 2] = [
     Scenario::new("catch_up_from_a_copy", 3, catch_up_from_a_copy)
         .with_snapshots()
         .with_tiny_bounds()
-        .about("An absent node gets the log while that is short, and otherwise a copy"),
+        .about("A node that lacks purged entries gets a copy, and keeps it through a power loss"),
 ];
 
 const WAIT_MAX: Duration = Duration::from_secs(20);
@@ -64,17 +64,19 @@ fn power_loss_around_checkpoints(scene: &mut Scene<'_, '_>) -> Checked {
 fn catch_up_from_a_copy(scene: &mut Scene<'_, '_>) -> Checked {
     let leader = scene.leader()?;
     let absent = scene.after(leader, 1);
-    for (commands, installs) in [(2, 0), (60, 1)] {
-        scene.agree_all()?;
-        scene.crash(absent);
-        scene.commit(commands)?;
-        scene.pass(WAIT_MAX)?;
-        scene.start(absent);
-        scene.agree_all()?;
+    scene.agree_all()?;
+    scene.crash(absent);
+    scene.commit(60)?;
+    scene.pass(WAIT_MAX)?;
 
-        let data_file = scene.replica(absent).and_then(|group| group.store.data_file());
-        same("installs", data_file, Some(installs))?;
-    }
+    scene.start(absent);
+    let index = scene.agree_all()?;
+    same("installs", scene.replica(absent).and_then(|group| group.store.data_file()), Some(1))?;
+
+    scene.crash(absent);
+    scene.testbed.node(absent).lose_power(index);
+    scene.start(absent);
+    scene.agree_all()?;
     same("snapshot bytes", scene.snapshot_bytes(leader) + scene.snapshot_bytes(absent), 0)
 }
 

@@ -98,9 +98,10 @@ impl Scene<'_, '_> {
         self.replica(n).map_or(0, |group| group.applied_index())
     }
 
-    /// The furthest that any node has applied.
+    /// The furthest that any node has applied, or is about to. A response precedes its visibility.
     pub fn applied_anywhere(&self) -> u64 {
-        (0..self.size()).map(|n| self.applied(n)).max().unwrap_or(0)
+        let committed = |n| self.replica(n)?.committed().map(|entry| entry.index);
+        (0..self.size()).map(|n| self.applied(n).max(committed(n).unwrap_or(0))).max().unwrap_or(0)
     }
 
     /// The last index in the node's log.
