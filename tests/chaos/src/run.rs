@@ -192,6 +192,9 @@ pub(crate) async fn finish(testbed: &Testbed, progress: &impl Fn(&str)) {
     }
     join(testbed, &mut readers, READ_BACK_TIMEOUT, "the readers of replicas").await;
     for _ in 0..COMPARED_MAX {
+        for member in testbed.members() {
+            replicas::wait_for_checkpoints(&member.node).await;
+        }
         if compare(testbed) {
             break;
         }

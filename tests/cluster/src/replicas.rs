@@ -9,6 +9,7 @@ use serde_json::Value;
 use crate::binary;
 use crate::cluster::Cluster;
 use crate::deadline::until;
+use crate::node::Node;
 
 const EQUAL_MAX: Duration = Duration::from_secs(30);
 
@@ -41,9 +42,27 @@ pub fn inspect(data: &Path) -> Result<Option<BTreeMap<u64, Replica>>, String> {
     Ok(Some(column(&verified, "verified state", "digest").into_iter().map(replica).collect()))
 }
 
+/// Waits until a running node's files have everything that it has applied so far.
+pub async fn wait_for_checkpoints(node: &Node) {
+    let status = until("a status", EQUAL_MAX, async || node.status().await).await;
+    until("checkpoints", EQUAL_MAX, async || {
+        let stored = column(&binary::inspect_json(&node.data, "state")?, "state", "applied");
+        let behind = status.groups.iter().find(|group| {
+            let index = stored.get(&group.gid.into());
+            index.is_some_and(|index| index.as_u64().unwrap_or(0) < group.applied)
+        });
+        behind.map_or(Ok(()), |group| Err(format!("{} has {stored:?} for {group:?}", node.name)))
+    })
+    .await;
+}
+
 /// Waits until each group's replicas on running nodes are at one index, and compares them.
 pub async fn compare(cluster: &Cluster) {
     cluster.wait_caught_up(EQUAL_MAX).await;
+    for node in cluster.running() {
+        wait_for_checkpoints(node).await;
+    }
+
     until("replicas at one index", EQUAL_MAX, async || {
         let mut firsts = BTreeMap::new();
         for node in cluster.running() {
