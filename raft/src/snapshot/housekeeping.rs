@@ -101,7 +101,8 @@ impl Housekeeper {
         }
     }
 
-    /// Deletes the snapshots whose space the disk needs, and old ones that no newer one will replace.
+    /// Deletes the snapshots whose space the disk needs, and old ones that no newer one will
+    /// replace.
     async fn remove_snapshots(&self, group: &Group) {
         let short_for = self.space.short_for();
         let purged = group.log.purged_index();

@@ -4,8 +4,8 @@
 //! how much of that file it already has, so an interrupted transfer resumes where it stopped. The
 //! file is named after its hash, which the receiver verifies before openraft installs it.
 //!
-//! Without a recent file, the sender streams a plain copy of its state, which has no name and is not
-//! resumed. The receiver verifies every page and row of either.
+//! Without a recent file, the sender streams a plain copy of its state, which has no name and is
+//! not resumed. The receiver verifies every page and row of either.
 //!
 //! # Limits
 //!

@@ -1,9 +1,9 @@
 //! Decides when a group's log is long enough for a snapshot.
 //!
-//! A snapshot is due after a configured amount of log, and no less than its own `weight`. That keeps
-//! the cost of snapshots proportional to the write volume, however large the state is (Ongaro's
-//! dissertation, 5.1.3). The amount is lower if log and state together are large compared with the
-//! free disk space (rdbv2's rule). The replicas of a group stagger their snapshots.
+//! A snapshot is due after a configured amount of log, and no less than its own `weight`. That
+//! keeps the cost of snapshots proportional to the write volume, however large the state is
+//! (Ongaro's dissertation, 5.1.3). The amount is lower if log and state together are large compared
+//! with the free disk space (rdbv2's rule). The replicas of a group stagger their snapshots.
 
 use api::{GroupId, majority};
 

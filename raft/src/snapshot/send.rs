@@ -43,10 +43,11 @@ pub async fn send(
     let client = SnapshotClient::new(channel).max_encoding_message_size(4 * CHUNK_BYTES);
     let mut transfer = Transfer { client, route: link.route(), vote, store };
 
+    let sending = transfer.run(snapshot.meta.last_log_id, &mut link.copies);
     let failed = |status| StreamingError::Unreachable(Unreachable::from_string(status));
     tokio::select! {
         biased;
-        sent = transfer.run(snapshot.meta.last_log_id, &mut link.copies) => sent.map(SnapshotResponse::new).map_err(failed),
+        sent = sending => sent.map(SnapshotResponse::new).map_err(failed),
         closed = cancel => Err(StreamingError::Closed(closed)),
     }
 }

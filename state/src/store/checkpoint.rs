@@ -1,7 +1,7 @@
 //! Writes a frozen layer to LMDB in one synced commit, while later entries are applied.
 //!
-//! A commit that fails leaves the previous one whole. So a checkpoint that finds the disk full keeps
-//! its layer, and tries again until there is space.
+//! A commit that fails leaves the previous one whole. So a checkpoint that finds the disk full
+//! keeps its layer, and tries again until there is space.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

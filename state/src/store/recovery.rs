@@ -1,8 +1,8 @@
 //! Decides whether the state on disk can be trusted, and discards it if not.
 //!
-//! Every commit is synced, so an environment survives any crash or failed write, and its marker file
-//! says `clean`. That is not so while it is being created, or if release 0.4.0 or earlier had it
-//! open. Such an environment is intact only if the machine has not restarted since.
+//! Every commit is synced, so an environment survives any crash or failed write, and its marker
+//! file says `clean`. That is not so while it is being created, or if release 0.4.0 or earlier had
+//! it open. Such an environment is intact only if the machine has not restarted since.
 //!
 //! # Invariants
 //!
@@ -166,8 +166,9 @@ enum Action {
     Discard,
 }
 
-/// Discards an environment that cannot be trusted, and marks a new one as `owner`'s. Returns whether
-/// the environment is already marked as durable. Nothing is written then, so a full disk opens too.
+/// Discards an environment that cannot be trusted, and marks a new one as `owner`'s. Returns
+/// whether the environment is already marked as durable. Nothing is written then, so a full disk
+/// opens too.
 pub(crate) fn enter(folder: &Folder, owner: &Marker, steps: &Steps) -> Result<bool, OpenError> {
     let marker = read_marker(folder)?;
     let has_environment = folder.data().exists();
@@ -178,7 +179,7 @@ pub(crate) fn enter(folder: &Folder, owner: &Marker, steps: &Steps) -> Result<bo
 
     if action == Action::Discard {
         let path = folder.path().display();
-        tracing::warn!(%path, "unsynced writes may be lost; rebuilding the state from snapshot and log");
+        tracing::warn!(%path, "unsynced writes may be lost; rebuilding the state");
         // Discard before writing the marker. Otherwise a crash in between would leave a torn
         // environment with a marker that declares it valid.
         folder.discard_environment()?;

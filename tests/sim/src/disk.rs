@@ -1,8 +1,8 @@
 //! The simulated disk of a node.
 //!
 //! The log is in memory and outlives the node: synced writes always survive a crash, and unsynced
-//! writes are lost. The states are real LMDB environments in a temporary directory. A power loss keeps
-//! their last checkpoints, and garbles every page that the next one could have written.
+//! writes are lost. The states are real LMDB environments in a temporary directory. A power loss
+//! keeps their last checkpoints, and garbles every page that the next one could have written.
 //!
 //! A disk can be slow, hang, fail at a chosen write, fill up, and be wiped or restored.
 
