@@ -131,5 +131,9 @@ pub async fn canned_server(response: &'static str) -> SocketAddr {
 
 /// Returns an address on which nothing listens.
 pub async fn unused_address() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap()
+    // The port of an open connection cannot go to another test's listener.
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let connection = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    let (_, connection) = Box::leak(Box::new((listener, connection.into_std().unwrap())));
+    connection.local_addr().unwrap()
 }

@@ -9,7 +9,11 @@ use std::thread;
 
 /// Returns an address without a listener.
 pub fn unused_address() -> String {
-    format!("http://{}", TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap())
+    // The port of an open connection cannot go to another test's listener.
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let connection = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    let (_, connection) = Box::leak(Box::new((listener, connection)));
+    format!("http://{}", connection.local_addr().unwrap())
 }
 
 /// Builds a command for the binary, without the `RDBCTL_*` variables of the environment.
