@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use tests::compose::{Compose, PREFIX, printed};
+use tests::compose::{Compose, FROM_SOURCE, PREFIX, printed};
 use tests::dialect::{
     bad_requests, catalogue, conditions, ranges, rows_by_key, searches, sets_of_values,
 };
@@ -86,8 +86,13 @@ pub async fn the_manual_is_true(compose: &Compose) {
 /// Returns the replacements that adapt the manual to this test.
 pub fn replacements() -> Vec<(String, String)> {
     let binaries = binary::path().with_file_name("");
+    // Another image than that of the first start would replace the running nodes.
+    let startup = match std::env::var_os(FROM_SOURCE) {
+        Some(_) => "./startupDev.sh".to_owned(),
+        None => format!("./startupDev.sh --binaries {binaries:?}"),
+    };
     vec![
-        ("./startupDev.sh".to_owned(), format!("./startupDev.sh --binaries {binaries:?}")),
+        ("./startupDev.sh".to_owned(), startup),
         ("```sh containers\nRDB_NODES".to_owned(), format!("{RESIZING}\nRDB_NODES")),
     ]
 }
