@@ -79,5 +79,8 @@ pub const ETCD_3_6: u32 = 6;
 /// Sending a state without a snapshot file, so that a log can be purged without one.
 pub const STATE_COPIES: u32 = 6;
 
+/// Telling another node that a delete does not fit the disks.
+pub const DELETE_ADMISSION: u32 = 6;
+
 /// The highest version that this build supports.
 pub const LATEST: u32 = 6;

@@ -46,7 +46,7 @@ use crate::backup::schedule::turn::Ticket;
 use crate::backup::spool::Spools;
 use crate::coordination::count::RecentCounts;
 use crate::coordination::renewals::Renewals;
-use crate::maintenance::HistoryWarnings;
+use crate::maintenance::MaintenanceWarnings;
 use crate::watch::Feeds;
 
 pub use crate::backup::schedule::periods::Periods;
@@ -63,7 +63,7 @@ pub struct Control {
     feeds: Arc<Feeds>,
     counts: RecentCounts,
     renewals: Renewals,
-    history_warnings: HistoryWarnings,
+    maintenance_warnings: MaintenanceWarnings,
     reporter: Arc<OnceLock<Reporter>>,
     this: Weak<Self>,
 }
@@ -74,7 +74,7 @@ impl Control {
     pub fn new(node: Arc<Node>, nonce: u64) -> Arc<Self> {
         let router = Arc::new(Router::new(Arc::clone(&node), nonce));
         let spools = Arc::new(Spools::new(Arc::clone(&node)));
-        let (auth, feeds, counts, renewals, history_warnings) = Default::default();
+        let (auth, feeds, counts, renewals, maintenance_warnings) = Default::default();
         Arc::new_cyclic(|this| Self {
             node,
             router,
@@ -85,7 +85,7 @@ impl Control {
             feeds,
             counts,
             renewals,
-            history_warnings,
+            maintenance_warnings,
             reporter: Arc::default(),
             this: this.clone(),
         })

@@ -112,8 +112,9 @@ impl Monitor for Control {
 
     fn diagnostics(&self) -> Diagnostics {
         let mut diagnostics = self.node.diagnostics();
-        diagnostics.short_histories = self.history_warnings.short.names();
-        diagnostics.low_space_histories = self.history_warnings.low_space.names();
+        diagnostics.short_histories = self.maintenance_warnings.short.names();
+        diagnostics.low_space_histories = self.maintenance_warnings.low_space.names();
+        diagnostics.waiting_leases = self.maintenance_warnings.waiting_leases.names();
         diagnostics.quotas = quotas::usages(&self.router);
         diagnostics.backups = self.scheduler.get().map(|scheduler| scheduler.status(&self.node));
         if let Some(cluster) = self.node.member.get() {

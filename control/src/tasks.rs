@@ -99,7 +99,7 @@ impl Control {
             }
             // During a restore, the restore itself gives the data groups their shards.
             drop(cluster.subscribe().wait_for(|view| view.topology.restoring.is_none()).await);
-            let warnings = &self.history_warnings;
+            let warnings = &self.maintenance_warnings;
             let maintainer = Box::pin(Maintainer { router, cluster, group, warnings }.run());
             tokio::join!(biased; Reconciler { router, cluster, group }.run(), mover, maintainer);
         };

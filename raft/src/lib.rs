@@ -34,7 +34,7 @@ pub mod supervisor;
 pub mod transport;
 
 pub use consensus::Timers;
-pub use host::storage::{SnapshotTrigger, StorageOptions};
+pub use host::storage::{OnDiskFloor, SnapshotTrigger, StorageOptions};
 pub use node::Node;
 pub use node::claim::{Claim, StartError};
 pub use node::options::{Fatal, Options, World};

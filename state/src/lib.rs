@@ -68,6 +68,7 @@ pub mod store;
 #[cfg(test)]
 mod tests;
 
+pub use data::cost;
 pub use files::flush::{self, Flush, LmdbFlush};
 pub use format::membership;
 pub use format::system_rows::Metadata;

@@ -95,7 +95,7 @@ impl Machine {
     ) -> Result<CommandResults, Fault> {
         let tables = rows.tables.clone();
         let malformed = |error: Malformed| {
-            Fault::corrupt("apply log entry", tables.path(), format!("entry {index}: {error}"))
+            Fault::internal("apply log entry", tables.path(), format!("entry {index}: {error}"))
         };
         let (stamp_ms, content) = payload.decode().map_err(malformed)?;
         let now_ms = self.time.advance(&tables, txn, stamp_ms.max(content.earliest_ms()))?;

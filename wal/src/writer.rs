@@ -286,7 +286,7 @@ impl Drop for PanicGuard {
             return;
         }
         let path = self.shared.store.path();
-        let fault = Fault::corrupt("write log", path, "the writer panicked");
+        let fault = Fault::internal("write log", path, "the writer panicked");
         let stop = self.shared.fail(fault);
         if let Taken::Stopped(_, ops) = self.shared.queue.take(false) {
             reject(ops, &stop);

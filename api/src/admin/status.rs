@@ -76,6 +76,10 @@ pub struct Diagnostics {
     /// The groups whose only voter is this node, and that its snapshots and log cannot rebuild.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub single_copies: BTreeSet<u32>,
+    /// The leases that had to wait for disk space to expire in the last minute, as `COLLECTION/ID`,
+    /// as far as the groups that this node leads show.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub waiting_leases: BTreeSet<String>,
     /// The usage of each collection that has a quota, by name, as the node last measured it.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub quotas: BTreeMap<String, QuotaUsage>,

@@ -115,6 +115,9 @@ pub enum ApplyError {
     /// The commands before it have used up the work that one log entry may cause. The router
     /// retries it in another entry.
     Overloaded,
+    /// The leader did not propose the command, because the disks lack the space for what it
+    /// deletes. The router retries it for a few seconds.
+    NoSpace,
 }
 
 const RESULT_EXECUTED: u8 = 0;
@@ -125,6 +128,7 @@ const RESULT_ID_REUSED: u8 = 4;
 const RESULT_STALE: u8 = 5;
 const RESULT_FROM_FUTURE: u8 = 6;
 const RESULT_OVERLOADED: u8 = 7;
+const RESULT_NO_SPACE: u8 = 8;
 
 const VALUE_NONE: u8 = 0;
 const VALUE_BYTES: u8 = 1;
@@ -220,6 +224,7 @@ impl CommandResult {
             }
             Self::Rejected(ApplyError::Dropping) => buf.put_u8(RESULT_DROPPING),
             Self::Rejected(ApplyError::Overloaded) => buf.put_u8(RESULT_OVERLOADED),
+            Self::Rejected(ApplyError::NoSpace) => buf.put_u8(RESULT_NO_SPACE),
             Self::Rejected(ApplyError::IdReused) => buf.put_u8(RESULT_ID_REUSED),
             Self::Rejected(ApplyError::Stale { group_time_ms }) => {
                 buf.put_u8(RESULT_STALE);
@@ -241,6 +246,7 @@ impl CommandResult {
             RESULT_NOT_OWNER => ApplyError::NotOwner { epoch: Epoch(reader.u64("epoch")?) },
             RESULT_DROPPING => ApplyError::Dropping,
             RESULT_OVERLOADED => ApplyError::Overloaded,
+            RESULT_NO_SPACE => ApplyError::NoSpace,
             RESULT_ID_REUSED => ApplyError::IdReused,
             RESULT_STALE => ApplyError::Stale { group_time_ms: reader.u64("group time")? },
             RESULT_FROM_FUTURE => {
@@ -291,6 +297,7 @@ mod tests {
             CommandResult::Rejected(ApplyError::NotOwner { epoch: Epoch(4) }),
             CommandResult::Rejected(ApplyError::Dropping),
             CommandResult::Rejected(ApplyError::IdReused),
+            CommandResult::Rejected(ApplyError::NoSpace),
             CommandResult::Rejected(ApplyError::Stale { group_time_ms: 1 }),
             CommandResult::Rejected(ApplyError::FromFuture { group_time_ms: 2 }),
         ]);

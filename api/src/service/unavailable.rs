@@ -62,6 +62,14 @@ pub enum Unavailable {
         reserve_bytes: u64,
     },
 
+    /// A delete writes history and copies pages before it frees any, and no majority of the voters
+    /// has the space for that. The client should delete fewer rows at once.
+    #[error(
+        "disk nearly full: this delete needs more space than is free; delete fewer rows at once, \
+         as `rdbctl del --prefix` does, drop a collection, or free disk space"
+    )]
+    NoSpaceToDelete,
+
     /// The log or a state has almost filled its LMDB map. The operator must raise
     /// `storage.map_size` on every node. Reads and deletes still work.
     #[error("map nearly full: {used_bytes} of {map_bytes} bytes; raise storage.map_size")]
@@ -103,6 +111,7 @@ impl Unavailable {
             | Self::Busy { .. }
             | Self::Expired { .. }
             | Self::DiskFull { .. }
+            | Self::NoSpaceToDelete
             | Self::MapFull { .. }
             | Self::NotReady { .. }
             | Self::Stopping => Applied::No,
@@ -111,7 +120,7 @@ impl Unavailable {
 
     /// Returns whether the cause is a lack of space. Requests that need no space still work.
     pub fn is_out_of_space(&self) -> bool {
-        matches!(self, Self::DiskFull { .. } | Self::MapFull { .. })
+        matches!(self, Self::DiskFull { .. } | Self::NoSpaceToDelete | Self::MapFull { .. })
     }
 
     /// Returns the error's stable code, as used in responses, logs and metrics.
@@ -122,7 +131,7 @@ impl Unavailable {
             Self::Busy { .. } => "busy",
             Self::Expired { .. } => "timeout",
             Self::Unknown { .. } => "outcome_unknown",
-            Self::DiskFull { .. } => "disk_full",
+            Self::DiskFull { .. } | Self::NoSpaceToDelete => "disk_full",
             Self::MapFull { .. } => "map_full",
             Self::NotReady { .. } => "not_ready",
             Self::Stopping => "stopping",

@@ -13,11 +13,9 @@ use std::time::Duration;
 
 use certificates::{CertificateError, Reloading};
 use control::Control;
-use disk::lock::LockError;
 use futures::future::{join, join_all};
 use raft::host::clock::{Entropy, SystemClock, SystemEntropy};
 use raft::host::storage::MachineStorage;
-use raft::identity::IdentityError;
 use raft::transport::known_ips::KnownIps;
 use raft::transport::tls::{PeerTls, TlsTransport};
 use raft::{Claim, Fatal, StartError, World};
@@ -65,8 +63,8 @@ pub(crate) fn run(config: Config, restore: Option<Restore>) -> Exit {
     let exit = match runtime.block_on(serve(config, restore)) {
         Ok(Stopped::Finally) => Exit::Success,
         Ok(Stopped::ToRejoin) => {
-            // This closes LMDB's files, which would stay open across `exec` and keep their space.
             runtime.shutdown_timeout(THREADS_TIMEOUT);
+            tracing::info!("restarting to join the cluster as a new node");
             return restart::exec();
         }
         Err(error) => {
@@ -89,17 +87,16 @@ impl From<StartError> for Failure {
 
 /// Returns the exit code for a node that cannot start on its data directory.
 pub(crate) fn exit_of_start(error: &StartError) -> Exit {
-    match error {
-        StartError::Fault(_)
-        | StartError::Lock(LockError::Fault(_))
-        | StartError::Identity(IdentityError::Fault(_)) => Exit::StorageFault,
-        StartError::Lock(_) | StartError::Identity(_) | StartError::Occupied(_) => Exit::Refused,
-    }
+    if error.fault().is_some() { Exit::StorageFault } else { Exit::Refused }
 }
 
 async fn serve(config: Config, restore: Option<Restore>) -> Result<Stopped, Failure> {
-    let signals = StopSignals::listen();
-    let claim = Claim::take(config.node.clone(), &SystemEntropy)?;
+    let mut signals = StopSignals::listen();
+    let claim = tokio::select! {
+        biased;
+        claim = claim(&config.node) => claim?,
+        () = signals.recv() => return Ok(Stopped::Finally),
+    };
     let addresses = [config.https.listen].into_iter().chain(config.https.also_listen);
     let clients =
         addresses.map(|address| listen(address, "clients")).collect::<Result<Vec<_>, _>>()?;
@@ -156,6 +153,21 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<Stopped, Fail
     node.stop().await;
     tracing::info!("stopped");
     restored.map(|()| Stopped::Finally)
+}
+
+/// Claims the data directory. That writes a few bytes, for which a full disk may keep it waiting.
+async fn claim(options: &raft::Options) -> Result<Claim, StartError> {
+    const RETRY_PAUSE: Duration = Duration::from_secs(5);
+    let may_wait = options.storage.on_disk_floor == raft::OnDiskFloor::Wait;
+    loop {
+        match Claim::take(options.clone(), &SystemEntropy) {
+            Err(error) if may_wait && error.fault().is_some_and(disk::Fault::is_disk_full) => {
+                tracing::error!("waiting for free disk space: {error}");
+            }
+            claimed => return claimed,
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
 }
 
 fn transport(config: &Config, listener: TcpListener, tls: Arc<Reloading<PeerTls>>) -> TlsTransport {
@@ -290,13 +302,17 @@ async fn retire(node: Arc<raft::Node>, stop: CancellationToken) {
     node.retire().await;
 }
 
-/// Exits with the code that describes the fatal error.
+/// Restarts, or exits with the code that describes the fatal error.
 /// Nothing is closed first, because after a fault it is unknown what closing would write to disk.
 fn exit_on_fatal(fatal: Fatal, stay_down: bool) {
     let exit = match &fatal {
         Fatal::Fault(what) => {
             tracing::error!("stopping because of a storage fault: {what}");
             Exit::StorageFault
+        }
+        Fatal::Restart(what) => {
+            tracing::error!("restarting to recover: {what}");
+            restart::exec()
         }
         Fatal::DiskFull { free_bytes } => {
             tracing::error!(

@@ -13,8 +13,9 @@ mod warnings;
 use std::collections::BTreeMap;
 
 use api::action::{Action, Maintenance};
+use api::row::LeaseId;
 use api::{
-    CollectionId, Command, CommandResult, Fingerprint, Header, RequestClass, RequestId, ShardId,
+    ApplyError, CollectionId, Command, CommandResult, Fingerprint, Header, RequestClass, RequestId, ShardId,
     Unavailable,
 };
 use bytes::Bytes;
@@ -26,10 +27,13 @@ use raft::group::writer::Origin;
 use raft::request::INTERNAL_CALL;
 use state::View;
 
-pub(crate) use warnings::HistoryWarnings;
+pub(crate) use warnings::MaintenanceWarnings;
 
 /// The most commands of one kind in one step. Their log entry has a budget of rows as well.
 const COMMANDS_MAX: usize = 256;
+
+/// The most leases that a node reports as waiting for space.
+const WAITING_LEASES_MAX: usize = 8;
 
 /// One collection in one shard.
 type Partition = (ShardId, CollectionId);
@@ -40,7 +44,7 @@ pub(crate) struct Maintainer<'a> {
     pub(crate) router: &'a Router,
     pub(crate) cluster: &'a Cluster,
     pub(crate) group: &'a Group,
-    pub(crate) warnings: &'a HistoryWarnings,
+    pub(crate) warnings: &'a MaintenanceWarnings,
 }
 
 impl Maintainer<'_> {
@@ -55,11 +59,32 @@ impl Maintainer<'_> {
         if steps.is_empty() {
             return Ok(false);
         }
-        let commands = steps.into_iter().map(|(partition, step)| encode(partition, step)).collect();
-        let results =
-            self.group.writer.write(commands, Origin::Peer, INTERNAL_CALL.timeout).await?;
+        let commands = steps.iter().map(|(partition, step)| encode(*partition, step.clone()));
+        let written = self.group.writer.write(commands.collect(), Origin::Peer, INTERNAL_CALL.timeout);
+        let results = written.await?;
+        for (((_, collection), step), result) in steps.iter().zip(&results) {
+            if let Maintenance::Elapse { lease, .. } = step
+                && *result == CommandResult::Rejected(ApplyError::NoSpace)
+            {
+                self.warn_of_waiting_lease(*collection, *lease);
+            }
+        }
+
         self.group.store.settle().await.map_err(|_| Unavailable::Stopping)?;
         Ok(results.iter().any(|result| matches!(result, CommandResult::Executed { .. })))
+    }
+
+    fn warn_of_waiting_lease(&self, id: CollectionId, lease: LeaseId) {
+        // Leases also wait for a moment behind other deletes, and the first few show that.
+        if self.warnings.waiting_leases.names().len() >= WAITING_LEASES_MAX {
+            return;
+        }
+        let Ok(meta) = self.cluster.meta() else { return };
+        let Some((name, _)) = meta.collections.iter().find(|(_, it)| it.id == id) else { return };
+        if self.warnings.waiting_leases.insert(&format!("{name}/{lease}").into()) {
+            let collection = &**name;
+            tracing::warn!(collection, %lease, "a lease is waiting for disk space to expire");
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Remembers which collections have recently lost history early, for the node's status.
+//! Remembers where maintenance has recently lacked space, for the node's status.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,16 +7,18 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// How long a collection is reported after its history was last cut.
+/// How long a name is reported after it was last added.
 const REPORTED_FOR: Duration = Duration::from_secs(60);
 
-/// The collections to warn about, as far as the leaders on this node have seen.
+/// What to warn about, as far as the leaders on this node have seen.
 #[derive(Default)]
-pub(crate) struct HistoryWarnings {
-    /// Those whose size limit leaves them less than [`api::limits::HISTORY_SHORT`].
+pub(crate) struct MaintenanceWarnings {
+    /// The collections whose size limit leaves them less than [`api::limits::HISTORY_SHORT`].
     pub(crate) short: RecentNames,
     /// Those that are trimmed within their retention, because a disk or a map is low on space.
     pub(crate) low_space: RecentNames,
+    /// The leases whose end did not fit the disks.
+    pub(crate) waiting_leases: RecentNames,
 }
 
 /// A set that forgets its names. The lock is held only to add or list them.

@@ -129,7 +129,8 @@ impl ReplicaReconciler<'_> {
     }
 
     fn fatal(&self, error: OpenError) -> Unavailable {
-        (self.router.node.world.on_fatal)(error.into());
+        let node = &self.router.node;
+        (node.world.on_fatal)(node.fatal_of(&error));
         Unavailable::Stopping
     }
 }

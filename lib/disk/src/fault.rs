@@ -59,7 +59,16 @@ impl Fault {
         Self { operation, path, cause }
     }
 
-    /// Creates a fault for corrupt data or a broken invariant.
+    /// Creates a fault for a bug or a misuse, such as a panic. The data may be intact.
+    pub fn internal(
+        operation: &'static str,
+        path: impl Into<PathBuf>,
+        what: impl Into<String>,
+    ) -> Self {
+        Self::io(operation, path, io::Error::other(what.into()))
+    }
+
+    /// Creates a fault for data that has failed a check.
     pub fn corrupt(
         operation: &'static str,
         path: impl Into<PathBuf>,
@@ -81,13 +90,15 @@ impl Fault {
         self
     }
 
+    /// Whether the disk is full.
+    pub fn is_disk_full(&self) -> bool {
+        matches!(&self.cause, Cause::Io(error) if error.kind() == io::ErrorKind::StorageFull)
+    }
+
     /// Whether the disk or the environment's map is full.
     pub fn is_out_of_space(&self) -> bool {
-        match &self.cause {
-            Cause::Io(error) => error.kind() == io::ErrorKind::StorageFull,
-            Cause::Lmdb(heed::Error::Mdb(MdbError::MapFull)) => true,
-            Cause::Lmdb(_) | Cause::Corrupt(_) => false,
-        }
+        self.is_disk_full()
+            || matches!(self.cause, Cause::Lmdb(heed::Error::Mdb(MdbError::MapFull)))
     }
 
     /// Whether the fault was caused by corrupt data.

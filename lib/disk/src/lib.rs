@@ -1,7 +1,7 @@
 //! Low-level storage: LMDB environments, crash-safe files and storage faults.
 //!
-//! * [`Environment`] is an open LMDB environment. Opening one, mapping a [`scratch`] file and a
-//!   system call in [`ReadAhead`] are the only `unsafe` code in this crate.
+//! * [`Environment`] is an open LMDB environment. Opening one, mapping a [`scratch`] file, and
+//!   system calls in [`ReadAhead`] and [`descriptors`] are the only `unsafe` code in this crate.
 //! * [`Fault`] records which operation failed on which path. A fault is never retried: it stops
 //!   the process.
 //! * [`pages`] checks the structure of a data file before LMDB reads it.
@@ -23,6 +23,7 @@
 
 pub mod blocking;
 pub mod bulk;
+pub mod descriptors;
 pub mod direct;
 pub mod environment;
 pub mod fault;

@@ -180,11 +180,14 @@ async fn transfer_to_healthy(cluster: &Cluster, space: &Space, is_urgent: bool) 
     let view = cluster.view();
     let is_fast = |id| view.hello_response(id).is_some_and(|hello| !hello.slow_disk);
     let will_do = |id| is_urgent && view.report(id).is_some_and(|report| !report.has_fault());
+    let has_space = |id| {
+        space.disks.has_headroom(id) || (space.is_below_floor() && space.disks.is_above_floor(id))
+    };
 
     let mut started = false;
     for group in &view.led_by(cluster.me) {
         let mut candidates = followers(group, cluster);
-        candidates.retain(|(id, lag)| *lag <= LAG_MAX && space.disks.has_headroom(*id));
+        candidates.retain(|(id, lag)| *lag <= LAG_MAX && has_space(*id));
         let has_fast = candidates.iter().any(|(id, _)| is_fast(*id));
         candidates.retain(|(id, _)| if has_fast { is_fast(*id) } else { will_do(*id) });
         if let Some((candidate, _)) = choose(group.gid, candidates.iter()) {

@@ -5,6 +5,7 @@
 //! replica. A peer's message reaches it through the [`registry`].
 
 pub mod access;
+mod admission;
 mod batching;
 pub(crate) mod changes;
 pub(crate) mod commit_demand;
@@ -16,6 +17,7 @@ mod pipeline;
 pub mod read_index;
 pub mod reader;
 pub mod registry;
+mod rejected;
 pub mod standing;
 mod steps;
 pub mod time;
@@ -409,11 +411,6 @@ impl Shared {
         let (own, meta) = (view.voters(self.gid), view.voters(GroupId::META));
         let voters = std::cmp::max_by_key(meta, own, |voters| voters.first().map(|it| it.len()));
         self.clock.stamp_ms(self.cluster.me, voters)
-    }
-
-    pub(crate) fn admit_bytes(&self, bytes: u64) -> Result<(), Unavailable> {
-        self.space.count_history(self.gid, self.store.take_history_bytes());
-        self.space.admit(self.gid, bytes, self.cluster.me, self.cluster.view().voters(self.gid))
     }
 }
 

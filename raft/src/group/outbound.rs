@@ -11,7 +11,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use api::codec::Reader;
-use api::{ApplyError, CommandResult, Epoch, Header, MoveId, ShardSet};
+use api::{ApplyError, Epoch, Header, MoveId, ShardSet};
+
+use super::rejected::Rejected;
 
 /// The round trips that one part of a move takes: the pull, and the entry that imports it.
 pub const PART_TRIPS: u32 = 2;
@@ -40,9 +42,6 @@ pub struct Outbound {
     /// The move, the number of parts that its target has, and when that number last grew.
     progress: Mutex<Option<(MoveId, u64, Instant)>>,
 }
-
-/// The positions of the commands that were removed from a batch.
-pub(crate) struct Rejected(Vec<usize>);
 
 impl Outbound {
     /// Rejects commands for exactly these shards, for the next [`FROZEN_FOR`].
@@ -98,31 +97,14 @@ impl Outbound {
     pub(crate) fn filter(&self, commands: &mut Vec<Bytes>) -> Rejected {
         let mut places = Vec::new();
         if let Some(shards) = self.rejected_now() {
-            for (place, encoded) in std::mem::take(commands).into_iter().enumerate() {
-                match Header::decode(&mut Reader::new(encoded.clone())) {
-                    Ok(header) if shards.contains(header.shard) => places.push(place),
-                    _ => commands.push(encoded),
-                }
-            }
+            let is_rejected = |encoded: &Bytes| {
+                let header = Header::decode(&mut Reader::new(encoded.clone()));
+                header.is_ok_and(|header| shards.contains(header.shard))
+            };
+            let rejected = commands.iter().enumerate().filter(|(_, encoded)| is_rejected(encoded));
+            places.extend(rejected.map(|(place, _)| place));
         }
-        Rejected(places)
-    }
-}
-
-impl Rejected {
-    /// Returns the results of the whole batch, by inserting the rejections among the results of the
-    /// proposed commands.
-    pub(crate) fn merge(self, mut results: Vec<CommandResult>) -> Vec<CommandResult> {
-        for place in self.0 {
-            // If results are missing, the writer reports the remaining commands as unknown.
-            if place <= results.len() {
-                results.insert(
-                    place,
-                    CommandResult::Rejected(ApplyError::NotOwner { epoch: Epoch(0) }),
-                );
-            }
-        }
-        results
+        Rejected::remove(commands, places, ApplyError::NotOwner { epoch: Epoch(0) })
     }
 }
 

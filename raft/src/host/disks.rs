@@ -2,9 +2,9 @@
 //!
 //! Every voter stores every write, so the leader's disk counts no more than any other. Nodes report
 //! their free space in hello responses, and the leader decides. A voter that is low on space keeps
-//! accepting entries until it reaches its floor and stops. The group can do without it while the
-//! others are a majority. Otherwise new writes are rejected, because losing another voter would
-//! make reads and deletes unavailable too.
+//! accepting entries until it reaches its floor. The group can do without it while the others are a
+//! majority. Otherwise new writes are rejected, so that the space below the reserve stays for
+//! deletes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use api::majority::{self, Voters};
 use api::metrics::DiskSpace;
-use api::wire::peer::{HelloResponse, ReusableSpace};
+use api::wire::peer::{GroupSpace, HelloResponse};
 use api::{GroupId, NodeId, Unavailable};
 
 /// How long a voter's report stays valid, which is a few hellos. A voter that is silent for longer
@@ -37,6 +37,10 @@ pub struct Disks {
 pub struct DiskReport {
     /// The free space of the file system, and the reserve.
     pub space: DiskSpace,
+    /// The free space below which the node takes no entries.
+    pub floor_bytes: u64,
+    /// The space that each group's deletes may take at a time.
+    pub delete_bytes: BTreeMap<GroupId, u64>,
     /// The free pages in each state that count as free space for writes to that group.
     pub reusable_bytes: BTreeMap<GroupId, u64>,
     /// The most history that a collection may keep in one group, if the disk limits that.
@@ -47,10 +51,14 @@ impl DiskReport {
     /// Reads the report in a hello response. Release 0.1.0 sends none.
     pub fn from_hello(hello: &HelloResponse) -> Option<Self> {
         let HelloResponse { free_bytes, reserve_bytes, history_bytes_max, .. } = *hello;
-        let reusable = hello.reusable.iter().map(|state| (GroupId(state.group), state.bytes));
+        let by_group = |spaces: &[GroupSpace]| {
+            spaces.iter().map(|space| (GroupId(space.group), space.bytes)).collect()
+        };
         (reserve_bytes > 0).then(|| Self {
             space: DiskSpace { free_bytes, reserve_bytes },
-            reusable_bytes: reusable.collect(),
+            floor_bytes: hello.floor_bytes,
+            delete_bytes: by_group(&hello.delete_budgets),
+            reusable_bytes: by_group(&hello.reusable),
             history_bytes_max,
         })
     }
@@ -60,8 +68,32 @@ impl DiskReport {
         hello.free_bytes = self.space.free_bytes;
         hello.reserve_bytes = self.space.reserve_bytes;
         hello.history_bytes_max = self.history_bytes_max;
-        for (GroupId(group), bytes) in self.reusable_bytes {
-            hello.reusable.push(ReusableSpace { group, bytes });
+        hello.floor_bytes = self.floor_bytes;
+
+        let space = |(GroupId(group), bytes)| GroupSpace { group, bytes };
+        hello.reusable = self.reusable_bytes.into_iter().map(space).collect();
+        hello.delete_budgets = self.delete_bytes.into_iter().map(space).collect();
+    }
+
+    /// Whether the free space is below the floor.
+    pub fn is_below_floor(&self) -> bool {
+        self.space.free_bytes < self.floor_bytes
+    }
+
+    /// Returns the space that the group can use before the disk reaches its floor.
+    pub(super) fn bytes_above_floor(&self, group: GroupId) -> u64 {
+        let reusable_bytes = self.reusable_bytes.get(&group).copied().unwrap_or(0);
+        let free_bytes = self.space.free_bytes.checked_sub(self.floor_bytes);
+        free_bytes.map_or(0, |free_bytes| free_bytes + reusable_bytes)
+    }
+
+    /// Returns what the group's deletes may take at a time. Older releases do not say, and neither
+    /// does a node before it has measured the group.
+    pub(super) fn delete_bytes(&self, group: GroupId) -> u64 {
+        match self.delete_bytes.get(&group) {
+            _ if self.is_below_floor() => 0,
+            Some(bytes) => *bytes,
+            None => self.bytes_above_floor(group) / 8,
         }
     }
 
@@ -107,6 +139,13 @@ impl Disks {
         self.disk_of(voter).is_some_and(|disk| disk.is_short())
     }
 
+    /// Whether the voter has recently reported, and its free space was not below its floor.
+    pub fn is_above_floor(&self, voter: NodeId) -> bool {
+        let reports = self.reports.lock();
+        let report = reports.get(&voter).filter(|report| report.is_recent());
+        report.is_some_and(|report| !report.disk.as_ref().is_some_and(DiskReport::is_below_floor))
+    }
+
     /// Whether the voter recently reported enough free space for its reserve and the margin.
     pub fn has_headroom(&self, voter: NodeId) -> bool {
         let is_recent = self.reports.lock().get(&voter).is_some_and(Report::is_recent);
@@ -130,6 +169,30 @@ impl Disks {
         let known = voters.iter().flatten().filter_map(|voter| reports.get(voter));
         let recent = known.filter(|report| report.is_recent());
         recent.filter_map(|report| report.disk.as_ref()?.history_bytes_max).min()
+    }
+
+    /// Returns the most `bytes` that a majority of the voters has. `own` is the report of `me`, and
+    /// stands in for missing ones. While any disk is low, a silent voter has none.
+    pub(super) fn on_majority(
+        &self,
+        me: NodeId,
+        own: &DiskReport,
+        voters: &Voters,
+        bytes: impl Fn(&DiskReport) -> u64,
+    ) -> u64 {
+        let reports = self.reports.lock();
+        let disk = |id| reports.get(id).and_then(|report| report.disk.as_ref()).unwrap_or(own);
+        let is_any_low =
+            own.space.is_short() || voters.iter().flatten().any(|id| disk(id).space.is_short());
+        let is_there = |id: &NodeId| *id == me || reports.get(id).is_some_and(Report::is_recent);
+
+        let of_sets = voters.iter().map(|set| {
+            let counted = set.iter().filter(|id| !is_any_low || is_there(id));
+            let mut sizes = Vec::from_iter(counted.map(|id| bytes(disk(id))));
+            sizes.sort_unstable_by(|one, other| other.cmp(one));
+            sizes.get(majority::of(set.len()) - 1).copied().unwrap_or(0)
+        });
+        of_sets.min().unwrap_or_else(|| bytes(own))
     }
 
     /// Rejects writes unless a majority of the voters has free space, as `space` reads it from
@@ -235,8 +298,13 @@ mod tests {
 
     #[test]
     fn a_report_survives_a_hello() {
-        let reusable_bytes = [(GroupId(2), 7)].into();
-        let sent = DiskReport { space: FREE, reusable_bytes, history_bytes_max: Some(0) };
+        let sent = DiskReport {
+            space: FREE,
+            floor_bytes: 100,
+            delete_bytes: [(GroupId(2), 5)].into(),
+            reusable_bytes: [(GroupId(2), 7)].into(),
+            history_bytes_max: Some(0),
+        };
         let mut hello = HelloResponse::default();
         assert_eq!(DiskReport::from_hello(&hello), None);
         sent.clone().add_to(&mut hello);

@@ -2,8 +2,7 @@
 //!
 //! Free disk space is measured once a second, and compared with two thresholds. Below the reserve,
 //! the node avoids leading groups, and new writes continue only while a majority of the voters has
-//! free space (see [`disks`]). Below the floor, the process stops before LMDB fills the disk,
-//! because a storage error during a commit is a fault.
+//! free space (see [`disks`]). Below the floor, the node takes no more entries, and waits.
 //!
 //! Long before that, the space that is left limits the size of the history and of the log.
 
@@ -16,14 +15,16 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use api::majority::Voters;
+use api::majority::{self, Voters};
 use api::metrics::DiskSpace;
 use api::{GroupId, NodeId, Unavailable};
 use disk::Fault;
+use state::cost::DeleteCost;
 
 use crate::host::disks::{self, DiskReport, Disks};
 use crate::host::history_limit;
 use crate::host::maps::MapBound;
+use crate::host::recovery_space::{self, DeleteBudget, Thresholds};
 use crate::host::storage::{Storage, StorageOptions};
 use crate::host::usage::{Growth, Usage};
 
@@ -51,7 +52,7 @@ pub type Histories = BTreeMap<GroupId, Vec<u64>>;
 pub struct Space {
     storage: Arc<dyn Storage>,
     data: PathBuf,
-    floor_bytes: u64,
+    thresholds: Thresholds,
     map: MapBound,
     /// Written after each measurement, and on the write path. Never held during I/O.
     measured: Mutex<Measured>,
@@ -82,11 +83,14 @@ impl Space {
     ) -> Result<Self, Fault> {
         let free_bytes = storage.space(&data)?.free_bytes;
         let mut measured = Measured::default();
-        measured.disk.space = DiskSpace { free_bytes, reserve_bytes: options.disk_reserve_bytes };
+        let reserve_bytes = options.disk_reserve_bytes;
+        let floor_bytes = options.disk_floor_bytes;
+        measured.disk.space = DiskSpace { free_bytes, reserve_bytes };
+        measured.disk.floor_bytes = floor_bytes;
         Ok(Self {
             storage,
             data,
-            floor_bytes: options.disk_floor_bytes,
+            thresholds: Thresholds { reserve_bytes, floor_bytes },
             map: MapBound { map_bytes: options.map_bytes as u64 },
             measured: Mutex::new(measured),
             copy_bytes: Arc::default(),
@@ -94,11 +98,11 @@ impl Space {
         })
     }
 
-    /// Measures again. The inner result is `Err` with the free bytes if they are below the floor.
-    pub fn refresh(&self) -> Result<Result<(), u64>, Fault> {
+    /// Measures the free space again.
+    pub fn refresh(&self) -> Result<(), Fault> {
         let free = self.storage.space(&self.data)?.free_bytes;
         self.record_free(free + self.copy_bytes.load(Ordering::Relaxed));
-        Ok(if free < self.floor_bytes { Err(free) } else { Ok(()) })
+        Ok(())
     }
 
     fn record_free(&self, free: u64) {
@@ -129,6 +133,7 @@ impl Space {
         let used_bytes = fullest_bytes(&usage);
         let mut measured = self.measured.lock();
         let was_full = self.map.admit(fullest_bytes(&measured.usage)).is_err();
+        measured.disk.space.reserve_bytes = self.thresholds.reserve_for(usage.lease_end_bytes);
         let cap_bytes = self.reusable_bytes_max(&usage, measured.disk.space.reserve_bytes);
         let states = usage.states.iter();
         measured.disk.reusable_bytes =
@@ -145,6 +150,7 @@ impl Space {
         if self.copy_bytes.load(Ordering::Relaxed) == 0 {
             measured.disk.history_bytes_max = measured.disk_history_limit(histories);
         }
+        measured.disk.delete_bytes = measured.delete_budgets(self.thresholds, histories);
         drop(measured);
         let map_bytes = self.map.map_bytes;
         match (was_full, self.map.admit(used_bytes).is_err()) {
@@ -157,7 +163,7 @@ impl Space {
     /// Returns how much of a state's free pages counts as free space. They may be too scattered for
     /// a long value, or still be held by a reader, so writes must stop well above the floor.
     fn reusable_bytes_max(&self, usage: &Usage, reserve_bytes: u64) -> u64 {
-        let usable_bytes = reserve_bytes.saturating_sub(self.floor_bytes);
+        let usable_bytes = reserve_bytes.saturating_sub(self.thresholds.floor_bytes);
         let cap_bytes = usable_bytes / 4 * 3;
         // A log that stays long cannot use the state's free pages, and must not reach the floor.
         match usage.log.filter(|log| log.used_bytes > usable_bytes / 2) {
@@ -166,10 +172,10 @@ impl Space {
         }
     }
 
-    /// Counts history that a group has just written, until a measurement must have seen it. Its
-    /// size is not known when the write is admitted: a short append copies the whole old value.
-    pub fn count_history(&self, group: GroupId, bytes: u64) {
-        self.measured.lock().growth.add_history(group, bytes);
+    /// Counts a group's new system rows, until a measurement must have seen them. The length of a
+    /// command does not show their size: a short append copies the whole old value to the history.
+    pub fn count_system_rows(&self, group: GroupId, bytes: u64) {
+        self.measured.lock().growth.add_system_rows(group, bytes);
     }
 
     /// Fails if this node's own disk has no space for any group, or one of its maps is nearly full.
@@ -193,12 +199,65 @@ impl Space {
         voters: &Voters,
     ) -> Result<(), Unavailable> {
         let Measured { disk, usage, growth, .. } = &mut *self.measured.lock();
+        if is_exhausted(disk) {
+            let DiskSpace { free_bytes, reserve_bytes } = disk.space;
+            return Err(Unavailable::DiskFull { free_bytes, reserve_bytes });
+        }
+
         let growth_bytes = growth.total_bytes();
         self.disks.admit(me, disk, voters, |disk| disk.space_for(group, growth_bytes))?;
         self.map.admit(usage.log_bytes() + growth.log_bytes())?;
         self.map.admit(usage.state_bytes(group).unwrap_or(0) + growth.state_bytes(group))?;
         growth.add_commands(group, bytes);
         Ok(())
+    }
+
+    /// Returns the space that the `voters` have for deletes in a group that this node leads.
+    pub fn delete_budget(&self, group: GroupId, me: NodeId, voters: &Voters) -> DeleteBudget {
+        let Measured { disk, growth, .. } = &*self.measured.lock();
+        if is_exhausted(disk) {
+            return DeleteBudget::default();
+        }
+        let on_majority = |bytes: fn(&DiskReport, GroupId) -> u64| {
+            self.disks.on_majority(me, disk, voters, |disk| bytes(disk, group))
+        };
+        DeleteBudget {
+            step_bytes: on_majority(DiskReport::delete_bytes),
+            whole_bytes: on_majority(DiskReport::bytes_above_floor),
+            pending_bytes: growth.delete_bytes(group),
+        }
+    }
+
+    /// Admits a delete if the group's `budget` still covers it. It then counts at once.
+    pub fn admit_delete(&self, group: GroupId, budget: DeleteBudget, cost: DeleteCost) -> bool {
+        let growth = &mut self.measured.lock().growth;
+        let fits = DeleteBudget { pending_bytes: growth.delete_bytes(group), ..budget }.covers(cost);
+        if fits {
+            growth.add_deletes(group, cost.bytes);
+        }
+        fits
+    }
+
+    /// Returns the space that this node has for the entries of a group that it follows, if any.
+    ///
+    /// It stops at its floor. If the group needs it for a majority, it goes on to half of that, for
+    /// the elections, renewals and trims that a leader still proposes.
+    pub fn bytes_for_entries(&self, group: GroupId, me: NodeId, voters: &Voters) -> Option<u64> {
+        let is_needed = !majority::agrees(voters, |id| id != me && self.disks.is_above_floor(id));
+        let Measured { disk, growth, .. } = &*self.measured.lock();
+        let kept_bytes = if is_needed { disk.floor_bytes / 2 } else { disk.floor_bytes };
+        let free_bytes = disk.space.free_bytes.checked_sub(kept_bytes + growth.received_bytes())?;
+        Some(free_bytes + disk.reusable_bytes.get(&group).unwrap_or(&0))
+    }
+
+    /// Counts entries that this node has accepted, until a measurement must have seen them.
+    pub fn count_received(&self, bytes: u64) {
+        self.measured.lock().growth.add_received(bytes);
+    }
+
+    /// Whether the last measurement was below the floor.
+    pub fn is_below_floor(&self) -> bool {
+        self.measured.lock().disk.is_below_floor()
     }
 
     /// Returns how much a group may still grow: on the disks of a majority of its `voters`, and in
@@ -257,7 +316,7 @@ impl Space {
 
     /// Returns how much one checkpoint may write on a node with this many `groups`.
     pub fn checkpoint_bytes_max(&self, groups: usize) -> u64 {
-        let usable_bytes = self.metrics().free_bytes.saturating_sub(self.floor_bytes);
+        let usable_bytes = self.metrics().free_bytes.saturating_sub(self.thresholds.floor_bytes);
         let on_disk = usable_bytes / CHECKPOINT_PARTS / groups.max(1) as u64;
         // Admission leaves an eighth of the map, which both layers must fit.
         on_disk.min(self.map.map_bytes / 16).max(CHECKPOINT_BYTES_MIN)
@@ -295,6 +354,21 @@ impl Space {
 }
 
 impl Measured {
+    fn delete_budgets(&self, thresholds: Thresholds, histories: &Histories) -> BTreeMap<GroupId, u64> {
+        let states = self.usage.states.iter().filter(|(gid, _)| **gid != GroupId::META);
+        let groups = states.clone().count().max(1) as u64;
+        let share_bytes = thresholds.delete_bytes(self.disk.space.free_bytes) / groups;
+        let history_limit = self.disk.history_bytes_max.filter(|_| self.disk.space.is_short());
+
+        let budgets = states.map(|(gid, state)| {
+            let sizes = histories.get(gid).into_iter().flatten();
+            let untrimmed = sizes.map(|bytes| bytes.saturating_sub(history_limit.unwrap_or(u64::MAX)));
+            let reusable_bytes = state.reusable_bytes();
+            (*gid, recovery_space::group_delete_bytes(share_bytes, reusable_bytes, untrimmed.sum()))
+        });
+        budgets.collect()
+    }
+
     fn disk_history_limit(&self, histories: &Histories) -> Option<u64> {
         let histories = Vec::from_iter(histories.values().flatten().copied());
         let reusable_bytes = self.usage.states.values().map(|state| state.reusable_bytes()).sum();
@@ -304,6 +378,12 @@ impl Measured {
         let halvings = u32::try_from(short_seconds / HALVING_SECONDS).unwrap_or(u32::MAX);
         history_limit::limit(histories, budget_bytes.unbounded_shr(halvings))
     }
+}
+
+/// Whether a leader's own disk is so far below its floor that it admits nothing, whatever the other
+/// voters have.
+fn is_exhausted(disk: &DiskReport) -> bool {
+    disk.space.free_bytes < disk.floor_bytes / 2
 }
 
 /// The free space above the reserve, which is negative below it.

@@ -75,10 +75,21 @@ pub struct StorageOptions {
     pub snapshot: SnapshotTrigger,
     /// The free disk space below which this node counts as too full for new writes.
     pub disk_reserve_bytes: u64,
-    /// The free disk space below which the process stops.
+    /// The free disk space below which this node takes no more entries.
     pub disk_floor_bytes: u64,
+    /// What the node does below that floor.
+    pub on_disk_floor: OnDiskFloor,
     /// The period within which all data on disk is read and verified again.
     pub scrub_window: Duration,
+}
+
+/// What a node does when its disk is full.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnDiskFloor {
+    /// It keeps running, and resumes once there is space.
+    Wait,
+    /// It stops.
+    Exit,
 }
 
 impl StorageOptions {

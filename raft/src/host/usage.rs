@@ -16,6 +16,8 @@ pub struct Usage {
     pub log: Option<FileUsage>,
     /// The file of each group's state.
     pub states: BTreeMap<GroupId, FileUsage>,
+    /// The space that it takes to end the largest lease of every group.
+    pub lease_end_bytes: u64,
 }
 
 impl Usage {
@@ -42,6 +44,10 @@ pub(super) struct Growth {
 struct Interval {
     log_bytes: u64,
     state_bytes: BTreeMap<GroupId, u64>,
+    /// The cost of the deletes that this node has admitted as a leader.
+    delete_bytes: BTreeMap<GroupId, u64>,
+    /// The cost of the entries that it has accepted as a follower.
+    received_bytes: u64,
 }
 
 impl Growth {
@@ -50,8 +56,16 @@ impl Growth {
         *self.current.state_bytes.entry(group).or_default() += STATE_COST * bytes;
     }
 
-    pub(super) fn add_history(&mut self, group: GroupId, bytes: u64) {
+    pub(super) fn add_system_rows(&mut self, group: GroupId, bytes: u64) {
         *self.current.state_bytes.entry(group).or_default() += bytes;
+    }
+
+    pub(super) fn add_deletes(&mut self, group: GroupId, bytes: u64) {
+        *self.current.delete_bytes.entry(group).or_default() += bytes;
+    }
+
+    pub(super) fn add_received(&mut self, bytes: u64) {
+        self.current.received_bytes += (1 + STATE_COST) * bytes;
     }
 
     /// Starts the next interval, after a measurement.
@@ -68,7 +82,16 @@ impl Growth {
         intervals.iter().filter_map(|interval| interval.state_bytes.get(&group)).sum()
     }
 
-    /// The growth of all files together.
+    pub(super) fn delete_bytes(&self, group: GroupId) -> u64 {
+        let intervals = [&self.current, &self.previous];
+        intervals.iter().filter_map(|interval| interval.delete_bytes.get(&group)).sum()
+    }
+
+    pub(super) fn received_bytes(&self) -> u64 {
+        self.current.received_bytes + self.previous.received_bytes
+    }
+
+    /// The growth of all files together, from the writes that this node has admitted.
     pub(super) fn total_bytes(&self) -> u64 {
         let states = self.current.state_bytes.values().chain(self.previous.state_bytes.values());
         self.log_bytes() + states.sum::<u64>()

@@ -60,3 +60,15 @@ pub enum StartError {
     #[error(transparent)]
     Fault(#[from] Fault),
 }
+
+impl StartError {
+    /// Returns the storage fault behind this error, if that is its cause.
+    pub fn fault(&self) -> Option<&Fault> {
+        match self {
+            Self::Fault(fault)
+            | Self::Lock(LockError::Fault(fault))
+            | Self::Identity(IdentityError::Fault(fault)) => Some(fault),
+            Self::Lock(_) | Self::Identity(_) | Self::Occupied(_) => None,
+        }
+    }
+}

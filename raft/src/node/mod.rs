@@ -4,6 +4,7 @@
 
 pub mod claim;
 mod etcd_stores;
+mod faults;
 mod foreign;
 mod metrics;
 pub mod options;
@@ -36,6 +37,7 @@ use disk::{DirectoryLock, Fault};
 use state::MetaView;
 
 use self::claim::{Claim, StartError};
+use self::faults::Faults;
 use self::foreign::ForeignNodes;
 use self::snapshot_requests::SnapshotRequests;
 use crate::group::registry::GroupRegistry;
@@ -65,6 +67,7 @@ pub struct Node {
     /// before the groups are open.
     pub member: SetOnce<Arc<Cluster>>,
     pub(crate) registry: Arc<Registry>,
+    pub(crate) faults: Arc<Faults>,
     /// The cluster that removed this node, if the node has deleted its data to join it again.
     pub(crate) former_cluster: Option<ClusterId>,
     /// The connections to other nodes.
@@ -111,7 +114,8 @@ impl Node {
         let data = options.data.clone();
         let space = Space::measure(Arc::clone(&world.disk), data.clone(), &options.storage)?;
         let peers = Peers::new(Arc::clone(&world.transport), &options.name, options.seeds.clone());
-        let registry = Registry::new(data, identity, generations, world.on_fault());
+        let faults = Faults::new(&options, &world);
+        let registry = Registry::new(data, identity, generations, faults.reporter());
         Ok(Arc::new(Self {
             clock: Arc::new(ClusterClock::new(Arc::clone(&world.clock))),
             machine: world.disk.boot_id()?,
@@ -119,6 +123,7 @@ impl Node {
             options,
             world,
             registry,
+            faults,
             former_cluster,
             peers: Arc::new(peers),
             foreign: ForeignNodes::default(),
@@ -217,7 +222,7 @@ impl Node {
     /// read.
     pub fn fault(&self, fault: &Fault) -> Unavailable {
         if !self.stop.is_cancelled() {
-            self.world.on_fault()(fault);
+            self.faults.reporter()(fault);
         }
         Unavailable::Stopping
     }
@@ -233,7 +238,6 @@ impl Node {
         let groups = || behind.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let lagging = (has_cluster && !behind.is_empty())
             .then(|| format!("groups {} have not caught up since the start", groups()));
-        let no_space = self.space.own().err().map(|error| error.to_string());
         let draining = self.draining.load(Ordering::Relaxed).then(|| "stopping".to_owned());
         let failing = self.member.get().and_then(|cluster| cluster.view().standing.failing);
         vec![
@@ -243,10 +247,18 @@ impl Node {
                 Check::JOINED,
                 if has_cluster { self.joining.lock().clone() } else { Some(reason) },
             ),
-            check(Check::STORAGE, no_space),
+            check(Check::STORAGE, self.storage_failure()),
             check(Check::PROGRESS, failing.map(|stage| stage.symptom().to_owned())),
             check("not-draining", draining),
         ]
+    }
+
+    fn storage_failure(&self) -> Option<String> {
+        let no_space = self.space.own().err()?;
+        if self.space.is_below_floor() {
+            return Some(format!("{no_space}; below storage.disk_floor, this node waits for space"));
+        }
+        Some(no_space.to_string())
     }
 
     /// Returns how long work may stand still before it counts as stalled.

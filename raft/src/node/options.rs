@@ -10,7 +10,6 @@ use api::backup::BackupId;
 use api::cluster::Settings;
 use api::memory::NodeMemory;
 use api::topology::Zone;
-use disk::Fault;
 
 use crate::consensus::Timers;
 use crate::host::clock::{Clock, Entropy};
@@ -98,18 +97,13 @@ pub struct World {
     pub on_fatal: Arc<dyn Fn(Fatal) + Send + Sync>,
 }
 
-impl World {
-    pub(crate) fn on_fault(&self) -> impl Fn(&Fault) + Send + Sync + use<> {
-        let on_fatal = Arc::clone(&self.on_fatal);
-        move |fault| on_fatal(Fatal::Fault(fault.to_string()))
-    }
-}
-
 /// Why a running node must stop.
 #[derive(Debug)]
 pub enum Fatal {
     /// Storage or an invariant is broken.
     Fault(String),
+    /// Storage has failed in a way that the node's next start recovers from.
+    Restart(String),
     /// The disk is full.
     DiskFull {
         /// The remaining free space.

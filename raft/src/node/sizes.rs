@@ -42,8 +42,10 @@ fn measure(space: &Space, view: &View, wal: &wal::Wal) {
     let mut usage = Usage { log: wal.usage().ok(), ..Usage::default() };
     for (gid, group) in &view.groups {
         group.store.limit_checkpoints(space.checkpoint_bytes_max(view.groups.len()));
-        space.count_history(*gid, group.store.take_history_bytes());
+        space.count_system_rows(*gid, group.store.take_history_bytes());
         usage.states.extend(group.store.usage().map(|state| (*gid, state)));
+        let lease_end_bytes = group.store.view().and_then(|state| state.lease_end_bytes());
+        usage.lease_end_bytes += lease_end_bytes.unwrap_or(0);
     }
     // The limits on history need both from one moment. The supervisor acts on faults and the floor.
     let _checked_elsewhere = space.refresh();

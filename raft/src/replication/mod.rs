@@ -9,7 +9,7 @@
 //! A message holds at most [`APPEND_BYTES_MAX`](api::limits::APPEND_BYTES_MAX) of entries, which
 //! the log's reader enforces, and at most openraft's `max_payload_entries`. A stream whose peer has
 //! fallen silent ends with its connection. A follower stops reading a stream while
-//! `UNACKNOWLEDGED_BYTES_MAX` of its entries wait for the disk.
+//! `UNACKNOWLEDGED_BYTES_MAX` of its entries wait for the disk, and ends it if they do not fit.
 
 pub mod heartbeat;
 mod reversion;
@@ -38,6 +38,7 @@ use api::{GroupId, NodeId};
 
 use crate::consensus::message;
 use crate::consensus::{AppendResult, Types};
+use crate::group::Group;
 use crate::group::commit_demand::CommitDemand;
 use crate::group::link::{Link, Network, unreachable};
 use crate::group::pacing::{PAUSE, Pacing};
@@ -62,6 +63,11 @@ const UNACKNOWLEDGED_BYTES_MAX: u32 = 8 << 20;
 
 /// The same limit in requests. It is above openraft's.
 const UNACKNOWLEDGED_REQUESTS_MAX: usize = 128;
+
+/// How long a follower waits for disk space before it ends a stream. The leader cannot purge its log
+/// while entries are in flight, and would send them again at once.
+const SPACE_POLL_INTERVAL: Duration = Duration::from_millis(250);
+const SPACE_POLLS_MAX: u32 = 10;
 
 /// A follower's results for a stream of append requests, in order.
 pub type AppendResults<'a> = BoxStream<'a, Result<AppendResult, RPCError<Types>>>;
@@ -272,7 +278,7 @@ async fn open(
     let gid = group.gid;
     let is_open = move || groups.cluster().is_some_and(|cluster| cluster.group(gid).is_ok());
     let taken = move |request: &Option<_>| ready(request.is_some() && is_open());
-    let whole = requests.take_while(taken).filter_map(ready);
+    let whole = while_space_lasts(requests.take_while(taken).filter_map(ready), &group);
     let (admit, mut permits) = mpsc::channel(UNACKNOWLEDGED_REQUESTS_MAX);
     let results = group.handle.append(admitted(whole, admit));
     let results = results.inspect(move |_| drop(permits.try_recv()));
@@ -291,6 +297,24 @@ async fn open(
         Err(fatal) => Err(Status::unavailable(fatal.to_string())),
     });
     Ok(Box::pin(results))
+}
+
+/// Passes on each request once the disk has the space for it, and ends if that takes long.
+fn while_space_lasts<S>(requests: S, group: &Arc<Group>) -> impl Stream<Item = S::Item> + use<S>
+where
+    S: Stream<Item = AppendEntriesRequest<Types>>,
+{
+    let state = (Box::pin(requests), Arc::downgrade(group));
+    stream::unfold(state, |(mut requests, group)| async move {
+        let request = requests.next().await?;
+        for _ in 0..SPACE_POLLS_MAX {
+            if request.entries.is_empty() || group.upgrade()?.admit_entries(&request.entries).await {
+                return Some((request, (requests, group)));
+            }
+            tokio::time::sleep(SPACE_POLL_INTERVAL).await;
+        }
+        None
+    })
 }
 
 /// Passes on each request once it fits into [`UNACKNOWLEDGED_BYTES_MAX`], and sends its permit to

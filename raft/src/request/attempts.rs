@@ -54,6 +54,9 @@ const SPACE_WAIT_MAX: Duration = Duration::from_secs(4);
 /// gets a definite response.
 const SPACE_WAIT_MARGIN: Duration = Duration::from_millis(500);
 
+/// The pause between attempts of a delete that lacks space. Each attempt reads its rows.
+const DELETE_PAUSE: Duration = Duration::from_millis(200);
+
 /// Generates ids for requests that have none.
 pub(super) struct RequestIds {
     nonce: u64,
@@ -208,6 +211,7 @@ impl Attempts {
             // attempt is still unresolved.
             Unavailable::Busy { .. }
             | Unavailable::DiskFull { .. }
+            | Unavailable::NoSpaceToDelete
             | Unavailable::MapFull { .. } => self.ambiguous,
             Unavailable::Expired { .. } | Unavailable::NotReady { .. } | Unavailable::Stopping => {
                 false
@@ -227,6 +231,18 @@ impl Attempts {
     /// effect (U3).
     pub(super) fn give_up(&self, group: GroupId, failure: RequestError) -> RequestError {
         if self.ambiguous { self.unknown(group) } else { failure }
+    }
+
+    /// Pauses a delete until earlier ones have freed space, or fails if it has waited enough.
+    async fn wait_to_delete(&mut self, group: GroupId) -> Result<(), RequestError> {
+        let error = Unavailable::NoSpaceToDelete;
+        if self.started.elapsed() < SPACE_WAIT_MAX && self.left() > SPACE_WAIT_MARGIN {
+            self.last = Some(error);
+        } else {
+            self.handle_error(group, error)?;
+        }
+        Box::pin(tokio::time::sleep(DELETE_PAUSE.min(self.left() / 2))).await;
+        Ok(())
     }
 
     /// Waits after `group` did not serve the shard: until the shard's move is decided, or briefly
@@ -357,6 +373,9 @@ pub(super) async fn attempt(
             if matches!(rejection, ApplyError::Overloaded) {
                 attempts.last = Some(Unavailable::Busy { group: group.gid() });
             }
+            if matches!(rejection, ApplyError::NoSpace) {
+                attempts.wait_to_delete(group.gid()).await?;
+            }
             rejected(rejection, may_run, attempts)
         }
         None => {
@@ -375,7 +394,7 @@ fn rejected(
     match rejection {
         ApplyError::NotOwner { .. } => Ok(AttemptResult::Elsewhere),
         ApplyError::Dropping => Ok(AttemptResult::Dropping),
-        ApplyError::Overloaded => Ok(AttemptResult::Again),
+        ApplyError::Overloaded | ApplyError::NoSpace => Ok(AttemptResult::Again),
         ApplyError::IdReused => Err(RequestError::IdReused),
         // The group no longer remembers whether an earlier attempt ran, from this node or from
         // another that had the request before (U5).

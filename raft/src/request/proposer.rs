@@ -96,19 +96,11 @@ impl Propose for Proposer {
                 if let Err(error) = self.admit(&commands) {
                     return Box::pin(async { Err(error) });
                 }
-                let Shared { cluster, pacing, .. } = &*self.group;
-                pacing.proposed(commands.len(), cluster.me, cluster.view().voters(group));
-                let content = Content::Commands(commands);
-                let payload = self.group.payload(&content);
-                let (handle, commits) =
-                    (self.group.handle.clone(), Arc::clone(&self.group.commits));
-                let proposals = Arc::clone(&self.group.proposals);
+                let shared = Arc::clone(&self.group);
                 self.unless_at_fault(Box::pin(async move {
-                    if let Some(delay) = failpoints::preemption::delay() {
-                        tokio::time::sleep(delay).await;
-                    }
-                    let _under_way = proposals.read().await;
-                    Ok(rejected.merge(handle.propose(group, payload, commits).await?.0))
+                    let no_space = shared.admit_deletes(&mut commands).await;
+                    let results = append(&shared, commands).await?;
+                    Ok(rejected.merge(no_space.merge(results)))
                 }))
             }
             Ok(ProposalTarget::There(leader)) => {
@@ -140,6 +132,22 @@ impl Propose for Proposer {
         let leader = self.group.leadership.borrow().leader;
         self.group.cluster.distance(self.group.gid, leader)
     }
+}
+
+/// Proposes the commands as one entry, if there are any.
+async fn append(group: &Shared, commands: Vec<Bytes>) -> Result<Vec<CommandResult>, Unavailable> {
+    if commands.is_empty() {
+        return Ok(Vec::new());
+    }
+    let Shared { gid, cluster, pacing, handle, commits, proposals, .. } = group;
+    pacing.proposed(commands.len(), cluster.me, cluster.view().voters(*gid));
+    let payload = group.payload(&Content::Commands(commands));
+
+    if let Some(delay) = failpoints::preemption::delay() {
+        tokio::time::sleep(delay).await;
+    }
+    let _under_way = proposals.read().await;
+    Ok(handle.propose(*gid, payload, Arc::clone(commits)).await?.0)
 }
 
 impl Confirm for Proposer {

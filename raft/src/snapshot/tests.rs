@@ -158,6 +158,7 @@ const STORAGE: StorageOptions = StorageOptions {
     snapshot: SnapshotTrigger { log_bytes: 1, log_bytes_max: 1, disk_millionths: 1 },
     disk_reserve_bytes: 0,
     disk_floor_bytes: 0,
+    on_disk_floor: crate::OnDiskFloor::Wait,
     scrub_window: Duration::from_secs(1),
 };
 

@@ -3,6 +3,7 @@
 //! A node first listens for peers, and then bootstraps or joins its cluster. Once a majority knows
 //! its directory's generation, it opens its groups.
 
+mod floor;
 mod network;
 pub mod opening;
 mod services;
@@ -11,10 +12,8 @@ mod shrinker;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::service::Routes;
 
@@ -32,9 +31,6 @@ use crate::request::router::Router;
 use crate::snapshot::housekeeping::Housekeeper;
 use crate::transport::listener;
 
-/// How often free space is measured.
-const SPACE_INTERVAL: Duration = Duration::from_secs(1);
-
 /// The callback of [`Node::start`]. It is boxed, so that this crate compiles the node's tasks.
 pub type OnOpen = Box<dyn FnOnce(&Arc<Cluster>, Adopted) + Send>;
 
@@ -47,7 +43,7 @@ impl Node {
         let (transport, peers) = (Arc::clone(&self.world.transport), Arc::clone(&self.peers));
         let services = services::add_to(services, router);
         self.tasks.spawn(listener::serve(transport, peers, services, self.stop.clone()));
-        self.spawn(Arc::clone(self).watch_space());
+        self.spawn(floor::watch(Arc::clone(self)));
         if let Some(known_ips) = self.world.transport.known_ips().cloned() {
             self.spawn(async move { known_ips.keep_saved().await });
         }
@@ -112,6 +108,7 @@ impl Node {
     /// Bootstraps or joins a cluster, and opens the groups once a majority knows this directory's
     /// generation (I6).
     async fn run(self: Arc<Self>, on_open: OnOpen) {
+        floor::wait_to_open(&self).await;
         bootstrap::search(&self).await;
         let adopted = self.registry.adopted().await;
         let cluster = Cluster::new(&adopted, Arc::clone(&self.peers));
@@ -123,7 +120,7 @@ impl Node {
             self.reason.send_replace("opening its data".to_owned());
             if let Err(error) = self.open_all(&cluster, &adopted).await {
                 tracing::error!(%error, "cannot open this node's data");
-                return error.into();
+                return self.fatal_of(&error);
             }
             self.reason.send_replace("catching up with the cluster".to_owned());
             self.start_group_tasks(&cluster, adopted.clone());
@@ -192,20 +189,6 @@ impl Node {
         let update = move || self.registry.update(|adopted| adopted.founded = true);
         if let Ok(Err(error)) = disk::blocking::run(update).await {
             tracing::error!(error, "cannot record that the cluster is bootstrapped");
-        }
-    }
-
-    async fn watch_space(self: Arc<Self>) {
-        loop {
-            // A stalled disk must not block the node's other tasks.
-            let space = Arc::clone(&self.space);
-            match disk::blocking::run(move || space.refresh()).await {
-                Ok(Ok(Ok(()))) => {}
-                Ok(Ok(Err(free_bytes))) => (self.world.on_fatal)(Fatal::DiskFull { free_bytes }),
-                Ok(Err(fault)) => drop(self.fault(&fault)),
-                Err(_) => return,
-            }
-            sleep(SPACE_INTERVAL).await;
         }
     }
 }

@@ -67,19 +67,20 @@ pub enum OpenError {
     },
 }
 
-impl From<OpenError> for Fatal {
-    fn from(error: OpenError) -> Self {
-        match &error {
-            OpenError::Fault(_)
-            | OpenError::Log(wal::OpenError::Fault(_))
-            | OpenError::State { error: state::OpenError::Fault(_), .. }
-            | OpenError::Consensus { .. } => Self::Fault(error.to_string()),
-            OpenError::Log(_) | OpenError::State { .. } => Self::Refused(error.to_string()),
+impl Node {
+    /// Decides how the process ends after it has failed to open its data.
+    pub fn fatal_of(&self, error: &OpenError) -> Fatal {
+        match error {
+            OpenError::Fault(fault)
+            | OpenError::Log(wal::OpenError::Fault(fault))
+            | OpenError::State { error: state::OpenError::Fault(fault), .. } => {
+                self.faults.fatal_of(fault)
+            }
+            OpenError::Consensus { .. } => Fatal::Fault(error.to_string()),
+            OpenError::Log(_) | OpenError::State { .. } => Fatal::Refused(error.to_string()),
         }
     }
-}
 
-impl Node {
     /// Opens the log, the meta group, and the replicas that this node has.
     pub(crate) async fn open_all(
         &self,
@@ -123,7 +124,7 @@ impl Node {
         let options =
             wal::Options { map_bytes, queue_bytes, must_exist, ..wal::Options::default() };
         let replication = data.join(LOG_FOLDER);
-        let (disk, on_fault) = (Arc::clone(&self.world.disk), self.world.on_fault());
+        let (disk, on_fault) = (Arc::clone(&self.world.disk), self.faults.reporter());
         let wal = blocking(move || {
             if !must_exist {
                 wal::LmdbStore::forget_torn(&replication)?;
@@ -136,7 +137,7 @@ impl Node {
         let registry = Arc::clone(&self.registry);
         // From here on a missing log means that it was lost (I3).
         let recorded = blocking(move || registry.update(|adopted| adopted.started = true)).await;
-        recorded.map_err(|what| Fault::corrupt("record that Raft has started", data, what))?;
+        recorded.map_err(|what| Fault::internal("record that Raft has started", data, what))?;
         CrashPoint::RaftStartRecorded.reached();
         Ok(wal)
     }
@@ -166,7 +167,7 @@ impl Node {
             disk_limits: self.options.storage.disk_limits(),
             driver: disk.state_driver(),
             flush: disk.flush(),
-            on_fault: Arc::new(self.world.on_fault()),
+            on_fault: Arc::new(self.faults.reporter()),
             ..state::OpenOptions::new(cluster.id, gid, incarnation, disk.boot_id()?, watermark)
         };
         let folder = self.options.data.join(STATE_FOLDER).join(gid.to_string());

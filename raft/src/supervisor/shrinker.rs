@@ -97,7 +97,8 @@ impl Shrinker {
     fn due_files(&mut self) -> Vec<(DataFile, FileUsage)> {
         let usage = self.node.space.usage();
         let disk = self.node.space.metrics();
-        let spare_bytes = self.node.options.storage.disk_limits().spare_bytes;
+        let limits = self.node.options.storage.disk_limits();
+        let spare_bytes = limits.spare_bytes_for_shrink(disk.free_bytes);
         let now = Instant::now();
         let mut files = Vec::from_iter(usage.log.map(|log| (DataFile::Log, log)));
         files.extend(usage.states.into_iter().map(|(gid, state)| (DataFile::State(gid), state)));

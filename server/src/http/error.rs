@@ -209,7 +209,7 @@ fn status_of(failure: &RequestError) -> (StatusCode, bool) {
             Unavailable::Busy { .. } => (StatusCode::TOO_MANY_REQUESTS, true),
             // Safe to repeat under the same idempotency key only.
             Unavailable::Unknown { .. } => (StatusCode::GATEWAY_TIMEOUT, true),
-            Unavailable::DiskFull { .. } | Unavailable::MapFull { .. } => {
+            Unavailable::DiskFull { .. } | Unavailable::NoSpaceToDelete | Unavailable::MapFull { .. } => {
                 (StatusCode::INSUFFICIENT_STORAGE, false)
             }
         },

@@ -16,6 +16,7 @@
 //! * `batch`: executes the commands of an entry.
 //! * `mutation`: changes user rows, and derives their system rows. `write`, `txn`, `lease`,
 //!   `expiry` and `history` build on it.
+//! * [`cost`]: estimates the disk space that a command takes.
 //! * `sweep`: deletes the rows of dropped collections.
 //! * `indexing`: builds the value index.
 //! * [`moves`], [`export`], `import`: move shards to another group.
@@ -32,6 +33,7 @@
 
 pub mod backup;
 pub(crate) mod batch;
+pub mod cost;
 pub(crate) mod decision;
 mod expiry;
 pub mod export;

@@ -26,6 +26,9 @@ use crate::format::system_rows::{ChangeRecord, LeaseRecord, Metadata};
 use crate::format::time::TimeOffset;
 use crate::overlay::RoTxn;
 
+/// A lease is large from this many rows or bytes on. The end of a smaller one fits any reserve.
+const LARGE_LEASE: LeaseSize = LeaseSize { rows: 256, bytes: 256 << 10 };
+
 /// A summary of a group's system rows, as of one transaction.
 #[derive(Clone, Default)]
 pub struct Summary {
@@ -45,6 +48,7 @@ pub struct Summary {
     leases: OrdMap<LeaseKey, (u64, Renewal)>,
     by_renewal: OrdMap<u64, LeaseKey>,
     renewals: u64,
+    large_leases: OrdMap<LeaseKey, LeaseSize>,
     /// Identifies the numbering of renewals, which starts again when the state is loaded.
     numbering: Arc<()>,
     /// Partitions and kinds whose first row must be read again before the commit.
@@ -53,6 +57,13 @@ pub struct Summary {
 
 /// Names a lease within a group.
 pub type LeaseKey = (ShardId, CollectionId, LeaseId);
+
+/// The number of a lease's rows, and the length of their keys and values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LeaseSize {
+    pub(crate) rows: u64,
+    pub(crate) bytes: u64,
+}
 
 /// The oldest change that a partition still stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,6 +127,11 @@ impl Summary {
     /// The number of leases.
     pub fn lease_count(&self) -> usize {
         self.leases.len()
+    }
+
+    /// The sizes of the leases whose end may need disk space.
+    pub(crate) fn large_leases(&self) -> impl Iterator<Item = LeaseSize> {
+        self.large_leases.values().copied()
     }
 
     /// The leases that were granted, renewed or moved here since the cursor's last use.
@@ -196,6 +212,8 @@ impl Summary {
             RowKind::Lease => {
                 let lease = LeaseId::new(u64::from_be_bytes(key.try_into().ok()?))?;
                 let record = value().map(LeaseRecord::from_bytes).transpose().ok()?;
+                let size = record.as_ref().map(|it| LeaseSize { rows: it.rows, bytes: it.bytes });
+                self.record_lease_size((shard, id.base(), lease), size);
                 let renewal =
                     record.map(|it| Renewal { id: it.renewal, remaining_ms: it.remaining_ms });
                 self.record_lease((shard, id.base(), lease), renewal);
@@ -211,6 +229,16 @@ impl Summary {
     /// Starts a partition's key index anew, at its current revision.
     pub(super) fn reset_key_index(&self, partition: Partition) {
         self.keys.reset(partition, indexed_revision(self.metadata(partition)));
+    }
+
+    fn record_lease_size(&mut self, key: LeaseKey, size: Option<LeaseSize>) {
+        let is_large =
+            |size: &LeaseSize| size.rows >= LARGE_LEASE.rows || size.bytes >= LARGE_LEASE.bytes;
+        match size.filter(is_large) {
+            Some(size) => drop(self.large_leases.insert(key, size)),
+            None if self.large_leases.contains_key(&key) => drop(self.large_leases.remove(&key)),
+            None => {}
+        }
     }
 
     fn record_lease(&mut self, key: LeaseKey, renewal: Option<Renewal>) {

@@ -9,7 +9,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use api::meter::WorkMeter;
-use disk::fault::{Cause, OrFault};
+use disk::fault::OrFault;
 use disk::{Environment, Fault};
 use failpoints::CrashPoint;
 use parking_lot::Mutex;
@@ -191,7 +191,7 @@ impl Shared {
                 Ok(id) => return Ok(id),
                 Err(fault) => fault,
             };
-            if !fault.is_out_of_space() || !matches!(fault.cause, Cause::Io(_)) {
+            if !fault.is_disk_full() {
                 self.health.fail(&fault);
                 return Err(fault);
             }

@@ -34,6 +34,8 @@ pub struct StateCopy {
     environment: Environment,
     /// The size of the environment's file at the start, or when the reserve was last intact.
     admitted_file_bytes: u64,
+    /// The free space that the copy must leave.
+    pub(super) spare_bytes: u64,
 }
 
 /// LMDB copies only to a file descriptor, so a thread lets it write to a pipe.
@@ -71,6 +73,7 @@ impl Store {
         Ok(StateCopy {
             pages,
             header,
+            spare_bytes: shared.options.disk_limits.spare_bytes,
             shared,
             bytes_until_check: 0,
             environment,
@@ -90,12 +93,13 @@ impl StateCopy {
     fn fills_disk(&mut self) -> Result<bool, Fault> {
         let reserve_bytes = self.shared.options.disk_limits.reserve_bytes;
         let file_bytes = self.environment.usage()?.file_bytes;
-        if self.shared.free_bytes() >= reserve_bytes {
+        let free_bytes = self.shared.free_bytes();
+        if free_bytes >= reserve_bytes {
             self.admitted_file_bytes = file_bytes;
         }
         let grown_bytes = file_bytes.saturating_sub(self.admitted_file_bytes);
         let takes_reserve = grown_bytes > reserve_bytes / GROWTH_PARTS;
-        Ok(takes_reserve || !self.shared.has_space_for(CHECK_INTERVAL_BYTES as u64))
+        Ok(takes_reserve || free_bytes < self.spare_bytes.saturating_add(CHECK_INTERVAL_BYTES as u64))
     }
 }
 

@@ -85,7 +85,7 @@ pub(crate) struct PanicGuard<'h>(&'h Health);
 impl Drop for PanicGuard<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.0.fail(&Fault::corrupt("change state", &self.0.path, "the thread panicked"));
+            self.0.fail(&Fault::internal("change state", &self.0.path, "the thread panicked"));
         }
     }
 }

@@ -51,6 +51,14 @@ pub struct DiskLimits {
     pub spare_bytes: u64,
 }
 
+impl DiskLimits {
+    /// Returns the free space that a shrink must leave. It frees more than it takes, so a disk that
+    /// is already at its floor can afford a small one.
+    pub fn spare_bytes_for_shrink(self, free_bytes: u64) -> u64 {
+        self.spare_bytes.min(free_bytes / 2)
+    }
+}
+
 /// The options for opening a store.
 #[derive(Clone)]
 pub struct OpenOptions {

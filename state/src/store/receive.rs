@@ -101,7 +101,7 @@ impl Store {
         let prepared = disk::blocking::run(prepare).await;
         let prepared = prepared.unwrap_or_else(|panicked| {
             let path = self.directory();
-            Err(Fault::corrupt("prepare snapshot", path, panicked.to_string()).into())
+            Err(Fault::internal("prepare snapshot", path, panicked.to_string()).into())
         });
         let prepared = prepared.inspect_err(|bad| {
             if let BadSnapshot::Fault(fault) = bad {

@@ -71,7 +71,11 @@ impl Store {
         shared.health.check()?;
         let workdir = shared.folder.workdir(&shared.snapshots.next_workdir())?;
         let data = workdir.data();
-        write_file(&mut self.copy()?, &data, copy_bytes).or_fault("copy data file", &data)?;
+        let mut copy = self.copy()?;
+        copy.spare_bytes = shared.options.disk_limits.spare_bytes_for_shrink(shared.free_bytes());
+        write_file(&mut copy, &data, copy_bytes).or_fault("copy data file", &data)?;
+        drop(copy);
+
         // Freeing a large file is slow. With this handle, the state thread is not the one to do it.
         let old =
             fs::File::open(shared.folder.data()).or_fault("open data file", self.directory())?;

@@ -144,6 +144,10 @@ impl StateWorker {
         let _panic_guard = shared.health.panic_guard();
         work(self).inspect_err(|fault| {
             self.is_interrupted = true;
+            if fault.is_disk_full() {
+                // The next start needs what the failed transaction has taken.
+                let _reported_below = shared.gate.environment().and_then(|it| it.trim());
+            }
             shared.health.fail_unless_closing(fault);
         })
     }

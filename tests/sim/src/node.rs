@@ -77,7 +77,7 @@ pub struct Settings {
     pub log_keep_entries: u64,
     /// The free disk space below which writes are rejected.
     pub disk_reserve_bytes: u64,
-    /// Free disk below which a node stops.
+    /// Free disk below which a node takes no entries.
     pub disk_floor_bytes: u64,
 }
 
@@ -330,6 +330,7 @@ impl SimNode {
                 },
                 disk_reserve_bytes: settings.disk_reserve_bytes,
                 disk_floor_bytes: settings.disk_floor_bytes,
+                on_disk_floor: raft::OnDiskFloor::Wait,
                 scrub_window: SCRUB_WINDOW,
             },
         }

@@ -14,6 +14,7 @@ impl Report {
         let mut short_histories = BTreeSet::new();
         let mut low_space_histories = BTreeSet::new();
         let mut single_copies = BTreeSet::new();
+        let mut waiting_leases = BTreeSet::new();
         let mut backups = Vec::new();
         for (endpoint, mut diagnostics) in self.endpoints.iter().zip(diagnostics) {
             if endpoint.removed || endpoint.cluster_id != self.cluster_id {
@@ -46,9 +47,11 @@ impl Report {
             short_histories.append(&mut diagnostics.short_histories);
             low_space_histories.append(&mut diagnostics.low_space_histories);
             single_copies.append(&mut diagnostics.single_copies);
+            waiting_leases.append(&mut diagnostics.waiting_leases);
             backups.extend(diagnostics.backups);
         }
         self.snapshot_warnings = single_copies.into_iter().map(single_copy_warning).collect();
+        self.lease_warnings = waiting_leases.iter().map(|lease| lease_warning(lease)).collect();
         self.backups = Backups::of(backups);
         self.auth_warnings.extend(plaintext.warning());
         self.history_warnings = Vec::from_iter(short_histories.iter().map(|name| {
@@ -72,5 +75,12 @@ fn single_copy_warning(gid: u32) -> String {
     format!(
         "group {gid} has one replica and no current snapshot, so only a backup can repair it; \
          its node takes a snapshot once its disk has the space"
+    )
+}
+
+fn lease_warning(lease: &str) -> String {
+    format!(
+        "the lease {lease:?} has waited for disk space to expire; if it stays, free disk space, or \
+         delete its rows with `rdbctl del --prefix`"
     )
 }

@@ -72,6 +72,9 @@ pub struct Report {
     /// Warnings about groups that have only one copy of their data.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub snapshot_warnings: Vec<String>,
+    /// Warnings about leases whose end does not fit the disks.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lease_warnings: Vec<String>,
     /// The usage of each collection that has a quota, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub quotas: BTreeMap<String, QuotaUsage>,

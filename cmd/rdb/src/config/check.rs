@@ -363,11 +363,15 @@ fn storage(check: &mut Checker<'_>, groups: u32) -> raft::StorageOptions {
         snapshot: raft::SnapshotTrigger { log_bytes, log_bytes_max, disk_millionths },
         disk_reserve_bytes: check.number(&setting::STORAGE_DISK_RESERVE),
         disk_floor_bytes: check.number(&setting::STORAGE_DISK_FLOOR),
+        on_disk_floor: match check.optional(&setting::STORAGE_ON_DISK_FLOOR, text).as_deref() {
+            Some("exit") => raft::OnDiskFloor::Exit,
+            _ => raft::OnDiskFloor::Wait,
+        },
         scrub_window,
     };
     if storage.disk_floor_bytes >= storage.disk_reserve_bytes {
         let reason = "must be greater than storage.disk_floor, so that writes are rejected before \
-                      the node has to stop";
+                      the disk is full";
         check.reject(&setting::STORAGE_DISK_RESERVE, reason);
     }
     storage

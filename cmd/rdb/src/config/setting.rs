@@ -197,7 +197,11 @@ settings! {
         "Free disk space that a node needs to accept writes. Writes are rejected unless a majority \
          of the nodes has this much; reads and deletes continue.";
     STORAGE_DISK_FLOOR: "storage" "disk_floor", Kind::Size, Some("64MiB"), "",
-        "If free disk space falls below this, the node stops with exit code 21.";
+        "Free disk space below which the node takes no more writes or deletes.";
+    STORAGE_ON_DISK_FLOOR: "storage" "on_disk_floor", Kind::Choice(&["wait", "exit"]),
+        Some("wait"), "",
+        "What the node does below storage.disk_floor: wait and resume once there is space, or exit \
+         with code 21.";
     STORAGE_SCRUB_WINDOW: "storage" "scrub_window", Kind::Duration, Some("24h"), "",
         "Period within which a running node rereads and verifies all of its data, from 1s to 720h.";
 

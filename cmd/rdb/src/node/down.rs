@@ -4,10 +4,7 @@
 //! operator, the node replaces itself with `rdb down CODE`, which has no files open, serves
 //! no requests, and waits for a signal.
 
-use std::env;
-use std::os::unix::process::CommandExt;
-use std::process::Command;
-
+use super::restart;
 use crate::exit::{self, Exit, Failure};
 use crate::runtime;
 use crate::signals::StopSignals;
@@ -25,9 +22,7 @@ pub(crate) fn stay(exit: Exit) {
         "this node stays down until it is restarted: {}",
         exit::find(exit.code().into()).unwrap_or_default().1
     );
-    let program = env::current_exe().unwrap_or_else(|_| "rdb".into());
-    crate::log_queue::flush();
-    let error = Command::new(program).args([SUBCOMMAND, &exit.code().to_string()]).exec();
+    let error = restart::exec_with([SUBCOMMAND.into(), exit.code().to_string().into()]);
     tracing::error!(%error, "cannot execute `rdb down`; exiting instead");
 }
 

@@ -1,10 +1,11 @@
-//! Restarts a removed node in the same process, so that it joins again (`node.rejoin`).
+//! Restarts a node in the same process: to join again, or to recover from a storage fault.
 //!
 //! An exit would depend on a service manager, which may count it as a crash and delay the start.
 
-use std::env;
+use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
+use std::{env, io};
 
 use crate::exit::Exit;
 use crate::signals;
@@ -15,10 +16,15 @@ pub(super) fn exec() -> Exit {
     if signals::stopping_for().is_some() {
         return Exit::Success;
     }
-    tracing::info!("restarting to join the cluster as a new node");
-    let program = env::current_exe().unwrap_or_else(|_| "rdb".into());
-    crate::log_queue::flush();
-    let error = Command::new(program).args(env::args_os().skip(1)).exec();
-    tracing::error!(%error, "cannot restart; start this node again to let it join");
+    let error = exec_with(env::args_os().skip(1));
+    tracing::error!(%error, "cannot restart; start this node again");
     Exit::Failure
+}
+
+/// Replaces the process with this program. Returns only if that fails.
+pub(super) fn exec_with(arguments: impl IntoIterator<Item = OsString>) -> io::Error {
+    let program = env::current_exe().unwrap_or_else(|_| "rdb".into());
+    disk::descriptors::close_data_files_on_exec();
+    crate::log_queue::flush();
+    Command::new(program).args(arguments).exec()
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use disk::FileUsage;
 
 use super::*;
-use crate::host::storage::{MachineStorage, SnapshotTrigger};
+use crate::host::storage::{MachineStorage, OnDiskFloor, SnapshotTrigger};
 
 const MIB: u64 = 1 << 20;
 const ME: NodeId = NodeId(1);
@@ -18,6 +18,7 @@ const OPTIONS: StorageOptions = StorageOptions {
     snapshot: SnapshotTrigger { log_bytes: 0, log_bytes_max: 0, disk_millionths: 0 },
     disk_reserve_bytes: 500 * MIB,
     disk_floor_bytes: 100 * MIB,
+    on_disk_floor: OnDiskFloor::Wait,
     scrub_window: Duration::ZERO,
 };
 
@@ -37,7 +38,8 @@ fn file(used: u64, reusable: u64) -> FileUsage {
 
 /// Records the state of the first group, and an empty second group.
 fn record_state(space: &Space, state: FileUsage, histories: &[u64]) {
-    let usage = Usage { log: None, states: [(FIRST, state), (SECOND, file(0, 0))].into() };
+    let states = [(FIRST, state), (SECOND, file(0, 0))].into();
+    let usage = Usage { states, ..Usage::default() };
     space.record_usage(usage, &[(FIRST, histories.iter().map(|size| size * MIB).collect())].into());
 }
 
@@ -59,13 +61,13 @@ fn below_the_reserve_writes_are_rejected_and_the_process_keeps_running() {
         measure(&StorageOptions { disk_reserve_bytes: u64::MAX, disk_floor_bytes: 0, ..OPTIONS });
     assert!(matches!(space.own(), Err(Unavailable::DiskFull { .. })));
     assert!(matches!(admit(&space, FIRST, 1), Err(Unavailable::DiskFull { .. })));
-    assert_eq!(space.refresh().unwrap(), Ok(()));
+    assert!(!space.is_below_floor());
 }
 
 #[test]
 fn below_the_floor_is_reported() {
     let space = measure(&StorageOptions { disk_floor_bytes: u64::MAX, ..OPTIONS });
-    assert!(space.refresh().unwrap().is_err());
+    assert!(space.is_below_floor());
 }
 
 #[test]
@@ -85,7 +87,8 @@ fn a_long_log_needs_reusable_pages_of_its_own() {
     for (log, is_admitted) in [(file(200, 0), true), (file(201, 49), false), (file(201, 50), true)]
     {
         let space = with_free(400);
-        let usage = Usage { log: Some(log), states: [(FIRST, file(1000, 3000))].into() };
+        let states = [(FIRST, file(1000, 3000))].into();
+        let usage = Usage { log: Some(log), states, ..Usage::default() };
         space.record_usage(usage, &Histories::new());
         assert_eq!(admit(&space, FIRST, 0).is_ok(), is_admitted, "{log:?}");
     }
@@ -109,10 +112,10 @@ fn admitted_writes_count_until_a_measurement_must_have_seen_them() {
 #[test]
 fn written_history_counts_against_the_disk_and_the_map() {
     let space = with_free(600);
-    space.count_history(FIRST, 101 * MIB);
+    space.count_system_rows(FIRST, 101 * MIB);
     assert!(matches!(admit(&space, FIRST, 0), Err(Unavailable::DiskFull { .. })));
     space.record_free(100_000 * MIB);
-    space.count_history(FIRST, 6900 * MIB);
+    space.count_system_rows(FIRST, 6900 * MIB);
     assert!(matches!(admit(&space, FIRST, 0), Err(Unavailable::MapFull { .. })));
     assert_eq!(admit(&space, SECOND, 0), Ok(()));
 }
@@ -173,4 +176,69 @@ fn the_log_is_long_at_half_of_its_map_or_a_quarter_of_its_disk_space() {
         record_log(&space, file(long, 4000 - long));
         assert!(space.log_is_long(), "{free}");
     }
+}
+
+fn admit_range(space: &Space, voters: &Voters, size: u64) -> bool {
+    let cost = DeleteCost { bytes: size * MIB, is_divisible: true };
+    space.admit_delete(FIRST, space.delete_budget(FIRST, ME, voters), cost)
+}
+
+#[test]
+fn deletes_on_a_full_disk_wait_for_the_measurements_of_those_before_them() {
+    let space = with_free(500);
+    let voters = [[ME].into()];
+    record_state(&space, file(1000, 0), &[]);
+    assert!(!admit_range(&space, &voters, 51), "two groups share a quarter of 400");
+    assert!(admit_range(&space, &voters, 50));
+
+    for _ in 0..2 {
+        assert!(!admit_range(&space, &voters, 1));
+        record_state(&space, file(900, 100), &[]);
+    }
+    assert!(admit_range(&space, &voters, 100));
+}
+
+#[test]
+fn deletes_need_a_majority_above_its_floor() {
+    let space = with_free(500);
+    let voters = [[1, 2, 3].map(NodeId).into()];
+    let report = |free: u64| Some(with_free(free).report());
+    space.disks.record(NodeId(2), report(99));
+    assert!(!admit_range(&space, &voters, 0), "the third voter is silent");
+
+    space.disks.record(NodeId(3), report(99));
+    assert!(!admit_range(&space, &voters, 0));
+    space.disks.record(NodeId(3), report(200));
+    assert!(admit_range(&space, &voters, 1));
+}
+
+#[test]
+fn writes_leave_the_space_to_end_the_largest_leases() {
+    let space = with_free(900);
+    let record = |lease_end: u64| {
+        let usage = Usage { lease_end_bytes: lease_end * MIB, ..Usage::default() };
+        space.record_usage(usage, &Histories::new());
+    };
+    record(600);
+    assert_eq!(admit(&space, FIRST, 0), Ok(()));
+    record(601);
+    assert!(admit(&space, FIRST, 0).is_err());
+
+    let end = DeleteCost { bytes: 601 * MIB, is_divisible: false };
+    assert!(space.admit_delete(FIRST, space.delete_budget(FIRST, ME, &[[ME].into()]), end));
+}
+
+#[test]
+fn a_follower_goes_below_its_floor_only_if_the_group_needs_it() {
+    let space = with_free(80);
+    let voters = [[1, 2, 3].map(NodeId).into()];
+    let spare = || space.bytes_for_entries(FIRST, ME, &voters).map(|bytes| bytes / MIB);
+    space.disks.record(NodeId(2), Some(with_free(200).report()));
+    assert_eq!(spare(), Some(30));
+    space.count_received(11 * MIB);
+    assert_eq!(spare(), None);
+
+    space.record_free(140 * MIB);
+    space.disks.record(NodeId(3), Some(with_free(200).report()));
+    assert_eq!(spare(), Some(7));
 }

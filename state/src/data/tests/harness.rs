@@ -87,6 +87,11 @@ impl Harness {
         self.reopen();
     }
 
+    /// The length of the data file.
+    pub(super) fn file_bytes(&self) -> u64 {
+        self.open.as_ref().unwrap().0.usage().unwrap().file_bytes
+    }
+
     /// Bytes of the pages that are not free.
     pub(super) fn used_bytes(&self) -> u64 {
         self.open.as_ref().unwrap().0.used_bytes().unwrap()

@@ -36,7 +36,7 @@ fn an_unreadable_payload_is_a_fault_and_changes_nothing() {
     ];
     for payload in payloads {
         let fault = harness.try_apply(&payload).unwrap_err();
-        assert!(fault.is_corruption(), "{fault}");
+        assert!(!fault.is_corruption(), "a repair would replay the same entry: {fault}");
         harness.reopen();
         assert_eq!(harness.dump(), before);
     }

@@ -63,7 +63,8 @@ fn an_unknown_step_stops_the_replica_and_changes_nothing() {
     let before = group.dump();
     // Another kind, another step, a longer step.
     for encoded in [[&[1, 9], &freeze[2..]], [&freeze[..18], &[9]], [&freeze[..], &[0]]] {
-        assert!(group.try_apply(&Payload(encoded.concat().into())).unwrap_err().is_corruption());
+        let fault = group.try_apply(&Payload(encoded.concat().into())).unwrap_err();
+        assert_eq!(fault.operation, "apply log entry");
         group.reopen();
         assert_eq!(group.dump(), before);
     }

@@ -1,6 +1,7 @@
 //! Tests how a store frees disk space: by shrinking its file, and with snapshots on a full disk.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Barrier};
 
@@ -17,11 +18,6 @@ use crate::store::{DiskLimits, Entry, OpenOptions, Store};
 
 pub(super) fn entries(indexes: RangeInclusive<u64>) -> Vec<Entry> {
     indexes.map(entry).collect()
-}
-
-fn open_limited(fixture: &Fixture, disk_limits: DiskLimits) -> Store {
-    let options = OpenOptions { group: GROUP, disk_limits, ..fixture.options(THIS_BOOT) };
-    Store::open(&fixture.path(), options).unwrap()
 }
 
 /// Asserts that the store is sound, and has the same rows as one that only applied the log.
@@ -160,7 +156,14 @@ fn a_shrink_that_cannot_catch_up_is_abandoned_without_a_fault() {
 #[test]
 fn copies_that_run_out_of_space_are_abandoned_without_a_fault() {
     let fixture = Fixture::new();
-    let store = open_limited(&fixture, DiskLimits { reserve_bytes: 0, spare_bytes: u64::MAX });
+    let disk_limits = DiskLimits { reserve_bytes: 0, spare_bytes: u64::MAX };
+    let options = OpenOptions { group: GROUP, disk_limits, ..fixture.options(THIS_BOOT) };
+    // A shrink may go below the spare space, so only a disk that is really full stops it.
+    let steps = Steps::hooked(|step| match step {
+        CrashPoint::ShrinkCopied => Err(Fault::io("copy", "", ErrorKind::StorageFull.into())),
+        _ => Ok(()),
+    });
+    let store = Store::open_watched(&fixture.path(), options, steps).unwrap();
     fixture.apply(&store, &log_to(10));
     fixture.apply(&store, &entries(11..=20));
     assert!(store.build_snapshot().unwrap_err().is_out_of_space());

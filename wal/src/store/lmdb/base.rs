@@ -108,7 +108,7 @@ impl Base {
 
     fn opened(&self) -> Result<Open, Fault> {
         let open = self.open.read().clone();
-        open.ok_or_else(|| Fault::corrupt("use log", &self.path, "the store is closed"))
+        open.ok_or_else(|| Fault::internal("use log", &self.path, "the store is closed"))
     }
 
     /// Returns the environment's directory.

@@ -43,7 +43,7 @@ fn run(base: &Base, recent: &Recent, salt: u64, jobs: &Receiver<Arc<Generation>>
         let result =
             panic::catch_unwind(AssertUnwindSafe(|| base.checkpoint(&generation.rows, &[], to)));
         let result = result.unwrap_or_else(|_panic| {
-            Err(Fault::corrupt("checkpoint journal", base.path(), "the checkpoint panicked"))
+            Err(Fault::internal("checkpoint journal", base.path(), "the checkpoint panicked"))
         });
         recent.end_checkpoint(result);
     }

@@ -14,7 +14,7 @@ use client::{Client, Error, Keys};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use serde_json::json;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::confirm::confirm;
 use crate::connect::stream;
@@ -36,6 +36,11 @@ const STEP_TIME: Duration = Duration::from_millis(200);
 /// A prefix that takes longer to count is deleted without a total.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long steps are retried while the disks lack the space for them. Earlier steps free it once
+/// their history is trimmed.
+const SPACE_WAIT_MAX: Duration = Duration::from_secs(30);
+const SPACE_PAUSE: Duration = Duration::from_millis(250);
+
 /// One run of the command.
 struct Deletion<'a> {
     client: Client,
@@ -48,6 +53,8 @@ struct Deletion<'a> {
     /// The number of rows in the next step.
     step_rows: usize,
     fastest_step: Duration,
+    /// When a step last deleted rows.
+    advanced_at: Instant,
 }
 
 pub(super) async fn run(
@@ -70,6 +77,7 @@ pub(super) async fn run(
         total: None,
         step_rows: STEP_ROWS_FIRST,
         fastest_step: Duration::MAX,
+        advanced_at: Instant::now(),
     };
     let result = tokio::select! {
         biased;
@@ -139,7 +147,10 @@ impl Deletion<'_> {
                     self.step_rows = rows.len().div_ceil(8);
                     continue;
                 }
-                Err(error) => return Err(error),
+                Err(error) => {
+                    self.wait_for_space(error).await?;
+                    continue;
+                }
             };
             if !more {
                 return Ok(());
@@ -164,9 +175,21 @@ impl Deletion<'_> {
             let started = Instant::now();
             let deletes = page.rows.into_iter().map(|row| stream.delete(self.collection, row.key));
             let mut deletes = FuturesUnordered::from_iter(deletes);
+            let mut no_space = None;
             while let Some(found) = deletes.next().await {
-                self.deleted += u64::from(found?.is_some());
+                match found {
+                    Err(error) if is_disk_full(&error) => no_space = Some(error),
+                    found => {
+                        self.deleted += u64::from(found?.is_some());
+                        self.advanced_at = Instant::now();
+                    }
+                }
             }
+            if let Some(error) = no_space {
+                self.wait_for_space(error).await?;
+                continue;
+            }
+
             cursor = page.cursor;
             if cursor.is_none() {
                 return Ok(());
@@ -175,12 +198,23 @@ impl Deletion<'_> {
         }
     }
 
+    /// Prepares to repeat a failed step with fewer rows, if it only lacked disk space.
+    async fn wait_for_space(&mut self, error: Error) -> Result<(), Error> {
+        if !is_disk_full(&error) || self.advanced_at.elapsed() > SPACE_WAIT_MAX {
+            return Err(error);
+        }
+        self.step_rows = self.step_rows.div_ceil(8);
+        sleep(SPACE_PAUSE).await;
+        Ok(())
+    }
+
     /// Shows the progress, and adapts the next step to large rows or a rate limit.
     fn end_step(&mut self, elapsed: Duration) {
         self.progress.count(|| match self.total {
             Some(total) => format!("deleted {} of {} rows", self.deleted, total.max(self.deleted)),
             None => format!("deleted {} rows", self.deleted),
         });
+        self.advanced_at = Instant::now();
         self.fastest_step = self.fastest_step.min(elapsed);
         self.step_rows = if elapsed < 2 * self.fastest_step + STEP_TIME {
             STEP_ROWS_MAX.min(2 * self.step_rows)
@@ -188,6 +222,10 @@ impl Deletion<'_> {
             self.step_rows.div_ceil(2)
         };
     }
+}
+
+fn is_disk_full(error: &Error) -> bool {
+    matches!(error, Error::Rejected { code, .. } if code == "disk_full")
 }
 
 fn keys(range: &KeyRange) -> Keys {

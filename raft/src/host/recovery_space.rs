@@ -1,0 +1,109 @@
+//! Divides the space between the reserve and the floor among the work that frees space.
+//!
+//! Deletes grow a state before they shrink it, and its file keeps that size. They may take a quarter
+//! of the space at a time, so that writes can resume in the pages that they free. The end of a lease
+//! cannot be divided, so writes stop earlier if the largest ones need more than half.
+
+use state::cost::DeleteCost;
+
+/// The deletes of all groups may take 1/n of the space between the reserve and the floor.
+const DELETE_PARTS: u64 = 4;
+
+/// Above the floor, a group may always delete this much at a time.
+const DELETE_BYTES_MIN: u64 = 1 << 20;
+
+/// The settings `storage.disk_reserve` and `storage.disk_floor`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Thresholds {
+    pub(super) reserve_bytes: u64,
+    pub(super) floor_bytes: u64,
+}
+
+impl Thresholds {
+    /// Returns the reserve of a node whose groups need `lease_end_bytes` for their largest leases.
+    pub(super) fn reserve_for(self, lease_end_bytes: u64) -> u64 {
+        let covered_bytes = self.reserve_bytes.saturating_sub(self.floor_bytes) / 2;
+        self.reserve_bytes.saturating_add(lease_end_bytes.saturating_sub(covered_bytes))
+    }
+
+    /// Returns what all groups' deletes may take at a time from `free_bytes`.
+    pub(super) fn delete_bytes(self, free_bytes: u64) -> u64 {
+        let above_reserve = free_bytes.saturating_sub(self.reserve_bytes);
+        let within_reserve = (free_bytes - above_reserve).saturating_sub(self.floor_bytes);
+        above_reserve + within_reserve / DELETE_PARTS
+    }
+}
+
+/// Returns what one group's deletes may take at a time: its share of the disk, and half of its own
+/// free pages, of which the newest are not reusable yet. History that awaits trimming slows them.
+pub(super) fn group_delete_bytes(share_bytes: u64, reusable_bytes: u64, untrimmed_bytes: u64) -> u64 {
+    (share_bytes + reusable_bytes / 2).saturating_sub(2 * untrimmed_bytes).max(DELETE_BYTES_MIN)
+}
+
+/// The space that a majority of a group's voters has for deletes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DeleteBudget {
+    /// What deletes may take at a time. It is 0 below the floor.
+    pub(super) step_bytes: u64,
+    /// All space above the floor.
+    pub(super) whole_bytes: u64,
+    /// What recent deletes may have taken since these were measured.
+    pub(super) pending_bytes: u64,
+}
+
+impl DeleteBudget {
+    /// Whether any delete fits, so that none needs an estimate.
+    pub fn is_ample(self) -> bool {
+        let bytes_max = failpoints::bounds::or_tiny(state::cost::DELETE_BYTES_MAX, u64::MAX);
+        self.left_bytes() >= bytes_max
+    }
+
+    /// Returns the cost above which a delete of several rows is rejected.
+    pub fn left_bytes(self) -> u64 {
+        self.step_bytes.saturating_sub(self.pending_bytes)
+    }
+
+    /// Whether the delete fits. One that cannot be divided may exceed a step.
+    pub(super) fn covers(self, cost: DeleteCost) -> bool {
+        let limit_bytes = match cost.is_divisible {
+            true => self.step_bytes,
+            false => self.step_bytes.max(self.whole_bytes),
+        };
+        self.left_bytes() > 0 && self.pending_bytes + cost.bytes <= limit_bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const THRESHOLDS: Thresholds = Thresholds { reserve_bytes: 500, floor_bytes: 100 };
+
+    #[test]
+    fn deletes_get_all_space_above_the_reserve_and_a_quarter_of_the_rest() {
+        let budgets = [900, 500, 300, 100, 0].map(|free| THRESHOLDS.delete_bytes(free));
+        assert_eq!(budgets, [500, 100, 50, 0, 0]);
+    }
+
+    #[test]
+    fn the_reserve_grows_with_leases_whose_end_needs_more_than_half_of_it() {
+        assert_eq!([0, 200, 700].map(|bytes| THRESHOLDS.reserve_for(bytes)), [500, 500, 1_000]);
+    }
+
+    #[test]
+    fn untrimmed_history_slows_deletes_but_never_stops_them() {
+        let budget = |untrimmed: u64| group_delete_bytes(50 << 20, 20 << 20, untrimmed << 20) >> 20;
+        assert_eq!([0, 10, 1_000].map(budget), [60, 40, 1]);
+    }
+
+    #[test]
+    fn only_an_indivisible_delete_may_exceed_a_step() {
+        let covers = |pending_bytes, bytes, is_divisible| {
+            let budget = DeleteBudget { step_bytes: 100, whole_bytes: 400, pending_bytes };
+            budget.covers(DeleteCost { bytes, is_divisible })
+        };
+        assert!(covers(40, 60, true) && !covers(40, 61, true));
+        assert!(covers(40, 360, false) && !covers(40, 361, false));
+        assert!(!covers(100, 0, false), "it waits for the deletes before it");
+    }
+}

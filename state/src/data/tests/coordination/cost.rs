@@ -1,0 +1,79 @@
+//! The estimates of disk space, compared with the growth of a real file.
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::*;
+use crate::data::cost::DeleteCost;
+
+const ROWS: u64 = 2_000;
+
+/// Stores rows in random order, and trims their history.
+fn with_rows(key_bytes: usize, value_bytes: usize, lifetime: Lifetime) -> Harness {
+    let mut group = Harness::serving(&[0]);
+    group.act(grant(1, 60_000));
+    let row = |number: u64| {
+        let key = format!("{:k<key_bytes$x}", xxh3_64(&number.to_be_bytes()));
+        write_op(put(key, vec![0; value_bytes]), lifetime)
+    };
+    for first in (0..ROWS).step_by(500) {
+        let request = group.request(txn((first..first + 500).map(row)));
+        group.apply_metered(&commands(&[request]));
+        group.act(TRIM_ALL);
+    }
+    group.install_copy();
+    group
+}
+
+fn cost(group: &mut Harness, action: Action) -> Option<DeleteCost> {
+    let command = group.request(action);
+    group.view().delete_cost(&command, u64::MAX).unwrap()
+}
+
+#[test]
+fn the_estimate_of_a_large_delete_covers_the_growth_of_the_file() {
+    for (key_bytes, value_bytes) in [(16, 10), (16, 1_000), (500, 0), (1_500, 0), (100, 5_000)] {
+        let revoke = Action::Lease(LeaseOp::Revoke(lease(1)));
+        for (lifetime, delete) in [(Lifetime::Forever, txn([delete_all()])), (leased(1), revoke)] {
+            let mut group = with_rows(key_bytes, value_bytes, lifetime);
+            let estimate = cost(&mut group, delete.clone()).unwrap().bytes;
+            let before = group.file_bytes();
+            group.act(delete);
+
+            let growth = group.file_bytes() - before;
+            let case = format!("{key_bytes}, {value_bytes}, {lifetime:?}: {growth} of {estimate}");
+            assert!(group.keys().is_empty(), "{case}");
+            assert!(growth <= estimate && estimate <= 8 * growth, "{case}");
+        }
+    }
+}
+
+#[test]
+fn only_a_delete_of_several_rows_is_divisible() {
+    let mut group = with_rows(16, 10, leased(1));
+    let renewal = group.renewal(1).unwrap();
+    let one = Operation::Delete { key: "missing".into(), condition: Condition::Always };
+    for (action, is_divisible) in [
+        (txn([delete_all()]), Some(true)),
+        (write(one, Lifetime::Forever), Some(false)),
+        (EXPIRE, Some(false)),
+        (elapse(1, renewal, 60_000), Some(false)),
+        (elapse(1, renewal, 59_999), None),
+        (elapse(1, renewal + 1, 60_000), None),
+        (set("a", "1"), None),
+        (TRIM_ALL, None),
+    ] {
+        let found = cost(&mut group, action.clone()).map(|cost| cost.is_divisible);
+        assert_eq!(found, is_divisible, "{action:?}");
+    }
+}
+
+#[test]
+fn the_largest_lease_is_known_after_a_restart_and_forgotten_at_its_end() {
+    let mut group = with_rows(100, 0, leased(1));
+    let revoke = Action::Lease(LeaseOp::Revoke(lease(1)));
+    let expected = cost(&mut group, revoke.clone()).unwrap().bytes;
+    assert_eq!(group.view().lease_end_bytes().unwrap(), expected);
+
+    group.act(revoke);
+    assert_eq!(group.view().lease_end_bytes().unwrap(), 0);
+}
