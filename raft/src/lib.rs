@@ -14,7 +14,8 @@
 //!    work advances, and decides when it steps aside.
 //! 5. [`campaign`], [`replication`], [`snapshot`] and [`request`] are the protocols between nodes,
 //!    each with its sender, its receiver and its limits.
-//! 6. [`membership`] bootstraps or joins a cluster, and exchanges hellos with its nodes.
+//! 6. [`membership`] bootstraps or joins a cluster, and exchanges hellos with its nodes. [`repair`]
+//!    replaces damaged data.
 //! 7. [`supervisor`] starts and stops all of these.
 
 pub mod campaign;
@@ -27,6 +28,7 @@ pub mod identity;
 pub mod membership;
 pub mod node;
 pub mod progress;
+pub mod repair;
 pub mod replication;
 pub mod request;
 pub mod snapshot;

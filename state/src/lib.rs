@@ -49,7 +49,8 @@
 //!   they group entries into checkpoints. So applying reads no clock, randomness or setting.
 //! * No entry is in a checkpoint before this node's log has flushed it.
 //! * Stored values carry checksums, which are verified on every read, on opening, and by
-//!   [`scrub`]. A failed check or write is a fault: the store stops and repairs nothing.
+//!   [`scrub`]. A failed check or write is a fault, and the store stops. A [`Repair`] can then
+//!   replace its state.
 //!
 //! Each module states its numbered invariants. docs/internals/disk-format.md has the byte layouts.
 
@@ -81,4 +82,5 @@ pub use snapshot::{BadSnapshot, SnapshotFile};
 pub use store::backlog::payload_bytes;
 pub use store::raft_machine::SnapshotHandle;
 pub use store::recovery::{self, OpenError};
+pub use store::repair::Repair;
 pub use store::{Applied, DiskLimits, Driver, LogWatermark, OpenOptions, Store, scrub};

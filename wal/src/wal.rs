@@ -262,7 +262,7 @@ impl Wal {
         let mut owners = self.inner.owners.lock();
         if owners.get(&gid).is_some_and(|owner| owner.strong_count() > 0) {
             let what = format!("group {gid} is already open");
-            return Err(Fault::corrupt("open log", self.inner.shared.store.path(), what));
+            return Err(Fault::internal("open log", self.inner.shared.store.path(), what));
         }
         let owner = Arc::new(Owner { gid, watermark });
         owners.insert(gid, Arc::downgrade(&owner));

@@ -31,8 +31,9 @@ use crate::cluster::{GroupState, WarningCode};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Notice {
-    /// The code of a cluster's warning, or `auth`, `history`, `snapshot`, `lease`, `quota`,
-    /// `too_few_zones`, `zones_pending`, `leader_zone_empty`, `spare_nodes` or `unused_group`.
+    /// The code of a cluster's warning, or `auth`, `history`, `snapshot`, `lease`, `repair`,
+    /// `quota`, `too_few_zones`, `zones_pending`, `leader_zone_empty`, `spare_nodes` or
+    /// `unused_group`.
     pub code: String,
     /// What the operator should know.
     pub message: String,
@@ -50,6 +51,7 @@ pub fn notices(report: &Report) -> Vec<Notice> {
         .chain(report.history_warnings.iter().map(|message| notice("history", message)))
         .chain(report.snapshot_warnings.iter().map(|message| notice("snapshot", message)))
         .chain(report.lease_warnings.iter().map(|message| notice("lease", message)))
+        .chain(report.repair_warnings.iter().map(|message| notice("repair", message)))
         .chain(nearly_full.map(|(name, usage)| notice("quota", &usage.describe(name))))
         .chain(placement::notices(report))
         .collect()

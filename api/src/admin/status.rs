@@ -118,6 +118,24 @@ pub struct Diagnostics {
     /// The stalls of this node, and those that its peers have reported to it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stalls: Vec<Stall>,
+    /// The damage that the node has found in the last 24 hours, and any that it still repairs.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub repairs: Vec<Repair>,
+}
+
+/// Damage that a node has found in its files.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Repair {
+    /// What was damaged, such as `the state of group 1`.
+    pub part: String,
+    /// The check that failed.
+    pub cause: String,
+    /// When the node found it, in milliseconds since 1970.
+    pub found_ms: u64,
+    /// Whether the node has recovered from it.
+    pub finished: bool,
 }
 
 /// The period that [`Diagnostics::recent_elections`] covers.

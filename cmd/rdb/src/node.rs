@@ -51,7 +51,13 @@ enum Stopped {
 }
 
 /// Runs the node until SIGTERM or SIGINT, a fatal error, its removal, or the end of `restore`.
-pub(crate) fn run(config: Config, restore: Option<Restore>) -> Exit {
+pub(crate) fn run(mut config: Config, restore: Option<Restore>) -> Exit {
+    if restore.is_some() {
+        // Somebody waits for the result of a restore, and can run it again.
+        config.node.storage.on_disk_floor = raft::OnDiskFloor::Exit;
+        config.node.storage.auto_repair = false;
+    }
+
     let runtime = match runtime::start(config.workers) {
         Ok(runtime) => runtime,
         Err(error) => {

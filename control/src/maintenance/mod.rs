@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 use api::action::{Action, Maintenance};
 use api::row::LeaseId;
 use api::{
-    ApplyError, CollectionId, Command, CommandResult, Fingerprint, Header, RequestClass, RequestId, ShardId,
-    Unavailable,
+    ApplyError, CollectionId, Command, CommandResult, Fingerprint, Header, RequestClass, RequestId,
+    ShardId, Unavailable,
 };
 use bytes::Bytes;
 use disk::Fault;
@@ -60,7 +60,8 @@ impl Maintainer<'_> {
             return Ok(false);
         }
         let commands = steps.iter().map(|(partition, step)| encode(*partition, step.clone()));
-        let written = self.group.writer.write(commands.collect(), Origin::Peer, INTERNAL_CALL.timeout);
+        let written =
+            self.group.writer.write(commands.collect(), Origin::Peer, INTERNAL_CALL.timeout);
         let results = written.await?;
         for (((_, collection), step), result) in steps.iter().zip(&results) {
             if let Maintenance::Elapse { lease, .. } = step

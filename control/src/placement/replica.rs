@@ -67,7 +67,10 @@ impl ReplicaReconciler<'_> {
     async fn step(&self) -> StepResult {
         let (node, replica) = (&self.router.node, self.replica());
         if replica.is_some_and(|replica| replica.phase.is_member()) {
-            node.open_group(self.gid).await.map_err(|error| self.fatal(error))?;
+            match node.open_group(self.gid).await {
+                Err(error) if error.is_repairing() => return Ok(Step::Again),
+                opened => drop(opened.map_err(|error| self.fatal(error))?),
+            }
         } else if self.gid != GroupId::META {
             node.close_group(self.gid).await;
         }

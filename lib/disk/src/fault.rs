@@ -1,7 +1,7 @@
 //! Fatal storage errors.
 //!
-//! A [`Fault`] means that storage failed or an invariant is broken. The process must then stop:
-//! after a failed sync, the content of the disk is unknown.
+//! A [`Fault`] means that storage failed or an invariant is broken. The process must then stop or
+//! restart: after a failed sync, the content of the disk is unknown.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ const FULL_BELOW_BYTES: u64 = 4 << 20;
 
 /// A storage error or a broken invariant. Callers must never retry or ignore it.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot {operation} in {}: {cause}", path.display())]
+#[error("{}{}", self.without_advice(), advice.as_deref().unwrap_or_default())]
 pub struct Fault {
     /// The operation that failed, as verb and object, such as "commit log batch".
     pub operation: &'static str,
@@ -23,6 +23,8 @@ pub struct Fault {
     /// The underlying error.
     #[source]
     pub cause: Cause,
+    /// What the operator can do, as the end of the message.
+    advice: Option<Box<str>>,
 }
 
 /// The underlying error of a [`Fault`].
@@ -42,7 +44,7 @@ pub enum Cause {
 impl Fault {
     /// Creates a fault from an I/O error.
     pub fn io(operation: &'static str, path: impl Into<PathBuf>, error: io::Error) -> Self {
-        Self { operation, path: path.into(), cause: Cause::Io(error) }
+        Self { operation, path: path.into(), cause: Cause::Io(error), advice: None }
     }
 
     /// Creates a fault from an LMDB error.
@@ -56,7 +58,7 @@ impl Fault {
             heed::Error::Io(error) => Cause::Io(error),
             error => Cause::Lmdb(error),
         };
-        Self { operation, path, cause }
+        Self { operation, path, cause, advice: None }
     }
 
     /// Creates a fault for a bug or a misuse, such as a panic. The data may be intact.
@@ -74,20 +76,21 @@ impl Fault {
         path: impl Into<PathBuf>,
         what: impl Into<String>,
     ) -> Self {
-        Self { operation, path: path.into(), cause: Cause::Corrupt(what.into()) }
+        Self { operation, path: path.into(), cause: Cause::Corrupt(what.into()), advice: None }
     }
 
     /// Appends advice for the operator if this fault is corruption. Other faults are unchanged.
     #[must_use]
     pub fn advise(mut self, advice: &str) -> Self {
         if self.is_corruption() {
-            let what = match &self.cause {
-                Cause::Corrupt(what) => what.clone(),
-                other => other.to_string(),
-            };
-            self.cause = Cause::Corrupt(format!("{what}; {advice}"));
+            self.advice = Some(format!("; {advice}").into());
         }
         self
+    }
+
+    /// Describes the fault for a node that deals with it by itself.
+    pub fn without_advice(&self) -> String {
+        format!("cannot {} in {}: {}", self.operation, self.path.display(), self.cause)
     }
 
     /// Whether the disk is full.

@@ -29,6 +29,26 @@ pub fn connect(log: wal::Log<Types, Codec>, store: Store) -> (Log, StateMachine)
     (Log(log), machine)
 }
 
+/// Makes the log agree with a state that has `applied` entries which the log may never have had,
+/// because it is another replica's copy. openraft then purges the log up to the state.
+pub async fn align_log(log: &mut wal::Log<Types, Codec>, applied: Option<LogId>) -> io::Result<()> {
+    let mut reader = log.reader();
+    let known = reader.committed().max(log.get_log_state().await?.last_purged_log_id);
+    let Some(applied) = applied.filter(|applied| Some(*applied) > known) else { return Ok(()) };
+
+    // The state has only committed entries, so any that differ from them never were.
+    let held = reader.try_get_log_entries(applied.index..=applied.index).await?;
+    if held.first().map(|entry| entry.log_id) != Some(applied) {
+        log.truncate_after(known).await?;
+    }
+
+    // An older leader could otherwise send entries that conflict with the state.
+    if reader.vote().is_none_or(|vote| vote.leader_id < applied.leader_id) {
+        log.save_vote(&Vote { leader_id: applied.leader_id, committed: false }).await?;
+    }
+    Ok(())
+}
+
 /// openraft's reader of a group's log.
 pub struct Reader(wal::LogReader<Types, Codec>);
 

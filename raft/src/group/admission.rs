@@ -3,7 +3,10 @@
 //! The length of a command says little about a delete, or about the copies of a long key. So once
 //! space is low, leader and followers [estimate](state::cost) those from their state.
 
+use std::time::Duration;
+
 use bytes::Bytes;
+use tokio::time::Instant;
 
 use api::version::DELETE_ADMISSION;
 use api::{ApplyError, Command, Content, GroupId, Unavailable};
@@ -72,19 +75,39 @@ impl Group {
     /// On a follower: whether this node can store and apply the entries without crossing its floor.
     /// If so, they count against its disk at once.
     pub(crate) async fn admit_entries(&self, entries: &[Entry]) -> bool {
+        let fits = self.has_space_for(entries).await;
+        if fits {
+            let bytes: usize = entries.iter().map(state::payload_bytes).sum();
+            self.shared.space.count_received(bytes as u64);
+        }
+        self.record_space(fits);
+        fits
+    }
+
+    /// Records whether this replica had the space for what its leader has just sent or offered.
+    pub(crate) fn record_space(&self, fits: bool) {
+        let mut since = self.lacks_space_since.lock();
+        *since = if fits { None } else { since.or_else(|| Some(Instant::now())) };
+    }
+
+    /// For how long this replica has rejected everything from its leader for lack of space.
+    pub(crate) fn lacks_space_for(&self) -> Option<Duration> {
+        self.lacks_space_since.lock().map(|since| since.elapsed())
+    }
+
+    async fn has_space_for(&self, entries: &[Entry]) -> bool {
         let Shared { space, cluster, .. } = &*self.shared;
-        let spare_bytes = space.bytes_for_entries(self.gid, cluster.me, cluster.view().voters(self.gid));
+        let spare_bytes =
+            space.bytes_for_entries(self.gid, cluster.me, cluster.view().voters(self.gid));
         let Some(spare_bytes) = spare_bytes else { return false };
 
-        if self.gid != GroupId::META && spare_bytes < cost::DELETE_BYTES_MAX {
-            let commands = decode(entries.iter().flat_map(commands_of));
-            let costs = self.shared.delete_costs(commands, spare_bytes).await;
-            if costs.iter().any(|(_, cost)| cost.bytes > spare_bytes) {
-                return false;
-            }
+        if self.gid == GroupId::META || spare_bytes >= cost::DELETE_BYTES_MAX {
+            return true;
         }
-        space.count_received(entries.iter().map(state::payload_bytes).sum::<usize>() as u64);
-        true
+
+        let commands = decode(entries.iter().flat_map(commands_of));
+        let costs = self.shared.delete_costs(commands, spare_bytes).await;
+        costs.iter().all(|(_, cost)| cost.bytes <= spare_bytes)
     }
 }
 

@@ -36,7 +36,11 @@ impl Thresholds {
 
 /// Returns what one group's deletes may take at a time: its share of the disk, and half of its own
 /// free pages, of which the newest are not reusable yet. History that awaits trimming slows them.
-pub(super) fn group_delete_bytes(share_bytes: u64, reusable_bytes: u64, untrimmed_bytes: u64) -> u64 {
+pub(super) fn group_delete_bytes(
+    share_bytes: u64,
+    reusable_bytes: u64,
+    untrimmed_bytes: u64,
+) -> u64 {
     (share_bytes + reusable_bytes / 2).saturating_sub(2 * untrimmed_bytes).max(DELETE_BYTES_MIN)
 }
 

@@ -231,7 +231,8 @@ impl Space {
     /// Admits a delete if the group's `budget` still covers it. It then counts at once.
     pub fn admit_delete(&self, group: GroupId, budget: DeleteBudget, cost: DeleteCost) -> bool {
         let growth = &mut self.measured.lock().growth;
-        let fits = DeleteBudget { pending_bytes: growth.delete_bytes(group), ..budget }.covers(cost);
+        let fits =
+            DeleteBudget { pending_bytes: growth.delete_bytes(group), ..budget }.covers(cost);
         if fits {
             growth.add_deletes(group, cost.bytes);
         }
@@ -354,7 +355,11 @@ impl Space {
 }
 
 impl Measured {
-    fn delete_budgets(&self, thresholds: Thresholds, histories: &Histories) -> BTreeMap<GroupId, u64> {
+    fn delete_budgets(
+        &self,
+        thresholds: Thresholds,
+        histories: &Histories,
+    ) -> BTreeMap<GroupId, u64> {
         let states = self.usage.states.iter().filter(|(gid, _)| **gid != GroupId::META);
         let groups = states.clone().count().max(1) as u64;
         let share_bytes = thresholds.delete_bytes(self.disk.space.free_bytes) / groups;
@@ -362,7 +367,8 @@ impl Measured {
 
         let budgets = states.map(|(gid, state)| {
             let sizes = histories.get(gid).into_iter().flatten();
-            let untrimmed = sizes.map(|bytes| bytes.saturating_sub(history_limit.unwrap_or(u64::MAX)));
+            let untrimmed =
+                sizes.map(|bytes| bytes.saturating_sub(history_limit.unwrap_or(u64::MAX)));
             let reusable_bytes = state.reusable_bytes();
             (*gid, recovery_space::group_delete_bytes(share_bytes, reusable_bytes, untrimmed.sum()))
         });

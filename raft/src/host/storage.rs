@@ -35,6 +35,11 @@ pub fn state_folders(data: &Path) -> Vec<(GroupId, PathBuf)> {
     groups
 }
 
+/// Runs work on the node's files, off the async threads.
+pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    disk::blocking::run(work).await.expect("file work does not panic")
+}
+
 /// The storage underneath the log and the states.
 pub trait Storage: Send + Sync + 'static {
     /// Opens the node's log in `directory`.
@@ -79,6 +84,8 @@ pub struct StorageOptions {
     pub disk_floor_bytes: u64,
     /// What the node does below that floor.
     pub on_disk_floor: OnDiskFloor,
+    /// Whether the node replaces a log, a state or a snapshot by itself.
+    pub auto_repair: bool,
     /// The period within which all data on disk is read and verified again.
     pub scrub_window: Duration,
 }

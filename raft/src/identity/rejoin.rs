@@ -1,4 +1,4 @@
-//! Replaces the data of a removed node with a new, empty incarnation.
+//! Replaces the data of a node that was removed, or whose log is damaged, with a new incarnation.
 //!
 //! The running node only writes the file `rejoin`. The next start deletes the data before it opens
 //! any, and replaces the identity last, so a start after a crash repeats the deletion. The file
@@ -19,11 +19,11 @@ use crate::host::storage::{LOG_FOLDER, STATE_FOLDER};
 
 pub(super) const FILE: &str = "rejoin";
 
-/// The decision to delete a removed node's data.
+/// The decision to delete a node's data.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Rejoin {
-    /// The cluster that removed the node, and the only one that it may join.
+    /// The node's cluster, and the only one that it may join.
     pub(super) cluster_id: ClusterId,
     /// The incarnation whose data may be deleted.
     pub(super) removed: Incarnation,
@@ -57,7 +57,7 @@ pub(crate) fn resume(
         file::remove_if_present(&data.join(generations::FILE))?;
         file::sync_directory(data)?;
         Identity::create(data, name, new_incarnation())?;
-        tracing::info!(cluster = %rejoin.cluster_id, "deleted the data of this removed node");
+        tracing::info!(cluster = %rejoin.cluster_id, "deleted this node's data, to join again");
     }
     Ok(Some(rejoin.cluster_id))
 }

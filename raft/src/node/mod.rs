@@ -8,6 +8,7 @@ mod faults;
 mod foreign;
 mod metrics;
 pub mod options;
+pub(crate) mod repairs;
 pub(crate) mod scheduler;
 pub(crate) mod scrubber;
 pub(crate) mod sizes;
@@ -89,6 +90,8 @@ pub struct Node {
     pub(crate) reason: watch::Sender<String>,
     /// Groups that have not caught up since the start.
     pub(crate) behind: Mutex<BTreeSet<GroupId>>,
+    /// The replicas that stay closed until their state is replaced. Held only to read or change one.
+    pub(crate) closed_states: Mutex<BTreeMap<GroupId, ClosedState>>,
     /// What a new or wiped node waits for, until it can stand in for another node.
     joining: Mutex<Option<String>>,
     pub(crate) draining: AtomicBool,
@@ -114,7 +117,7 @@ impl Node {
         let data = options.data.clone();
         let space = Space::measure(Arc::clone(&world.disk), data.clone(), &options.storage)?;
         let peers = Peers::new(Arc::clone(&world.transport), &options.name, options.seeds.clone());
-        let faults = Faults::new(&options, &world);
+        let faults = Faults::new(&options, &world)?;
         let registry = Registry::new(data, identity, generations, faults.reporter());
         Ok(Arc::new(Self {
             clock: Arc::new(ClusterClock::new(Arc::clone(&world.clock))),
@@ -136,6 +139,7 @@ impl Node {
             groups: Arc::default(),
             reason: watch::Sender::new("starting".to_owned()),
             behind: Mutex::default(),
+            closed_states: Mutex::default(),
             joining: Mutex::default(),
             draining: AtomicBool::new(false),
             is_asking: AtomicBool::new(false),
@@ -254,9 +258,14 @@ impl Node {
     }
 
     fn storage_failure(&self) -> Option<String> {
+        if let Some(closed) = self.closed_states.lock().values().next() {
+            return Some(closed.progress.clone());
+        }
         let no_space = self.space.own().err()?;
         if self.space.is_below_floor() {
-            return Some(format!("{no_space}; below storage.disk_floor, this node waits for space"));
+            return Some(format!(
+                "{no_space}; below storage.disk_floor, this node waits for space"
+            ));
         }
         Some(no_space.to_string())
     }
@@ -354,6 +363,15 @@ impl Node {
             self.reason.send_replace(String::new());
         }
     }
+}
+
+/// A replica whose state is being replaced.
+#[derive(Clone)]
+pub(crate) struct ClosedState {
+    /// Why the state does not open. Without damage, it only takes too much space.
+    pub(crate) damage: Option<String>,
+    /// What the node does or waits for, for the operator.
+    pub(crate) progress: String,
 }
 
 /// The open log, and the cluster whose groups it stores.

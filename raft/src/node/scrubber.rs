@@ -2,8 +2,8 @@
 //!
 //! One task per node rereads everything in a loop: the log, then each group's state and snapshots.
 //! The steps of a pass ([`wal::scrub`], [`state::scrub`]) are spread evenly over half of the scrub
-//! window, so that a pass finishes within the window even if the data grows. Damage stops the node,
-//! like any storage fault.
+//! window, so that a pass finishes within the window even if the data grows. Damage is a storage
+//! fault, which [`faults`](super::faults) handles.
 //!
 //! # Invariants
 //!
@@ -39,7 +39,7 @@ pub(crate) async fn run(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
         metrics.passes += 1;
         let (rows, seconds) = (metrics.rows - before, started.elapsed().as_secs());
         drop(metrics);
-        tracing::info!(rows, seconds, "scrub pass finished: no damage found");
+        tracing::info!(rows, seconds, "scrub pass finished");
     }
 }
 

@@ -55,6 +55,7 @@ impl Node {
         diagnostics.dial_errors = self.dial_errors();
         diagnostics.foreign_nodes = self.foreign.clusters();
         diagnostics.stalls = self.stalls();
+        diagnostics.repairs = self.faults.repairs.report(self.wall_ms());
         diagnostics.zone = self.options.zone.as_ref().map(ToString::to_string);
         let Some(cluster) = self.member.get() else { return diagnostics };
         let view = cluster.view();

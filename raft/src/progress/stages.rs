@@ -101,12 +101,12 @@ impl Stages {
         };
         self.contact = since_contact.unwrap_or(Duration::MAX).min(self.contact + TICK);
 
-        // A long message advances the replica while it arrives.
+        // A long message advances the replica while it arrives, unless it will be rejected again.
         let source = leader.and_then(|leader| tick.view.peers.get(&leader));
         let received = source.filter(|_| self.leader_committed > committed).map(|peer| {
-            committed
-                + group.appended_bytes()
-                + tick.node.peers.traffic(&peer.name).large_reads.get()
+            let arrived = tick.node.peers.traffic(&peer.name).large_reads.get();
+            let arrived = if group.lacks_space_for().is_some() { 0 } else { arrived };
+            committed + group.appended_bytes() + arrived
         });
         let has_uncommitted = leads && metrics.last_log_index > Some(committed);
         [

@@ -308,7 +308,8 @@ where
     stream::unfold(state, |(mut requests, group)| async move {
         let request = requests.next().await?;
         for _ in 0..SPACE_POLLS_MAX {
-            if request.entries.is_empty() || group.upgrade()?.admit_entries(&request.entries).await {
+            if request.entries.is_empty() || group.upgrade()?.admit_entries(&request.entries).await
+            {
                 return Some((request, (requests, group)));
             }
             tokio::time::sleep(SPACE_POLL_INTERVAL).await;

@@ -88,7 +88,7 @@ pub async fn read_index(
 }
 
 /// Gets a read index from the leader's next read round.
-async fn join_round(
+pub(crate) async fn join_round(
     cluster: &Cluster,
     group: GroupId,
     leader: NodeId,

@@ -13,6 +13,7 @@
 //! is abandoned. A group receives one snapshot at a time: other senders are rejected until it is
 //! installed, and retry. Offers are rejected too, because an offer deletes other partial files.
 
+mod fetch;
 pub mod housekeeping;
 mod purge;
 pub mod rebuild;
@@ -43,6 +44,7 @@ use crate::consensus::message;
 use crate::consensus::{Snapshot, SnapshotMeta, Vote};
 use crate::group::Group;
 use crate::group::registry::{GroupRegistry, peer_name, reject};
+pub(crate) use fetch::{Wanted, fetch};
 use send::read_file;
 pub use send::send;
 
@@ -52,7 +54,7 @@ pub const CHUNK_BYTES: usize = 1 << 20;
 /// How long a transfer or an install may go without progress.
 pub const STALL_MAX: Duration = Duration::from_secs(60);
 
-/// Receives snapshots from leaders, and serves the newest one to a member that lost its state.
+/// Receives snapshots from leaders, and serves one, or a copy, to a member that lost its state.
 pub struct SnapshotService(pub Arc<GroupRegistry>);
 
 #[tonic::async_trait]
@@ -73,7 +75,9 @@ impl snapshot_server::Snapshot for SnapshotService {
         let have_bytes = if have_bytes > offer.bytes { 0 } else { have_bytes };
         // Filling the disk would stop this node, and the replicas of all other groups with it.
         let needed_bytes = (offer.bytes - have_bytes).saturating_add(offer.raw_bytes);
-        if !group.store.has_space_for(needed_bytes) {
+        let fits = group.store.has_space_for(needed_bytes);
+        group.record_space(fits);
+        if !fits {
             group.arrivals_failed.add();
             let why =
                 format!("not enough free disk space: the snapshot needs {needed_bytes} bytes");
@@ -111,7 +115,21 @@ impl snapshot_server::Snapshot for SnapshotService {
         request: Request<peer::SnapshotFetchRequest>,
     ) -> Result<Response<Self::FetchStream>, Status> {
         let group = self.0.group(&request, |message| message.route.as_ref())?;
-        let peer::SnapshotFetchRequest { route, at_least } = request.into_inner();
+        let peer::SnapshotFetchRequest { route, at_least, wants_copy } = request.into_inner();
+        let with_header = |file, bytes, chunks: Self::FetchStream| {
+            let header = Some(peer::SnapshotHeader { route, vote: None, file, bytes });
+            let header = peer::SnapshotChunk { header, ..peer::SnapshotChunk::default() };
+            Response::new(stream::once(async { Ok(header) }).chain(chunks).boxed())
+        };
+        if wants_copy {
+            group.store.checkpoint().await.map_err(unavailable)?;
+            if group.store.checkpoint_index() < Some(at_least) {
+                return Err(unavailable("its state ends before this node's log begins"));
+            }
+            let (header, chunks) = send::start_copy(group.store.clone()).await?;
+            return Ok(with_header(String::new(), header.raw_bytes, chunks.map(Ok).boxed()));
+        }
+
         // A new snapshot could not cover more than the applied index.
         let needed = group.applied.borrow().index().min(Some(at_least));
         let store = group.store.clone();
@@ -120,11 +138,8 @@ impl snapshot_server::Snapshot for SnapshotService {
             Some(file) => file,
             None => group.store.take_snapshot().await.map_err(unavailable)?,
         };
-        let header =
-            peer::SnapshotHeader { route, vote: None, file: file.name(), bytes: file.bytes() };
-        let header = peer::SnapshotChunk { header: Some(header), ..peer::SnapshotChunk::default() };
         let chunks = read_file(file.path().to_owned(), 0).map(|chunk| chunk.map_err(unavailable));
-        Ok(Response::new(Box::pin(stream::once(async { Ok(header) }).chain(chunks))))
+        Ok(with_header(file.name(), file.bytes(), chunks.boxed()))
     }
 }
 

@@ -6,9 +6,7 @@ use std::sync::Arc;
 
 use tonic::Status;
 
-use api::GroupId;
-use api::wire::peer;
-use api::wire::peer::snapshot_client::SnapshotClient;
+use api::{GroupId, NodeId};
 use disk::{DirectoryLock, Fault};
 use state::{BadSnapshot, SnapshotFile};
 use wal::inspect::Inspector;
@@ -18,7 +16,7 @@ use crate::host::storage::{LOG_FOLDER, STATE_FOLDER};
 use crate::identity::Identity;
 use crate::node::Options;
 use crate::node::claim::StartError;
-use crate::snapshot::{self, CHUNK_BYTES};
+use crate::snapshot::{self, Wanted};
 use crate::transport::Transport;
 use crate::transport::peers::Peers;
 
@@ -95,11 +93,7 @@ pub async fn rebuild(
     let mut errors = Vec::new();
     let view = cluster.view();
     for (id, peer) in view.peers.iter().filter(|(id, _)| view.holders(group).contains(id)) {
-        let mut client =
-            SnapshotClient::new(peer.transfer.clone()).max_decoding_message_size(4 * CHUNK_BYTES);
-        let route = Some(cluster.route(group, *id));
-        let request = peer::SnapshotFetchRequest { route, at_least };
-        match fetch(&mut client, request, &folder).await {
+        match download(&cluster, group, *id, at_least, &folder).await {
             Ok((file, name)) => {
                 state::recovery::rebuild(&folder, adopted.cluster_id, group, &file.0)?;
                 tracing::info!(%group, from = peer.name, snapshot = name, "state rebuilt");
@@ -120,16 +114,16 @@ fn purged(data: &Path, group: GroupId) -> Result<u64, StartError> {
 }
 
 /// Downloads one peer's newest snapshot. Returns the file and its name.
-async fn fetch(
-    client: &mut SnapshotClient<tonic::transport::Channel>,
-    request: peer::SnapshotFetchRequest,
+async fn download(
+    cluster: &Cluster,
+    group: GroupId,
+    source: NodeId,
+    at_least: u64,
     folder: &Path,
 ) -> Result<(Received, String), Status> {
     let io_error = |error: std::io::Error| Status::unavailable(error.to_string());
-    let at_least = request.at_least;
-    let mut messages = client.fetch(request).await?.into_inner();
-    let first = messages.message().await?.and_then(|message| message.header);
-    let header = first.ok_or(Status::aborted("transfer has no header"))?;
+    let (header, messages) =
+        snapshot::fetch(cluster, group, source, at_least, Wanted::Snapshot).await?;
     if header.file.contains('/') {
         return Err(Status::invalid_argument("the snapshot's name is a path"));
     }

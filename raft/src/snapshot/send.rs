@@ -100,16 +100,8 @@ impl Transfer {
     }
 
     async fn send_copy(&mut self) -> Result<Vote, Status> {
-        let (store, group) = (self.store.clone(), self.store.group());
-        let (started, header) = oneshot::channel();
-        let (sender, chunks) = mpsc::channel(1);
-        tokio::spawn(async move {
-            if let Err(error) = read_copy(store, started, sender).await {
-                tracing::warn!(%group, %error, "cannot copy the state");
-            }
-        });
-
-        let header = header.await.map_err(|_| unavailable("the copy did not start"))?;
+        let group = self.store.group();
+        let (header, chunks) = start_copy(self.store.clone()).await?;
         check_term(header.last, &self.vote)?;
         tracing::info!(%group, bytes = header.raw_bytes, "sending a copy of the state");
         self.install(String::new(), header.raw_bytes, chunks.boxed()).await
@@ -149,6 +141,23 @@ pub(super) fn check_term(last: Option<LogId>, vote: &Vote) -> Result<(), Status>
         }
         _ => Ok(()),
     }
+}
+
+/// Starts to copy the last checkpoint. Returns its header, and its chunks.
+pub(super) async fn start_copy(
+    store: Store,
+) -> Result<(Header, mpsc::Receiver<peer::SnapshotChunk>), Status> {
+    let group = store.group();
+    let (started, header) = oneshot::channel();
+    let (sender, chunks) = mpsc::channel(1);
+    tokio::spawn(async move {
+        if let Err(error) = read_copy(store, started, sender).await {
+            tracing::warn!(%group, %error, "cannot copy the state");
+        }
+    });
+
+    let header = header.await.map_err(|_| unavailable("the copy did not start"))?;
+    Ok((header, chunks))
 }
 
 /// Passes on a copy of the state in chunks, until their receiver is gone or stalls.

@@ -3,6 +3,7 @@
 //! A node first listens for peers, and then bootstraps or joins its cluster. Once a majority knows
 //! its directory's generation, it opens its groups.
 
+mod first_membership;
 mod floor;
 mod network;
 pub mod opening;
@@ -18,14 +19,18 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::service::Routes;
 
 use api::GroupId;
+use disk::Fault;
 use state::MetaView;
 
+use self::opening::OpenError;
 use crate::campaign::{failover, idle, transfer};
 use crate::group::view::{Cluster, View};
 use crate::identity::Adopted;
 use crate::membership::{bootstrap, gossip};
+use crate::node::repairs::Part;
 use crate::node::{Fatal, Node, scrubber, sizes};
 use crate::progress::{self, probes};
+use crate::repair;
 use crate::request::remote;
 use crate::request::router::Router;
 use crate::snapshot::housekeeping::Housekeeper;
@@ -119,8 +124,7 @@ impl Node {
             known.wait_for(|known| *known).await.expect("the sender outlives this future");
             self.reason.send_replace("opening its data".to_owned());
             if let Err(error) = self.open_all(&cluster, &adopted).await {
-                tracing::error!(%error, "cannot open this node's data");
-                return self.fatal_of(&error);
+                return self.fail_to_open(&cluster, &error).await;
             }
             self.reason.send_replace("catching up with the cluster".to_owned());
             self.start_group_tasks(&cluster, adopted.clone());
@@ -136,12 +140,33 @@ impl Node {
         });
     }
 
+    /// Repairs the log if that is the cause, and returns how the process ends.
+    async fn fail_to_open(&self, cluster: &Cluster, error: &OpenError) -> Fatal {
+        let fatal = self.fatal_of(error);
+        let is_in_log = |fault: &&Fault| self.faults.repairable_part(fault) == Some(Part::Log);
+        // With a group open, the node restarts first, and then opens none.
+        let may_repair = matches!(fatal, Fatal::Restart(_)) && cluster.view().groups.is_empty();
+        let Some(damage) = error.fault().filter(is_in_log).filter(|_| may_repair) else {
+            return fatal;
+        };
+
+        tracing::error!(damage = damage.without_advice(), "the log is damaged; repairing it");
+        repair::log::run(self, cluster, damage).await
+    }
+
+    /// Closes each replica whose state must be replaced for its space. Its reconciler reopens it.
+    async fn close_overgrown(self: Arc<Self>, cluster: Arc<Cluster>) {
+        loop {
+            self.close_group(repair::overgrown::next(&self, &cluster).await).await;
+        }
+    }
+
     fn start_group_tasks(self: &Arc<Self>, cluster: &Arc<Cluster>, adopted: Adopted) {
         let (Some(opened), Ok(meta)) = (self.opened.get(), cluster.watch_meta()) else { return };
         self.spawn(Arc::clone(self).follow_remotes(Arc::clone(cluster)));
         self.spawn_each(cluster, View::open_groups, move |_, cluster, group| {
             let adopted = adopted.clone();
-            async move { opening::initialize(&group, &cluster, &adopted).await }
+            async move { first_membership::initialize(&group, &cluster, &adopted).await }
         });
         let peers = |view: &View| view.peers.values().cloned().collect();
         self.spawn_each(cluster, peers, |node, cluster, peer| async move {
@@ -157,6 +182,9 @@ impl Node {
         self.spawn(progress::run(node(), cluster(), opened.wal.clone()));
         self.spawn(scrubber::run(node(), cluster(), opened.wal.clone()));
         self.spawn(sizes::follow(node(), cluster(), opened.wal.clone()));
+        if self.options.storage.auto_repair {
+            self.spawn(node().close_overgrown(cluster()));
+        }
         self.spawn(shrinker::run(node(), cluster(), opened.wal.clone()));
         let (space, requests) = (Arc::clone(&self.space), Arc::clone(&self.snapshot_requests));
         self.spawn(Housekeeper::new(cluster(), space, self.options.storage, requests).run());

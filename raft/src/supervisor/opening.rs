@@ -23,22 +23,17 @@ use crate::group::link::Network;
 use crate::group::view::Cluster;
 use crate::group::{Group, LogReader};
 use crate::host::maps;
-use crate::host::storage::{LOG_FOLDER, STATE_FOLDER};
+use crate::host::storage::{LOG_FOLDER, STATE_FOLDER, blocking};
 use crate::identity::Adopted;
+use crate::node::repairs::Part;
 use crate::node::{Fatal, MemoryShare, Node, Opened, Options};
+use crate::repair;
+use crate::repair::state::{RepairError, StateRepair};
 use crate::request::proposer::Proposer;
 use crate::transport::BoxFuture;
 
 /// The capacity of openraft's API queue. Senders wait while it is full.
 const API_QUEUE: u64 = 4096;
-
-/// How long each member waits for the one ranked before it to write the first membership. The
-/// first-ranked member has usually done so by then.
-const INITIALIZE_AFTER: Duration = Duration::from_secs(2);
-
-/// Roughly how long the initial members of an added group take to learn of it and open it. A round
-/// trip is added to this.
-const OPENED_AFTER: Duration = Duration::from_millis(100);
 
 /// Why the data cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -57,6 +52,9 @@ pub enum OpenError {
     /// A storage operation failed.
     #[error(transparent)]
     Fault(#[from] Fault),
+    /// A group's state is damaged, and was not replaced.
+    #[error(transparent)]
+    Repair(#[from] RepairError),
     /// openraft found the log and the state inconsistent.
     #[error("group {group} cannot start: {what}")]
     Consensus {
@@ -67,17 +65,32 @@ pub enum OpenError {
     },
 }
 
+impl OpenError {
+    /// Whether the replica only stays closed for its repair, which opening it again continues.
+    pub fn is_repairing(&self) -> bool {
+        matches!(self, Self::Repair(RepairError::Unfinished))
+    }
+
+    pub(super) fn fault(&self) -> Option<&Fault> {
+        match self {
+            Self::Fault(fault)
+            | Self::Log(wal::OpenError::Fault(fault))
+            | Self::State { error: state::OpenError::Fault(fault), .. }
+            | Self::Repair(RepairError::Fault(fault)) => Some(fault),
+            _ => None,
+        }
+    }
+}
+
 impl Node {
     /// Decides how the process ends after it has failed to open its data.
     pub fn fatal_of(&self, error: &OpenError) -> Fatal {
-        match error {
-            OpenError::Fault(fault)
-            | OpenError::Log(wal::OpenError::Fault(fault))
-            | OpenError::State { error: state::OpenError::Fault(fault), .. } => {
-                self.faults.fatal_of(fault)
+        match (error.fault(), error) {
+            (Some(fault), _) => self.faults.fatal_of(fault),
+            (None, OpenError::Consensus { .. } | OpenError::Repair(_)) => {
+                Fatal::Fault(error.to_string())
             }
-            OpenError::Consensus { .. } => Fatal::Fault(error.to_string()),
-            OpenError::Log(_) | OpenError::State { .. } => Fatal::Refused(error.to_string()),
+            (None, _) => Fatal::Refused(error.to_string()),
         }
     }
 
@@ -95,8 +108,16 @@ impl Node {
         // Groups that are added later share a quarter of the address space.
         let later = (topology.last_group(), maps::opened_bytes(bound, 2 * GROUPS_MAX, addresses));
         let wal = self.open_log(adopted, map_bytes).await?;
+        if self.faults.repairs.is_pending(Part::Log) {
+            self.verify_logs(&wal).await?;
+        }
         self.opened.get_or_init(|| Opened { cluster: Arc::clone(cluster), wal, map_bytes, later });
-        self.open_group(GroupId::META).await?;
+
+        // Everything else needs the meta group, so the node waits for its repair.
+        match self.open_group(GroupId::META).await {
+            Err(error) if error.is_repairing() => self.open_group(GroupId::META).await?,
+            opened => opened?,
+        };
         self.behind.lock().insert(GroupId::META);
         let registry = Arc::clone(&self.registry);
         if blocking(move || registry.is_joining()).await?
@@ -104,10 +125,13 @@ impl Node {
         {
             self.join_waits_for("waiting for the meta group to assign its replicas".to_owned());
         }
-        // The replica reconciler opens new replicas. Only a joining node waits for them.
+        // The replica reconciler opens new and damaged replicas. A joining node waits for new ones.
         for (gid, _) in topology.replicas_of(cluster.me).filter(|(_, it)| it.phase == Phase::Ready)
         {
-            self.open_group(gid).await?.set_caught_up();
+            match self.open_group(gid).await {
+                Err(error) if error.is_repairing() => continue,
+                opened => opened?.set_caught_up(),
+            }
             self.behind
                 .lock()
                 .extend((topology.group_state(gid) != Some(GroupState::Forming)).then_some(gid));
@@ -142,6 +166,17 @@ impl Node {
         Ok(wal)
     }
 
+    /// Reads the log of every group before any of them votes, because damage was reported in one.
+    async fn verify_logs(&self, wal: &wal::Wal) -> Result<(), Fault> {
+        let groups = self.stored_groups().await;
+        let (wal, faults) = (wal.clone(), Arc::clone(&self.faults));
+        blocking(move || {
+            groups.into_iter().try_for_each(|gid| wal.group::<Types, _>(gid, Codec).map(drop))?;
+            faults.repairs.finish(Part::Log)
+        })
+        .await
+    }
+
     /// Opens a group and adds it to the view. Returns the existing replica if it is already open.
     ///
     /// # Panics
@@ -159,7 +194,7 @@ impl Node {
         }
         self.released(wal, gid).await;
         let (disk, flushed, wal) = (&self.world.disk, wal.flushed(gid), wal.clone());
-        let log = blocking(move || wal.group::<Types, _>(gid, Codec)).await?;
+        let mut log = blocking(move || wal.group::<Types, _>(gid, Codec)).await?;
         let watermark = Arc::new(Watermark { flushed, log: log.reader() });
         let incarnation = self.registry.identity().incarnation;
         let options = state::OpenOptions {
@@ -168,11 +203,13 @@ impl Node {
             driver: disk.state_driver(),
             flush: disk.flush(),
             on_fault: Arc::new(self.faults.reporter()),
+            on_damaged_snapshot: self.faults.snapshot_reporter(gid),
             ..state::OpenOptions::new(cluster.id, gid, incarnation, disk.boot_id()?, watermark)
         };
-        let folder = self.options.data.join(STATE_FOLDER).join(gid.to_string());
-        let store = blocking(move || state::Store::open(&folder, options)).await;
-        let store = store.map_err(|error| OpenError::State { group: gid, error })?;
+        let store = self.open_state(cluster, options).await?;
+        let aligned = storage::align_log(&mut log, store.position().0).await;
+        aligned.map_err(|why| OpenError::Consensus { group: gid, what: why.to_string() })?;
+
         // Starting openraft replays the log, which must stay within the budget too.
         store.limit_memory(self.memory_share(cluster, gid).state_bytes);
         store.limit_checkpoints(self.space.checkpoint_bytes_max(cluster.topology().groups.len()));
@@ -197,6 +234,35 @@ impl Node {
         cluster.update(|view| drop(view.groups.insert(gid, Arc::clone(&group))));
         self.divide_memory(cluster);
         Ok(group)
+    }
+
+    /// Opens a group's state. If that finds damage, the next call repairs it first.
+    async fn open_state(
+        &self,
+        cluster: &Cluster,
+        options: state::OpenOptions,
+    ) -> Result<state::Store, OpenError> {
+        let gid = options.group;
+        let folder = self.options.data.join(STATE_FOLDER).join(gid.to_string());
+        let closed = self.closed_states.lock().get(&gid).cloned();
+        let is_replaced = closed.is_some();
+        if let Some(closed) = closed {
+            let repair = StateRepair::new(self, cluster, folder.clone(), options.clone()).await?;
+            Box::pin(repair.run(closed.damage)).await?;
+        }
+
+        let error = match blocking(move || state::Store::open(&folder, options)).await {
+            Ok(store) => return Ok(repair::state::finish(self, gid).await.map(|()| store)?),
+            Err(error) => error,
+        };
+        Err(match repair::state::damage_of(self, &error) {
+            None => OpenError::State { group: gid, error },
+            Some(damage) if is_replaced => {
+                let why = format!("the state of group {gid} is damaged after its repair: {damage}");
+                RepairError::Impossible(why).into()
+            }
+            Some(damage) => repair::state::begin(self, gid, damage).await.into(),
+        })
     }
 
     /// Gives each open group its share of the memory budget.
@@ -236,6 +302,7 @@ impl Node {
             wal.forget(gid)
         })
         .await?;
+        repair::state::finish(self, gid).await?;
         tracing::info!(group = %gid, "deleted a replica that has left its group");
         CrashPoint::ReplicaDeleted.reached();
         Ok(())
@@ -253,6 +320,7 @@ impl Node {
             disk::file::remove_folder(&folder)
         })
         .await?;
+        repair::state::finish(self, gid).await?;
         tracing::info!(group = %gid, "deleted the local data of a group that has ended");
         Ok(())
     }
@@ -345,42 +413,6 @@ fn config(options: &Options, cluster: ClusterId, gid: GroupId) -> Config {
     config.validate().expect("the timers were validated with the settings")
 }
 
-/// Writes the group's first membership, unless another member already has. Every member would write
-/// the same one, so it does not matter which is first.
-pub(super) async fn initialize(group: &Group, cluster: &Cluster, adopted: &Adopted) {
-    let topology = cluster.topology();
-    let Some(placement) = topology.groups.get(&group.gid) else { return };
-    let is_initial_replica = placement.replicas.get(&cluster.me).is_some_and(|it| it.id == 0);
-    let (members, first) =
-        if placement.state == GroupState::Forming && placement.voters.contains(&cluster.me) {
-            // Give the others time to open the group. The meta leader ranks first, if it is a
-            // member.
-            tokio::time::sleep(OPENED_AFTER + cluster.round_trip()).await;
-            let record = |id: &_| Some((*id, topology.nodes.get(id)?.member.clone()));
-            (placement.voters.iter().filter_map(record).collect(), cluster.leader(GroupId::META))
-        } else if !adopted.founded && is_initial_replica {
-            (adopted.initial_members(), None)
-        } else {
-            return;
-        };
-    let order = |id| (Some(id) != first, id);
-    let rank = members.keys().filter(|id| order(**id) < order(cluster.me)).count();
-    let turn = INITIALIZE_AFTER + 3 * cluster.round_trip();
-    tokio::time::sleep(turn * u32::try_from(rank).unwrap_or(u32::MAX)).await;
-    if !matches!(group.handle.is_initialized().await, Ok(false)) {
-        return;
-    }
-    CrashPoint::MembershipWriting.reached();
-    match group.handle.initialize(members).await {
-        Ok(()) => {
-            CrashPoint::MembershipWritten.reached();
-            tracing::info!(group = %group.gid, "wrote the first membership");
-        }
-        // Another member initialized the group first.
-        Err(error) => tracing::debug!(group = %group.gid, %error, "not initialized here"),
-    }
-}
-
 /// Tells the state's thread how far the log is durable.
 struct Watermark {
     flushed: wal::Flushed,
@@ -395,8 +427,4 @@ impl state::LogWatermark for Watermark {
     fn purged(&self) -> Option<u64> {
         self.log.purged_index()
     }
-}
-
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    disk::blocking::run(work).await.expect("file work does not panic")
 }

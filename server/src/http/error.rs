@@ -209,9 +209,9 @@ fn status_of(failure: &RequestError) -> (StatusCode, bool) {
             Unavailable::Busy { .. } => (StatusCode::TOO_MANY_REQUESTS, true),
             // Safe to repeat under the same idempotency key only.
             Unavailable::Unknown { .. } => (StatusCode::GATEWAY_TIMEOUT, true),
-            Unavailable::DiskFull { .. } | Unavailable::NoSpaceToDelete | Unavailable::MapFull { .. } => {
-                (StatusCode::INSUFFICIENT_STORAGE, false)
-            }
+            Unavailable::DiskFull { .. }
+            | Unavailable::NoSpaceToDelete
+            | Unavailable::MapFull { .. } => (StatusCode::INSUFFICIENT_STORAGE, false),
         },
         // Another node's clock may agree with the proxy's.
         RequestError::Untimely { .. } => (StatusCode::SERVICE_UNAVAILABLE, true),

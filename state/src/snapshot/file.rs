@@ -69,10 +69,7 @@ impl SnapshotFile {
 
     /// Checks that the file's hash matches its name.
     pub fn verify_hash(&self) -> Result<(), BadSnapshot> {
-        let file = File::open(&self.path).or_fault("open snapshot", &self.path)?;
-        let mut reader = Hashing::new(file);
-        io::copy(&mut reader, &mut io::sink()).or_fault("read snapshot", &self.path)?;
-        self.expect_hash(reader.finish())
+        verify_hash(&self.path)
     }
 
     /// Checks that the snapshot belongs to this cluster and group.
@@ -124,20 +121,12 @@ impl SnapshotFile {
         if trailing != 0 {
             return Err(malformed(format!("{trailing} trailing bytes")));
         }
-        self.expect_hash(rest.into_inner().finish())?;
+        expect_hash(self.sha256, rest.into_inner().finish())?;
         if bytes != bytes_max {
             let what = format!("{bytes} bytes, not {bytes_max}");
             return Err(BadSnapshot::Content { what });
         }
         Ok(())
-    }
-
-    fn expect_hash(&self, found: [u8; 32]) -> Result<(), BadSnapshot> {
-        if found == self.sha256 {
-            return Ok(());
-        }
-        let (named, found) = (hex::encode(self.sha256), hex::encode(found));
-        Err(BadSnapshot::Hash { named, found })
     }
 
     /// Returns a handle to this file after it was moved or copied to `path`.
@@ -154,6 +143,21 @@ impl SnapshotFile {
     pub(super) fn still_there(&self) -> bool {
         fs::metadata(&self.path).is_ok_and(|file| file.len() == self.bytes)
     }
+}
+
+/// Checks that the file at `path` has the hash in its name, whatever its header says.
+pub(crate) fn verify_hash(path: &Path) -> Result<(), BadSnapshot> {
+    let named = parse_name(&path.file_name().unwrap_or_default().to_string_lossy())?;
+    let mut reader = Hashing::new(File::open(path).or_fault("open snapshot", path)?);
+    io::copy(&mut reader, &mut io::sink()).or_fault("read snapshot", path)?;
+    expect_hash(named, reader.finish())
+}
+
+fn expect_hash(named: [u8; 32], found: [u8; 32]) -> Result<(), BadSnapshot> {
+    if found == named {
+        return Ok(());
+    }
+    Err(BadSnapshot::Hash { named: hex::encode(named), found: hex::encode(found) })
 }
 
 const CHUNK: usize = 1 << 18;

@@ -15,7 +15,7 @@
 //! * N2: the log position and membership in the header are those of the state inside.
 //! * N3: a snapshot of another cluster or group is never used.
 
-mod file;
+pub(crate) mod file;
 #[cfg(test)]
 mod fuzz;
 mod header;

@@ -19,14 +19,14 @@ pub(crate) fn pack(
 ) -> Result<SnapshotFile, Fault> {
     let extra = header
         .to_extra()
-        .ok_or_else(|| Fault::corrupt("pack snapshot", to, "membership too long for a header"))?;
+        .ok_or_else(|| Fault::internal("pack snapshot", to, "membership too long for a header"))?;
     let file = BulkFile::create(to).or_fault("create snapshot", to)?.uncached();
     // At the fast level, database pages compress nearly as well, in a third of the time.
     let mut encoder = GzBuilder::new().extra(extra).write(Hashing::new(file), Compression::fast());
     let bytes = io::copy(data, &mut encoder).or_fault("pack snapshot", to)?;
     if bytes != header.raw_bytes {
         let what = format!("copied {bytes} bytes, expected {}", header.raw_bytes);
-        return Err(Fault::corrupt("pack snapshot", to, what));
+        return Err(Fault::internal("pack snapshot", to, what));
     }
     let mut packed = encoder.finish().or_fault("pack snapshot", to)?;
     packed.flush().or_fault("pack snapshot", to)?;

@@ -99,7 +99,8 @@ impl StateCopy {
         }
         let grown_bytes = file_bytes.saturating_sub(self.admitted_file_bytes);
         let takes_reserve = grown_bytes > reserve_bytes / GROWTH_PARTS;
-        Ok(takes_reserve || free_bytes < self.spare_bytes.saturating_add(CHECK_INTERVAL_BYTES as u64))
+        Ok(takes_reserve
+            || free_bytes < self.spare_bytes.saturating_add(CHECK_INTERVAL_BYTES as u64))
     }
 }
 

@@ -35,6 +35,7 @@ mod options;
 pub mod raft_machine;
 mod receive;
 pub mod recovery;
+pub mod repair;
 pub mod scrub;
 mod shrink;
 mod snapshot;
@@ -73,7 +74,7 @@ use thread::{Done, Message, StateWorker};
 
 pub use crate::machine::Entry;
 pub use copy::StateCopy;
-pub use options::{DiskLimits, Driver, LogWatermark, MAP_BYTES_DEFAULT, OpenOptions};
+pub use options::{DiskLimits, Driver, LogWatermark, MAP_BYTES_DEFAULT, OnFault, OpenOptions};
 pub use receive::{AcceptedCopy, IncomingCopy};
 
 /// The applied position of a group's state. Everything up to it is visible.

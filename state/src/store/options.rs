@@ -20,6 +20,9 @@ const SNAPSHOT_RAW_BYTES_MAX: u64 = 2 << 40;
 /// How long a close waits by default for open views to be dropped. Views are short-lived.
 const DRAIN_TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 
+/// A callback that receives a fault.
+pub type OnFault = Arc<dyn Fn(&Fault) + Send + Sync>;
+
 /// Reports how far the group's log is durable on this node.
 pub trait LogWatermark: Send + Sync {
     /// Waits until the entry at `index` is flushed. Returns `false` if `timeout` expires first.
@@ -85,7 +88,9 @@ pub struct OpenOptions {
     /// The group's log.
     pub log: Arc<dyn LogWatermark>,
     /// Called once with the first fault, on the thread where it occurs.
-    pub on_fault: Arc<dyn Fn(&Fault) + Send + Sync>,
+    pub on_fault: OnFault,
+    /// Called before the scrubber deletes a damaged snapshot. Without it, that damage is a fault.
+    pub on_damaged_snapshot: Option<OnFault>,
 }
 
 impl OpenOptions {
@@ -110,6 +115,7 @@ impl OpenOptions {
             flush: Arc::new(LmdbFlush),
             log,
             on_fault: Arc::new(|fault| tracing::error!(%fault, "state store failed")),
+            on_damaged_snapshot: None,
         }
     }
 

@@ -3,7 +3,7 @@
 //! A pass reads everything once, in steps: the environment's pages, the small tables, each shard,
 //! the dedup table, and the snapshots. Each step uses one view, so counts and digests are compared
 //! with the rows of the same instant, and a view stays open only as long as one shard takes. Any
-//! corruption is a fault, and stops the store (G4).
+//! corruption is a fault, and stops the store (G4). Only a snapshot can be deleted instead.
 //!
 //! # Limits
 //!
@@ -11,13 +11,15 @@
 //! environment. The page check blocks the reuse of freed pages for as long as a snapshot's copy
 //! does.
 
+use std::path::{Path, PathBuf};
+
 use api::ShardId;
 use disk::Fault;
 
 use super::recovery;
 use super::{Shared, Store};
 use crate::data::verify::{self, VerifyReport};
-use crate::snapshot::BadSnapshot;
+use crate::snapshot::{BadSnapshot, file, store};
 
 /// How many dedup rows one step reads.
 pub const STEP_REQUESTS: u64 = 4_096;
@@ -39,8 +41,8 @@ enum At {
     Shard(ShardId),
     /// The dedup rows after this key.
     Requests(Option<Vec<u8>>),
-    /// The snapshots, except those with these hashes, which were already read.
-    Snapshots(Vec<[u8; 32]>),
+    /// The snapshots, except these files, which were already read.
+    Snapshots(Vec<PathBuf>),
     End,
 }
 
@@ -108,28 +110,35 @@ fn step(shared: &Shared, pass: &mut Pass) -> Result<u64, Fault> {
     Ok(report.rows_read)
 }
 
-/// Verifies one snapshot whose hash is not in `read`.
-fn check_snapshot(shared: &Shared, mut read: Vec<[u8; 32]>) -> Result<At, Fault> {
-    let files = shared.snapshots.files();
-    let Some(file) = files.into_iter().find(|file| !read.contains(&file.sha256())) else {
+/// Verifies one snapshot file that is not in `read`, even if the store no longer uses it.
+fn check_snapshot(shared: &Shared, mut read: Vec<PathBuf>) -> Result<At, Fault> {
+    let paths = store::list(shared.folder.path())?;
+    let Some(path) = paths.into_iter().find(|path| !read.contains(path)) else {
         return Ok(At::End);
     };
-    match file.verify_hash() {
+    match file::verify_hash(&path) {
         Ok(()) => {}
-        Err(bad) if file.path().exists() => return Err(damaged(bad, &file)),
         // The file was replaced by a newer snapshot in the meantime.
-        Err(_gone) => {}
+        Err(_) if !path.exists() => {}
+        Err(BadSnapshot::Fault(fault)) => return Err(fault),
+        Err(bad) => remove_damaged(shared, &path, &bad)?,
     }
-    read.push(file.sha256());
+    read.push(path);
     Ok(At::Snapshots(read))
 }
 
-fn damaged(bad: BadSnapshot, file: &crate::snapshot::SnapshotFile) -> Fault {
-    match bad {
-        BadSnapshot::Fault(fault) => fault,
-        bad => {
-            let what = format!("{bad}; remove the file");
-            Fault::corrupt("scrub snapshot", file.path(), what)
-        }
+/// Deletes a damaged snapshot, if the owner allows that. The pass has just verified the state.
+fn remove_damaged(shared: &Shared, path: &Path, bad: &BadSnapshot) -> Result<(), Fault> {
+    let fault = Fault::corrupt("scrub snapshot", path, bad.to_string()).advise("remove the file");
+    let in_use = shared.snapshots.files().into_iter().find(|file| file.path() == path);
+    let Some(on_damage) = &shared.options.on_damaged_snapshot else {
+        return if in_use.is_some() { Err(fault) } else { Ok(()) };
+    };
+
+    on_damage(&fault);
+    disk::file::remove_if_present(path)?;
+    if let Some(file) = in_use {
+        shared.snapshots.forget(&file);
     }
+    Ok(())
 }

@@ -13,4 +13,5 @@ mod install;
 mod memory;
 mod openraft_calls;
 mod recover;
+mod repair;
 mod space;

@@ -63,6 +63,8 @@ pub enum Kind {
     FullDisk,
     /// Fills a node's disk completely before the node notices.
     DiskEnd,
+    /// Damages the state of one replica.
+    Damage,
     /// Gives a node a smaller LMDB map than the others, and fills it.
     FullMap,
     /// Throttles a node's CPU.
@@ -126,7 +128,7 @@ use Need::{Cgroups, Disks, Faketime, Namespaces, Nothing, Proxy, Queue, Tracer};
 
 impl Kind {
     /// All kinds, with their names in histories and their requirements.
-    pub const ALL: [(Self, &'static str, Need); 48] = [
+    pub const ALL: [(Self, &'static str, Need); 49] = [
         (Self::KillLeader, "kill-leader", Nothing),
         (Self::KillFollower, "kill-follower", Nothing),
         (Self::KillTwo, "kill-two", Nothing),
@@ -157,6 +159,7 @@ impl Kind {
         (Self::BrokenDisk, "broken-disk", Tracer),
         (Self::FullDisk, "full-disk", Disks),
         (Self::DiskEnd, "disk-end", Disks),
+        (Self::Damage, "damage", Nothing),
         (Self::FullMap, "full-map", Nothing),
         (Self::Starve, "starve", Cgroups),
         (Self::Hogs, "hogs", Nothing),

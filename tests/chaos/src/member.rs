@@ -33,8 +33,6 @@ pub enum ExitKind {
 pub const ABORTED: ExitKind = ExitKind::Signal(Signal::SIGABRT);
 /// The disk failed.
 pub const STORAGE_FAULT: ExitKind = ExitKind::Code(20);
-/// The disk is full.
-pub const DISK_FULL: ExitKind = ExitKind::Code(21);
 /// The node rejected its data directory.
 pub const REFUSED: ExitKind = ExitKind::Code(22);
 /// The node was removed from its cluster.

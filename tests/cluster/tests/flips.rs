@@ -1,4 +1,4 @@
-//! Tests that a node detects flipped bits in its files and stops.
+//! Tests that a node without `storage.auto_repair` detects flipped bits in its files, and stops.
 
 use std::time::Duration;
 
@@ -14,9 +14,13 @@ const FOUND_MAX: Duration = Duration::from_secs(30);
 const BULK: Bulk = Bulk { rows: 2500, value_bytes: 400, writers: 32 };
 const STORAGE_FAULT: Option<i32> = Some(20);
 
+pub(crate) fn without_repair() -> Options {
+    Options::default().set("storage.auto_repair", "false")
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_with_a_damaged_page_starts_only_after_its_state_is_rebuilt() {
-    let cluster = Cluster::start_with(Options::default().small_snapshots()).await;
+    let cluster = Cluster::start_with(without_repair().small_snapshots()).await;
     let marker = "a value whose page is going to be damaged ".repeat(4);
     cluster.node(0).client.ok(&Command::put_key("rows", "marked", &marker)).await;
     BULK.load(&cluster.clients()).await;
@@ -46,7 +50,7 @@ async fn a_node_with_a_damaged_page_starts_only_after_its_state_is_rebuilt() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bit_flipped_under_a_running_node_is_found_within_the_window() {
-    let cluster = Cluster::start_with(Options::default().set("storage.scrub_window", "2s")).await;
+    let cluster = Cluster::start_with(without_repair().set("storage.scrub_window", "2s")).await;
     let marker = "a value that nobody reads any more ".repeat(4);
     cluster.node(0).client.ok(&Command::put_key("rows", "marked", &marker)).await;
     cluster.wait_caught_up(READY_MAX).await;

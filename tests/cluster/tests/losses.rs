@@ -42,7 +42,7 @@ const LOST: [Lost; 5] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_lost_a_file_takes_no_part_and_says_what_to_do() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::start_with(crate::flips::without_repair()).await;
     let node = cluster.holder(&[1]).await;
     node.client.ok(&Command::put("rows", "acknowledged")).await;
     cluster.wait_caught_up(READY_MAX).await;

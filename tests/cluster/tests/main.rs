@@ -111,6 +111,8 @@ mod recover;
 #[cfg(test)]
 mod releases;
 #[cfg(test)]
+mod repairs;
+#[cfg(test)]
 mod reports;
 #[cfg(test)]
 mod retries;

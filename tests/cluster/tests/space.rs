@@ -103,8 +103,9 @@ async fn while_a_majority_has_space_every_node_takes_writes_and_others_lead() {
 
 /// Otherwise each start would write to the full disk and fail again.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_starts_on_a_full_disk_ends_before_it_opens_its_data() {
-    let cluster = Cluster::start().await;
+async fn a_node_that_exits_at_its_floor_does_so_before_it_opens_its_data() {
+    let cluster =
+        Cluster::start_with(Options::default().set("storage.on_disk_floor", "exit")).await;
     let node = cluster.node(1);
     node.terminate();
     let limits = ["--storage-disk-reserve", "1000001GiB", "--storage-disk-floor", "1000000GiB"];

@@ -211,6 +211,14 @@ impl SimDisk {
     }
 }
 
+/// Garbles the data file in a group's folder, and deletes its snapshots.
+pub fn damage_state(group: &Path) -> io::Result<()> {
+    let mut snapshots = list(group)?;
+    snapshots.retain(|path| path.extension().is_some_and(|extension| extension == "gz"));
+    snapshots.iter().try_for_each(fs::remove_file)?;
+    fs::write(group.join("data.mdb"), [0xAB; 4 * PAGE_BYTES])
+}
+
 /// Returns the sorted paths in a directory.
 fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
     if !directory.is_dir() {

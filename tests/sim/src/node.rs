@@ -22,7 +22,7 @@ use rand::{Rng, SeedableRng};
 use state::MetaState;
 use tokio::sync::{Notify, oneshot};
 
-use crate::disk::{Backup, SimDisk};
+use crate::disk::{self, Backup, SimDisk};
 use crate::frontend;
 use crate::net::{SimTransport, Up};
 use crate::wire::Wire;
@@ -226,6 +226,12 @@ impl SimNode {
         self.disk.restore(&self.data, backup).expect("the simulated disks' files can be written");
     }
 
+    /// Garbles the state of a group, and deletes its snapshots. The node must be down.
+    pub fn damage_state(&self, gid: GroupId) {
+        let folder = self.data.join(STATE_FOLDER).join(gid.to_string());
+        disk::damage_state(&folder).expect("the simulated disks' files can be written");
+    }
+
     /// Whether the node's directory has a state for the group.
     pub fn stores(&self, gid: GroupId) -> bool {
         self.data.join(STATE_FOLDER).join(gid.to_string()).exists()
@@ -331,6 +337,7 @@ impl SimNode {
                 disk_reserve_bytes: settings.disk_reserve_bytes,
                 disk_floor_bytes: settings.disk_floor_bytes,
                 on_disk_floor: raft::OnDiskFloor::Wait,
+                auto_repair: true,
                 scrub_window: SCRUB_WINDOW,
             },
         }

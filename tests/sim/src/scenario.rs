@@ -207,7 +207,7 @@ impl Scenario {
             snapshot_log_bytes_max: snapshot_log_bytes * u64::from(self.groups + 1),
             log_keep_entries: 0,
             disk_reserve_bytes: self.disk_reserve_bytes,
-            disk_floor_bytes: 0,
+            disk_floor_bytes: self.disk_reserve_bytes / 32,
         };
         // Scripts choose the requests, so only the timeout matters.
         let timeout = TURN + 4 * self.distance.round_trip;

@@ -30,6 +30,7 @@ pub mod machine;
 pub mod members;
 pub mod move_failures;
 pub mod moves;
+pub mod repairs;
 pub mod reshuffles;
 pub mod schedules;
 pub mod snapshots;
@@ -42,7 +43,7 @@ pub mod zones;
 use crate::scenario::Scenario;
 
 /// All scenarios, by topic.
-pub static ALL: [&[Scenario]; 35] = [
+pub static ALL: [&[Scenario]; 36] = [
     &elections::ALL,
     &agreement::ALL,
     &backlog::ALL,
@@ -57,6 +58,7 @@ pub static ALL: [&[Scenario]; 35] = [
     &losses::ALL,
     &snapshots::ALL,
     &checkpoints::ALL,
+    &repairs::ALL,
     &machine::ALL,
     &store::ALL,
     &stress::ALL,

@@ -47,6 +47,7 @@ const LAYERED: &[Layered] = &[
             "snapshot",
             "request",
             "membership",
+            "repair",
             "supervisor",
         ],
     },

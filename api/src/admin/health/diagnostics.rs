@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::plaintext::Plaintext;
 use super::report::Report;
 use crate::schedule::Backups;
-use crate::status::Diagnostics;
+use crate::status::{Diagnostics, Repair};
 
 impl Report {
     /// Adds the diagnostics of the endpoints that belong to this cluster.
@@ -26,6 +26,8 @@ impl Report {
                     diagnostics.dial_errors.remove(&node.name).or(node.dial_error.take());
                 if endpoint.node.as_ref() == Some(&node.name) {
                     plaintext.add(&node.name, &diagnostics);
+                    let repairs = diagnostics.repairs.iter();
+                    self.repair_warnings.extend(repairs.map(|it| repair_warning(&node.name, it)));
                     node.release = diagnostics.release.take();
                     node.configured_zone = diagnostics.zone.take();
                     node.peers = std::mem::take(&mut diagnostics.peers);
@@ -52,6 +54,9 @@ impl Report {
         }
         self.snapshot_warnings = single_copies.into_iter().map(single_copy_warning).collect();
         self.lease_warnings = waiting_leases.iter().map(|lease| lease_warning(lease)).collect();
+        // Several endpoints may lead to one node.
+        self.repair_warnings.sort();
+        self.repair_warnings.dedup();
         self.backups = Backups::of(backups);
         self.auth_warnings.extend(plaintext.warning());
         self.history_warnings = Vec::from_iter(short_histories.iter().map(|name| {
@@ -82,5 +87,14 @@ fn lease_warning(lease: &str) -> String {
     format!(
         "the lease {lease:?} has waited for disk space to expire; if it stays, free disk space, or \
          delete its rows with `rdbctl del --prefix`"
+    )
+}
+
+fn repair_warning(node: &str, repair: &Repair) -> String {
+    let Repair { part, cause, finished, .. } = repair;
+    let verb = if *finished { "has repaired" } else { "is repairing" };
+    format!(
+        "{node} {verb} damage to {part} ({cause}); check its disk and its memory, because it stops \
+         at the third damage within 24 hours"
     )
 }

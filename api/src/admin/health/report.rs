@@ -75,6 +75,9 @@ pub struct Report {
     /// Warnings about leases whose end does not fit the disks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lease_warnings: Vec<String>,
+    /// Warnings about damage that nodes have found in the last 24 hours.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub repair_warnings: Vec<String>,
     /// The usage of each collection that has a quota, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub quotas: BTreeMap<String, QuotaUsage>,

@@ -367,6 +367,7 @@ fn storage(check: &mut Checker<'_>, groups: u32) -> raft::StorageOptions {
             Some("exit") => raft::OnDiskFloor::Exit,
             _ => raft::OnDiskFloor::Wait,
         },
+        auto_repair: check.is_on(&setting::STORAGE_AUTO_REPAIR),
         scrub_window,
     };
     if storage.disk_floor_bytes >= storage.disk_reserve_bytes {

@@ -202,6 +202,9 @@ settings! {
         Some("wait"), "",
         "What the node does below storage.disk_floor: wait and resume once there is space, or exit \
          with code 21.";
+    STORAGE_AUTO_REPAIR: "storage" "auto_repair", Kind::Switch, Some("true"), "",
+        "Replace a damaged log, state or snapshot with a good copy, instead of exiting with code \
+         20. The third damage within 24 hours still stops the node.";
     STORAGE_SCRUB_WINDOW: "storage" "scrub_window", Kind::Duration, Some("24h"), "",
         "Period within which a running node rereads and verifies all of its data, from 1s to 720h.";
 

@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 use tokio::time::advance;
 
-use api::{CollectionId, Fingerprint, RequestClass, RequestId, ShardId};
+use api::{CollectionId, CommandResult, Fingerprint, RequestClass, RequestId, ShardId};
 
 use super::*;
 

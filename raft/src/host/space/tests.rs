@@ -19,6 +19,7 @@ const OPTIONS: StorageOptions = StorageOptions {
     disk_reserve_bytes: 500 * MIB,
     disk_floor_bytes: 100 * MIB,
     on_disk_floor: OnDiskFloor::Wait,
+    auto_repair: true,
     scrub_window: Duration::ZERO,
 };
 

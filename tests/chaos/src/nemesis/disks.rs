@@ -1,4 +1,4 @@
-//! Faults that make a disk slow, failing or full.
+//! Faults that make a disk slow, failing, full or damaged.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use tests::Command;
 use tokio::time::sleep;
 
 use super::Injected;
-use crate::member::{DISK_FULL, STORAGE_FAULT};
+use crate::member::STORAGE_FAULT;
 use crate::testbed::Testbed;
 use crate::tracer::{Syncs, Tracer};
 
@@ -26,6 +26,8 @@ const FILLED_MAX: usize = 20;
 const NOTICED_MAX: Duration = Duration::from_secs(5);
 /// How long a node with a full disk may reject writes while all others have free space.
 const WRITES_MAX: Duration = Duration::from_secs(10);
+/// The length of the two pages at the start of an LMDB file.
+const META_PAGES_BYTES: usize = 2 << 12;
 
 /// A file that occupies disk space until it is dropped.
 struct Filler(PathBuf);
@@ -67,8 +69,6 @@ impl Testbed {
     pub(super) async fn fill_disk(&self, rng: &mut SmallRng, hold: Duration) -> Injected {
         let n = self.some_leader(rng).await?;
         let member = self.member(n);
-        // The remaining space may run out during the fault.
-        member.expect(&[DISK_FULL]);
         let filler = Filler::fill(&member.disk, LEFT_BYTES)?;
         let start = Instant::now();
         let noticed = loop {
@@ -112,17 +112,42 @@ impl Testbed {
         None
     }
 
-    /// Fills a disk completely, so that the next write fails.
-    pub(super) async fn end_disk(&self, rng: &mut SmallRng) -> Injected {
+    /// Fills a disk completely, so that the next write fails. The node must return by itself.
+    pub(super) async fn end_disk(&self, rng: &mut SmallRng, hold: Duration) -> Injected {
         let n = self.one(rng);
         let member = self.member(n);
-        member.expect(&[DISK_FULL, STORAGE_FAULT]);
         let filler = Filler::fill(&member.disk, 0)?;
-        let gone = member.is_gone_within(BREAK_MAX).await;
+        sleep(hold.max(NOTICED_MAX)).await;
+        let has_noticed = !member.node.client.is_ready().await;
         drop(filler);
-        match gone {
+
+        self.until_ready_again(n).await?;
+        match has_noticed {
             true => Ok(self.names(&[n])),
-            false => Err("no write failed on the full disk".to_owned()),
+            false => Err("the node did not notice that its disk is full".to_owned()),
+        }
+    }
+
+    /// Overwrites the pages of a killed node's state. The node must repair it.
+    pub(super) async fn damage_state(&self, rng: &mut SmallRng) -> Injected {
+        let gid = self.some_group(rng);
+        let n = self.some_voter(gid, rng);
+        let member = self.member(n);
+        self.kill(&[n], Duration::ZERO).await?;
+
+        // Earlier repairs must not count towards the node's limit.
+        let repairs = member.node.data.join("repairs");
+        let _absent = fs::remove_file(&repairs);
+        let data = member.node.state(gid).join("data.mdb");
+        let mut bytes = fs::read(&data).map_err(|error| error.to_string())?;
+        bytes.iter_mut().skip(META_PAGES_BYTES).for_each(|byte| *byte = !*byte);
+        fs::write(&data, bytes).map_err(|error| error.to_string())?;
+
+        member.start(&self.sandbox);
+        self.until_ready_again(n).await?;
+        match repairs.exists() {
+            true => Ok(format!("group {gid} on {}", self.names(&[n]))),
+            false => Err("the node has recorded no repair".to_owned()),
         }
     }
 

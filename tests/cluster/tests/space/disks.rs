@@ -1,9 +1,14 @@
 //! Fills real file systems, and runs each remedy that a hint or the manual names.
 
-use serde_json::Value;
+use futures::future::join_all;
+use rand::distr::{Alphanumeric, SampleString};
+use rand::rngs::SmallRng;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+use serde_json::{Value, json};
 use tests::deadline::until;
 use tests::small_disk::SmallDisk;
-use tests::{Client, Cluster, Command, Options};
+use tests::{Client, Cluster, Command, Node, Options};
 
 use super::history::assert_history_gives_way;
 use super::{WAIT_MAX, fill, random_value, write_eventually, written};
@@ -11,17 +16,21 @@ use super::{WAIT_MAX, fill, random_value, write_eventually, written};
 const MIB: u64 = 1 << 20;
 const DISK_BYTES: u64 = 160 * MIB;
 
+fn small_reserve() -> Options {
+    let options = Options::default().set("limits.request_timeout", "10s");
+    options.set("storage.disk_reserve", "64MiB").set("storage.disk_floor", "8MiB")
+}
+
+fn move_to_small_disk(node: &Node) -> SmallDisk {
+    node.terminate();
+    let disk = SmallDisk::mount(node, DISK_BYTES);
+    disk.start(node);
+    disk
+}
+
 async fn on_small_disks(nodes: usize) -> (Cluster, Vec<SmallDisk>) {
-    let options = Options::default().nodes(nodes).set("limits.request_timeout", "10s");
-    let options = options.set("storage.disk_reserve", "64MiB").set("storage.disk_floor", "8MiB");
-    let cluster = Cluster::start_with(options).await;
-    let mut disks = Vec::new();
-    for node in &cluster.nodes {
-        node.terminate();
-        let disk = SmallDisk::mount(node, DISK_BYTES);
-        disk.start(node);
-        disks.push(disk);
-    }
+    let cluster = Cluster::start_with(small_reserve().nodes(nodes)).await;
+    let disks = cluster.nodes.iter().map(move_to_small_disk).collect();
     cluster.wait_settled().await;
     (cluster, disks)
 }
@@ -81,7 +90,7 @@ async fn deletes_and_a_drop_free_the_disks(nodes: usize) {
         (free_bytes > 96 * MIB).then_some(()).ok_or(format!("{} MiB", free_bytes / MIB))
     })
     .await;
-    assert!(cluster.nodes.iter().all(tests::Node::is_running), "a node exited");
+    assert!(cluster.nodes.iter().all(Node::is_running), "a node exited");
     cluster.wait_settled().await;
 }
 
@@ -113,13 +122,143 @@ async fn a_disk_that_another_program_fills_allows_a_backup_and_recovers_when_it_
     write_rows(&node.client, 1).await;
     wait_for_second_copy(&node.client, true).await;
 
-    disks[0].fill(4 * MIB);
-    let exit =
-        until("an exit at the floor", WAIT_MAX, async || node.ended().ok_or("it runs".into()));
-    assert_eq!(exit.await.code(), Some(21));
+    disks[0].fill(6 * MIB);
+    node.wait_reason(&["this node waits for space"], WAIT_MAX).await;
+    assert_eq!(node.client.page("/readyz?serving").await.unwrap().status, 200);
+    assert_eq!(cluster.shell("rdbctl count rows").ok().trim(), ROWS.to_string());
+    assert!(!written(&node.client, &Command::delete_key("rows", "0")).await);
+
     disks[0].remove_filler();
-    disks[0].start(node);
     node.wait_ready(WAIT_MAX).await;
     write_rows(&node.client, 1).await;
-    assert_eq!(cluster.shell("rdbctl count rows").ok().trim(), ROWS.to_string());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_whose_write_finds_no_byte_left_restarts_and_waits_for_space() {
+    let (cluster, disks) = on_small_disks(1).await;
+    let node = cluster.node(0);
+    write_rows(&node.client, 1).await;
+    let pid = node.pid();
+
+    // The write must arrive before the node has measured its disk again.
+    let long = Command::put_key("rows", "long", &"v".repeat(1_000_000));
+    until("a write that fails", WAIT_MAX, async || {
+        node.wait_ready(WAIT_MAX).await;
+        node.pause();
+        disks[0].fill(0);
+        node.resume();
+        let _any_result = join_all([&long; 8].map(|put| node.send(put))).await;
+        if node.log().contains("restarting to recover") {
+            return Ok(());
+        }
+        disks[0].remove_filler();
+        Err("the node has seen the full disk in time".to_owned())
+    })
+    .await;
+    node.wait_reason(&["waiting for free disk space"], WAIT_MAX).await;
+
+    disks[0].remove_filler();
+    node.wait_ready(WAIT_MAX).await;
+    node.client.ok(&Command::get_key("rows", "0")).await;
+    assert_eq!(node.pid(), pid);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_fullest_follower_waits_at_its_floor_and_replaces_its_state_once_a_copy_fits() {
+    let cluster = Cluster::start_with(small_reserve().nodes(3).groups(1)).await;
+    let node = cluster.beside(cluster.leader(1).await);
+    let client = &cluster.beside(node).client;
+    let disk = move_to_small_disk(node);
+    node.wait_ready(WAIT_MAX).await;
+
+    write_rows(client, 400).await;
+    until("a stall of the follower", WAIT_MAX, async || {
+        let health = client.page("/v1/health").await.map_err(|none| none.why)?.text();
+        health.contains("it lacks committed entries").then_some(()).ok_or(health)
+    })
+    .await;
+    assert!(node.is_running() && disk.free_bytes() > 2 * MIB, "{}", disk.free_bytes());
+
+    cluster.shell("rdbctl del --prefix rows '' --yes").ok();
+    client.ok(&Command::put_key("rows", "k", "after")).await;
+    cluster.wait_caught_up(2 * WAIT_MAX).await;
+    node.wait_ready(WAIT_MAX).await;
+    assert_eq!(
+        node.client.ok(&Command::get_key("rows", "k").stale()).await.triple().value,
+        "after"
+    );
+}
+
+/// `cargo xtask soak` runs this with other seeds.
+#[tokio::test(flavor = "multi_thread")]
+async fn random_rows_fill_the_disks_and_deleting_half_of_them_lets_writes_resume() {
+    let seed = std::env::var("RDB_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
+    let rng = &mut SmallRng::seed_from_u64(seed);
+    let (cluster, _disks) = on_small_disks(if rng.random_ratio(1, 3) { 3 } else { 1 }).await;
+    let client = &cluster.node(0).client;
+
+    for has_lease in [false, true] {
+        cluster.shell("rdbctl collections create rows --ordered").ok();
+        let key_bytes = *[20, 200, 1_500].choose(rng).unwrap();
+        let value_bytes =
+            *[1_000, 3_000, 40_000].choose(rng).unwrap() * usize::from(key_bytes < 1_500);
+        println!("seed {seed}: keys of {key_bytes}, values of {value_bytes}, lease: {has_lease}");
+        let grant = client.request("POST", "/v1/leases/rows?ttl_ms=3600000", "").await.unwrap();
+        let lease = serde_json::from_slice::<Value>(&grant.body).unwrap()["lease"].clone();
+
+        let rows = RandomRows { key_bytes, value_bytes, lease: has_lease.then_some(&lease) };
+        rows.fill(client, rng).await;
+        if has_lease {
+            let path = format!("/v1/leases/rows/{}", lease.as_str().unwrap());
+            until("the end of the lease", WAIT_MAX, async || {
+                let response =
+                    client.request("DELETE", &path, "").await.map_err(|none| none.why)?;
+                [200, 204, 404].contains(&response.status).then_some(()).ok_or(response.text())
+            })
+            .await;
+        } else {
+            cluster.shell("rdbctl del --prefix rows a/").ok();
+        }
+
+        write_rows(client, 8).await;
+        assert_eq!(cluster.shell("rdbctl count rows a/").ok().trim(), "0");
+        client.ok(&Command::drop_collection("rows")).await;
+        write_eventually(client, &Command::put_key("other", "k", "v")).await;
+        cluster.wait_settled().await;
+    }
+    for node in &cluster.nodes {
+        assert!(node.is_running() && !node.log().contains("restarting"), "{}", node.log());
+    }
+}
+
+/// Rows with random keys, half of them under `a/`.
+struct RandomRows<'a> {
+    key_bytes: usize,
+    value_bytes: usize,
+    /// The lease of the rows under `a/`.
+    lease: Option<&'a Value>,
+}
+
+impl RandomRows<'_> {
+    /// Writes rows until the cluster is out of space.
+    async fn fill(&self, client: &Client, rng: &mut SmallRng) {
+        let rows = (400_000 / (self.key_bytes + self.value_bytes)).next_multiple_of(2);
+        for _ in 0..2_000 {
+            let puts = Vec::from_iter((0..rows).map(|row| {
+                let (prefix, lease) = if row % 2 == 0 { ("a", self.lease) } else { ("b", None) };
+                let key = format!("{prefix}/{}", Alphanumeric.sample_string(rng, self.key_bytes));
+                let value = Alphanumeric.sample_string(rng, self.value_bytes);
+                let mut put = json!({"key": key, "value": value});
+                lease.inspect(|lease| put["lease"] = (*lease).clone());
+                json!({"put": put})
+            }));
+            let body = json!({"then": puts}).to_string();
+            let response = client.request("POST", "/v1/txn/rows", body).await.unwrap();
+            match response.status {
+                507 => return,
+                status => assert!([200, 503, 504].contains(&status), "{}", response.text()),
+            }
+        }
+        panic!("the cluster never runs out of space");
+    }
 }

@@ -12,10 +12,13 @@ use crate::frontend::valid_write;
 use crate::scenario::Scenario;
 use crate::scene::calls::{LONG_CALL, put};
 use crate::scene::writing::COMMIT_MAX;
-use crate::scene::{Checked, Scene, ensure};
+use crate::scene::{Checked, Scene, ensure, same};
 
 /// Disks that are nearly full.
-pub const ALL: [Scenario; 3] = [
+pub const ALL: [Scenario; 4] = [
+    Scenario::new("follower_at_its_floor", 3, follower_at_its_floor).with_snapshots().about(
+        "A follower at its floor takes no entries, holds up no purge, and resumes by itself",
+    ),
     Scenario::new("disks_fill_with_history", 3, disks_fill_with_history)
         .with_disk_reserve(RESERVE_BYTES)
         .about("History gives way to overwrites; after rows fill the disks, deletes free them"),
@@ -64,6 +67,26 @@ fn full_disks(scene: &mut Scene<'_, '_>) -> Checked {
     scene.testbed.empty_disk(leader);
     scene.pass(ROUND * 20)?;
     write_everywhere(scene)
+}
+
+fn follower_at_its_floor(scene: &mut Scene<'_, '_>) -> Checked {
+    let leader = scene.leader()?;
+    let full = scene.after(leader, 1);
+    scene.agree_all()?;
+    scene.testbed.node(full).disk.set_free_bytes(Some(0));
+    scene.pass(ROUND * 8)?;
+
+    let last = scene.last_index(full);
+    let index = scene.agree(2)?;
+    scene.pass(ROUND * 40)?;
+    let through_full = scene.submit(full);
+    scene.all_done(&[through_full], COMMIT_MAX)?;
+    same("the last index of the full node", scene.last_index(full), last)?;
+
+    scene.request_snapshots();
+    scene.until(TRANSFER_MAX, "the leader purges", |scene| scene.purged(leader) >= index)?;
+    scene.testbed.empty_disk(full);
+    scene.agree_all().map(drop)
 }
 
 /// Writes through every node for some seconds, and checks that all writes succeed.

@@ -1,0 +1,49 @@
+//! Finds a replica whose state leaves no space to catch up, although the group's state would fit.
+//!
+//! A follower at its floor takes no entries, so it never learns of the deletes that would free its
+//! disk. It gives up its state for a copy instead.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use api::GroupId;
+
+use crate::group::Group;
+use crate::group::view::{Cluster, View};
+use crate::node::{ClosedState, Node};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a replica waits for space first. Another program may need it only for a moment.
+const SPACE_WAIT: Duration = Duration::from_secs(10);
+
+/// Waits for such a replica, and marks it so that its next opening replaces its state. The caller
+/// must then close it.
+pub(crate) async fn next(node: &Node, cluster: &Cluster) -> GroupId {
+    loop {
+        sleep(POLL_INTERVAL).await;
+        let view = cluster.view();
+        let is_overgrown = |group: &&Arc<Group>| is_overgrown(node, &view, group);
+        let Some(gid) = view.groups.values().find(is_overgrown).map(|group| group.gid) else {
+            continue;
+        };
+
+        let progress = format!("replacing the state of group {gid}, which lacks space to catch up");
+        tracing::warn!("{progress}");
+        node.closed_states.lock().insert(gid, ClosedState { damage: None, progress });
+        return gid;
+    }
+}
+
+fn is_overgrown(node: &Node, view: &View, group: &Group) -> bool {
+    // A replica is bypassed only while the others serve, and they then report their size.
+    if group.lacks_space_for() < Some(SPACE_WAIT) || !view.standing.bypasses(group.gid) {
+        return false;
+    }
+    let copy_bytes = view.remotes.get(&group.gid).map_or(0, |remote| remote.state_bytes());
+    let own_bytes = node.space.usage().states.get(&group.gid).map_or(0, |state| state.file_bytes);
+    let spare_bytes = node.options.storage.disk_limits().spare_bytes;
+    copy_bytes > 0 && copy_bytes + spare_bytes <= node.space.metrics().free_bytes + own_bytes
+}

@@ -1,0 +1,219 @@
+//! Rebuilds the state of one closed replica, while the node's other replicas run.
+//!
+//! The replica keeps its log and its vote, so it stays the same voter. Any other replica can be the
+//! source, with or without a majority, because a state holds only committed entries.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use tokio::time::sleep;
+
+use api::{GroupId, NodeId};
+use disk::Fault;
+use state::{OpenError, OpenOptions, Repair};
+
+use super::{RETRY_PAUSE, works_without_this_node};
+use crate::group::view::Cluster;
+use crate::host::storage::blocking;
+use crate::node::repairs::Part;
+use crate::node::{ClosedState, Node};
+use crate::snapshot::{self, Wanted};
+
+/// A snapshot is assumed to need this many times its size, with its unpacked file.
+const UNPACKED_TIMES: u64 = 4;
+
+/// Why a state was not replaced.
+#[derive(Debug, thiserror::Error)]
+pub enum RepairError {
+    /// The replica stays closed for now. Opening it again continues its repair.
+    #[error("the state is being repaired")]
+    Unfinished,
+    /// The node must stop, with this message.
+    #[error("{0}")]
+    Impossible(String),
+    /// A disk operation failed.
+    #[error(transparent)]
+    Fault(#[from] Fault),
+}
+
+/// Returns the damage that an error shows, if this node repairs it.
+pub(crate) fn damage_of(node: &Node, error: &OpenError) -> Option<String> {
+    match error {
+        OpenError::Fault(fault) => {
+            node.faults.repairable_part(fault).map(|_| fault.without_advice())
+        }
+        OpenError::Lost(_) if node.options.storage.auto_repair => {
+            Some("it is missing, and its log is purged".to_owned())
+        }
+        _ => None,
+    }
+}
+
+/// Records the damage, so that the next attempt to open the replica repairs it.
+pub(crate) async fn begin(node: &Node, gid: GroupId, damage: String) -> RepairError {
+    let part = Part::State(gid);
+    tracing::error!(damage, "{part} is damaged; repairing it");
+    let (faults, cause) = (Arc::clone(&node.faults), damage.clone());
+    if let Err(why) = blocking(move || faults.begin_repair(part, cause)).await {
+        return RepairError::Impossible(why);
+    }
+
+    let closed = ClosedState { damage: Some(damage), progress: format!("repairing {part}") };
+    node.closed_states.lock().insert(gid, closed);
+    RepairError::Unfinished
+}
+
+/// Records that the replica has a sound state, or needs none any more.
+pub(crate) async fn finish(node: &Node, gid: GroupId) -> Result<(), Fault> {
+    node.closed_states.lock().remove(&gid);
+    let part = Part::State(gid);
+    if !node.faults.repairs.is_pending(part) {
+        return Ok(());
+    }
+    let faults = Arc::clone(&node.faults);
+    blocking(move || faults.repairs.finish(part)).await
+}
+
+/// The replacement of one replica's state.
+pub(crate) struct StateRepair<'a> {
+    node: &'a Node,
+    cluster: &'a Cluster,
+    gid: GroupId,
+    files: Arc<Repair>,
+}
+
+impl<'a> StateRepair<'a> {
+    pub(crate) async fn new(
+        node: &'a Node,
+        cluster: &'a Cluster,
+        folder: PathBuf,
+        options: OpenOptions,
+    ) -> Result<Self, Fault> {
+        let gid = options.group;
+        let files = blocking(move || Repair::begin(&folder, options)).await?;
+        Ok(Self { node, cluster, gid, files: Arc::new(files) })
+    }
+
+    /// Returns once the state can be opened. One without `damage` may stay as it is.
+    pub(crate) async fn run(self, damage: Option<String>) -> Result<(), RepairError> {
+        let gid = self.gid;
+        if damage.is_some() && self.on_disk(Repair::use_own_copy).await? {
+            return Ok(());
+        }
+
+        while self.is_wanted() {
+            let sources = self.sources();
+            if let Some(damage) = damage.as_ref().filter(|_| sources.is_empty()) {
+                return Err(RepairError::Impossible(format!(
+                    "the state of group {gid} is damaged: {damage}; it has no other replica and no \
+                     usable snapshot, so restore a backup"
+                )));
+            }
+
+            let Err(errors) = self.copy_from_any(sources).await else { return Ok(()) };
+            if damage.is_none() && self.on_disk(Repair::file_bytes).await > 0 {
+                tracing::warn!(group = %gid, errors, "cannot replace the state; keeping it");
+                return Ok(());
+            }
+            self.report(format!("waiting for a copy of the state of group {gid}: {errors}"));
+            sleep(RETRY_PAUSE).await;
+        }
+        Err(RepairError::Unfinished)
+    }
+
+    fn is_wanted(&self) -> bool {
+        let replica = self.cluster.topology().replica(self.gid, self.cluster.me);
+        self.gid == GroupId::META || replica.is_some_and(|replica| replica.phase.is_member())
+    }
+
+    /// Returns the other nodes that have the state, the leader first.
+    fn sources(&self) -> Vec<NodeId> {
+        let leader = self.cluster.leader(self.gid);
+        let mut sources = Vec::from_iter(self.cluster.view().holders(self.gid));
+        sources.retain(|id| *id != self.cluster.me);
+        sources.sort_by_key(|id| Some(*id) != leader);
+        sources
+    }
+
+    /// Tries one source after another. The error names the failure of each.
+    async fn copy_from_any(&self, sources: Vec<NodeId>) -> Result<(), String> {
+        let mut errors = Vec::new();
+        for source in sources {
+            let name = self.cluster.name(source);
+            let Err(error) = self.copy_from(source).await else {
+                tracing::info!(group = %self.gid, from = name, "replaced the state with a copy");
+                return Ok(());
+            };
+            errors.push(format!("{name}: {error}"));
+        }
+        Err(errors.join("; "))
+    }
+
+    async fn copy_from(&self, source: NodeId) -> Result<(), String> {
+        if !self.cluster.is_reachable(source) {
+            return Err("not reachable".to_owned());
+        }
+        let at_least = self.files.purged_index().unwrap_or(0);
+        let started = snapshot::fetch(self.cluster, self.gid, source, at_least, Wanted::Copy).await;
+        let (header, chunks) = started.map_err(|status| status.message().to_owned())?;
+
+        let times = if header.file.is_empty() { 1 } else { UNPACKED_TIMES };
+        self.make_space(header.bytes.saturating_mul(times)).await?;
+        self.report(format!(
+            "copying the state of group {} from {}",
+            self.gid,
+            self.cluster.name(source)
+        ));
+
+        let incoming = self.on_disk(move |files| files.incoming(&header.file)).await;
+        let incoming = incoming.map_err(|bad| bad.to_string())?;
+        let received = snapshot::receive(&incoming.path(), header.bytes, chunks).await;
+        received.map_err(|status| status.message().to_owned())?;
+        self.on_disk(move |files| files.install(incoming)).await.map_err(|bad| bad.to_string())
+    }
+
+    /// Deletes the old state if the new one fits only in its place (S3).
+    async fn make_space(&self, bytes: u64) -> Result<(), String> {
+        let spare_bytes = self.node.options.storage.disk_limits().spare_bytes;
+        let needed_bytes = bytes.saturating_add(spare_bytes);
+        let free_bytes = self.node.space.metrics().free_bytes;
+        if needed_bytes <= free_bytes {
+            return Ok(());
+        }
+
+        if needed_bytes > free_bytes + self.on_disk(Repair::file_bytes).await {
+            return Err("its copy does not fit on this node's disk".to_owned());
+        }
+        if !works_without_this_node(self.cluster, self.gid).await {
+            return Err(
+                "its copy fits only in place of the old state, which stays until the group \
+                        has a majority"
+                    .to_owned(),
+            );
+        }
+        self.on_disk(Repair::discard).await.map_err(|fault| fault.to_string())
+    }
+
+    /// Shows the progress in the readiness checks, and logs it if it has changed.
+    fn report(&self, progress: String) {
+        let mut closed_states = self.node.closed_states.lock();
+        let Some(closed) = closed_states.get_mut(&self.gid) else { return };
+        if closed.progress == progress {
+            return;
+        }
+
+        tracing::info!("{progress}");
+        if self.gid == GroupId::META {
+            self.node.reason.send_replace(progress.clone());
+        }
+        closed.progress = progress;
+    }
+
+    async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Repair) -> T + Send + 'static,
+    ) -> T {
+        let files = Arc::clone(&self.files);
+        blocking(move || work(&files)).await
+    }
+}
