@@ -9,7 +9,7 @@ mod seeds;
 use std::net::SocketAddr;
 use std::process;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use certificates::{CertificateError, Reloading};
 use control::Control;
@@ -186,12 +186,13 @@ fn transport(config: &Config, listener: TcpListener, tls: Arc<Reloading<PeerTls>
 
 /// Returns the real machine, as a node sees it.
 pub(crate) fn world(transport: Arc<TlsTransport>, stay_down: bool) -> World {
+    let started = Instant::now();
     World {
         transport,
         clock: Arc::new(SystemClock),
         entropy: Arc::new(SystemEntropy),
         disk: Arc::new(MachineStorage),
-        on_fatal: Arc::new(move |fatal| exit_on_fatal(fatal, stay_down)),
+        on_fatal: Arc::new(move |fatal| exit_on_fatal(fatal, stay_down, started)),
     }
 }
 
@@ -310,7 +311,7 @@ async fn retire(node: Arc<raft::Node>, stop: CancellationToken) {
 
 /// Restarts, or exits with the code that describes the fatal error.
 /// Nothing is closed first, because after a fault it is unknown what closing would write to disk.
-fn exit_on_fatal(fatal: Fatal, stay_down: bool) {
+fn exit_on_fatal(fatal: Fatal, stay_down: bool, started: Instant) {
     let exit = match &fatal {
         Fatal::Fault(what) => {
             tracing::error!("stopping because of a storage fault: {what}");
@@ -318,6 +319,7 @@ fn exit_on_fatal(fatal: Fatal, stay_down: bool) {
         }
         Fatal::Restart(what) => {
             tracing::error!("restarting to recover: {what}");
+            std::thread::sleep(restart::INTERVAL_MIN.saturating_sub(started.elapsed()));
             restart::exec()
         }
         Fatal::DiskFull { free_bytes } => {

@@ -4,11 +4,16 @@
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 use std::{env, io};
 
 use crate::exit::Exit;
 use crate::signals;
+
+/// The shortest time between restarts. A start may fail at once, as on a disk without inodes.
+pub(super) const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// Executes this program again, with the same arguments. Returns if a stop signal has arrived, or
 /// if `exec` fails.
@@ -23,7 +28,11 @@ pub(super) fn exec() -> Exit {
 
 /// Replaces the process with this program. Returns only if that fails.
 pub(super) fn exec_with(arguments: impl IntoIterator<Item = OsString>) -> io::Error {
-    let program = env::current_exe().unwrap_or_else(|_| "rdb".into());
+    let running = env::current_exe().unwrap_or_else(|_| "rdb".into());
+    // Linux adds this suffix once an upgrade has replaced the file.
+    let replaced = running.to_str().and_then(|path| path.strip_suffix(" (deleted)"));
+    let program = replaced.map_or(running.as_path(), Path::new);
+
     disk::descriptors::close_data_files_on_exec();
     crate::log_queue::flush();
     Command::new(program).args(arguments).exec()
