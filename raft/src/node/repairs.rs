@@ -121,7 +121,11 @@ impl Repairs {
                 self.path.display()
             ));
         }
-        self.store(records).map_err(|fault| fault.to_string())
+        match self.store(records) {
+            // The damage stays, so it is found and recorded again once the disk has space.
+            Err(fault) if fault.is_disk_full() => Ok(()),
+            stored => stored.map_err(|fault| fault.to_string()),
+        }
     }
 
     /// Durably records that the part is sound again, if it was damaged.
@@ -167,9 +171,11 @@ impl Repairs {
 fn incidents<'r>(records: impl Iterator<Item = &'r Record>) -> usize {
     let mut incidents: Vec<(u64, Vec<Part>)> = Vec::new();
     for Record { part, found_ms, .. } in records {
+        // A group has several snapshots, which one scrub finds one after another.
+        let recurs = |parts: &[Part]| parts.contains(part) && !matches!(part, Part::Snapshot(_));
         match incidents.last_mut() {
             Some((began_ms, parts))
-                if began_ms.abs_diff(*found_ms) < INCIDENT_MS && !parts.contains(part) =>
+                if began_ms.abs_diff(*found_ms) < INCIDENT_MS && !recurs(parts) =>
             {
                 parts.push(*part);
             }
@@ -207,7 +213,9 @@ mod tests {
         for part in [FIRST, SECOND, Part::Log] {
             assert!(repair(data.path(), part, 0));
         }
-        assert!(repair(data.path(), Part::Snapshot(GroupId(1)), INCIDENT_MS));
+        for _ in 0..2 {
+            assert!(repair(data.path(), Part::Snapshot(GroupId(1)), INCIDENT_MS));
+        }
         assert!(!repair(data.path(), SECOND, 2 * INCIDENT_MS));
     }
 

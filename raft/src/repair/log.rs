@@ -1,7 +1,7 @@
 //! Makes a node with a damaged log join its cluster again, as a new and empty one.
 //!
-//! The node may have lost votes and acknowledged entries, so it can never use its id again. It keeps
-//! its data for as long as `rdb recover` may need it.
+//! The node may have lost votes and acknowledged entries, so it can never use its id again. It
+//! keeps its data for as long as `rdb recover` may need it.
 
 use futures::future::join_all;
 use tokio::time::sleep;

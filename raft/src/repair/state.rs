@@ -5,6 +5,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::time::sleep;
 
@@ -21,6 +22,9 @@ use crate::snapshot::{self, Wanted};
 
 /// A snapshot is assumed to need this many times its size, with its unpacked file.
 const UNPACKED_TIMES: u64 = 4;
+
+/// The pause between attempts to unpack a snapshot, each of which fills the disk for a moment.
+const UNPACK_PAUSE: Duration = Duration::from_secs(30);
 
 /// Why a state was not replaced.
 #[derive(Debug, thiserror::Error)]
@@ -97,7 +101,7 @@ impl<'a> StateRepair<'a> {
     /// Returns once the state can be opened. One without `damage` may stay as it is.
     pub(crate) async fn run(self, damage: Option<String>) -> Result<(), RepairError> {
         let gid = self.gid;
-        if damage.is_some() && self.on_disk(Repair::use_own_copy).await? {
+        if damage.is_some() && self.use_own_copy().await? {
             return Ok(());
         }
 
@@ -119,6 +123,25 @@ impl<'a> StateRepair<'a> {
             sleep(RETRY_PAUSE).await;
         }
         Err(RepairError::Unfinished)
+    }
+
+    /// Rebuilds the state from this node's own files, if it can. The only replica waits for space.
+    async fn use_own_copy(&self) -> Result<bool, Fault> {
+        loop {
+            match self.on_disk(Repair::use_own_copy).await {
+                Err(fault) if fault.is_disk_full() => {}
+                result => return result,
+            }
+            if !self.sources().is_empty() {
+                return Ok(false);
+            }
+
+            self.report(format!(
+                "waiting for disk space to unpack a snapshot of group {}",
+                self.gid
+            ));
+            sleep(UNPACK_PAUSE).await;
+        }
     }
 
     fn is_wanted(&self) -> bool {

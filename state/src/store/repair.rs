@@ -65,19 +65,21 @@ impl Repair {
     }
 
     /// Goes back to a snapshot that the log continues, or to the start of a log that is complete.
-    /// Returns false, and changes nothing, if there is neither.
+    /// Returns false, and changes nothing, if there is neither. A full disk allows a retry.
     pub fn use_own_copy(&self) -> Result<bool, Fault> {
         let purged = self.purged_index();
         let files = self.snapshots.files();
+        let mut disk_full = None;
         for snapshot in files.iter().filter(|file| file.header().last_index() >= purged) {
             match install::prepare(&self.context(), snapshot) {
                 Ok(prepared) => return self.replace(&prepared).map(|()| true),
-                Err(BadSnapshot::Fault(fault)) if !fault.is_disk_full() => return Err(fault),
+                Err(BadSnapshot::Fault(fault)) if fault.is_disk_full() => disk_full = Some(fault),
+                Err(BadSnapshot::Fault(fault)) => return Err(fault),
                 Err(bad) => tracing::warn!(snapshot = snapshot.name(), %bad, "cannot use snapshot"),
             }
         }
         if purged.is_some() {
-            return Ok(false);
+            return disk_full.map_or(Ok(false), Err);
         }
 
         self.discard()?;
