@@ -3,10 +3,9 @@
 //! The length of a command says little about a delete, or about the copies of a long key. So once
 //! space is low, leader and followers [estimate](state::cost) those from their state.
 
-use std::time::Duration;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use tokio::time::Instant;
 
 use api::version::DELETE_ADMISSION;
 use api::{ApplyError, Command, Content, GroupId, Unavailable};
@@ -15,6 +14,7 @@ use state::cost::{self, DeleteCost};
 use super::rejected::Rejected;
 use super::{Group, Shared};
 use crate::consensus::{Entry, EntryContent};
+use crate::host::recovery_space::DeleteBudget;
 
 impl Shared {
     /// On the leader: rejects writes of `bytes` unless a majority has the space for them.
@@ -75,39 +75,60 @@ impl Group {
     /// On a follower: whether this node can store and apply the entries without crossing its floor.
     /// If so, they count against its disk at once.
     pub(crate) async fn admit_entries(&self, entries: &[Entry]) -> bool {
-        let fits = self.has_space_for(entries).await;
-        if fits {
-            let bytes: usize = entries.iter().map(state::payload_bytes).sum();
-            self.shared.space.count_received(bytes as u64);
-        }
+        let fits = self.reserve_space_for(entries).await;
         self.record_space(fits);
         fits
     }
 
-    /// Records whether this replica had the space for what its leader has just sent or offered.
-    pub(crate) fn record_space(&self, fits: bool) {
-        let mut since = self.lacks_space_since.lock();
-        *since = if fits { None } else { since.or_else(|| Some(Instant::now())) };
+    /// Admits the first of the entries that were rejected together, and returns their number.
+    pub(crate) async fn admit_first_entries(&self, entries: &[Entry]) -> usize {
+        let mut first = entries;
+        loop {
+            (first, _) = first.split_at(first.len() / 2);
+            if first.is_empty() || self.reserve_space_for(first).await {
+                return first.len();
+            }
+        }
     }
 
-    /// For how long this replica has rejected everything from its leader for lack of space.
-    pub(crate) fn lacks_space_for(&self) -> Option<Duration> {
-        self.lacks_space_since.lock().map(|since| since.elapsed())
+    /// On a follower: whether this node has the space to receive a state of `bytes`.
+    pub(crate) fn admit_snapshot(&self, bytes: u64) -> bool {
+        let fits = !self.shared.space.is_below_floor() && self.store.has_space_for(bytes);
+        self.record_space(fits);
+        fits
     }
 
-    async fn has_space_for(&self, entries: &[Entry]) -> bool {
+    fn record_space(&self, fits: bool) {
+        let lacked_space = self.lacks_space.swap(!fits, Ordering::Relaxed);
+        if !fits && !lacked_space {
+            tracing::warn!(group = %self.gid, "the disk lacks the space for what the leader sends");
+        }
+    }
+
+    /// Whether this replica has rejected what its leader sent last, for lack of space.
+    pub(crate) fn lacks_space(&self) -> bool {
+        self.lacks_space.load(Ordering::Relaxed)
+    }
+
+    async fn reserve_space_for(&self, entries: &[Entry]) -> bool {
         let Shared { space, cluster, .. } = &*self.shared;
         let spare_bytes =
             space.bytes_for_entries(self.gid, cluster.me, cluster.view().voters(self.gid));
         let Some(spare_bytes) = spare_bytes else { return false };
 
-        if self.gid == GroupId::META || spare_bytes >= cost::DELETE_BYTES_MAX {
-            return true;
+        if self.gid != GroupId::META && spare_bytes < cost::DELETE_BYTES_MAX {
+            let commands = decode(entries.iter().flat_map(commands_of));
+            let costs = self.shared.delete_costs(commands, spare_bytes).await;
+            let bytes = costs.iter().map(|(_, cost)| cost.bytes).sum();
+            let cost = DeleteCost { bytes, is_divisible: false };
+            if bytes > 0 && !space.admit_delete(self.gid, DeleteBudget::of(spare_bytes), cost) {
+                return false;
+            }
         }
 
-        let commands = decode(entries.iter().flat_map(commands_of));
-        let costs = self.shared.delete_costs(commands, spare_bytes).await;
-        costs.iter().all(|(_, cost)| cost.bytes <= spare_bytes)
+        let bytes: usize = entries.iter().map(state::payload_bytes).sum();
+        space.count_received(bytes as u64);
+        true
     }
 }
 

@@ -95,8 +95,8 @@ pub struct Group {
     pub(crate) commits: Arc<DurationHistogram>,
     /// When the replica last accepted entries or a heartbeat from a leader.
     pub(crate) last_contact: Arc<Mutex<Option<Instant>>>,
-    /// Since when the replica has rejected entries and snapshots for space. Held only to copy it.
-    lacks_space_since: Mutex<Option<Instant>>,
+    /// Whether the replica rejects entries and snapshots for lack of space.
+    lacks_space: AtomicBool,
     /// The leader's in-memory state for shards that are moving out of the group.
     pub outbound: Arc<Outbound>,
     /// Each proposal holds this for reading until it is applied. A backup's cut holds it for
@@ -170,7 +170,7 @@ impl Group {
             arrivals_failed: Counter::default(),
             commits,
             last_contact: Arc::default(),
-            lacks_space_since: Mutex::default(),
+            lacks_space: AtomicBool::new(false),
             outbound: Arc::clone(&shared.outbound),
             proposals: Arc::clone(&shared.proposals),
             commit_demand,

@@ -82,9 +82,13 @@ impl DiskReport {
 
     /// Returns the space that the group can use before the disk reaches its floor.
     pub(super) fn bytes_above_floor(&self, group: GroupId) -> u64 {
-        let reusable_bytes = self.reusable_bytes.get(&group).copied().unwrap_or(0);
         let free_bytes = self.space.free_bytes.checked_sub(self.floor_bytes);
-        free_bytes.map_or(0, |free_bytes| free_bytes + reusable_bytes)
+        free_bytes.map_or(0, |free_bytes| free_bytes + self.reusable_in(group))
+    }
+
+    /// Returns the free pages of the group's state that count as free space.
+    pub(super) fn reusable_in(&self, group: GroupId) -> u64 {
+        self.reusable_bytes.get(&group).copied().unwrap_or(0)
     }
 
     /// Returns what the group's deletes may take at a time. Older releases do not say, and neither

@@ -1,8 +1,8 @@
 //! Divides the space between the reserve and the floor among the work that frees space.
 //!
-//! Deletes grow a state before they shrink it, and its file keeps that size. They may take a quarter
-//! of the space at a time, so that writes can resume in the pages that they free. The end of a lease
-//! cannot be divided, so writes stop earlier if the largest ones need more than half.
+//! Deletes grow a state before they shrink it, and its file keeps that size. They may take a
+//! quarter of the space at a time, so that writes can resume in the pages that they free. The end
+//! of a lease cannot be divided, so writes stop earlier if the largest ones need more than half.
 
 use state::cost::DeleteCost;
 
@@ -56,6 +56,11 @@ pub struct DeleteBudget {
 }
 
 impl DeleteBudget {
+    /// Returns the budget of a follower, which may use all of its `spare_bytes`.
+    pub fn of(spare_bytes: u64) -> Self {
+        Self { step_bytes: spare_bytes, whole_bytes: spare_bytes, pending_bytes: 0 }
+    }
+
     /// Whether any delete fits, so that none needs an estimate.
     pub fn is_ample(self) -> bool {
         let bytes_max = failpoints::bounds::or_tiny(state::cost::DELETE_BYTES_MAX, u64::MAX);

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use api::majority::{self, Voters};
 use api::metrics::DiskSpace;
 use api::{GroupId, NodeId, Unavailable};
-use disk::Fault;
+use disk::{Fault, FileUsage};
 use state::cost::DeleteCost;
 
 use crate::host::disks::{self, DiskReport, Disks};
@@ -134,10 +134,10 @@ impl Space {
         let mut measured = self.measured.lock();
         let was_full = self.map.admit(fullest_bytes(&measured.usage)).is_err();
         measured.disk.space.reserve_bytes = self.thresholds.reserve_for(usage.lease_end_bytes);
-        let cap_bytes = self.reusable_bytes_max(&usage, measured.disk.space.reserve_bytes);
-        let states = usage.states.iter();
+        let reserve_bytes = measured.disk.space.reserve_bytes;
+        let counted = |state: &FileUsage| self.counted_free_pages(*state, usage.log, reserve_bytes);
         measured.disk.reusable_bytes =
-            states.map(|(gid, state)| (*gid, state.reusable_bytes().min(cap_bytes))).collect();
+            usage.states.iter().map(|(gid, state)| (*gid, counted(state))).collect();
         let map_limit = |(gid, histories): (&GroupId, &Vec<u64>)| {
             let spare_bytes = self.map.spare_bytes(usage.state_bytes(*gid)?);
             let budget_bytes = history_limit::budget(histories.iter().sum(), spare_bytes);
@@ -162,13 +162,23 @@ impl Space {
 
     /// Returns how much of a state's free pages counts as free space. They may be too scattered for
     /// a long value, or still be held by a reader, so writes must stop well above the floor.
-    fn reusable_bytes_max(&self, usage: &Usage, reserve_bytes: u64) -> u64 {
+    fn counted_free_pages(
+        &self,
+        state: FileUsage,
+        log: Option<FileUsage>,
+        reserve_bytes: u64,
+    ) -> u64 {
         let usable_bytes = reserve_bytes.saturating_sub(self.thresholds.floor_bytes);
-        let cap_bytes = usable_bytes / 4 * 3;
+        // Checkpoints may rewrite a state twice before they reuse a page, but never need more. The
+        // rest counts closer to the floor, so that deletes help a file that has grown that far.
+        let surplus_bytes = state.reusable_bytes().saturating_sub(2 * state.used_bytes);
+        let cap_bytes = surplus_bytes.clamp(usable_bytes / 4 * 3, usable_bytes - usable_bytes / 16);
+        let counted_bytes = state.reusable_bytes().min(cap_bytes);
+
         // A log that stays long cannot use the state's free pages, and must not reach the floor.
-        match usage.log.filter(|log| log.used_bytes > usable_bytes / 2) {
-            Some(log) => cap_bytes.min(log.reusable_bytes() + usable_bytes / 8),
-            None => cap_bytes,
+        match log.filter(|log| log.used_bytes > usable_bytes / 2) {
+            Some(log) => counted_bytes.min(log.reusable_bytes() + usable_bytes / 8),
+            None => counted_bytes,
         }
     }
 
@@ -218,8 +228,10 @@ impl Space {
         if is_exhausted(disk) {
             return DeleteBudget::default();
         }
+        // The leader applies each delete too, even if its disk is not among the majority's.
+        let own_bytes = disk.space.free_bytes - disk.floor_bytes / 2 + disk.reusable_in(group);
         let on_majority = |bytes: fn(&DiskReport, GroupId) -> u64| {
-            self.disks.on_majority(me, disk, voters, |disk| bytes(disk, group))
+            self.disks.on_majority(me, disk, voters, |disk| bytes(disk, group)).min(own_bytes)
         };
         DeleteBudget {
             step_bytes: on_majority(DiskReport::delete_bytes),
@@ -248,7 +260,7 @@ impl Space {
         let Measured { disk, growth, .. } = &*self.measured.lock();
         let kept_bytes = if is_needed { disk.floor_bytes / 2 } else { disk.floor_bytes };
         let free_bytes = disk.space.free_bytes.checked_sub(kept_bytes + growth.received_bytes())?;
-        Some(free_bytes + disk.reusable_bytes.get(&group).unwrap_or(&0))
+        Some(free_bytes + disk.reusable_in(group))
     }
 
     /// Counts entries that this node has accepted, until a measurement must have seen them.

@@ -44,7 +44,7 @@ pub(super) struct Growth {
 struct Interval {
     log_bytes: u64,
     state_bytes: BTreeMap<GroupId, u64>,
-    /// The cost of the deletes that this node has admitted as a leader.
+    /// The cost of the deletes that this node has admitted.
     delete_bytes: BTreeMap<GroupId, u64>,
     /// The cost of the entries that it has accepted as a follower.
     received_bytes: u64,

@@ -90,7 +90,7 @@ pub struct Node {
     pub(crate) reason: watch::Sender<String>,
     /// Groups that have not caught up since the start.
     pub(crate) behind: Mutex<BTreeSet<GroupId>>,
-    /// The replicas that stay closed until their state is replaced. Held only to read or change one.
+    /// The replicas that stay closed until their state is replaced. Held only for one change.
     pub(crate) closed_states: Mutex<BTreeMap<GroupId, ClosedState>>,
     /// What a new or wiped node waits for, until it can stand in for another node.
     joining: Mutex<Option<String>>,
@@ -263,8 +263,10 @@ impl Node {
         }
         let no_space = self.space.own().err()?;
         if self.space.is_below_floor() {
+            let free_bytes = self.space.metrics().free_bytes;
             return Some(format!(
-                "{no_space}; below storage.disk_floor, this node waits for space"
+                "disk full: {free_bytes} bytes free; below storage.disk_floor, this node waits for \
+                 space"
             ));
         }
         Some(no_space.to_string())

@@ -105,7 +105,7 @@ impl Stages {
         let source = leader.and_then(|leader| tick.view.peers.get(&leader));
         let received = source.filter(|_| self.leader_committed > committed).map(|peer| {
             let arrived = tick.node.peers.traffic(&peer.name).large_reads.get();
-            let arrived = if group.lacks_space_for().is_some() { 0 } else { arrived };
+            let arrived = if group.lacks_space() { 0 } else { arrived };
             committed + group.appended_bytes() + arrived
         });
         let has_uncommitted = leads && metrics.last_log_index > Some(committed);

@@ -31,6 +31,7 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status, Streaming};
 
+use api::stall::Stage;
 use api::wire::peer;
 use api::wire::peer::replication_client::ReplicationClient;
 use api::wire::peer::replication_server::Replication;
@@ -64,8 +65,11 @@ const UNACKNOWLEDGED_BYTES_MAX: u32 = 8 << 20;
 /// The same limit in requests. It is above openraft's.
 const UNACKNOWLEDGED_REQUESTS_MAX: usize = 128;
 
-/// How long a follower waits for disk space before it ends a stream. The leader cannot purge its log
-/// while entries are in flight, and would send them again at once.
+/// A follower gets no entries once its log has hung for this long. Those in flight would keep the
+/// leader from purging its own.
+const HUNG_MAX: Duration = Duration::from_secs(10);
+
+/// How long a follower waits for disk space before it ends a stream, for the same reason.
 const SPACE_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const SPACE_POLLS_MAX: u32 = 10;
 
@@ -93,6 +97,7 @@ where
         }
     };
     let peer = link.peer()?;
+    hung_log_error(link).map_or(Ok(()), Err)?;
     // Allow for connection setup.
     let ttl = ttl.max(OPEN_TIMEOUT_MIN) + 3 * peer.round_trip();
     let mut client = ReplicationClient::new(peer.bulk.clone())
@@ -107,7 +112,12 @@ where
     });
     let opened = tokio::time::timeout(ttl, client.append(messages)).await;
     let responses = opened.map_err(unreachable)?.map_err(unreachable)?.into_inner();
-    Ok(Box::pin(responses.map(move |response| match response {
+    let responses = responses.take_until(async {
+        while hung_log_error(link).is_none() {
+            tokio::time::sleep(HUNG_MAX / 2).await;
+        }
+    });
+    let results = responses.map(move |response| match response {
         Ok(response) => {
             if response.awaits_commit {
                 commit_demand.record(to, cluster.round_trip());
@@ -119,7 +129,16 @@ where
             reversion::check_append(link, result)
         }
         Err(status) => Err(RPCError::Network(NetworkError::from_string(status))),
-    })))
+    });
+    Ok(Box::pin(ending_with(results, || hung_log_error(link))))
+}
+
+/// Returns an error if the follower reports that its log hangs, and the group works without it.
+fn hung_log_error(link: &Link) -> Option<RPCError<Types>> {
+    let report = link.network.cluster.view().report(link.to)?;
+    let mut faults = report.of(link.network.group).filter(|wait| wait.at_fault);
+    let is_hung = faults.any(|wait| wait.stage == Stage::Sync && wait.waited >= HUNG_MAX);
+    is_hung.then(|| unreachable("the follower's log hangs"))
 }
 
 /// Passes on openraft's requests, and finishes building each one even if nobody polls for it again.
@@ -279,6 +298,7 @@ async fn open(
     let is_open = move || groups.cluster().is_some_and(|cluster| cluster.group(gid).is_ok());
     let taken = move |request: &Option<_>| ready(request.is_some() && is_open());
     let whole = while_space_lasts(requests.take_while(taken).filter_map(ready), &group);
+    let full = Arc::downgrade(&group);
     let (admit, mut permits) = mpsc::channel(UNACKNOWLEDGED_REQUESTS_MAX);
     let results = group.handle.append(admitted(whole, admit));
     let results = results.inspect(move |_| drop(permits.try_recv()));
@@ -296,25 +316,43 @@ async fn open(
         }
         Err(fatal) => Err(Status::unavailable(fatal.to_string())),
     });
-    Ok(Box::pin(results))
+    let no_space = move || {
+        let has_rejected = kind == Kind::Entries && full.upgrade()?.lacks_space();
+        has_rejected.then(|| Status::resource_exhausted("this node's disk is full"))
+    };
+    Ok(Box::pin(ending_with(results, no_space)))
 }
 
-/// Passes on each request once the disk has the space for it, and ends if that takes long.
+/// Appends an error to `results`, if there is one by then. After a plain end, openraft would keep
+/// its entries in flight, and so could not purge them.
+fn ending_with<T, E>(
+    results: impl Stream<Item = Result<T, E>>,
+    error: impl FnOnce() -> Option<E>,
+) -> impl Stream<Item = Result<T, E>> {
+    results.chain(stream::once(async { error().map(Err) }).filter_map(ready))
+}
+
+/// Passes on each request once the disk has the space for it. If that takes long, it ends with the
+/// entries that fit, whose trims may free the space for the rest.
 fn while_space_lasts<S>(requests: S, group: &Arc<Group>) -> impl Stream<Item = S::Item> + use<S>
 where
     S: Stream<Item = AppendEntriesRequest<Types>>,
 {
-    let state = (Box::pin(requests), Arc::downgrade(group));
-    stream::unfold(state, |(mut requests, group)| async move {
-        let request = requests.next().await?;
+    let state = Some((Box::pin(requests), Arc::downgrade(group)));
+    stream::unfold(state, |state| async move {
+        let (mut requests, group) = state?;
+        let mut request = requests.next().await?;
         for _ in 0..SPACE_POLLS_MAX {
             if request.entries.is_empty() || group.upgrade()?.admit_entries(&request.entries).await
             {
-                return Some((request, (requests, group)));
+                return Some((request, Some((requests, group))));
             }
             tokio::time::sleep(SPACE_POLL_INTERVAL).await;
         }
-        None
+
+        let admitted = group.upgrade()?.admit_first_entries(&request.entries).await;
+        request.entries.truncate(admitted);
+        (admitted > 0).then_some((request, None))
     })
 }
 

@@ -73,11 +73,9 @@ impl snapshot_server::Snapshot for SnapshotService {
         let have_bytes = std::fs::metadata(&path).map_or(0, |file| file.len());
         // A file longer than the offered one cannot be a prefix of it.
         let have_bytes = if have_bytes > offer.bytes { 0 } else { have_bytes };
-        // Filling the disk would stop this node, and the replicas of all other groups with it.
+        // Filling the disk would hold up the replicas of all other groups too.
         let needed_bytes = (offer.bytes - have_bytes).saturating_add(offer.raw_bytes);
-        let fits = group.store.has_space_for(needed_bytes);
-        group.record_space(fits);
-        if !fits {
+        if !group.admit_snapshot(needed_bytes) {
             group.arrivals_failed.add();
             let why =
                 format!("not enough free disk space: the snapshot needs {needed_bytes} bytes");

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use disk::FileUsage;
-
 use super::*;
 use crate::host::storage::{MachineStorage, OnDiskFloor, SnapshotTrigger};
 
@@ -74,13 +72,22 @@ fn below_the_floor_is_reported() {
 #[test]
 fn reusable_pages_count_for_their_own_group_until_close_to_the_floor() {
     let space = with_free(200);
-    record_state(&space, file(1000, 3000), &[]);
+    record_state(&space, file(1500, 3000), &[]);
     assert_eq!(admit(&space, FIRST, 0), Ok(()));
     assert_eq!(admit(&space, GroupId::META, 0), Ok(()));
     assert_eq!(space.own(), Ok(()));
     assert!(admit(&space, SECOND, 0).is_err());
     space.record_free(199 * MIB);
     assert!(admit(&space, FIRST, 0).is_err());
+}
+
+#[test]
+fn pages_that_no_checkpoint_needs_count_even_closer_to_the_floor() {
+    for (free, used, is_admitted) in [(150, 1325, true), (150, 1326, false), (124, 0, false)] {
+        let space = with_free(free);
+        record_state(&space, file(used, 3000), &[]);
+        assert_eq!(admit(&space, FIRST, 0).is_ok(), is_admitted, "{free}, {used}");
+    }
 }
 
 #[test]
@@ -194,8 +201,9 @@ fn deletes_on_a_full_disk_wait_for_the_measurements_of_those_before_them() {
 
     for _ in 0..2 {
         assert!(!admit_range(&space, &voters, 1));
-        record_state(&space, file(900, 100), &[]);
+        record_state(&space, file(1000, 0), &[]);
     }
+    record_state(&space, file(900, 100), &[]);
     assert!(admit_range(&space, &voters, 100));
 }
 
@@ -211,6 +219,17 @@ fn deletes_need_a_majority_above_its_floor() {
     assert!(!admit_range(&space, &voters, 0));
     space.disks.record(NodeId(3), report(200));
     assert!(admit_range(&space, &voters, 1));
+}
+
+#[test]
+fn a_delete_must_fit_the_leaders_own_disk() {
+    let space = with_free(600);
+    let voters = [[1, 2, 3].map(NodeId).into()];
+    for peer in [2, 3] {
+        space.disks.record(NodeId(peer), Some(with_free(100_000).report()));
+    }
+    assert!(!admit_range(&space, &voters, 551));
+    assert!(admit_range(&space, &voters, 550));
 }
 
 #[test]

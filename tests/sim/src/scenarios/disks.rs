@@ -8,6 +8,7 @@ use api::{Condition, Operation};
 use oracle::workload::Reply;
 
 use crate::coordination::adapter::settings;
+use crate::disk::Volume;
 use crate::frontend::valid_write;
 use crate::scenario::Scenario;
 use crate::scene::calls::{LONG_CALL, put};
@@ -15,7 +16,10 @@ use crate::scene::writing::COMMIT_MAX;
 use crate::scene::{Checked, Scene, ensure, same};
 
 /// Disks that are nearly full.
-pub const ALL: [Scenario; 4] = [
+pub const ALL: [Scenario; 5] = [
+    Scenario::new("purge_beside_a_hung_follower", 3, purge_beside_a_hung_follower)
+        .with_snapshots()
+        .about("The entries in flight to a follower whose log hangs hold up no purge for long"),
     Scenario::new("follower_at_its_floor", 3, follower_at_its_floor).with_snapshots().about(
         "A follower at its floor takes no entries, holds up no purge, and resumes by itself",
     ),
@@ -67,6 +71,20 @@ fn full_disks(scene: &mut Scene<'_, '_>) -> Checked {
     scene.testbed.empty_disk(leader);
     scene.pass(ROUND * 20)?;
     write_everywhere(scene)
+}
+
+fn purge_beside_a_hung_follower(scene: &mut Scene<'_, '_>) -> Checked {
+    let leader = scene.leader()?;
+    let hung = scene.after(leader, 1);
+    scene.agree_all()?;
+    scene.testbed.node(hung).disk.set_hung(Some(Volume::Log));
+    scene.agree(2)?;
+    let index = scene.agree(2)?;
+
+    scene.request_snapshots();
+    scene.until(2 * TRANSFER_MAX, "the leader purges", |scene| scene.purged(leader) >= index)?;
+    scene.testbed.node(hung).disk.set_hung(None);
+    scene.agree_all().map(drop)
 }
 
 fn follower_at_its_floor(scene: &mut Scene<'_, '_>) -> Checked {
