@@ -160,6 +160,10 @@ impl Scene<'_, '_> {
             At::Release => (trip.from, Some(Stage::Clearing)),
             At::Clear => (trip.from, None),
         };
+        // Nothing waits to read the last import, so it may be published only with the activation.
+        if let Some(group) = node.replica(gid).filter(|_| at == At::LastImport) {
+            node.call(async move |_| group.store.settle().await.is_ok());
+        }
         let Some(Ok(state)) = node.replica(gid).map(|it| it.store.view()) else { return false };
         match state.sides().into_iter().flatten().find(|(_, it)| it.shards.contains(shard())) {
             Some((_, it)) => Some(it.stage) == stage && (at != At::Import || it.cursor.parts > 0),
