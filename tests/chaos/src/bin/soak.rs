@@ -22,7 +22,11 @@ const COUNTED: [&str; 7] =
 /// The programs that each round runs.
 const PROGRAMS: [&str; 4] = ["sim", "chaos", "crashes", "overload"];
 
-/// Run the container and Helm tests, then repeat the simulation, chaos, crash and overload tests.
+/// The test that fills real file systems with random rows, as arguments of xtask.
+const RANDOM_DISKS: &[&str] = &["test", "--profile", "namespaces", "random_rows_fill_the_disks"];
+
+/// Run the container and Helm tests, then repeat the simulation, chaos, crash, overload and disk
+/// tests.
 #[derive(Debug, Parser)]
 struct Args {
     /// How many times to run each program.
@@ -68,15 +72,19 @@ fn main() -> ExitCode {
     } else {
         println!("NOT TESTED: the Helm chart, because this machine cannot run its Kubernetes");
     }
-    let failed_suites: Vec<_> =
-        suites.into_iter().filter(|(name, xtask)| !run_suite(&args, name, xtask)).collect();
+    let mut failed_suites = Vec::new();
+    for (name, xtask) in suites {
+        failed_suites.extend((!run_suite(&args, name, xtask)).then(|| name.to_owned()));
+    }
     for round in 1..=args.rounds {
         for (name, totals) in &mut sums {
             totals.run_round(&args, name, round);
         }
+        let name = format!("disks-{round}");
+        failed_suites.extend((!run_suite(&args, &name, RANDOM_DISKS)).then_some(name));
         print_totals(&sums, round, start);
     }
-    for (name, _) in &failed_suites {
+    for name in &failed_suites {
         println!("soak: {name} FAILED");
     }
     let failed = !failed_suites.is_empty() || sums.iter().any(|(_, totals)| totals.failed > 0);
@@ -88,13 +96,12 @@ fn can_run_kubernetes() -> bool {
     Command::new(script).arg("check").status().is_ok_and(|status| status.success())
 }
 
-/// Runs a suite with these arguments of xtask, and returns whether it passed. A suite has no seed,
-/// so one run is enough.
+/// Runs a suite with these arguments of xtask and a new seed, and returns whether it passed.
 fn run_suite(args: &Args, name: &str, xtask: &[&str]) -> bool {
     let output = args.keep.join(format!("{name}.out"));
     eprintln!("soak: {name}; output in {}", output.display());
     let mut run = Command::new("cargo");
-    run.arg("xtask").args(xtask);
+    run.arg("xtask").args(xtask).env("RDB_TEST_SEED", new_seed());
     run.current_dir(tests::compose::root()).env_remove(tests::binary::VARIABLE);
     let ended = run_to_end(run, &output).inspect_err(|error| eprintln!("soak: {name}: {error}"));
     let passed = ended.is_ok_and(|(passed, _)| passed);

@@ -122,7 +122,10 @@ async fn a_disk_that_another_program_fills_allows_a_backup_and_recovers_when_it_
     write_rows(&node.client, 1).await;
     wait_for_second_copy(&node.client, true).await;
 
-    disks[0].fill(6 * MIB);
+    // The node deletes its snapshot first, which would lift it above its floor again.
+    disks[0].fill(24 * MIB);
+    wait_for_second_copy(&node.client, false).await;
+    disks[0].fill(5 * MIB);
     node.wait_reason(&["this node waits for space"], WAIT_MAX).await;
     assert_eq!(node.client.page("/readyz?serving").await.unwrap().status, 200);
     assert_eq!(cluster.shell("rdbctl count rows").ok().trim(), ROWS.to_string());
@@ -189,6 +192,32 @@ async fn the_fullest_follower_waits_at_its_floor_and_replaces_its_state_once_a_c
     );
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_catches_up_on_deletes_whose_estimates_do_not_fit_together() {
+    const ROWS: usize = 50;
+    let options = small_reserve().nodes(3).groups(1).set("storage.auto_repair", "false");
+    let cluster = Cluster::start_with(options).await;
+    let node = cluster.beside(cluster.leader(1).await);
+    let client = &cluster.beside(node).client;
+    let disk = move_to_small_disk(node);
+    cluster.shell("rdbctl collections create rows --ordered").ok();
+    write_rows(client, ROWS).await;
+    cluster.wait_caught_up(WAIT_MAX).await;
+
+    node.terminate();
+    disk.fill(50 * MIB);
+    for row in 0..ROWS {
+        write_eventually(client, &Command::delete_key("rows", &row.to_string())).await;
+    }
+    disk.start(node);
+    until("rejected entries", WAIT_MAX, async || {
+        let log = node.log();
+        log.contains("lacks the space for what the leader sends").then_some(()).ok_or(log)
+    })
+    .await;
+    cluster.wait_caught_up(WAIT_MAX).await;
+}
+
 /// `cargo xtask soak` runs this with other seeds.
 #[tokio::test(flavor = "multi_thread")]
 async fn random_rows_fill_the_disks_and_deleting_half_of_them_lets_writes_resume() {
@@ -242,8 +271,9 @@ struct RandomRows<'a> {
 impl RandomRows<'_> {
     /// Writes rows until the cluster is out of space.
     async fn fill(&self, client: &Client, rng: &mut SmallRng) {
-        let rows = (400_000 / (self.key_bytes + self.value_bytes)).next_multiple_of(2);
-        for _ in 0..2_000 {
+        // One request of long keys copies many times its size, which this small reserve must cover.
+        let rows = (100_000 / (self.key_bytes + self.value_bytes)).next_multiple_of(2);
+        for _ in 0..4_000 {
             let puts = Vec::from_iter((0..rows).map(|row| {
                 let (prefix, lease) = if row % 2 == 0 { ("a", self.lease) } else { ("b", None) };
                 let key = format!("{prefix}/{}", Alphanumeric.sample_string(rng, self.key_bytes));
