@@ -154,14 +154,15 @@ fn is_leader_for(testbed: &Testbed<'_>, n: usize, observer: usize) -> bool {
 pub fn gets_requests(testbed: &Testbed<'_>, n: usize) -> bool {
     let Some(node) = testbed.node(n).running() else { return false };
     let passes = |check: &Check| check.failure.is_none() || check.name == Check::STORAGE;
-    node.readiness().iter().all(passes)
+    let checks = testbed.node(n).inspect(|_| node.readiness());
+    checks.iter().flatten().all(passes)
         && node.cluster().is_ok_and(|cluster| !cluster.view().standing.is_cut_off)
 }
 
 /// Returns the stalls that node `n` reports of itself.
 pub fn own_stalls(testbed: &Testbed<'_>, n: usize) -> Vec<Stall> {
     let node = testbed.node(n);
-    let stalls = node.running().into_iter().flat_map(|running| running.stalls());
+    let stalls = node.inspect(|control| control.node().stalls()).into_iter().flatten();
     stalls.filter(|stall| stall.node == node.name).collect()
 }
 

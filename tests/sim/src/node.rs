@@ -20,6 +20,7 @@ use raft::{Claim, Fatal, Node, Options, SnapshotTrigger, StorageOptions, Timers,
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use state::MetaState;
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
 
 use crate::disk::{self, Backup, SimDisk};
@@ -104,8 +105,16 @@ pub struct SimNode {
     data: PathBuf,
     seed: u64,
     incarnations: AtomicU64,
-    running: Mutex<Option<Arc<Control>>>,
+    running: Mutex<Option<Running>>,
     fatal: Arc<Mutex<Option<Fatal>>>,
+}
+
+/// One run of a node.
+#[derive(Clone)]
+struct Running {
+    control: Arc<Control>,
+    /// The runtime of its host, which has the simulated clock.
+    runtime: Handle,
 }
 
 impl SimNode {
@@ -160,7 +169,8 @@ impl SimNode {
         };
         let node = Node::open(claim, world)?;
         let control = Control::new(Arc::clone(&node), nonce);
-        *self.running.lock() = Some(Arc::clone(&control));
+        *self.running.lock() =
+            Some(Running { control: Arc::clone(&control), runtime: Handle::current() });
         control.start();
         let removed = tokio::select! {
             biased;
@@ -247,10 +257,17 @@ impl SimNode {
         self.running()?.cluster().ok()?.meta().ok()
     }
 
+    /// Reads from the running node, by its simulated clock. Outside of its host, the node would
+    /// compare its timestamps with real time, and a run would depend on the speed of the CPU.
+    pub fn inspect<T>(&self, read: impl FnOnce(&Control) -> T) -> Option<T> {
+        let Running { control, runtime } = self.running.lock().clone()?;
+        let _entered = runtime.enter();
+        Some(read(&control))
+    }
+
     /// Its status, while it runs.
     pub fn status(&self) -> Option<Status> {
-        let control = self.running.lock().clone();
-        control.map(|control| control.status())
+        self.inspect(Control::status)
     }
 
     /// The state of the node's scheduled backups, while it takes any.
@@ -260,8 +277,7 @@ impl SimNode {
 
     /// The node's diagnostics, while it runs.
     pub fn diagnostics(&self) -> Option<Diagnostics> {
-        let control = self.running.lock().clone();
-        control.map(|control| control.diagnostics())
+        self.inspect(Control::diagnostics)
     }
 
     /// The node's view of nodes and replicas, while it serves.
@@ -280,9 +296,9 @@ impl SimNode {
         self.disk.lose_power(&self.data, seed).expect("the simulated disks' files can be torn");
     }
 
-    /// The node, while it runs.
+    /// The node, while it runs. Whatever depends on time needs [`Self::inspect`] instead.
     pub fn running(&self) -> Option<Arc<Node>> {
-        self.running.lock().as_ref().map(|control| Arc::clone(control.node()))
+        self.running.lock().as_ref().map(|running| Arc::clone(running.control.node()))
     }
 
     /// Sets how far its wall clock is off.

@@ -97,8 +97,8 @@ pub fn leaders_are_placed(testbed: &Testbed<'_>) -> bool {
     let leads_all = |zone: &Zone| leaders_in(testbed, zone.as_str()) == topology.groups.len();
     // A node that has yielded gets no leader back for ten minutes.
     let is_avoided = |zone: &Zone| {
-        let members = testbed.nodes.iter().filter(|node| node.zone() == Some(zone.as_str()));
-        members.filter_map(|node| node.running()).any(|node| node.avoids_leading())
+        let mut members = testbed.nodes.iter().filter(|node| node.zone() == Some(zone.as_str()));
+        members.any(|node| node.inspect(|control| control.node().avoids_leading()) == Some(true))
     };
     topology.leader_zone.as_ref().is_none_or(|zone| leads_all(zone) || is_avoided(zone))
 }

@@ -82,9 +82,9 @@ fn idle(scene: &mut Scene<'_, '_>) -> Checked {
     let before = leaders(scene);
     scene.pass(IDLE_FOR)?;
     same("the leaders", leaders(scene), before)?;
-    let cluster = scene.testbed.node(1).running().and_then(|node| node.cluster().ok());
-    let measured = cluster.zip(scene.id(0)).and_then(|(cluster, id)| cluster.latency(id));
-    let measured = measured.ok_or("node 0 was not measured")?;
+    let node = scene.testbed.node(1);
+    let measured = node.inspect(|control| control.node().cluster().ok()?.latency(scene.id(0)?));
+    let measured = measured.flatten().ok_or("node 0 was not measured")?;
     let error = measured.round_trip.abs_diff(scene.testbed.plan.distance.round_trip);
     let is_right = error.as_millis() < 10 && measured.clock_offset_ms.abs_diff(SKEW_MS) < 10;
     ensure(is_right, || format!("node 0 was measured as {measured:?}"))?;
