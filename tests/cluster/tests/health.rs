@@ -15,6 +15,10 @@ use relay::{LARGE_BYTES, Mode, Relay};
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
+/// A node with these timeouts never campaigns during a test. Nor does it stall when
+/// [`Mode::SmallOnly`] keeps breaking its connections, because its stall timeout follows them.
+const LONG_TIMEOUTS: [&str; 3] = ["env", "RDB_RAFT_ELECTION_MIN=5m", "RDB_RAFT_ELECTION_MAX=10m"];
+
 /// Three nodes and a Prometheus. All traffic between node 0 and the others passes through relays.
 struct Fixture {
     prometheus: Prometheus,
@@ -162,14 +166,13 @@ async fn signals_follow_a_node_that_the_others_cannot_connect_to() {
 #[tokio::test(flavor = "multi_thread")]
 async fn restarted_node_is_not_ready_until_its_leaders_can_connect_to_it() {
     let fixture = Fixture::start().await;
-    let never_leads = ["env", "RDB_RAFT_ELECTION_MIN=5m", "RDB_RAFT_ELECTION_MAX=10m"];
     // The first restart leaves the node an up-to-date follower.
     for mode in [Mode::Open, Mode::Closed] {
         fixture.node(0).wait_ready(WAIT_MAX).await;
         fixture.cluster.wait_caught_up(WAIT_MAX).await;
         fixture.node(0).terminate();
         fixture.relays[0].set(mode);
-        fixture.node(0).start_through(&never_leads.map(Into::into));
+        fixture.node(0).start_through(&LONG_TIMEOUTS.map(Into::into));
     }
     fixture.wait_for_text(0, "/readyz", "have not caught up since the start").await;
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -202,17 +205,20 @@ async fn wiped_node_is_not_ready_even_after_a_restart_until_it_can_replace_anoth
     let value = fixture.put_large_row().await;
     fixture.wipe(0);
     fixture.relays[0].set(Mode::SmallOnly);
-    fixture.node(0).start();
+    fixture.node(0).start_through(&LONG_TIMEOUTS.map(Into::into));
     let waiting = "[-]joined failed: waiting for a copy of group 1\n";
     fixture.wait_for_text(0, "/readyz?verbose", waiting).await;
     fixture.node(0).kill();
-    fixture.node(0).start();
+    fixture.node(0).start_through(&LONG_TIMEOUTS.map(Into::into));
     fixture.wait_for_text(0, "/readyz?verbose", waiting).await;
     fixture.assert_signals(0, "It was wiped, and copies its replicas").await;
 
     fixture.relays[0].set(Mode::Open);
     fixture.node(0).wait_ready(WAIT_MAX).await;
     fixture.wipe(1);
+    // With the long timeouts, it would not vote against a leader that it has just heard from.
+    fixture.node(0).kill();
+    fixture.node(0).start();
     fixture.rdbctl("put rows after v").await;
     assert_eq!(fixture.rdbctl("get rows k").await.trim(), value);
 }
@@ -258,7 +264,8 @@ async fn joined_node_stays_ready_while_it_copies_a_further_replica() {
     fixture.wait_for_text(0, "/v1/status", r#"{"gid":1,"role":"copying"}"#).await;
     assert_eq!(spare.client.page("/readyz").await.unwrap().status, 200);
     spare.kill();
-    spare.start_ready(WAIT_MAX).await;
+    spare.start_through(&LONG_TIMEOUTS.map(Into::into));
+    spare.wait_ready(WAIT_MAX).await;
     let overview = spare.client.overview().await.unwrap();
     assert!(matches!(
         overview.node(&spare.name).unwrap().replicas[1].role,
