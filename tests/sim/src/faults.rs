@@ -7,6 +7,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use api::GroupId;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -50,6 +51,10 @@ pub enum Fault {
     BrokenState(usize, u64, Failure),
     /// The node's free disk space falls below the reserve.
     FullDisk(usize),
+    /// The node's disk has no free space at all, which is below the floor.
+    DiskEnd(usize),
+    /// The node dies, and comes back with a garbled state of this group, if it has one.
+    Damage(usize, GroupId),
     /// The node's wall clock jumps, by milliseconds.
     Clock(usize, i64),
     /// All nodes of one zone are killed, lose their power, or are partitioned from the others.
@@ -71,7 +76,7 @@ pub struct Planned {
 pub const ZONE_LOSSES: [&str; 3] = ["zone-kill", "zone-power-loss", "zone-partition"];
 
 /// What the other faults are called in histories.
-pub const KINDS: [&str; 26] = [
+pub const KINDS: [&str; 28] = [
     "kill",
     "kill-all",
     "power-loss",
@@ -88,6 +93,8 @@ pub const KINDS: [&str; 26] = [
     "broken-log",
     "broken-state",
     "full-disk",
+    "disk-end",
+    "damage",
     "clock",
     "lasting",
     "join",
@@ -120,6 +127,8 @@ impl Fault {
             Self::BrokenLog(..) => "broken-log",
             Self::BrokenState(..) => "broken-state",
             Self::FullDisk(_) => "full-disk",
+            Self::DiskEnd(_) => "disk-end",
+            Self::Damage(..) => "damage",
             Self::Clock(..) => "clock",
             Self::ZoneLoss(fault) => match **fault {
                 Self::Kill(_) => "zone-kill",
@@ -145,6 +154,8 @@ impl Fault {
             | Self::BrokenLog(node, ..)
             | Self::BrokenState(node, ..)
             | Self::FullDisk(node)
+            | Self::DiskEnd(node)
+            | Self::Damage(node, _)
             | Self::Clock(node, _) => std::slice::from_ref(node),
             Self::Partition(..)
             | Self::OneWay(..)
@@ -196,6 +207,24 @@ pub fn add_zone_loss(
     });
     planned.push(Planned { fault: Fault::ZoneLoss(Box::new(fault)), begin, end });
     planned.sort_by_key(|fault| fault.begin);
+}
+
+/// Fills half of the full disks completely, and adds damage to the first crash of a single node.
+/// More damage could destroy the last copy of a group.
+pub fn worsen_disks(rng: &mut SmallRng, groups: u32, planned: &mut [Planned]) {
+    let mut group_to_damage = Some(GroupId(rng.random_range(0..=groups)));
+    for Planned { fault, .. } in planned {
+        let &[node] = fault.nodes() else { continue };
+        match fault {
+            Fault::FullDisk(_) if rng.random() => *fault = Fault::DiskEnd(node),
+            Fault::Kill(_) | Fault::PowerLoss(_) => {
+                if let Some(gid) = group_to_damage.take() {
+                    *fault = Fault::Damage(node, gid);
+                }
+            }
+            _ => {}
+        }
+    }
 }
 
 /// Returns each node's constant wall clock skew. Up to `most` clocks are slow. A group that such a

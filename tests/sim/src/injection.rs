@@ -82,6 +82,13 @@ fn begin(testbed: &mut Testbed<'_>, planned: &Planned) {
             testbed.crash(*n, planned.begin + DOWN);
         }
         Fault::FullDisk(n) => testbed.fill_disk(*n),
+        Fault::DiskEnd(n) => testbed.with(*n, |node| node.disk.set_free_bytes(Some(0))),
+        Fault::Damage(n, gid) => {
+            testbed.crash(*n, planned.end);
+            if testbed.node(*n).stores(*gid) {
+                testbed.node(*n).damage_state(*gid);
+            }
+        }
         Fault::Clock(n, skew_ms) => testbed.with(*n, |node| node.set_skew_ms(*skew_ms)),
         Fault::ZoneLoss(fault) => {
             begin(testbed, &Planned { fault: Fault::clone(fault), ..*planned })
@@ -106,7 +113,7 @@ fn end_all(testbed: &mut Testbed<'_>, over: Vec<Planned>) {
 fn end(testbed: &mut Testbed<'_>, fault: &Fault) -> bool {
     match fault {
         // Crashed nodes restart at their scheduled time.
-        Fault::Kill(_) | Fault::PowerLoss(_) => {}
+        Fault::Kill(_) | Fault::PowerLoss(_) | Fault::Damage(..) => {}
         Fault::Stop(n) => {
             let now = testbed.sim.elapsed();
             testbed.crash(*n, now);
@@ -123,7 +130,7 @@ fn end(testbed: &mut Testbed<'_>, fault: &Fault) -> bool {
         }
         Fault::BrokenLog(n, ..) | Fault::BrokenState(n, ..) => return repair(testbed, *n),
         Fault::ZoneLoss(fault) => return end(testbed, fault),
-        Fault::FullDisk(n) => testbed.empty_disk(*n),
+        Fault::FullDisk(n) | Fault::DiskEnd(n) => testbed.empty_disk(*n),
         Fault::Clock(n, _) => {
             let skew_ms = testbed.plan.skews_ms.get(*n).copied().unwrap_or_default();
             testbed.with(*n, |node| node.set_skew_ms(skew_ms));

@@ -112,7 +112,7 @@ impl Plan {
             snapshot_log_bytes_max: MAP_BYTES as u64 / 4,
             log_keep_entries: rng.random_range(0..=100),
             disk_reserve_bytes: 1 << 20,
-            disk_floor_bytes: 0,
+            disk_floor_bytes: 32 << 10,
         };
         let load = Load {
             keys: rng.random_range(2..=8),
@@ -163,6 +163,7 @@ impl Plan {
                 plan.keep_most_clocks_right();
             }
         }
+        faults::worsen_disks(&mut rng, plan.settings.groups, &mut plan.faults);
         plan
     }
 
