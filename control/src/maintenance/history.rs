@@ -20,12 +20,9 @@ use state::{MetaState, View};
 use super::{COMMANDS_MAX, Maintainer, Partition, Served, encode};
 use crate::control_loop::{ControlLoop, Step, StepResult};
 
-/// The most recent changes stay even beyond the size limit, unless space is low. Watchers and
-/// transactions' results need them.
+/// The most recent changes stay even beyond the size limit, because watchers and transactions'
+/// results need them. If space is low, they stay only until the replicas' readers have had them.
 const RECENT_MS: u64 = 60_000;
-
-/// The changes that stay even if space is low, so that a transaction can read its results.
-const IN_FLIGHT_MS: u64 = 1_000;
 
 /// Compacted changes stay until no retry of a transaction can ask for their results.
 const COMPACTED_KEPT_MS: u64 = (CLIENT_ID_TTL.as_secs() + CLIENT_ID_SKEW.as_secs()) * 1_000;
@@ -126,6 +123,7 @@ impl Maintainer<'_> {
     ) -> Result<Vec<(Partition, Maintenance)>, Fault> {
         let mut trims = Vec::new();
         let space_limit = self.space_limit();
+        let horizon_ms = self.router.node.history_horizon_ms(self.group.gid).unwrap_or(0);
         let can_trim_newest = self.cluster.topology().cluster_version >= version::TRIM_NEWEST;
         for (collection, mut stored) in catalog.stored(view)? {
             let space_limit = space_limit.filter(|limit| stored.bytes > *limit);
@@ -133,7 +131,7 @@ impl Maintainer<'_> {
             let quota_limit = name.and_then(|name| self.quota_limit(name, &stored));
             stored.bytes_max = stored.bytes_max.min(quota_limit.unwrap_or(u64::MAX));
             let hard_limit = space_limit.into_iter().chain(quota_limit).min();
-            let before_ms = stored.cutoff_ms(now_ms, hard_limit);
+            let before_ms = stored.cutoff_ms(now_ms, horizon_ms, hard_limit);
             if let Some(name) = name {
                 self.warn(name, &stored, now_ms.saturating_sub(before_ms), space_limit);
             }
@@ -203,12 +201,17 @@ fn trim(
 
 impl Stored {
     /// The group time before which changes are trimmed.
-    fn cutoff_ms(&self, now_ms: u64, space_limit: Option<u64>) -> u64 {
+    fn cutoff_ms(&self, now_ms: u64, horizon_ms: u64, space_limit: Option<u64>) -> u64 {
         let max_age_ms = self.retention.and_then(|retention| retention.max_age_ms);
         let by_age = max_age_ms.map_or(0, |age| now_ms.saturating_sub(age));
         let bytes_max = self.bytes_max.min(space_limit.unwrap_or(u64::MAX));
-        let kept_ms = if space_limit.is_some() { IN_FLIGHT_MS } else { RECENT_MS };
-        by_age.max(self.cutoff_for_size(bytes_max, now_ms)).min(now_ms.saturating_sub(kept_ms))
+        let wanted_ms = by_age.max(self.cutoff_for_size(bytes_max, now_ms));
+
+        let recent_ms = now_ms.saturating_sub(RECENT_MS);
+        match space_limit {
+            Some(_) => wanted_ms.min(recent_ms.max(horizon_ms + 1)),
+            None => wanted_ms.min(recent_ms),
+        }
     }
 
     /// Assumes an even rate of writes. The next step corrects the result if it was too early.
@@ -318,17 +321,19 @@ mod tests {
 
     #[test]
     fn the_stricter_limit_decides_but_the_last_minute_stays_while_there_is_space() {
-        assert_eq!(stored(100, None, 1_000_000).cutoff_ms(NOW, None), 0);
-        assert_eq!(stored(100, Some(90_000), 1_000_000).cutoff_ms(NOW, None), NOW - 90_000);
-        assert_eq!(stored(200, Some(900_000), 1_000_000).cutoff_ms(NOW, None), NOW - 499_999);
-        assert_eq!(stored(200, None, 10_000).cutoff_ms(NOW, None), NOW - RECENT_MS);
-        assert_eq!(stored(200, None, 10_000).cutoff_ms(NOW, Some(150)), NOW - 4_999);
+        assert_eq!(stored(100, None, 1_000_000).cutoff_ms(NOW, NOW, None), 0);
+        assert_eq!(stored(100, Some(90_000), 1_000_000).cutoff_ms(NOW, NOW, None), NOW - 90_000);
+        assert_eq!(stored(200, Some(900_000), 1_000_000).cutoff_ms(NOW, NOW, None), NOW - 499_999);
+        assert_eq!(stored(200, None, 10_000).cutoff_ms(NOW, NOW, None), NOW - RECENT_MS);
+        assert_eq!(stored(200, None, 10_000).cutoff_ms(NOW, NOW, Some(150)), NOW - 4_999);
     }
 
     #[test]
-    fn low_space_trims_within_the_retention_but_not_the_last_second() {
-        assert_eq!(stored(100, None, 10_000).cutoff_ms(NOW, Some(50)), NOW - 4_999);
-        assert_eq!(stored(100, None, 10_000).cutoff_ms(NOW, Some(0)), NOW - IN_FLIGHT_MS);
+    fn low_space_trims_within_the_retention_but_waits_up_to_a_minute_for_readers() {
+        let stored = stored(100, None, 10_000);
+        assert_eq!(stored.cutoff_ms(NOW, NOW - 1_000, Some(50)), NOW - 4_999);
+        assert_eq!(stored.cutoff_ms(NOW, NOW - 1_000, Some(0)), NOW - 999);
+        assert_eq!(stored.cutoff_ms(NOW, 0, Some(0)), NOW - RECENT_MS);
     }
 
     #[test]

@@ -48,7 +48,7 @@ use crate::host::space::Space;
 use crate::identity::Adopted;
 use crate::identity::registry::Registry;
 use crate::transport::peers::Peers;
-use crate::transport::report::Wait;
+use crate::transport::report::ProgressReport;
 
 pub(crate) use options::MemoryShare;
 pub use options::{Fatal, Options, World};
@@ -79,8 +79,8 @@ pub struct Node {
     pub space: Arc<Space>,
     /// Until when this node claims the turn to shrink a data file, which one node has at a time.
     pub(crate) shrinking_until: Mutex<Option<tokio::time::Instant>>,
-    /// This node's waits, once its groups are open. Only the progress monitor replaces them.
-    pub(crate) waits: Mutex<Option<Vec<Wait>>>,
+    /// This node's report, once its groups are open. Only the progress monitor replaces it.
+    pub(crate) progress: Mutex<Option<ProgressReport>>,
     /// When this node was last found to be too slow for a group that it led.
     pub(crate) slow_at: Mutex<Option<tokio::time::Instant>>,
     pub(crate) snapshot_requests: Arc<SnapshotRequests>,
@@ -132,7 +132,7 @@ impl Node {
             foreign: ForeignNodes::default(),
             space: Arc::new(space),
             shrinking_until: Mutex::default(),
-            waits: Mutex::default(),
+            progress: Mutex::default(),
             slow_at: Mutex::default(),
             snapshot_requests: Arc::default(),
             scrubbed: Mutex::default(),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::GroupId;
 use api::stall::{Stage, Stall};
 use api::wire::peer;
 
@@ -12,8 +13,18 @@ use crate::transport::report::{ProgressReport, Wait};
 impl Node {
     /// Returns this node's progress report for a peer, once its groups are open.
     pub(crate) fn progress_report(&self, to: &Peer) -> Option<peer::Progress> {
-        let waits = self.waits.lock().clone()?;
-        Some(ProgressReport { waits, blocked: to.blockages.longest() }.into())
+        let report = self.progress.lock().clone()?;
+        Some(ProgressReport { blocked: to.blockages.longest(), ..report }.into())
+    }
+
+    /// Returns the group time after which requests and watches on some replica may still need the
+    /// history. It is `None` while this node's own replica does not serve.
+    pub fn history_horizon_ms(&self, group: GroupId) -> Option<u64> {
+        let view = self.member.get()?.view();
+        let own_ms = *self.progress.lock().as_ref()?.horizons_ms.get(&group)?;
+        let reports = view.peers.keys().filter_map(|id| view.report(*id));
+        let horizons_ms = reports.filter_map(|report| report.horizons_ms.get(&group).copied());
+        Some(horizons_ms.fold(own_ms, u64::min))
     }
 
     /// Whether a write to the log or the identity has waited for the stall timeout.
@@ -21,7 +32,7 @@ impl Node {
         let timeout = self.stall_timeout();
         let is_hung =
             |wait: &Wait| wait.stage == Stage::Sync && !wait.has_ended && wait.waited >= timeout;
-        self.waits.lock().iter().flatten().any(is_hung)
+        self.progress.lock().iter().flat_map(|report| &report.waits).any(is_hung)
     }
 
     /// Returns the stalls of this node and of its peers, at most one for each node and group.
@@ -29,8 +40,8 @@ impl Node {
         let Some(view) = self.member.get().map(|cluster| cluster.view()) else { return Vec::new() };
         let timeout = self.stall_timeout();
 
-        let own = self.waits.lock().clone().unwrap_or_default();
-        let mut stalls = root_causes(&self.options.name, &own, timeout);
+        let own = self.progress.lock().clone().unwrap_or_default();
+        let mut stalls = root_causes(&self.options.name, &own.waits, timeout);
         for (id, peer) in &view.peers {
             if let Some(report) = view.report(*id) {
                 stalls.extend(root_causes(&peer.name, &report.waits, timeout));

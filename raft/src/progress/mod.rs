@@ -11,6 +11,7 @@
 //!   that can work.
 
 mod blame;
+mod horizon;
 mod links;
 pub(crate) mod probes;
 mod readiness;
@@ -33,6 +34,7 @@ use self::tracker::Tracker;
 use crate::group::standing::Standing;
 use crate::group::view::{Cluster, View};
 use crate::node::Node;
+use crate::transport::report::ProgressReport;
 
 /// How often waits are sampled.
 const TICK: Duration = Duration::from_millis(200);
@@ -80,8 +82,7 @@ pub(crate) async fn run(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
         if standing != view.standing {
             cluster.update(|view| view.standing = standing);
         }
-        let waits = monitor.groups.iter().flat_map(|(gid, group)| group.report(*gid, tick.timeout));
-        *node.waits.lock() = Some(waits.collect());
+        *node.progress.lock() = Some(monitor.report(tick.timeout));
         monitor.log(&node.options.name, node.stalls());
     }
 }
@@ -115,6 +116,15 @@ impl Monitor {
         standing.failing = self.readiness.sample(fault, most_are_at_fault, tick.timeout);
         standing.yields = self.fitness.sample(fault, false, tick.timeout).is_some();
         standing
+    }
+
+    fn report(&self, timeout: Duration) -> ProgressReport {
+        let mut report = ProgressReport::default();
+        for (&gid, group) in &self.groups {
+            report.waits.extend(group.report(gid, timeout));
+            report.horizons_ms.extend(group.horizon.time_ms().map(|time_ms| (gid, time_ms)));
+        }
+        report
     }
 
     /// Logs when stalls begin and end. Peers log a fault too, because its node may be unable to.

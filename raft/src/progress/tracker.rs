@@ -9,6 +9,7 @@ use api::majority::{self, Voters};
 use api::stall::Stage;
 
 use super::blame::Witnesses;
+use super::horizon::Horizon;
 use super::stages::{Stages, Waits};
 use super::{TICK, Tick};
 use crate::group::Group;
@@ -28,6 +29,7 @@ pub(super) struct Tracker {
     /// The index that the replica must apply before it returns from a fault.
     returns_at: Option<u64>,
     pub(super) hears_majority: bool,
+    pub(super) horizon: Horizon,
 }
 
 impl Tracker {
@@ -58,6 +60,9 @@ impl Tracker {
         self.returns_at.take_if(|_| blamed.is_some());
         self.fault = blamed
             .or_else(|| self.catches_up(tick, voters, replica?).then_some(Stage::Replication));
+
+        let serving = replica.filter(|_| self.fault.is_none());
+        self.horizon.sample(serving.map(|group| group.applied.borrow().group_time_ms));
 
         let leads = replica.is_some_and(|group| group.leader() == Some(tick.cluster.me));
         if leads && blamed.is_some_and(|stage| !stage.depends_on_leader()) {

@@ -1,5 +1,6 @@
 //! What a node tells its peers, in each hello and response, about the work that it waits for.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::GroupId;
@@ -13,6 +14,8 @@ pub(crate) struct ProgressReport {
     pub(crate) waits: Vec<Wait>,
     /// For how long the node's connections to that peer have been blocked.
     pub(crate) blocked: Duration,
+    /// For each replica that serves: the group time after which its readers still need the history.
+    pub(crate) horizons_ms: BTreeMap<GroupId, u64>,
 }
 
 /// For how long pending work has not advanced.
@@ -50,7 +53,12 @@ impl From<&peer::Progress> for ProgressReport {
                 has_ended: wait.has_ended,
             }
         });
-        Self { waits: waits.collect(), blocked: Duration::from_millis(message.blocked_ms) }
+        let horizons = message.horizons.iter();
+        Self {
+            waits: waits.collect(),
+            blocked: Duration::from_millis(message.blocked_ms),
+            horizons_ms: horizons.map(|horizon| (GroupId(horizon.group), horizon.time_ms)).collect(),
+        }
     }
 }
 
@@ -64,6 +72,11 @@ impl From<ProgressReport> for peer::Progress {
             at_fault: wait.at_fault,
             has_ended: wait.has_ended,
         });
-        Self { waits: waits.collect(), blocked_ms: millis(report.blocked) }
+        let horizon = |(GroupId(group), time_ms)| peer::progress::Horizon { group, time_ms };
+        Self {
+            waits: waits.collect(),
+            blocked_ms: millis(report.blocked),
+            horizons: report.horizons_ms.into_iter().map(horizon).collect(),
+        }
     }
 }
