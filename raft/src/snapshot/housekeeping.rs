@@ -180,7 +180,7 @@ impl Housekeeper {
         let expected_bytes =
             group.store.expected_snapshot_bytes(state_bytes).unwrap_or(assumed_bytes);
         let appended_bytes = group.appended_bytes();
-        if !self.has_space_for_snapshot(expected_bytes) {
+        if !self.has_space_for_snapshot(expected_bytes, is_requested) {
             group.store.defer_snapshot();
         } else if group.store.take_snapshot().await.is_ok() {
             group.count_log_from(appended_bytes);
@@ -256,9 +256,11 @@ impl Housekeeper {
             || !self.has_copies()
     }
 
-    /// Whether a snapshot would stay, instead of taking the disk so low that it is deleted.
-    fn has_space_for_snapshot(&self, bytes: u64) -> bool {
-        let disk = disks::with_margin(self.space.metrics());
+    /// Whether a snapshot would stay, instead of taking the disk so low that it is deleted. One
+    /// that nobody has requested must also leave a margin, or it would be built again and again.
+    fn has_space_for_snapshot(&self, bytes: u64, is_requested: bool) -> bool {
+        let disk = self.space.metrics();
+        let disk = if is_requested { disk } else { disks::with_margin(disk) };
         let spare_bytes = disk.free_bytes.saturating_sub(disk.reserve_bytes);
         bytes <= spare_bytes.max(SMALL_SNAPSHOT_BYTES)
     }
