@@ -19,12 +19,15 @@ pub fn addresses() -> u64 {
     getrlimit(Resource::RLIMIT_AS).map_or(all, |(soft, _)| soft.min(all))
 }
 
+/// A start, a snapshot and a shrink each create a few files and folders.
+const INODES_MIN: nix::libc::fsfilcnt_t = 16;
+
 /// The capacity and free space of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
     /// The size of the file system.
     pub total_bytes: u64,
-    /// The space that is available to an unprivileged process.
+    /// The space that is available to an unprivileged process. It is 0 if the inodes run out.
     pub free_bytes: u64,
 }
 
@@ -33,9 +36,11 @@ pub fn space(path: &Path) -> Result<Space, Fault> {
     let stat = nix::sys::statvfs::statvfs(path)
         .map_err(|errno| Fault::io("measure free space", path, errno.into()))?;
     let block = stat.fragment_size();
+    // A file system without a limit on inodes reports a total of 0.
+    let lacks_inodes = stat.files() > 0 && stat.files_available() < INODES_MIN;
     Ok(Space {
         total_bytes: bytes_in(stat.blocks(), block),
-        free_bytes: bytes_in(stat.blocks_available(), block),
+        free_bytes: if lacks_inodes { 0 } else { bytes_in(stat.blocks_available(), block) },
     })
 }
 

@@ -33,7 +33,7 @@ pub(super) async fn watch(node: Arc<Node>) {
         if is_below && node.options.storage.on_disk_floor == OnDiskFloor::Exit {
             (node.world.on_fatal)(Fatal::DiskFull { free_bytes });
         } else if is_below && !was_below {
-            tracing::error!(free_bytes, "the disk is full; this node waits for free space");
+            tracing::error!(free_bytes, "the disk is out of space or inodes; this node waits");
         } else if was_below && !is_below {
             tracing::info!(free_bytes, "the disk is above its floor again; this node resumes");
         }
