@@ -88,7 +88,7 @@ groups:
         # A node is never at fault if the others cannot do without it.
         expr: |
           max by (instance, stage) (
-            rdb_at_fault == 1 or rdb_stalled_seconds{stage=~"sync|apply"} > 30
+            rdb_at_fault == 1 or rdb_stalled_seconds{stage=~"sync|checkpoint|apply"} > 30
           )
         for: 1m
         labels:
@@ -282,6 +282,17 @@ groups:
             its reserve. A group rejects writes unless a majority of its voters is above the
             reserve.
           runbook: docs/operations/troubleshooting.md#the-disk-fills-up
+
+      - alert: RdbDataDamaged
+        expr: sum by (instance) (rdb_storage_repairs) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} has found damaged data"
+          description: >-
+            {{ $labels.instance }} repairs it by itself, but stops at the third damage within 24
+            hours. Run rdbctl status to see the cause, and check its disk and its memory.
+          runbook: docs/operations/troubleshooting.md#damaged-data
 
       - alert: RdbQuotaNearlyFull
         expr: max by (collection) (rdb_collection_quota_used_bytes / rdb_collection_quota_bytes) >= 0.8

@@ -327,6 +327,24 @@ tests:
                 unless a majority of its voters is above the reserve.
               runbook: docs/operations/troubleshooting.md#the-disk-fills-up
 
+  - name: a node repairs damage
+    interval: 15s
+    input_series:
+      - series: 'rdb_storage_repairs{phase="finished", instance="n0"}'
+        values: '0x8 1x20'
+    alert_rule_test:
+      - { eval_time: 1m, alertname: RdbDataDamaged }
+      - eval_time: 4m
+        alertname: RdbDataDamaged
+        exp_alerts:
+          - exp_labels: { severity: ticket, instance: n0 }
+            exp_annotations:
+              summary: "n0 has found damaged data"
+              description: >-
+                n0 repairs it by itself, but stops at the third damage within 24 hours. Run rdbctl
+                status to see the cause, and check its disk and its memory.
+              runbook: docs/operations/troubleshooting.md#damaged-data
+
   - name: the disk is slow
     interval: 15s
     input_series:

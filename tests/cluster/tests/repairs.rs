@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tests::damage::{flip, positions};
 use tests::deadline::until;
+use tests::scrape::scrape;
 use tests::{Cluster, Command, Node, Options};
 
 const WAIT_MAX: Duration = Duration::from_secs(90);
@@ -74,6 +75,9 @@ async fn a_single_node_repairs_a_flipped_row_from_its_snapshot_and_stops_at_the_
         .await;
         wait_repaired(node, "the state of group 1").await;
     }
+    assert_eq!(scrape(node).await.value(r#"rdb_storage_repairs{phase="finished"}"#), 2.0);
+    let status = cluster.shell("rdbctl status");
+    assert_eq!((status.out + &status.err).matches("has repaired damage").count(), 2);
 
     flip_value(&data);
     let status = until("an exit", WAIT_MAX, async || node.ended().ok_or(node.log())).await;

@@ -1,6 +1,6 @@
 //! Merges the nodes' diagnostics into a report.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::plaintext::Plaintext;
 use super::report::Report;
@@ -15,6 +15,8 @@ impl Report {
         let mut low_space_histories = BTreeSet::new();
         let mut single_copies = BTreeSet::new();
         let mut waiting_leases = BTreeSet::new();
+        // Several endpoints may lead to one node.
+        let mut repairs_by_node = BTreeMap::new();
         let mut backups = Vec::new();
         for (endpoint, mut diagnostics) in self.endpoints.iter().zip(diagnostics) {
             if endpoint.removed || endpoint.cluster_id != self.cluster_id {
@@ -26,8 +28,7 @@ impl Report {
                     diagnostics.dial_errors.remove(&node.name).or(node.dial_error.take());
                 if endpoint.node.as_ref() == Some(&node.name) {
                     plaintext.add(&node.name, &diagnostics);
-                    let repairs = diagnostics.repairs.iter();
-                    self.repair_warnings.extend(repairs.map(|it| repair_warning(&node.name, it)));
+                    repairs_by_node.insert(node.name.clone(), diagnostics.repairs.clone());
                     node.release = diagnostics.release.take();
                     node.configured_zone = diagnostics.zone.take();
                     node.peers = std::mem::take(&mut diagnostics.peers);
@@ -54,9 +55,9 @@ impl Report {
         }
         self.snapshot_warnings = single_copies.into_iter().map(single_copy_warning).collect();
         self.lease_warnings = waiting_leases.iter().map(|lease| lease_warning(lease)).collect();
-        // Several endpoints may lead to one node.
-        self.repair_warnings.sort();
-        self.repair_warnings.dedup();
+        for (node, repairs) in &repairs_by_node {
+            self.repair_warnings.extend(repairs.iter().map(|repair| repair_warning(node, repair)));
+        }
         self.backups = Backups::of(backups);
         self.auth_warnings.extend(plaintext.warning());
         self.history_warnings = Vec::from_iter(short_histories.iter().map(|name| {

@@ -221,6 +221,8 @@ metrics! {
     STORAGE_RESERVE: Gauge "rdb_storage_reserve_bytes" [],
         "Free space below which this node's disk counts as full (setting storage.disk_reserve).";
 
+    REPAIRS: Gauge "rdb_storage_repairs" ["phase"],
+        "Damaged files that the node has found in the last 24 hours, or still repairs.";
     SCRUB_ROWS: Counter "rdb_scrub_rows_total" [],
         "Rows and log entries that the scrubber has read and found intact.";
     SCRUB_PASSES: Counter "rdb_scrub_passes_total" [],

@@ -39,6 +39,7 @@ pub(super) fn write(state: &ServerState, format: Format) -> String {
     of_peers(&mut page, &metrics, &diagnostics);
     of_consensus(&mut page, &metrics);
     of_storage(&mut page, &metrics);
+    of_repairs(&mut page, &diagnostics);
     of_memory(&mut page, &state.options.memory);
     of_process(&mut page);
     page.finish()
@@ -64,6 +65,13 @@ fn of_stalls(page: &mut Exposition, node: &str, diagnostics: &Diagnostics) {
     };
     write(&metric::STALLED, |stall| stall.waited_ms as f64 / 1e3);
     write(&metric::AT_FAULT, |stall| stall.at_fault.into());
+}
+
+fn of_repairs(page: &mut Exposition, diagnostics: &Diagnostics) {
+    let finished = diagnostics.repairs.iter().filter(|repair| repair.finished).count();
+    let mut family = page.family(&metric::REPAIRS);
+    family.sample(&["running"], diagnostics.repairs.len() - finished);
+    family.sample(&["finished"], finished);
 }
 
 fn of_quotas(page: &mut Exposition, diagnostics: &Diagnostics) {
