@@ -62,11 +62,11 @@ pub enum Unavailable {
         reserve_bytes: u64,
     },
 
-    /// A delete writes history and copies pages before it frees any, and no majority of the voters
-    /// has the space for that. The client should delete fewer rows at once.
+    /// A delete or a large transaction writes history and copies pages before it frees any, and no
+    /// majority of the voters has the space for that. The client should change fewer rows at once.
     #[error(
-        "disk nearly full: this delete needs more space than is free; delete fewer rows at once, \
-         as `rdbctl del --prefix` does, drop a collection, or free disk space"
+        "disk nearly full: this request needs more space than is free; change fewer rows at once, \
+         as `rdbctl del --prefix` does, or drop a collection; if one row fails too, free disk space"
     )]
     NoSpaceToDelete,
 

@@ -3,6 +3,7 @@
 //! The length of a command says little about a delete, or about the copies of a long key. So once
 //! space is low, leader and followers [estimate](state::cost) those from their state.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
@@ -36,14 +37,17 @@ impl Shared {
         let mut places = Vec::new();
         if self.gid != GroupId::META && !budget.is_ample() {
             let decoded = decode(commands.iter().cloned());
-            let key_bytes = decoded.iter().map(|(_, command)| cost::of_keys(&command.action)).sum();
-            self.space.count_system_rows(self.gid, key_bytes);
+            let key_costs =
+                decoded.iter().map(|(place, command)| (*place, cost::of_keys(&command.action)));
+            let mut key_bytes = BTreeMap::from_iter(key_costs);
 
             for (place, cost) in self.delete_costs(decoded, budget.left_bytes()).await {
                 if !self.space.admit_delete(self.gid, budget, cost) {
+                    key_bytes.remove(&place);
                     places.push(place);
                 }
             }
+            self.space.count_system_rows(self.gid, key_bytes.values().sum());
         }
         Rejected::remove(commands, places, error)
     }

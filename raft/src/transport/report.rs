@@ -57,7 +57,9 @@ impl From<&peer::Progress> for ProgressReport {
         Self {
             waits: waits.collect(),
             blocked: Duration::from_millis(message.blocked_ms),
-            horizons_ms: horizons.map(|horizon| (GroupId(horizon.group), horizon.time_ms)).collect(),
+            horizons_ms: horizons
+                .map(|horizon| (GroupId(horizon.group), horizon.time_ms))
+                .collect(),
         }
     }
 }

@@ -2,12 +2,16 @@
 //!
 //! A delete frees nothing at first. It adds each row to the history, and LMDB copies every page
 //! that it touches. The estimates are upper bounds for usual layouts, and never affect a result.
+//!
+//! A transaction with several writes does the same to the rows that it replaces, so it counts as a
+//! delete too. Single writes need no estimate, because the work of their entry is bounded.
 
 use api::action::{Action, LeaseOp, Maintenance};
 use api::limits::{KEY_BYTES_MAX, REPLAY_RESULT_BYTES_MAX, TXN_CHANGED_BYTES_MAX, TXN_ROWS_MAX};
 use api::row::{KeyRange, LeaseId, Lifetime};
-use api::txn::TxnOp;
+use api::txn::{Txn, TxnOp};
 use api::{Command, Operation, RowKind};
+use bytes::Bytes;
 use disk::Fault;
 use disk::fault::OrFault;
 
@@ -16,7 +20,7 @@ use crate::read::view::View;
 use crate::rows::memtable;
 use crate::rows::partition::PartitionReader;
 use crate::rows::summary::LeaseSize;
-use crate::rows::table::limits::dirty_bytes;
+use crate::rows::table::limits::{branch_pages, dirty_bytes};
 
 /// No command's deletes take more than this.
 pub const DELETE_BYTES_MAX: u64 = 2 << 30;
@@ -42,7 +46,10 @@ pub struct DeleteCost {
 
 /// What a command deletes.
 enum Deletion {
-    Ranges(Vec<KeyRange>),
+    Rows {
+        ranges: Vec<KeyRange>,
+        written_keys: Vec<Bytes>,
+    },
     Lease(LeaseId),
     /// The rows that are due, of which one entry deletes only a few.
     Expired,
@@ -109,8 +116,9 @@ impl View {
         let (tally, is_divisible) = match deletion(&command.action) {
             None => return Ok(None),
             Some(Deletion::Expired) => (Tally::default(), false),
-            Some(Deletion::Ranges(ranges)) => {
-                let tally = Tally::of_ranges(reader, &ranges, bytes_max)?;
+            Some(Deletion::Rows { ranges, written_keys }) => {
+                let mut tally = Tally::of_ranges(reader, &ranges, bytes_max)?;
+                written_keys.iter().try_for_each(|key| tally.add_write(reader, key))?;
                 let is_divisible = tally.rows > 1;
                 (tally, is_divisible)
             }
@@ -150,21 +158,31 @@ impl View {
 fn deletion(action: &Action) -> Option<Deletion> {
     match action {
         Action::Write { operation, .. } if !operation.grows_state() => {
-            Some(Deletion::Ranges(vec![KeyRange::key(operation.key().clone())]))
+            let ranges = vec![KeyRange::key(operation.key().clone())];
+            Some(Deletion::Rows { ranges, written_keys: Vec::new() })
         }
-        Action::Txn(txn) => {
-            let ranges = Vec::from_iter(txn.all_ops().filter_map(|op| match op {
-                TxnOp::Delete { range, .. } => Some(range.clone()),
-                _ => None,
-            }));
-            (!ranges.is_empty()).then_some(Deletion::Ranges(ranges))
-        }
+        Action::Txn(txn) => deletion_of_txn(txn),
         Action::Lease(LeaseOp::Revoke(id) | LeaseOp::RevokeWithin { id, .. })
         | Action::Maintain(Maintenance::Elapse { lease: id, .. }) => Some(Deletion::Lease(*id)),
         Action::Maintain(Maintenance::Expire) => Some(Deletion::Expired),
         // A read waits for `ExpireKey`, so that is never held back.
         _ => None,
     }
+}
+
+fn deletion_of_txn(txn: &Txn) -> Option<Deletion> {
+    let mut ranges = Vec::new();
+    let mut written_keys = Vec::new();
+    for op in txn.all_ops() {
+        match op {
+            TxnOp::Delete { range, .. } => ranges.push(range.clone()),
+            TxnOp::Write { operation, .. } => written_keys.push(operation.key().clone()),
+            _ => {}
+        }
+    }
+
+    let needs_estimate = !ranges.is_empty() || written_keys.len() > 1;
+    needs_estimate.then_some(Deletion::Rows { ranges, written_keys })
 }
 
 impl Tally {
@@ -179,7 +197,7 @@ impl Tally {
             if let Some(key) = range.as_key() {
                 if let Some(row) = reader.get(RowKind::User, key)? {
                     tally.add(key, &row, has_history);
-                    tally.scattered_rows += u64::from(ranges.len() > 1);
+                    tally.scattered_rows += if ranges.len() > 1 { scattered_pages(key) } else { 0 };
                 }
                 continue;
             }
@@ -210,6 +228,18 @@ impl Tally {
         }
     }
 
+    /// Adds a write of a transaction. Its new value is admitted by the command's length.
+    fn add_write(&mut self, reader: PartitionReader<'_>, key: &[u8]) -> Result<(), Fault> {
+        if let Some(old) = reader.get(RowKind::User, key)? {
+            self.add(key, &old, true);
+        } else {
+            self.rows += 1;
+            self.added_bytes += history_bytes(1, key.len() as u64, 0) + KEY_COST * key.len() as u64;
+        }
+        self.scattered_rows += scattered_pages(key);
+        Ok(())
+    }
+
     fn add(&mut self, key: &[u8], row: &Row<'_>, has_history: bool) {
         let value_bytes = row.value.len();
         self.rows += 1;
@@ -229,4 +259,9 @@ impl Tally {
 /// The history has each key twice: in the change log, and in the undo row.
 fn history_bytes(rows: u64, key_bytes: u64, value_bytes: u64) -> u64 {
     rows * CHANGE_BYTES + 2 * KEY_COST * key_bytes + VALUE_COST * value_bytes
+}
+
+/// The pages that a change copies if it has no neighbour: for its row, and for its undo row.
+fn scattered_pages(key: &[u8]) -> u64 {
+    2 * (1 + branch_pages(key) as u64)
 }

@@ -24,7 +24,7 @@ use crate::format::seal;
 use crate::format::tables::Tables;
 use crate::overlay::{RoTxn, RwTxn};
 use crate::rows::table::Limits;
-use crate::rows::table::limits::dirty_bytes;
+use crate::rows::table::limits::{branch_pages, dirty_bytes};
 
 /// Merging starts at no more than this size of records. That is about 700,000 rows of 100 bytes.
 /// In a table of 5,000,000 such rows, each write of a 4 KiB page then merges four rows.
@@ -47,10 +47,6 @@ const RECORDED_BYTES_MAX: usize = 8 << 20;
 
 /// How many rows may wait in memory for their records to be cancelled.
 const PLACED_MAX: usize = 4096;
-
-/// A key counts as one further changed page for each multiple of this length. Long keys make the
-/// tree deep, so each change touches many branch pages of its own.
-const KEY_BYTES_PER_PAGE: usize = 256;
 
 /// How many rows are merged at once.
 const SLICE_ROWS: usize = 256;
@@ -167,7 +163,7 @@ impl Memtable {
         row_key: &[u8],
     ) -> Result<(), Fault> {
         self.writer.changed += 1;
-        self.writer.branch_pages += row_key.len() / KEY_BYTES_PER_PAGE;
+        self.writer.branch_pages += branch_pages(row_key);
         if self.writer.placed.len() >= PLACED_MAX {
             self.cancel_placed(tables, txn)?;
         }

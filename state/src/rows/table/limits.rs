@@ -67,3 +67,10 @@ pub(crate) fn dirty_bytes(table: Table, txn: &RoTxn<'_>, changes: usize) -> heed
     let stat = table.stat(txn)?;
     Ok(changes.min(stat.leaf_pages + stat.branch_pages) * stat.page_size as usize)
 }
+
+/// Estimates the branch pages that a change of this key shares with no other. Long keys make the
+/// tree deep.
+pub(crate) fn branch_pages(key: &[u8]) -> usize {
+    const KEY_BYTES_PER_PAGE: usize = 256;
+    key.len() / KEY_BYTES_PER_PAGE
+}

@@ -7,14 +7,15 @@ use crate::data::cost::DeleteCost;
 
 const ROWS: u64 = 2_000;
 
+fn random_key(number: u64, bytes: usize) -> String {
+    format!("{:k<bytes$x}", xxh3_64(&number.to_be_bytes()))
+}
+
 /// Stores rows in random order, and trims their history.
 fn with_rows(key_bytes: usize, value_bytes: usize, lifetime: Lifetime) -> Harness {
     let mut group = Harness::serving(&[0]);
     group.act(grant(1, 60_000));
-    let row = |number: u64| {
-        let key = format!("{:k<key_bytes$x}", xxh3_64(&number.to_be_bytes()));
-        write_op(put(key, vec![0; value_bytes]), lifetime)
-    };
+    let row = |number| write_op(put(random_key(number, key_bytes), vec![0; value_bytes]), lifetime);
     for first in (0..ROWS).step_by(500) {
         let request = group.request(txn((first..first + 500).map(row)));
         group.apply_metered(&commands(&[request]));
@@ -44,6 +45,24 @@ fn the_estimate_of_a_large_delete_covers_the_growth_of_the_file() {
             assert!(group.keys().is_empty(), "{case}");
             assert!(growth <= estimate && estimate <= 8 * growth, "{case}");
         }
+    }
+}
+
+#[test]
+fn the_estimate_of_a_transaction_covers_the_pages_that_its_short_writes_copy() {
+    for (key_bytes, value_bytes) in [(16, 500), (1_500, 0), (100, 5_000)] {
+        let mut group = with_rows(key_bytes, value_bytes, Lifetime::Forever);
+        let row = |number| write_op(put(random_key(number, key_bytes), ""), Lifetime::Forever);
+        // Half of these rows are new.
+        let writes = txn((0..2 * ROWS).step_by(10).map(row));
+        let estimate = cost(&mut group, writes.clone()).unwrap().bytes;
+        let before = group.file_bytes();
+        let request = group.request(writes);
+        group.apply_metered(&commands(&[request]));
+
+        let growth = group.file_bytes() - before;
+        let case = format!("{key_bytes}, {value_bytes}: {growth} of {estimate}");
+        assert!(growth <= estimate && estimate <= 8 * growth, "{case}");
     }
 }
 
