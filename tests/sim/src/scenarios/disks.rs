@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use api::service::{Collections, RequestError};
+use api::row::KeyRange;
+use api::service::{Call, Collections, Get, Kv, RequestError, Transaction};
+use api::txn::{OpResult, Txn, TxnOp};
 use api::{Condition, Operation};
 use oracle::workload::Reply;
 
@@ -11,12 +13,18 @@ use crate::coordination::adapter::settings;
 use crate::disk::Volume;
 use crate::frontend::valid_write;
 use crate::scenario::Scenario;
-use crate::scene::calls::{LONG_CALL, put};
+use crate::scene::calls::{LONG_CALL, get, put};
 use crate::scene::writing::COMMIT_MAX;
 use crate::scene::{Checked, Scene, ensure, same};
 
 /// Disks that are nearly full.
-pub const ALL: [Scenario; 5] = [
+pub const ALL: [Scenario; 7] = [
+    Scenario::new("trim_waits_for_slow_replicas", 3, trim_waits_for_slow_replicas)
+        .with_disk_reserve(1 << 30)
+        .about("On full disks, a delete's history stays until slow replicas have read its result"),
+    Scenario::new("trim_passes_a_stalled_replica", 3, trim_passes_a_stalled_replica)
+        .with_disk_reserve(1 << 30)
+        .about("A replica that is at fault does not keep history on the full disks of the others"),
     Scenario::new("purge_beside_a_hung_follower", 3, purge_beside_a_hung_follower)
         .with_snapshots()
         .about("The entries in flight to a follower whose log hangs hold up no purge for long"),
@@ -31,6 +39,8 @@ pub const ALL: [Scenario; 5] = [
     Scenario::new("full_heir", 3, full_heir)
         .about("A node with a full disk leads only until another node has caught up"),
 ];
+
+const NAME: &str = "ordered";
 
 /// A reserve with space for the history of a burst of deletes.
 const RESERVE_BYTES: u64 = 32 << 20;
@@ -140,7 +150,6 @@ fn full_heir(scene: &mut Scene<'_, '_>) -> Checked {
 /// Overwrites take twice the usable space, and none is rejected. New rows then fill the disks,
 /// and deleting half of them is enough for writes to resume.
 fn disks_fill_with_history(scene: &mut Scene<'_, '_>) -> Checked {
-    const NAME: &str = "ordered";
     const VALUE_BYTES: usize = 200_000;
     const ROWS_PER_DISK: usize = 120;
     for n in scene.all_but(&[]) {
@@ -150,9 +159,7 @@ fn disks_fill_with_history(scene: &mut Scene<'_, '_>) -> Checked {
             .disk
             .set_capacity(RESERVE_BYTES + (ROWS_PER_DISK * VALUE_BYTES) as u64);
     }
-    scene.call(0, async |node| {
-        node.create_collection(LONG_CALL, NAME.into(), Some(settings(true))).await
-    })??;
+    create_collection(scene)?;
     let value = "v".repeat(VALUE_BYTES);
     let put_row = |row: usize| put(NAME, &row.to_string(), &value, Condition::Always);
     for round in 0..2 * ROWS_PER_DISK {
@@ -181,4 +188,68 @@ fn disks_fill_with_history(scene: &mut Scene<'_, '_>) -> Checked {
         scene.write(row % 3, LONG_CALL, put_row(row))??;
     }
     scene.agree_all().map(drop)
+}
+
+fn trim_waits_for_slow_replicas(scene: &mut Scene<'_, '_>) -> Checked {
+    let version = write_rows_and_fill_disks(scene)?;
+    let leader = scene.leader()?;
+    // Neither follower is at fault, because the group cannot do without both.
+    let followers = scene.all_but(&[leader]);
+    followers.iter().for_each(|n| scene.testbed.node(*n).disk.set_hung(Some(Volume::State)));
+
+    let deleting = scene
+        .testbed
+        .node(scene.after(leader, 1))
+        .call(async |node| node.txn(Call::within(TRANSFER_MAX), delete_all()).await);
+    scene.pass(ROUND * 20)?;
+    followers.iter().for_each(|n| scene.testbed.node(*n).disk.set_hung(None));
+
+    let results = scene.wait_for(deleting)??.results;
+    let has_count = matches!(results.as_deref(), Some([OpResult::Deleted { count: 6, .. }]));
+    ensure(has_count, || format!("the delete has the results {results:?}"))?;
+    expect_trim(scene, leader, version)
+}
+
+fn trim_passes_a_stalled_replica(scene: &mut Scene<'_, '_>) -> Checked {
+    let version = write_rows_and_fill_disks(scene)?;
+    let leader = scene.leader()?;
+    let stalled = scene.after(leader, 1);
+    scene.testbed.node(stalled).disk.set_hung(Some(Volume::State));
+
+    scene.call(leader, async |node| node.txn(LONG_CALL, delete_all()).await)??;
+    expect_trim(scene, leader, version)?;
+    scene.testbed.node(stalled).disk.set_hung(None);
+    Ok(())
+}
+
+fn create_collection(scene: &mut Scene<'_, '_>) -> Checked {
+    scene.call(0, async |node| {
+        node.create_collection(LONG_CALL, NAME.into(), Some(settings(true))).await
+    })??;
+    Ok(())
+}
+
+/// Writes more than the history that a full disk keeps. Returns the last version.
+fn write_rows_and_fill_disks(scene: &mut Scene<'_, '_>) -> Checked<u64> {
+    create_collection(scene)?;
+    scene.fill(NAME, &["a", "b", "c", "d", "e"].map(String::from), 1_000_000)?;
+    let written = scene.write(0, LONG_CALL, put(NAME, "row", "v", Condition::Always))??;
+
+    (0..scene.size()).for_each(|n| scene.testbed.fill_disk(n));
+    scene.pass(ROUND * 20)?;
+    Ok(written.result.version())
+}
+
+fn delete_all() -> Transaction {
+    let delete = TxnOp::Delete { range: KeyRange::default(), previous: false };
+    let txn = Txn { then: vec![delete], ..Txn::default() };
+    Transaction::new(NAME.to_owned(), txn, 0).expect("a delete is within all limits")
+}
+
+/// Checks that the deleted row soon leaves the history.
+fn expect_trim(scene: &mut Scene<'_, '_>, node: usize, version: u64) -> Checked {
+    scene.pass(ROUND * 32)?;
+    let past = scene.read(node, LONG_CALL, Get { revision: Some(version), ..get(NAME, "row") })?;
+    let is_trimmed = matches!(past, Err(RequestError::Compacted { .. }));
+    ensure(is_trimmed, || "the deleted row is still in the history".to_owned())
 }

@@ -10,11 +10,13 @@ use crate::scene::network::FailureMode;
 use crate::scene::{Checked, Scene, same};
 
 /// Leases during outages.
-pub const ALL: [Scenario; 4] = [
+pub const ALL: [Scenario; 5] = [
     Scenario::new("leases_outlast_a_lost_majority", 3, lost_majority)
         .about("A renewed lease survives four TTLs in which the other nodes are dead or frozen"),
     Scenario::new("leases_outlast_hung_disks", 3, hung_disks)
         .about("A renewed lease survives four TTLs in which two disks of three hang"),
+    Scenario::new("leases_outlast_a_paused_log", 1, paused_log)
+        .about("A renewed lease survives while the only log takes no appends, as in its shrink"),
     Scenario::new("leases_end_under_crashes", 3, |scene| failing_leaders(scene, FailureMode::Kill))
         .about("An abandoned lease ends although the leader crashes every 3 s"),
     Scenario::new("leases_end_under_elections", 3, |scene| {
@@ -57,6 +59,20 @@ fn hung_disks(scene: &mut Scene<'_, '_>) -> Checked {
         others.iter().for_each(|n| Defect::Hung(volume).inject(scene.testbed, *n));
         scene.pass(OUTAGE)?;
         others.iter().for_each(|n| liveness::repair(scene.testbed, *n));
+        scene.pass(RECOVERY)?;
+        leases.check(scene.testbed)?;
+    }
+    Ok(())
+}
+
+fn paused_log(scene: &mut Scene<'_, '_>) -> Checked {
+    for pause in [2 * SECOND, 4 * SECOND, OUTAGE] {
+        let leases = Leases::grant(scene.testbed, 0)?;
+        scene.pass_some(0..2_000)?;
+
+        Defect::Hung(Volume::Log).inject(scene.testbed, 0);
+        scene.pass(pause)?;
+        liveness::repair(scene.testbed, 0);
         scene.pass(RECOVERY)?;
         leases.check(scene.testbed)?;
     }
