@@ -5,7 +5,7 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use nix::sys::statvfs::statvfs;
@@ -15,7 +15,7 @@ use crate::Node;
 /// Mounts the disk in the data directory, moves the log and the states onto it, and then keeps the
 /// namespace alive until stdin is closed.
 const SCRIPT: &str = r#"set -e
-mkdir disk && mount -t tmpfs -o "size=$0" tmpfs disk
+mkdir disk && mount -t tmpfs -o "size=$0,nr_inodes=1000" tmpfs disk
 mv replication state disk && ln -s disk/replication disk/state .
 echo mounted && exec cat"#;
 
@@ -44,6 +44,11 @@ impl SmallDisk {
         let target = format!("--target={}", self.holder.id());
         let nsenter = ["nsenter", "--user", "--mount", "--preserve-credentials", &target];
         node.start_through(&nsenter.map(str::to_owned));
+    }
+
+    /// Returns the mount point.
+    pub fn path(&self) -> &Path {
+        &self.path
     }
 
     /// Returns the free space.

@@ -1,14 +1,15 @@
 //! Fills real file systems, and runs each remedy that a hint or the manual names.
 
+mod background;
+mod random_rows;
+
+use std::fs;
+
 use futures::future::join_all;
-use rand::distr::{Alphanumeric, SampleString};
-use rand::rngs::SmallRng;
-use rand::seq::IndexedRandom;
-use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use tests::deadline::until;
 use tests::small_disk::SmallDisk;
-use tests::{Client, Cluster, Command, Node, Options};
+use tests::{Client, Cluster, Command, Node, Options, binary, released};
 
 use super::history::assert_history_gives_way;
 use super::{WAIT_MAX, fill, random_value, write_eventually, written};
@@ -218,77 +219,59 @@ async fn a_follower_catches_up_on_deletes_whose_estimates_do_not_fit_together() 
     cluster.wait_caught_up(WAIT_MAX).await;
 }
 
-/// `cargo xtask soak` runs this with other seeds.
 #[tokio::test(flavor = "multi_thread")]
-async fn random_rows_fill_the_disks_and_deleting_half_of_them_lets_writes_resume() {
-    let seed = std::env::var("RDB_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
-    let rng = &mut SmallRng::seed_from_u64(seed);
-    let (cluster, _disks) = on_small_disks(if rng.random_ratio(1, 3) { 3 } else { 1 }).await;
+async fn a_node_without_inodes_waits_and_resumes() {
+    let (cluster, disks) = on_small_disks(1).await;
+    let node = cluster.node(0);
+    node.terminate();
+    let folder = disks[0].path().join("files");
+    fs::create_dir(&folder).unwrap();
+    let is_rejected = |name: u32| fs::write(folder.join(name.to_string()), "").is_err();
+    assert!((0..10_000).any(is_rejected));
+
+    disks[0].start(node);
+    node.wait_reason(&["waiting for free disk space"], WAIT_MAX).await;
+    fs::remove_dir_all(folder).unwrap();
+    node.wait_ready(WAIT_MAX).await;
+    write_rows(&node.client, 1).await;
+    assert!(!node.log().contains("restarting"), "{}", node.log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn short_writes_whose_history_does_not_fit_are_rejected_together_and_run_singly() {
+    let (cluster, _disks) = on_small_disks(1).await;
     let client = &cluster.node(0).client;
+    cluster.shell("rdbctl collections create rows --ordered").ok();
+    write_rows(client, 120).await;
 
-    for has_lease in [false, true] {
-        cluster.shell("rdbctl collections create rows --ordered").ok();
-        let key_bytes = *[20, 200, 1_500].choose(rng).unwrap();
-        let value_bytes =
-            *[1_000, 3_000, 40_000].choose(rng).unwrap() * usize::from(key_bytes < 1_500);
-        println!("seed {seed}: keys of {key_bytes}, values of {value_bytes}, lease: {has_lease}");
-        let grant = client.request("POST", "/v1/leases/rows?ttl_ms=3600000", "").await.unwrap();
-        let lease = serde_json::from_slice::<Value>(&grant.body).unwrap()["lease"].clone();
-
-        let rows = RandomRows { key_bytes, value_bytes, lease: has_lease.then_some(&lease) };
-        rows.fill(client, rng).await;
-        if has_lease {
-            let path = format!("/v1/leases/rows/{}", lease.as_str().unwrap());
-            until("the end of the lease", WAIT_MAX, async || {
-                let response =
-                    client.request("DELETE", &path, "").await.map_err(|none| none.why)?;
-                [200, 204, 404].contains(&response.status).then_some(()).ok_or(response.text())
-            })
-            .await;
-        } else {
-            cluster.shell("rdbctl del --prefix rows a/").ok();
-        }
-
-        write_rows(client, 8).await;
-        assert_eq!(cluster.shell("rdbctl count rows a/").ok().trim(), "0");
-        client.ok(&Command::drop_collection("rows")).await;
-        write_eventually(client, &Command::put_key("other", "k", "v")).await;
-        cluster.wait_settled().await;
-    }
-    for node in &cluster.nodes {
-        assert!(node.is_running() && !node.log().contains("restarting"), "{}", node.log());
-    }
+    let puts = (0..120).map(|row| json!({"put": {"key": row.to_string(), "value": "v"}}));
+    let body = json!({"then": Vec::from_iter(puts)}).to_string();
+    until("a rejection with a hint", WAIT_MAX, async || {
+        let response = client.request("POST", "/v1/txn/rows", body.clone()).await.unwrap();
+        assert_eq!((response.status, response.header("rdb-applied")), (507, "no"));
+        response.text().contains("fewer rows").then_some(()).ok_or(response.text())
+    })
+    .await;
+    write_eventually(client, &Command::put_key("rows", "0", "v")).await;
 }
 
-/// Rows with random keys, half of them under `a/`.
-struct RandomRows<'a> {
-    key_bytes: usize,
-    value_bytes: usize,
-    /// The lease of the rows under `a/`.
-    lease: Option<&'a Value>,
-}
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upgrade_heals_the_disks_that_release_0_4_has_filled() {
+    let release = released::binary(released::V0_4).await;
+    let mut cluster = Cluster::start_with(small_reserve().nodes(3).binary(&release)).await;
+    let disks = Vec::from_iter(cluster.nodes.iter().map(move_to_small_disk));
+    cluster.wait_settled().await;
+    let client = cluster.another_client(0);
+    let rows = fill(&client, "rows").await;
 
-impl RandomRows<'_> {
-    /// Writes rows until the cluster is out of space.
-    async fn fill(&self, client: &Client, rng: &mut SmallRng) {
-        // One request of long keys copies many times its size, which this small reserve must cover.
-        let rows = (100_000 / (self.key_bytes + self.value_bytes)).next_multiple_of(2);
-        for _ in 0..4_000 {
-            let puts = Vec::from_iter((0..rows).map(|row| {
-                let (prefix, lease) = if row % 2 == 0 { ("a", self.lease) } else { ("b", None) };
-                let key = format!("{prefix}/{}", Alphanumeric.sample_string(rng, self.key_bytes));
-                let value = Alphanumeric.sample_string(rng, self.value_bytes);
-                let mut put = json!({"key": key, "value": value});
-                lease.inspect(|lease| put["lease"] = (*lease).clone());
-                json!({"put": put})
-            }));
-            let body = json!({"then": puts}).to_string();
-            let response = client.request("POST", "/v1/txn/rows", body).await.unwrap();
-            match response.status {
-                507 => return,
-                status => assert!([200, 503, 504].contains(&status), "{}", response.text()),
-            }
-        }
-        panic!("the cluster never runs out of space");
+    for (node, disk) in cluster.nodes.iter_mut().zip(&disks) {
+        node.terminate();
+        node.command[0] = binary::path().display().to_string();
+        disk.start(node);
+        node.wait_ready(WAIT_MAX).await;
     }
+
+    // The log and the snapshots have given way, so this needs no delete.
+    write_rows(&client, 8).await;
+    assert_eq!(cluster.shell("rdbctl count rows").ok().trim(), rows.to_string());
 }
