@@ -25,11 +25,19 @@ pub(super) const STEPS: &[Step] = &[
     Step::new(Clusters, "cluster", "cargo xtask test --profile cluster")
         .about("real clusters under faults, with HAProxy, etcd and Prometheus")
         .tools(CLUSTER_TOOLS),
-    Step::new(Simulations, "scenarios", "cargo xtask test --profile scenarios")
-        .about("all simulated scenarios, and the fixed seeds")
-        .tools(&[Nextest]),
+    Step::new(
+        Simulations,
+        "scenarios",
+        "cargo xtask test --profile scenarios scenario:: same_seed",
+    )
+    .about("all simulated scenarios")
+    .tools(&[Nextest]),
     Step::new(Simulations, "sim", r#".ci/idle "$BIN/sim" --seeds 8 --ticks 15000 --base $SEED"#)
-        .about("simulations with new seeds"),
+        .about("simulations with the regression seeds, and new ones"),
+    Step::new(Simulations, "seeds", "cargo xtask test --profile scenarios -E 'test(/^seed::/)'")
+        .about("long simulations with fixed seeds")
+        .tools(&[Nextest])
+        .in_turn(0, &["tests/sim/tests/main.rs"]),
     Step::new(Simulations, "bugs", ".ci/idle cargo xtask bugs --rotate 2 --turn $TURN")
         .about("that the tests catch injected bugs"),
     Step::new(
@@ -49,6 +57,7 @@ pub(super) const STEPS: &[Step] = &[
         .about("full disks, and inspection from a sidecar")
         .tools(CLUSTER_TOOLS)
         .needing(NAMESPACES)
+        .timeout_minutes(60)
         .in_turn(
             1,
             &["raft/src/host/space", "state/src/store/shrink", "tests/cluster/tests/space"],
