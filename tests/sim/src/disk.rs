@@ -38,6 +38,9 @@ const CAPACITY_BYTES: u64 = 1 << 40;
 /// What LMDB reads and writes at a time.
 const PAGE_BYTES: usize = 4096;
 
+/// The content of a damaged state's file.
+const DAMAGED_STATE: &[u8] = &[0xAB; 4 * PAGE_BYTES];
+
 /// One node's disk. It survives restarts of the node.
 #[derive(Clone, Default)]
 pub struct SimDisk {
@@ -216,7 +219,7 @@ pub fn damage_state(group: &Path) -> io::Result<()> {
     let mut snapshots = list(group)?;
     snapshots.retain(|path| path.extension().is_some_and(|extension| extension == "gz"));
     snapshots.iter().try_for_each(fs::remove_file)?;
-    fs::write(group.join("data.mdb"), [0xAB; 4 * PAGE_BYTES])
+    fs::write(group.join("data.mdb"), DAMAGED_STATE)
 }
 
 /// Returns the sorted paths in a directory.
@@ -249,6 +252,11 @@ fn is_durable(group: &Path) -> bool {
 
 /// Writes garbage over the free pages of a data file, and behind its end.
 fn tear_next_checkpoint(path: &Path, rng: &mut SmallRng) -> io::Result<()> {
+    // A state that awaits its repair takes no checkpoints.
+    if fs::read(path)? == DAMAGED_STATE {
+        return Ok(());
+    }
+
     let file = fs::File::options().write(true).open(path)?;
     let garbage = [rng.random(); PAGE_BYTES];
     for offset in disk::pages::free_offsets(path)? {
