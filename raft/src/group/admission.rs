@@ -1,7 +1,8 @@
 //! Keeps commands out of a replica's log while its disk lacks the space for them.
 //!
-//! The length of a command says little about a delete, or about the copies of a long key. So once
-//! space is low, leader and followers [estimate](state::cost) those from their state.
+//! The length of a command says little about a delete, an append, or the pages that a transaction
+//! copies. So once space is low, leader and followers [estimate](state::cost) those from their
+//! state.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -10,12 +11,19 @@ use bytes::Bytes;
 
 use api::version::DELETE_ADMISSION;
 use api::{ApplyError, Command, Content, GroupId, Unavailable};
-use state::cost::{self, DeleteCost};
+use state::cost::{self, DeleteCost, WriteCost};
 
 use super::rejected::Rejected;
 use super::{Group, Shared};
 use crate::consensus::{Entry, EntryContent};
 use crate::host::recovery_space::DeleteBudget;
+
+/// The estimate for one command of a batch.
+struct Estimate {
+    place: usize,
+    delete: Option<DeleteCost>,
+    write: WriteCost,
+}
 
 impl Shared {
     /// On the leader: rejects writes of `bytes` unless a majority has the space for them.
@@ -24,9 +32,9 @@ impl Shared {
         self.space.admit(self.gid, bytes, self.cluster.me, self.cluster.view().voters(self.gid))
     }
 
-    /// On the leader: removes the commands whose deletes do not fit the disks of a majority, and
+    /// On the leader: removes the commands whose costs do not fit the disks of a majority, and
     /// counts the keys that the others add.
-    pub(crate) async fn admit_deletes(&self, commands: &mut Vec<Bytes>) -> Rejected {
+    pub(crate) async fn admit_costs(&self, commands: &mut Vec<Bytes>) -> Rejected {
         let view = self.cluster.view();
         let budget = self.space.delete_budget(self.gid, self.cluster.me, view.voters(self.gid));
         // Older releases can read only this result, which they retry too.
@@ -41,8 +49,11 @@ impl Shared {
                 decoded.iter().map(|(place, command)| (*place, cost::of_keys(&command.action)));
             let mut key_bytes = BTreeMap::from_iter(key_costs);
 
-            for (place, cost) in self.delete_costs(decoded, budget.left_bytes()).await {
-                if !self.space.admit_delete(self.gid, budget, cost) {
+            let estimates = self.estimate(decoded, budget.left_bytes()).await;
+            for Estimate { place, delete, write } in estimates {
+                let fits = budget.covers_write(write)
+                    && delete.is_none_or(|cost| self.space.admit_delete(self.gid, budget, cost));
+                if !fits {
                     key_bytes.remove(&place);
                     places.push(place);
                 }
@@ -52,13 +63,9 @@ impl Shared {
         Rejected::remove(commands, places, error)
     }
 
-    /// Returns the cost of each command that deletes. A fault is left for applying to find.
-    async fn delete_costs(
-        &self,
-        mut commands: Vec<(usize, Command)>,
-        bytes_max: u64,
-    ) -> Vec<(usize, DeleteCost)> {
-        commands.retain(|(_, command)| cost::may_delete(&command.action));
+    /// Estimates each command that needs it. A fault is left for applying to find.
+    async fn estimate(&self, mut commands: Vec<(usize, Command)>, bytes_max: u64) -> Vec<Estimate> {
+        commands.retain(|(_, command)| cost::needs_estimate(&command.action));
         if commands.is_empty() {
             return Vec::new();
         }
@@ -67,7 +74,8 @@ impl Shared {
         let estimate = move || {
             let state = store.view().ok()?;
             let costs = commands.iter().filter_map(|(place, command)| {
-                Some((*place, state.delete_cost(command, bytes_max).ok()??))
+                let delete = state.delete_cost(command, bytes_max).ok()?;
+                Some(Estimate { place: *place, delete, write: state.write_cost(command).ok()? })
             });
             Some(costs.collect())
         };
@@ -122,10 +130,17 @@ impl Group {
 
         if self.gid != GroupId::META && spare_bytes < cost::DELETE_BYTES_MAX {
             let commands = decode(entries.iter().flat_map(commands_of));
-            let costs = self.shared.delete_costs(commands, spare_bytes).await;
-            let bytes = costs.iter().map(|(_, cost)| cost.bytes).sum();
+            let mut bytes = 0;
+            let mut copied_bytes = 0;
+            for Estimate { delete, write, .. } in self.shared.estimate(commands, spare_bytes).await
+            {
+                bytes += write.added_bytes + delete.map_or(0, |cost| cost.bytes);
+                copied_bytes = write.copied_bytes.max(copied_bytes);
+            }
+
+            let budget = DeleteBudget::of(spare_bytes.saturating_sub(copied_bytes));
             let cost = DeleteCost { bytes, is_divisible: false };
-            if bytes > 0 && !space.admit_delete(self.gid, DeleteBudget::of(spare_bytes), cost) {
+            if bytes > 0 && !space.admit_delete(self.gid, budget, cost) {
                 return false;
             }
         }

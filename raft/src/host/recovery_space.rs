@@ -4,7 +4,7 @@
 //! quarter of the space at a time, so that writes can resume in the pages that they free. The end
 //! of a lease cannot be divided, so writes stop earlier if the largest ones need more than half.
 
-use state::cost::DeleteCost;
+use state::cost::{DeleteCost, WriteCost};
 
 /// The deletes of all groups may take 1/n of the space between the reserve and the floor.
 const DELETE_PARTS: u64 = 4;
@@ -72,6 +72,12 @@ impl DeleteBudget {
         self.step_bytes.saturating_sub(self.pending_bytes)
     }
 
+    /// Whether the writes of one command fit. They wait for no other command, because they are
+    /// admitted only above the reserve. This limit keeps the last one far from the floor.
+    pub fn covers_write(self, cost: WriteCost) -> bool {
+        cost.added_bytes + cost.copied_bytes <= self.step_bytes.max(self.whole_bytes / DELETE_PARTS)
+    }
+
     /// Whether the delete fits. One that cannot be divided may exceed a step.
     pub(super) fn covers(self, cost: DeleteCost) -> bool {
         let limit_bytes = match cost.is_divisible {
@@ -103,6 +109,13 @@ mod tests {
     fn untrimmed_history_slows_deletes_but_never_stops_them() {
         let budget = |untrimmed: u64| group_delete_bytes(50 << 20, 20 << 20, untrimmed << 20) >> 20;
         assert_eq!([0, 10, 1_000].map(budget), [60, 40, 1]);
+    }
+
+    #[test]
+    fn a_write_may_take_a_quarter_of_the_space_whatever_is_pending() {
+        let budget = DeleteBudget { step_bytes: 10, whole_bytes: 400, pending_bytes: 400 };
+        assert!(budget.covers_write(WriteCost { added_bytes: 40, copied_bytes: 60 }));
+        assert!(!budget.covers_write(WriteCost { added_bytes: 41, copied_bytes: 60 }));
     }
 
     #[test]

@@ -98,7 +98,7 @@ impl Propose for Proposer {
                 }
                 let shared = Arc::clone(&self.group);
                 self.unless_at_fault(Box::pin(async move {
-                    let no_space = shared.admit_deletes(&mut commands).await;
+                    let no_space = shared.admit_costs(&mut commands).await;
                     let results = append(&shared, commands).await?;
                     Ok(rejected.merge(no_space.merge(results)))
                 }))

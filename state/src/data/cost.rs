@@ -1,17 +1,16 @@
 //! Estimates the disk space that a command takes, before it is proposed.
 //!
 //! A delete frees nothing at first. It adds each row to the history, and LMDB copies every page
-//! that it touches. The estimates are upper bounds for usual layouts, and never affect a result.
-//!
-//! A transaction with several writes does the same to the rows that it replaces, so it counts as a
-//! delete too. Single writes need no estimate, because the work of their entry is bounded.
+//! that it touches. A write does the same to the row that it replaces, however short it is itself.
+//! The estimates are upper bounds for usual layouts, and never affect a result.
+
+use std::collections::BTreeSet;
 
 use api::action::{Action, LeaseOp, Maintenance};
 use api::limits::{KEY_BYTES_MAX, REPLAY_RESULT_BYTES_MAX, TXN_CHANGED_BYTES_MAX, TXN_ROWS_MAX};
 use api::row::{KeyRange, LeaseId, Lifetime};
-use api::txn::{Txn, TxnOp};
+use api::txn::TxnOp;
 use api::{Command, Operation, RowKind};
-use bytes::Bytes;
 use disk::Fault;
 use disk::fault::OrFault;
 
@@ -44,18 +43,24 @@ pub struct DeleteCost {
     pub is_divisible: bool,
 }
 
+/// The space that a command's writes take, besides their new values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WriteCost {
+    /// The keys, and the old rows in the history.
+    pub added_bytes: u64,
+    /// The pages that are copied. Later commands reuse those, so these do not add up.
+    pub copied_bytes: u64,
+}
+
 /// What a command deletes.
 enum Deletion {
-    Rows {
-        ranges: Vec<KeyRange>,
-        written_keys: Vec<Bytes>,
-    },
+    Ranges(Vec<KeyRange>),
     Lease(LeaseId),
     /// The rows that are due, of which one entry deletes only a few.
     Expired,
 }
 
-/// The sums that make up a [`DeleteCost`].
+/// The sums that make up a cost.
 #[derive(Default)]
 struct Tally {
     rows: u64,
@@ -67,9 +72,9 @@ struct Tally {
     scattered_blobs: u64,
 }
 
-/// Whether [`View::delete_cost`] may find a cost for the action.
-pub fn may_delete(action: &Action) -> bool {
-    deletion(action).is_some()
+/// Whether [`View::delete_cost`] or [`View::write_cost`] may find a cost for the action.
+pub fn needs_estimate(action: &Action) -> bool {
+    deletion(action).is_some() || !costly_writes(action).is_empty()
 }
 
 /// Returns the space that the action's keys take in the system rows, and that the end of their
@@ -116,9 +121,8 @@ impl View {
         let (tally, is_divisible) = match deletion(&command.action) {
             None => return Ok(None),
             Some(Deletion::Expired) => (Tally::default(), false),
-            Some(Deletion::Rows { ranges, written_keys }) => {
-                let mut tally = Tally::of_ranges(reader, &ranges, bytes_max)?;
-                written_keys.iter().try_for_each(|key| tally.add_write(reader, key))?;
+            Some(Deletion::Ranges(ranges)) => {
+                let tally = Tally::of_ranges(reader, &ranges, bytes_max)?;
                 let is_divisible = tally.rows > 1;
                 (tally, is_divisible)
             }
@@ -137,6 +141,25 @@ impl View {
         Ok(Some(DeleteCost { bytes: self.bytes_of(&tally)?, is_divisible }))
     }
 
+    /// Estimates the cost of the command's writes, in both branches of a transaction. Blocks on the
+    /// disk.
+    pub fn write_cost(&self, command: &Command) -> Result<WriteCost, Fault> {
+        let reader = self.reader((command.header.shard, command.header.collection));
+        let has_history = reader.rows.summary.metadata(reader.partition).is_some();
+
+        let mut tally = Tally::default();
+        for key in costly_writes(&command.action) {
+            let key_bytes = key.len() as u64;
+            match reader.get(RowKind::User, key)? {
+                Some(old) => tally.add(key, &old, has_history),
+                None => tally.added_bytes += KEY_COST * key_bytes + history_bytes(1, key_bytes, 0),
+            }
+            // The row and its undo row each have a leaf, and the branches above it.
+            tally.scattered_rows += 2 * (1 + branch_pages(key) as u64);
+        }
+        Ok(WriteCost { added_bytes: tally.added_bytes, copied_bytes: self.copied_bytes(&tally)? })
+    }
+
     /// Estimates the space that the end of the group's largest lease takes. Small ones count as 0.
     pub fn lease_end_bytes(&self) -> Result<u64, Fault> {
         let mut costs =
@@ -145,23 +168,32 @@ impl View {
     }
 
     fn bytes_of(&self, tally: &Tally) -> Result<u64, Fault> {
+        Ok(tally.added_bytes + self.copied_bytes(tally)?)
+    }
+
+    fn copied_bytes(&self, tally: &Tally) -> Result<u64, Fault> {
         let copied = |table, changes: u64| {
             let bytes = dirty_bytes(table, &self.txn, changes.try_into().unwrap_or(usize::MAX));
             bytes.or_fault("measure table", self.path()).map(|bytes| bytes as u64)
         };
         let rows = copied(self.tables.rows, tally.scattered_rows)?;
         let blobs = copied(self.tables.meta, tally.scattered_blobs)?;
-        Ok(tally.added_bytes + rows + blobs)
+        Ok(rows + blobs)
     }
 }
 
 fn deletion(action: &Action) -> Option<Deletion> {
     match action {
         Action::Write { operation, .. } if !operation.grows_state() => {
-            let ranges = vec![KeyRange::key(operation.key().clone())];
-            Some(Deletion::Rows { ranges, written_keys: Vec::new() })
+            Some(Deletion::Ranges(vec![KeyRange::key(operation.key().clone())]))
         }
-        Action::Txn(txn) => deletion_of_txn(txn),
+        Action::Txn(txn) => {
+            let ranges = Vec::from_iter(txn.all_ops().filter_map(|op| match op {
+                TxnOp::Delete { range, .. } => Some(range.clone()),
+                _ => None,
+            }));
+            (!ranges.is_empty()).then_some(Deletion::Ranges(ranges))
+        }
         Action::Lease(LeaseOp::Revoke(id) | LeaseOp::RevokeWithin { id, .. })
         | Action::Maintain(Maintenance::Elapse { lease: id, .. }) => Some(Deletion::Lease(*id)),
         Action::Maintain(Maintenance::Expire) => Some(Deletion::Expired),
@@ -170,19 +202,23 @@ fn deletion(action: &Action) -> Option<Deletion> {
     }
 }
 
-fn deletion_of_txn(txn: &Txn) -> Option<Deletion> {
-    let mut ranges = Vec::new();
-    let mut written_keys = Vec::new();
-    for op in txn.all_ops() {
-        match op {
-            TxnOp::Delete { range, .. } => ranges.push(range.clone()),
-            TxnOp::Write { operation, .. } => written_keys.push(operation.key().clone()),
-            _ => {}
+/// Returns the keys that the action writes, unless it only replaces one value. That frees as much
+/// as it adds to the history, whereas an append keeps the old value in both places.
+fn costly_writes(action: &Action) -> BTreeSet<&[u8]> {
+    let mut keys = BTreeSet::new();
+    let mut keeps_value = false;
+    match action {
+        Action::Write { operation: Operation::Append { key, .. }, .. } => return [&key[..]].into(),
+        Action::Txn(txn) => {
+            for op in txn.all_ops() {
+                let TxnOp::Write { operation, keep, .. } = op else { continue };
+                keys.insert(&operation.key()[..]);
+                keeps_value |= keep.value || matches!(operation, Operation::Append { .. });
+            }
         }
+        _ => {}
     }
-
-    let needs_estimate = !ranges.is_empty() || written_keys.len() > 1;
-    needs_estimate.then_some(Deletion::Rows { ranges, written_keys })
+    if keeps_value || keys.len() > 1 { keys } else { BTreeSet::new() }
 }
 
 impl Tally {
@@ -197,7 +233,7 @@ impl Tally {
             if let Some(key) = range.as_key() {
                 if let Some(row) = reader.get(RowKind::User, key)? {
                     tally.add(key, &row, has_history);
-                    tally.scattered_rows += if ranges.len() > 1 { scattered_pages(key) } else { 0 };
+                    tally.scattered_rows += u64::from(ranges.len() > 1);
                 }
                 continue;
             }
@@ -228,18 +264,6 @@ impl Tally {
         }
     }
 
-    /// Adds a write of a transaction. Its new value is admitted by the command's length.
-    fn add_write(&mut self, reader: PartitionReader<'_>, key: &[u8]) -> Result<(), Fault> {
-        if let Some(old) = reader.get(RowKind::User, key)? {
-            self.add(key, &old, true);
-        } else {
-            self.rows += 1;
-            self.added_bytes += history_bytes(1, key.len() as u64, 0) + KEY_COST * key.len() as u64;
-        }
-        self.scattered_rows += scattered_pages(key);
-        Ok(())
-    }
-
     fn add(&mut self, key: &[u8], row: &Row<'_>, has_history: bool) {
         let value_bytes = row.value.len();
         self.rows += 1;
@@ -259,9 +283,4 @@ impl Tally {
 /// The history has each key twice: in the change log, and in the undo row.
 fn history_bytes(rows: u64, key_bytes: u64, value_bytes: u64) -> u64 {
     rows * CHANGE_BYTES + 2 * KEY_COST * key_bytes + VALUE_COST * value_bytes
-}
-
-/// The pages that a change copies if it has no neighbour: for its row, and for its undo row.
-fn scattered_pages(key: &[u8]) -> u64 {
-    2 * (1 + branch_pages(key) as u64)
 }

@@ -51,6 +51,14 @@ async fn wait_for_second_copy(client: &Client, expected: bool) {
     .await;
 }
 
+async fn wait_for_rejected_entries(node: &Node) {
+    until("rejected entries", WAIT_MAX, async || {
+        let log = node.log();
+        log.contains("lacks the space for what the leader sends").then_some(()).ok_or(log)
+    })
+    .await;
+}
+
 async fn write_rows(client: &Client, rows: usize) {
     let value = random_value();
     for row in 0..rows {
@@ -211,12 +219,33 @@ async fn a_follower_catches_up_on_deletes_whose_estimates_do_not_fit_together() 
         write_eventually(client, &Command::delete_key("rows", &row.to_string())).await;
     }
     disk.start(node);
-    until("rejected entries", WAIT_MAX, async || {
-        let log = node.log();
-        log.contains("lacks the space for what the leader sends").then_some(()).ok_or(log)
-    })
-    .await;
+    wait_for_rejected_entries(node).await;
     cluster.wait_caught_up(WAIT_MAX).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_that_catches_up_on_short_appends_stays_above_its_floor() {
+    let options = small_reserve().nodes(3).groups(1).set("storage.on_disk_floor", "exit");
+    let cluster = Cluster::start_with(options).await;
+    let node = cluster.beside(cluster.leader(1).await);
+    let client = &cluster.beside(node).client;
+    let disk = move_to_small_disk(node);
+    cluster.shell("rdbctl collections create rows --ordered").ok();
+    write_rows(client, 1).await;
+    cluster.wait_caught_up(WAIT_MAX).await;
+
+    // Each append copies the whole row to the history.
+    node.terminate();
+    disk.fill(50 * MIB);
+    for _ in 0..120 {
+        write_eventually(client, &Command::append("rows", "0", "x")).await;
+    }
+    disk.start(node);
+    wait_for_rejected_entries(node).await;
+
+    disk.remove_filler();
+    cluster.wait_caught_up(WAIT_MAX).await;
+    assert!(node.is_running(), "{}", node.log());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -55,9 +55,10 @@ fn the_estimate_of_a_transaction_covers_the_pages_that_its_short_writes_copy() {
         let row = |number| write_op(put(random_key(number, key_bytes), ""), Lifetime::Forever);
         // Half of these rows are new.
         let writes = txn((0..2 * ROWS).step_by(10).map(row));
-        let estimate = cost(&mut group, writes.clone()).unwrap().bytes;
-        let before = group.file_bytes();
         let request = group.request(writes);
+        let cost = group.view().write_cost(&request).unwrap();
+        let estimate = cost.added_bytes + cost.copied_bytes;
+        let before = group.file_bytes();
         group.apply_metered(&commands(&[request]));
 
         let growth = group.file_bytes() - before;
