@@ -249,6 +249,23 @@ async fn a_follower_that_catches_up_on_short_appends_stays_above_its_floor() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_build_of_a_value_index_leaves_the_last_space_to_writes() {
+    let (cluster, disks) = on_small_disks(1).await;
+    let node = cluster.node(0);
+    node.terminate();
+    disks[0].fill(74 * MIB);
+    disks[0].start(node);
+    write_eventually(&node.client, &Command::put_key("rows", "k", "v")).await;
+
+    let find = Command::find("rows", "v");
+    let response = node.client.send_within(&find, WAIT_MAX).await.unwrap();
+    assert!(response.text().contains("indexing"), "{response:?}");
+
+    disks[0].remove_filler();
+    write_eventually(&node.client, &find).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_inodes_waits_and_resumes() {
     let (cluster, disks) = on_small_disks(1).await;
     let node = cluster.node(0);
