@@ -266,7 +266,7 @@ impl Node {
             let free_bytes = self.space.metrics().free_bytes;
             return Some(format!(
                 "disk full: {free_bytes} bytes free; below storage.disk_floor, this node waits for \
-                 space"
+                 space or inodes"
             ));
         }
         Some(no_space.to_string())

@@ -52,7 +52,7 @@ pub(super) async fn wait_to_open(node: &Node) {
             && started.elapsed() >= OPEN_PAUSE
     };
     while node.space.is_below_floor() && !may_open() {
-        node.waits_for("waiting for free disk space".to_owned());
+        node.waits_for("waiting for free disk space or inodes".to_owned());
         sleep(POLL_INTERVAL / 4).await;
     }
 }
