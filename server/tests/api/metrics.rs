@@ -66,7 +66,12 @@ async fn a_failing_check_shows() {
 #[tokio::test]
 async fn metrics_have_their_names_and_unknown_values_are_absent() {
     let node = start().await;
-    let absent = scrape(&node).await;
+    let mut absent = scrape(&node).await;
+    // A node knows its repairs before it opens its data.
+    for phase in ["running", "finished"] {
+        let series = format!(r#"rdb_storage_repairs{{phase="{phase}"}}"#);
+        assert_eq!(absent.remove(&series), Some(0.0));
+    }
     for name in ["rdb_raft_term", "rdb_wal_fsync", "rdb_storage", "rdb_tls_cert"] {
         assert!(!absent.keys().any(|series| series.starts_with(name)), "{name} in {absent:?}");
     }

@@ -259,7 +259,7 @@ async fn the_build_of_a_value_index_leaves_the_last_space_to_writes() {
 
     let find = Command::find("rows", "v");
     let response = node.client.send_within(&find, WAIT_MAX).await.unwrap();
-    assert!(response.text().contains("indexing"), "{response:?}");
+    assert_eq!(response.header("rdb-error"), "indexing", "{response:?}");
 
     disks[0].remove_filler();
     write_eventually(&node.client, &find).await;
