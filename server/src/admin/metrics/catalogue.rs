@@ -221,14 +221,14 @@ metrics! {
     STORAGE_RESERVE: Gauge "rdb_storage_reserve_bytes" [],
         "Free space below which this node's disk counts as full (setting storage.disk_reserve).";
 
-    REPAIRS: Gauge "rdb_storage_repairs" ["phase"],
-        "Damaged files that the node has found in the last 24 hours, or still repairs.";
     SCRUB_ROWS: Counter "rdb_scrub_rows_total" [],
         "Rows and log entries that the scrubber has read and found intact.";
     SCRUB_PASSES: Counter "rdb_scrub_passes_total" [],
         "Complete passes of the scrubber over all data.";
     SCRUB_LAST: Gauge "rdb_scrub_last_pass_timestamp_seconds" [],
         "When the scrubber finished its last pass, in Unix time; absent before the first.";
+    REPAIRS: Gauge "rdb_storage_repairs" ["phase"],
+        "Damaged files that the node has found in the last 24 hours, or still repairs.";
 
     MEMORY_LIMIT: Gauge "rdb_memory_limit_bytes" [],
         "The memory limit that the node's budgets derive from.";
