@@ -215,7 +215,7 @@ impl From<&Unavailable> for peer::Refused {
                 Self { free_bytes, reserve_bytes, ..of(Reason::DiskFull) }
             }
             // A leader reports this in the result of the command instead.
-            Unavailable::NoSpaceToDelete => of(Reason::DiskFull),
+            Unavailable::NoSpaceForRequest => of(Reason::DiskFull),
             Unavailable::MapFull { used_bytes, map_bytes } => {
                 Self { used_bytes, map_bytes, ..of(Reason::MapFull) }
             }

@@ -68,7 +68,7 @@ pub enum Unavailable {
         "disk nearly full: this request needs more space than is free; change fewer rows at once, \
          as `rdbctl del --prefix` does, or drop a collection; if one row fails too, free disk space"
     )]
-    NoSpaceToDelete,
+    NoSpaceForRequest,
 
     /// The log or a state has almost filled its LMDB map. The operator must raise
     /// `storage.map_size` on every node. Reads and deletes still work.
@@ -111,7 +111,7 @@ impl Unavailable {
             | Self::Busy { .. }
             | Self::Expired { .. }
             | Self::DiskFull { .. }
-            | Self::NoSpaceToDelete
+            | Self::NoSpaceForRequest
             | Self::MapFull { .. }
             | Self::NotReady { .. }
             | Self::Stopping => Applied::No,
@@ -120,7 +120,7 @@ impl Unavailable {
 
     /// Returns whether the cause is a lack of space. Requests that need no space still work.
     pub fn is_out_of_space(&self) -> bool {
-        matches!(self, Self::DiskFull { .. } | Self::NoSpaceToDelete | Self::MapFull { .. })
+        matches!(self, Self::DiskFull { .. } | Self::NoSpaceForRequest | Self::MapFull { .. })
     }
 
     /// Returns the error's stable code, as used in responses, logs and metrics.
@@ -131,7 +131,7 @@ impl Unavailable {
             Self::Busy { .. } => "busy",
             Self::Expired { .. } => "timeout",
             Self::Unknown { .. } => "outcome_unknown",
-            Self::DiskFull { .. } | Self::NoSpaceToDelete => "disk_full",
+            Self::DiskFull { .. } | Self::NoSpaceForRequest => "disk_full",
             Self::MapFull { .. } => "map_full",
             Self::NotReady { .. } => "not_ready",
             Self::Stopping => "stopping",

@@ -16,7 +16,7 @@ use state::cost::{self, DeleteCost, WriteCost};
 use super::rejected::Rejected;
 use super::{Group, Shared};
 use crate::consensus::{Entry, EntryContent};
-use crate::host::recovery_space::DeleteBudget;
+use crate::host::recovery_space::SpaceBudget;
 
 /// The estimate for one command of a batch.
 struct Estimate {
@@ -36,7 +36,7 @@ impl Shared {
     /// counts the keys that the others add.
     pub(crate) async fn admit_costs(&self, commands: &mut Vec<Bytes>) -> Rejected {
         let view = self.cluster.view();
-        let budget = self.space.delete_budget(self.gid, self.cluster.me, view.voters(self.gid));
+        let budget = self.space.budget(self.gid, self.cluster.me, view.voters(self.gid));
         // Older releases can read only this result, which they retry too.
         let is_upgraded = view.topology.cluster_version >= DELETE_ADMISSION;
         let error = if is_upgraded { ApplyError::NoSpace } else { ApplyError::Overloaded };
@@ -138,7 +138,7 @@ impl Group {
                 copied_bytes = write.copied_bytes.max(copied_bytes);
             }
 
-            let budget = DeleteBudget::of(spare_bytes.saturating_sub(copied_bytes));
+            let budget = SpaceBudget::of(spare_bytes.saturating_sub(copied_bytes));
             let cost = DeleteCost { bytes, is_divisible: false };
             if bytes > 0 && !space.admit_delete(self.gid, budget, cost) {
                 return false;

@@ -44,9 +44,9 @@ pub(super) fn group_delete_bytes(
     (share_bytes + reusable_bytes / 2).saturating_sub(2 * untrimmed_bytes).max(DELETE_BYTES_MIN)
 }
 
-/// The space that a majority of a group's voters has for deletes.
+/// The space that a majority of a group's voters has for commands whose cost is estimated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DeleteBudget {
+pub struct SpaceBudget {
     /// What deletes may take at a time. It is 0 below the floor.
     pub(super) step_bytes: u64,
     /// All space above the floor.
@@ -55,7 +55,7 @@ pub struct DeleteBudget {
     pub(super) pending_bytes: u64,
 }
 
-impl DeleteBudget {
+impl SpaceBudget {
     /// Returns the budget of a follower, which may use all of its `spare_bytes`.
     pub fn of(spare_bytes: u64) -> Self {
         Self { step_bytes: spare_bytes, whole_bytes: spare_bytes, pending_bytes: 0 }
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn a_write_may_take_a_quarter_of_the_space_whatever_is_pending() {
-        let budget = DeleteBudget { step_bytes: 10, whole_bytes: 400, pending_bytes: 400 };
+        let budget = SpaceBudget { step_bytes: 10, whole_bytes: 400, pending_bytes: 400 };
         assert!(budget.covers_write(WriteCost { added_bytes: 40, copied_bytes: 60 }));
         assert!(!budget.covers_write(WriteCost { added_bytes: 41, copied_bytes: 60 }));
     }
@@ -121,7 +121,7 @@ mod tests {
     #[test]
     fn only_an_indivisible_delete_may_exceed_a_step() {
         let covers = |pending_bytes, bytes, is_divisible| {
-            let budget = DeleteBudget { step_bytes: 100, whole_bytes: 400, pending_bytes };
+            let budget = SpaceBudget { step_bytes: 100, whole_bytes: 400, pending_bytes };
             budget.covers(DeleteCost { bytes, is_divisible })
         };
         assert!(covers(40, 60, true) && !covers(40, 61, true));

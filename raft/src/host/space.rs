@@ -24,7 +24,7 @@ use state::cost::DeleteCost;
 use crate::host::disks::{self, DiskReport, Disks};
 use crate::host::history_limit;
 use crate::host::maps::MapBound;
-use crate::host::recovery_space::{self, DeleteBudget, Thresholds};
+use crate::host::recovery_space::{self, SpaceBudget, Thresholds};
 use crate::host::storage::{Storage, StorageOptions};
 use crate::host::usage::{Growth, Usage};
 
@@ -222,18 +222,18 @@ impl Space {
         Ok(())
     }
 
-    /// Returns the space that the `voters` have for deletes in a group that this node leads.
-    pub fn delete_budget(&self, group: GroupId, me: NodeId, voters: &Voters) -> DeleteBudget {
+    /// Returns the budget of the `voters` in a group that this node leads.
+    pub fn budget(&self, group: GroupId, me: NodeId, voters: &Voters) -> SpaceBudget {
         let Measured { disk, growth, .. } = &*self.measured.lock();
         if is_exhausted(disk) {
-            return DeleteBudget::default();
+            return SpaceBudget::default();
         }
         // The leader applies each delete too, even if its disk is not among the majority's.
         let own_bytes = disk.space.free_bytes - disk.floor_bytes / 2 + disk.reusable_in(group);
         let on_majority = |bytes: fn(&DiskReport, GroupId) -> u64| {
             self.disks.on_majority(me, disk, voters, |disk| bytes(disk, group)).min(own_bytes)
         };
-        DeleteBudget {
+        SpaceBudget {
             step_bytes: on_majority(DiskReport::delete_bytes),
             whole_bytes: on_majority(DiskReport::bytes_above_floor),
             pending_bytes: growth.delete_bytes(group),
@@ -241,10 +241,9 @@ impl Space {
     }
 
     /// Admits a delete if the group's `budget` still covers it. It then counts at once.
-    pub fn admit_delete(&self, group: GroupId, budget: DeleteBudget, cost: DeleteCost) -> bool {
+    pub fn admit_delete(&self, group: GroupId, budget: SpaceBudget, cost: DeleteCost) -> bool {
         let growth = &mut self.measured.lock().growth;
-        let fits =
-            DeleteBudget { pending_bytes: growth.delete_bytes(group), ..budget }.covers(cost);
+        let fits = SpaceBudget { pending_bytes: growth.delete_bytes(group), ..budget }.covers(cost);
         if fits {
             growth.add_deletes(group, cost.bytes);
         }

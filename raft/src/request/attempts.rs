@@ -211,7 +211,7 @@ impl Attempts {
             // attempt is still unresolved.
             Unavailable::Busy { .. }
             | Unavailable::DiskFull { .. }
-            | Unavailable::NoSpaceToDelete
+            | Unavailable::NoSpaceForRequest
             | Unavailable::MapFull { .. } => self.ambiguous,
             Unavailable::Expired { .. } | Unavailable::NotReady { .. } | Unavailable::Stopping => {
                 false
@@ -235,7 +235,7 @@ impl Attempts {
 
     /// Pauses a delete until earlier ones have freed space, or fails if it has waited enough.
     async fn wait_to_delete(&mut self, group: GroupId) -> Result<(), RequestError> {
-        let error = Unavailable::NoSpaceToDelete;
+        let error = Unavailable::NoSpaceForRequest;
         if self.started.elapsed() < SPACE_WAIT_MAX && self.left() > SPACE_WAIT_MARGIN {
             self.last = Some(error);
         } else {

@@ -210,7 +210,7 @@ fn status_of(failure: &RequestError) -> (StatusCode, bool) {
             // Safe to repeat under the same idempotency key only.
             Unavailable::Unknown { .. } => (StatusCode::GATEWAY_TIMEOUT, true),
             Unavailable::DiskFull { .. }
-            | Unavailable::NoSpaceToDelete
+            | Unavailable::NoSpaceForRequest
             | Unavailable::MapFull { .. } => (StatusCode::INSUFFICIENT_STORAGE, false),
         },
         // Another node's clock may agree with the proxy's.

@@ -188,7 +188,7 @@ fn the_log_is_long_at_half_of_its_map_or_a_quarter_of_its_disk_space() {
 
 fn admit_range(space: &Space, voters: &Voters, size: u64) -> bool {
     let cost = DeleteCost { bytes: size * MIB, is_divisible: true };
-    space.admit_delete(FIRST, space.delete_budget(FIRST, ME, voters), cost)
+    space.admit_delete(FIRST, space.budget(FIRST, ME, voters), cost)
 }
 
 #[test]
@@ -245,7 +245,7 @@ fn writes_leave_the_space_to_end_the_largest_leases() {
     assert!(admit(&space, FIRST, 0).is_err());
 
     let end = DeleteCost { bytes: 601 * MIB, is_divisible: false };
-    assert!(space.admit_delete(FIRST, space.delete_budget(FIRST, ME, &[[ME].into()]), end));
+    assert!(space.admit_delete(FIRST, space.budget(FIRST, ME, &[[ME].into()]), end));
 }
 
 #[test]
