@@ -156,12 +156,11 @@ impl Reconciler<'_> {
             indexed.store(view.config.0, Relaxed);
             return Ok(Step::Idle);
         };
-        // A step counts as 0 bytes. Like a move, the build leaves a margin for clients' writes.
-        let Self { router, cluster, group } = *self;
-        group.admit_bytes(0)?;
-        router.node.space.admit_move(group.gid, 0, cluster.me, cluster.view().voters(group.gid))?;
+        // A step counts as 0 bytes.
+        self.group.admit_bytes(0)?;
+        self.group.admit_background(0)?;
 
-        group.take_step(Content::Index { collection, rows_max: ROWS_PER_STEP }).await?;
+        self.group.take_step(Content::Index { collection, rows_max: ROWS_PER_STEP }).await?;
         Ok(Step::Again)
     }
 

@@ -313,9 +313,7 @@ pub(super) async fn take_step(
         return Ok(peer::Restored { parts: u64::MAX });
     }
     let bytes = bytes + group.store.used_bytes().unwrap_or(0);
-    let admitted =
-        node.space.admit_move(group.gid, bytes, cluster.me, cluster.view().voters(group.gid));
-    admitted.map_err(unavailable)?;
+    group.admit_background(bytes).map_err(unavailable)?;
     group.take_step(step).await.map_err(unavailable)?;
     let progress = group.read(|state| Ok((state.side(MOVE)?, state.known_shards()?)));
     match progress.map_err(unavailable)? {

@@ -186,15 +186,9 @@ impl Mover<'_> {
 
     /// Imports one part. Returns `None` if more parts follow.
     async fn import(&self, id: MoveId, part: Part) -> Result<Option<Copied>, RequestError> {
-        let Self { router, cluster, group } = *self;
+        let group = self.group;
         let bytes = group.store.used_bytes().unwrap_or(0) + part.bytes() as u64;
-        let admitted = router.node.space.admit_move(
-            group.gid,
-            bytes,
-            cluster.me,
-            cluster.view().voters(group.gid),
-        );
-        if let Err(why) = admitted {
+        if let Err(why) = group.admit_background(bytes) {
             return Ok(Some(Copied::Failed(format!("group {} is out of space: {why}", group.gid))));
         }
         let size = part.end.as_ref().map(|end| end.counts.iter().map(|it| it.1).sum());

@@ -359,6 +359,13 @@ impl Group {
         self.shared.admit_bytes(bytes)
     }
 
+    /// Rejects background work that would grow the state to `state_bytes`, unless it leaves a
+    /// margin for clients' writes. Call this on the leader.
+    pub fn admit_background(&self, state_bytes: u64) -> Result<(), Unavailable> {
+        let Shared { space, cluster, .. } = &*self.shared;
+        space.admit_move(self.gid, state_bytes, cluster.me, cluster.view().voters(self.gid))
+    }
+
     /// Returns the number of commands that this node has forwarded to the leader.
     pub fn forwarded(&self) -> u64 {
         self.shared.forwarded.get()
