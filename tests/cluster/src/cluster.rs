@@ -221,6 +221,15 @@ impl Cluster {
             .expect("start a shell")
     }
 
+    /// Runs `rdbctl` until it succeeds, for use during a fault, and returns its output.
+    pub async fn rdbctl_eventually(&self, arguments: &str) -> String {
+        until(arguments, Duration::from_secs(120), async || {
+            let output = self.shell_beside(&format!("rdbctl {arguments}")).await;
+            if output.code == Some(0) { Ok(output.out) } else { Err(output.err) }
+        })
+        .await
+    }
+
     fn shell_for(&self, line: &str) -> Command {
         let bases = Vec::from_iter(self.running().map(|node| node.client.base())).join(",");
         let mut shell = shell::command(self.root(), line);

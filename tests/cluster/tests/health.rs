@@ -91,15 +91,6 @@ impl Fixture {
         .await;
     }
 
-    /// Runs `rdbctl` until it succeeds, because the nodes' request timeout is short.
-    async fn rdbctl(&self, arguments: &str) -> String {
-        until(arguments, WAIT_MAX, async || {
-            let output = self.cluster.shell_beside(&format!("rdbctl {arguments}")).await;
-            if output.code == Some(0) { Ok(output.out) } else { Err(output.err) }
-        })
-        .await
-    }
-
     /// Stores a row that [`Mode::SmallOnly`] keeps from being copied, and returns its value.
     async fn put_large_row(&self) -> String {
         let value = hex::encode(Vec::from_iter((0..8 * LARGE_BYTES).map(|_| rand::random::<u8>())));
@@ -120,7 +111,7 @@ fn every_situation_in_the_manual_is_staged_here() {
 #[tokio::test(flavor = "multi_thread")]
 async fn signals_follow_the_loss_and_return_of_a_majority() {
     let fixture = Fixture::start().await;
-    fixture.rdbctl("collections create etcd --ordered").await;
+    fixture.cluster.rdbctl_eventually("collections create etcd --ordered").await;
     fixture.node(2).kill();
     fixture.assert_signals(0, "Another node is down").await;
     fixture.node(1).kill();
@@ -184,17 +175,20 @@ async fn restarted_node_is_not_ready_until_its_leaders_can_connect_to_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn etcd_health_depends_only_on_the_group_of_its_store() {
     let fixture = Fixture::start().await;
-    fixture.rdbctl("collections create etcd --ordered").await;
+    fixture.cluster.rdbctl_eventually("collections create etcd --ordered").await;
     // Pinned shards stay where they are when a group is added.
-    fixture.rdbctl("shard move 0-1023 --to 1").await;
-    fixture.rdbctl("group add --replicas 1").await;
-    fixture.rdbctl("shard move 0 --to 2").await;
+    fixture.cluster.rdbctl_eventually("shard move 0-1023 --to 1").await;
+    fixture.cluster.rdbctl_eventually("group add --replicas 1").await;
+    fixture.cluster.rdbctl_eventually("shard move 0 --to 2").await;
     let holder = fixture.cluster.voters(2).await[0];
     let observer = fixture.cluster.beside(holder).index;
     holder.kill();
     fixture.assert_signals(observer, "A group without the etcd store is down").await;
     holder.start_ready(WAIT_MAX).await;
-    fixture.rdbctl(&format!("shard move {} --to 2", api::shard::of_key("etcd", b"").0)).await;
+    fixture
+        .cluster
+        .rdbctl_eventually(&format!("shard move {} --to 2", api::shard::of_key("etcd", b"").0))
+        .await;
     holder.kill();
     fixture.assert_signals(observer, "The group of the etcd store is down").await;
 }
@@ -219,8 +213,8 @@ async fn wiped_node_is_not_ready_even_after_a_restart_until_it_can_replace_anoth
     // With the long timeouts, it would not vote against a leader that it has just heard from.
     fixture.node(0).kill();
     fixture.node(0).start();
-    fixture.rdbctl("put rows after v").await;
-    assert_eq!(fixture.rdbctl("get rows k").await.trim(), value);
+    fixture.cluster.rdbctl_eventually("put rows after v").await;
+    assert_eq!(fixture.cluster.rdbctl_eventually("get rows k").await.trim(), value);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -242,25 +236,25 @@ async fn second_cluster_stops_serving_and_rejoins_after_a_wipe() {
     fixture.wipe(0);
     fixture.start_node(0, &[0, 1, 2]);
     fixture.assert_signals(0, "All is well").await;
-    assert_eq!(fixture.rdbctl("get rows k").await.trim(), value);
+    assert_eq!(fixture.cluster.rdbctl_eventually("get rows k").await.trim(), value);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn joined_node_stays_ready_while_it_copies_a_further_replica() {
     let mut fixture = Fixture::start().await;
     fixture.put_large_row().await;
-    fixture.rdbctl("node drain rdb_replica_0 --shrink").await;
-    fixture.rdbctl("node remove rdb_replica_0").await;
+    fixture.cluster.rdbctl_eventually("node drain rdb_replica_0 --shrink").await;
+    fixture.cluster.rdbctl_eventually("node remove rdb_replica_0").await;
     let has_exited = async || fixture.node(0).ended().ok_or_else(|| "it runs".to_owned());
     until("the removed node's exit", WAIT_MAX, has_exited).await;
-    fixture.rdbctl("cluster set replicas=1").await;
+    fixture.cluster.rdbctl_eventually("cluster set replicas=1").await;
     fixture.node(0).wipe();
     fixture.relays[0].set(Mode::SmallOnly);
     fixture.start_node(0, &[0, 1, 2]);
     let spare = fixture.node(0);
     spare.wait_ready(WAIT_MAX).await;
 
-    fixture.rdbctl("cluster set replicas=3 --no-wait").await;
+    fixture.cluster.rdbctl_eventually("cluster set replicas=3 --no-wait").await;
     fixture.wait_for_text(0, "/v1/status", r#"{"gid":1,"role":"copying"}"#).await;
     assert_eq!(spare.client.page("/readyz").await.unwrap().status, 200);
     spare.kill();

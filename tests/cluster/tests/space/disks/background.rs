@@ -49,10 +49,10 @@ async fn background_work_composes(disk_bytes: u64) {
     node.wait_ready(WAIT_MAX).await;
 
     // Backups are spooled on the leaders.
-    rdbctl(&cluster, "cluster set leader_zone=a").await;
+    cluster.rdbctl_eventually("cluster set leader_zone=a").await;
     for (name, rows) in [("etcd", KEPT_ROWS), ("dropped", DROPPED_ROWS), ("moving", 1)] {
         move_collection(&cluster, name, 1).await;
-        rdbctl(&cluster, &format!("collections create {name} --ordered")).await;
+        cluster.rdbctl_eventually(&format!("collections create {name} --ordered")).await;
         write_rows(&node.client, name, rows).await;
     }
 
@@ -68,7 +68,7 @@ async fn background_work_composes(disk_bytes: u64) {
     })
     .await;
     let backup = cluster.root().join("last.backup");
-    rdbctl(&cluster, &format!("backup {}", backup.display())).await;
+    cluster.rdbctl_eventually(&format!("backup {}", backup.display())).await;
     for node in &cluster.nodes {
         assert!(node.is_running() && !node.log().contains("restarting"), "{}", node.log());
         for (name, row) in [("etcd", KEPT_ROWS - 1), ("moving", 0)] {
@@ -148,16 +148,7 @@ async fn keep_moving(cluster: &Cluster) {
 
 async fn move_collection(cluster: &Cluster, name: &str, gid: u32) {
     let shard = api::shard::of_key(name, b"").0;
-    rdbctl(cluster, &format!("shard move {shard} --to {gid}")).await;
-}
-
-/// Runs `rdbctl` until it succeeds, because a node may be paused.
-async fn rdbctl(cluster: &Cluster, arguments: &str) {
-    until(arguments, 2 * WAIT_MAX, async || {
-        let output = cluster.shell_beside(&format!("rdbctl {arguments}")).await;
-        if output.code == Some(0) { Ok(()) } else { Err(output.err) }
-    })
-    .await;
+    cluster.rdbctl_eventually(&format!("shard move {shard} --to {gid}")).await;
 }
 
 async fn write_rows(client: &Client, collection: &str, rows: usize) {
