@@ -26,7 +26,10 @@ impl Node {
         let DiskSpace { free_bytes, reserve_bytes } = self.space.metrics();
         let usage = self.space.usage();
         let log_bytes = usage.log.map(|log| log.used_bytes);
-        let member = self.member.get();
+        // A node that waits for space knows its cluster only from its identity.
+        let ids = self.member.get().map(|cluster| (cluster.id, cluster.me)).or_else(|| {
+            self.registry.identity().adopted.map(|adopted| (adopted.cluster_id, adopted.node_id))
+        });
         let groups = self.groups.cluster().map_or_else(Vec::new, |cluster| {
             cluster
                 .view()
@@ -36,9 +39,9 @@ impl Node {
                 .collect()
         });
         Status {
-            cluster_id: member.map(|cluster| cluster.id.to_string()).unwrap_or_default(),
+            cluster_id: ids.map(|(cluster, _)| cluster.to_string()).unwrap_or_default(),
             node: self.options.name.clone(),
-            node_id: member.map_or(0, |cluster| cluster.me.0),
+            node_id: ids.map_or(0, |(_, node)| node.0),
             ready: reason.is_none() && !groups.is_empty(),
             reason,
             storage: Some(StorageStatus { log_bytes, free_bytes, reserve_bytes }),

@@ -277,6 +277,9 @@ async fn a_node_without_inodes_waits_and_resumes() {
 
     disks[0].start(node);
     node.wait_reason(&["waiting for free disk space"], WAIT_MAX).await;
+    let status = cluster.shell("rdbctl status").out;
+    assert!(status.contains("inodes") && !status.contains("part of a cluster"), "{status}");
+
     fs::remove_dir_all(folder).unwrap();
     node.wait_ready(WAIT_MAX).await;
     write_rows(&node.client, 1).await;
