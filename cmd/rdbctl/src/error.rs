@@ -274,7 +274,7 @@ fn not_applied(code: &str, message: &str) -> (Exit, String) {
         "busy" => (Exit::Limit, "the cluster is overloaded; retry later"),
         "rate_limited" | "over_share" => (Exit::Limit, "`rdbctl auth role get` shows the limits"),
         "shard_moving" => (Exit::Unavailable, SEE_MOVES),
-        "indexing" => (Exit::Unavailable, "the index is still being built; retry later"),
+        "indexing" => (Exit::Unavailable, "retry later; the build pauses while disks are low"),
         "no_answer" if message.contains("CertificateRequired") => {
             (Exit::Unreachable, "the server requires a client certificate; set --cert and --key")
         }
