@@ -6,7 +6,7 @@ use crate::cargo;
 use crate::setup::Toolset;
 
 /// The number of days within which every step of CI has its turn.
-pub(super) const TURNS: u64 = 3;
+pub(super) const TURNS: u64 = 7;
 
 /// One shell command.
 #[derive(Debug, PartialEq, Eq)]

@@ -37,7 +37,7 @@ pub(super) const STEPS: &[Step] = &[
     Step::new(Simulations, "seeds", "cargo xtask test --profile scenarios -E 'test(/^seed::/)'")
         .about("long simulations with fixed seeds")
         .tools(&[Nextest])
-        .in_turn(0, &["tests/sim/tests/main.rs"]),
+        .in_turn(1, &["tests/sim/tests/main.rs"]),
     Step::new(Simulations, "bugs", ".ci/idle cargo xtask bugs --rotate 2 --turn $TURN")
         .about("that the tests catch injected bugs"),
     Step::new(
@@ -52,14 +52,14 @@ pub(super) const STEPS: &[Step] = &[
         .about("backups and recovery in containers")
         .tools(CONTAINER_TOOLS)
         .needing(ENGINE)
-        .in_turn(1, &["deploy/backups.sh", "deploy/re", "tests/cluster/compose/backups.rs"]),
+        .in_turn(2, &["deploy/backups.sh", "deploy/re", "tests/cluster/compose/backups.rs"]),
     Step::new(Clusters, "namespaces", "cargo xtask test --profile namespaces")
         .about("full disks, and inspection from a sidecar")
         .tools(CLUSTER_TOOLS)
         .needing(NAMESPACES)
         .timeout_minutes(60)
         .in_turn(
-            1,
+            0,
             &["raft/src/host/space", "state/src/store/shrink", "tests/cluster/tests/space"],
         ),
     Step::new(Clusters, "s3", "cargo xtask test --profile s3")
@@ -69,7 +69,7 @@ pub(super) const STEPS: &[Step] = &[
     Step::new(Clusters, "chaos", "cargo xtask chaos --seconds 120 --seed $SEED")
         .about("random faults on real nodes")
         .tools(&[Faults])
-        .in_turn(2, &["tests/chaos/", "raft/src/consensus/", "raft/src/replication/"]),
+        .in_turn(3, &["tests/chaos/", "raft/src/consensus/", "raft/src/replication/"]),
     Step::new(Clusters, "crashes", "cargo xtask crashes --seed $SEED")
         .about("a kill at every crash point")
         .tools(&[Faults]),
@@ -82,7 +82,7 @@ pub(super) const STEPS: &[Step] = &[
         .about("the upgrades from earlier releases")
         .tools(CLUSTER_TOOLS)
         .timeout_minutes(90)
-        .in_turn(0, &["api/src/version.rs", "state/src/format/", "tests/cluster/tests/releases"]),
+        .in_turn(4, &["api/src/version.rs", "state/src/format/", "tests/cluster/tests/releases"]),
     // This basic test checks less if the tools are missing, as they may be before setup.
     Step::new(Clusters, "lmdb-tools", "cargo xtask test folder_is_read_by_the_systems_tools")
         .about("that LMDB's tools read a state")
@@ -91,25 +91,25 @@ pub(super) const STEPS: &[Step] = &[
         .about("the Debian package, on three servers")
         .tools(&[Toolset::Package])
         .needing(DEBIAN)
-        .in_turn(0, &["deploy/debian/", "docs/operations/servers.md", ".ci/check-", ".ci/servers"]),
+        .in_turn(5, &["deploy/debian/", "docs/operations/servers.md", ".ci/check-", ".ci/servers"]),
     Step::new(Clusters, "kubernetes", "cargo xtask test --profile kubernetes")
         .about("kube-apiserver with rdb as its store")
         .tools(&[Nextest, Protoc, Cluster, Toolset::Kubernetes])
-        .in_turn(2, &["server/src/etcd/", "tests/cluster/tests/etcd/kubernetes.rs"]),
+        .in_turn(6, &["server/src/etcd/", "tests/cluster/tests/etcd/kubernetes.rs"]),
     Step::new(Clusters, "console", r#"env BIN="$BIN" console/test"#)
         .about("the web console in a browser")
         .tools(&[Toolset::Console])
-        .in_turn(2, &["console/"]),
+        .in_turn(5, &["console/"]),
     Step::new(Clusters, "examples", "cargo xtask test --profile examples")
         .about("the examples in Python and Go")
         .tools(&[Nextest, Protoc, Toolset::Examples])
         .needing(DEBIAN)
-        .in_turn(2, &["examples/", "bench/workloads/", "docs/reference/grpc-api.md"]),
+        .in_turn(3, &["examples/", "bench/workloads/", "docs/reference/grpc-api.md"]),
     Step::new(Clusters, "helm", "cargo xtask helm test_install test_values")
         .about("the Helm chart on a real Kubernetes")
         .tools(&[Toolset::Helm])
         .needing(KUBERNETES_NODE)
-        .in_turn(1, &["deploy/helm/", "tests/kubernetes/"]),
+        .in_turn(6, &["deploy/helm/", "tests/kubernetes/"]),
     Step::new(Clusters, "overload", "cargo xtask overload --short --seconds 40")
         .about("that one role's overload spares another role")
         .tools(&[Toolset::Containers])
