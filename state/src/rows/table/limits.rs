@@ -9,11 +9,12 @@ use crate::overlay::RoTxn;
 /// The share of a state that was not given one.
 pub(crate) const MEMORY_BYTES_DEFAULT: usize = 128 << 20;
 
-/// The highest limit on changed pages, whatever the budget.
+/// The highest limit on changed pages, whatever the budget. Larger checkpoints delay the log's
+/// syncs, and smaller ones write the same pages more often.
 ///
 /// It is below the size at which LMDB spills pages to the file, so only the last entry of a
 /// transaction can fill LMDB's list of changed pages: see `loose`.
-const DIRTY_BYTES_MAX: usize = 48 << 20;
+const DIRTY_BYTES_MAX: usize = 32 << 20;
 
 /// The highest limit on the key index's journal. A count at an old revision scans all of it.
 const JOURNAL_BYTES_MAX: usize = 4 << 20;
@@ -46,7 +47,7 @@ impl Limits {
         let part = memory_bytes / 16;
         Self {
             dirty_bytes: DIRTY_BYTES_MAX.min(6 * part),
-            layer_bytes: DIRTY_BYTES_MAX.min(6 * part) * 2 / 3,
+            layer_bytes: DIRTY_BYTES_MAX.min(4 * part),
             memtable_bytes: 4 * part,
             journal_bytes: JOURNAL_BYTES_MAX.min(part / 2),
             dedup_bytes: 2 * part,
