@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use api::version::DELETE_ADMISSION;
 use api::{ApplyError, Command, Content, GroupId, Unavailable};
-use state::cost::{self, DeleteCost, WriteCost};
+use state::cost::{self, DeleteCost, UnappliedValues, WriteCost};
 
 use super::rejected::Rejected;
 use super::{Group, Shared};
@@ -23,6 +23,15 @@ struct Estimate {
     place: usize,
     delete: Option<DeleteCost>,
     write: WriteCost,
+}
+
+/// The estimate for the entries of one request to a follower.
+#[derive(Default)]
+struct EntriesCost {
+    added_bytes: u64,
+    copied_bytes: u64,
+    /// As on the leader, these only hold back what follows.
+    key_bytes: u64,
 }
 
 impl Shared {
@@ -128,26 +137,59 @@ impl Group {
             space.bytes_for_entries(self.gid, cluster.me, cluster.view().voters(self.gid));
         let Some(spare_bytes) = spare_bytes else { return false };
 
+        let mut key_bytes = 0;
         if self.gid != GroupId::META && spare_bytes < cost::DELETE_BYTES_MAX {
-            let commands = decode(entries.iter().flat_map(commands_of));
-            let mut bytes = 0;
-            let mut copied_bytes = 0;
-            for Estimate { delete, write, .. } in self.shared.estimate(commands, spare_bytes).await
-            {
-                bytes += write.added_bytes + delete.map_or(0, |cost| cost.bytes);
-                copied_bytes = write.copied_bytes.max(copied_bytes);
-            }
+            let mut unapplied = self.unapplied.lock().clone();
+            let estimate = self.estimate_entries(entries, &mut unapplied, spare_bytes).await;
 
-            let budget = SpaceBudget::of(spare_bytes.saturating_sub(copied_bytes));
-            let cost = DeleteCost { bytes, is_divisible: false };
-            if bytes > 0 && !space.admit_delete(self.gid, budget, cost) {
+            let budget = SpaceBudget::of(spare_bytes.saturating_sub(estimate.copied_bytes));
+            let cost = DeleteCost { bytes: estimate.added_bytes, is_divisible: false };
+            if cost.bytes > 0 && !space.admit_delete(self.gid, budget, cost) {
                 return false;
             }
+            *self.unapplied.lock() = unapplied;
+            key_bytes = estimate.key_bytes;
         }
 
         let bytes: usize = entries.iter().map(state::payload_bytes).sum();
-        space.count_received(bytes as u64);
+        space.count_received(bytes as u64, key_bytes);
         true
+    }
+
+    /// Estimates what the entries take besides their length, and adds their values to `unapplied`.
+    async fn estimate_entries(
+        &self,
+        entries: &[Entry],
+        unapplied: &mut UnappliedValues,
+        bytes_max: u64,
+    ) -> EntriesCost {
+        let mut total = EntriesCost::default();
+        let mut writes_by_entry: BTreeMap<usize, Vec<u64>> = BTreeMap::new();
+        let mut commands = Vec::new();
+
+        unapplied.forget_up_to(self.applied.borrow().index().unwrap_or(0));
+        let Ok(state) = self.store.view() else { return total };
+        for (place, entry) in entries.iter().enumerate() {
+            for (_, command) in decode(commands_of(entry).into_iter()) {
+                let history_bytes = unapplied.record(&state, entry.log_id.index, &command);
+                writes_by_entry.entry(place).or_default().push(history_bytes);
+                total.key_bytes += cost::of_keys(&command.action);
+                commands.push((place, command));
+            }
+        }
+        drop(state);
+
+        for Estimate { place, delete, write } in self.shared.estimate(commands, bytes_max).await {
+            writes_by_entry.entry(place).or_default().push(write.added_bytes);
+            total.added_bytes += delete.map_or(0, |cost| cost.bytes);
+            total.copied_bytes = write.copied_bytes.max(total.copied_bytes);
+        }
+
+        // The leader does not add up an entry's writes, so no follower may have their plain sum.
+        for costs in writes_by_entry.values() {
+            total.added_bytes += cost::of_entry(costs);
+        }
+        total
     }
 }
 

@@ -35,6 +35,7 @@ use tokio::time::Instant;
 
 use api::meter::{Counter, DurationHistogram};
 use api::{Content, GroupId, NodeId, Payload, Unavailable};
+use state::cost::UnappliedValues;
 use state::{Applied, Store};
 
 use self::changes::LeaderChanges;
@@ -97,6 +98,8 @@ pub struct Group {
     pub(crate) last_contact: Arc<Mutex<Option<Instant>>>,
     /// Whether the replica rejects entries and snapshots for lack of space.
     lacks_space: AtomicBool,
+    /// For the estimates of a follower whose disk is low. Held only to copy or replace it.
+    unapplied: Mutex<UnappliedValues>,
     /// The leader's in-memory state for shards that are moving out of the group.
     pub outbound: Arc<Outbound>,
     /// Each proposal holds this for reading until it is applied. A backup's cut holds it for
@@ -171,6 +174,7 @@ impl Group {
             commits,
             last_contact: Arc::default(),
             lacks_space: AtomicBool::new(false),
+            unapplied: Mutex::default(),
             outbound: Arc::clone(&shared.outbound),
             proposals: Arc::clone(&shared.proposals),
             commit_demand,

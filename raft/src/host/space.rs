@@ -262,9 +262,10 @@ impl Space {
         Some(free_bytes + disk.reusable_in(group))
     }
 
-    /// Counts entries that this node has accepted, until a measurement must have seen them.
-    pub fn count_received(&self, bytes: u64) {
-        self.measured.lock().growth.add_received(bytes);
+    /// Counts entries that this node has accepted, and the system rows that they add, until a
+    /// measurement must have seen them.
+    pub fn count_received(&self, bytes: u64, system_bytes: u64) {
+        self.measured.lock().growth.add_received(bytes, system_bytes);
     }
 
     /// Whether the last measurement was below the floor.

@@ -64,8 +64,8 @@ impl Growth {
         *self.current.delete_bytes.entry(group).or_default() += bytes;
     }
 
-    pub(super) fn add_received(&mut self, bytes: u64) {
-        self.current.received_bytes += (1 + STATE_COST) * bytes;
+    pub(super) fn add_received(&mut self, bytes: u64, system_bytes: u64) {
+        self.current.received_bytes += (1 + STATE_COST) * bytes + system_bytes;
     }
 
     /// Starts the next interval, after a measurement.

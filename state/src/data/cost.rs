@@ -4,6 +4,8 @@
 //! that it touches. A write does the same to the row that it replaces, however short it is itself.
 //! The estimates are upper bounds for usual layouts, and never affect a result.
 
+mod unapplied;
+
 use std::collections::BTreeSet;
 
 use api::action::{Action, LeaseOp, Maintenance};
@@ -14,12 +16,15 @@ use api::{Command, Operation, RowKind};
 use disk::Fault;
 use disk::fault::OrFault;
 
+use super::work::WORK_MAX;
 use crate::format::row::Row;
 use crate::read::view::View;
 use crate::rows::memtable;
 use crate::rows::partition::PartitionReader;
 use crate::rows::summary::LeaseSize;
 use crate::rows::table::limits::{branch_pages, dirty_bytes};
+
+pub use unapplied::UnappliedValues;
 
 /// No command's deletes take more than this.
 pub const DELETE_BYTES_MAX: u64 = 2 << 30;
@@ -75,6 +80,13 @@ struct Tally {
 /// Whether [`View::delete_cost`] or [`View::write_cost`] may find a cost for the action.
 pub fn needs_estimate(action: &Action) -> bool {
     deletion(action).is_some() || !costly_writes(action).is_empty()
+}
+
+/// Returns the space that one entry takes, from the `costs` of its commands. Its work is bounded,
+/// so only the first of many large commands run.
+pub fn of_entry(costs: &[u64]) -> u64 {
+    let largest = costs.iter().copied().max().unwrap_or(0);
+    costs.iter().sum::<u64>().min(VALUE_COST * WORK_MAX + largest)
 }
 
 /// Returns the space that the action's keys take in the system rows, and that the end of their

@@ -22,7 +22,7 @@ use crate::rows::partition::PartitionReader;
 use crate::rows::table::RowTable;
 
 /// The budget of an entry.
-const WORK_MAX: u64 = 16 << 20;
+pub(super) const WORK_MAX: u64 = 16 << 20;
 
 /// What may follow it: in one collection, and in all of them.
 const EXTRA_COLLECTION_WORK_MAX: u64 = 2 << 20;

@@ -255,7 +255,7 @@ fn a_follower_goes_below_its_floor_only_if_the_group_needs_it() {
     let spare = || space.bytes_for_entries(FIRST, ME, &voters).map(|bytes| bytes / MIB);
     space.disks.record(NodeId(2), Some(with_free(200).report()));
     assert_eq!(spare(), Some(30));
-    space.count_received(11 * MIB);
+    space.count_received(10 * MIB, 3 * MIB);
     assert_eq!(spare(), None);
 
     space.record_free(140 * MIB);

@@ -225,18 +225,28 @@ async fn a_follower_catches_up_on_deletes_whose_estimates_do_not_fit_together() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_that_catches_up_on_short_appends_stays_above_its_floor() {
+    follower_catches_up_on_appends(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_that_gets_a_row_together_with_its_appends_stays_above_its_floor() {
+    follower_catches_up_on_appends(0).await;
+}
+
+async fn follower_catches_up_on_appends(known_rows: usize) {
     let options = small_reserve().nodes(3).groups(1).set("storage.on_disk_floor", "exit");
     let cluster = Cluster::start_with(options).await;
     let node = cluster.beside(cluster.leader(1).await);
     let client = &cluster.beside(node).client;
     let disk = move_to_small_disk(node);
     cluster.shell("rdbctl collections create rows --ordered").ok();
-    write_rows(client, 1).await;
+    write_rows(client, known_rows).await;
     cluster.wait_caught_up(WAIT_MAX).await;
 
     // Each append copies the whole row to the history.
     node.terminate();
     disk.fill(50 * MIB);
+    write_rows(client, 1 - known_rows).await;
     for _ in 0..120 {
         write_eventually(client, &Command::append("rows", "0", "x")).await;
     }
@@ -246,6 +256,25 @@ async fn a_follower_that_catches_up_on_short_appends_stays_above_its_floor() {
     disk.remove_filler();
     cluster.wait_caught_up(WAIT_MAX).await;
     assert!(node.is_running(), "{}", node.log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn followers_take_an_entry_with_more_appends_than_their_disks_could_hold() {
+    let options = small_reserve().nodes(3).set("limits.request_timeout", "40s");
+    let cluster = Cluster::start_with(options).await;
+    let _disks = Vec::from_iter(cluster.nodes.iter().map(move_to_small_disk));
+    cluster.wait_settled().await;
+    let client = &cluster.node(0).client;
+    cluster.shell("rdbctl collections create rows --ordered").ok();
+    write_rows(client, 1).await;
+    cluster.wait_caught_up(WAIT_MAX).await;
+
+    let append = Command::append("rows", "0", "x");
+    let responses = join_all((0..300).map(|_| client.send_within(&append, WAIT_MAX))).await;
+    for response in responses.into_iter().map(Result::unwrap) {
+        assert!(response.status == 200 || response.header("rdb-applied") == "no", "{response:?}");
+    }
+    write_rows(client, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,7 +3,7 @@
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::*;
-use crate::data::cost::DeleteCost;
+use crate::data::cost::{DeleteCost, UnappliedValues};
 
 const ROWS: u64 = 2_000;
 
@@ -96,4 +96,25 @@ fn the_largest_lease_is_known_after_a_restart_and_forgotten_at_its_end() {
 
     group.act(revoke);
     assert_eq!(group.view().lease_end_bytes().unwrap(), 0);
+}
+
+#[test]
+fn an_append_is_charged_for_a_value_until_that_is_applied_or_replaced() {
+    let mut group = Harness::serving(&[0]);
+    let mut request = |operation| group.request(txn([write_op(operation, Lifetime::Forever)]));
+    let long = request(put("a", vec![0; 1_000]));
+    let short = request(put("a", "1"));
+    let append =
+        request(Operation::Append { key: "a".into(), value: "x".into(), bytes_max: 9_999 });
+
+    let state = group.view();
+    let mut unapplied = UnappliedValues::default();
+    let commands = [&long, &append, &append, &short, &append, &long];
+    assert_eq!(
+        commands.map(|command| unapplied.record(&state, 1, command)),
+        [0, 2_000, 2_002, 0, 0, 0]
+    );
+
+    unapplied.forget_up_to(1);
+    assert_eq!(unapplied.record(&state, 2, &append), 0);
 }
