@@ -185,9 +185,11 @@ impl Group {
             total.copied_bytes = write.copied_bytes.max(total.copied_bytes);
         }
 
-        // The leader does not add up an entry's writes, so no follower may have their plain sum.
+        // The leader does not add up an entry's writes. They must fit into a part of the reserve
+        // all the same, or the entry would block the group.
+        let rest_max = self.shared.space.metrics().reserve_bytes / 4;
         for costs in writes_by_entry.values() {
-            total.added_bytes += cost::of_entry(costs);
+            total.added_bytes += cost::of_entry(costs, rest_max);
         }
         total
     }
