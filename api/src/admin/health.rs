@@ -88,7 +88,8 @@ fn outage(report: &Report) -> String {
     let serves_rows = report.groups.iter().any(|group| group.shards > 0 && group.spare.is_some());
     let extent = if serves_rows { "partly unavailable" } else { "unavailable" };
     let cause = match Vec::from_iter(report.without_majority()).as_slice() {
-        [] => "no responding node is a member yet".to_owned(),
+        [] if report.cluster_id.is_empty() => "no responding node is a member yet".to_owned(),
+        [] => "no responding node has opened its data yet".to_owned(),
         [group] => format!("group {} has no majority", group.gid),
         lost if lost.len() == report.groups.len() => "no group has a majority".to_owned(),
         lost => format!("{} of {} groups have no majority", lost.len(), report.groups.len()),

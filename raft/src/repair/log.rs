@@ -30,7 +30,7 @@ pub(crate) async fn run(node: &Node, cluster: &Cluster, damage: &Fault) -> Fatal
         let Some(gid) = join_all(rounds).await.into_iter().flatten().next() else { break };
         node.waits_for(format!(
             "its log is damaged; it keeps its data until group {gid} works without it, and then \
-             joins again as a new node"
+             joins again as a new node; if that majority is lost for good, see `rdb recover --help`"
         ));
         sleep(RETRY_PAUSE).await;
     }

@@ -287,7 +287,9 @@ fn nodes(report: &Report, problems: &mut Vec<ClusterProblem>) {
 fn is_idle(node: &NodeHealth, report: &Report) -> bool {
     let replicas = report.groups.iter().flat_map(|group| &group.replicas);
     let mut own = replicas.filter(|replica| replica.node == node.name).peekable();
-    own.peek().is_some() && own.all(|replica| !replica.up)
+    // If all nodes wait for space, none reports the replicas.
+    let has_replicas = own.peek().is_some() || low_disk_space(node).is_some();
+    has_replicas && own.all(|replica| !replica.up)
 }
 
 fn low_disk_space(node: &NodeHealth) -> Option<ClusterProblem> {
