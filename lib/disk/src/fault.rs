@@ -108,9 +108,12 @@ impl Fault {
     pub fn is_corruption(&self) -> bool {
         match &self.cause {
             Cause::Corrupt(_) => true,
-            Cause::Lmdb(heed::Error::Mdb(error)) => {
-                matches!(error, MdbError::Corrupted | MdbError::PageNotFound | MdbError::Invalid)
-            }
+            Cause::Lmdb(heed::Error::Mdb(error)) => match error {
+                MdbError::Corrupted | MdbError::PageNotFound | MdbError::Invalid => true,
+                // These name a misuse, but LMDB also returns them after following a damaged page.
+                MdbError::BadDbi | MdbError::BadTxn | MdbError::CursorFull => true,
+                _ => false,
+            },
             Cause::Lmdb(_) | Cause::Io(_) => false,
         }
     }
