@@ -218,8 +218,12 @@ fn unavailable(why: impl ToString) -> Status {
     Status::unavailable(why.to_string())
 }
 
+/// `InvalidArgument` makes the sender verify its data, so a local fault gets another code.
 fn invalid(bad: state::BadSnapshot) -> Status {
-    Status::invalid_argument(bad.to_string())
+    match bad {
+        state::BadSnapshot::Fault(fault) => unavailable(fault),
+        bad => Status::invalid_argument(bad.to_string()),
+    }
 }
 
 /// Writes chunks to the file at `path` until it is `bytes` long.

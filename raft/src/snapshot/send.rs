@@ -96,7 +96,7 @@ impl Transfer {
                 .inspect_err(|error| tracing::error!(%error, "cannot read a snapshot to send"))
                 .ok()
         });
-        self.install(file.name(), file.bytes(), chunks.boxed()).await
+        self.install(Some(file), file.bytes(), chunks.boxed()).await
     }
 
     async fn send_copy(&mut self) -> Result<Vote, Status> {
@@ -104,7 +104,7 @@ impl Transfer {
         let (header, chunks) = start_copy(self.store.clone()).await?;
         check_term(header.last, &self.vote)?;
         tracing::info!(%group, bytes = header.raw_bytes, "sending a copy of the state");
-        self.install(String::new(), header.raw_bytes, chunks.boxed()).await
+        self.install(None, header.raw_bytes, chunks.boxed()).await
     }
 
     /// Asks whether the member has the space. Returns how much of the file it already has.
@@ -118,17 +118,28 @@ impl Transfer {
 
     async fn install(
         &mut self,
-        file: String,
+        snapshot: Option<&SnapshotFile>,
         bytes: u64,
         chunks: BoxStream<'static, peer::SnapshotChunk>,
     ) -> Result<Vote, Status> {
+        let file = snapshot.map(SnapshotFile::name).unwrap_or_default();
         let vote = Some(message::vote(&self.vote));
         let header = peer::SnapshotHeader { route: Some(self.route.clone()), vote, file, bytes };
         let header = peer::SnapshotChunk { header: Some(header), ..peer::SnapshotChunk::default() };
 
         let request = tonic::Request::new(stream::iter([header]).chain(chunks));
-        let installed = futures::FutureExt::boxed(self.client.install(request)).await?;
-        message::read_vote(installed.into_inner().vote).map_err(unavailable)
+        let installed = futures::FutureExt::boxed(self.client.install(request)).await;
+        if let Err(status) = &installed
+            && status.code() == Code::InvalidArgument
+        {
+            let store = self.store.clone();
+            let snapshot = snapshot.cloned();
+            let reason = status.message();
+            tracing::warn!(group = %store.group(), reason, "verifying data that a peer rejected");
+            let verified = blocking::run(move || store.verify_rejected(snapshot.as_ref())).await;
+            verified.map_err(unavailable)?.map_err(unavailable)?;
+        }
+        message::read_vote(installed?.into_inner().vote).map_err(unavailable)
     }
 }
 

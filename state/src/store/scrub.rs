@@ -19,7 +19,7 @@ use disk::Fault;
 use super::recovery;
 use super::{Shared, Store};
 use crate::data::verify::{self, VerifyReport};
-use crate::snapshot::{BadSnapshot, file, store};
+use crate::snapshot::{BadSnapshot, SnapshotFile, file, store};
 
 /// How many dedup rows one step reads.
 pub const STEP_REQUESTS: u64 = 4_096;
@@ -74,6 +74,32 @@ impl Store {
             fault
         })
     }
+
+    /// Stops the store if a reader's fault shows damage, so that its owner can repair it.
+    pub fn report_damage(&self, fault: &Fault) {
+        if fault.is_corruption() {
+            self.shared.health.fail_unless_closing(fault);
+        }
+    }
+
+    /// Looks for damage after a peer has rejected a copy of the state, or its `snapshot`. The peer
+    /// would otherwise get the same data until a pass reaches it. Blocks on the disk.
+    pub fn verify_rejected(&self, snapshot: Option<&SnapshotFile>) -> Result<(), Fault> {
+        self.verify_now().inspect_err(|fault| self.report_damage(fault))?;
+
+        // A file with the right hash may have been built from a damaged state, so it goes too.
+        let Some(snapshot) = snapshot else { return Ok(()) };
+        verify_snapshot(&self.shared, snapshot.path())
+            .inspect_err(|fault| self.report_damage(fault))?;
+        self.remove_snapshots(|file| file == snapshot)
+    }
+
+    /// Verifies all pages and rows in one step.
+    pub(super) fn verify_now(&self) -> Result<(), Fault> {
+        let pages = self.shared.gate.environment()?.check_pages();
+        let verified = pages.and_then(|_| self.view()?.expect_sound());
+        verified.map_err(|fault| recovery::advised(fault, self.group()))
+    }
 }
 
 fn step(shared: &Shared, pass: &mut Pass) -> Result<u64, Fault> {
@@ -116,18 +142,22 @@ fn check_snapshot(shared: &Shared, mut read: Vec<PathBuf>) -> Result<At, Fault> 
     let Some(path) = paths.into_iter().find(|path| !read.contains(path)) else {
         return Ok(At::End);
     };
-    match file::verify_hash(&path) {
-        Ok(()) => {}
-        // The file was replaced by a newer snapshot in the meantime.
-        Err(_) if !path.exists() => {}
-        Err(BadSnapshot::Fault(fault)) => return Err(fault),
-        Err(bad) => remove_damaged(shared, &path, &bad)?,
-    }
+    verify_snapshot(shared, &path)?;
     read.push(path);
     Ok(At::Snapshots(read))
 }
 
-/// Deletes a damaged snapshot, if the owner allows that. The pass has just verified the state.
+fn verify_snapshot(shared: &Shared, path: &Path) -> Result<(), Fault> {
+    match file::verify_hash(path) {
+        Ok(()) => Ok(()),
+        // The file was replaced by a newer snapshot in the meantime.
+        Err(_) if !path.exists() => Ok(()),
+        Err(BadSnapshot::Fault(fault)) => Err(fault),
+        Err(bad) => remove_damaged(shared, path, &bad),
+    }
+}
+
+/// Deletes a damaged snapshot, if the owner allows that. The caller has just verified the state.
 fn remove_damaged(shared: &Shared, path: &Path, bad: &BadSnapshot) -> Result<(), Fault> {
     let fault = Fault::corrupt("scrub snapshot", path, bad.to_string()).advise("remove the file");
     let in_use = shared.snapshots.files().into_iter().find(|file| file.path() == path);

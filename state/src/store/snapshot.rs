@@ -79,7 +79,7 @@ impl Store {
 
         for file in files {
             let (group, bytes) = (self.group(), file.bytes());
-            tracing::info!(%group, bytes, "deleting a snapshot to free its space");
+            tracing::info!(%group, bytes, "deleting a snapshot");
             self.shared.snapshots.forget(&file);
             file.remove().inspect_err(|fault| self.shared.health.fail_unless_closing(fault))?;
         }
@@ -102,6 +102,9 @@ impl Store {
             let full = io::ErrorKind::StorageFull.into();
             return Err(Fault::io("build snapshot", self.directory(), full));
         }
+
+        // The new snapshot replaces the one from which damage could be repaired.
+        self.verify_now()?;
 
         let mut copy = self.copy()?;
         let header = copy.header().clone();
