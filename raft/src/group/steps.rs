@@ -11,8 +11,7 @@ use disk::Fault;
 use crate::group::Group;
 
 impl Group {
-    /// Reads the state. A fault only fails this call: the scrubber or a client's read will hit it
-    /// too, and end the process.
+    /// Reads the state. Damage starts a repair, and any other fault only fails this call.
     pub fn read<T>(
         &self,
         read: impl FnOnce(&state::View) -> Result<T, Fault>,
@@ -45,6 +44,7 @@ impl Group {
     fn broken(&self, fault: &Fault) -> Unavailable {
         if !self.is_closed() {
             tracing::error!(group = %self.gid, %fault, "cannot read the group's state");
+            self.store.report_damage(fault);
         }
         Unavailable::Stopping
     }

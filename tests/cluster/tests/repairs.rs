@@ -1,6 +1,7 @@
 //! Tests that nodes repair damaged files by themselves, and keep their data when they cannot.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -24,13 +25,14 @@ async fn with_value(options: Options) -> Cluster {
 async fn purge_logs(cluster: &Cluster) {
     cluster.shell("rdbctl snapshot").ok();
     for node in &cluster.nodes {
-        until("a purged log", WAIT_MAX, async || {
-            let inspect = format!("rdb inspect {} log --group 1", node.data.display());
-            let entries = cluster.shell(&inspect).ok().to_owned();
-            (!entries.contains("put")).then_some(()).ok_or(entries)
-        })
-        .await;
+        until("a purged log", WAIT_MAX, async || has_purged_puts(cluster, node)).await;
     }
+}
+
+fn has_purged_puts(cluster: &Cluster, node: &Node) -> Result<(), String> {
+    let inspect = format!("rdb inspect {} log --group 1", node.data.display());
+    let entries = cluster.shell(&inspect).ok().to_owned();
+    (!entries.contains("put")).then_some(()).ok_or(entries)
 }
 
 fn flip_value(file: &Path) {
@@ -83,6 +85,63 @@ async fn a_single_node_repairs_a_flipped_row_from_its_snapshot_and_stops_at_the_
     let status = until("an exit", WAIT_MAX, async || node.ended().ok_or(node.log())).await;
     assert_eq!(status.code(), Some(20));
     assert!(node.log().contains("third damage within 24 hours"), "{}", node.log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_or_a_backup_that_meets_a_flipped_row_starts_its_repair() {
+    for command in ["rdbctl snapshot", "rdbctl backup rows.backup"] {
+        let cluster = with_value(Options::default().nodes(1)).await;
+        let node = cluster.node(0);
+        purge_logs(&cluster).await;
+        flip_value(&node.state(1).join("data.mdb"));
+        node.client.ok(&Command::put_key("rows", "other", "v")).await;
+
+        let _interrupted_or_not = cluster.shell(command);
+
+        wait_repaired(node, "the state of group 1").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn meta_pages_that_are_zeroed_under_a_running_node_are_repaired() {
+    let cluster = with_value(Options::default().nodes(1)).await;
+    let node = cluster.node(0);
+    purge_logs(&cluster).await;
+    let data = fs::File::options().write(true).open(node.state(1).join("data.mdb")).unwrap();
+    data.write_all_at(&[0; 8 << 10], 0).unwrap();
+
+    let _interrupted = node.send(&Command::get_key("rows", "k")).await;
+
+    wait_repaired(node, "the state of group 1").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_verifies_its_state_and_its_snapshot_when_a_follower_rejects_them() {
+    for (is_row_damaged, part) in [(false, "a snapshot"), (true, "the state")] {
+        let cluster = with_value(Options::default().nodes(3)).await;
+        let behind = cluster.node(2);
+        behind.terminate();
+        cluster.rdbctl_eventually("put rows other v").await;
+        for node in cluster.running() {
+            until("a purged log", WAIT_MAX, async || {
+                node.client.request("POST", "/v1/snapshots", "").await.unwrap();
+                has_purged_puts(&cluster, node)
+            })
+            .await;
+        }
+
+        let leader = cluster.leader(1).await;
+        for snapshot in leader.snapshots(1) {
+            flip(&snapshot, fs::metadata(&snapshot).unwrap().len() / 2);
+        }
+        if is_row_damaged {
+            flip_value(&leader.state(1).join("data.mdb"));
+        }
+        behind.start();
+
+        wait_repaired(leader, &format!("{part} of group 1")).await;
+        cluster.wait_caught_up(WAIT_MAX).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

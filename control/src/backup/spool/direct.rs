@@ -44,7 +44,8 @@ impl DirectSpool {
     /// Reads the frames from `offset`, which must not precede that of the last read.
     pub(super) async fn read(&self, offset: u64) -> Result<Chunk, String> {
         let cursor = Arc::clone(&self.cursor);
-        let read = disk::blocking::run(move || cursor.lock().read(offset)).await;
+        let store = self.store.clone();
+        let read = disk::blocking::run(move || cursor.lock().read(&store, offset)).await;
         read.map_err(|panic| panic.to_string())?
     }
 
@@ -68,12 +69,12 @@ fn file_bytes(node: &Node, store: &Store) -> u64 {
 }
 
 impl Cursor {
-    fn read(&mut self, offset: u64) -> Result<Chunk, String> {
+    fn read(&mut self, store: &Store, offset: u64) -> Result<Chunk, String> {
         let last = self.last.clone()?;
         let end = self.offset + last.frames.len() as u64;
         match &mut self.encoder {
             Some(encoder) if offset == end => {
-                self.last = encoder.next_chunk();
+                self.last = encoder.next_chunk(store);
                 self.offset = end;
                 self.encoder.take_if(|_| self.last.as_ref().map_or(true, |chunk| chunk.is_last));
                 self.last.clone()

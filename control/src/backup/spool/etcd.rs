@@ -1,6 +1,5 @@
 //! Spools an ordered collection as an etcd snapshot. Each frame is one blob of it.
 
-use std::error::Error;
 use std::mem;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
@@ -23,7 +22,7 @@ use raft::group::Group;
 use state::View;
 
 use super::Spools;
-use super::frames::{Chunk, Encoder, READ_BYTES};
+use super::frames::{Chunk, Encoder, Fallible, READ_BYTES};
 use super::sort::{RevisedKey, SortedKeys, Sorter};
 use crate::backup::cut::Timeouts;
 use crate::backup::unavailable;
@@ -33,8 +32,6 @@ const SORT_BYTES: usize = 16 << 20;
 
 /// About how much of the store is read in one step of listing its keys.
 const LIST_BYTES: u64 = 16 << 20;
-
-type Fallible<T> = Result<T, Box<dyn Error>>;
 
 /// The snapshots that this node spools. They do not count as backups, so that the clients of a
 /// store cannot hold up the operator.
@@ -191,7 +188,7 @@ impl SnapshotEncoder {
 }
 
 impl Encoder for SnapshotEncoder {
-    fn next_chunk(&mut self) -> Result<Chunk, String> {
+    fn encode(&mut self) -> Fallible<Chunk> {
         let mut frames = Vec::new();
         while frames.len() < READ_BYTES {
             if let Some(blob) = self.writer.next_blob() {
@@ -203,7 +200,7 @@ impl Encoder for SnapshotEncoder {
                 frames.extend(LAST_FRAME);
                 return Ok(Chunk { frames: frames.into(), is_last: true });
             }
-            self.step().map_err(|error| error.to_string())?;
+            self.step()?;
             // Listing adds no frames, but the spool must be able to stop it.
             if matches!(self.stage, Stage::Keys { .. }) {
                 break;

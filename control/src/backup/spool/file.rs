@@ -74,7 +74,7 @@ fn copy(
     let mut end = 0;
     let mut pacer = SyncPacer::default();
     loop {
-        let chunk = encoder.next_chunk()?;
+        let chunk = encoder.next_chunk(store)?;
         let file = file.upgrade().filter(|_| store.data_file().is_some());
         let mut file = file.ok_or("the replica was closed")?;
         file.write_all(&chunk.frames).map_err(|error| error.to_string())?;
