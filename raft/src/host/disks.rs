@@ -43,6 +43,8 @@ pub struct DiskReport {
     pub delete_bytes: BTreeMap<GroupId, u64>,
     /// The free pages in each state that count as free space for writes to that group.
     pub reusable_bytes: BTreeMap<GroupId, u64>,
+    /// The part of the reserve that writes to any group may use, because rows were deleted.
+    pub credit_bytes: u64,
     /// The most history that a collection may keep in one group, if the disk limits that.
     pub history_bytes_max: Option<u64>,
 }
@@ -59,6 +61,7 @@ impl DiskReport {
             floor_bytes: hello.floor_bytes,
             delete_bytes: by_group(&hello.delete_budgets),
             reusable_bytes: by_group(&hello.reusable),
+            credit_bytes: hello.credit_bytes,
             history_bytes_max,
         })
     }
@@ -69,6 +72,7 @@ impl DiskReport {
         hello.reserve_bytes = self.space.reserve_bytes;
         hello.history_bytes_max = self.history_bytes_max;
         hello.floor_bytes = self.floor_bytes;
+        hello.credit_bytes = self.credit_bytes;
 
         let space = |(GroupId(group), bytes)| GroupSpace { group, bytes };
         hello.reusable = self.reusable_bytes.into_iter().map(space).collect();
@@ -108,7 +112,8 @@ impl DiskReport {
             GroupId::META => self.reusable_bytes.values().max(),
             _ => self.reusable_bytes.get(&group),
         };
-        let free_bytes = self.space.free_bytes.saturating_add(*reusable_bytes.unwrap_or(&0));
+        let counted_bytes = self.credit_bytes.max(*reusable_bytes.unwrap_or(&0));
+        let free_bytes = self.space.free_bytes.saturating_add(counted_bytes);
         DiskSpace { free_bytes: free_bytes.saturating_sub(growth_bytes), ..self.space }
     }
 }
@@ -303,6 +308,7 @@ mod tests {
     #[test]
     fn a_report_survives_a_hello() {
         let sent = DiskReport {
+            credit_bytes: 9,
             space: FREE,
             floor_bytes: 100,
             delete_bytes: [(GroupId(2), 5)].into(),

@@ -26,6 +26,13 @@ impl Thresholds {
         self.reserve_bytes.saturating_add(lease_end_bytes.saturating_sub(covered_bytes))
     }
 
+    /// Returns how much of the reserve writes may use after deletes have freed `bytes` that they
+    /// cannot count on: in another group's file, in pages that keep other rows, or behind request
+    /// ids. The half for the end of leases stays free.
+    pub(super) fn credit_for(self, bytes: u64) -> u64 {
+        bytes.min(self.reserve_bytes.saturating_sub(self.floor_bytes) / 2)
+    }
+
     /// Returns what all groups' deletes may take at a time from `free_bytes`.
     pub(super) fn delete_bytes(self, free_bytes: u64) -> u64 {
         let above_reserve = free_bytes.saturating_sub(self.reserve_bytes);

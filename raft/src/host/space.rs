@@ -26,7 +26,7 @@ use crate::host::history_limit;
 use crate::host::maps::MapBound;
 use crate::host::recovery_space::{self, SpaceBudget, Thresholds};
 use crate::host::storage::{Storage, StorageOptions};
-use crate::host::usage::{Growth, Usage};
+use crate::host::usage::{Deleted, Growth, Usage};
 
 /// While a disk stays below its reserve, the budget for history is halved at this interval. The
 /// pages that trimming frees in one state do not help the other files.
@@ -70,6 +70,7 @@ struct Measured {
     short_since: Option<Instant>,
     usage: Usage,
     growth: Growth,
+    deleted: Deleted,
     /// The limit on each collection's history, in the states whose map needs one.
     map_history_limits: BTreeMap<GroupId, u64>,
 }
@@ -144,7 +145,7 @@ impl Space {
             Some((*gid, history_limit::limit(histories.clone(), budget_bytes)?))
         };
         measured.map_history_limits = histories.iter().filter_map(map_limit).collect();
-        measured.usage = usage;
+        measured.replace_usage(usage, self.thresholds);
         measured.growth.rotate();
         // At the end of a shrink, the old file's pages are briefly neither reusable nor free.
         if self.copy_bytes.load(Ordering::Relaxed) == 0 {
@@ -288,6 +289,11 @@ impl Space {
         on_majority.map_or(in_map, |bytes| in_map.min(*bytes)).try_into().unwrap_or(0)
     }
 
+    /// Returns by how much this node's rows have shrunk while space was tight.
+    pub fn deleted_bytes(&self) -> u64 {
+        self.measured.lock().deleted.bytes()
+    }
+
     /// Admits a move that would grow a group's state to `state_bytes`, if it leaves enough space
     /// for clients' writes. Other states are ignored, because moving shards is how a full one is
     /// relieved.
@@ -367,6 +373,14 @@ impl Space {
 }
 
 impl Measured {
+    fn replace_usage(&mut self, usage: Usage, thresholds: Thresholds) {
+        self.deleted.update(&self.usage, &usage);
+        self.usage = usage;
+
+        let reusable_bytes = self.disk.reusable_bytes.values().copied().max().unwrap_or(0);
+        self.disk.credit_bytes = thresholds.credit_for(self.deleted.bytes().max(reusable_bytes));
+    }
+
     fn delete_budgets(
         &self,
         thresholds: Thresholds,

@@ -18,6 +18,8 @@ pub struct Usage {
     pub states: BTreeMap<GroupId, FileUsage>,
     /// The space that it takes to end the largest lease of every group.
     pub lease_end_bytes: u64,
+    /// The size of each state's rows. It is measured only while space is tight.
+    pub row_bytes: BTreeMap<GroupId, u64>,
 }
 
 impl Usage {
@@ -29,6 +31,26 @@ impl Usage {
     /// The size of the data in a group's state.
     pub fn state_bytes(&self, group: GroupId) -> Option<u64> {
         self.states.get(&group).map(|state| state.used_bytes)
+    }
+}
+
+/// By how much the rows of each state have shrunk since their peak.
+#[derive(Debug, Default)]
+pub(super) struct Deleted(BTreeMap<GroupId, u64>);
+
+impl Deleted {
+    /// Follows two measurements. A file that has shrunk has returned its space to the disk.
+    pub(super) fn update(&mut self, before: &Usage, now: &Usage) {
+        let deleted = |(gid, row_bytes): (&GroupId, &u64)| {
+            let has_shrunk = now.states.get(gid)?.file_bytes < before.states.get(gid)?.file_bytes;
+            let peak_bytes = before.row_bytes.get(gid)? + self.0.get(gid).unwrap_or(&0);
+            (!has_shrunk).then_some((*gid, peak_bytes.saturating_sub(*row_bytes)))
+        };
+        self.0 = now.row_bytes.iter().filter_map(deleted).collect();
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.0.values().sum()
     }
 }
 

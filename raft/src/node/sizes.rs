@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::ShardSet;
 use disk::Fault;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -46,6 +47,9 @@ fn measure(space: &Space, view: &View, wal: &wal::Wal) {
         usage.states.extend(group.store.usage().map(|state| (*gid, state)));
         let lease_end_bytes = group.store.view().and_then(|state| state.lease_end_bytes());
         usage.lease_end_bytes += lease_end_bytes.unwrap_or(0);
+        if space.is_tight() {
+            usage.row_bytes.extend(row_bytes(&group.store).map(|bytes| (*gid, bytes)));
+        }
     }
     // The limits on history need both from one moment. The supervisor acts on faults and the floor.
     let _checked_elsewhere = space.refresh();
@@ -56,6 +60,13 @@ fn measure(space: &Space, view: &View, wal: &wal::Wal) {
         }
     }
     space.record_usage(usage, &histories);
+}
+
+/// Returns about the space that a state's rows take in their pages.
+fn row_bytes(store: &state::Store) -> Result<u64, Fault> {
+    const ROW_OVERHEAD_BYTES: u64 = 64;
+    let size = store.view()?.size(ShardSet::ALL)?;
+    Ok(size.bytes + size.rows * ROW_OVERHEAD_BYTES)
 }
 
 /// Returns the size of each collection's history in one state.

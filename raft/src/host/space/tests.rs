@@ -82,6 +82,29 @@ fn reusable_pages_count_for_their_own_group_until_close_to_the_floor() {
 }
 
 #[test]
+fn reusable_pages_count_for_other_groups_until_halfway_to_the_floor() {
+    for (free, is_admitted) in [(300, true), (299, false)] {
+        let space = with_free(free);
+        record_state(&space, file(1500, 1500), &[]);
+        assert_eq!(admit(&space, SECOND, 0).is_ok(), is_admitted, "{free}");
+    }
+}
+
+#[test]
+fn deleted_rows_count_without_free_pages_until_they_are_replaced_or_their_file_shrinks() {
+    let space = with_free(400);
+    let admits = |(used, rows): (u64, u64)| {
+        let states = [(FIRST, file(used, 0))].into();
+        let usage = Usage { states, row_bytes: [(FIRST, rows * MIB)].into(), ..Usage::default() };
+        space.record_usage(usage, &Histories::new());
+        admit(&space, FIRST, 0).is_ok()
+    };
+
+    let sizes = [(900, 800), (900, 750), (900, 700), (900, 701), (900, 400), (500, 400)];
+    assert_eq!(sizes.map(admits), [false, false, true, false, true, false]);
+}
+
+#[test]
 fn pages_that_no_checkpoint_needs_count_even_closer_to_the_floor() {
     for (free, used, is_admitted) in [(150, 1325, true), (150, 1326, false), (124, 0, false)] {
         let space = with_free(free);

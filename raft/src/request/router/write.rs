@@ -249,7 +249,12 @@ impl<'a> Submission<'a> {
             let meta = cluster.meta().ok()?;
             let gid = meta.owner(target.shard(self.action.key()))?;
             let voters = &meta.topology.groups.get(&gid)?.voters;
-            Some(router.node.space.spare_for(gid, cluster.me, voters))
+            let space = &router.node.space;
+            Some(match space.spare_for(gid, cluster.me, voters) {
+                // Ids get half of this. Those of deletes only take the place of their rows.
+                bytes @ 1.. if grows_state => bytes + 2 * space.deleted_bytes(),
+                bytes => bytes,
+            })
         };
 
         let mut admitted = match self.rejection.clone() {
