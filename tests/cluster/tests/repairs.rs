@@ -89,7 +89,7 @@ async fn a_single_node_repairs_a_flipped_row_from_its_snapshot_and_stops_at_the_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_or_a_backup_that_meets_a_flipped_row_starts_its_repair() {
-    for command in ["rdbctl snapshot", "rdbctl backup rows.backup"] {
+    for command in ["rdbctl snapshot --for 5s", "rdbctl backup rows.backup"] {
         let cluster = with_value(Options::default().nodes(1)).await;
         let node = cluster.node(0);
         purge_logs(&cluster).await;
