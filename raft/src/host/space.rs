@@ -289,6 +289,12 @@ impl Space {
         on_majority.map_or(in_map, |bytes| in_map.min(*bytes)).try_into().unwrap_or(0)
     }
 
+    /// Returns the space that a majority of a group's `voters` has above its floor.
+    pub fn bytes_above_floor(&self, group: GroupId, me: NodeId, voters: &Voters) -> u64 {
+        let disk = &self.measured.lock().disk;
+        self.disks.on_majority(me, disk, voters, |disk| disk.bytes_above_floor(group))
+    }
+
     /// Returns by how much this node's rows have shrunk while space was tight.
     pub fn deleted_bytes(&self) -> u64 {
         self.measured.lock().deleted.bytes()

@@ -19,6 +19,7 @@
 //! * U7: a write that is replayed, or reported as not applied, has created no collection.
 
 mod calls;
+mod deleted_values;
 mod execute;
 mod id_space;
 mod ordered;
@@ -51,6 +52,7 @@ pub struct Router {
     pub node: Arc<Node>,
     ids: RequestIds,
     id_space: id_space::IdSpace,
+    deleted_values: deleted_values::DeletedValues,
     quotas: quota::Meters,
 }
 
@@ -82,6 +84,7 @@ impl Router {
             node,
             ids,
             id_space: id_space::IdSpace::new(reserve_bytes),
+            deleted_values: deleted_values::DeletedValues::new(),
             quotas: quota::Meters::default(),
         }
     }

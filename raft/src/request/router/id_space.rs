@@ -141,17 +141,8 @@ impl IdSpace {
         // The id of a delete keeps the row's value, so the puts that feed such deletes must wait.
         account.grows_state |= outcome.verdict == Verdict::Done;
 
-        let bytes = match &outcome.value {
-            Value::Bytes(value) if value.len() <= REPLAY_RESULT_BYTES_MAX => {
-                ID_BYTES + value.len() as u64
-            }
-            _ => ID_BYTES,
-        };
-        let lifetime = match class {
-            RequestClass::Internal => INTERNAL_ID_TTL + INTERNAL_ID_SKEW,
-            RequestClass::Client => CLIENT_ID_TTL + CLIENT_ID_SKEW,
-        };
-        let period = (self.started.elapsed() + lifetime).as_secs() / PERIOD_SECONDS;
+        let bytes = ID_BYTES + kept_value_bytes(outcome);
+        let period = (self.started.elapsed() + lifetime(class)).as_secs() / PERIOD_SECONDS;
 
         let mut ledger = self.ledger.lock();
         *ledger.expiring_bytes.entry((period, account)).or_default() += bytes;
@@ -160,6 +151,22 @@ impl IdSpace {
         if balance.is_rationed {
             ledger.empty_deletes.spend(bytes);
         }
+    }
+}
+
+/// Returns how long a group keeps an id at most.
+pub(super) fn lifetime(class: RequestClass) -> Duration {
+    match class {
+        RequestClass::Internal => INTERNAL_ID_TTL + INTERNAL_ID_SKEW,
+        RequestClass::Client => CLIENT_ID_TTL + CLIENT_ID_SKEW,
+    }
+}
+
+/// Returns the length of the value that an id keeps for a replay.
+pub(super) fn kept_value_bytes(outcome: &Outcome) -> u64 {
+    match &outcome.value {
+        Value::Bytes(value) if value.len() <= REPLAY_RESULT_BYTES_MAX => value.len() as u64,
+        _ => 0,
     }
 }
 

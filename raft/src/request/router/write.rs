@@ -22,12 +22,12 @@ use api::row::Lifetime;
 use api::service::{Call, Consistency, RequestError};
 use api::version::COORDINATION;
 use api::{
-    Applied, CollectionId, Command, Fingerprint, GroupId, Header, RequestClass, RequestId,
+    Applied, CollectionId, Command, Fingerprint, GroupId, Header, RequestClass, RequestId, ShardId,
     Unavailable, Verdict,
 };
 
 use super::execute::{Destination, Executed, Proposal};
-use super::id_space::IdAccount;
+use super::id_space::{IdAccount, kept_value_bytes};
 use super::{Router, Target};
 use crate::group::view::Cluster;
 use crate::request::attempts::Attempts;
@@ -126,6 +126,10 @@ impl Router {
                 if action.is_deduplicated() && !executed.replay {
                     let account = IdAccount::new(attempts.tenant, target.id, action.grows_state());
                     self.id_space.charge(account, attempts.class, &executed.outcome);
+                    if self.deletes_on_low_disk(&action) {
+                        let bytes = kept_value_bytes(&executed.outcome);
+                        self.deleted_values.charge(attempts.class, bytes);
+                    }
                 }
                 Ok((executed, target))
             }
@@ -137,6 +141,24 @@ impl Router {
             }
             Err(error) => Err(error),
         }
+    }
+
+    fn deletes_on_low_disk(&self, action: &Action) -> bool {
+        let is_delete = action.operation().is_some_and(|operation| !operation.grows_state());
+        is_delete && self.node.space.metrics().is_short()
+    }
+
+    /// If the shard's group has no space for writes, returns this node's share of what is left
+    /// above the floor.
+    fn share_of_full_disks(&self, cluster: &Cluster, shard: ShardId) -> Option<u64> {
+        let meta = cluster.meta().ok()?;
+        let gid = meta.owner(shard)?;
+        let voters = &meta.topology.groups.get(&gid)?.voters;
+
+        let space = &self.node.space;
+        let is_full = space.spare_for(gid, cluster.me, voters) == 0;
+        let left_bytes = space.bytes_above_floor(gid, cluster.me, std::slice::from_ref(voters));
+        is_full.then(|| left_bytes / cluster.view().nodes.len().max(1) as u64)
     }
 
     /// Runs a step of maintenance that a read has to wait for. If the collection is being dropped,
@@ -245,9 +267,10 @@ impl<'a> Submission<'a> {
     ) -> Result<(), RequestError> {
         let grows_state = self.action.grows_state();
         let account = IdAccount::new(attempts.tenant, target.id, grows_state);
+        let shard = || target.shard(self.action.key());
         let spare_bytes = || {
             let meta = cluster.meta().ok()?;
-            let gid = meta.owner(target.shard(self.action.key()))?;
+            let gid = meta.owner(shard())?;
             let voters = &meta.topology.groups.get(&gid)?.voters;
             let space = &router.node.space;
             Some(match space.spare_for(gid, cluster.me, voters) {
@@ -261,6 +284,12 @@ impl<'a> Submission<'a> {
             Some(rejection) => Err(rejection.into()),
             None => router.id_space.admit(account, || spare_bytes().unwrap_or(u64::MAX)),
         };
+        if router.deletes_on_low_disk(&self.action)
+            && let Some(share_bytes) = router.share_of_full_disks(cluster, shard())
+            && !router.deleted_values.admit(attempts.class, share_bytes)
+        {
+            admitted = Err(Unavailable::NoSpaceForRequest.into());
+        }
         if admitted.is_ok() && grows_state && target.quota_bytes.is_some() {
             admitted = Box::pin(router.admit(target, &self.action, attempts.left())).await;
         }

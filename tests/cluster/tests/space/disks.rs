@@ -140,6 +140,44 @@ async fn deletes_in_a_state_that_cannot_shrink_let_the_writes_of_other_groups_re
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn deletes_whose_ids_keep_their_values_stop_before_the_floor() {
+    const ROWS: usize = 24_000;
+    let options = small_reserve().nodes(1).groups(1).set("storage.on_disk_floor", "exit");
+    let cluster = Cluster::start_with(options).await;
+    let node = cluster.node(0);
+    let disk = move_to_small_disk(node);
+    let value = "v".repeat(900);
+    let keys = Vec::from_iter((0..ROWS).map(|row| row.to_string()));
+    for keys in keys.chunks(100) {
+        let puts = Vec::from_iter(keys.iter().map(|key| Command::put_key("rows", key, &value)));
+        join_all(puts.iter().map(|put| write_eventually(&node.client, put))).await;
+    }
+
+    // The log gives way first.
+    disk.fill(40 * MIB);
+    until("a shrunk log", WAIT_MAX, async || {
+        node.log().contains("shrank the log").then_some(()).ok_or(node.log())
+    })
+    .await;
+    node.pause();
+    disk.fill(16 * MIB);
+    node.resume();
+    wait_until_rejected(&node.client).await;
+
+    // Each page keeps some of its rows.
+    let rows = cluster.library().kv("rows");
+    for keys in keys.chunks(100) {
+        let deletes = keys.iter().step_by(2).map(|key| rows.delete(key).into_future());
+        if let Some(error) = join_all(deletes).await.into_iter().find_map(Result::err) {
+            assert!(error.to_string().contains("rdbctl del --prefix"), "{error}");
+            break;
+        }
+    }
+    cluster.shell("rdbctl del --prefix rows 100").ok();
+    assert!(node.is_running() && disk.free_bytes() > 8 * MIB, "{}", node.log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_another_program_fills_allows_a_backup_and_recovers_when_it_is_freed() {
     const ROWS: usize = 20;
     let (cluster, disks) = on_small_disks(1).await;

@@ -37,8 +37,8 @@ const STEP_TIME: Duration = Duration::from_millis(200);
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long steps are retried while the disks lack the space for them. Earlier steps free it once
-/// their history is trimmed.
-const SPACE_WAIT_MAX: Duration = Duration::from_secs(30);
+/// their history is trimmed, or their request ids have expired after a minute.
+const SPACE_WAIT_MAX: Duration = Duration::from_secs(90);
 const SPACE_PAUSE: Duration = Duration::from_millis(250);
 
 /// One run of the command.
@@ -204,6 +204,7 @@ impl Deletion<'_> {
             return Err(error);
         }
         self.step_rows = self.step_rows.div_ceil(8);
+        self.progress.count(|| format!("deleted {} rows; waiting for disk space", self.deleted));
         sleep(SPACE_PAUSE).await;
         Ok(())
     }
