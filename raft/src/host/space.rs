@@ -170,10 +170,10 @@ impl Space {
         reserve_bytes: u64,
     ) -> u64 {
         let usable_bytes = reserve_bytes.saturating_sub(self.thresholds.floor_bytes);
-        // Checkpoints may rewrite a state twice before they reuse a page, but never need more. The
-        // rest counts closer to the floor, so that deletes help a file that has grown that far.
-        let surplus_bytes = state.reusable_bytes().saturating_sub(2 * state.used_bytes);
-        let cap_bytes = surplus_bytes.clamp(usable_bytes / 4 * 3, usable_bytes - usable_bytes / 16);
+        // The emptier a file is, the closer to the floor its pages count: 7/8 of the way if it is
+        // half empty. Deletes may have grown it that far, and must still let writes resume.
+        let free_eighths = 8 * state.reusable_bytes() / state.file_bytes.max(1);
+        let cap_bytes = usable_bytes / 16 * (10 + free_eighths).clamp(12, 15);
         let counted_bytes = state.reusable_bytes().min(cap_bytes);
 
         // A log that stays long cannot use the state's free pages, and must not reach the floor.

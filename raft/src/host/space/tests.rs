@@ -72,7 +72,7 @@ fn below_the_floor_is_reported() {
 #[test]
 fn reusable_pages_count_for_their_own_group_until_close_to_the_floor() {
     let space = with_free(200);
-    record_state(&space, file(1500, 3000), &[]);
+    record_state(&space, file(3000, 1000), &[]);
     assert_eq!(admit(&space, FIRST, 0), Ok(()));
     assert_eq!(admit(&space, GroupId::META, 0), Ok(()));
     assert_eq!(space.own(), Ok(()));
@@ -105,8 +105,10 @@ fn deleted_rows_count_without_free_pages_until_they_are_replaced_or_their_file_s
 }
 
 #[test]
-fn pages_that_no_checkpoint_needs_count_even_closer_to_the_floor() {
-    for (free, used, is_admitted) in [(150, 1325, true), (150, 1326, false), (124, 0, false)] {
+fn the_pages_of_an_emptier_file_count_even_closer_to_the_floor() {
+    for (free, used, is_admitted) in
+        [(150, 3000, true), (150, 3001, false), (125, 0, true), (124, 0, false)]
+    {
         let space = with_free(free);
         record_state(&space, file(used, 3000), &[]);
         assert_eq!(admit(&space, FIRST, 0).is_ok(), is_admitted, "{free}, {used}");
