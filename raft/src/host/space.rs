@@ -383,8 +383,9 @@ impl Measured {
         self.deleted.update(&self.usage, &usage);
         self.usage = usage;
 
+        // Deleted rows count twice, because their request ids may have taken their size again.
         let reusable_bytes = self.disk.reusable_bytes.values().copied().max().unwrap_or(0);
-        self.disk.credit_bytes = thresholds.credit_for(self.deleted.bytes().max(reusable_bytes));
+        self.disk.credit_bytes = thresholds.credit_for(reusable_bytes + 2 * self.deleted.bytes());
     }
 
     fn delete_budgets(

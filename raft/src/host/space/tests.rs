@@ -100,7 +100,7 @@ fn deleted_rows_count_without_free_pages_until_they_are_replaced_or_their_file_s
         admit(&space, FIRST, 0).is_ok()
     };
 
-    let sizes = [(900, 800), (900, 750), (900, 700), (900, 701), (900, 400), (500, 400)];
+    let sizes = [(900, 800), (900, 775), (900, 750), (900, 751), (900, 400), (500, 400)];
     assert_eq!(sizes.map(admits), [false, false, true, false, true, false]);
 }
 
