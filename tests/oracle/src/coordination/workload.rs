@@ -29,7 +29,8 @@ pub const KEYS: [&str; 6] = ["a/0", "a/1", "a/2", "b/0", "b/1", "b/2"];
 const EXPIRY_TIMEOUT_MS: u64 = 25_000;
 const POLL_INTERVAL_MS: u64 = 250;
 
-/// How often a watcher resumes at the end before it gives up. Its missing events are then reported.
+/// How often a watcher resumes without progress at the end before it gives up. Its missing events
+/// are then reported.
 const CATCH_UP_ROUNDS: u64 = 10;
 
 /// A client that resumes its watch from the last cursor.
@@ -135,13 +136,21 @@ impl<'d, D: Driver> Watcher<'d, D> {
         let (name, prefix) = (self.client.collection, self.prefix);
         let due = last.iter().filter(|it| it.0 == name && it.1.starts_with(prefix));
         let due: BTreeSet<_> = due.map(|it| it.2.clone()).collect();
-        for round in 1..=CATCH_UP_ROUNDS {
+
+        let mut round = 1;
+        while round <= CATCH_UP_ROUNDS {
+            let known_values = self.values.len();
             self.resume(300 * round).await?;
             if due.is_subset(&self.values) {
                 if self.client.number == AUDITOR {
                     self.client.insist(Request::List { revision: None }).await;
                 }
                 return Ok(());
+            }
+
+            // With tiny pages and distant nodes, reading the whole history takes many rounds.
+            if self.values.len() == known_values {
+                round += 1;
             }
         }
         Err(format!("watcher {} of {name} never got the last values", self.client.number))
