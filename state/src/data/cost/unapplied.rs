@@ -27,6 +27,15 @@ struct Value {
     bytes: u64,
 }
 
+/// What a write does to the value of its row.
+#[derive(Clone, Copy, Default)]
+struct Effect {
+    /// The length of the unapplied value that it keeps.
+    copied_bytes: u64,
+    /// The length afterwards, or 0 if that is not worth remembering.
+    new_bytes: u64,
+}
+
 impl UnappliedValues {
     /// Forgets the values that a state shows once it has applied this index.
     pub fn forget_up_to(&mut self, applied: u64) {
@@ -38,52 +47,53 @@ impl UnappliedValues {
     pub fn record(&mut self, state: &View, index: u64, command: &Command) -> u64 {
         let partition = (command.header.shard, command.header.collection);
         let has_history = state.summary().metadata(partition).is_some();
-        let mut record = |operation: &Operation, keeps_value| {
-            let row = xxh3_64_with_seed(operation.key(), command.header.collection.0.into());
-            VALUE_COST * self.record_write(index, row, operation, keeps_value)
+        let row = |operation: &Operation| {
+            xxh3_64_with_seed(operation.key(), command.header.collection.0.into())
         };
 
         match &command.action {
             Action::Write { operation, ordered, .. } if *ordered || has_history => {
-                record(operation, false)
+                let row = row(operation);
+                self.insert(index, row, self.effect(row, operation, false))
             }
             Action::Txn(txn) => {
-                let cost = |op: &TxnOp| match op {
-                    TxnOp::Write { operation, keep, .. } => record(operation, keep.value),
-                    _ => 0,
-                };
-                txn.all_ops().map(cost).sum()
+                // Several branches may write a key, but only one of them runs.
+                let mut effects = BTreeMap::<_, Effect>::new();
+                for op in txn.all_ops() {
+                    let TxnOp::Write { operation, keep, .. } = op else { continue };
+                    let row = row(operation);
+                    let branch = self.effect(row, operation, keep.value);
+                    let worst = effects.entry(row).or_default();
+                    worst.copied_bytes = worst.copied_bytes.max(branch.copied_bytes);
+                    worst.new_bytes = worst.new_bytes.max(branch.new_bytes);
+                }
+                effects.into_iter().map(|(row, effect)| self.insert(index, row, effect)).sum()
             }
             _ => 0,
         }
     }
 
-    /// Returns the length of the unapplied value that the write keeps.
-    fn record_write(
-        &mut self,
-        index: u64,
-        row: u64,
-        operation: &Operation,
-        keeps_value: bool,
-    ) -> u64 {
+    fn effect(&self, row: u64, operation: &Operation, keeps_value: bool) -> Effect {
         let old_bytes = self.0.get(&row).map_or(0, |value| value.bytes);
         let bytes = operation.value().map_or(0, |value| value.len() as u64);
 
         match operation {
-            _ if keeps_value => old_bytes,
+            _ if keeps_value => Effect { copied_bytes: old_bytes, new_bytes: old_bytes },
             Operation::Append { bytes_max, .. } => {
-                let bytes = u64::from(*bytes_max).min(old_bytes + bytes);
-                self.0.insert(row, Value { index, bytes });
-                old_bytes
+                let new_bytes = u64::from(*bytes_max).min(old_bytes + bytes);
+                Effect { copied_bytes: old_bytes, new_bytes }
             }
-            _ if bytes >= VALUE_BYTES_MIN => {
-                self.0.insert(row, Value { index, bytes });
-                0
-            }
-            _ => {
-                self.0.remove(&row);
-                0
-            }
+            _ if bytes >= VALUE_BYTES_MIN => Effect { copied_bytes: 0, new_bytes: bytes },
+            _ => Effect::default(),
         }
+    }
+
+    /// Remembers the new value, and returns the cost of the copy.
+    fn insert(&mut self, index: u64, row: u64, effect: Effect) -> u64 {
+        match effect.new_bytes {
+            0 => self.0.remove(&row),
+            bytes => self.0.insert(row, Value { index, bytes }),
+        };
+        VALUE_COST * effect.copied_bytes
     }
 }

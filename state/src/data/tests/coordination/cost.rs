@@ -118,3 +118,33 @@ fn an_append_is_charged_for_a_value_until_that_is_applied_or_replaced() {
     unapplied.forget_up_to(1);
     assert_eq!(unapplied.record(&state, 2, &append), 0);
 }
+
+#[test]
+fn an_append_in_both_branches_is_charged_once() {
+    let mut group = Harness::serving(&[0]);
+    let long = group.request(txn([write_op(put("a", vec![0; 1_000]), Lifetime::Forever)]));
+    let append = Operation::Append { key: "a".into(), value: "x".into(), bytes_max: 9_999 };
+    let branch = vec![write_op(append, Lifetime::Forever)];
+    let both = Txn { compare: Vec::new(), then: branch.clone(), otherwise: branch };
+    let both = group.request(txn([TxnOp::Txn(both)]));
+
+    let state = group.view();
+    let mut unapplied = UnappliedValues::default();
+    assert_eq!([&long, &both].map(|command| unapplied.record(&state, 1, command)), [0, 2_000]);
+}
+
+#[test]
+fn a_put_in_one_branch_neither_hides_nor_adds_a_value_for_the_other() {
+    let mut group = Harness::serving(&[0]);
+    let mut put_or_append = |bytes| {
+        let append = Operation::Append { key: "a".into(), value: "x".into(), bytes_max: 9_999 };
+        let then = vec![write_op(put("a", vec![0; bytes]), Lifetime::Forever)];
+        let otherwise = vec![write_op(append, Lifetime::Forever)];
+        group.request(txn([TxnOp::Txn(Txn { compare: Vec::new(), then, otherwise })]))
+    };
+    let commands = [put_or_append(1_000), put_or_append(1), put_or_append(1)];
+
+    let state = group.view();
+    let mut unapplied = UnappliedValues::default();
+    assert_eq!(commands.map(|command| unapplied.record(&state, 1, &command)), [0, 2_000, 2_002]);
+}
