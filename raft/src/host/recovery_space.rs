@@ -2,7 +2,8 @@
 //!
 //! Deletes grow a state before they shrink it, and its file keeps that size. They may take a
 //! quarter of the space at a time, so that writes can resume in the pages that they free. The end
-//! of a lease cannot be divided, so writes stop earlier if the largest ones need more than half.
+//! of a lease cannot be divided, so writes stop earlier if the largest ones need more than
+//! another quarter.
 
 use state::cost::{DeleteCost, WriteCost};
 
@@ -22,15 +23,21 @@ pub(super) struct Thresholds {
 impl Thresholds {
     /// Returns the reserve of a node whose groups need `lease_end_bytes` for their largest leases.
     pub(super) fn reserve_for(self, lease_end_bytes: u64) -> u64 {
-        let covered_bytes = self.reserve_bytes.saturating_sub(self.floor_bytes) / 2;
-        self.reserve_bytes.saturating_add(lease_end_bytes.saturating_sub(covered_bytes))
+        self.reserve_bytes.saturating_add(lease_end_bytes - self.covered_bytes(lease_end_bytes))
+    }
+
+    /// Returns the part of `lease_end_bytes` that the configured reserve covers. It leaves some
+    /// credit, or writes could not resume beside a large lease.
+    fn covered_bytes(self, lease_end_bytes: u64) -> u64 {
+        lease_end_bytes.min(self.reserve_bytes.saturating_sub(self.floor_bytes) / 4)
     }
 
     /// Returns how much of the reserve writes may use after deletes have freed `bytes` that they
     /// cannot count on: in another group's file, in pages that keep other rows, or behind request
-    /// ids. The half for the end of leases stays free.
-    pub(super) fn credit_for(self, bytes: u64) -> u64 {
-        bytes.min(self.reserve_bytes.saturating_sub(self.floor_bytes) / 2)
+    /// ids. They share their half with the end of leases, because the other half absorbs overshoot.
+    pub(super) fn credit_for(self, bytes: u64, lease_end_bytes: u64) -> u64 {
+        let half_bytes = self.reserve_bytes.saturating_sub(self.floor_bytes) / 2;
+        bytes.min(half_bytes - self.covered_bytes(lease_end_bytes))
     }
 
     /// Returns what all groups' deletes may take at a time from `free_bytes`.
@@ -108,8 +115,13 @@ mod tests {
     }
 
     #[test]
-    fn the_reserve_grows_with_leases_whose_end_needs_more_than_half_of_it() {
-        assert_eq!([0, 200, 700].map(|bytes| THRESHOLDS.reserve_for(bytes)), [500, 500, 1_000]);
+    fn the_reserve_grows_with_leases_whose_end_needs_more_than_a_quarter_of_it() {
+        assert_eq!([0, 100, 700].map(|bytes| THRESHOLDS.reserve_for(bytes)), [500, 500, 1_100]);
+    }
+
+    #[test]
+    fn credit_leaves_the_space_for_the_end_of_leases() {
+        assert_eq!([0, 50, 700].map(|bytes| THRESHOLDS.credit_for(900, bytes)), [200, 150, 100]);
     }
 
     #[test]

@@ -385,7 +385,8 @@ impl Measured {
 
         // Deleted rows count twice, because their request ids may have taken their size again.
         let reusable_bytes = self.disk.reusable_bytes.values().copied().max().unwrap_or(0);
-        self.disk.credit_bytes = thresholds.credit_for(reusable_bytes + 2 * self.deleted.bytes());
+        let freed_bytes = reusable_bytes + 2 * self.deleted.bytes();
+        self.disk.credit_bytes = thresholds.credit_for(freed_bytes, self.usage.lease_end_bytes);
     }
 
     fn delete_budgets(

@@ -264,12 +264,12 @@ fn writes_leave_the_space_to_end_the_largest_leases() {
         let usage = Usage { lease_end_bytes: lease_end * MIB, ..Usage::default() };
         space.record_usage(usage, &Histories::new());
     };
-    record(600);
+    record(500);
     assert_eq!(admit(&space, FIRST, 0), Ok(()));
-    record(601);
+    record(501);
     assert!(admit(&space, FIRST, 0).is_err());
 
-    let end = DeleteCost { bytes: 601 * MIB, is_divisible: false };
+    let end = DeleteCost { bytes: 501 * MIB, is_divisible: false };
     assert!(space.admit_delete(FIRST, space.budget(FIRST, ME, &[[ME].into()]), end));
 }
 
