@@ -35,8 +35,17 @@ pub struct Link {
     pub(crate) heartbeat: bool,
     /// The stream of the last heartbeat, which the next one reuses.
     pub(crate) heartbeats: Option<Exchange<peer::AppendRequest, peer::AppendResponse>>,
-    /// How many copies of the state this link has started to send.
+    pub(crate) transfers: TransferAttempts,
+}
+
+/// What a link remembers between its attempts to send a state.
+#[derive(Default)]
+pub(crate) struct TransferAttempts {
+    /// How many copies of the state it has started to send.
     pub(crate) copies: u32,
+    /// Whether the data was verified since the last success. If the member still rejects it, the
+    /// fault is the member's, and must not cost this node one good snapshot after another.
+    pub(crate) has_verified: bool,
 }
 
 impl Link {

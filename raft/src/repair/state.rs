@@ -3,6 +3,7 @@
 //! The replica keeps its log and its vote, so it stays the same voter. Any other replica can be the
 //! source, with or without a majority, because a state holds only committed entries.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,6 +85,8 @@ pub(crate) struct StateRepair<'a> {
     cluster: &'a Cluster,
     gid: GroupId,
     files: Arc<Repair>,
+    /// The sources whose last copy could not be installed.
+    suspects: BTreeSet<NodeId>,
 }
 
 impl<'a> StateRepair<'a> {
@@ -95,11 +98,11 @@ impl<'a> StateRepair<'a> {
     ) -> Result<Self, Fault> {
         let gid = options.group;
         let files = blocking(move || Repair::begin(&folder, options)).await?;
-        Ok(Self { node, cluster, gid, files: Arc::new(files) })
+        Ok(Self { node, cluster, gid, files: Arc::new(files), suspects: BTreeSet::new() })
     }
 
     /// Returns once the state can be opened. One without `damage` may stay as it is.
-    pub(crate) async fn run(self, damage: Option<String>) -> Result<(), RepairError> {
+    pub(crate) async fn run(mut self, damage: Option<String>) -> Result<(), RepairError> {
         let gid = self.gid;
         if damage.is_some() && self.use_own_copy().await? {
             return Ok(());
@@ -159,7 +162,7 @@ impl<'a> StateRepair<'a> {
     }
 
     /// Tries one source after another. The error names the failure of each.
-    async fn copy_from_any(&self, sources: Vec<NodeId>) -> Result<(), String> {
+    async fn copy_from_any(&mut self, sources: Vec<NodeId>) -> Result<(), String> {
         let mut errors = Vec::new();
         for source in sources {
             let name = self.cluster.name(source);
@@ -172,12 +175,14 @@ impl<'a> StateRepair<'a> {
         Err(errors.join("; "))
     }
 
-    async fn copy_from(&self, source: NodeId) -> Result<(), String> {
+    async fn copy_from(&mut self, source: NodeId) -> Result<(), String> {
         if !self.cluster.is_reachable(source) {
             return Err("not reachable".to_owned());
         }
         let at_least = self.files.purged_index().unwrap_or(0);
-        let started = snapshot::fetch(self.cluster, self.gid, source, at_least, Wanted::Copy).await;
+        let wanted =
+            if self.suspects.remove(&source) { Wanted::VerifiedCopy } else { Wanted::Copy };
+        let started = snapshot::fetch(self.cluster, self.gid, source, at_least, wanted).await;
         let (header, chunks) = started.map_err(|status| status.message().to_owned())?;
 
         let times = if header.file.is_empty() { 1 } else { UNPACKED_TIMES };
@@ -192,7 +197,12 @@ impl<'a> StateRepair<'a> {
         let incoming = incoming.map_err(|bad| bad.to_string())?;
         let received = snapshot::receive(&incoming.path(), header.bytes, chunks).await;
         received.map_err(|status| status.message().to_owned())?;
-        self.on_disk(move |files| files.install(incoming)).await.map_err(|bad| bad.to_string())
+
+        let installed = self.on_disk(move |files| files.install(incoming)).await;
+        if installed.as_ref().is_err_and(|bad| !matches!(bad, state::BadSnapshot::Fault(_))) {
+            self.suspects.insert(source);
+        }
+        installed.map_err(|bad| bad.to_string())
     }
 
     /// Deletes the old state if the new one fits only in its place (S3).

@@ -17,6 +17,8 @@ pub(crate) enum Wanted {
     Snapshot,
     /// A plain copy, for which the source needs no space. An older release sends a snapshot.
     Copy,
+    /// The same after a bad copy. The source verifies its state first, and repairs any damage.
+    VerifiedCopy,
 }
 
 /// Starts the transfer of a state that covers the index `at_least`. Returns its header and chunks.
@@ -31,8 +33,12 @@ pub(crate) async fn fetch(
     let mut client =
         SnapshotClient::new(peer.transfer.clone()).max_decoding_message_size(4 * CHUNK_BYTES);
     let route = Some(cluster.route(group, source));
-    let request =
-        peer::SnapshotFetchRequest { route, at_least, wants_copy: wanted == Wanted::Copy };
+    let request = peer::SnapshotFetchRequest {
+        route,
+        at_least,
+        wants_copy: wanted != Wanted::Snapshot,
+        verify: wanted == Wanted::VerifiedCopy,
+    };
 
     let start = async {
         let mut chunks = client.fetch(request).await?.into_inner();
@@ -41,7 +47,7 @@ pub(crate) async fn fetch(
     };
     match wanted {
         Wanted::Snapshot => start.await,
-        Wanted::Copy => {
+        Wanted::Copy | Wanted::VerifiedCopy => {
             let started = timeout(STALL_MAX, start).await;
             started.unwrap_or_else(|_| Err(Status::deadline_exceeded("no response")))
         }

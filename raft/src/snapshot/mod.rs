@@ -113,12 +113,16 @@ impl snapshot_server::Snapshot for SnapshotService {
         request: Request<peer::SnapshotFetchRequest>,
     ) -> Result<Response<Self::FetchStream>, Status> {
         let group = self.0.group(&request, |message| message.route.as_ref())?;
-        let peer::SnapshotFetchRequest { route, at_least, wants_copy } = request.into_inner();
+        let peer::SnapshotFetchRequest { route, at_least, wants_copy, verify } =
+            request.into_inner();
         let with_header = |file, bytes, chunks: Self::FetchStream| {
             let header = Some(peer::SnapshotHeader { route, vote: None, file, bytes });
             let header = peer::SnapshotChunk { header, ..peer::SnapshotChunk::default() };
             Response::new(stream::once(async { Ok(header) }).chain(chunks).boxed())
         };
+        if verify {
+            send::verify_rejected(group.store.clone(), None).await?;
+        }
         if wants_copy {
             group.store.checkpoint().await.map_err(unavailable)?;
             if group.store.checkpoint_index() < Some(at_least) {

@@ -24,7 +24,7 @@ use state::{SnapshotFile, SnapshotHandle, Store};
 
 use super::{CHUNK_BYTES, STALL_MAX, unavailable};
 use crate::consensus::{LogId, Snapshot, Types, Vote, message};
-use crate::group::link::Link;
+use crate::group::link::{Link, TransferAttempts};
 
 /// After this many copies have failed, the sender takes a snapshot, which can be resumed.
 const COPIES_MAX: u32 = 2;
@@ -41,9 +41,10 @@ pub async fn send(
     };
     let channel = link.peer().map_err(StreamingError::Unreachable)?.transfer.clone();
     let client = SnapshotClient::new(channel).max_encoding_message_size(4 * CHUNK_BYTES);
-    let mut transfer = Transfer { client, route: link.route(), vote, store };
+    let mut transfer =
+        Transfer { client, route: link.route(), vote, store, attempts: &mut link.transfers };
 
-    let sending = transfer.run(snapshot.meta.last_log_id, &mut link.copies);
+    let sending = transfer.run(snapshot.meta.last_log_id);
     let failed = |status| StreamingError::Unreachable(Unreachable::from_string(status));
     tokio::select! {
         biased;
@@ -53,15 +54,16 @@ pub async fn send(
 }
 
 /// One attempt to bring a member up to date. Its steps return the member's vote.
-struct Transfer {
+struct Transfer<'a> {
     client: SnapshotClient<Channel>,
     route: peer::Route,
     vote: Vote,
     store: Store,
+    attempts: &'a mut TransferAttempts,
 }
 
-impl Transfer {
-    async fn run(&mut self, at_least: Option<LogId>, copies: &mut u32) -> Result<Vote, Status> {
+impl Transfer<'_> {
+    async fn run(&mut self, at_least: Option<LogId>) -> Result<Vote, Status> {
         let store = self.store.clone();
         let index = at_least.map(|last| last.index);
         let found = blocking::run(move || (store.snapshot_from(index), store.used_bytes())).await;
@@ -71,11 +73,11 @@ impl Transfer {
         }
 
         match self.offer(String::new(), 0, state_bytes.map_err(unavailable)?).await {
-            Ok(_) if *copies < COPIES_MAX => {
-                *copies += 1;
+            Ok(_) if self.attempts.copies < COPIES_MAX => {
+                self.attempts.copies += 1;
                 return self.send_copy().await;
             }
-            Ok(_) => *copies = 0,
+            Ok(_) => self.attempts.copies = 0,
             // Releases up to 0.4.0 receive only files.
             Err(status) if status.code() == Code::InvalidArgument => {}
             Err(status) => return Err(status),
@@ -131,16 +133,28 @@ impl Transfer {
         let installed = futures::FutureExt::boxed(self.client.install(request)).await;
         if let Err(status) = &installed
             && status.code() == Code::InvalidArgument
+            && !self.attempts.has_verified
         {
-            let store = self.store.clone();
-            let snapshot = snapshot.cloned();
             let reason = status.message();
-            tracing::warn!(group = %store.group(), reason, "verifying data that a peer rejected");
-            let verified = blocking::run(move || store.verify_rejected(snapshot.as_ref())).await;
-            verified.map_err(unavailable)?.map_err(unavailable)?;
+            let group = self.store.group();
+            tracing::warn!(%group, reason, "verifying data that a peer rejected");
+            self.attempts.has_verified = true;
+            verify_rejected(self.store.clone(), snapshot.cloned()).await?;
         }
-        message::read_vote(installed?.into_inner().vote).map_err(unavailable)
+
+        let installed = installed?.into_inner();
+        self.attempts.has_verified = false;
+        message::read_vote(installed.vote).map_err(unavailable)
     }
+}
+
+/// Looks for damage in a state, and in its `snapshot`, that a peer has rejected.
+pub(super) async fn verify_rejected(
+    store: Store,
+    snapshot: Option<SnapshotFile>,
+) -> Result<(), Status> {
+    let verified = blocking::run(move || store.verify_rejected(snapshot.as_ref())).await;
+    verified.map_err(unavailable)?.map_err(unavailable)
 }
 
 /// A deposed leader's state may already have entries of a later term. openraft's receiver asserts

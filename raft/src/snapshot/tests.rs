@@ -215,7 +215,7 @@ fn failed_to_end(_: tokio::sync::oneshot::error::RecvError) -> Status {
 async fn a_group_without_a_snapshot_takes_one_for_who_lost_its_state() {
     let fixture = Fixture::open().await;
     assert!(fixture.group.store.newest_snapshot().unwrap().is_none());
-    let request = peer::SnapshotFetchRequest { route: route(), at_least: 0, wants_copy: false };
+    let request = peer::SnapshotFetchRequest { route: route(), ..Default::default() };
     let mut chunks = fixture.transferring.fetch(from_peer(request)).await.unwrap().into_inner();
     let header = chunks.next().await.unwrap().unwrap().header.unwrap();
     assert_eq!(header.file, fixture.group.store.newest_snapshot().unwrap().unwrap().name());

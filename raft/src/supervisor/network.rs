@@ -36,11 +36,23 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Link;
 
     async fn new_client(&mut self, target: NodeId, _: &Member) -> Link {
-        Link { network: self.clone(), to: target, heartbeat: false, heartbeats: None, copies: 0 }
+        Link {
+            network: self.clone(),
+            to: target,
+            heartbeat: false,
+            heartbeats: None,
+            transfers: Default::default(),
+        }
     }
 
     async fn new_heartbeat_client(&mut self, target: NodeId, _: &Member) -> Link {
-        Link { network: self.clone(), to: target, heartbeat: true, heartbeats: None, copies: 0 }
+        Link {
+            network: self.clone(),
+            to: target,
+            heartbeat: true,
+            heartbeats: None,
+            transfers: Default::default(),
+        }
     }
 }
 

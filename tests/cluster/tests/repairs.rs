@@ -145,6 +145,22 @@ async fn a_leader_verifies_its_state_and_its_snapshot_when_a_follower_rejects_th
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_only_source_of_a_repair_verifies_its_state_when_its_copy_is_rejected() {
+    let cluster = with_value(Options::default().nodes(3)).await;
+    purge_logs(&cluster).await;
+    let [repairing, source, down] = [0, 1, 2].map(|index| cluster.node(index));
+    down.terminate();
+    repairing.terminate();
+    lose_state(repairing, 1);
+    flip_value(&source.state(1).join("data.mdb"));
+
+    repairing.start();
+
+    wait_repaired(source, "the state of group 1").await;
+    wait_repaired(repairing, "the state of group 1").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_flipped_snapshot_is_replaced_without_a_restart() {
     let cluster = with_value(Options::default().nodes(1).set("storage.scrub_window", "2s")).await;
     let node = cluster.node(0);
