@@ -76,6 +76,9 @@ pub struct Diagnostics {
     /// The groups whose only voter is this node, and that its snapshots and log cannot rebuild.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub single_copies: BTreeSet<u32>,
+    /// The groups whose leader sends this node more than its disk has space for.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub waiting_for_space: BTreeSet<u32>,
     /// The leases that had to wait for disk space to expire in the last minute, as `COLLECTION/ID`,
     /// as far as the groups that this node leads show.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
@@ -196,6 +199,9 @@ impl AuthStatus {
         self.open.then_some(open).into_iter().chain(self.may_be_old.then_some(old))
     }
 }
+
+/// Part of the reason why a node is not ready, if it lacks the space to replicate.
+pub const BELOW_FLOOR: &str = "below storage.disk_floor";
 
 /// The disk usage of the responding node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

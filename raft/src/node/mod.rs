@@ -265,8 +265,8 @@ impl Node {
         if self.space.is_below_floor() {
             let free_bytes = self.space.metrics().free_bytes;
             return Some(format!(
-                "disk full: {free_bytes} bytes free; below storage.disk_floor, this node waits for \
-                 space or inodes"
+                "disk full: {free_bytes} bytes free; {}, this node waits for space or inodes",
+                api::status::BELOW_FLOOR
             ));
         }
         Some(no_space.to_string())

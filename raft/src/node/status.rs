@@ -82,6 +82,9 @@ impl Node {
             {
                 diagnostics.single_copies.insert(gid.0);
             }
+            if group.lacks_space() && cluster.leader(*gid) != Some(cluster.me) {
+                diagnostics.waiting_for_space.insert(gid.0);
+            }
         }
         diagnostics.hashed_etcd_stores = self.hashed_etcd_stores(cluster);
         diagnostics

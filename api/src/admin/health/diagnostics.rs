@@ -29,6 +29,9 @@ impl Report {
                 if endpoint.node.as_ref() == Some(&node.name) {
                     plaintext.add(&node.name, &diagnostics);
                     repairs_by_node.insert(node.name.clone(), diagnostics.repairs.clone());
+                    if !diagnostics.waiting_for_space.is_empty() {
+                        self.waiting_for_space.insert(node.name.clone());
+                    }
                     node.release = diagnostics.release.take();
                     node.configured_zone = diagnostics.zone.take();
                     node.peers = std::mem::take(&mut diagnostics.peers);

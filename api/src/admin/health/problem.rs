@@ -278,7 +278,7 @@ fn nodes(report: &Report, problems: &mut Vec<ClusterProblem>) {
                 "GET /readyz?verbose on that node lists its checks",
             ));
         }
-        problems.extend(low_disk_space(node));
+        problems.extend(low_disk_space(node).or_else(|| rejected_entries(node, report)));
     }
 }
 
@@ -300,6 +300,16 @@ fn low_disk_space(node: &NodeHealth) -> Option<ClusterProblem> {
         "free disk space on that node, or delete data; history is trimmed first, and writes \
          continue while a majority of the nodes has enough space",
     ))
+}
+
+/// A large entry or snapshot may not fit although the disk is above its reserve.
+fn rejected_entries(node: &NodeHealth, report: &Report) -> Option<ClusterProblem> {
+    report.waiting_for_space.contains(&node.name).then(|| {
+        ClusterProblem::new(
+            format!("{} lacks the disk space for what a leader sends it", node.name),
+            "free disk space on that node; it then catches up by itself",
+        )
+    })
 }
 
 fn frequent_elections(group: &GroupHealth) -> Option<ClusterProblem> {

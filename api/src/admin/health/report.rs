@@ -84,6 +84,9 @@ pub struct Report {
     /// The collections that some node serves through etcd's API, but that are hashed.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub hashed_etcd_stores: BTreeSet<String>,
+    /// The nodes that reject what a leader sends, for lack of disk space.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub waiting_for_space: BTreeSet<String>,
     /// The cluster id of each node of another cluster that a node is in contact with, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub foreign_nodes: BTreeMap<String, String>,

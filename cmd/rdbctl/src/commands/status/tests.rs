@@ -607,6 +607,17 @@ fn relayed_statuses_complete_the_report_but_are_not_endpoints() {
 }
 
 #[test]
+fn a_node_that_rejects_entries_above_its_reserve_is_a_problem() {
+    let seen = NAMES.map(|me| {
+        let mut diagnostics = Diagnostics::default();
+        diagnostics.waiting_for_space.extend((me == "b").then_some(1));
+        (knowing(me, &overview()), diagnostics)
+    });
+    let [problem] = &problems(&report::diagnosed(seen.into()))[..] else { panic!() };
+    assert!(problem.what.starts_with("b lacks the disk space"), "{problem:?}");
+}
+
+#[test]
 fn a_hashed_etcd_store_is_one_problem() {
     let mut diagnostics = Diagnostics::default();
     diagnostics.hashed_etcd_stores.insert("etcd".to_owned());
