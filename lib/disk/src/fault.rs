@@ -56,6 +56,7 @@ impl Fault {
                 Cause::Io(io::ErrorKind::StorageFull.into())
             }
             heed::Error::Io(error) => Cause::Io(error),
+            heed::Error::Decoding(what) => Cause::Corrupt(what.to_string()),
             error => Cause::Lmdb(error),
         };
         Self { operation, path, cause, advice: None }

@@ -72,7 +72,7 @@ impl VerifyReport {
 impl View {
     /// Checks each table, and the tables against each other. Reads all data, in constant memory.
     ///
-    /// An `Err` is a fault of the underlying storage. Corrupt data is listed in the report instead.
+    /// An `Err` is a fault of the disk or of a page. Corrupt rows are listed in the report instead.
     pub fn verify(&self) -> Result<VerifyReport, Fault> {
         let mut report = VerifyReport::default();
         let all = (Bound::Unbounded, Bound::Unbounded);
@@ -348,10 +348,8 @@ fn verify_counts(
         if counts.is_none_or(|counts| counts.rows == 0) {
             report.problem(|| format!("counts {} cannot be read", hex::encode(key)));
         }
-        let past = key::past_prefix(key);
-        let past = past.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        let mut rows = view.range(&(Bound::Included(key), past))?;
-        if rows.next().transpose().or_fault("verify counts", view.path())?.is_none() {
+        let first = readable(view.rows.keys_after(&view.txn, key, &[], 1))?;
+        if first.is_some_and(|keys| keys.is_empty()) {
             report.problem(|| format!("K3: counts {} have no rows", hex::encode(key)));
         }
     }

@@ -34,7 +34,7 @@ const FLAGS_ORDERED: u8 = 1;
 
 #[cfg(test)]
 thread_local! {
-    /// How many rows this thread has decoded. Tests measure work by it.
+    /// How many rows this thread has opened. Tests measure work by it.
     pub(crate) static OPENED: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
 }
 
@@ -92,6 +92,19 @@ impl<'t> Row<'t> {
     ) -> Result<Self, &'static str> {
         #[cfg(test)]
         OPENED.set(OPENED.get() + 1);
+        Self::decode(collection, user_key, stored)
+    }
+
+    /// Whether a stored row has a valid checksum under this key.
+    pub(crate) fn is_intact(collection: CollectionId, user_key: &[u8], stored: &'t [u8]) -> bool {
+        Self::decode(collection, user_key, stored).is_ok()
+    }
+
+    fn decode(
+        collection: CollectionId,
+        user_key: &[u8],
+        stored: &'t [u8],
+    ) -> Result<Self, &'static str> {
         let short = "row is too short";
         let number = |bytes: &'t [u8]| {
             bytes.split_first_chunk().map(|(it, rest)| (u64::from_be_bytes(*it), rest)).ok_or(short)

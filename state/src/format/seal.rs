@@ -12,6 +12,7 @@ use disk::Fault;
 use disk::fault::OrFault;
 use xxhash_rust::xxh3::Xxh3Default;
 
+use super::blob::Pointer;
 use super::key::{self, Partition};
 use super::tables::{Table, Tables};
 use crate::overlay::{RoTxn, RwTxn};
@@ -46,7 +47,11 @@ pub(crate) trait Record: Clone + PartialEq {
 
     fn read(tables: &Tables, txn: &RoTxn<'_>, key: Self::Key) -> Result<Option<Self>, Fault> {
         let (key, path) = (key.encode(), tables.path());
-        let value = Self::table(tables).get(txn, key.as_ref()).or_fault("read state row", path)?;
+        let table = Self::table(tables);
+        let value = table.get(txn, key.as_ref()).or_fault("read state row", path)?;
+        if value.is_none() {
+            table.verify_gap(txn, key.as_ref(), is_intact).or_fault(Self::READ, path)?;
+        }
         value.map(|value| Self::open(key.as_ref(), value, path)).transpose()
     }
 
@@ -144,6 +149,11 @@ pub(crate) fn read<'t>(
 pub(crate) fn broken(key: &[u8], path: &Path) -> Fault {
     let what = format!("checksum of row {} does not match", hex::encode(key));
     Fault::corrupt("read state row", path, what)
+}
+
+/// Blobs share a table with records, and have no seal.
+fn is_intact(key: &[u8], value: &[u8]) -> bool {
+    Pointer::parse(key).is_some() || open(key, value).is_some()
 }
 
 fn sum(key: &[u8], body: &[u8]) -> [u8; SEAL_BYTES] {

@@ -13,6 +13,7 @@
 //! * G8: a layer over a base that already contains it changes nothing. A reader therefore need not
 //!   know whether the frozen layer's checkpoint has committed.
 
+mod base;
 pub(crate) mod key;
 mod layer;
 mod range;

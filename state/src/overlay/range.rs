@@ -3,10 +3,10 @@
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-use heed::types::Bytes;
 use imbl::ordmap::RangedIter;
 use imbl::shared_ptr::DefaultSharedPtr;
 
+use super::base::BaseRange;
 use super::layer::{Changes, Tombstone};
 use super::{Database, Key, Pair};
 
@@ -36,6 +36,12 @@ impl<'t> Levels<'t> {
             }
         }
         self.database.get(self.base, key)
+    }
+
+    /// Whether a layer has replaced or deleted the base's `key`.
+    pub(super) fn has_changed(self, key: &[u8]) -> bool {
+        let mut layers = [self.active, self.frozen].into_iter().flatten();
+        layers.any(|changes| changes.puts.contains_key(key) || changes.tombstone_at(key).is_some())
     }
 
     /// Returns the last pair before `end`, or the last of all.
@@ -77,7 +83,7 @@ impl<'t> Levels<'t> {
     pub(super) fn range(self, bounds: &impl RangeBounds<[u8]>) -> heed::Result<Range<'t>> {
         let (start, end) = (bounds.start_bound(), bounds.end_bound());
         let Some((top, lower)) = self.split() else {
-            return self.database.range(self.base, &(start, end)).map(Range::Base);
+            return BaseRange::new(self.database, self.base, start, end).map(Range::Base);
         };
 
         let first = match start {
@@ -108,7 +114,7 @@ impl<'t> Levels<'t> {
 
 /// Iterates over the pairs of a table in key order.
 pub(crate) enum Range<'t> {
-    Base(heed::RoRange<'t, Bytes, Bytes>),
+    Base(BaseRange<'t>),
     Merged(Box<Merge<'t>>),
 }
 
@@ -133,7 +139,7 @@ impl<'t> Iterator for Range<'t> {
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         match self {
-            Self::Base(range) => range.next(),
+            Self::Base(range) => range.next_pair().transpose(),
             Self::Merged(merge) => merge.next_pair().transpose(),
         }
     }

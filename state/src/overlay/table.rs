@@ -10,7 +10,7 @@ use heed::DatabaseStat;
 
 use super::range::Levels;
 use super::txn::Target;
-use super::{Database, Key, Pair, Range, RoTxn, RwTxn};
+use super::{Database, Key, Pair, Range, RoTxn, RwTxn, base};
 
 /// A table of byte keys and byte values, sorted by key.
 #[derive(Clone, Copy)]
@@ -27,6 +27,23 @@ impl Table {
 
     pub(crate) fn get<'t>(self, txn: &'t RoTxn<'_>, key: &[u8]) -> heed::Result<Option<&'t [u8]>> {
         txn.levels(self).get(key)
+    }
+
+    /// Fails if a damaged key may hide pairs at `key`, where a lookup has found nothing or a scan
+    /// starts or ends. `is_intact` checks a neighbour's key against its value.
+    pub(crate) fn verify_gap(
+        self,
+        txn: &RoTxn<'_>,
+        key: &[u8],
+        is_intact: impl Fn(&[u8], &[u8]) -> bool,
+    ) -> heed::Result<()> {
+        let neighbours = base::neighbours(self.database, txn.base(), key)?;
+        for (neighbour, value) in neighbours.into_iter().flatten() {
+            // An outdated value may refer to another one that no longer exists.
+            let passes = is_intact(neighbour, value) || txn.levels(self).has_changed(neighbour);
+            base::require(passes, neighbour)?;
+        }
+        Ok(())
     }
 
     pub(crate) fn get_greater_than<'t>(

@@ -23,6 +23,7 @@
 //! and earlier if the map exceeds its [`Limits`](super::table::Limits).
 //! A row above [`BUFFERED_BYTES_MAX`] is not buffered, but the pointer to its blob is.
 
+mod gap;
 mod map;
 mod range;
 mod record;

@@ -77,7 +77,7 @@ impl<'t> PartitionReader<'t> {
         self.range(RowKind::User, &range.start, range.end.as_deref())
     }
 
-    /// The current user keys in `range`, in order. Their rows are neither read nor verified.
+    /// The current user keys in `range`, in order. Only the rows at its ends are verified.
     pub(crate) fn user_keys(
         self,
         range: &KeyRange,

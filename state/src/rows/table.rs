@@ -197,7 +197,11 @@ impl RowTable {
     ) -> Result<Option<(Row<'t>, Location)>, Fault> {
         let path = self.tables.path();
         let found = self.memtable.get(&self.tables, txn, row_key).or_fault("read row", path)?;
-        let Some((stored, place)) = found else { return Ok(None) };
+        let Some((stored, place)) = found else {
+            self.memtable.verify_gap(&self.tables, txn, row_key).or_fault("read row", path)?;
+            return Ok(None);
+        };
+
         let location = Location { place, blob: Pointer::parse(stored) };
         let stored = blob::resolve(self.tables.meta, txn, stored).or_fault("read blob", path)?;
         let (_, collection, user_key) = self.split(row_key)?;
@@ -257,7 +261,7 @@ impl RowTable {
         row_key: &[u8],
         inspect: impl FnOnce(Option<&Row<'_>>) -> T,
     ) -> Result<(Option<Old>, T), Fault> {
-        // LMDB rejects a lookup of a key that is too long to store.
+        // No row has a key that is too long to store.
         let fits = row_key.len() <= key::LMDB_KEY_BYTES_MAX;
         let present = if fits { self.locate(txn, row_key)? } else { None };
         let old = present.map(|row| self.target(txn, row_key).map(|target| target.old(&row)));

@@ -278,6 +278,18 @@ impl Harness {
         txn.commit().unwrap();
     }
 
+    /// Merges the memtable, and opens the data file, which then has no outdated pages.
+    pub(super) fn compacted_file(&mut self) -> std::fs::File {
+        let (environment, rows, _) = self.open.as_mut().unwrap();
+        let mut txn = RwTxn::direct(environment).unwrap();
+        rows.merge_all(&mut txn);
+        txn.commit().unwrap();
+
+        self.install_copy();
+        let path = self.dir.path().join("data.mdb");
+        std::fs::File::options().read(true).write(true).open(path).unwrap()
+    }
+
     /// How many requests the machine remembers.
     pub(super) fn remembered(&self) -> usize {
         let (.., machine) = self.open.as_ref().unwrap();

@@ -5,6 +5,7 @@ mod coordination;
 mod crash;
 mod groups;
 mod harness;
+mod hidden_rows;
 mod malformed;
 mod model;
 mod moves;

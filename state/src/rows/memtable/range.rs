@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::iter::Peekable;
+use std::ops::Bound;
 
 use disk::{Prefetch, ReadAhead};
 
@@ -9,8 +10,8 @@ use super::map::Entries;
 use super::{Memtable, recorded};
 use crate::format::blob::{self, Pointer};
 use crate::format::key::KeyBounds;
-use crate::format::tables::{Table, Tables};
-use crate::overlay::{Range, RoTxn};
+use crate::format::tables::Tables;
+use crate::overlay::{Key, Range, RoTxn};
 
 /// How many rows are requested from the disk together.
 const PREFETCHED_ROWS: usize = 64;
@@ -23,8 +24,10 @@ pub(crate) struct Rows<'t> {
     prefetch: Prefetch,
     /// The next rows, whose pages the kernel is loading.
     prefetched: VecDeque<heed::Result<FoundRow<'t>>>,
-    recent: Table,
-    meta: Table,
+    /// The key at which to look for damage once `placed` has ended.
+    unverified_end: Option<Key>,
+    memtable: &'t Memtable,
+    tables: &'t Tables,
     txn: &'t RoTxn<'t>,
 }
 
@@ -47,25 +50,29 @@ impl Memtable {
     /// Iterates in order over the stored rows with keys in `bounds`, from `recent` and `rows` (K6).
     pub(crate) fn range<'t>(
         &'t self,
-        tables: &Tables,
+        tables: &'t Tables,
         txn: &'t RoTxn<'_>,
         bounds: &KeyBounds<'_>,
     ) -> heed::Result<Rows<'t>> {
+        if let Some(start) = bound_key(bounds.0) {
+            self.verify_gap(tables, txn, start)?;
+        }
         Ok(Rows {
             placed: tables.rows.range(txn, bounds)?.peekable(),
             buffered: self.buffered.range(*bounds).peekable(),
             read_ahead: ReadAhead::default(),
             prefetch: Prefetch::default(),
             prefetched: VecDeque::new(),
-            recent: tables.recent,
-            meta: tables.meta,
+            unverified_end: bound_key(bounds.1).map(Key::from),
+            memtable: self,
+            tables,
             txn,
         })
     }
 }
 
 impl<'t> Rows<'t> {
-    /// Iterates over the keys alone, which reads neither records nor the pages of large values.
+    /// Iterates over the keys alone, which reads rows only at the ends of the range.
     pub(crate) fn keys(mut self) -> impl Iterator<Item = heed::Result<&'t [u8]>> {
         debug_assert!(self.prefetched.is_empty(), "the scan has not started");
         std::iter::from_fn(move || Some(self.advance()?.map(|(row_key, _)| row_key)))
@@ -96,10 +103,13 @@ impl<'t> Rows<'t> {
         Some(self.advance()?.and_then(|(row_key, origin)| {
             let stored = match origin {
                 Origin::Placed(stored) => stored,
-                Origin::Buffered(number) => recorded(self.recent, self.txn, (row_key, number))?,
+                Origin::Buffered(number) => {
+                    recorded(self.tables.recent, self.txn, (row_key, number))?
+                }
             };
             let blob = Pointer::parse(stored);
-            Ok(FoundRow { row_key, stored: blob::resolve(self.meta, self.txn, stored)?, blob })
+            let stored = blob::resolve(self.tables.meta, self.txn, stored)?;
+            Ok(FoundRow { row_key, stored, blob })
         }))
     }
 
@@ -114,7 +124,13 @@ impl<'t> Rows<'t> {
                 let placed = self.placed.next()?;
                 return Some(placed.map(|(row_key, row)| (row_key, Origin::Placed(row))));
             }
-            (None, _) => {}
+            (None, _) => {
+                if let Some(end) = self.unverified_end.take()
+                    && let Err(damage) = self.memtable.verify_gap(self.tables, self.txn, &end)
+                {
+                    return Some(Err(damage));
+                }
+            }
         }
         let (row_key, number) = self.buffered.next()?;
         Some(Ok((&row_key[..], Origin::Buffered(*number))))
@@ -126,5 +142,12 @@ impl<'t> Iterator for Rows<'t> {
 
     fn next(&mut self) -> Option<Self::Item> {
         Some(self.next_row()?.map(|found| (found.row_key, found.stored)))
+    }
+}
+
+fn bound_key(bound: Bound<&[u8]>) -> Option<&[u8]> {
+    match bound {
+        Bound::Included(key) | Bound::Excluded(key) => Some(key),
+        Bound::Unbounded => None,
     }
 }

@@ -77,10 +77,10 @@ fn a_scan_of_several_shards_returns_the_first_row_of_each_common_prefix() {
 #[test]
 fn a_scan_does_not_read_the_other_rows_of_a_common_prefix() {
     let mut group = Harness::serving(&[0]);
-    for key in ["a/1", "a/2", "a/3", "b"] {
+    for key in ["a/1", "a/2", "a/3", "a/4", "b"] {
         group.put(0, 1, key.as_bytes(), b"v");
     }
-    // Reading this row is a fault.
+    // Reading this row is a fault. The seek past the prefix verifies only the last one.
     group.damage("rows", &crate::format::key::row(PARTITION.0, PARTITION.1, b"a/3"), Some(b"?"));
     let delimiter = Delimiter { text: "/".into(), offset: 0 };
     let projection = Projection { delimiter: Some(delimiter.clone()), keys_only: true };
