@@ -2,7 +2,8 @@
 
 use bytes::{BufMut, BytesMut};
 
-use crate::codec::Reader;
+use crate::codec::{Malformed, Reader};
+use crate::encode::Encode;
 use crate::limits::SHARDS;
 use crate::row::Row;
 use crate::{ShardId, ShardSet, encode_enum, encode_struct};
@@ -18,9 +19,29 @@ pub struct Event {
     pub row: Row,
     /// The row before the change, if there was one and it was asked for.
     pub previous: Option<Row>,
+    /// The shard time of the change, or 0 if a node of release 0.4.0 or earlier has read it.
+    pub time_ms: u64,
 }
 
-encode_struct!(Event { shard, kind, row, previous });
+/// Older releases could not decode the time, so it travels beside the encoded events.
+impl Encode for Event {
+    fn put(&self, to: &mut BytesMut) {
+        self.shard.put(to);
+        self.kind.put(to);
+        self.row.put(to);
+        self.previous.put(to);
+    }
+
+    fn take(reader: &mut Reader) -> Result<Self, Malformed> {
+        Ok(Self {
+            shard: Encode::take(reader)?,
+            kind: Encode::take(reader)?,
+            row: Encode::take(reader)?,
+            previous: Encode::take(reader)?,
+            time_ms: 0,
+        })
+    }
+}
 
 impl Event {
     /// Roughly the memory that the event takes.

@@ -38,6 +38,7 @@ pub struct Options {
     keys: Keys,
     cursor: Option<String>,
     previous: bool,
+    times: bool,
 }
 
 /// Changes that arrived together. A revision is never split over two batches.
@@ -67,6 +68,14 @@ pub struct Event {
     pub cause: Option<Cause>,
     /// The row before the change, if it existed and [`Options::previous`] was set.
     pub previous: Option<Entry>,
+    time_ms: Option<u64>,
+}
+
+impl Event {
+    /// Returns the time of the change in milliseconds since 1970, if [`Options::times`] was set.
+    pub fn time_ms(&self) -> Option<u64> {
+        self.time_ms
+    }
 }
 
 /// What happened to a row.
@@ -117,6 +126,12 @@ impl Options {
         Self { cursor: Some(cursor.to_string()), ..self }
     }
 
+    /// Includes the time in each event. Nodes before release 0.5.0 reject such a watch.
+    #[must_use]
+    pub fn times(self) -> Self {
+        Self { times: true, ..self }
+    }
+
     /// Includes the previous row in each event.
     #[must_use]
     pub fn previous(self) -> Self {
@@ -157,6 +172,7 @@ impl Client {
     /// `future_revision` if the collection has not reached the cursor.
     pub async fn watch(&self, collection: &str, options: Options) -> Result<Watch, Error> {
         let mut query = options.keys.bounds().to_vec();
+        query.extend(options.times.then(|| ("times", Bytes::from("true"))));
         query.extend(options.previous.then(|| ("previous", Bytes::from("true"))));
         let mut feed = Feed::new(self, &["watch", collection], &query)?;
         feed.cursor = options.cursor;

@@ -146,6 +146,7 @@ class Browsing(ConsoleTest):
         self.page.see_all("td.preview", list(reversed(values[2:])))
         self.page.click("Older")
         self.page.see_all("td.preview", ["value 1", "value 0"])
+        self.assertRegex(self.page.find("td.written").text, r"^20\d\d-\d\d-\d\d \d\d:\d\d:\d\d$")
         self.page.click(versions[1])
         self.page.see_all("#row pre", ["value 1"])
         self.page.see_all("#row header .button", ["Show current"])

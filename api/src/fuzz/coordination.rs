@@ -293,7 +293,8 @@ fn fuzz_replies() {
         || Row { key: key.clone(), value: value.clone(), version: 3, ttl_ms: Some(6), lineage };
     let (owner, keys) = ("o".into(), vec![key.clone()]);
     let lease = Lease { id: lease(), ttl_ms: 7, remaining_ms: 5, owner, rows: 1, keys, renewal: 0 };
-    let event = |kind| Event { shard: ShardId(3), kind, row: row(), previous: Some(row()) };
+    let event =
+        |kind| Event { shard: ShardId(3), kind, row: row(), previous: Some(row()), time_ms: 0 };
     let results = vec![
         OpResult::Read { rows: vec![row()], more: true },
         OpResult::Written { value: Some(value.clone()), previous: Some(row()) },

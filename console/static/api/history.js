@@ -5,6 +5,7 @@
 
 import { failedWith } from "./http.js";
 import { getRow } from "./rows.js";
+import { nextChanges } from "./watch.js";
 
 /** @import { Bytes } from "../lib/bytes.js" */
 /** @import { ReadOptions, Row } from "./rows.js" */
@@ -17,6 +18,9 @@ import { getRow } from "./rows.js";
  */
 
 const PAGE_VERSIONS = 15;
+
+/** A page is shown without the times that have not arrived by then. */
+const TIMES_TIMEOUT_MS = 5000;
 
 /** A page ends early once its values have this size. */
 const PAGE_BYTES = 4 * 1024 * 1024;
@@ -47,4 +51,28 @@ export async function listVersions(collection, key, options) {
     if (failedWith(error, "compacted")) return { rows, compacted: true };
     throw error;
   }
+}
+
+/**
+ * Returns when each version was written. Only a watch tells that, and only within the history.
+ * @param {string} collection
+ * @param {Bytes} key
+ * @param {Row[]} rows The newest first.
+ * @param {AbortSignal} signal
+ * @returns {Promise<Map<string, number | undefined>>}
+ */
+export async function versionTimes(collection, key, rows, signal) {
+  const limited = AbortSignal.any([signal, AbortSignal.timeout(TIMES_TIMEOUT_MS)]);
+  const times = new Map();
+  for (const { version } of [...rows].reverse()) {
+    if (times.has(version)) continue;
+    const cursor = String(BigInt(version) - 1n);
+    try {
+      const changes = await nextChanges(collection, { key, cursor }, limited);
+      for (const change of changes) times.set(String(change.version), change.time_ms);
+    } catch (error) {
+      if (!failedWith(error, "compacted")) break;
+    }
+  }
+  return times;
 }

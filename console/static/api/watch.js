@@ -6,10 +6,12 @@ import { ApiError, connected, pathOf, send } from "./http.js";
 
 /** @import { Bytes } from "../lib/bytes.js" */
 
+/** @typedef {{key: string, encoding: string, version: number, time_ms?: number}} Change */
+
 /**
  * @typedef {object} Message
  * @property {string} cursor
- * @property {{key: string, encoding: string}[]} events
+ * @property {Change[]} events
  * @property {object} [error] The problem that ends the stream, in place of the other fields.
  */
 
@@ -45,8 +47,23 @@ export async function follow({ collection, prefix, signal }, { onKeys, onConnect
 }
 
 /**
+ * Waits for the first changes of a key after a revision, and returns them with their times.
  * @param {string} collection
- * @param {{prefix: Bytes, cursor: string}} range
+ * @param {{key: Bytes, cursor: string}} start
+ * @param {AbortSignal} signal
+ * @returns {Promise<Change[]>}
+ */
+export async function nextChanges(collection, start, signal) {
+  for await (const message of messages(collection, { ...start, times: "true" }, signal)) {
+    if (message.error) throw ApiError.of(message.error);
+    if (message.events.length > 0) return message.events;
+  }
+  return [];
+}
+
+/**
+ * @param {string} collection
+ * @param {{prefix?: Bytes, key?: Bytes, cursor: string, times?: string}} range
  * @param {AbortSignal} signal
  * @returns {AsyncGenerator<Message>}
  */

@@ -59,7 +59,12 @@ export function clock(ms) {
 
 /** @param {number} ms A time since 1970. */
 export function utcMinute(ms) {
-  return new Date(ms).toISOString().slice(0, 16).replace("T", " ");
+  return utcSecond(ms).slice(0, -3);
+}
+
+/** @param {number} ms A time since 1970. */
+export function utcSecond(ms) {
+  return new Date(ms).toISOString().slice(0, 19).replace("T", " ");
 }
 
 /**

@@ -11,7 +11,7 @@ use tonic::{Request, Response, Status};
 use api::account::{self, Account};
 use api::encode::Encode;
 use api::limits::TXN_CHANGED_BYTES_MAX;
-use api::query::{Query, QueryError, Read, Reply};
+use api::query::{Query, QueryError, Read, ReadOutput, Reply};
 use api::service::Tenant;
 use api::txn::{RangeRead, Txn, TxnOp};
 use api::wire::peer;
@@ -200,8 +200,17 @@ async fn forward(
     let mut client = LookupClient::new(cluster.peer(to).ok_or_else(no_leader)?.read.clone())
         .max_decoding_message_size(REPLY_BYTES_MAX);
     let response = tokio::time::timeout(timeout, client.query(reply_limit::request(request))).await;
-    match response.ok().and_then(reply_limit::reply).and_then(|response| response.result) {
-        Some(Wire::Reply(reply)) => Reply::from_bytes(reply).map(Ok).map_err(|_| no_leader()),
+    let response = response.ok().and_then(reply_limit::reply).unwrap_or_default();
+    match response.result {
+        Some(Wire::Reply(reply)) => {
+            let mut reply = Reply::from_bytes(reply).map_err(|_| no_leader())?;
+            if let ReadOutput::Changes { events, .. } = &mut reply.found {
+                for (event, time_ms) in events.iter_mut().zip(response.times_ms) {
+                    event.time_ms = time_ms;
+                }
+            }
+            Ok(Ok(reply))
+        }
         Some(Wire::Error(error)) => QueryError::from_bytes(error).map(Err).map_err(|_| no_leader()),
         Some(Wire::Refused(refused)) => match refused.into() {
             error @ (Unavailable::Busy { .. } | Unavailable::Expired { .. }) => Err(error),
@@ -247,12 +256,18 @@ impl Lookup for LookupService {
         // A read that has found rows lacked memory or time, and not a leader.
         let has_found_rows = attempts > 1 || account.prepaid_bytes() > 0;
         let served = served.filter(|served| served.is_ok() || !has_found_rows);
+        let times_ms = match &served {
+            Some(Ok(Ok(Reply { found: ReadOutput::Changes { events, .. }, .. }))) => {
+                events.iter().map(|event| event.time_ms).collect()
+            }
+            _ => Vec::new(),
+        };
         let result = match served.unwrap_or(Err(Unavailable::Busy { group: group.gid })) {
             Ok(Ok(reply)) => Wire::Reply(reply.to_bytes()),
             Ok(Err(error)) => Wire::Error(error.to_bytes()),
             Err(error) => Wire::Refused((&error).into()),
         };
-        limit.respond(peer::LookupResponse { result: Some(result) })
+        limit.respond(peer::LookupResponse { result: Some(result), times_ms })
     }
 }
 

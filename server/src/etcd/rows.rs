@@ -143,8 +143,9 @@ mod tests {
         let deleted = Row { key: "k".into(), version: 9, ..Row::default() };
         let lineage = Some(Lineage { created: 2, writes: 3, lease: LeaseId::new(u64::MAX) });
         let stored = Row { value: vec![0xfb; 10_000].into(), lineage, ..deleted.clone() };
-        let change =
-            |kind, row, previous| Arc::new(Event { shard: ShardId(0), kind, row, previous });
+        let change = |kind, row, previous| {
+            Arc::new(Event { shard: ShardId(0), kind, row, previous, time_ms: 0 })
+        };
         let events = vec![
             change(EventKind::Put, stored.clone(), None),
             change(EventKind::Delete(Cause::Client), deleted, Some(stored)),

@@ -18,7 +18,15 @@ use crate::http::reply::Reply;
 use crate::request::Request;
 
 /// The query parameters of a watch.
-const PARAMETERS: &[&str] = &["key", "prefix", "start", "end", "cursor", "previous", "format"];
+const PARAMETERS: &[&str] =
+    &["key", "prefix", "start", "end", "cursor", "previous", "times", "format"];
+
+/// The optional fields that a watch has requested for its events.
+#[derive(Clone, Copy)]
+struct Extras {
+    previous: bool,
+    times: bool,
+}
 
 /// One message of a watch. Without events, it reports progress.
 #[derive(Serialize)]
@@ -45,6 +53,9 @@ enum WatchEvent<'e> {
         /// The row before the change, if there was one and the watch requested it.
         #[serde(skip_serializing_if = "Option::is_none")]
         previous: Option<JsonRow<'e>>,
+        /// When it happened, in milliseconds since 1970, if the watch requested times.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        time_ms: Option<u64>,
     },
     /// The row was deleted.
     Delete {
@@ -59,6 +70,9 @@ enum WatchEvent<'e> {
         /// The deleted row, if the watch requested it.
         #[serde(skip_serializing_if = "Option::is_none")]
         previous: Option<JsonRow<'e>>,
+        /// When it happened, in milliseconds since 1970, if the watch requested times.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        time_ms: Option<u64>,
     },
 }
 
@@ -74,12 +88,11 @@ pub(crate) async fn watch(request: Request<'_>) -> Result<Reply, HttpError> {
     };
     let (range, previous) = (range.unwrap_or_default(), query.flag("previous")?);
     let watch = WatchRequest { previous, ..WatchRequest::new(collection, range, cursor) };
+    let extras = Extras { previous, times: query.flag("times")? };
     let opening = Opening::new(&request, &query)?;
     let opened = request.run(|guard, call| async move {
         let messages = guard.watch(call, watch).await?;
-        opening
-            .reply(messages, move |message, framing| Ok(render(message, previous, framing)))
-            .await
+        opening.reply(messages, move |message, framing| Ok(render(message, extras, framing))).await
     });
     opened.await
 }
@@ -90,19 +103,19 @@ pub(crate) fn is_event_source(head: &Parts) -> bool {
         .is_ok_and(|query| stream::is_event_source(head, &query))
 }
 
-fn render(message: WatchMessage, previous: bool, framing: Framing) -> Segments {
+fn render(message: WatchMessage, extras: Extras, framing: Framing) -> Segments {
     let WatchMessage { cursor, events, stalled } = message;
     let stalled = (!stalled.is_empty()).then(|| stalled.to_string());
     let empty = Message { cursor: &cursor, events: Vec::new(), stalled };
-    let events: Segments =
-        Box::new(outlet::each(events, ",", move |change| event(change, previous)));
+    let events: Segments = Box::new(outlet::each(events, ",", move |change| event(change, extras)));
     splice(framing.message(Some(&cursor), &empty), r#""events":["#, [events])
 }
 
 /// Watches share their events, so an event may have a previous row that this one did not request.
-fn event(change: &Event, with_previous: bool) -> Segments {
+fn event(change: &Event, extras: Extras) -> Segments {
     let Event { kind, row, previous, .. } = change;
-    let previous = previous.as_ref().filter(|_| with_previous);
+    let previous = previous.as_ref().filter(|_| extras.previous);
+    let time_ms = Some(change.time_ms).filter(|time_ms| extras.times && *time_ms > 0);
     let mut values = Vec::new();
     let mut json_row = |row| {
         if change.bytes() <= SEGMENT_BYTES {
@@ -113,11 +126,20 @@ fn event(change: &Event, with_previous: bool) -> Segments {
         json
     };
     let event = match kind {
-        EventKind::Put => WatchEvent::Put { row: json_row(row), previous: previous.map(json_row) },
+        EventKind::Put => {
+            WatchEvent::Put { row: json_row(row), previous: previous.map(json_row), time_ms }
+        }
         EventKind::Delete(cause) => {
             let (encoding, version) = (Encoding::of([&row.key]), row.version);
             let (key, cause) = (encoding.encode(&row.key), cause.name());
-            WatchEvent::Delete { key, encoding, version, cause, previous: previous.map(json_row) }
+            WatchEvent::Delete {
+                key,
+                encoding,
+                version,
+                cause,
+                previous: previous.map(json_row),
+                time_ms,
+            }
         }
     };
     splice(serde_json::to_vec(&event).expect("an event is plain data"), r#""value":""#, values)

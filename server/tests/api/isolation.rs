@@ -148,7 +148,13 @@ async fn an_unread_watch_ends_with_its_token() {
     let node = closed(rules("read", &[""])).await;
     let feed = node.fake.next_watch();
     let row = Row { key: "k".into(), value: vec![b'v'; 1 << 20].into(), ..Row::default() };
-    let event = Arc::new(Event { shard: ShardId(0), kind: EventKind::Put, row, previous: None });
+    let event = Arc::new(Event {
+        shard: ShardId(0),
+        kind: EventKind::Put,
+        row,
+        previous: None,
+        time_ms: 0,
+    });
     for _ in 0..64 {
         feed.send(Ok(WatchMessage { events: vec![Arc::clone(&event)], ..progress("8") })).unwrap();
     }

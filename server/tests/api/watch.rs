@@ -54,7 +54,8 @@ pub(crate) fn progress(cursor: &str) -> WatchMessage {
 
 fn changes() -> WatchMessage {
     let previous = Some(row(b"a", b"1", 3));
-    let event = |kind, row| Event { shard: ShardId(0), kind, row, previous: previous.clone() };
+    let event =
+        |kind, row| Event { shard: ShardId(0), kind, row, previous: previous.clone(), time_ms: 7 };
     let put = event(EventKind::Put, row(b"a", b"2", 8));
     let delete = event(EventKind::Delete(Cause::Ttl), row(b"\xff", b"", 8));
     let stalled = [3, 4, 17].map(ShardId).into_iter().collect();
@@ -68,13 +69,14 @@ async fn json_lines_carry_events_and_end_with_the_error() {
         let watch = node.fake.next_watch();
         watch.send(Ok(changes())).unwrap();
         watch.send(Err(RequestError::Compacted { oldest: Some(9) })).unwrap();
-        let path = format!("/v1/watch/c?format=ndjson&previous={previous}");
+        let path = format!("/v1/watch/c?format=ndjson&previous={previous}&times={previous}");
         let mut lines = Lines::get(&node, &path).await;
         let mut expected = json!({"cursor": "8", "stalled": "3-4,17", "events": [
             {"type": "put", "key": "a", "value": "2", "encoding": "text", "version": 8},
             {"type": "delete", "key": "/w==", "encoding": "base64", "version": 8, "cause": "ttl"},
         ]});
         for event in expected["events"].as_array_mut().unwrap().iter_mut().filter(|_| previous) {
+            event["time_ms"] = json!(7);
             event["previous"] = json!({"key": "a", "value": "1", "encoding": "text", "version": 3});
         }
         assert_eq!(lines.json().await, expected);

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
+use api::auth::audit::time_text;
 use bytes::Bytes;
 use clap::Args;
 use cli::progress::Progress;
@@ -20,10 +21,10 @@ use crate::changes::{Changes, current_revision, history_error, require_ordered, 
 use crate::context::Connection;
 use crate::entry;
 use crate::error::CommandError;
-use crate::flags::GlobalFlags;
+use crate::flags::{GlobalFlags, OutputFormat};
 use crate::output::{self, Output};
 use crate::selection::PrefixArgs;
-use crate::table::Table;
+use crate::table::{Table, or_dash};
 
 /// List the last revisions of an ordered collection, newest first.
 #[derive(Debug, Args)]
@@ -33,8 +34,8 @@ use crate::table::Table;
   rdbctl history jobs --limit 1000 -o ndjson
 
 Each line counts the rows that a revision put, that a client deleted, and that ended with their TTL
-or lease, and shows the first of their keys. `rdbctl watch --revision` prints every change, and
-`rdbctl undo` reverts revisions.")]
+or lease, and shows the first of their keys. All formats but plain also have the time.
+`rdbctl watch --revision` prints every change, and `rdbctl undo` reverts revisions.")]
 pub(super) struct HistoryArgs {
     /// Collection name.
     collection: String,
@@ -48,6 +49,7 @@ pub(super) struct HistoryArgs {
 /// What one revision did to the selected keys.
 #[derive(Default)]
 struct RevisionSummary {
+    time_ms: Option<u64>,
     puts: u64,
     deletes: u64,
     expired: u64,
@@ -60,23 +62,36 @@ struct Search<'a> {
     args: &'a HistoryArgs,
     prefix: Vec<u8>,
     timeout: Duration,
+    wants_times: bool,
     progress: Progress,
     found: BTreeMap<u64, RevisionSummary>,
 }
 
 pub(super) async fn run(global: &GlobalFlags, args: &HistoryArgs) -> Result<Output, CommandError> {
     let connection = Connection::new(global)?;
+    // Scripts rely on the columns of plain output.
+    let has_time_column = connection.format() != OutputFormat::Plain;
     let mut search = Search {
         client: &connection.client,
         args,
         prefix: args.prefix.decode()?,
         timeout: global.timeout,
+        wants_times: has_time_column,
         progress: output::progress(connection.verbosity),
         found: BTreeMap::new(),
     };
     require_ordered(search.client, &args.collection).await?;
-    let oldest = search.run().await.map_err(history_error)?;
-    let mut table = Table::new(["REVISION", "PUTS", "DELETES", "EXPIRED", "KEY"]);
+    let mut result = search.run().await;
+    if matches!(result, Err(Error::Rejected { status: 400, .. })) {
+        // Nodes before release 0.5.0 reject a watch with times.
+        search.wants_times = false;
+        search.found.clear();
+        result = search.run().await;
+    }
+    let oldest = result.map_err(history_error)?;
+
+    let header = ["REVISION", "PUTS", "DELETES", "EXPIRED"].into_iter();
+    let mut table = Table::new(header.chain(has_time_column.then_some("TIME")).chain(["KEY"]));
     let mut objects = Vec::new();
     for (revision, summary) in search.found.iter().rev() {
         let numbers = [
@@ -86,9 +101,11 @@ pub(super) async fn run(global: &GlobalFlags, args: &HistoryArgs) -> Result<Outp
             ("expired", summary.expired),
         ];
         let cells = numbers.map(|(_, number)| Bytes::from(number.to_string()));
-        table.add_bytes(cells.iter().chain([&summary.first_key]));
+        let time = has_time_column.then(|| Bytes::from(or_dash(summary.time_ms.map(time_text))));
+        table.add_bytes(cells.iter().chain(&time).chain([&summary.first_key]));
         let mut object = entry::fields(&[("key", &summary.first_key[..])]);
         object.extend(numbers.map(|(name, number)| (name.to_owned(), Value::from(number))));
+        object.insert("time_ms".to_owned(), summary.time_ms.into());
         objects.push(Value::from(object));
     }
     let note = oldest.map(|oldest| format!("note: the history starts after revision {oldest}"));
@@ -168,8 +185,9 @@ impl Search<'_> {
     /// Adds the revisions after `start`, up to and including `end`.
     async fn read_window(&mut self, keys: Keys, start: u64, end: u64) -> Result<(), Error> {
         let name = &self.args.collection;
-        let mut changes =
-            Changes::open(self.client, name, Options::new(keys), start, self.timeout).await?;
+        let options =
+            if self.wants_times { Options::new(keys).times() } else { Options::new(keys) };
+        let mut changes = Changes::open(self.client, name, options, start, self.timeout).await?;
         while let Some(events) = changes.next_until(end).await? {
             for event in &events {
                 let revision = event.row.version;
@@ -188,6 +206,7 @@ impl Search<'_> {
 
 impl RevisionSummary {
     fn add(&mut self, event: &Event) {
+        self.time_ms = event.time_ms();
         match event.cause {
             None => self.puts += 1,
             Some(Cause::Client) => self.deletes += 1,

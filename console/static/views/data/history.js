@@ -3,7 +3,7 @@
 // In the URL, `history` opens the list, `from` is the revision at which its page starts, and
 // `revision` selects the version that the row's pane shows.
 
-import { listVersions } from "../../api/history.js";
+import { listVersions, versionTimes } from "../../api/history.js";
 import { pager } from "../../components/controls.js";
 import { icon } from "../../components/icon.js";
 import { badge, emptyState } from "../../components/messages.js";
@@ -11,7 +11,7 @@ import { valuePreview } from "../../components/name.js";
 import { card, table } from "../../components/page.js";
 import { resource } from "../../components/resource.js";
 import { h } from "../../lib/dom.js";
-import { count, size } from "../../lib/format.js";
+import { count, NONE, size, utcSecond } from "../../lib/format.js";
 import { latestOnly } from "../../lib/poll.js";
 import { current, linkWith, onParameters } from "../../lib/route.js";
 
@@ -43,7 +43,12 @@ export function historyPane({ collection, signal }) {
     const options = { signal: pageSignal, stale: Boolean(stale), revision: from };
     const list = resource(content, {
       signal: pageSignal,
-      load: () => listVersions(collection, key, options),
+      load: async () => {
+        const versions = await listVersions(collection, key, options);
+        // A watch needs a leader, which a stale read must not wait for.
+        const times = await versionTimes(collection, key, stale ? [] : versions.rows, pageSignal);
+        return { ...versions, times };
+      },
       render: (versions) => versionPage(versions, from === ""),
     });
     shown = { id, ...list };
@@ -54,10 +59,10 @@ export function historyPane({ collection, signal }) {
 }
 
 /**
- * @param {Versions} versions
+ * @param {Versions & {times: Map<string, number | undefined>}} versions
  * @param {boolean} isFirstPage
  */
-function versionPage({ rows, next, compacted }, isFirstPage) {
+function versionPage({ rows, next, compacted, times }, isFirstPage) {
   if (rows.length === 0 && isFirstPage) {
     return emptyState("No versions", "Only an existing row of an ordered collection lists them.");
   }
@@ -66,6 +71,7 @@ function versionPage({ rows, next, compacted }, isFirstPage) {
   return [
     table(rows, (row) => row.version, [
       { title: "Version", class: "version", cell: (row) => versionLink(row, row === newest) },
+      { title: "Written (UTC)", class: "written", cell: (row) => time(times.get(row.version)) },
       { title: "Value", class: "preview", cell: (row) => valuePreview(row.value) },
       { title: "Size", class: "number", cell: (row) => size(row.value.length) },
     ]),
@@ -74,6 +80,11 @@ function versionPage({ rows, next, compacted }, isFirstPage) {
       Older: next && linkWith({ from: next }),
     }),
   ];
+}
+
+/** @param {number | undefined} ms */
+function time(ms) {
+  return ms === undefined ? NONE : utcSecond(ms);
 }
 
 /**

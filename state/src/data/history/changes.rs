@@ -123,7 +123,7 @@ impl View {
         record: &Row<'_>,
         with_previous: bool,
     ) -> Result<Event, Fault> {
-        let ChangeRecord { kind, copy, .. } = reader.decode(record)?;
+        let ChangeRecord { kind, copy, time_ms } = reader.decode(record)?;
         let owned = |row: Row<'_>| row.to_api(key, &|| self.shard_now_ms(reader.partition.0));
         let row = match (kind, copy) {
             // The checksum of the change log row has covered the copy.
@@ -140,7 +140,7 @@ impl View {
             }
         };
         let previous = if with_previous { reader.row_at(key, Some((version, 0)))? } else { None };
-        Ok(Event { shard: reader.partition.0, kind, row, previous: previous.map(owned) })
+        Ok(Event { shard: reader.partition.0, kind, row, previous: previous.map(owned), time_ms })
     }
 }
 
