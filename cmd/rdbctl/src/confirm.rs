@@ -2,9 +2,10 @@
 
 use std::io::{self, IsTerminal};
 
-use crate::error::CommandError;
+use crate::error::{CommandError, failed};
 use crate::exit::Exit;
 use crate::output;
+use crate::runtime::blocking;
 
 /// Succeeds if `yes` is set or the user confirms by typing `name`. `what` describes the action.
 pub(crate) fn confirm(yes: bool, what: &str, name: &str) -> Result<(), CommandError> {
@@ -12,9 +13,13 @@ pub(crate) fn confirm(yes: bool, what: &str, name: &str) -> Result<(), CommandEr
     confirm_with(yes, &warning, name, io::stdin().is_terminal().then_some(prompt))
 }
 
-/// Shows `warning`, and succeeds if the user confirms by typing `name`.
-pub(crate) fn confirm_warning(warning: &str, name: &str) -> Result<(), CommandError> {
-    confirm_with(false, warning, name, io::stdin().is_terminal().then_some(prompt))
+/// Shows `warning`, and succeeds if the user confirms by typing `name`. It waits on another thread,
+/// so that a signal still ends the command.
+pub(crate) async fn confirm_warning(warning: String, name: &str) -> Result<(), CommandError> {
+    let name = name.to_owned();
+    let prompt = io::stdin().is_terminal().then_some(prompt);
+    let answer = blocking(move || Ok(confirm_with(false, &warning, &name, prompt))).await;
+    answer.map_err(|error| failed(&error.to_string(), "--yes skips the confirmation"))?
 }
 
 /// Prompts on the terminal and reads one line. A read error counts as an empty line.

@@ -9,21 +9,27 @@
 //!
 //! * Y8: `undo` and `collections restore --missing` never replace a row that was written after the
 //!   mistake.
+//! * Y10: without `--partial`, `undo` starts to revert a revision with a put only if it can revert
+//!   all of it, and does so atomically if that fits into one transaction.
 
 mod batch;
+mod keys;
+mod leftovers;
 mod plan;
+mod size;
 mod spool;
 #[cfg(test)]
 mod tests;
+mod units;
 
 use std::io;
 use std::ops::RangeInclusive;
 
 use clap::Args;
 use cli::progress::Progress;
-use client::txn::OpResult;
+use client::txn::{Op, OpResult, Txn};
 use client::watch::Options;
-use client::{Client, Keys};
+use client::{Client, Error, Keys};
 
 use crate::changes::{Changes, current_revision, history_error, require_ordered};
 use crate::confirm::confirm_warning;
@@ -35,13 +41,14 @@ use crate::error::{
 use crate::exit::Exit;
 use crate::flags::GlobalFlags;
 use crate::output::{self, Output};
-use crate::runtime::blocking;
 use crate::selection::PrefixArgs;
 use crate::signals::until_interrupted;
-use crate::table::escape_field;
-use batch::Reverts;
-use plan::{Fate, UndoPlan};
-use spool::RowSpool;
+use batch::{Batch, Step};
+use keys::{KeyId, UndoOutcome};
+use plan::{Scope, UndoPlan};
+
+const HIDDEN_KEYS: &str = "warning: your role cannot see whether these revisions also changed keys \
+                           outside the prefix, so reverting a put needs --partial";
 
 /// Revert revisions of an ordered collection, and keep later writes.
 #[derive(Debug, Args)]
@@ -54,6 +61,8 @@ use spool::RowSpool;
 deleted if they created it. A key that was changed again later stays as it is, and the command then
 exits with 6. Expired rows and rows with a lease are skipped.
 
+A revision with only deletes is undone key by key. Any other is reverted whole or not at all.
+
 A large undo takes several transactions, and keeps the old rows in a temporary file in TMPDIR. If it
 is interrupted, run it again.")]
 pub(super) struct UndoArgs {
@@ -64,6 +73,9 @@ pub(super) struct UndoArgs {
     revision: RangeInclusive<u64>,
     #[command(flatten)]
     prefix: PrefixArgs,
+    /// Revert the keys of a transaction even if some of its other keys cannot be reverted.
+    #[arg(long)]
+    partial: bool,
     /// Only count what would change.
     #[arg(long)]
     dry_run: bool,
@@ -83,145 +95,161 @@ struct Undo<'a> {
 }
 
 pub(super) async fn run(global: &GlobalFlags, args: &UndoArgs) -> Result<Output, CommandError> {
-    let mut spool = RowSpool::new();
-    let preparing = Box::pin(Undo::prepare(global, args, &mut spool));
-    let mut undo =
+    let preparing = Box::pin(async {
+        let mut undo = Undo::read_history(global, args).await?;
+        let phases = undo.plan.schedule();
+        undo.confirm().await?;
+        Ok((undo, phases))
+    });
+    let (mut undo, phases) =
         until_interrupted(Exit::Interrupted, preparing).await.map_err(nothing_written)?;
+
     if !args.dry_run && undo.plan.writes() > 0 {
-        let written = until_interrupted(Exit::Unknown, Box::pin(undo.write(spool))).await;
+        let written = until_interrupted(Exit::Unknown, Box::pin(undo.write(&phases))).await;
         written.map_err(|failure| {
-            let done = undo.plan.reverted();
+            let done = undo.plan.reverted;
             with_state(failure, &format!("at least {done} keys are reverted; run it again"))
         })?;
     }
-    let counts = Fate::NAMES.map(|(fate, name)| (name, undo.plan.count(fate)));
-    let output = render_counts(&counts, args.dry_run, global.output);
-    Ok(Output { exit: undo.explain_leftovers(), ..output })
+
+    let counts = UndoOutcome::NAMES.map(|(outcome, name)| (name, undo.plan.count(outcome)));
+    let exit = leftovers::explain(&mut undo.plan, *args.revision.start(), &mut undo.progress);
+    Ok(Output { exit, ..render_counts(&counts, args.dry_run, global.output) })
 }
 
 impl<'a> Undo<'a> {
-    /// Reads the history, and asks for confirmation if there is something to write.
-    async fn prepare(
-        global: &GlobalFlags,
-        args: &'a UndoArgs,
-        spool: &mut RowSpool,
-    ) -> Result<Self, CommandError> {
+    async fn read_history(global: &GlobalFlags, args: &'a UndoArgs) -> Result<Self, CommandError> {
         let name = &args.collection;
-        let keys = Keys::prefix(args.prefix.decode()?);
+        let prefix = args.prefix.decode()?;
+        let keys = Keys::prefix(&prefix);
         let client = connect(global)?.wait_when_throttled();
         require_ordered(&client, name).await?;
-        let limit = client.limits().await.map_err(read_error)?.value_bytes_max;
+        let value_bytes_max = client.limits().await.map_err(read_error)?.value_bytes_max;
+
         let current = current_revision(&client, name, &keys).await.map_err(history_error)?;
-        let last = *args.revision.end();
-        if last > current {
-            let message = format!("revision {last} does not exist; the newest is {current}");
+        let last_revision = *args.revision.end();
+        if last_revision > current {
+            let message =
+                format!("revision {last_revision} does not exist; the newest is {current}");
             return Err(usage(message, "`rdbctl history COLLECTION` lists the revisions"));
         }
-        let options = Options::new(keys.clone()).previous();
+
+        // Only the other keys show whether the prefix cuts through a transaction.
         let before = args.revision.start() - 1;
-        let opened = Changes::open(&client, name, options, before, global.timeout).await;
+        let open = |keys| {
+            Changes::open(&client, name, Options::new(keys).previous(), before, global.timeout)
+        };
+        let mut opened = open(if args.partial { keys.clone() } else { Keys::all() }).await;
+        let has_hidden_keys = matches!(opened, Err(Error::Rejected { status: 401 | 403, .. }));
+        if has_hidden_keys {
+            opened = open(keys.clone()).await.inspect(|_| output::note(HIDDEN_KEYS));
+        }
         let mut changes = opened.map_err(history_error)?;
-        let mut plan = UndoPlan::new(last, limit);
+
+        let mut plan = UndoPlan::new(Scope {
+            last_revision,
+            prefix,
+            has_hidden_keys,
+            is_partial: args.partial,
+            value_bytes_max,
+        });
         let mut progress = output::progress(global.verbosity());
         while let Some(events) = changes.next_until(current).await.map_err(history_error)? {
-            for event in &events {
-                if let Some(old) = plan.record(event) {
-                    spool.push(&old).map_err(spool_error)?;
-                }
+            plan.record(&events).map_err(spool_error)?;
+            if let Some(event) = events.last() {
                 progress.count(|| format!("reading revision {} of {current}", event.row.version));
             }
         }
-        let mut undo = Self { client, args, keys, changes, plan, progress };
-        if !args.dry_run && !args.yes && undo.plan.writes() > 0 {
-            undo.confirm().await?;
-        }
-        Ok(undo)
+        Ok(Self { client, args, keys, changes, plan, progress })
     }
 
+    /// Says what is not atomic, and asks for confirmation if there is something to write.
     async fn confirm(&mut self) -> Result<(), CommandError> {
-        let counts = Fate::NAMES.map(|(fate, name)| format!("{name} {}", self.plan.count(fate)));
+        if let keys @ 1.. = self.plan.split_writes() {
+            output::note(format_args!(
+                "warning: the undo is not atomic: {keys} keys belong together, but do not fit into \
+                 one transaction, so clients can see them half reverted"
+            ));
+        }
+        let writes = self.plan.writes();
+        if self.args.dry_run || self.args.yes || writes == 0 {
+            return Ok(());
+        }
+
+        let counts = UndoOutcome::NAMES
+            .map(|(outcome, name)| format!("{name} {}", self.plan.count(outcome)));
         self.progress.note(&format!("plan: {}", counts.join(", ")));
-        let name = self.args.collection.clone();
-        let warning =
-            format!("the undo changes {} rows of collection `{name}`", self.plan.writes());
-        let answer = blocking(move || Ok(confirm_warning(&warning, &name))).await;
-        answer.map_err(|error| failed(&error.to_string(), "--yes skips the confirmation"))?
-    }
-
-    async fn write(&mut self, spool: RowSpool) -> Result<(), CommandError> {
         let name = &self.args.collection;
-        let mut rows = spool.into_rows().map_err(spool_error)?.peekable();
-        let mut revision =
-            current_revision(&self.client, name, &self.keys).await.map_err(history_error)?;
-        loop {
-            self.catch_up(revision).await?;
-            let batch = Reverts::take(&mut rows, &mut self.plan).map_err(spool_error)?;
-            let Some(batch) = batch else { return Ok(()) };
-            revision = self.send(batch).await?;
-            let plan = &self.plan;
-            self.progress
-                .count(|| format!("reverted {} of {} keys", plan.reverted(), plan.writes()));
-        }
+        confirm_warning(format!("the undo changes {writes} rows of collection `{name}`"), name)
+            .await
     }
 
-    /// Returns a revision that includes the batch. The changes up to it show what became of the
-    /// keys that the response does not report as written.
-    async fn send(&mut self, batch: Reverts) -> Result<u64, CommandError> {
-        let name = &self.args.collection;
-        let write_error = |error| CommandError::from_client(&error, RequestKind::Admin);
-        match batch {
-            Reverts::Txn { txn, keys } => {
-                let outcome = self.client.txn(name, &txn).await.map_err(write_error)?;
-                for (key, result) in keys.iter().zip(outcome.results.unwrap_or_default()) {
-                    if matches!(result, OpResult::Txn { succeeded: true, .. }) {
-                        self.plan.mark_reverted(key);
-                    }
-                }
-                Ok(outcome.revision)
-            }
-            Reverts::Large { key, value, version } => {
-                let put = self.client.put_through_etcd(name, &key, &value, Some(version));
-                if put.await.map_err(write_error)? {
-                    self.plan.mark_reverted(&key);
-                }
-                current_revision(&self.client, name, &self.keys).await.map_err(history_error)
-            }
-        }
-    }
+    async fn write(&mut self, phases: &[Vec<KeyId>]) -> Result<(), CommandError> {
+        let writes = self.plan.writes();
+        self.catch_up(self.current_revision().await?).await?;
 
-    async fn catch_up(&mut self, revision: u64) -> Result<(), CommandError> {
-        while let Some(events) = self.changes.next_until(revision).await.map_err(history_error)? {
-            for event in &events {
-                self.plan.record(event);
+        for mut phase in phases.iter().map(Vec::as_slice) {
+            while let Some(batch) = Batch::take(&mut phase, &mut self.plan).map_err(spool_error)? {
+                let revision = self.send(batch).await?;
+                self.catch_up(revision).await?;
+                self.progress.count(|| format!("reverted {} of {writes} keys", self.plan.reverted));
             }
         }
         Ok(())
     }
 
-    /// Names some of the keys that could not be reverted, and returns the exit code.
-    fn explain_leftovers(&mut self) -> Exit {
-        let changed = "keys that were changed later stay as they are";
-        let large = "old values above limits.value_bytes_max cannot be written; save them with \
-                     `rdbctl get --revision`, or raise the limit and run the command again";
-        let mut result = Exit::Success;
-        for (fate, exit, reason) in
-            [(Fate::ChangedSince, Exit::Conflict, changed), (Fate::TooLarge, Exit::Limit, large)]
-        {
-            let mut unnamed = self.plan.count(fate);
-            if unnamed == 0 {
-                continue;
-            }
-            result = exit;
-            self.progress.note(&format!("warning: {reason}:"));
-            for key in self.plan.examples(fate) {
-                self.progress.note(&format!("  {}", escape_field(key)));
-                unnamed -= 1;
-            }
-            if unnamed > 0 {
-                self.progress.note(&format!("  and {unnamed} more"));
+    /// Returns a revision that includes the batch. The changes up to it show what became of the
+    /// keys that the response does not report as written.
+    async fn send(&mut self, batch: Batch) -> Result<u64, CommandError> {
+        let write_error = |error| CommandError::from_client(&error, RequestKind::Admin);
+        match batch {
+            Batch::Steps(steps) => self.send_steps(&steps).await.map_err(write_error),
+            Batch::Large { id, key, value, version } => {
+                let name = &self.args.collection;
+                let put = self.client.put_through_etcd(name, &key, &value, Some(version));
+                if put.await.map_err(write_error)? {
+                    self.plan.mark_reverted(id);
+                }
+                self.current_revision().await
             }
         }
-        result
+    }
+
+    async fn send_steps(&mut self, steps: &[Step]) -> Result<u64, Error> {
+        let name = &self.args.collection;
+        let mut mark =
+            |step: &Step| step.written.iter().for_each(|id| self.plan.mark_reverted(*id));
+
+        // A single step is not nested, because it may need all operations of a transaction.
+        if let [step] = steps {
+            let outcome = self.client.txn(name, &step.txn).await?;
+            if outcome.succeeded {
+                mark(step);
+            }
+            return Ok(outcome.revision);
+        }
+
+        let txn = steps.iter().map(|step| Op::txn(&step.txn)).fold(Txn::new(), Txn::then);
+        let outcome = self.client.txn(name, &txn).await?;
+        for (step, result) in steps.iter().zip(outcome.results.unwrap_or_default()) {
+            if matches!(result, OpResult::Txn { succeeded: true, .. }) {
+                mark(step);
+            }
+        }
+        Ok(outcome.revision)
+    }
+
+    async fn current_revision(&self) -> Result<u64, CommandError> {
+        current_revision(&self.client, &self.args.collection, &self.keys)
+            .await
+            .map_err(history_error)
+    }
+
+    async fn catch_up(&mut self, revision: u64) -> Result<(), CommandError> {
+        while let Some(events) = self.changes.next_until(revision).await.map_err(history_error)? {
+            self.plan.update(&events);
+        }
+        Ok(())
     }
 }
 

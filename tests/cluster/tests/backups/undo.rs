@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
+use api::auth::audit::time_text;
 use api::limits::{KEY_BYTES_MAX, TXN_OPS_MAX};
 use bytes::Bytes;
 use client::txn::{Op, Txn};
@@ -122,6 +123,7 @@ async fn undo_restores_exact_rows_and_explains_what_it_cannot_do() {
 
     Box::pin(a_delete_in_steps_is_undone(&cluster)).await;
     Box::pin(puts_are_undone_and_so_is_an_undo(&cluster)).await;
+    Box::pin(a_move_is_undone_whole_or_on_request(&cluster)).await;
     Box::pin(a_role_undoes_only_its_prefix(&cluster)).await;
 }
 
@@ -190,6 +192,31 @@ async fn puts_are_undone_and_so_is_an_undo(cluster: &Cluster) {
     assert_eq!(history("").lines().count(), 9);
 }
 
+/// Y10.
+async fn a_move_is_undone_whole_or_on_request(cluster: &Cluster) {
+    let client = cluster.library();
+    let numbers = 0..TXN_OPS_MAX / 2;
+    let puts = numbers.clone().map(|number| Op::put(format!("old/{number}"), "v"));
+    client.txn("moves", &puts.fold(Txn::new(), Txn::then)).await.unwrap();
+    let puts = numbers.map(|number| Op::put(format!("new/{number}"), "v"));
+    let mistake = puts.fold(Txn::new().then(Op::delete(Keys::prefix("old/"))), Txn::then);
+    let undo = async |revision: u64, flags: &str, code| {
+        counts(cluster, &format!("undo moves --revision {revision} --yes {flags}"), code).await
+    };
+
+    let first = client.txn("moves", &mistake).await.unwrap().revision;
+    assert_eq!(undo(first, "--prefix new/", 6).await, json!({"held_back": 500}));
+    assert_eq!(undo(first, "", 0).await, json!({"restored": 500, "deleted": 500}));
+    assert_eq!(revision(&client, "moves").await, first + 1);
+
+    let second = client.txn("moves", &mistake).await.unwrap().revision;
+    client.put("moves", "old/7", "later").await.unwrap();
+    assert_eq!(undo(second, "", 6).await, json!({"changed_since": 1, "held_back": 999}));
+    assert_eq!(revision(&client, "moves").await, second + 1);
+    let partial = json!({"changed_since": 1, "restored": 499, "deleted": 500});
+    assert_eq!(undo(second, "--partial", 6).await, partial);
+}
+
 async fn a_role_undoes_only_its_prefix(cluster: &Cluster) {
     let operator = cluster.operator();
     let both = Txn::new().then(Op::put("own/k", "v")).then(Op::put("other/k", "v"));
@@ -199,6 +226,23 @@ async fn a_role_undoes_only_its_prefix(cluster: &Cluster) {
     let token = operator.create_token("team", None, None).await.unwrap().token;
     let undo = format!("RDBCTL_TOKEN={token} rdbctl undo shared --revision {mistake} --yes");
     cluster.shell(&undo).fails(7, "nothing was written");
-    cluster.shell(&format!("{undo} --prefix own/")).ok();
+    assert_eq!(cluster.shell(&format!("{undo} --prefix own/")).code, Some(6));
+    assert_eq!(contents(&operator, "shared").await.len(), 2);
+    cluster.shell(&format!("{undo} --prefix own/ --partial")).ok();
     assert_eq!(Vec::from_iter(contents(&operator, "shared").await.into_keys()), ["other/k"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn history_shows_the_same_time_on_nodes_with_and_without_a_replica() {
+    let cluster = Cluster::start_with(Options::default().nodes(3).replicas(1).groups(1)).await;
+    cluster.library().txn("rows", &Txn::new().then(Op::put("k", "v"))).await.unwrap();
+
+    let listed: Value = cluster.shell("rdbctl history rows -o json").json();
+    let time_ms = listed[0]["time_ms"].as_u64().unwrap();
+    assert!(UNIX_EPOCH.elapsed().unwrap().abs_diff(Duration::from_millis(time_ms)) < HOUR);
+    for node in &cluster.nodes {
+        let table =
+            cluster.shell(&format!("rdbctl history rows -o table -e {}", node.client.base())).ok();
+        assert!(table.contains(&time_text(time_ms)), "{table}");
+    }
 }

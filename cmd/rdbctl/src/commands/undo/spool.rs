@@ -1,6 +1,6 @@
 //! Keeps the old rows of an undo in an anonymous temporary file, while their TTLs run on.
 
-use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
+use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -27,7 +27,7 @@ pub(super) struct OldRow {
 /// A sequence of `key length:8 | value length:8 | deadline:8 | key | value`.
 pub(super) struct RowSpool {
     file: BufWriter<SpooledTempFile>,
-    rows: u64,
+    bytes: u64,
     /// Deadlines are milliseconds since this instant.
     start: Instant,
 }
@@ -35,26 +35,26 @@ pub(super) struct RowSpool {
 impl RowSpool {
     pub(super) fn new() -> Self {
         let file = BufWriter::new(SpooledTempFile::new(MEMORY_BYTES_MAX));
-        Self { file, rows: 0, start: Instant::now() }
+        Self { file, bytes: 0, start: Instant::now() }
     }
 
-    pub(super) fn push(&mut self, row: &OldRow) -> io::Result<()> {
+    /// Appends a row, and returns its offset. All rows must be pushed before one is read.
+    pub(super) fn push(&mut self, row: &OldRow) -> io::Result<u64> {
         let value_length = row.value.as_ref().map_or(NONE, |value| value.len() as u64);
         let deadline = row.ttl.map_or(NONE, |ttl| millis(self.start.elapsed() + ttl));
         let header = [row.key.len() as u64, value_length, deadline].map(u64::to_be_bytes);
-        self.file.write_all(header.as_flattened())?;
-        self.file.write_all(&row.key)?;
-        self.file.write_all(row.value.as_deref().unwrap_or_default())?;
-        self.rows += 1;
-        Ok(())
+
+        let offset = self.bytes;
+        for field in [header.as_flattened(), &row.key, row.value.as_deref().unwrap_or_default()] {
+            self.file.write_all(field)?;
+            self.bytes += field.len() as u64;
+        }
+        Ok(offset)
     }
 
-    /// Returns the rows in the order in which they were pushed.
-    pub(super) fn into_rows(self) -> io::Result<impl Iterator<Item = io::Result<OldRow>>> {
-        let Self { file, rows, start } = self;
-        let mut file = BufReader::new(file.into_inner()?);
-        file.rewind()?;
-        Ok((0..rows).map(move |_| read_row(&mut file, start)))
+    pub(super) fn read(&mut self, offset: u64) -> io::Result<OldRow> {
+        self.file.seek(SeekFrom::Start(offset))?;
+        read_row(self.file.get_mut(), self.start)
     }
 }
 
