@@ -133,8 +133,21 @@ async fn existing_rows_are_kept_or_replaced(cluster: &Cluster) {
         assert_eq!(restore(cluster, arguments).await, expected);
     }
     assert_eq!(contents(&client, "etcd").await, completed);
-    assert_eq!(restore(cluster, "etcd --overwrite --prefix a").await, json!({"restored": 1}));
-    assert_eq!(restore(cluster, "etcd --overwrite").await, json!({"restored": 4, "leased": 1}));
+    let replaced = json!({"restored": 1, "replaced": 1});
+    assert_eq!(restore(cluster, "etcd --overwrite --prefix a").await, replaced);
+
+    client.create_collection("recreated").await.unwrap();
+    let command = "rdbctl collections restore etcd --from saved --overwrite";
+    let warned = cluster.shell(&format!("{command} --prefix a --into recreated"));
+    assert!(warned.err.contains("stays hashed, but is ordered"), "{warned:?}");
+    let declined = cluster.shell(&format!("echo no | script -qec '{command}' /dev/null"));
+    assert!(declined.code == Some(1) && declined.out.contains("replace 4 rows"), "{declined:?}");
+
+    store.delete("b").await.unwrap();
+    for arguments in ["etcd --overwrite --dry-run", "etcd --overwrite"] {
+        let expected = json!({"restored": 4, "replaced": 3, "leased": 1});
+        assert_eq!(restore(cluster, arguments).await, expected);
+    }
     assert!(contents(&client, "etcd").await == overwritten);
 }
 
@@ -147,12 +160,15 @@ async fn unusable_input_writes_nothing(cluster: &Cluster) {
     for (arguments, code, words) in [
         ("etcd --from saved", 6, "--missing"),
         ("typo --from saved", 3, "collections: etcd"),
+        ("etcd --from saved --into new --prefix typo", 3, "no key with the prefix"),
         ("etcd --from cut --into new", 1, "truncated"),
         ("etcd --from saved --into hashed --missing", 9, "the value of `large`"),
         ("etcd --from saved --into killed --missing", 6, "rdbctl collections drop killed"),
     ] {
         cluster.shell(&format!("rdbctl collections restore {arguments}")).fails(code, words);
     }
+    cluster.shell("rdbctl import saved -c new").fails(2, "this is a backup");
+    cluster.shell(": >etcd.db && rdbctl import etcd.db -c new").fails(2, "is empty");
     assert_eq!(client.collections().await.unwrap(), before);
     assert!(contents(&client, "hashed").await.is_empty());
 }

@@ -6,6 +6,7 @@
 mod saved;
 
 use std::ffi::OsString;
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
@@ -20,6 +21,7 @@ use client::{Client, Error};
 use futures::{StreamExt, TryStreamExt};
 
 use crate::bulk_load::BulkLoad;
+use crate::confirm::confirm_warning;
 use crate::connect::{connect, stream};
 use crate::counts::render_counts;
 use crate::entry::millis;
@@ -35,7 +37,7 @@ use crate::table::escape_field;
 use crate::value_limit;
 use saved::{SavedCollection, SavedRow, Survey};
 
-/// How many keys a dry run looks up at once. Each response has a value.
+/// How many keys are looked up at once. Each response has a value.
 const LOOKUPS_MAX: usize = 32;
 
 /// Copy a collection or a prefix from a backup into the running cluster.
@@ -69,6 +71,9 @@ pub(in crate::commands) struct RestoreArgs {
     /// Allow an existing collection, and replace its rows with those of the backup.
     #[arg(long)]
     overwrite: bool,
+    /// Do not prompt before --overwrite replaces rows. Without a terminal, it never prompts.
+    #[arg(long)]
+    yes: bool,
     /// Only verify the backup, and count what would be restored.
     #[arg(long)]
     dry_run: bool,
@@ -98,10 +103,18 @@ struct CollectionRestore<'a> {
     restored: u64,
     existing: u64,
     expired: u64,
+    /// How many of the restored keys had a row before the first write.
+    replaced: u64,
 }
 
 pub(super) async fn run(global: &GlobalFlags, args: &RestoreArgs) -> Result<Output, CommandError> {
-    let preparing = Box::pin(CollectionRestore::prepare(global, args));
+    let preparing = Box::pin(async {
+        let mut restore = CollectionRestore::prepare(global, args).await?;
+        if args.overwrite && restore.kind == TargetKind::Existing {
+            restore.confirm_overwrite().await?;
+        }
+        Ok(restore)
+    });
     let prepared = until_interrupted(Exit::Interrupted, preparing).await;
     let mut restore = prepared.map_err(nothing_written)?;
     if args.dry_run {
@@ -115,6 +128,7 @@ pub(super) async fn run(global: &GlobalFlags, args: &RestoreArgs) -> Result<Outp
         ("existing", restore.existing),
         ("expired", restore.expired),
         ("leased", restore.survey.leased),
+        ("replaced", restore.replaced),
     ];
     Ok(render_counts(&counts, args.dry_run, global.output))
 }
@@ -128,6 +142,9 @@ impl<'a> CollectionRestore<'a> {
         let target = args.into.as_deref().unwrap_or(&args.name);
         let saved = SavedCollection::find(args, prefix, global.verbosity()).await?;
         let existing = check_target(&client, target, args).await?;
+        if let Some(layout) = existing {
+            warn_of_other_layout(target, layout, saved.settings.layout);
+        }
         let kind = match saved.settings.layout {
             _ if existing.is_some() => TargetKind::Existing,
             collection::Layout::Ordered => TargetKind::NewOrdered,
@@ -160,7 +177,33 @@ impl<'a> CollectionRestore<'a> {
             restored: 0,
             existing: 0,
             expired: 0,
+            replaced: 0,
         })
+    }
+
+    /// Counts the rows that would be replaced, and asks for confirmation at a terminal.
+    async fn confirm_overwrite(&mut self) -> Result<(), CommandError> {
+        let mut pass = self.saved.pass();
+        while let Some(rows) = pass.next_rows().await? {
+            let records = Vec::from_iter(rows.iter().filter_map(|saved| self.record(saved)));
+            self.replaced += match self.count_existing(&records).await {
+                // A role that may only write must assume the worst.
+                Err(Error::Rejected { status: 401 | 403, .. }) => records.len() as u64,
+                counted => counted.map_err(read_error)?,
+            };
+            self.progress.count(|| format!("found {} rows to replace", self.replaced));
+        }
+        if self.replaced == 0 || self.args.dry_run {
+            return Ok(());
+        }
+
+        let name = escape_field(self.target);
+        self.progress.note(&format!("plan: replace {} rows of {name}", self.replaced));
+        if self.args.yes || !io::stdin().is_terminal() {
+            return Ok(());
+        }
+        confirm_warning(format!("the restore overwrites rows of collection `{name}`"), self.target)
+            .await
     }
 
     async fn write(&mut self) -> Result<(), CommandError> {
@@ -220,10 +263,12 @@ impl<'a> CollectionRestore<'a> {
             rows.retain(|saved| !has_loaded || saved.expiry_ms.is_some());
             for window in rows.chunks(WINDOW_ROWS_MAX) {
                 let records = Vec::from_iter(window.iter().filter_map(|saved| self.record(saved)));
-                let existing = if self.args.dry_run {
+                let existing = if !self.args.dry_run {
+                    writer.put(&records, |_, _| {}).await?
+                } else if self.kind == TargetKind::Existing && self.args.missing {
                     self.count_existing(&records).await.map_err(read_error)?
                 } else {
-                    writer.put(&records, |_, _| {}).await?
+                    0
                 };
                 self.expired += (window.len() - records.len()) as u64;
                 self.existing += existing;
@@ -248,11 +293,8 @@ impl<'a> CollectionRestore<'a> {
         })
     }
 
-    /// Counts the rows that a restore would leave alone.
+    /// Counts the keys that the target has.
     async fn count_existing(&self, records: &[Record]) -> Result<u64, Error> {
-        if self.kind != TargetKind::Existing || self.args.overwrite {
-            return Ok(0);
-        }
         let lookups = records.iter().map(|record| self.stream.get(self.target, record.key.clone()));
         let mut found = futures::stream::iter(lookups).buffer_unordered(LOOKUPS_MAX);
         let mut existing = 0;
@@ -303,6 +345,23 @@ async fn check_target(
                --overwrite to replace rows"
             .to_owned(),
     })
+}
+
+/// A put recreates a dropped collection as hashed, so this is likely after an accidental drop.
+fn warn_of_other_layout(name: &str, existing: Layout, saved: collection::Layout) {
+    let saved = match saved {
+        collection::Layout::Ordered => Layout::Ordered,
+        collection::Layout::Hashed => Layout::Hashed,
+    };
+    if existing != saved {
+        output::note(format_args!(
+            "warning: the collection {} stays {}, but is {} in the backup; to get that layout \
+             back, use --into, or stop its clients, drop it and restore it",
+            escape_field(name),
+            existing.name(),
+            saved.name(),
+        ));
+    }
 }
 
 fn check_size(saved: &SavedRow, limit: usize) -> Result<(), CommandError> {

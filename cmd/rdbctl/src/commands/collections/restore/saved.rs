@@ -132,6 +132,15 @@ impl SavedCollection {
             bytes += part.bytes() as u64;
             progress.count(|| format!("verified {} of the backup", cli::size::approximate(bytes)));
         }
+
+        if survey.rows + survey.leased == 0 && !self.selector.prefix.is_empty() {
+            let prefix = escape_field(&self.selector.prefix);
+            return Err(CommandError {
+                exit: Exit::NotFound,
+                message: format!("the backup has no key with the prefix `{prefix}`"),
+                hint: "check --prefix, or choose an older backup with --at".to_owned(),
+            });
+        }
         Ok(survey)
     }
 
