@@ -78,7 +78,8 @@ pub(crate) fn verify(source: &Source) -> Result<Summary, Failure> {
 fn unusable(source: &Source, error: &backup::Error) -> Failure {
     let advice = match error {
         backup::Error::Io(_) => "the backup may be intact, so try again",
-        _ if source.chosen().is_some() => "choose an older backup with --at",
+        backup::Error::Related { advice, .. } => advice,
+        _ if source.is_chosen() => "choose an older backup with --at",
         _ => "use another backup",
     };
     Failure::refused(format!("cannot restore {source}: {error}; {advice}"))

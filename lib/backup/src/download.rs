@@ -19,6 +19,8 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// [`Download::keep_alive_during`].
 pub struct Download<F> {
     fetch: F,
+    /// Keepalives end once the consumer has not read for this long.
+    idle_max: Duration,
     /// The consumer and the keepalives share this.
     position: Mutex<Position>,
 }
@@ -37,7 +39,14 @@ where
     /// Prepares to read `spools`. `fetch` returns the frames of a spool from an offset.
     pub fn new(spools: &[Spool], fetch: F) -> Self {
         let open = spools.iter().map(|spool| (*spool, 0)).collect();
-        Self { fetch, position: Mutex::new(Position { open, read_at: Instant::now() }) }
+        let position = Mutex::new(Position { open, read_at: Instant::now() });
+        Self { fetch, idle_max: BACKUP_IDLE_MAX, position }
+    }
+
+    /// Keeps the spools however slow the consumer is, because it detects its own stalls.
+    #[must_use]
+    pub fn without_idle_limit(self) -> Self {
+        Self { idle_max: Duration::MAX, ..self }
     }
 
     /// Returns the next frames for [`Writer::add`](crate::Writer::add), or `None` after the last
@@ -78,7 +87,7 @@ where
     /// Returns one read for each node, because a read keeps all spools on its node alive.
     fn keepalives(&self) -> Vec<R> {
         let position = self.position.lock();
-        if position.read_at.elapsed() >= BACKUP_IDLE_MAX {
+        if position.read_at.elapsed() >= self.idle_max {
             return Vec::new();
         }
         let by_node = position.open.iter().map(|(spool, _)| (spool.node, *spool));

@@ -8,11 +8,20 @@
 //!
 //! * Y4: with correct clocks, a restore starts above the versions of all earlier restores.
 
+use api::backup::Manifest;
 use api::load::version_floor as floor;
 
 /// A backup that is above the floor keeps its lead, rounded up to a multiple of this. The floor
 /// takes two years to rise so far, so backups of the restored cluster round to the same lead.
 const LEAD_STEP: u64 = 1 << 46;
+
+/// The least that a restore by any release has raised the versions to.
+const RESTORED_VERSION_MIN: u64 = 1 << 40;
+
+/// Whether the cluster of a backup was itself restored. A restore leaves its jump in the watermark.
+pub fn began_with_restore(manifest: &Manifest) -> bool {
+    manifest.watermark.sequence >= RESTORED_VERSION_MIN
+}
 
 /// Returns the sequence of all shards for a restore at `now_ms`. `highest` is the highest version
 /// in the backup, which only an import or a wrong clock can have put above the floor.

@@ -31,7 +31,7 @@ use api::backup::{BackupId, FORMAT};
 use serde::{Deserialize, Serialize};
 
 pub use download::Download;
-pub use first_version::first_version;
+pub use first_version::{began_with_restore, first_version};
 pub use reader::{Reader, verify};
 pub use shard_times::ShardTimes;
 pub use writer::Writer;
@@ -71,6 +71,14 @@ pub enum Error {
     /// The file does not start like a backup.
     #[error("the file is not a backup made by rdb")]
     Foreign,
+    /// The file is in a related format.
+    #[error("the file is {what}")]
+    Related {
+        /// The format.
+        what: &'static str,
+        /// How to use the file.
+        advice: &'static str,
+    },
     /// A later release wrote the file.
     #[error("the backup has format {0}, but this release only reads formats 1 to {FORMAT}")]
     Format(u8),

@@ -45,13 +45,17 @@ pub fn verify(from: impl BufRead, mut progress: impl FnMut(u64)) -> Result<Summa
 impl<R: BufRead> Reader<R> {
     /// Reads the header and the manifest.
     pub fn open(mut from: R) -> Result<Self, Error> {
-        if !from.fill_buf().map_err(unreadable)?.iter().zip(GZIP).all(|(byte, its)| *byte == its) {
-            return Err(Error::Foreign);
+        let start = from.fill_buf().map_err(unreadable)?;
+        if !start.iter().zip(GZIP).all(|(byte, its)| *byte == its) {
+            return Err(identify(start));
         }
+
         let mut stream = Stream { packed: GzDecoder::new(from), hash: Sha256::new() };
         for expected in MAGIC {
-            if stream.array()? != [*expected] {
-                return Err(Error::Foreign);
+            let mut start = stream.array::<1>()?.to_vec();
+            if start != [*expected] {
+                let _as_far_as_readable = stream.packed.take(64).read_to_end(&mut start);
+                return Err(identify(&start));
             }
         }
         let is_extended = match stream.array()? {
@@ -109,6 +113,22 @@ impl<R: BufRead> Stream<R> {
         self.hash.update(&encoded);
         if encoded.len() as u64 == length { Ok(encoded.into()) } else { Err(Error::Cut) }
     }
+}
+
+/// Explains a file, or the content of a gzip file, that starts with these bytes instead.
+fn identify(start: &[u8]) -> Error {
+    let (what, advice) = if bbolt::has_signature(start) {
+        ("an etcd snapshot", "load it into a running cluster with `rdbctl import`")
+    } else if start.starts_with(MAGIC) {
+        ("a backup that was unpacked", "compress it again with `gzip`")
+    } else if start.starts_with(&GZIP) || start.starts_with(b"age-encryption.org/") {
+        ("compressed or encrypted a second time", "remove one layer with `gunzip` or `age -d`")
+    } else if start.starts_with(b"-----BEGIN AGE") {
+        ("encrypted in age's armored form", "decrypt it with `age -d`")
+    } else {
+        return Error::Foreign;
+    };
+    Error::Related { what, advice }
 }
 
 fn unreadable(error: io::Error) -> Error {

@@ -162,3 +162,23 @@ fn fuzz_backup_files() {
         },
     );
 }
+
+#[test]
+fn a_file_of_a_related_format_is_named() {
+    let gzip = |bytes: &[u8]| {
+        let mut packed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        std::io::Write::write_all(&mut packed, bytes).unwrap();
+        packed.finish().unwrap()
+    };
+    let snapshot = [&[0; 16][..], &[0xed, 0xda, 0x0c, 0xed]].concat();
+    for (file, cause) in [
+        (gzip(&snapshot), "etcd snapshot"),
+        (snapshot, "etcd snapshot"),
+        (b"rdb-backup\x02".to_vec(), "unpacked"),
+        (gzip(&gzip(b"rdb-backup\x02")), "a second time"),
+        (b"-----BEGIN AGE ENCRYPTED FILE-----".to_vec(), "armored"),
+    ] {
+        let error = crate::verify(&file[..], |_| {}).unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
+    }
+}

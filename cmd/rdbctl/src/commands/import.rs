@@ -7,7 +7,7 @@
 mod etcd;
 mod source;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use api::limits::VALUE_BYTES_HARD_MAX;
 use clap::{Args, ValueEnum};
@@ -17,7 +17,7 @@ use client::collections::Layout;
 use serde_json::json;
 
 use crate::connect::{self, connect};
-use crate::error::{CommandError, read_error, with_state};
+use crate::error::{CommandError, read_error, usage, with_state};
 use crate::exit::Exit;
 use crate::flags::{GlobalFlags, OutputFormat};
 use crate::output::{self, Output};
@@ -102,6 +102,7 @@ pub(super) async fn run(global: &GlobalFlags, args: &ImportArgs) -> Result<Outpu
     let mut job = ImportRun { global, args, progress, stored: args.skip, has_sent_more: false };
     let opened = until_interrupted(Exit::Unknown, Source::open(&args.file, args)).await;
     let source = opened.map_err(|failure| job.explain(failure))?;
+    reject_empty_snapshot(&args.file)?;
     if source.is_etcd_snapshot() {
         return Box::pin(etcd::run_snapshot(global, args, source)).await;
     }
@@ -120,6 +121,17 @@ pub(super) async fn run(global: &GlobalFlags, args: &ImportArgs) -> Result<Outpu
         _ if args.dry_run => format!("dry run: would import {rows} rows\n"),
         _ => format!("imported {rows} rows\n"),
     }))
+}
+
+/// An empty export has no rows, but an empty snapshot is what a failed copy leaves.
+fn reject_empty_snapshot(file: &Path) -> Result<(), CommandError> {
+    let ending = file.extension().or(file.file_name()).and_then(|ending| ending.to_str());
+    let is_empty = file.metadata().is_ok_and(|found| found.is_file() && found.len() == 0);
+    if is_empty && matches!(ending, Some("db" | "snap" | "snapshot" | "backup")) {
+        let hint = "use another copy, or take a new one with `etcdctl snapshot save`";
+        return Err(usage(format!("the snapshot {} is empty", file.display()), hint));
+    }
+    Ok(())
 }
 
 impl ImportRun<'_> {

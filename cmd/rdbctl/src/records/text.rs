@@ -19,9 +19,13 @@ const SAMPLE_BYTES_MAX: usize = 16 << 20;
 /// The first bytes of a gzip stream.
 pub(crate) const GZIP: &[u8] = b"\x1f\x8b";
 
+const IS_BACKUP: &str = "this is a backup: use `rdb restore` or `rdbctl collections restore`";
+
 /// Formats that cannot be imported, by their first bytes.
-const UNSUPPORTED: [(&[u8], &str); 7] = [
-    (b"rdb-backup\x01", "this is a backup: use `rdb restore`"),
+const UNSUPPORTED: [(&[u8], &str); 9] = [
+    (b"rdb-backup\x01", IS_BACKUP),
+    (b"rdb-backup\x02", IS_BACKUP),
+    (b"age-encryption.org/v1\n", "this is encrypted: decrypt it, or restore it if it is a backup"),
     (b"PK\x03\x04", "this is a workbook or a zip archive: save it as CSV, or unpack it"),
     (b"\xd0\xcf\x11\xe0", "this is a workbook: save it as CSV"),
     (GZIP, "this is compressed twice: unpack it"),
